@@ -407,7 +407,7 @@ impl Cluster {
         }
         let meta = memberlist::tags::encode(&tags)
             .map_err(|TagsError::TooLong { length, limit }| MetaError::TooLong { length, limit })?;
-        self.set_meta(meta).await
+        self.replace_meta(meta).await
     }
 
     /// Sets one tag of this node, and keeps the others. [`Member::tag`] reads it.
@@ -428,9 +428,16 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// Fails if there are more than 512 bytes, or if the node is leaving or has stopped.
+    /// Fails if there are more than 512 bytes, if members reach this node by URL, or if the node is
+    /// leaving or has stopped.
     pub async fn set_meta(&self, meta: impl Into<Vec<u8>>) -> Result<(), MetaError> {
-        let meta = meta.into();
+        if self.shared.lifetime.lookup.own_place().is_some() {
+            return Err(MetaError::HasUrl);
+        }
+        self.replace_meta(meta.into()).await
+    }
+
+    async fn replace_meta(&self, meta: Vec<u8>) -> Result<(), MetaError> {
         if meta.len() > MAX_META {
             return Err(MetaError::TooLong { length: meta.len(), limit: MAX_META });
         }

@@ -279,6 +279,9 @@ pub enum MetaError {
         /// The longest possible length, in bytes.
         limit: usize,
     },
+    /// Opaque meta would replace the URL at which members reach this node.
+    #[error("the meta contains the URL at which members reach this node; set tags instead")]
+    HasUrl,
     /// The node refused the change.
     #[error(transparent)]
     Request(#[from] RequestError),

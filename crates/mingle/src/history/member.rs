@@ -91,6 +91,12 @@ impl Member {
         }
     }
 
+    /// Returns the text by which a transport with a directory reaches the member. It is encoded as a
+    /// tag with any delegate.
+    pub(crate) fn url(&self) -> Option<String> {
+        memberlist::tags::decode(self.meta()).remove(crate::transport::directory::TAG)
+    }
+
     /// Returns the member's version bytes.
     #[must_use]
     pub fn versions(&self) -> Versions {

@@ -17,7 +17,6 @@ use crate::history::queue::lock;
 use crate::messaging::{self, Broadcast, Message, PeerState, Pong};
 use crate::shared::Shared;
 use crate::stats::Tally;
-use crate::transport::directory;
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.
 const TARGET: &str = "mingle::events";
@@ -160,7 +159,7 @@ fn member_changed(
         if change == Change::Reaped {
             directory.forget(next.address(), next.name());
         } else {
-            let url = next.tags().remove(directory::TAG);
+            let url = next.url();
             let is_live = next.state.is_live();
             directory.learn(next.address(), next.name(), url.as_deref(), is_live);
         }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use mingle::transport::{Framed, Tcp, Tokens, Url, WebSocket};
-use mingle::{Cluster, State, Stats};
+use mingle::{Builder, Cluster, Delegate, MetaError, State, Stats};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
@@ -17,11 +17,15 @@ struct Node {
 }
 
 async fn start(name: &str, tokens: &Tokens) -> Node {
+    start_from(Cluster::builder(name), tokens).await
+}
+
+async fn start_from(builder: Builder, tokens: &Tokens) -> Node {
     let listener = Tcp::bind("127.0.0.1:0".parse().unwrap()).await.unwrap();
     let port = mingle::transport::Dialer::local_addr(&listener).port();
     let url = format!("http://127.0.0.1:{port}/gossip");
     let transport = WebSocket::new(url.parse().unwrap()).tokens(tokens).listen(listener);
-    let node = Cluster::builder(name).config(quick()).start_on(Framed::new(transport)).unwrap();
+    let node = builder.config(quick()).start_on(Framed::new(transport)).unwrap();
     Node { node, url, port }
 }
 
@@ -53,6 +57,17 @@ async fn members_know_each_other_by_url_and_notice_a_crash() {
         nodes.iter().all(|node| node.member("d").is_some_and(|d| d.state == State::Dead))
     })
     .await;
+}
+
+#[tokio::test]
+async fn members_without_tags_are_reached_by_url_too() {
+    let tokens = Tokens::default();
+    let plain = |name| start_from(Cluster::builder(name).delegate(Delegate::NONE), &tokens);
+    let (a, b) = (plain("a").await, plain("b").await);
+    assert!(b.node.join([&a.url]).await.succeeded());
+    eventually("a knows b", 10, || a.node.member("b").is_some()).await;
+    assert_eq!(b.node.set_meta("opaque").await, Err(MetaError::HasUrl));
+    a.node.send_reliable("b", "hello").await.unwrap();
 }
 
 #[tokio::test]

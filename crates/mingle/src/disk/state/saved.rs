@@ -7,7 +7,6 @@ use mingle_wire::{Incarnation, State};
 use serde::{Deserialize, Serialize};
 
 use crate::Member;
-use crate::transport::directory;
 
 /// The content of a state file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -108,7 +107,7 @@ impl Saved {
     pub(super) fn update(&mut self, view: &[Arc<Member>], now: u64) {
         let before = std::mem::take(&mut self.members);
         let ours = view.iter().find(|member| member.name() == self.name);
-        let has_urls = ours.is_some_and(|ours| ours.tags().contains_key(directory::TAG));
+        let has_urls = ours.is_some_and(|ours| ours.url().is_some());
         let left_at = ours.filter(|ours| ours.state == State::Left).map(|ours| ours.since);
         for member in view.iter().filter(|member| member.name() != self.name) {
             let presence = match member.state {
@@ -117,7 +116,7 @@ impl Saved {
                 State::Left if left_at.is_some_and(|at| member.since >= at) => Presence::Live,
                 State::Left => continue,
             };
-            if let Some(url) = has_urls.then(|| member.tags().remove(directory::TAG)).flatten() {
+            if let Some(url) = has_urls.then(|| member.url()).flatten() {
                 self.urls.insert(member.name().to_owned(), url);
             }
             self.members.insert(member.name().to_owned(), Remembered::new(member, presence));
