@@ -100,18 +100,12 @@ async fn apply(running: &Running) -> Result<ReloadAnswer, Failure> {
         running.cluster.set_keyring(ring).map_err(|error| Failure::Failed(error.to_string()))?;
         changes.push(change);
     }
-    running.carrier.reload()?;
+    changes.extend(running.carrier.reload()?.into_iter().map(new_secret));
     if running.security == Security::Encrypted && plan.keyring.is_some() {
         changing.keyring_file = args.keyring_file;
     }
-    changes.extend(running.access.differences(&plan.access).into_iter().map(|secret| {
-        SettingChange {
-            setting: secret.to_owned(),
-            from: "the current one".to_owned(),
-            to: "a new one".to_owned(),
-            applied: keeps_place,
-        }
-    }));
+    let secrets = running.access.differences(&plan.access).into_iter().map(new_secret);
+    changes.extend(secrets.map(|change| SettingChange { applied: keeps_place, ..change }));
     if keeps_place {
         running.access.replace_secrets(&plan.access);
     }
@@ -136,6 +130,12 @@ async fn apply(running: &Running) -> Result<ReloadAnswer, Failure> {
     }
     log(&changes);
     Ok(ReloadAnswer { changes })
+}
+
+/// Describes the change of a secret without showing it.
+fn new_secret(name: &str) -> SettingChange {
+    let (from, to) = ("the current one".to_owned(), "a new one".to_owned());
+    SettingChange { setting: name.to_owned(), from, to, applied: true }
 }
 
 fn read(command_line: &[OsString]) -> Result<(AgentArgs, Plan, Texts), Failure> {

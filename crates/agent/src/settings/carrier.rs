@@ -5,8 +5,10 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use clap::{ArgAction, Args, ValueEnum};
-use mingle::transport::{AnyTransport, Dialer as _, Directory, Framed, Identity, Tcp, Tls};
-use mingle::{Builder, Cluster, IpVersion, Resolver, StartError};
+use mingle::transport::{
+    AnyTransport, Dialer as _, Directory, Framed, Identity, NetTransport, Tcp, Tls,
+};
+use mingle::{BindAddress, Builder, Cluster, IpVersion, Resolver, StartError};
 
 use crate::exit::Failure;
 use crate::settings::access;
@@ -226,36 +228,30 @@ impl Carrier {
 
     /// Starts a node on the transport.
     pub(crate) async fn start(self, builder: Builder) -> Result<Cluster, StartError> {
-        match self {
-            Self::Udp => builder.start().await,
-            Self::Tcp => {
-                let bind = async |at| Ok(AnyTransport::new(Framed::new(Tcp::bind(at).await?)));
-                builder.start_with(bind).await
-            }
+        builder.start_with(async |at| self.bind(at).await).await
+    }
+
+    /// Opens the sockets. All transports get one type, because the node is compiled for each type.
+    async fn bind(self, at: BindAddress) -> Result<AnyTransport, StartError> {
+        Ok(match self {
+            Self::Udp => AnyTransport::new(NetTransport::bind(at).await?),
+            Self::Tcp => AnyTransport::new(Framed::new(Tcp::bind(at).await?)),
             Self::Tls(Certified { identity, by_name }) => {
-                let bind = async |at| {
-                    let tls = Tls::new(Tcp::bind(at).await?, identity);
-                    let tls = if by_name { tls.check_names() } else { tls };
-                    Ok(AnyTransport::new(Framed::new(tls)))
-                };
-                builder.start_with(bind).await
+                let tls = Tls::new(Tcp::bind(at).await?, identity);
+                AnyTransport::new(Framed::new(if by_name { tls.check_names() } else { tls }))
             }
             #[cfg(not(feature = "quic"))]
             Self::Quic(_) => unreachable!("`Carrier::new` refuses it"),
             #[cfg(feature = "quic")]
-            Self::Quic(Certified { identity, by_name }) => {
-                use mingle::transport::Quic;
-                let bind = async |at| {
-                    Ok(AnyTransport::new(if by_name {
-                        Quic::bind_with_names(at, identity).await?
-                    } else {
-                        Quic::bind(at, identity).await?
-                    }))
-                };
-                builder.start_with(bind).await
+            Self::Quic(Certified { identity, by_name }) => AnyTransport::new(if by_name {
+                mingle::transport::Quic::bind_with_names(at, identity).await?
+            } else {
+                mingle::transport::Quic::bind(at, identity).await?
+            }),
+            Self::WebSocket(over_http) => {
+                AnyTransport::new(Framed::new(over_http.listen(Tcp::bind(at).await?)))
             }
-            Self::WebSocket(over_http) => over_http.start(builder).await,
-        }
+        })
     }
 
     /// Returns the directory that parses the addresses of members, if they are no IPs or hosts.
@@ -325,12 +321,18 @@ impl Carrier {
         }
     }
 
-    /// Reads the files again.
-    pub(crate) fn reload(&self) -> Result<(), Failure> {
+    /// Reads the files again, and returns the names of the secrets that have changed.
+    pub(crate) fn reload(&self) -> Result<Vec<&'static str>, Failure> {
+        let mut changed = Vec::new();
         if let Some(identity) = self.identity() {
+            let before = identity.expires();
             identity.reload().map_err(|error| Failure::Invalid(error.to_string()))?;
+            changed.extend((identity.expires() != before).then_some("gossip certificate"));
         }
-        if let Self::WebSocket(over_http) = self { over_http.reload() } else { Ok(()) }
+        if let Self::WebSocket(over_http) = self {
+            changed.extend(over_http.reload()?.then_some("gossip token"));
+        }
+        Ok(changed)
     }
 
     /// Returns a warning if the certificate has expired or will expire soon.

@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use mingle::transport::{AnyTransport, Framed, Identity, Tcp, Tls, Tokens, Url, WebSocket};
-use mingle::{BindAddress, Builder, Cluster, Resolver, StartError};
+use mingle::Resolver;
+use mingle::transport::{Identity, Tcp, Tls, Tokens, Url, WebSocket};
 
 use crate::exit::Failure;
 use crate::settings::access::Token;
@@ -121,28 +121,22 @@ impl OverHttp {
         }
     }
 
-    pub(crate) async fn start(self, builder: Builder) -> Result<Cluster, StartError> {
-        let transport = self.transport();
-        let bind = async |at: BindAddress| {
-            let transport = transport.expect("the files were read a moment ago");
-            let listener = Tcp::bind(at).await?;
-            Ok(AnyTransport::new(Framed::new(match self.identity {
-                Some(identity) => transport.listen(Tls::new(listener, identity)),
-                None => transport.listen(listener),
-            })))
-        };
-        builder.start_with(bind).await
+    /// Returns the transport with this listener.
+    pub(crate) fn listen(self, listener: Tcp) -> WebSocket {
+        let transport = self.transport().expect("the files were read a moment ago");
+        match self.identity {
+            Some(identity) => transport.listen(Tls::new(listener, identity)),
+            None => transport.listen(listener),
+        }
     }
 
     pub(crate) const fn has_token(&self) -> bool {
         self.token_file.is_some()
     }
 
-    /// Reads the tokens again.
-    pub(crate) fn reload(&self) -> Result<(), Failure> {
-        if let Some(path) = &self.token_file {
-            self.tokens.replace(Token::read_two(path)?);
-        }
-        Ok(())
+    /// Reads the tokens again. Returns `true` if they have changed.
+    pub(crate) fn reload(&self) -> Result<bool, Failure> {
+        let Some(path) = &self.token_file else { return Ok(false) };
+        Ok(self.tokens.replace(Token::read_two(path)?))
     }
 }

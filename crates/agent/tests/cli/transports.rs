@@ -114,6 +114,10 @@ fn agents_behind_http_join_by_url_and_need_the_same_token() {
     let error = String::from_utf8(refused.stderr).unwrap();
     assert!(error.contains("401 Unauthorized"), "{error}");
     assert!(error.contains("give all members the same token"), "{error}");
+    assert!(a.ask(&["reload"]).contains("nothing has changed"));
+    token("both", "0123456789abcdef");
+    let reloaded = a.ask(&["reload"]);
+    assert!(reloaded.contains("gossip token") && !reloaded.contains("0123"), "{reloaded}");
 }
 
 #[test]

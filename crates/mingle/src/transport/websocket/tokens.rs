@@ -23,10 +23,12 @@ impl Tokens {
         Self(Arc::new(RwLock::new(tokens.into_iter().map(Into::into).collect())))
     }
 
-    /// Uses other tokens from now on. Open connections stay open.
-    pub fn replace<T: Into<String>>(&self, tokens: impl IntoIterator<Item = T>) {
+    /// Uses other tokens from now on, and returns `true` if they differ from the old ones. Open
+    /// connections stay open.
+    pub fn replace<T: Into<String>>(&self, tokens: impl IntoIterator<Item = T>) -> bool {
         let tokens = tokens.into_iter().map(Into::into).collect();
-        *self.0.write().unwrap_or_else(std::sync::PoisonError::into_inner) = tokens;
+        let mut current = self.0.write().unwrap_or_else(std::sync::PoisonError::into_inner);
+        std::mem::replace(&mut *current, tokens) != *current
     }
 
     pub(super) fn is_empty(&self) -> bool {
