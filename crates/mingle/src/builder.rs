@@ -20,6 +20,7 @@ use crate::joining::advertise::{self, Advertise};
 use crate::joining::bind::{BindAddress, DEFAULT_PORT};
 use crate::joining::lookup::Lookup;
 use crate::packets::sealer::{Sealer, Verify, entropy};
+use crate::replication::Registry;
 use crate::transport::{NetTransport, Transport, directory};
 use crate::{Cluster, Resolver, StartError, TagValue, tags};
 
@@ -61,7 +62,7 @@ struct Record {
 }
 
 /// The default packet size, as in memberlist.
-const PACKET_SIZE: usize = 1400;
+pub(crate) const PACKET_SIZE: usize = 1400;
 /// The largest payload of a UDP datagram over IPv4.
 const MAX_PACKET_SIZE: usize = 65_507;
 /// The default of [`Builder::retry_interval`].
@@ -293,7 +294,8 @@ impl Builder {
     ///
     /// A restarted node continues above its last incarnation, keeps its generated name, and rejoins
     /// the members it knew, even without [`Builder::seeds`]. It remembers up to 10,000 members,
-    /// live ones first, but none that left before this node did.
+    /// live ones first, but none that left before this node did. Stores and kept messages are saved
+    /// in the same folder.
     ///
     /// The folder is created if it is missing. It belongs to one node, which locks it while it
     /// runs. The file is replaced atomically: before the start, when the incarnation rises, and at
@@ -441,6 +443,8 @@ impl Builder {
         if let (Some(state), Some(directory)) = (&state, &directory) {
             state.teach(&**directory);
         }
+        let room = self.packet_size - sealer.largest_overhead();
+        let replicas = Registry::new(&name, room, self.state.clone())?;
         // Nothing can fail after this, so a failed start leaves no empty recording.
         let record = self.record.as_ref().map(|record| record.open(&name)).transpose()?;
         Ok(driver::launch(
@@ -455,6 +459,7 @@ impl Builder {
                 seeds: self.seeds,
                 retry_interval: self.retry_interval,
                 record,
+                replicas,
                 remembered: state.as_ref().map(Plan::remembered).unwrap_or_default(),
                 state,
             },
@@ -531,12 +536,12 @@ fn generated_name(suffix: u32) -> String {
 }
 
 #[cfg(unix)]
-fn host_name() -> String {
+pub(crate) fn host_name() -> String {
     rustix::system::uname().nodename().to_string_lossy().into_owned()
 }
 
 #[cfg(not(unix))]
-fn host_name() -> String {
+pub(crate) fn host_name() -> String {
     std::env::var("COMPUTERNAME").unwrap_or_default()
 }
 

@@ -582,6 +582,12 @@ impl Cluster {
         self.shared.published.conflicts.recent(Instant::now())
     }
 
+    /// Returns the size and the condition of each open store, and of kept messages once there are any.
+    #[must_use]
+    pub fn replicas(&self) -> Vec<crate::replication::Status> {
+        self.shared.replicas.statuses()
+    }
+
     /// Returns the file of [`Builder::state`] and its condition; `None` for a node without one.
     #[must_use]
     pub fn state_file(&self) -> Option<StateFile> {

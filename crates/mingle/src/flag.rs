@@ -18,6 +18,10 @@ impl Flag {
         });
     }
 
+    pub(crate) fn is_set(&self) -> bool {
+        self.0.borrow().is_some()
+    }
+
     /// Waits until the value is set, and returns it.
     pub(crate) async fn wait(&self) -> bool {
         let mut receiver = self.0.subscribe();

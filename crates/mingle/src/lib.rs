@@ -55,6 +55,8 @@ mod history;
 mod joining;
 mod messaging;
 mod packets;
+pub mod replication;
+mod rumors;
 mod shared;
 mod stats;
 mod streams;
@@ -97,6 +99,7 @@ pub use mingle_wire::{
     StreamError, Versions,
 };
 pub use packets::refusals::Refused;
+pub use rumors::{PublishError, RumorSubscriber, Rumors, RumorsBuilder};
 pub use stats::{Kind, Stat, Stats};
 pub use tags::{TagError, TagValue};
 

@@ -21,6 +21,7 @@ use crate::messaging::{Broadcast, Dialer, Message, Messaging, PeerState, Pong};
 use crate::packets::refusals::Refusals;
 use crate::packets::sealer::Sealer;
 use crate::packets::sender::PacketSender;
+use crate::replication::Registry;
 use crate::stats::{Stats, Tallies, Tally};
 use crate::streams::exchange::Limits;
 use crate::streams::lanes::Lanes;
@@ -32,6 +33,7 @@ pub(crate) struct Shared {
     pub(crate) traffic: Traffic,
     pub(crate) admission: Admission,
     pub(crate) messaging: Messaging,
+    pub(crate) replicas: Registry,
     pub(crate) lifetime: Lifetime,
     pub(crate) clock: Clock,
 }

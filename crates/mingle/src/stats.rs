@@ -83,6 +83,8 @@ tallies! {
     PublishedUnheard = "published_unheard",
     /// Published messages dropped because a subscriber was too slow.
     PublishedMissed = "published_missed",
+    /// Packets for a store that is not open here, from an unknown member, or dropped by a full queue.
+    ReplicaPacketsIgnored = "replica_packets_ignored",
     /// Requests and messages refused because the application could not decode them.
     RequestsUndecodable = "requests_undecodable",
     /// User messages refused because they were for a node with another name.

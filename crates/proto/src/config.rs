@@ -545,7 +545,9 @@ impl Config {
         Ok(())
     }
 
-    pub(crate) fn allows(&self, ip: IpAddr) -> bool {
+    /// Returns `true` if `cidrs_allowed` permits this address.
+    #[must_use]
+    pub fn allows(&self, ip: IpAddr) -> bool {
         self.cidrs_allowed.is_empty() || self.cidrs_allowed.iter().any(|cidr| cidr.contains(ip))
     }
 }

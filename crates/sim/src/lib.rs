@@ -22,6 +22,7 @@ mod page;
 mod pipe;
 mod repeat;
 pub mod replay;
+pub mod replication;
 mod report;
 mod rng;
 mod run;

@@ -107,11 +107,54 @@ impl Part {
     }
 }
 
+/// A packet between the replicas of a store, or of kept messages. Drivers pass it to the replica
+/// instead of the node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Replicated<'a> {
+    /// The name of the replica.
+    pub replica: &'a str,
+    /// The name of the member that sends it. A peer without a cluster writes its port instead.
+    pub sender: &'a str,
+    /// A message of `mingle-rumor`.
+    pub body: &'a [u8],
+}
+
+impl<'a> Replicated<'a> {
+    /// Creates a packet. Both names must have 1 to [`crate::MAX_NAME`] bytes.
+    #[must_use]
+    pub const fn new(replica: &'a str, sender: &'a str, body: &'a [u8]) -> Self {
+        Self { replica, sender, body }
+    }
+
+    /// Returns the number of bytes in front of the body.
+    #[must_use]
+    pub const fn overhead(replica: &str, sender: &str) -> usize {
+        4 + replica.len() + sender.len()
+    }
+
+    /// Appends the encoded packet.
+    pub fn encode(&self, out: &mut Vec<u8>) {
+        out.extend_from_slice(&[SECOND_DIALECT, REPLICATED]);
+        write_name(self.replica, out);
+        write_name(self.sender, out);
+        out.extend_from_slice(self.body);
+    }
+
+    /// Decodes the body of a packet. Returns `None` if it has another type, or is invalid.
+    #[must_use]
+    pub fn decode(body: &'a [u8]) -> Option<Self> {
+        let mut reader = Reader(body.strip_prefix(&[SECOND_DIALECT, REPLICATED])?);
+        Some(Self { replica: reader.name().ok()?, sender: reader.name().ok()?, body: reader.0 })
+    }
+}
+
 /// Packet types, in the second byte.
 const SPREAD: u8 = 1;
 const TAKEN: u8 = 2;
 const THROUGH: u8 = 3;
 const DOUBT: u8 = 4;
+const REPLICATED: u8 = 5;
 
 /// Encoded size of a [`Spread`] in bytes, without the name and the payload.
 pub const SPREAD_OVERHEAD: usize = 23;

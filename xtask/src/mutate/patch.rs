@@ -26,6 +26,8 @@ pub(super) enum Search {
     Swarm,
     /// Worlds with typed messages.
     Messages,
+    /// Worlds with stores and kept messages.
+    Replicas,
 }
 
 impl Search {
@@ -35,6 +37,7 @@ impl Search {
         match self {
             Self::Swarm => (&["swarm", "--shrink", "0"], 1),
             Self::Messages => (&["messages"], 20),
+            Self::Replicas => (&["replicas"], 200),
         }
     }
 }
@@ -68,7 +71,7 @@ impl Patch {
     }
 
     /// Parses a patch: a header of two sentences, an empty line, and a unified diff of
-    /// `mingle-proto`, `mingle-wire` or `mingle-messaging`.
+    /// a pure crate.
     fn parse(path: PathBuf, text: &str) -> Result<Self> {
         let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
         let numbered =
@@ -86,12 +89,12 @@ impl Patch {
         let files: Vec<String> =
             lines.filter_map(|line| line.strip_prefix("+++ b/")).map(str::to_owned).collect();
         ensure!(!files.is_empty(), "changes no file");
+        let mut search = Search::Replicas;
         for file in &files {
-            let known = FOLDERS.iter().any(|folder| file.starts_with(folder));
-            ensure!(known, "changes {file}, which is not part of the protocol");
+            let known = FOLDERS.iter().find(|(folder, _)| file.starts_with(folder));
+            let unknown = || format!("changes {file}, which is not part of the protocol");
+            search = search.min(known.with_context(unknown)?.1);
         }
-        let is_messaging = files.iter().all(|file| file.starts_with(MESSAGING));
-        let search = if is_messaging { Search::Messages } else { Search::Swarm };
         Ok(Self { name, breaks, search, path, files })
     }
 
@@ -127,8 +130,14 @@ impl Patch {
     }
 }
 
-const FOLDERS: [&str; 3] = ["crates/proto/src/", "crates/wire/src/", MESSAGING];
-const MESSAGING: &str = "crates/messaging/src/";
+/// The sources that a mutation may change, each with the command that must notice it.
+const FOLDERS: [(&str, Search); 5] = [
+    ("crates/proto/src/", Search::Swarm),
+    ("crates/wire/src/", Search::Swarm),
+    ("crates/messaging/src/", Search::Messages),
+    ("crates/reconcile/src/", Search::Replicas),
+    ("crates/rumor/src/", Search::Replicas),
+];
 
 #[cfg(test)]
 mod tests {

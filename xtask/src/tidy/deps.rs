@@ -7,19 +7,41 @@ use super::finding::Finding;
 use super::packages::{Kind, Package};
 
 /// The packages that use no clock, entropy or I/O.
-pub(super) const PURE: [&str; 4] =
-    ["mingle-wire", "mingle-proto", "mingle-serf", "mingle-messaging"];
+pub(super) const PURE: [&str; 6] = [
+    "mingle-wire",
+    "mingle-proto",
+    "mingle-serf",
+    "mingle-messaging",
+    "mingle-reconcile",
+    "mingle-rumor",
+];
 
 /// The packages of the workspace, each with those that it may depend on.
-const ALLOWED: [(&str, &[&str]); 11] = [
+const ALLOWED: [(&str, &[&str]); 14] = [
     ("mingle-wire", &[]),
     ("mingle-proto", &["mingle-wire"]),
     ("mingle-serf", &["mingle-wire", "mingle-proto"]),
     ("mingle-messaging", &["mingle-wire", "mingle-proto"]),
-    ("mingle", &["mingle-wire", "mingle-proto", "mingle-serf", "mingle-messaging"]),
+    ("mingle-reconcile", &["mingle-proto"]),
+    ("mingle-rumor", &["mingle-proto", "mingle-reconcile"]),
+    ("mingle-store", &["mingle"]),
+    (
+        "mingle",
+        &[
+            "mingle-wire",
+            "mingle-proto",
+            "mingle-serf",
+            "mingle-messaging",
+            "mingle-reconcile",
+            "mingle-rumor",
+        ],
+    ),
     // The simulator is only for tests, which replay an agent's recordings.
-    ("mingle-agent", &["mingle", "mingle-sim"]),
-    ("mingle-sim", &["mingle-wire", "mingle-proto", "mingle-messaging"]),
+    ("mingle-agent", &["mingle", "mingle-store", "mingle-sim"]),
+    (
+        "mingle-sim",
+        &["mingle-wire", "mingle-proto", "mingle-messaging", "mingle-reconcile", "mingle-rumor"],
+    ),
     ("mingle-interop", &["mingle"]),
     ("mingle-bench", &["mingle-wire", "mingle-proto", "mingle", "mingle-sim"]),
     ("mingle-fuzz-targets", &["mingle-wire", "mingle-proto", "mingle-messaging"]),
@@ -53,7 +75,7 @@ pub(super) fn direction(packages: &[Package]) -> Vec<Finding> {
 }
 
 /// The packages that the pure ones may depend on outside of tests.
-const TRUSTED: [&str; 13] = [
+const TRUSTED: [&str; 14] = [
     "aes",
     "aes-gcm",
     "bytes",
@@ -62,6 +84,7 @@ const TRUSTED: [&str; 13] = [
     "hashbrown",
     "libm",
     "mingle-proto",
+    "mingle-reconcile",
     "mingle-wire",
     "postcard",
     "serde",

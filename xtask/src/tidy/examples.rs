@@ -3,14 +3,13 @@
 use super::finding::Finding;
 use super::tree::{File, Tree};
 
-const FOLDER: &str = "crates/mingle/examples/";
 const PAGE: &str = "docs/embedding.md";
 
 /// Checks that a page lists each example of the library, and that a test runs it.
 pub(super) fn listed_and_run(tree: &Tree) -> Vec<Finding> {
     let page = tree.get(PAGE).map_or("", File::text);
     let mut findings = Vec::new();
-    for example in tree.find(FOLDER, ".rs") {
+    for example in tree.find("crates/", ".rs").filter(|file| file.path.contains("/examples/")) {
         let name = example.stem();
         if !is_listed(page, name) {
             let what = format!("the example {name} is not in {PAGE}");

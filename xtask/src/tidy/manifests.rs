@@ -121,11 +121,13 @@ pub(super) fn pure_bans_agree(tree: &Tree) -> Vec<Finding> {
     findings
 }
 
-const BANS: [&str; 4] = [
+const BANS: [&str; 6] = [
     "crates/wire/clippy.toml",
     "crates/proto/clippy.toml",
     "crates/serf/clippy.toml",
     "crates/messaging/clippy.toml",
+    "crates/reconcile/clippy.toml",
+    "crates/rumor/clippy.toml",
 ];
 
 /// Returns the numbered lines of each `[section]`, without empty lines and comment lines.

@@ -43,8 +43,14 @@ pub(super) fn no_unwraps(tree: &Tree) -> Vec<Finding> {
 }
 
 /// The folders of the pure crates.
-const PURE: [&str; 4] =
-    ["crates/wire/src/", "crates/proto/src/", "crates/serf/src/", "crates/messaging/src/"];
+const PURE: [&str; 6] = [
+    "crates/wire/src/",
+    "crates/proto/src/",
+    "crates/serf/src/",
+    "crates/messaging/src/",
+    "crates/reconcile/src/",
+    "crates/rumor/src/",
+];
 
 /// Returns the numbered lines of the pure crates outside of tests.
 fn pure_code(tree: &Tree) -> Vec<(&File, usize, &str)> {

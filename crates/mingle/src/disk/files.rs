@@ -1,8 +1,10 @@
-//! Creates files and folders that only the user of this process may read.
+//! Creates, replaces and locks files that only the user of this process may read.
 
 use std::fs::{self, File, OpenOptions};
-use std::io;
-use std::path::Path;
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+
+use crate::StartError;
 
 /// The most characters to use from a node's name, which may be too long for a file system.
 const LONGEST_STEM: usize = 64;
@@ -34,6 +36,93 @@ pub(crate) fn create_file(path: &Path) -> io::Result<File> {
     #[cfg(unix)]
     std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
     options.open(path)
+}
+
+pub(crate) fn folder_of(file: &Path) -> &Path {
+    file.parent().expect("the path was joined to a folder")
+}
+
+/// Replaces a file by way of a draft. After a crash, the old or the new file is there and complete.
+pub(crate) fn replace(file: &Path, draft: &Path, bytes: &[u8]) -> io::Result<()> {
+    match fs::remove_file(draft) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+        Ok(()) | Err(_) => {}
+    }
+    let written = write_all(draft, bytes)
+        .and_then(|()| fs::rename(draft, file))
+        .and_then(|()| sync(folder_of(file)));
+    if written.is_err() {
+        // Free the space, because the disk may be full.
+        let _ = fs::remove_file(draft);
+    }
+    written
+}
+
+fn write_all(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let mut file = create_file(path)?;
+    file.write_all(bytes)?;
+    file.sync_all()
+}
+
+/// Waits until the names of the files are on the disk.
+#[cfg(unix)]
+fn sync(folder: &Path) -> io::Result<()> {
+    match File::open(folder)?.sync_all() {
+        // Some network file systems do not support this for folders.
+        Err(error)
+            if matches!(error.kind(), io::ErrorKind::InvalidInput | io::ErrorKind::Unsupported) =>
+        {
+            Ok(())
+        }
+        synced => synced,
+    }
+}
+
+#[cfg(not(unix))]
+fn sync(_: &Path) -> io::Result<()> {
+    Ok(())
+}
+
+/// The most damaged files to keep. With one more, the node does not start.
+const MAX_DAMAGED: u32 = 9;
+
+/// Renames a damaged file, and returns its new path.
+pub(crate) fn set_aside(file: &Path) -> Result<PathBuf, StartError> {
+    let mut names = (1..=MAX_DAMAGED).map(|n| file.with_added_extension(format!("damaged-{n}")));
+    // The caller has a lock, so no other node creates this file in the meantime.
+    let free = names.find(|name| name.symlink_metadata().is_err());
+    let too_many = || StartError::StateDamaged { file: file.to_owned(), aside: MAX_DAMAGED };
+    let (aside, folder) = (free.ok_or_else(too_many)?, folder_of(file));
+    let renamed = fs::rename(file, &aside).and_then(|()| sync(folder));
+    renamed.map(|()| aside).map_err(|error| refused(folder, &error))
+}
+
+/// Refuses everything but regular files. Reading a named pipe would block until there is a writer.
+pub(crate) fn check_file(file: &Path) -> Result<(), StartError> {
+    if file.metadata().is_ok_and(|found| !found.is_file()) {
+        return Err(StartError::StateNoFile { file: file.to_owned() });
+    }
+    Ok(())
+}
+
+pub(crate) fn refused(folder: &Path, error: &io::Error) -> StartError {
+    let folder = folder.to_owned();
+    match error.kind() {
+        io::ErrorKind::WouldBlock => StartError::StateInUse { folder },
+        kind => StartError::State { folder, kind },
+    }
+}
+
+/// Locks a file. Fails with [`io::ErrorKind::WouldBlock`] if another node has locked it, in
+/// this process or another one.
+pub(crate) fn lock_file(path: &Path) -> io::Result<File> {
+    let mut options = OpenOptions::new();
+    options.write(true).create(true).truncate(false);
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+    let file = options.open(path)?;
+    file.try_lock()?;
+    Ok(file)
 }
 
 #[cfg(test)]

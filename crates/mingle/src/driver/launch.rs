@@ -19,6 +19,7 @@ use crate::joining::seeds::{LocalAddresses, Seeds};
 use crate::messaging::Messaging;
 use crate::packets::nonces::Nonces;
 use crate::packets::sealer::{Sealer, entropy};
+use crate::replication::Registry;
 use crate::shared::{Lifetime, Published, Shared, Traffic};
 use crate::streams::exchange::Detail;
 use crate::transport::Transport;
@@ -34,6 +35,7 @@ pub(crate) struct Launch {
     pub(crate) seeds: Vec<String>,
     pub(crate) retry_interval: Duration,
     pub(crate) record: Option<recorder::Plan>,
+    pub(crate) replicas: Registry,
     pub(crate) state: Option<state::Plan>,
     /// The addresses of members from before the restart.
     pub(crate) remembered: Vec<SocketAddr>,
@@ -46,6 +48,7 @@ impl Drop for OnEnd {
     fn drop(&mut self) {
         self.0.published.close();
         self.0.messaging.close();
+        drop(self.0.replicas.close());
         self.0.admission.joiners.close();
         self.0.lifetime.joined.settle(false);
         self.0.lifetime.stopped.settle(true);
@@ -72,6 +75,7 @@ pub(crate) fn launch<T: Transport>(transport: T, launch: Launch) -> Cluster {
         traffic,
         admission,
         messaging,
+        replicas: launch.replicas,
         lifetime,
         clock: clock.clone(),
     });
@@ -113,6 +117,9 @@ pub(crate) fn launch<T: Transport>(transport: T, launch: Launch) -> Cluster {
         user_state: Vec::new(),
         nonces: Nonces::default(),
     });
+    if shared.replicas.kept.lock().machine.replica().count() > 0 {
+        Registry::start_kept(&shared);
+    }
     tokio::spawn(driver.run(OnEnd(Arc::clone(&shared))));
     Cluster { commands: sender, shared }
 }

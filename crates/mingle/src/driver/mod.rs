@@ -17,6 +17,7 @@ use mingle_proto::{
     RequestError, RequestId, Room, SendFailure, Sought,
 };
 use mingle_serf::Serf;
+use mingle_wire::native::Replicated;
 use mingle_wire::{Checksum, Scratch, memberlist};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::task::{AbortHandle, JoinError, JoinSet};
@@ -32,6 +33,7 @@ use crate::history::queue::lock;
 use crate::joining::join;
 use crate::packets::buffers::{Inbox, Outbox};
 use crate::packets::nonces::Nonces;
+use crate::replication::Registry;
 use crate::shared::Shared;
 use crate::stats::{Stats, Tally};
 use crate::streams::exchange::{self, Detail, Dial, Finished, Held, Outcome};
@@ -154,6 +156,8 @@ impl<T: Transport> Driver<T> {
                 state_saver.update(&self.node);
             }
         }
+        // Replicas write to the state folder, so they end before it is unlocked.
+        self.shared.replicas.close().await;
         if let Some(state_saver) = self.state_saver.take() {
             state_saver.stop().await;
         }
@@ -242,10 +246,15 @@ impl<T: Transport> Driver<T> {
         self.shared.traffic.tallies.count(Tally::DatagramsIn);
         self.shared.traffic.tallies.add(Tally::DatagramBytesIn, length);
         let sealing = self.shared.traffic.sealer.current();
-        let Self { node, recorder, .. } = self;
+        let Self { node, recorder, shared, .. } = self;
         let refused = node.counters().refused_in_all();
         let opened = sealing.envelope.open_packet(datagram, scratch, |body| {
-            feed(node, recorder.as_mut(), now, Input::Packet { from, received: now, body });
+            match Replicated::decode(body).filter(|_| node.config().allows(from.ip())) {
+                Some(packet) => Registry::deliver(shared, packet),
+                None => {
+                    feed(node, recorder.as_mut(), now, Input::Packet { from, received: now, body });
+                }
+            }
         });
         match opened {
             Ok(opened) => {

@@ -248,7 +248,7 @@ impl<T> Queue<T> {
     }
 
     /// Adds an item, and returns the number of older ones dropped for it. One item always fits.
-    fn push(&self, item: T, bytes: usize) -> usize {
+    pub(crate) fn push(&self, item: T, bytes: usize) -> usize {
         let mut state = lock(&self.state);
         state.items.push_back((item, bytes));
         state.bytes += bytes;
@@ -303,7 +303,7 @@ impl<T> Queue<T> {
         (before - items.len(), std::mem::take(missed))
     }
 
-    fn close(&self) {
+    pub(crate) fn close(&self) {
         let mut state = lock(&self.state);
         state.is_closed = true;
         wake(state);

@@ -127,14 +127,14 @@ impl Cluster {
     ///
     /// Members pass long messages and those for many members on to each other. A member without a
     /// subscriber drops the message, and counts it as `published_unheard`. Messages that are published
-    /// one after another arrive in that order.
+    /// one after another arrive in that order. [`Publishing::keep`] also reaches members that come later.
     ///
     /// # Errors
     ///
     /// Fails only if the message was not sent to anybody. The receipt has the members that did not
     /// confirm it.
     pub fn publish<M: TypedMessage>(&self, to: impl Into<Target>, message: &M) -> Publishing {
-        Publishing(Asker::new(self, to.into(), M::NAME, Payload::of(M::CODEC, message)))
+        Publishing::new(Asker::new(self, to.into(), M::NAME, Payload::of(M::CODEC, message)))
     }
 
     /// Subscribes to published messages of this type.
@@ -248,7 +248,7 @@ impl RawMessages {
 
     /// Sends a message, like [`Cluster::publish`].
     pub fn publish(&self, to: impl Into<Target>, bytes: impl Into<Bytes>) -> Publishing {
-        Publishing(self.asker(to, bytes))
+        Publishing::new(self.asker(to, bytes))
     }
 
     /// Subscribes to messages, like [`Cluster::subscribe`].

@@ -46,7 +46,7 @@ struct End {
 }
 
 impl ByteStream {
-    pub(super) fn new(
+    pub(crate) fn new(
         records: Records,
         member: Arc<str>,
         shared: &Arc<Shared>,

@@ -60,6 +60,12 @@ pub enum NotSent {
         /// The greatest length, in bytes.
         limit: usize,
     },
+    /// The kept messages have reached their limit.
+    #[error("the message can't be kept: {0}; wait until others expire, or keep them for less time")]
+    Full(crate::replication::Full),
+    /// A message for any one member cannot be kept, because each late member would take it.
+    #[error("a message for any one member can't be kept; name the member, or leave out `keep`")]
+    KeptForOne,
     /// The name of the message is empty or too long.
     #[error("the name {name:?} must have 1 to 255 bytes")]
     Name {
@@ -105,6 +111,9 @@ pub enum Unclear {
     /// No answer came in time.
     #[error("no answer in time")]
     TimedOut,
+    /// The member has not confirmed a kept message, and may still pull it. Do not send it again.
+    #[error("it has not confirmed the message, which is kept for it")]
+    Kept,
     /// The connection broke before the answer came.
     #[error("the connection broke before the answer came")]
     Disconnected,

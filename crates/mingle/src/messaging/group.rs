@@ -148,10 +148,7 @@ impl<T: Default + Unpin> Stream for Group<T> {
 /// must get the same numbers, so it never changes: SplitMix64 of both CRC-32.
 fn weight(name: &str, key: u32) -> u64 {
     let name = crc32fast::hash(name.as_bytes());
-    let mut mixed = (u64::from(name) << 32 | u64::from(key)).wrapping_add(0x9e37_79b9_7f4a_7c15);
-    mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    mixed ^ (mixed >> 31)
+    mingle_reconcile::mix(u64::from(name) << 32 | u64::from(key))
 }
 
 #[cfg(test)]

@@ -10,6 +10,7 @@ mod error;
 mod frame_stream;
 mod group;
 mod incoming;
+mod kept;
 mod line;
 mod publish;
 mod records;
@@ -37,6 +38,7 @@ pub use topics::{Received, Subscriber};
 pub use user::{Broadcast, BroadcastReceipt, Message, PeerState, Pong, Recipient};
 
 pub(crate) use arrival::{Messaging, serve};
-pub(crate) use dialing::Dialer;
+pub(crate) use dialing::{Dialer, open as dial};
 pub(crate) use line::{Line, Lines};
+pub(crate) use publish::supports_messages;
 pub(crate) use topics::deliver_short;

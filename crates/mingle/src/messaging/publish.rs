@@ -43,7 +43,10 @@ impl Numbers {
 /// A message to several members, which is sent when you `await` it: [`Cluster::publish`].
 #[derive(Debug)]
 #[must_use = "a message is only sent when it is awaited"]
-pub struct Publishing(pub(super) Asker);
+pub struct Publishing {
+    asker: Asker,
+    keep: Option<Duration>,
+}
 
 /// Says which members have a published message.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -68,7 +71,7 @@ impl Receipt {
         self.missing.is_empty()
     }
 
-    fn note(&mut self, member: &str, result: Result<(), CallError>) {
+    pub(super) fn note(&mut self, member: &str, result: Result<(), CallError>) {
         match result {
             Ok(()) => self.reached.push(member.into()),
             Err(error) => self.missing.push(error),
@@ -86,9 +89,43 @@ impl fmt::Display for Receipt {
 }
 
 impl Publishing {
+    pub(super) const fn new(asker: Asker) -> Self {
+        Self { asker, keep: None }
+    }
+
+    /// Keeps the message for this time, for members that are cut off, join later or subscribe later.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// use std::time::Duration;
+    ///
+    /// use mingle::{Cluster, Item, Target};
+    ///
+    /// let a = Cluster::builder("a").bind("127.0.0.1:0").start().await?;
+    /// let hour = Duration::from_secs(3600);
+    /// let receipt = a.raw("news").publish(Target::others(), "hello").keep(hour).await?;
+    /// assert!(receipt.reached.is_empty());
+    ///
+    /// let b = Cluster::builder("b").bind("127.0.0.1:0").seeds([a.local_addr()]).start().await?;
+    /// let Some(Item::Item(news)) = b.raw("news").subscribe().next().await else { panic!() };
+    /// assert_eq!(news.message.0, "hello");
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// All members store kept messages, up to 64 MiB together, and those in the target deliver them.
+    /// Each arrives once for each run of a program, or once in all with a state folder. Kept messages
+    /// with one name from one publisher arrive in order, but independently of those that are not kept.
+    /// An [`Item::Gap`](crate::Item::Gap) stands for those that expired before they were read.
+    pub const fn keep(mut self, time: Duration) -> Self {
+        self.keep = Some(time);
+        self
+    }
+
     /// Sets how long it may take until all members have the message; 10 seconds by default.
     pub fn within(mut self, time: Duration) -> Self {
-        self.0.within = time;
+        self.asker.within = time;
         self
     }
 }
@@ -98,7 +135,10 @@ impl IntoFuture for Publishing {
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 
     fn into_future(self) -> Self::IntoFuture {
-        Box::pin(publish(self.0))
+        match self.keep {
+            Some(time) => Box::pin(super::kept::publish(self.asker, time)),
+            None => Box::pin(publish(self.asker)),
+        }
     }
 }
 
@@ -107,25 +147,14 @@ impl IntoFuture for Publishing {
 pub(crate) async fn publish(asker: Asker) -> Result<Receipt, CallError> {
     let payload = asker.payload.clone();
     let payload = payload.map_err(|why| CallError::NotSent { member: None, why })?;
-    let (cluster, target) = (&asker.cluster, &asker.target);
+    let target = &asker.target;
     let mut receipt = Receipt::default();
     if target.is_one() {
         let (member, _) = asker.ask_one(Purpose::Message).await?;
         receipt.reached.push(member.name().into());
         return Ok(receipt);
     }
-    let members = cluster.select(target);
-    for name in target.names_without(&members) {
-        let why = NotSent::no_member(&(&*name).into());
-        receipt.missing.push(CallError::not_sent(&name, why));
-    }
-    let (local, others): (Vec<_>, Vec<_>) =
-        members.into_iter().partition(|member| member.name() == cluster.name());
-    let (others, unsupported): (Vec<_>, Vec<_>) =
-        others.into_iter().partition(|member| supports_messages(member));
-    for member in unsupported {
-        receipt.missing.push(CallError::not_sent(member.name(), NotSent::Unsupported));
-    }
+    let (local, others) = recipients(&asker, &mut receipt);
     for member in local {
         deliver_here(&asker, payload.clone()).await;
         receipt.reached.push(member.name().into());
@@ -140,6 +169,28 @@ pub(crate) async fn publish(asker: Asker) -> Result<Receipt, CallError> {
         spread(&asker, &others, payload, &mut receipt).await?;
     }
     Ok(receipt)
+}
+
+/// Returns this node if it is in the target, and the other members that can receive the message.
+/// Adds the rest to the receipt as missing.
+pub(super) fn recipients(
+    asker: &Asker,
+    receipt: &mut Receipt,
+) -> (Vec<Arc<Member>>, Vec<Arc<Member>>) {
+    let (cluster, target) = (&asker.cluster, &asker.target);
+    let members = cluster.select(target);
+    for name in target.names_without(&members) {
+        let why = NotSent::no_member(&(&*name).into());
+        receipt.missing.push(CallError::not_sent(&name, why));
+    }
+    let (local, others): (Vec<_>, Vec<_>) =
+        members.into_iter().partition(|member| member.name() == cluster.name());
+    let (others, unsupported): (Vec<_>, Vec<_>) =
+        others.into_iter().partition(|member| supports_messages(member));
+    for member in unsupported {
+        receipt.missing.push(CallError::not_sent(member.name(), NotSent::Unsupported));
+    }
+    (local, others)
 }
 
 pub(super) async fn deliver_here(asker: &Asker, payload: Payload) {
@@ -216,7 +267,7 @@ async fn spread(
     Ok(())
 }
 
-fn supports_messages(member: &Member) -> bool {
+pub(crate) fn supports_messages(member: &Member) -> bool {
     member.versions().dialect() >= Some(1)
 }
 

@@ -25,7 +25,7 @@ pub struct Selection {
     name: Option<Regex>,
     tags: Vec<(String, Regex)>,
     /// The conditions as they were given.
-    given: Vec<(String, String)>,
+    pub(super) given: Vec<(String, String)>,
 }
 
 /// The reason why a condition of a [`Selection`] is refused.

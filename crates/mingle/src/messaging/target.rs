@@ -2,6 +2,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
+
 use crate::{Member, Selection};
 
 /// Selects live members.
@@ -132,6 +134,29 @@ impl Target {
         }
         let tags = member.tags();
         self.tags.iter().all(|(tag, value)| tags.get(&**tag).is_some_and(|own| **own == **value))
+    }
+}
+
+/// A target as it travels with a kept message.
+#[derive(Serialize, Deserialize)]
+pub(super) struct EncodedTarget {
+    names: Option<BTreeSet<Arc<str>>>,
+    tags: BTreeMap<Arc<str>, Arc<str>>,
+    except: BTreeSet<Arc<str>>,
+    selection: Option<Vec<(String, String)>>,
+    others: bool,
+}
+
+impl Target {
+    pub(super) fn encode(&self) -> EncodedTarget {
+        let Self { names, tags, except, selection, others, one: _ } = self.clone();
+        EncodedTarget { names, tags, except, selection: selection.map(|it| it.given), others }
+    }
+
+    pub(super) fn decode(encoded: EncodedTarget) -> Option<Self> {
+        let EncodedTarget { names, tags, except, selection, others } = encoded;
+        let selection = selection.map(Selection::new).transpose().ok()?;
+        Some(Self { names, tags, except, selection, others, one: false })
     }
 }
 

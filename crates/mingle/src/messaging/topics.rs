@@ -18,6 +18,7 @@ use tracing::debug;
 use super::arrival::Reply;
 use super::codec::{Content, Payload};
 use crate::history::queue::{Item, Queued, Subscription, Topic, lock};
+use crate::replication::Reader;
 use crate::shared::Shared;
 use crate::stats::Tally;
 
@@ -196,11 +197,14 @@ impl fmt::Debug for Channel {
 /// Each subscription gets all messages. When 1024 messages or 16 MiB are waiting, publishers wait for
 /// the subscriber, but not longer than two seconds after its last read. Then its oldest messages are
 /// dropped, and it gets an [`Item::Gap`]. It is also a [`Stream`].
+///
+/// It begins with the [kept](crate::Publishing::keep) messages that no subscription has received.
 #[derive(Debug)]
 pub struct Subscriber<M> {
     shared: Arc<Shared>,
     name: Arc<str>,
     messages: Subscription<Published>,
+    kept: Reader,
     kind: PhantomData<fn() -> M>,
 }
 
@@ -226,7 +230,8 @@ impl<M> Deref for Received<M> {
 impl<M: Content> Subscriber<M> {
     pub(crate) fn new(shared: &Arc<Shared>, name: &str) -> Self {
         let messages = shared.messaging.topics.subscribe(name);
-        Self { shared: Arc::clone(shared), name: name.into(), messages, kind: PhantomData }
+        let kept = Reader::new(&shared.replicas.kept, name);
+        Self { shared: Arc::clone(shared), name: name.into(), messages, kept, kind: PhantomData }
     }
 
     /// Waits for the next message. Returns `None` when the node has stopped.
@@ -236,9 +241,26 @@ impl<M: Content> Subscriber<M> {
         std::future::poll_fn(|context| self.poll(context)).await
     }
 
+    fn poll_encoded(&mut self, context: &mut Context<'_>) -> Poll<Option<Item<Published>>> {
+        // Kept messages can wait, but the queue of the others may overflow.
+        let live = Pin::new(&mut self.messages).poll_next(context);
+        while live.is_pending()
+            && let Some(next) = ready!(self.kept.poll(context))
+        {
+            let next = match next {
+                Item::Item(item) => super::kept::open(&self.shared, &item).map(Item::Item),
+                Item::Gap { missed } => Some(Item::Gap { missed }),
+            };
+            if next.is_some() {
+                return Poll::Ready(next);
+            }
+        }
+        live
+    }
+
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<Option<Item<Received<M>>>> {
         loop {
-            let item = ready!(Pin::new(&mut self.messages).poll_next(context));
+            let item = ready!(self.poll_encoded(context));
             let Published { from, payload } = match item {
                 Some(Item::Item(message)) => message,
                 Some(Item::Gap { missed }) => return Poll::Ready(Some(Item::Gap { missed })),

@@ -60,19 +60,30 @@ impl PacketSender {
     pub(crate) fn send(
         &self,
         shared: &Shared,
-        (to, checksum): (SocketAddr, Checksum),
+        to: (SocketAddr, Checksum),
         payload: &[u8],
     ) -> Result<(), SendError> {
-        let transport = self.transport.upgrade().ok_or(SendError::Stopped)?;
-        let sealing = shared.traffic.sealer.current();
-        let limit = self.packet_size.saturating_sub(sealing.envelope.overhead() + 1);
+        let overhead = shared.traffic.sealer.current().envelope.overhead();
+        let limit = self.packet_size.saturating_sub(overhead + 1);
         if payload.len() > limit {
             let (length, remedy) = (payload.len(), "send it on a stream");
             return Err(RequestError::TooLong { length, limit, remedy }.into());
         }
+        self.send_body(shared, to, |body| Message::User(payload).encode(body))
+    }
+
+    /// Sends the packet that `write` encodes.
+    pub(crate) fn send_body(
+        &self,
+        shared: &Shared,
+        (to, checksum): (SocketAddr, Checksum),
+        write: impl FnOnce(&mut Vec<u8>),
+    ) -> Result<(), SendError> {
+        let transport = self.transport.upgrade().ok_or(SendError::Stopped)?;
+        let sealing = shared.traffic.sealer.current();
         Outbox::with(|outbox| {
             outbox.body.clear();
-            Message::User(payload).encode(&mut outbox.body);
+            write(&mut outbox.body);
             let packet = outbox.seal(&sealing.envelope, checksum, sealing.nonce(draw_nonce));
             // `sent` counts a failure, and a lost packet is no error.
             let _ = shared.traffic.tallies.sent(transport.try_send(packet, to), packet.len(), to);

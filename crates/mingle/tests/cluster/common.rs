@@ -123,3 +123,8 @@ pub(crate) async fn stop_all(nodes: &[Cluster]) {
         node.stop().await;
     }
 }
+
+/// Waits for a future. Fails after a minute.
+pub(crate) async fn soon<T>(future: impl Future<Output = T>) -> T {
+    tokio::time::timeout(Duration::from_secs(60), future).await.expect("not within a minute")
+}

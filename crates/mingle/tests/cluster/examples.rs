@@ -12,8 +12,8 @@ fn path(name: &str) -> PathBuf {
     let path = target.join("examples").join(format!("{name}{}", std::env::consts::EXE_SUFFIX));
     if !path.exists() {
         let mut cargo = Command::new(env!("CARGO"));
-        cargo.args(["build", "--quiet", "--package", "mingle", "--example", name]);
-        cargo.args(cfg!(feature = "websocket").then_some("--features=websocket"));
+        cargo.args(["build", "--quiet", "--workspace", "--example", name]);
+        cargo.args(cfg!(feature = "websocket").then_some("--features=mingle/websocket"));
         assert!(cargo.status().unwrap().success(), "the example {name} does not build");
     }
     path
@@ -127,4 +127,19 @@ fn events_prints_until_it_is_stopped() {
 fn own_server_joins_at_a_route_of_another_program() {
     let text = output("own_server");
     assert!(text.contains("\na at http://127.0.0.1:"), "{text}");
+}
+
+#[test]
+fn late_receives_only_what_was_kept() {
+    let text = output("late");
+    assert!(
+        text.ends_with("office wrote: apples cost 30\na peer wrote: pears cost 40\n"),
+        "{text}"
+    );
+}
+
+#[test]
+fn config_everywhere_follows_a_store() {
+    let expected = "confirmed by [\"admin\", \"web\"]\nweb ends with {\"web/banner\": b\"sale\"}\n";
+    assert_eq!(output("config-everywhere"), expected);
 }

@@ -5,17 +5,18 @@
 mod compare;
 mod lifeguard;
 mod loss;
-mod messages;
 mod plan;
 mod plane;
 mod presets;
 mod publish;
 mod rapid;
 mod replay;
+mod rumors;
 mod run;
 mod scale;
 mod script;
 mod swarm;
+mod sweep;
 mod swim;
 mod systems;
 
@@ -62,7 +63,20 @@ enum Command {
     Plan(plan::Options),
     Replay(replay::Options),
     Swarm(swarm::Options),
-    Messages(messages::Options),
+    /// Run many random worlds with typed messages, and stop at the first in which something goes wrong.
+    ///
+    /// In each world, some hosts request from each other and publish messages, while streams break,
+    /// processes crash and subscribers stall. For a world that fails, the command prints everything that
+    /// happened in it.
+    #[command(after_help = "Example: mingle-sim messages --seeds 10000 --from 1")]
+    Messages(sweep::Options),
+    /// Run many random worlds with stores and kept messages, and stop at the first that fails.
+    ///
+    /// In each world, some hosts write, remove and publish, while the network splits, processes crash,
+    /// disks fail and clocks jump. No removed key may return, and no message may arrive twice.
+    #[command(after_help = "Example: mingle-sim replicas --seeds 1000000")]
+    Replicas(sweep::Options),
+    Rumors(rumors::Options),
     Publish(publish::Options),
     Script(script::Options),
     Lifeguard(lifeguard::Options),
@@ -183,7 +197,9 @@ pub(crate) fn run() -> ExitCode {
         Command::Presets(options) => presets::run(&options),
         Command::Lifeguard(options) => lifeguard::run(&options),
         Command::Loss(options) => loss::run(&options),
-        Command::Messages(options) => messages::run(&options),
+        Command::Messages(options) => sweep::run(&sweep::MESSAGES, &options),
+        Command::Replicas(options) => sweep::run(&sweep::REPLICAS, &options),
+        Command::Rumors(options) => rumors::run(&options),
         Command::Plan(options) => plan::run(&options),
         Command::Plane(options) => plane::run(&options),
         Command::Publish(options) => publish::run(&options),

@@ -5,7 +5,6 @@ use std::time::Duration;
 use mingle_messaging::{Attempt, Seen};
 use mingle_proto::Instant;
 
-use super::Ran;
 use super::faults::Deed;
 use super::ledger::{CallId, Ledger};
 use super::plan::Plan;
@@ -15,6 +14,7 @@ use super::sessions::Session;
 use super::streams::{End, StreamId, Streams};
 use super::subscribers::{Arrival, Subscriber};
 use crate::rng::Rng;
+use crate::swarm::Summary;
 
 pub(super) type HostId = usize;
 
@@ -150,10 +150,11 @@ impl World {
         }
     }
 
-    pub(super) fn result(self, seed: u64) -> Ran {
+    pub(super) fn result(self) -> Summary {
         let simulated = self.now.since(Instant::ORIGIN);
         let (calls, publications) = (self.ledger.calls.len(), self.ledger.publications.len());
-        Ran { seed, simulated, calls, publications, trouble: self.ledger.trouble }
+        let counts = [("calls", calls), ("publications", publications)];
+        Summary { simulated, counts, trouble: self.ledger.trouble }
     }
 
     pub(super) fn schedule(&mut self, after: Duration, event: Event) {

@@ -29,6 +29,35 @@ pub struct Trouble {
     pub what: String,
 }
 
+/// A finished world without the membership protocol.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Summary {
+    /// The time that passed in the world.
+    pub simulated: std::time::Duration,
+    /// The two main things that happened in it, each with its number.
+    pub counts: [(&'static str, usize); 2],
+    /// The first broken promise.
+    pub trouble: Option<Trouble>,
+}
+
+/// Runs such worlds on several threads until one fails or `stop` is set. Calls `report` after each.
+/// Returns the number of worlds, and the lowest seed that failed.
+pub fn sweep_small(
+    run: fn(u64) -> Summary,
+    seeds: Range<u64>,
+    threads: usize,
+    stop: &AtomicBool,
+    report: impl FnMut(&Summary),
+) -> (u64, Option<(u64, Trouble)>) {
+    let run = |seed| {
+        let summary = run(seed);
+        let trouble = summary.trouble.clone();
+        (summary, trouble)
+    };
+    until_failure(seeds, threads, stop, run, report)
+}
+
 impl Trouble {
     /// Returns the first failure of a run, if there is one.
     #[must_use]
@@ -85,7 +114,7 @@ pub fn sweep(
 
 /// Runs something for each seed on several threads, until a run returns a failure or `stop` is set.
 /// Returns the number of runs, and the failure of the lowest seed.
-pub(crate) fn until_failure<R: Send, F: Send>(
+fn until_failure<R: Send, F: Send>(
     seeds: Range<u64>,
     threads: usize,
     stop: &AtomicBool,

@@ -4,6 +4,7 @@
 
 mod messages;
 mod replay;
+mod replicas;
 mod scenarios;
 mod scripts;
 mod swarm;

@@ -4,7 +4,8 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use mingle_sim::Latency;
-use mingle_sim::messaging::{Publishing, run, spread, story, sweep};
+use mingle_sim::messaging::{Publishing, run, spread, story};
+use mingle_sim::swarm::sweep_small;
 
 use crate::is_full;
 
@@ -12,10 +13,11 @@ use crate::is_full;
 fn random_worlds_with_messages_keep_their_promises() {
     let count = if is_full() { 2000 } else { 300 };
     let (mut calls, mut publications) = (0, 0);
-    let (ran, failed) = sweep(1..count + 1, mingle_sim::cores(), &AtomicBool::new(false), |ran| {
-        calls += ran.calls;
-        publications += ran.publications;
-    });
+    let (ran, failed) =
+        sweep_small(run, 1..count + 1, mingle_sim::cores(), &AtomicBool::new(false), |ran| {
+            calls += ran.counts[0].1;
+            publications += ran.counts[1].1;
+        });
     if let Some((seed, trouble)) = failed {
         panic!("{}\nseed {seed}: {trouble:?}", story(seed).join("\n"));
     }

@@ -1,12 +1,12 @@
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, Read, Write};
+use std::fs::{self, File};
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use tracing::warn;
 
 use super::saved::{Saved, Unreadable, VERSION};
 use crate::StartError;
-use crate::disk::files::{create_file, create_folder, stem};
+use crate::disk::files::{check_file, create_folder, lock_file, refused, replace, set_aside, stem};
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.
 const TARGET: &str = "mingle::state::folder";
@@ -24,8 +24,6 @@ const SUFFIX: &str = ".state";
 const DRAFT: &str = "draft.tmp";
 /// The file whose lock protects the folder.
 const LOCK: &str = "mingle.lock";
-/// The most damaged files to keep. With one more, the node does not start.
-const MAX_DAMAGED: u32 = 9;
 /// The most bytes to read from a file, far more than is ever written.
 const MAX_BYTES: u64 = 64 << 20;
 
@@ -42,7 +40,10 @@ impl Folder {
         let refused = |error: io::Error| refused(path, &error);
         create_folder(path).map_err(refused)?;
         check_file(&path.join(LOCK))?;
-        let folder = Self { lock: Some(lock(path).map_err(refused)?), path: path.to_owned() };
+        let folder = Self {
+            lock: Some(lock_file(&path.join(LOCK)).map_err(refused)?),
+            path: path.to_owned(),
+        };
         let mut found: Option<Saved> = None;
         for file in folder.files().map_err(refused)? {
             check_file(&file)?;
@@ -87,51 +88,24 @@ impl Folder {
                 Err(StartError::StateVersion { file: file.to_owned(), version, known: VERSION })
             }
             Err(Unreadable::Damaged) => {
-                self.set_aside(file)?;
+                let kept_as = set_aside(file)?;
+                warn!(
+                    target: TARGET,
+                    ?file,
+                    ?kept_as,
+                    "the state file is damaged; the node starts without its last incarnation and \
+                     the members it knew"
+                );
                 Ok(None)
             }
         }
-    }
-
-    fn set_aside(&self, file: &Path) -> Result<(), StartError> {
-        let refused = |error: io::Error| refused(&self.path, &error);
-        for number in 1..=MAX_DAMAGED {
-            let mut aside = file.as_os_str().to_owned();
-            aside.push(format!(".damaged-{number}"));
-            let aside = PathBuf::from(aside);
-            // The folder is locked, so no other node creates this file in the meantime.
-            if aside.symlink_metadata().is_ok() {
-                continue;
-            }
-            fs::rename(file, &aside).and_then(|()| self.sync()).map_err(refused)?;
-            warn!(
-                target: TARGET,
-                ?file,
-                kept_as = ?aside,
-                "the state file is damaged; the node starts without its last incarnation and \
-                 the members it knew"
-            );
-            return Ok(());
-        }
-        Err(StartError::StateDamaged { file: file.to_owned(), aside: MAX_DAMAGED })
     }
 
     /// Replaces the state file, and returns the size of the new one. After a crash at any moment,
     /// the old or the new file is there and complete.
     pub(crate) fn write(&self, saved: &Saved) -> io::Result<u64> {
         let bytes = saved.encode();
-        let draft = self.path.join(DRAFT);
-        match fs::remove_file(&draft) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            Ok(()) | Err(_) => {}
-        }
-        let written = write_all(&draft, &bytes)
-            .and_then(|()| fs::rename(&draft, self.file(&saved.name)))
-            .and_then(|()| self.sync());
-        if written.is_err() {
-            // Free the space, because the disk may be full.
-            let _ = fs::remove_file(&draft);
-        }
+        let written = replace(&self.file(&saved.name), &self.path.join(DRAFT), &bytes);
         written.map(|()| u64::try_from(bytes.len()).unwrap_or(u64::MAX))
     }
 
@@ -139,39 +113,9 @@ impl Folder {
     pub(super) fn relock(&mut self) -> io::Result<()> {
         // Unlock it first, because the old lock would exclude the new one.
         self.lock = None;
-        self.lock = Some(lock(&self.path)?);
+        self.lock = Some(lock_file(&self.path.join(LOCK))?);
         Ok(())
     }
-
-    /// Waits until the names of the files are on the disk.
-    #[cfg(unix)]
-    fn sync(&self) -> io::Result<()> {
-        match File::open(&self.path)?.sync_all() {
-            // Some network file systems do not support this for folders.
-            Err(error)
-                if matches!(
-                    error.kind(),
-                    io::ErrorKind::InvalidInput | io::ErrorKind::Unsupported
-                ) =>
-            {
-                Ok(())
-            }
-            synced => synced,
-        }
-    }
-
-    #[cfg(not(unix))]
-    fn sync(&self) -> io::Result<()> {
-        Ok(())
-    }
-}
-
-/// Refuses everything but regular files. Reading a named pipe would block until there is a writer.
-fn check_file(file: &Path) -> Result<(), StartError> {
-    if file.metadata().is_ok_and(|found| !found.is_file()) {
-        return Err(StartError::StateNoFile { file: file.to_owned() });
-    }
-    Ok(())
 }
 
 /// Checks that the state belongs to this node and cluster.
@@ -193,34 +137,8 @@ fn check(file: &Path, saved: &Saved, name: &str, label: &str) -> Result<(), Star
     Ok(())
 }
 
-pub(super) fn refused(folder: &Path, error: &io::Error) -> StartError {
-    let folder = folder.to_owned();
-    match error.kind() {
-        io::ErrorKind::WouldBlock => StartError::StateInUse { folder },
-        kind => StartError::State { folder, kind },
-    }
-}
-
-/// Locks the folder. Fails with [`io::ErrorKind::WouldBlock`] if another node has locked it, in
-/// this process or another one.
-fn lock(folder: &Path) -> io::Result<File> {
-    let mut options = OpenOptions::new();
-    options.write(true).create(true).truncate(false);
-    #[cfg(unix)]
-    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-    let file = options.open(folder.join(LOCK))?;
-    file.try_lock()?;
-    Ok(file)
-}
-
 fn read(file: &Path) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     File::open(file)?.take(MAX_BYTES).read_to_end(&mut bytes)?;
     Ok(bytes)
-}
-
-fn write_all(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let mut file = create_file(path)?;
-    file.write_all(bytes)?;
-    file.sync_all()
 }

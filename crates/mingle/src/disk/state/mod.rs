@@ -76,7 +76,7 @@ impl Opened {
                 );
                 StateFile::left_over(path, error.kind())
             }
-            Err(error) => return Err(folder::refused(folder.path(), &error)),
+            Err(error) => return Err(super::files::refused(folder.path(), &error)),
         };
         debug!(
             target: TARGET,

@@ -1,22 +1,31 @@
+//! Runs many small worlds, and stops at the first that fails.
+
+use std::collections::BTreeMap;
 use std::num::NonZero;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use clap::value_parser;
 use indicatif::{ProgressBar, ProgressStyle};
-use mingle_sim::messaging::{self, Ran};
-use mingle_sim::swarm::Trouble;
+use mingle_sim::swarm::{Summary, Trouble, sweep_small};
+use mingle_sim::{messaging, replication};
 use serde_json::json;
 
 use super::{BETWEEN_LINES, Failure, stop_on_interrupt};
 
-/// Run many random worlds with typed messages, and stop at the first in which something goes wrong.
-///
-/// In each world, some hosts request from each other and publish messages, while streams break,
-/// processes crash and subscribers stall. For a world that fails, the command prints everything that
-/// happened in it.
+/// A kind of small world.
+pub(super) struct Worlds {
+    command: &'static str,
+    run: fn(u64) -> Summary,
+    story: fn(u64) -> Vec<String>,
+}
+
+pub(super) const MESSAGES: Worlds =
+    Worlds { command: "messages", run: messaging::run, story: messaging::story };
+pub(super) const REPLICAS: Worlds =
+    Worlds { command: "replicas", run: replication::run, story: replication::story };
+
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Example: mingle-sim messages --seeds 10000 --from 1")]
 pub(super) struct Options {
     /// Number of seeds to run.
     #[arg(long, value_name = "N", default_value_t = 10_000, value_parser = value_parser!(u64).range(1..))]
@@ -38,12 +47,11 @@ pub(super) struct Options {
 /// The sums of all worlds.
 #[derive(Default)]
 struct Total {
-    calls: usize,
-    publications: usize,
+    counts: BTreeMap<&'static str, usize>,
     simulated: f64,
 }
 
-pub(super) fn run(options: &Options) -> Result<(), Failure> {
+pub(super) fn run(kind: &Worlds, options: &Options) -> Result<(), Failure> {
     let stop = stop_on_interrupt()?;
     let threads = options.threads.map_or_else(mingle_sim::cores, NonZero::get);
     let end = options.from.checked_add(options.seeds).ok_or_else(|| {
@@ -51,16 +59,17 @@ pub(super) fn run(options: &Options) -> Result<(), Failure> {
     })?;
     if options.story {
         let seeds = (options.from..end).take_while(|_| !stop.load(Ordering::Relaxed));
-        seeds.flat_map(messaging::story).for_each(|line| println!("{line}"));
+        seeds.flat_map(kind.story).for_each(|line| println!("{line}"));
     }
     let bar = ProgressBar::new(options.seeds);
     let style = "{bar:30} {pos}/{len} seeds, {per_sec}, {eta} left";
     bar.set_style(ProgressStyle::with_template(style).expect("the template is sound"));
     let (began, mut last_line, mut total) = (Instant::now(), Instant::now(), Total::default());
-    let note = |ran: &Ran| {
+    let note = |ran: &Summary| {
         bar.inc(1);
-        total.calls += ran.calls;
-        total.publications += ran.publications;
+        for (name, count) in ran.counts {
+            *total.counts.entry(name).or_default() += count;
+        }
         total.simulated += ran.simulated.as_secs_f64();
         if bar.is_hidden() && last_line.elapsed() > BETWEEN_LINES {
             last_line = Instant::now();
@@ -72,12 +81,12 @@ pub(super) fn run(options: &Options) -> Result<(), Failure> {
             );
         }
     };
-    let (worlds, failed) = messaging::sweep(options.from..end, threads, &stop, note);
+    let (worlds, failed) = sweep_small(kind.run, options.from..end, threads, &stop, note);
     bar.finish_and_clear();
     let seconds = began.elapsed().as_secs_f64();
     match failed {
         Some((seed, trouble)) => {
-            report_failure(options, seed, &trouble, seconds);
+            report_failure(kind, options, seed, &trouble, seconds);
             Err(Failure::Unmet)
         }
         None => {
@@ -88,24 +97,26 @@ pub(super) fn run(options: &Options) -> Result<(), Failure> {
 }
 
 fn report_success(options: &Options, worlds: u64, total: &Total, seconds: f64) {
-    let Total { calls, publications, simulated } = total;
+    let Total { counts, simulated } = total;
     if options.json {
-        let line = json!({
+        let mut line = json!({
             "failed_seed": null, "seeds_run": worlds, "seconds": seconds,
-            "simulated_seconds": simulated, "calls": calls, "publications": publications,
+            "simulated_seconds": simulated,
         });
+        counts.iter().for_each(|(name, &count)| line[name] = count.into());
         println!("{line}");
     } else {
+        let counts: String = counts.iter().map(|(name, n)| format!(", {n} {name}")).collect();
         println!(
-            "{worlds} worlds, {simulated:.0} simulated seconds, {calls} calls, {publications} \
-             publications: no problems found ({seconds:.1} s)"
+            "{worlds} worlds, {simulated:.0} simulated seconds{counts}: no problems found \
+             ({seconds:.1} s)"
         );
     }
 }
 
-fn report_failure(options: &Options, seed: u64, trouble: &Trouble, seconds: f64) {
+fn report_failure(kind: &Worlds, options: &Options, seed: u64, trouble: &Trouble, seconds: f64) {
     let Trouble { checker, what } = trouble;
-    let replay = format!("mingle-sim messages --seeds 1 --from {seed}");
+    let replay = format!("mingle-sim {} --seeds 1 --from {seed}", kind.command);
     if options.json {
         let line = json!({
             "failed_seed": seed, "seeds_run": seed - options.from + 1, "checker": checker,
@@ -115,7 +126,7 @@ fn report_failure(options: &Options, seed: u64, trouble: &Trouble, seconds: f64)
         return;
     }
     if !options.story {
-        messaging::story(seed).into_iter().for_each(|line| println!("{line}"));
+        (kind.story)(seed).into_iter().for_each(|line| println!("{line}"));
     }
     println!("seed {seed} failed ({checker}): {what}");
     println!("to repeat it: {replay}");

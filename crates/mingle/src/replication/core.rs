@@ -1,0 +1,273 @@
+//! The state machine of one replica, shared by its handles and its task.
+
+use std::io;
+use std::net::SocketAddr;
+use std::ops::{Deref, DerefMut};
+use std::path::{Path, PathBuf};
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::task::{Context, Poll, ready};
+use std::time::{Duration, SystemTime};
+
+use mingle_reconcile::{Change, Id, Now, Replica};
+use mingle_rumor::{Cursor, Machine};
+use tokio::sync::Notify;
+use tokio::sync::futures::OwnedNotified;
+use tokio::time::timeout;
+
+use super::{HoldError, file};
+use crate::clock::Clock;
+use crate::flag::Flag;
+use crate::history::queue::{Queue, lock};
+use crate::packets::sealer::entropy;
+use crate::{Item, StartError};
+
+#[derive(Debug)]
+pub(crate) struct Core {
+    pub(crate) name: String,
+    pub(super) file: Option<PathBuf>,
+    /// The new path of a file that was found damaged.
+    pub(super) damaged: Option<PathBuf>,
+    pub(super) clock: Clock,
+    /// Set when the task has ended.
+    pub(super) stopped: Flag,
+    /// Notified after each change that a waiting task may need to see.
+    pub(super) changed: Arc<Notify>,
+    state: Mutex<State>,
+}
+
+/// The settings of a [`Core`].
+pub(crate) struct Settings<'a> {
+    /// The kind and the name of the replica.
+    pub(crate) name: &'a str,
+    /// The name of this node.
+    pub(crate) node: &'a str,
+    /// The limit of the replica, in bytes.
+    pub(crate) limit: usize,
+    /// The longest packet in bytes, without its envelope.
+    pub(crate) room: usize,
+    pub(crate) folder: Option<&'a Path>,
+}
+
+#[derive(Debug)]
+pub(crate) struct State {
+    pub(crate) machine: Machine,
+    pub(crate) is_closed: bool,
+    /// The number of packets and streams refused because of their key, label or name.
+    pub(crate) refused: u64,
+    /// The number of own writes that lost to concurrent ones.
+    pub(super) lost: u64,
+    /// The error of the last write to the file.
+    pub(super) disk_error: Option<io::ErrorKind>,
+    /// The subscribers to changes, each with its prefix.
+    pub(super) watchers: Vec<(String, Weak<Queue<Change>>)>,
+}
+
+/// The first pause before confirmations are requested again. It doubles up to [`LONGEST_RETRY`].
+const FIRST_RETRY: Duration = Duration::from_millis(25);
+const LONGEST_RETRY: Duration = Duration::from_millis(400);
+/// The most peers to ask at once, so that their answers fit into the receive buffer.
+const MAX_ASKED: usize = 512;
+
+impl Core {
+    /// Creates the machine, and reads its file.
+    pub(crate) fn open(settings: &Settings<'_>) -> Result<Self, StartError> {
+        let &Settings { name, node, limit, room, folder } = settings;
+        let (clock, random) = (Clock::start(), || entropy().map(u64::from_le_bytes));
+        let replica = Replica::new(node, random()?, limit, now(&clock));
+        let room = room.saturating_sub(mingle_wire::native::Replicated::overhead(name, node));
+        let mut machine = Machine::new(replica, random()?, room);
+        let file = folder.map(|folder| folder.join(format!("{name}.replica")));
+        let damaged = file.as_ref().map_or(Ok(None), |file| file::load(file, &mut machine))?;
+        let state = Mutex::new(State {
+            machine,
+            is_closed: false,
+            refused: 0,
+            lost: 0,
+            disk_error: None,
+            watchers: Vec::new(),
+        });
+        let (name, stopped, changed) = (name.to_owned(), Flag::new(), Arc::default());
+        Ok(Self { name, file, damaged, clock, stopped, changed, state })
+    }
+
+    /// Locks the state, and sets its time.
+    pub(crate) fn lock(&self) -> Guard<'_> {
+        let mut state = lock(&self.state);
+        let before = Some(state.progress());
+        state.machine.replica_mut().advance(now(&self.clock));
+        Guard { core: self, state, before }
+    }
+
+    /// Locks the state for an input, after which all waiting tasks look at it again.
+    pub(crate) fn input(&self) -> Guard<'_> {
+        let mut state = self.lock();
+        state.before = None;
+        state
+    }
+
+    /// Waits until `check` returns a value. Returns `None` if the replica is closed first.
+    pub(super) async fn until<T>(
+        &self,
+        mut check: impl FnMut(&mut State) -> Option<T>,
+    ) -> Option<T> {
+        loop {
+            let changed = self.changed.notified();
+            if let Some(found) = self.lock_open().map(|mut state| check(&mut state))? {
+                return Some(found);
+            }
+            changed.await;
+        }
+    }
+
+    /// Waits until the replica is closed.
+    pub(crate) async fn closed(&self) {
+        self.until(|_| None::<()>).await;
+    }
+
+    /// Locks the state, unless the replica is closed.
+    pub(crate) fn lock_open(&self) -> Option<Guard<'_>> {
+        Some(self.lock()).filter(|state| !state.is_closed)
+    }
+
+    /// Waits until a write is on this node's disk, if there is a file.
+    pub(crate) async fn stored(&self, id: Id) -> Result<(), HoldError> {
+        let check = |state: &mut State| {
+            if state.machine.is_stored(id) {
+                return Some(Ok(()));
+            }
+            Some(Err(HoldError::Disk { kind: state.disk_error?, file: self.file.clone()? }))
+        };
+        self.until(check).await.unwrap_or(Err(HoldError::Stopped))
+    }
+
+    /// Requests confirmations of a write until `missing` returns `None`, or the replica is closed.
+    /// `missing` receives the sorted holders, and returns the peers to ask.
+    pub(crate) async fn confirm(
+        &self,
+        id: Id,
+        missing: impl Fn(&Machine, &[SocketAddr]) -> Option<Vec<SocketAddr>>,
+    ) {
+        let missing = |machine: &Machine| missing(machine, &Vec::from_iter(machine.holders(id)));
+        let mut pause = FIRST_RETRY;
+        for round in 0.. {
+            {
+                let machine = &mut self.input().machine;
+                let peers = missing(machine).unwrap_or_default();
+                let start = (round * MAX_ASKED).checked_rem(peers.len()).unwrap_or(0);
+                for &peer in peers.iter().cycle().skip(start).take(peers.len().min(MAX_ASKED)) {
+                    // Many peers get the write sooner from each other than from this node.
+                    if peers.len() <= 8 || pause == LONGEST_RETRY {
+                        machine.announce_to(peer);
+                    }
+                    machine.request_confirmation(peer, id);
+                }
+            }
+            let done = self.until(|state| missing(&state.machine).is_none().then_some(()));
+            if timeout(pause, done).await.is_ok() {
+                return;
+            }
+            pause = (pause * 2).min(LONGEST_RETRY);
+        }
+    }
+
+    /// Ends all subscriptions, and makes the task save the rest and end.
+    pub(crate) fn close(&self) {
+        let mut state = self.input();
+        state.is_closed = true;
+        state.machine.close();
+        state.watchers.drain(..).filter_map(|(_, it)| it.upgrade()).for_each(|it| it.close());
+    }
+}
+
+fn now(clock: &Clock) -> Now {
+    let wall = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+    Now::new(clock.now(), u64::try_from(wall.as_millis()).unwrap_or(u64::MAX))
+}
+
+impl State {
+    fn progress(&self) -> (u64, bool) {
+        (self.machine.replica().seen().count(), self.machine.must_save())
+    }
+
+    pub(super) fn publish_changes(&mut self) {
+        let changes = self.machine.replica_mut().take_changes();
+        if changes.is_empty() {
+            return;
+        }
+        self.lost += changes.iter().filter(|it| matches!(it, Change::Lost { .. })).count() as u64;
+        self.watchers.retain(|(prefix, queue)| {
+            let Some(queue) = queue.upgrade() else { return false };
+            for change in changes.iter().filter(|change| change.item().key.starts_with(prefix)) {
+                queue.push(change.clone(), change.item().size());
+            }
+            true
+        });
+    }
+}
+
+/// The locked state. Dropping it notifies subscribers and waiting tasks of what has changed.
+#[derive(Debug)]
+pub(crate) struct Guard<'a> {
+    state: MutexGuard<'a, State>,
+    core: &'a Core,
+    /// The progress when it was locked; `None` for an input.
+    before: Option<(u64, bool)>,
+}
+
+impl Deref for Guard<'_> {
+    type Target = State;
+
+    fn deref(&self) -> &State {
+        &self.state
+    }
+}
+
+impl DerefMut for Guard<'_> {
+    fn deref_mut(&mut self) -> &mut State {
+        &mut self.state
+    }
+}
+
+impl Drop for Guard<'_> {
+    fn drop(&mut self) {
+        self.publish_changes();
+        if Some(self.progress()) != self.before {
+            self.core.changed.notify_waiters();
+        }
+    }
+}
+
+/// Reads the messages of one topic straight from the replica, so it needs no queue.
+#[derive(Debug)]
+pub(crate) struct Reader {
+    core: Arc<Core>,
+    cursor: Cursor,
+    /// The next change, while there is nothing to read.
+    changed: Option<Pin<Box<OwnedNotified>>>,
+}
+
+impl Reader {
+    pub(crate) fn new(core: &Arc<Core>, topic: &str) -> Self {
+        Self { core: Arc::clone(core), cursor: core.lock().machine.subscribe(topic), changed: None }
+    }
+
+    pub(crate) fn poll(
+        &mut self,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Item<Arc<super::Item>>>> {
+        loop {
+            if let Some(changed) = &mut self.changed {
+                ready!(changed.as_mut().poll(context));
+                self.changed = None;
+            }
+            let changed = Arc::clone(&self.core.changed).notified_owned();
+            let Some(mut state) = self.core.lock_open() else { return Poll::Ready(None) };
+            match state.machine.poll_delivery(&mut self.cursor).map(|delivery| delivery.message) {
+                Some(Ok(message)) => return Poll::Ready(Some(Item::Item(message))),
+                Some(Err(missed)) => return Poll::Ready(Some(Item::Gap { missed })),
+                None => self.changed = Some(Box::pin(changed)),
+            }
+        }
+    }
+}

@@ -1,0 +1,136 @@
+//! Connects a replica to the members of a cluster, with the node's sockets and keys.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex};
+
+use mingle_rumor::{MAX_REQUEST, Machine};
+use mingle_wire::Checksum;
+use mingle_wire::messaging::Opening;
+use mingle_wire::native::Replicated;
+use tokio::sync::{Semaphore, mpsc};
+
+use super::{Core, Link, Server, read_all, write_all};
+use crate::history::queue::lock;
+use crate::messaging::{self, supports_messages};
+use crate::shared::Shared;
+use crate::{ByteStream, ByteStreams, EventKind, Events, Member};
+
+/// A packet with the address of its member.
+pub(super) type Packet = (SocketAddr, Vec<u8>);
+
+pub(super) struct Members {
+    shared: Arc<Shared>,
+    /// The name of the replica.
+    name: String,
+    packets: tokio::sync::Mutex<mpsc::Receiver<Packet>>,
+    /// The other live members that run mingle.
+    listed: Mutex<BTreeMap<SocketAddr, Arc<Member>>>,
+}
+
+impl Members {
+    pub(super) fn new(shared: &Arc<Shared>, name: &str, packets: mpsc::Receiver<Packet>) -> Self {
+        let (shared, name) = (Arc::clone(shared), name.to_owned());
+        Self { shared, name, packets: packets.into(), listed: Mutex::default() }
+    }
+
+    fn stream_name(&self) -> String {
+        format!("mingle.{}", self.name)
+    }
+
+    /// Updates the list of peers. `addresses` has the listed address of each name.
+    fn on_event(&self, kind: EventKind, addresses: &mut Addresses, core: &Core) {
+        let names: Vec<String> = match kind {
+            EventKind::Snapshot(members) => {
+                let present = members.iter().map(|member| member.name().to_owned());
+                present.chain(addresses.keys().cloned()).collect()
+            }
+            EventKind::Member(change) => vec![change.member.name().to_owned()],
+            _ => return,
+        };
+        let machine = &mut core.input().machine;
+        for name in names.into_iter().filter(|name| *name != self.shared.published.name) {
+            self.update(name, addresses, machine);
+        }
+    }
+
+    fn update(&self, name: String, addresses: &mut Addresses, machine: &mut Machine) {
+        let member = self.shared.published.timeline.member(&name);
+        let member = member.filter(|member| member.state.is_live() && supports_messages(member));
+        let mut listed = lock(&self.listed);
+        // Another member may have taken over the old address.
+        if let Some(old) = addresses.remove(&name)
+            && member.as_ref().is_none_or(|member| member.address() != old)
+            && listed.get(&old).is_some_and(|there| there.name() == name)
+        {
+            listed.remove(&old);
+            machine.remove_peer(old);
+        }
+        let Some(member) = member else { return };
+        let address = member.address();
+        // A suspect must not displace the member that now answers at its address.
+        if member.state == crate::State::Alive || !listed.contains_key(&address) {
+            listed.insert(address, member);
+        }
+        addresses.insert(name, address);
+        machine.add_peer(address);
+    }
+}
+
+type Addresses = BTreeMap<String, SocketAddr>;
+
+impl Link for Members {
+    fn send(&self, to: SocketAddr, body: &[u8]) {
+        let Self { shared, name, .. } = self;
+        let packet = Replicated::new(name, &shared.published.name, body);
+        // This fails only after the node has stopped.
+        let _ =
+            shared.traffic.packets.send_body(shared, (to, Checksum::Add), |it| packet.encode(it));
+    }
+
+    async fn request(&self, to: SocketAddr, request: &[u8], limit: usize) -> io::Result<Vec<u8>> {
+        let member = lock(&self.listed).get(&to).cloned().ok_or(io::ErrorKind::NotFound)?;
+        let name = &self.stream_name();
+        let records = messaging::dial(&self.shared, &member, Opening::Bytes { name }).await;
+        let records = records.map_err(io::Error::other)?;
+        let mut stream = ByteStream::new(records, member.name().into(), &self.shared, None);
+        write_all(&mut stream, request).await?;
+        read_all(&mut stream, limit).await
+    }
+
+    async fn listen(self: Arc<Self>, core: &Arc<Core>) {
+        let mut events = Events::new(&self.shared);
+        let mut streams = ByteStreams::new(&self.shared, &self.stream_name());
+        let (mut packets, mut addresses) = (self.packets.lock().await, Addresses::new());
+        let mut server = Server::new();
+        loop {
+            // Events come first, so that the sender of a packet is listed.
+            tokio::select! {
+                biased;
+                () = core.closed() => return server.stop().await,
+                Some(event) = events.next() => self.on_event(event.kind, &mut addresses, core),
+                Some(stream) = streams.next() => {
+                    let Some(&from) = addresses.get(stream.member()) else { continue };
+                    let transfers = Arc::clone(&server.transfers);
+                    server.serve(core, answer(Arc::clone(core), from, stream, transfers));
+                }
+                Some((from, bytes)) = packets.recv() => {
+                    core.input().machine.handle_packet(from, &bytes);
+                }
+            }
+        }
+    }
+}
+
+async fn answer(
+    core: Arc<Core>,
+    from: SocketAddr,
+    mut stream: ByteStream,
+    transfers: Arc<Semaphore>,
+) -> io::Result<()> {
+    let request = read_all(&mut stream, MAX_REQUEST).await?;
+    let _permit = transfers.acquire().await;
+    let response = core.input().machine.handle_request(from, &request);
+    write_all(&mut stream, &response.ok_or(io::ErrorKind::InvalidData)?).await
+}

@@ -1,0 +1,186 @@
+use std::net::SocketAddr;
+use std::ops::{Deref, DerefMut};
+use std::sync::Arc;
+use std::time::Duration;
+
+use mingle_rumor::Machine;
+use tokio::time::timeout;
+
+use super::core::Guard;
+use super::{Change, Core, HoldError, Id, OpenError, Registry, Replica, Status};
+use crate::history::queue::Queue;
+use crate::{Cluster, Subscription, Target};
+
+/// The handle of a running replica. It is cheap to clone, and the replica closes with the last one.
+#[derive(Clone, Debug)]
+pub struct Replicator {
+    core: Arc<CloseOnDrop>,
+    /// Keeps the node running. `None` for rumors without a cluster.
+    cluster: Option<Cluster>,
+}
+
+#[derive(Debug)]
+struct CloseOnDrop(Arc<Core>);
+
+impl Drop for CloseOnDrop {
+    fn drop(&mut self) {
+        self.0.close();
+    }
+}
+
+impl Replicator {
+    /// Opens a replica for up to `limit` bytes, with the content of its file in the state folder.
+    /// `kind` separates the names of different libraries.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the name is invalid or already open, or if the file can't be read.
+    pub async fn open(
+        cluster: &Cluster,
+        kind: &str,
+        name: &str,
+        limit: usize,
+    ) -> Result<Self, OpenError> {
+        check_name(kind).and_then(|()| check_name(name))?;
+        let core = Registry::open(&cluster.shared, format!("{kind}.{name}"), limit).await?;
+        Ok(Self { cluster: Some(cluster.clone()), ..Self::alone(core) })
+    }
+
+    pub(crate) fn alone(core: Arc<Core>) -> Self {
+        Self { core: Arc::new(CloseOnDrop(core)), cluster: None }
+    }
+
+    pub(crate) fn core(&self) -> &Arc<Core> {
+        &self.core.0
+    }
+
+    /// Locks the replica to read or write. Writes spread when the result is dropped, so do that soon.
+    #[must_use]
+    pub fn lock(&self) -> Locked<'_> {
+        Locked(self.core().lock())
+    }
+
+    /// Waits until this node and at least `wanted - 1` other members have a write, and returns their
+    /// names. Members with a state folder confirm it when it is on their disk.
+    ///
+    /// # Errors
+    ///
+    /// Fails if that takes longer than `within`, or if this node's disk fails.
+    pub async fn held_by(
+        &self,
+        id: Id,
+        wanted: usize,
+        within: Duration,
+    ) -> Result<Vec<Arc<str>>, HoldError> {
+        let core = self.core();
+        let missing = |machine: &Machine, holders: &[SocketAddr]| {
+            let lacking = wanted.checked_sub(holders.len() + 1).filter(|&count| count > 0)?;
+            let others = machine.contacts().filter(|peer| holders.binary_search(peer).is_err());
+            Some(others.take(lacking.saturating_add(SPARE)).collect())
+        };
+        let confirmed = async {
+            core.confirm(id, missing).await;
+            Ok(())
+        };
+        let both = async { tokio::try_join!(core.stored(id), confirmed) };
+        let is_late = timeout(within, both).await.ok().transpose()?.is_none();
+        let holders = self.holders(id);
+        if holders.len() >= wanted {
+            Ok(holders)
+        } else if is_late || !core.lock().is_closed {
+            Err(HoldError::TooFew { holders, wanted })
+        } else {
+            Err(HoldError::Stopped)
+        }
+    }
+
+    /// Returns the names of the members that have confirmed a write, sorted.
+    fn holders(&self, id: Id) -> Vec<Arc<str>> {
+        let Some(cluster) = &self.cluster else { return Vec::new() };
+        let state = self.core().lock();
+        let (is_here, peers) =
+            (state.machine.is_stored(id), Vec::from_iter(state.machine.holders(id)));
+        drop(state);
+        let members = if peers.is_empty() { Vec::new() } else { cluster.select(&Target::others()) };
+        let name_at = |&peer: &SocketAddr| {
+            let there = members.iter().filter(|member| member.address() == peer);
+            there.min_by_key(|member| member.state != crate::State::Alive).map(|it| it.name())
+        };
+        let names = peers.iter().filter_map(name_at).chain(is_here.then(|| cluster.name()));
+        let mut names: Vec<Arc<str>> = names.map(Arc::from).collect();
+        names.sort();
+        names
+    }
+
+    /// Waits until a peer has answered, and this node has pulled what its peers announced. Returns
+    /// `false` if the replica is closed first. It waits for ever if no other node has the replica.
+    pub async fn caught_up(&self) -> bool {
+        self.core().until(|state| state.machine.is_caught_up().then_some(())).await.is_some()
+    }
+
+    /// Returns the size and the condition of the replica.
+    #[must_use]
+    pub fn status(&self) -> Status {
+        Status::of(self.core())
+    }
+
+    /// Closes the replica for all handles, and waits until it is saved.
+    pub async fn close(&self) {
+        self.core().close();
+        self.core().stopped.wait().await;
+    }
+}
+
+/// The number of additional peers to ask for a confirmation, in case some are slow.
+const SPARE: usize = 3;
+
+/// Checks the name of a store or of rumors.
+///
+/// # Errors
+///
+/// Fails unless it has 1 to 64 lower-case letters, digits, `-` or `_`.
+pub fn check_name(name: &str) -> Result<(), OpenError> {
+    let is_plain = |byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-' | b'_');
+    let is_valid = (1..=64).contains(&name.len()) && name.bytes().all(is_plain);
+    if is_valid { Ok(()) } else { Err(OpenError::Name { name: name.to_owned() }) }
+}
+
+/// Exclusive access to a [`Replica`]: [`Replicator::lock`].
+#[derive(Debug)]
+pub struct Locked<'a>(Guard<'a>);
+
+impl Locked<'_> {
+    /// Returns `true` if writes are no longer sent or saved.
+    #[must_use]
+    pub fn is_closed(&self) -> bool {
+        self.0.is_closed
+    }
+
+    /// Subscribes to all later changes of keys with this prefix.
+    #[must_use]
+    pub fn watch(&mut self, prefix: &str) -> Subscription<Change> {
+        self.0.publish_changes();
+        self.0.watchers.retain(|(_, queue)| queue.strong_count() > 0);
+        let queue = Arc::new(Queue::new());
+        if self.is_closed() {
+            queue.close();
+        } else {
+            self.0.watchers.push((prefix.to_owned(), Arc::downgrade(&queue)));
+        }
+        queue.into()
+    }
+}
+
+impl Deref for Locked<'_> {
+    type Target = Replica;
+
+    fn deref(&self) -> &Replica {
+        self.0.machine.replica()
+    }
+}
+
+impl DerefMut for Locked<'_> {
+    fn deref_mut(&mut self) -> &mut Replica {
+        self.0.machine.replica_mut()
+    }
+}

@@ -1,0 +1,97 @@
+use std::io;
+use std::path::PathBuf;
+
+use super::{Core, Counters};
+
+/// The size and the condition of a replica on this node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Status {
+    /// The kind and the name, such as `store.routes`, or `kept` for the kept messages of a cluster.
+    pub name: String,
+    /// The number of keys or messages.
+    pub items: usize,
+    /// Their size in bytes, with [`Item::OVERHEAD`](super::Item::OVERHEAD) for each.
+    pub bytes: usize,
+    /// The size at which writes fail, in bytes.
+    pub limit: usize,
+    /// The number of writes by all nodes so far. It is equal on nodes that agree.
+    pub writes: u64,
+    /// The number of runs of nodes that have ever written. At most 262,144 are possible.
+    pub writers: usize,
+    /// The number of peers that have the replica and answer, up to 64.
+    pub contacts: usize,
+    /// The number of this node's writes that lost to concurrent ones.
+    pub lost: u64,
+    /// The milliseconds by which the wall clock is ahead of most peers; 0 if it is within a minute.
+    pub clock_error_ms: i64,
+    /// The number of received stamps that were too far ahead to advance this node's clock.
+    pub stamps_refused: u64,
+    /// The number of packets and streams with a wrong key or name, and of streams above the limit.
+    pub refused: u64,
+    /// The counters of the protocol.
+    pub counters: Counters,
+    /// The file, if there is a state folder.
+    pub file: Option<PathBuf>,
+    /// The error of the last write to the file.
+    pub disk_error: Option<io::ErrorKind>,
+    /// The new path of the file, if it was found damaged at the start.
+    pub damaged: Option<PathBuf>,
+}
+
+impl Status {
+    pub(crate) fn of(core: &Core) -> Self {
+        let state = core.lock();
+        let replica = state.machine.replica();
+        Self {
+            name: core.name.clone(),
+            items: replica.count(),
+            bytes: replica.bytes(),
+            limit: replica.limit(),
+            writes: replica.seen().count(),
+            writers: replica.seen().writers(),
+            contacts: state.machine.contacts().count(),
+            lost: state.lost,
+            clock_error_ms: replica.clock_error(),
+            stamps_refused: replica.stamps_refused(),
+            refused: state.refused,
+            counters: state.machine.counters(),
+            file: core.file.clone(),
+            disk_error: state.disk_error,
+            damaged: core.damaged.clone(),
+        }
+    }
+
+    /// Returns a sentence for each problem that an operator should solve. The node logs them too.
+    #[must_use]
+    pub fn warnings(&self) -> Vec<String> {
+        let (name, mut warnings) = (&self.name, Vec::new());
+        if self.clock_error_ms != 0 {
+            let minutes = (self.clock_error_ms.abs() + 30_000) / 60_000;
+            let side = if self.clock_error_ms > 0 { "ahead of" } else { "behind" };
+            warnings.push(format!(
+                "the clock of this machine is {minutes} min {side} its peers, so writes to {name} \
+                 get their time instead: synchronise the clocks"
+            ));
+        }
+        if let (Some(file), Some(kind)) = (&self.file, self.disk_error) {
+            warnings.push(format!(
+                "{file:?} can't be written ({kind}), so this node confirms no writes and delivers \
+                 no kept messages: free disk space, and make sure that it may write there"
+            ));
+        }
+        if let Some(file) = &self.damaged {
+            warnings.push(format!(
+                "the file of {name} was damaged, and is now {file:?}: check the disk, and delete it"
+            ));
+        }
+        if self.counters.too_large > 0 {
+            warnings.push(format!(
+                "a peer has far more data in {name} than the limit of {} bytes, so this node \
+                 refused it: give all nodes the same limit",
+                self.limit
+            ));
+        }
+        warnings
+    }
+}

@@ -1,0 +1,144 @@
+//! Connects a replica to peers with a transport and keys of its own.
+//!
+//! A stream carries one sealed packet of any length in each direction.
+
+use std::fs::File;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use mingle_rumor::MAX_REQUEST;
+use mingle_wire::native::Replicated;
+use mingle_wire::{Checksum, Envelope, Scratch};
+use tokio::sync::Semaphore;
+
+use super::peers::PeerList;
+use crate::builder::PACKET_SIZE;
+use crate::packets::buffers::Inbox;
+use crate::packets::refusals::Refusals;
+use crate::packets::sealer::draw_nonce;
+use crate::replication::{Core, Link, Server, read_all, write_all};
+use crate::transport::{AnyTransport, Transport};
+
+pub(super) struct Sockets {
+    transport: AnyTransport,
+    envelope: Envelope,
+    /// The name of the replica.
+    name: String,
+    peers: PeerList,
+    refusals: Refusals,
+    /// The lock of the replica's file, which must last as long as its task.
+    _lock: Option<File>,
+}
+
+/// The pause after an error of a socket, which may fail again at once.
+const ERROR_PAUSE: Duration = Duration::from_millis(50);
+const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
+
+impl Sockets {
+    pub(super) fn new(
+        transport: impl Transport,
+        envelope: Envelope,
+        name: &str,
+        peers: PeerList,
+        lock: Option<File>,
+    ) -> Self {
+        let (transport, name) = (AnyTransport::new(transport), name.to_owned());
+        Self { transport, envelope, name, peers, refusals: Refusals::default(), _lock: lock }
+    }
+
+    fn seal(&self, body: &[u8]) -> Vec<u8> {
+        let (mut plain, mut sealed) = (Vec::new(), Vec::new());
+        let port = self.transport.local_addr().port().to_string();
+        Replicated::new(&self.name, &port, body).encode(&mut plain);
+        let scratch = &mut Scratch::default();
+        self.envelope.seal_packet(&plain, Checksum::Add, draw_nonce(), scratch, &mut sealed);
+        sealed
+    }
+
+    /// Returns the body, and the port at which its sender listens.
+    fn open(&self, from: SocketAddr, sealed: &[u8]) -> Option<(Vec<u8>, u16)> {
+        let mut found = None;
+        let opened = self.envelope.open_packet(sealed, &mut Scratch::default(), |plain| {
+            let packet = Replicated::decode(plain).filter(|packet| packet.replica == self.name);
+            found = packet.and_then(|it| Some((it.body.to_vec(), it.sender.parse().ok()?)));
+        });
+        if let Err(reason) = opened {
+            self.refusals.log_packet(from, reason);
+        }
+        found
+    }
+
+    async fn receive(&self, core: &Core) {
+        loop {
+            tokio::task::coop::consume_budget().await;
+            let received = self.transport.readable().await.and_then(|()| {
+                Inbox::with(|Inbox { received, .. }| {
+                    let (length, from) = self.transport.try_recv_from(received)?;
+                    Ok((from, self.open(from, &received[..length])))
+                })
+            });
+            match received {
+                Ok((from, Some((body, _)))) => core.input().machine.handle_packet(from, &body),
+                Ok((_, None)) => core.lock().refused += 1,
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+                Err(_) => tokio::time::sleep(ERROR_PAUSE).await,
+            }
+        }
+    }
+
+    async fn accept(self: &Arc<Self>, core: &Arc<Core>, server: &mut Server) {
+        loop {
+            let Ok(accepted) = self.transport.accept().await else {
+                tokio::time::sleep(ERROR_PAUSE).await;
+                continue;
+            };
+            let transfers = Arc::clone(&server.transfers);
+            server.serve(core, Arc::clone(self).answer(Arc::clone(core), accepted, transfers));
+        }
+    }
+
+    async fn answer(
+        self: Arc<Self>,
+        core: Arc<Core>,
+        (mut stream, mut from): (<AnyTransport as Transport>::Stream, SocketAddr),
+        transfers: Arc<Semaphore>,
+    ) -> io::Result<()> {
+        let sealed = read_all(&mut stream, MAX_REQUEST + PACKET_SIZE).await;
+        let Some((request, port)) = sealed.ok().and_then(|sealed| self.open(from, &sealed)) else {
+            core.lock().refused += 1;
+            return Ok(());
+        };
+        from.set_port(port);
+        let _permit = transfers.acquire().await;
+        let response = core.input().machine.handle_request(from, &request);
+        let sealed = self.seal(&response.ok_or(io::ErrorKind::InvalidData)?);
+        write_all(&mut stream, &sealed).await
+    }
+}
+
+impl Link for Sockets {
+    fn send(&self, to: SocketAddr, packet: &[u8]) {
+        // The protocol repairs lost packets.
+        let _ = self.transport.try_send_to(&self.seal(packet), to);
+    }
+
+    async fn request(&self, to: SocketAddr, request: &[u8], limit: usize) -> io::Result<Vec<u8>> {
+        let mut stream = tokio::time::timeout(DIAL_TIMEOUT, self.transport.dial(to)).await??;
+        write_all(&mut stream, &self.seal(request)).await?;
+        let response = self.open(to, &read_all(&mut stream, limit).await?);
+        Ok(response.ok_or(io::ErrorKind::InvalidData)?.0)
+    }
+
+    async fn listen(self: Arc<Self>, core: &Arc<Core>) {
+        let mut server = Server::new();
+        tokio::select! {
+            () = core.closed() => {}
+            () = self.peers.follow(core, self.transport.local_addr()) => {}
+            () = self.receive(core) => {}
+            () = self.accept(core, &mut server) => {}
+        }
+        server.stop().await;
+    }
+}

@@ -1,0 +1,80 @@
+use std::sync::Arc;
+
+use bytes::Bytes;
+use mingle_proto::Instant;
+
+use crate::{Id, Stamp};
+
+/// An entry of a map, or a message if it has no key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Item {
+    /// The write that created it.
+    pub id: Id,
+    /// The time of that write.
+    pub stamp: Stamp,
+    /// The description of its writer.
+    pub origin: Arc<Origin>,
+    /// The key of an entry; empty for a message.
+    pub key: Arc<str>,
+    /// The content.
+    pub value: Bytes,
+    /// The time at which this replica drops it.
+    pub expires: Option<Instant>,
+}
+
+impl Item {
+    /// The bytes that count for an item besides its key and value, for the memory of indexes.
+    pub const OVERHEAD: usize = 256;
+
+    /// Returns the bytes that count against the limit of a replica.
+    #[must_use]
+    pub fn size(&self) -> usize {
+        Self::size_of(&self.key, &self.value)
+    }
+
+    pub(crate) const fn size_of(key: &str, value: &[u8]) -> usize {
+        Self::OVERHEAD + key.len() + value.len()
+    }
+}
+
+/// Describes a writer.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Origin {
+    /// The name of the node, at most 255 bytes.
+    pub node: Arc<str>,
+    /// The name of its messages, at most 255 bytes; empty if it writes entries.
+    pub topic: Arc<str>,
+}
+
+/// A change of an entry.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Change {
+    /// The key has this new value.
+    Put(Arc<Item>),
+    /// The key was removed. This was its last value.
+    Removed(Arc<Item>),
+    /// The time to live of the key is over. This was its last value.
+    Expired(Arc<Item>),
+    /// A write of this node lost to a later one that was made without knowing it.
+    Lost {
+        /// The value that is discarded.
+        ours: Arc<Item>,
+        /// The value that the key has instead.
+        winner: Arc<Item>,
+    },
+}
+
+impl Change {
+    /// Returns the entry that was written or is gone.
+    #[must_use]
+    pub fn item(&self) -> &Item {
+        let (Self::Put(item)
+        | Self::Removed(item)
+        | Self::Expired(item)
+        | Self::Lost { ours: item, .. }) = self;
+        item
+    }
+}

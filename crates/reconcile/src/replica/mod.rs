@@ -1,0 +1,383 @@
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use mingle_proto::Instant;
+
+use crate::clock::Clock;
+use crate::delta::{self, Delta};
+use crate::items::Items;
+use crate::removed::{Interval, Removed};
+use crate::{Change, Id, Item, MergeError, Now, Origin, Seen, Writer, mix};
+
+/// One node's copy of a map, or of a set of messages.
+///
+/// A write replaces or removes exactly the values that its node has seen, so a concurrent write
+/// survives a removal (an observed-remove map). Among concurrent values, the highest stamp wins.
+#[derive(Debug)]
+pub struct Replica {
+    node: Arc<str>,
+    limit: usize,
+    now: Now,
+    clock: Clock,
+    seen: Seen,
+    origins: BTreeMap<Writer, Arc<Origin>>,
+    items: Items,
+    pub(crate) removed: Removed,
+    /// The writers of this run, by topic.
+    own: BTreeMap<Arc<str>, Writer>,
+    /// The source of the next writer.
+    seed: u64,
+    /// The last write of an entry in this run that a peer may have received.
+    shared: Option<Id>,
+    restamped: Option<Id>,
+    stamps_refused: u64,
+    changes: Vec<Change>,
+}
+
+/// A write was refused because the replica has no room for it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("it needs {needed} bytes, but {used} of {limit} are in use")]
+#[non_exhaustive]
+pub struct Full {
+    /// The additional bytes that the write needs.
+    pub needed: usize,
+    /// The bytes in use.
+    pub used: usize,
+    /// The limit, in bytes.
+    pub limit: usize,
+}
+
+/// The topic of the writer of entries.
+const ENTRIES: &str = "";
+
+/// Reading.
+impl Replica {
+    /// Creates an empty replica for up to `limit` bytes. `seed` must be random, and new in each run.
+    #[must_use]
+    pub fn new(node: &str, seed: u64, limit: usize, now: Now) -> Self {
+        Self {
+            node: node.into(),
+            limit,
+            now,
+            clock: Clock::default(),
+            seen: Seen::default(),
+            origins: BTreeMap::new(),
+            items: Items::default(),
+            removed: Removed::default(),
+            own: BTreeMap::new(),
+            seed,
+            shared: None,
+            restamped: None,
+            stamps_refused: 0,
+            changes: Vec::new(),
+        }
+    }
+
+    /// Returns the entry with this key.
+    #[must_use]
+    pub fn get(&self, key: &str) -> Option<&Arc<Item>> {
+        self.items.values(key).last()
+    }
+
+    /// Returns the entries whose keys have this prefix, ordered by key.
+    pub fn list(&self, prefix: &str) -> impl Iterator<Item = &Arc<Item>> {
+        self.items.with_prefix(prefix).filter_map(<[_]>::last)
+    }
+
+    /// Returns the later items of the same writer, in order.
+    pub fn after(&self, id: Id) -> impl Iterator<Item = &Arc<Item>> {
+        self.items.after(id)
+    }
+
+    /// Returns the writes that the replica has seen.
+    #[must_use]
+    pub const fn seen(&self) -> &Seen {
+        &self.seen
+    }
+
+    /// Returns the description of a writer.
+    #[must_use]
+    pub fn origin(&self, writer: Writer) -> Option<&Arc<Origin>> {
+        self.origins.get(&writer)
+    }
+
+    /// Returns the number of keys, or of messages if there are no keys.
+    #[must_use]
+    pub fn count(&self) -> usize {
+        if self.items.keys() > 0 { self.items.keys() } else { self.items.len() }
+    }
+
+    /// Returns the sum of [`Item::size`].
+    #[must_use]
+    pub const fn bytes(&self) -> usize {
+        self.items.bytes()
+    }
+
+    /// Returns the number of bytes above which local writes fail.
+    #[must_use]
+    pub const fn limit(&self) -> usize {
+        self.limit
+    }
+
+    /// Returns the number of bytes above which deltas are refused. It is higher than the limit,
+    /// because each side of a partition can fill its replicas.
+    #[must_use]
+    pub fn hard_limit(&self) -> usize {
+        self.limit.saturating_mul(8).max(16 << 20)
+    }
+
+    /// Returns the changes of entries since the last call.
+    pub fn take_changes(&mut self) -> Vec<Change> {
+        std::mem::take(&mut self.changes)
+    }
+}
+
+/// Writing.
+impl Replica {
+    /// Sets the value of a key.
+    ///
+    /// # Panics
+    ///
+    /// Panics if the key is empty.
+    pub fn put(&mut self, key: &str, value: Bytes, ttl: Option<Duration>) -> Result<Id, Full> {
+        assert!(!key.is_empty(), "only messages have no key");
+        self.correct_stamps();
+        let old = self.items.values(key);
+        let freed = old.iter().map(|item| item.size()).sum();
+        self.check_room(Item::size_of(key, &value).saturating_sub(freed))?;
+        let old = ids(old);
+        let id = self.add(ENTRIES, key, value, ttl.map(|ttl| self.now.instant + ttl));
+        self.retire(old, id);
+        Ok(id)
+    }
+
+    /// Removes a key. This is a write even if the key does not exist.
+    pub fn remove(&mut self, key: &str) -> Id {
+        self.remove_all(ids(self.items.values(key)))
+    }
+
+    /// Removes all keys with this prefix, in one write.
+    pub fn remove_prefix(&mut self, prefix: &str) -> Id {
+        self.remove_all(ids(self.items.with_prefix(prefix).flatten()))
+    }
+
+    /// Adds a message that is kept for some time.
+    ///
+    /// # Panics
+    ///
+    /// Panics unless the topic has 1 to 255 bytes.
+    pub fn publish(&mut self, topic: &str, message: Bytes, keep: Duration) -> Result<Id, Full> {
+        assert!((1..=255).contains(&topic.len()), "a topic has 1 to 255 bytes");
+        self.check_room(Item::size_of("", &message))?;
+        Ok(self.add(topic, "", message, Some(self.now.instant + keep)))
+    }
+
+    const fn check_room(&self, needed: usize) -> Result<(), Full> {
+        let (used, limit) = (self.bytes(), self.limit);
+        if needed > limit.saturating_sub(used) { Err(Full { needed, used, limit }) } else { Ok(()) }
+    }
+
+    fn add(&mut self, topic: &str, key: &str, value: Bytes, expires: Option<Instant>) -> Id {
+        let (id, stamp) = (self.next_id(topic), self.clock.stamp(self.now));
+        let origin = Arc::clone(&self.origins[&id.writer]);
+        self.items.insert(Item { id, stamp, origin, key: key.into(), value, expires });
+        id
+    }
+
+    fn next_id(&mut self, topic: &str) -> Id {
+        let writer = self.own.get(topic).copied().unwrap_or_else(|| self.add_writer(topic.into()));
+        let id = writer.at(self.seen.last(writer).number + 1);
+        self.seen.extend_to(id);
+        id
+    }
+
+    fn add_writer(&mut self, topic: Arc<str>) -> Writer {
+        self.seed = mix(self.seed);
+        let writer = Writer(self.seed);
+        self.own.insert(Arc::clone(&topic), writer);
+        self.origins.insert(writer, Arc::new(Origin { node: Arc::clone(&self.node), topic }));
+        writer
+    }
+
+    fn remove_all(&mut self, old: Vec<Id>) -> Id {
+        let id = self.next_id(ENTRIES);
+        self.retire(old, id);
+        id
+    }
+
+    /// Removes items because of a local write.
+    fn retire(&mut self, mut old: Vec<Id>, cause: Id) {
+        old.iter().for_each(|&id| self.items.remove(id));
+        // Expiry and concurrent removals leave intervals without an item between them. Join those.
+        if self.removed.len() > 2 * (self.items.len() + self.seen.writers()) {
+            old.extend(self.removed.firsts());
+        }
+        for id in old {
+            let writer = id.writer;
+            let before = self.items.range(writer.at(0)..id).next_back();
+            let first = writer.at(before.map_or(1, |item| item.id.number + 1));
+            let next = self.items.after(id).next();
+            let last = next.map_or(self.seen.last(writer), |item| writer.at(item.id.number - 1));
+            self.removed.insert(Interval { first, last, cause });
+        }
+        self.report(Change::Removed);
+    }
+
+    /// Notes the changes of all touched keys. `gone` describes a key that no longer has a value.
+    fn report(&mut self, gone: fn(Arc<Item>) -> Change) {
+        let mut lost = Vec::new();
+        for (key, before) in self.items.take_touched() {
+            let Some((winner, losers)) = self.items.values(&key).split_last() else {
+                self.changes.extend(before.map(gone));
+                continue;
+            };
+            if before.is_none_or(|before| before.id != winner.id) {
+                self.changes.push(Change::Put(Arc::clone(winner)));
+            }
+            for ours in losers.iter().filter(|item| item.origin.node == self.node) {
+                lost.push(ours.id);
+                let (ours, winner) = (Arc::clone(ours), Arc::clone(winner));
+                self.changes.push(Change::Lost { ours, winner });
+            }
+        }
+        // A value that was reported as lost must not appear when the winner expires.
+        if !lost.is_empty() {
+            self.remove_all(lost);
+        }
+    }
+}
+
+/// Exchanging deltas.
+impl Replica {
+    /// Encodes the result of [`Seen::lacking`] for a peer; `None` if it exceeds `room` bytes.
+    pub fn share(&mut self, lacking: &[Id], room: usize) -> Option<Vec<u8>> {
+        let delta = delta::encode(self, lacking, room)?;
+        self.shared = self.own.get(ENTRIES).map(|&writer| self.seen.last(writer));
+        Some(delta)
+    }
+
+    /// Merges the delta of a peer. It must answer a digest of this run.
+    pub fn merge(&mut self, delta: &[u8]) -> Result<(), MergeError> {
+        let used = self.bytes() + self.removed.len() * Interval::SIZE;
+        let room = self.hard_limit().saturating_sub(used);
+        self.apply(delta::decode(self, delta, Duration::ZERO, room)?);
+        self.report(Change::Removed);
+        Ok(())
+    }
+
+    /// Encodes all writes after those in `lacking` for the node's own disk.
+    #[must_use]
+    pub fn save(&self, lacking: &[Id]) -> Vec<u8> {
+        delta::encode(self, lacking, usize::MAX).expect("there is no limit")
+    }
+
+    /// Merges a delta that an earlier run saved `age` ago. It reports no changes.
+    pub fn restore(&mut self, delta: &[u8], age: Duration) -> Result<(), MergeError> {
+        self.apply(delta::decode(self, delta, age, usize::MAX)?);
+        self.items.take_touched();
+        Ok(())
+    }
+
+    fn apply(&mut self, Delta { heads, items, removed }: Delta) {
+        for (last, origin) in heads {
+            // Only a forged delta continues a writer of this run. Its numbers are useless then.
+            self.own.retain(|_, writer| *writer != last.writer);
+            self.origins.entry(last.writer).or_insert(origin);
+            self.seen.extend_to(last);
+        }
+        let time = self.clock.time(self.now);
+        for item in items {
+            self.stamps_refused += u64::from(!self.clock.observe(item.stamp, time));
+            self.items.insert(item);
+        }
+        for interval in removed {
+            for id in ids(self.items.range(interval.first..=interval.last)) {
+                self.items.remove(id);
+            }
+            self.removed.insert(interval);
+        }
+        self.drop_old();
+    }
+}
+
+/// Time.
+impl Replica {
+    /// Sets the time, and drops the items that have expired.
+    pub fn advance(&mut self, now: Now) {
+        self.now = now;
+        self.drop_old();
+        self.report(Change::Expired);
+    }
+
+    /// Drops expired items. Above the limit it also drops messages early, but never entries.
+    fn drop_old(&mut self) {
+        while let Some(item) = self.items.first_to_expire() {
+            let is_evicted = item.key.is_empty() && self.bytes() > self.limit;
+            if item.expires > Some(self.now.instant) && !is_evicted {
+                return;
+            }
+            self.items.remove(item.id);
+        }
+    }
+
+    /// Returns the time that was set last.
+    #[must_use]
+    pub const fn now(&self) -> Now {
+        self.now
+    }
+
+    /// Returns the time at which the next item expires.
+    #[must_use]
+    pub fn next_expiry(&self) -> Option<Instant> {
+        self.items.first_to_expire()?.expires
+    }
+
+    /// Notes the wall clock of a peer. `peer` is any number that distinguishes it from others.
+    pub fn compare_clock(&mut self, peer: u64, wall: u64) {
+        self.clock.compare(peer, Now::new(self.now.instant, wall));
+        self.correct_stamps();
+    }
+
+    /// Returns the milliseconds by which the wall clock is ahead of most peers, or 0 if it is within
+    /// [`MAX_DRIFT`](crate::MAX_DRIFT). The number is negative if the clock is behind.
+    #[must_use]
+    pub fn clock_error(&self) -> i64 {
+        self.now.wall.cast_signed() - self.clock.time(self.now).cast_signed()
+    }
+
+    /// Returns the number of received stamps that were too far ahead to advance the clock.
+    #[must_use]
+    pub const fn stamps_refused(&self) -> u64 {
+        self.stamps_refused
+    }
+
+    /// Returns the last write that repeated an entry with a corrected stamp.
+    #[must_use]
+    pub const fn restamped(&self) -> Option<Id> {
+        self.restamped
+    }
+
+    /// Writes the entries again that were stamped by a clock that was ahead.
+    fn correct_stamps(&mut self) {
+        let time = self.clock.time(self.now);
+        let was_ahead = self.clock.set_back(time);
+        let Some(&writer) = self.own.get(ENTRIES).filter(|_| was_ahead) else { return };
+        // A peer may have removed an entry that it received, and a new write would bring it back.
+        let shared = self.shared.filter(|id| id.writer == writer).unwrap_or(writer.at(0));
+        let wrong = self.items.after(shared).filter(|item| item.stamp.is_ahead_of(time));
+        for item in wrong.cloned().collect::<Vec<_>>() {
+            let id = self.add(ENTRIES, &item.key, item.value.clone(), item.expires);
+            self.retire(vec![item.id], id);
+            self.restamped = Some(id);
+        }
+    }
+}
+
+fn ids<'a>(items: impl IntoIterator<Item = &'a Arc<Item>>) -> Vec<Id> {
+    items.into_iter().map(|item| item.id).collect()
+}
+
+#[cfg(test)]
+mod tests;

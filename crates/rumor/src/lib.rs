@@ -1,0 +1,40 @@
+//! Keeps a replica equal to those of its peers, as a state machine without I/O.
+//!
+//! A [`Machine`] announces each change to eight peers with a digest. A peer that is behind pulls the
+//! difference from one sender at a time, so it receives each payload about once. Periodic probes
+//! reach the peers that missed all announcements. Deltas that exceed a packet travel on a stream.
+//!
+//! ```
+//! use std::time::Duration;
+//!
+//! use mingle_reconcile::{Now, Replica};
+//! use mingle_rumor::{Machine, Output};
+//!
+//! let addresses = ["10.0.0.1:1".parse()?, "10.0.0.2:1".parse()?];
+//! let start = |seed| Machine::new(Replica::new("peer", seed, 1 << 20, Now::ORIGIN), !seed, 1400);
+//! let mut peers = [start(1), start(2)];
+//! peers[0].add_peer(addresses[1]);
+//! peers[0].replica_mut().publish("news", "hello".into(), Duration::from_secs(60))?;
+//!
+//! for turn in [0, 1].repeat(4) {
+//!     while let Some(Output::Packet { bytes, .. }) = peers[turn].poll_output() {
+//!         peers[1 - turn].handle_packet(addresses[turn], &bytes);
+//!     }
+//! }
+//! assert_eq!(peers[1].replica().count(), 1);
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
+//!
+//! The machine also decides what to write to a file, and when a message may be delivered. The library
+//! and the simulator run the same code.
+
+mod delivery;
+mod journal;
+mod machine;
+mod message;
+mod peers;
+mod pulls;
+
+pub use delivery::{Cursor, Delivery};
+pub use journal::{RestoreError, Save};
+pub use machine::{Counters, MAX_REQUEST, Machine, Output};

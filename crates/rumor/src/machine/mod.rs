@@ -1,0 +1,320 @@
+//! The state machine, and the messages that it sends by itself.
+
+mod receiving;
+mod storing;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use mingle_proto::Instant;
+use mingle_reconcile::{Digest, Id, MAX_WRITERS, Replica, Writer, mix};
+
+use crate::delivery::Filter;
+use crate::journal::Journal;
+use crate::message::{HEAD, Kind, Message};
+use crate::peers::Peers;
+use crate::pulls::{Pulls, Source, Via};
+
+/// The longest request on a stream, in bytes.
+pub const MAX_REQUEST: usize = HEAD + MAX_WRITERS * Digest::BYTES_PER_WRITER;
+
+/// A replica, and the protocol that keeps it equal to those of its peers.
+///
+/// Before each input, set the time with [`Replica::advance`]. After each input or write, and at
+/// [`Machine::poll_timeout`], call [`Machine::poll_output`] until it returns `None`.
+#[derive(Debug)]
+pub struct Machine {
+    replica: Replica,
+    filter: Filter,
+    journal: Option<Journal>,
+    peers: Peers,
+    pulls: Pulls,
+    /// The key for tokens.
+    secret: u64,
+    /// The longest packet, in bytes.
+    room: usize,
+    /// The count of seen writes at the last announcement.
+    announced: u64,
+    is_listed_by_peers: bool,
+    /// `true` from the first packet of a peer.
+    has_packets: bool,
+    probe_interval: Duration,
+    due: Due,
+    /// Requests for confirmation that wait for their write to be stored.
+    owed: VecDeque<(Sender, Id)>,
+    /// The last number of each writer that a peer has confirmed.
+    confirmed: BTreeMap<Writer, BTreeMap<SocketAddr, u64>>,
+    outputs: VecDeque<Output>,
+    counters: Counters,
+}
+
+/// The earliest time for each periodic message.
+#[derive(Debug)]
+struct Due {
+    announcement: Instant,
+    search: Instant,
+    probe: Instant,
+    stream_probe: Instant,
+}
+
+/// A peer, with the token that an answer to it must repeat.
+type Sender = (SocketAddr, u64);
+
+/// A message that the driver must send.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Output {
+    /// A packet for [`Machine::handle_packet`] of a peer. It may get lost.
+    Packet {
+        /// The peer.
+        to: SocketAddr,
+        /// The content.
+        bytes: Vec<u8>,
+    },
+    /// A request on a stream for [`Machine::handle_request`] of a peer. Pass its result to
+    /// [`Machine::handle_response`].
+    Request {
+        /// The peer.
+        to: SocketAddr,
+        /// The content.
+        bytes: Vec<u8>,
+    },
+}
+
+/// Counts what a machine has done since its start.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Counters {
+    /// Bytes sent, without encryption and headers.
+    pub bytes_sent: u64,
+    /// Requests for missing writes.
+    pub pulls: u64,
+    /// Deltas received that were not empty.
+    pub deltas: u64,
+    /// Deltas refused because they exceed the limit by far.
+    pub too_large: u64,
+    /// Messages refused because they are invalid, or answer nothing that this run has sent.
+    pub invalid: u64,
+    /// Requests on streams that got no response.
+    pub streams_failed: u64,
+    /// Requests for confirmation dropped because too many were waiting.
+    pub confirmations_dropped: u64,
+}
+
+/// The number of writers that an announcement lists.
+const LISTED: usize = 4;
+/// The pause after an announcement. Writes in that time are announced together.
+const ANNOUNCEMENT_PAUSE: Duration = Duration::from_millis(10);
+/// The pause between the steps of the search among new peers.
+const SEARCH_PAUSE: Duration = Duration::from_millis(20);
+/// The probe interval after a change. It doubles up to [`IDLE`].
+const BUSY: Duration = Duration::from_millis(100);
+const IDLE: Duration = Duration::from_secs(2);
+/// The time without any packet after which a probe uses a stream, in case packets are blocked.
+const SILENCE: Duration = Duration::from_secs(10);
+
+impl Machine {
+    /// Creates a machine without peers and without a file. `secret` must be random, new in each run,
+    /// and unrelated to the replica's seed. Packets have at most `room` bytes, or 128 if that is more.
+    #[must_use]
+    pub fn new(replica: Replica, secret: u64, room: usize) -> Self {
+        let now = replica.now().instant;
+        Self {
+            replica,
+            filter: Filter::default(),
+            journal: None,
+            peers: Peers::new(mix(secret)),
+            pulls: Pulls::default(),
+            secret,
+            room: room.max(128),
+            announced: 0,
+            is_listed_by_peers: false,
+            has_packets: false,
+            probe_interval: BUSY,
+            due: Due { announcement: now, search: now, probe: now, stream_probe: now + SILENCE },
+            owed: VecDeque::new(),
+            confirmed: BTreeMap::new(),
+            outputs: VecDeque::new(),
+            counters: Counters::default(),
+        }
+    }
+
+    /// Returns the replica.
+    #[must_use]
+    pub const fn replica(&self) -> &Replica {
+        &self.replica
+    }
+
+    /// Returns the replica, to write to it or to set its time.
+    pub const fn replica_mut(&mut self) -> &mut Replica {
+        &mut self.replica
+    }
+
+    /// Returns the counters.
+    #[must_use]
+    pub const fn counters(&self) -> Counters {
+        self.counters
+    }
+
+    /// Declares that all peers list this node too, as members of a cluster do. The machine then
+    /// sends no periodic probes before the first write.
+    pub const fn assume_listed(&mut self) {
+        self.is_listed_by_peers = true;
+    }
+
+    /// Lists a peer that may have the same replica.
+    pub fn add_peer(&mut self, peer: SocketAddr) {
+        self.peers.add(peer);
+    }
+
+    /// Removes a peer from the list. It is still answered if it sends something.
+    pub fn remove_peer(&mut self, peer: SocketAddr) {
+        self.peers.remove(peer);
+        for holders in self.confirmed.values_mut() {
+            holders.remove(&peer);
+        }
+    }
+
+    /// Returns up to 64 peers that take part and answer, the latest sender first.
+    pub fn contacts(&self) -> impl Iterator<Item = SocketAddr> {
+        self.peers.answering()
+    }
+
+    /// Returns `true` if a peer answers, and no pull is running or waiting.
+    #[must_use]
+    pub fn is_caught_up(&self) -> bool {
+        self.contacts().next().is_some() && self.pulls.is_idle()
+    }
+
+    /// Returns the next message to send.
+    pub fn poll_output(&mut self) -> Option<Output> {
+        if self.outputs.is_empty() {
+            self.pull();
+            self.announce();
+            self.search();
+            self.probe();
+        }
+        self.outputs.pop_front()
+    }
+
+    /// Returns the time at which there may be new outputs or expired items.
+    #[must_use]
+    pub fn poll_timeout(&self) -> Option<Instant> {
+        let deadlines = [
+            (!self.outputs.is_empty()).then_some(Instant::ORIGIN),
+            self.has_news().then_some(self.due.announcement),
+            self.peers.has_new().then_some(self.due.search),
+            self.must_probe().then_some(self.due.probe),
+            self.pulls.deadline(),
+            self.replica.next_expiry(),
+        ];
+        deadlines.into_iter().flatten().min()
+    }
+
+    const fn has_news(&self) -> bool {
+        self.announced < self.replica.seen().count()
+    }
+
+    /// Returns `false` if the replica is unused, and peers can announce the first write to it. It
+    /// then causes no traffic.
+    const fn must_probe(&self) -> bool {
+        self.replica.seen().count() > 0 || !self.is_listed_by_peers || !self.has_packets
+    }
+
+    const fn now(&self) -> Instant {
+        self.replica.now().instant
+    }
+
+    fn pull(&mut self) {
+        let seen = self.replica.seen();
+        let Some(source) = self.pulls.start(self.now(), seen) else { return };
+        let Source { peer, token, digest, via, needs_whole, .. } = source;
+        let most = self.writers_per_packet();
+        let digest = if needs_whole { seen.whole_digest() } else { seen.digest_for(&digest, most) };
+        self.counters.pulls += 1;
+        let bytes = self.encode((peer, token), digest, Kind::Pull);
+        self.outputs.push_back(match via {
+            Via::Packet => Output::Packet { to: peer, bytes },
+            Via::Stream => Output::Request { to: peer, bytes },
+        });
+    }
+
+    const fn writers_per_packet(&self) -> usize {
+        (self.room - HEAD) / Digest::BYTES_PER_WRITER
+    }
+
+    fn announce(&mut self) {
+        let now = self.now();
+        if !self.has_news() || now < self.due.announcement {
+            return;
+        }
+        self.announced = self.replica.seen().count();
+        self.due.announcement = now + ANNOUNCEMENT_PAUSE;
+        (self.probe_interval, self.due.probe) = (BUSY, self.due.probe.min(now + BUSY));
+        for peer in self.peers.audience() {
+            self.send((peer, 0), LISTED, Kind::News);
+        }
+    }
+
+    fn search(&mut self) {
+        if self.peers.has_new() && self.now() >= self.due.search {
+            self.due.search = self.now() + SEARCH_PAUSE;
+            for peer in self.peers.take_new() {
+                self.send((peer, 0), 0, self.new_probe());
+            }
+        }
+    }
+
+    fn probe(&mut self) {
+        let now = self.now();
+        if !self.must_probe() || now < self.due.probe {
+            return;
+        }
+        // Contacts certainly take part, but only the list leads to the other side of a partition.
+        let targets = if self.probe_interval < IDLE {
+            [self.peers.any_listed(), self.peers.contact_to_probe()]
+        } else if self.peers.below(2) == 0 {
+            [self.peers.any_listed(), None]
+        } else {
+            [self.peers.contact_to_probe().or_else(|| self.peers.any_listed()), None]
+        };
+        for peer in targets.into_iter().flatten() {
+            self.send((peer, 0), 0, self.new_probe());
+        }
+        self.probe_interval = (self.probe_interval * 2).min(IDLE);
+        self.due.probe = now + self.probe_interval;
+        if let Some(to) = targets[0].filter(|_| now >= self.due.stream_probe) {
+            self.due.stream_probe = now + SILENCE;
+            let bytes = self.encode((to, 0), self.replica.seen().digest(LISTED), self.new_probe());
+            self.outputs.push_back(Output::Request { to, bytes });
+        }
+    }
+
+    const fn new_probe(&self) -> Kind<'static> {
+        Kind::Probe(self.now().as_nanos() / 1000)
+    }
+
+    /// Sends a packet whose digest lists this many writers.
+    fn send(&mut self, to: Sender, listed: usize, kind: Kind<'_>) {
+        let bytes = self.encode(to, self.replica.seen().digest(listed), kind);
+        self.outputs.push_back(Output::Packet { to: to.0, bytes });
+    }
+
+    fn encode(&mut self, (peer, echo): Sender, digest: Digest, kind: Kind<'_>) -> Vec<u8> {
+        let (wall, token) = (self.replica.now().wall, self.token(peer));
+        let bytes = Message { wall, token, echo, digest, kind }.encode();
+        self.counters.bytes_sent += bytes.len() as u64;
+        bytes
+    }
+
+    /// Returns a number that only the receiver of this run's packets to that address knows.
+    fn token(&self, peer: SocketAddr) -> u64 {
+        let mut hasher = DefaultHasher::new();
+        (self.secret, peer).hash(&mut hasher);
+        hasher.finish()
+    }
+}

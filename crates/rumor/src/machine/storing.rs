@@ -1,0 +1,133 @@
+//! The file, and the two things that wait for it: confirmations and deliveries.
+
+use std::net::SocketAddr;
+
+use mingle_reconcile::Id;
+
+use super::{LISTED, Machine, Sender};
+use crate::message::Kind;
+use crate::{Cursor, Delivery, RestoreError, Save};
+
+/// The most requests for confirmation that wait. Peers repeat those that are dropped.
+const MAX_OWED: usize = 1024;
+
+/// The file.
+impl Machine {
+    /// Makes a new machine use a file, and restores its content if it exists.
+    pub fn open_file(&mut self, content: Option<&[u8]>) -> Result<(), RestoreError> {
+        let journal = self.journal.insert(Default::default());
+        content.map_or(Ok(()), |file| journal.restore(file, &mut self.replica, &mut self.filter))
+    }
+
+    /// Returns `true` if [`Machine::poll_save`] has something to write.
+    #[must_use]
+    pub fn must_save(&self) -> bool {
+        self.journal.as_ref().is_some_and(|journal| journal.is_due(&self.replica, &self.filter))
+    }
+
+    /// Returns the next bytes for the file. Pass the result to [`Machine::handle_saved`].
+    pub fn poll_save(&mut self) -> Option<Save> {
+        let is_due = self.must_save();
+        let journal = self.journal.as_mut().filter(|_| is_due)?;
+        Some(journal.begin(&self.replica, &mut self.filter))
+    }
+
+    /// Handles the result of writing and syncing a [`Save`].
+    pub fn handle_saved<E>(&mut self, result: &Result<(), E>) {
+        let Some(journal) = &mut self.journal else { return };
+        match result {
+            Ok(()) => journal.succeeded(&mut self.filter),
+            Err(_) => journal.failed(&mut self.filter),
+        }
+        self.confirm_stored();
+    }
+
+    /// Returns `true` if the write is in the file, or in memory if there is no file.
+    #[must_use]
+    pub fn is_stored(&self, id: Id) -> bool {
+        self.journal.as_ref().map_or(self.replica.seen(), |journal| journal.saved()).contains(id)
+    }
+}
+
+/// Confirmations.
+impl Machine {
+    /// Asks a listed peer to confirm a write when it has stored it. The packet may get lost.
+    pub fn request_confirmation(&mut self, peer: SocketAddr, id: Id) {
+        self.confirmed.entry(id.writer).or_default();
+        self.send((peer, 0), 0, Kind::Confirm(id));
+    }
+
+    /// Announces the latest writes to a peer that gossip has not reached yet.
+    pub fn announce_to(&mut self, peer: SocketAddr) {
+        self.send((peer, 0), LISTED, Kind::News);
+    }
+
+    /// Returns the peers that have confirmed a write, sorted by address.
+    pub fn holders(&self, id: Id) -> impl Iterator<Item = SocketAddr> {
+        let all = self.confirmed.get(&id.writer).into_iter().flatten();
+        all.filter(move |&(_, &last)| last >= id.number).map(|(&peer, _)| peer)
+    }
+
+    pub(super) fn on_confirm(&mut self, sender: Sender, id: Id) {
+        if self.is_stored(id) {
+            return self.send(sender, 0, Kind::Held(id));
+        }
+        self.owed.retain(|&other| other != (sender, id));
+        if self.owed.len() == MAX_OWED {
+            self.owed.pop_front();
+            self.counters.confirmations_dropped += 1;
+        }
+        self.owed.push_back((sender, id));
+    }
+
+    pub(super) fn confirm_stored(&mut self) {
+        for (sender, id) in std::mem::take(&mut self.owed) {
+            if self.is_stored(id) {
+                self.send(sender, 0, Kind::Held(id));
+            } else {
+                self.owed.push_back((sender, id));
+            }
+        }
+    }
+
+    pub(super) fn on_held(&mut self, peer: SocketAddr, id: Id) {
+        let is_plausible = self.peers.is_listed(peer) && self.replica.seen().contains(id);
+        match self.confirmed.get_mut(&id.writer).filter(|_| is_plausible) {
+            Some(holders) => {
+                let last = holders.entry(peer).or_default();
+                *last = id.number.max(*last);
+            }
+            None => self.counters.invalid += 1,
+        }
+    }
+}
+
+/// Deliveries.
+impl Machine {
+    /// Returns a cursor before the first message of a topic that no subscriber has received.
+    #[must_use]
+    pub fn subscribe(&self, topic: &str) -> Cursor {
+        self.filter.cursor(topic)
+    }
+
+    /// Returns the next message or gap. With a file, each message first waits for a [`Save`].
+    pub fn poll_delivery(&mut self, cursor: &mut Cursor) -> Option<Delivery> {
+        let delivery = self.filter.peek(cursor, &self.replica)?;
+        if self.journal.is_some() && delivery.message.is_ok() && !self.filter.reserve(delivery.id) {
+            return None;
+        }
+        self.filter.deliver(cursor, delivery.id);
+        Some(delivery)
+    }
+
+    /// Returns the number of stored messages that no subscriber has received.
+    #[must_use]
+    pub fn pending(&self) -> usize {
+        self.filter.pending(&self.replica)
+    }
+
+    /// Prepares the last [`Save`] of an orderly stop. No delivery may follow.
+    pub fn close(&mut self) {
+        self.filter.close();
+    }
+}

@@ -1,0 +1,190 @@
+use std::collections::BTreeSet;
+
+use mingle_reconcile::Now;
+use proptest::collection::vec;
+use proptest::prelude::*;
+
+use super::*;
+use crate::RestoreError;
+
+const HOUR: Duration = Duration::from_secs(3600);
+const ROOM: usize = 1400;
+
+fn address(n: usize) -> SocketAddr {
+    ([10, 0, 0, 1], u16::try_from(n).unwrap()).into()
+}
+
+fn machine(seed: u64) -> Machine {
+    Machine::new(Replica::new("peer", seed, 64 << 20, Now::ORIGIN), !seed, ROOM)
+}
+
+fn pair() -> [Machine; 2] {
+    let mut pair = [machine(1), machine(2)];
+    pair[0].add_peer(address(1));
+    pair[1].add_peer(address(0));
+    pair
+}
+
+fn wait(machine: &mut Machine, time: Duration) {
+    machine.replica.advance(Now::new(machine.now() + time, 0));
+}
+
+fn outputs(machine: &mut Machine) -> Vec<Output> {
+    std::iter::from_fn(|| machine.poll_output()).collect()
+}
+
+/// Passes on all messages until both are quiet, and returns the packets for the second one.
+fn exchange(pair: &mut [Machine; 2]) -> Vec<Vec<u8>> {
+    let mut packets = Vec::new();
+    for turn in [0, 1].repeat(8) {
+        for output in outputs(&mut pair[turn]) {
+            match output {
+                Output::Packet { bytes, .. } => {
+                    assert!(bytes.len() <= ROOM);
+                    pair[1 - turn].handle_packet(address(turn), &bytes);
+                    packets.extend((turn == 0).then_some(bytes));
+                }
+                Output::Request { to, bytes } => {
+                    let response = pair[1 - turn].handle_request(address(turn), &bytes);
+                    pair[turn].handle_response(to, response.as_deref());
+                }
+            }
+        }
+    }
+    assert!(pair.iter_mut().all(|machine| machine.poll_output().is_none()));
+    packets
+}
+
+#[test]
+fn a_message_of_any_length_arrives_in_a_few_steps() {
+    let mut pair = pair();
+    let mut cursor = pair[1].subscribe("t");
+    for length in 0..5000 {
+        wait(&mut pair[0], ANNOUNCEMENT_PAUSE);
+        pair[0].replica.publish("t", vec![7; length].into(), HOUR).unwrap();
+        exchange(&mut pair);
+        let delivery = pair[1].poll_delivery(&mut cursor).unwrap();
+        assert_eq!(delivery.message.unwrap().value.len(), length);
+    }
+    assert_eq!(pair[1].counters.deltas, 5000);
+}
+
+#[test]
+fn all_peers_of_a_list_in_stable_order_are_probed_again_and_again() {
+    let mut machine = machine(1);
+    (0..50).for_each(|n| machine.add_peer(address(n)));
+    for _ in 0..2 {
+        let mut used = BTreeSet::new();
+        for _ in 0..500 {
+            wait(&mut machine, IDLE);
+            for Output::Packet { to, .. } | Output::Request { to, .. } in outputs(&mut machine) {
+                used.insert(to);
+            }
+        }
+        assert_eq!(used.len(), 50);
+    }
+}
+
+#[test]
+fn an_unused_replica_in_a_cluster_has_no_timer() {
+    let mut pair = pair();
+    pair.iter_mut().for_each(Machine::assume_listed);
+    exchange(&mut pair);
+    assert_eq!(pair.map(|machine| machine.poll_timeout()), [None, None]);
+}
+
+#[test]
+fn an_unproven_address_gets_at_most_three_times_what_it_sent() {
+    let mut machine = machine(1);
+    let id = machine.replica.publish("t", vec![0; 1000].into(), HOUR).unwrap();
+    for kind in [Kind::News, Kind::Probe(0), Kind::Pull, Kind::Confirm(id), Kind::TooLong] {
+        let sent = Message { wall: 0, token: 0, echo: 0, digest: Digest::default(), kind }.encode();
+        let before = machine.counters.bytes_sent;
+        machine.handle_packet(address(9), &sent);
+        for _ in 0..20 {
+            outputs(&mut machine);
+            wait(&mut machine, IDLE);
+        }
+        assert!(machine.counters.bytes_sent - before <= 3 * sent.len() as u64, "{kind:?}");
+    }
+}
+
+proptest! {
+    #[test]
+    fn damaged_packets_neither_crash_a_peer_nor_keep_it_busy(
+        damage in vec((0..100_usize, any::<u8>()), 0..4), keep in 0..200_usize,
+    ) {
+        let mut recorded = pair();
+        let id = recorded[0].replica.publish("t", "hello".into(), HOUR)?;
+        recorded[0].request_confirmation(address(1), id);
+        let mut pair = pair();
+        for mut packet in exchange(&mut recorded) {
+            let length = packet.len();
+            damage.iter().for_each(|&(place, byte)| packet[place % length] = byte);
+            packet.truncate(keep);
+            pair[1].handle_packet(address(0), &packet);
+            pair[1].handle_request(address(0), &packet);
+        }
+        let id = pair[1].replica.publish("t", "still here".into(), HOUR)?;
+        exchange(&mut pair);
+        prop_assert!(pair[0].is_stored(id));
+    }
+}
+
+/// Returns a file with a snapshot and two more records, and the end of each.
+fn file() -> (Vec<u8>, [usize; 3]) {
+    let (mut machine, mut file) = (machine(1), Vec::new());
+    machine.open_file(None).unwrap();
+    let ends = ["a", "b", "a"].map(|key| {
+        let id = machine.replica.put(key, "value".into(), Some(HOUR)).unwrap();
+        file.extend(machine.poll_save().unwrap().bytes);
+        assert!(!machine.is_stored(id));
+        machine.handle_saved(&Ok::<(), ()>(()));
+        assert!(machine.is_stored(id));
+        file.len()
+    });
+    (file, ends)
+}
+
+#[test]
+fn a_file_that_is_cut_off_or_damaged_anywhere_keeps_the_records_before() {
+    let (file, ends) = file();
+    for place in 0..file.len() {
+        let whole = ends.iter().filter(|&&end| end <= place).count() as u64;
+        let mut cut = machine(2);
+        assert_eq!(cut.open_file(Some(&file[..place])).is_ok(), whole > 0, "{place}");
+        assert_eq!(cut.replica.seen().count(), whole);
+        cut.replica.remove("a");
+        assert_eq!(cut.poll_save().unwrap().replaces, !ends.contains(&place));
+
+        let (mut damaged, mut bytes) = (machine(2), file.clone());
+        bytes[place] ^= 1;
+        assert_eq!(damaged.open_file(Some(&bytes)), Err(RestoreError::Damaged), "{place}");
+        assert_eq!(damaged.replica.seen().count(), whole);
+    }
+}
+
+#[test]
+fn the_formats_of_files_and_packets_do_not_change() {
+    let mut pair = pair();
+    pair[0].open_file(Some(&file().0)).unwrap();
+    let without_tokens = |packet: &Vec<u8>| {
+        Message { token: 1, echo: 2, ..Message::decode(packet).unwrap() }.encode()
+    };
+    let packets: BTreeSet<_> = exchange(&mut pair).iter().map(without_tokens).collect();
+    let packets = Vec::from_iter(packets).concat();
+    assert_eq!([crc32fast::hash(&file().0), crc32fast::hash(&packets)], [0, 0]);
+}
+
+#[test]
+fn a_file_does_not_grow_with_overwritten_values() {
+    let (mut machine, mut length) = (machine(1), 0);
+    machine.open_file(None).unwrap();
+    for _ in 0..5000 {
+        machine.replica.put("a", vec![0; 1000].into(), None).unwrap();
+        let save = machine.poll_save().unwrap();
+        length = save.bytes.len() + if save.replaces { 0 } else { length };
+        assert!(length < 1_100_000);
+        machine.handle_saved(&Ok::<(), ()>(()));
+    }
+}

@@ -1,0 +1,243 @@
+//! Hosts with disks and clocks, and the network between them.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use mingle_proto::Instant;
+use mingle_reconcile::{Now, Replica};
+use mingle_rumor::{Machine, Output, RestoreError, Save};
+
+use crate::network::{Latency, Sampler};
+use crate::rng::{Chance, Rng};
+
+pub(super) struct World {
+    pub(super) rng: Rng,
+    pub(super) now: Instant,
+    pub(super) hosts: Vec<Host>,
+    pub(super) loss: Chance,
+    /// The chance that a packet arrives again, up to two seconds later.
+    pub(super) duplication: Chance,
+    /// The longest packet, in bytes.
+    pub(super) room: usize,
+    /// The bytes that all hosts have sent, with [`OVERHEAD`] for each message.
+    pub(super) bytes: usize,
+    latency: Sampler,
+    queue: BTreeMap<(Instant, u64), (usize, Event)>,
+    scheduled: u64,
+}
+
+#[derive(Default)]
+pub(super) struct Host {
+    /// `None` while the process is down.
+    pub(super) machine: Option<Machine>,
+    /// The number of crashes.
+    pub(super) run: u32,
+    /// Hosts reach each other only within one side.
+    pub(super) side: u64,
+    /// The error of the wall clock, in milliseconds.
+    pub(super) skew: i64,
+    pub(super) has_disk: bool,
+    pub(super) is_disk_full: bool,
+    file: Option<Vec<u8>>,
+    writing: Option<Save>,
+    timer: Option<Instant>,
+}
+
+pub(super) enum Event {
+    Packet { from: usize, bytes: Vec<u8> },
+    Request { from: usize, run: u32, bytes: Vec<u8> },
+    Response { from: usize, run: u32, bytes: Option<Vec<u8>> },
+    Saved { run: u32 },
+    Timer,
+}
+
+/// The bytes of IP, UDP, encryption, checksum and names around a message.
+const OVERHEAD: usize = 28 + 29 + 5 + 24;
+/// The wall clock at the start, in milliseconds since 1970.
+const EPOCH: u64 = 1_800_000_000_000;
+
+pub(super) fn address(host: usize) -> SocketAddr {
+    ([10, 0, 0, 1], u16::try_from(host).expect("there are fewer hosts than ports")).into()
+}
+
+impl World {
+    pub(super) fn new(rng: Rng, hosts: usize, latency: Latency) -> Self {
+        Self {
+            rng,
+            now: Instant::ORIGIN,
+            hosts: (0..hosts).map(|_| Host::default()).collect(),
+            loss: Chance::default(),
+            duplication: Chance::default(),
+            room: 1340,
+            bytes: 0,
+            latency: Sampler::of(latency),
+            queue: BTreeMap::new(),
+            scheduled: 0,
+        }
+    }
+
+    /// Starts the process of a host, which lists all others.
+    pub(super) fn start(&mut self, host: usize) -> Result<(), RestoreError> {
+        let replica =
+            Replica::new(&format!("n{host}"), self.rng.next(), 1 << 30, self.clocks(host));
+        let mut machine = Machine::new(replica, self.rng.next(), self.room);
+        if self.hosts[host].has_disk {
+            machine.open_file(self.hosts[host].file.as_deref())?;
+        }
+        (0..self.hosts.len()).filter(|&it| it != host).for_each(|it| machine.add_peer(address(it)));
+        self.hosts[host].machine = Some(machine);
+        self.flush(host);
+        Ok(())
+    }
+
+    /// Cuts the power of a host. Any part of a write in progress may reach the disk.
+    pub(super) fn crash(&mut self, host: usize) {
+        self.interrupt_write(host);
+        let host = &mut self.hosts[host];
+        (host.machine, host.timer, host.run) = (None, None, host.run + 1);
+    }
+
+    fn interrupt_write(&mut self, host: usize) {
+        let host = &mut self.hosts[host];
+        let Some(mut save) = host.writing.take() else { return };
+        match (self.rng.below(3), save.replaces) {
+            (0, _) => {}
+            (_, true) => return,
+            (1, false) => save.bytes.fill(0),
+            (_, false) => save.bytes.truncate(self.rng.index(save.bytes.len())),
+        }
+        host.write(save);
+    }
+
+    fn clocks(&self, host: usize) -> Now {
+        let wall = EPOCH + self.now.as_nanos() / 1_000_000;
+        Now::new(self.now, wall.saturating_add_signed(self.hosts[host].skew))
+    }
+
+    /// Returns the machine of a running host, at the present time. Call [`World::flush`] afterwards.
+    pub(super) fn machine(&mut self, host: usize) -> Option<&mut Machine> {
+        let now = self.clocks(host);
+        let machine = self.hosts[host].machine.as_mut()?;
+        machine.replica_mut().advance(now);
+        Some(machine)
+    }
+
+    /// Handles the next event before `end`, and returns its host. Without one, moves the time to `end`.
+    pub(super) fn step(&mut self, end: Instant) -> Option<usize> {
+        let Some(next) = self.queue.first_entry().filter(|next| next.key().0 <= end) else {
+            self.now = end;
+            return None;
+        };
+        let ((at, _), (host, event)) = next.remove_entry();
+        self.now = at;
+        self.handle(host, event);
+        self.flush(host);
+        Some(host)
+    }
+
+    fn handle(&mut self, host: usize, event: Event) -> Option<()> {
+        match event {
+            Event::Packet { from, bytes } => {
+                self.machine(host)?.handle_packet(address(from), &bytes);
+            }
+            Event::Request { from, run, bytes } => {
+                let is_open = self.is_connected(from, host);
+                let machine = self.machine(host).filter(|_| is_open);
+                let bytes = machine.and_then(|it| it.handle_request(address(from), &bytes));
+                self.bytes += bytes.as_ref().map_or(0, |bytes| bytes.len() + OVERHEAD);
+                self.send(from, Event::Response { from: host, run, bytes });
+            }
+            Event::Response { run, .. } | Event::Saved { run } if run != self.hosts[host].run => {}
+            Event::Response { from, bytes, .. } => {
+                let bytes = bytes.filter(|_| self.is_connected(from, host));
+                self.machine(host)?.handle_response(address(from), bytes.as_deref());
+            }
+            Event::Saved { .. } if self.hosts[host].is_disk_full => {
+                self.interrupt_write(host);
+                self.machine(host)?.handle_saved(&Err(()));
+            }
+            Event::Saved { .. } => {
+                let save = self.hosts[host].writing.take()?;
+                self.hosts[host].write(save);
+                self.machine(host)?.handle_saved(&Ok::<(), ()>(()));
+            }
+            Event::Timer => _ = self.hosts[host].timer.take_if(|at| *at <= self.now),
+        }
+        Some(())
+    }
+
+    /// Carries out the outputs of a host.
+    pub(super) fn flush(&mut self, from: usize) {
+        let Host { run, is_disk_full, timer, .. } = self.hosts[from];
+        let Some(machine) = self.machine(from) else { return };
+        let outputs: Vec<_> = std::iter::from_fn(|| machine.poll_output()).collect();
+        let (save, due) = (machine.poll_save(), machine.poll_timeout());
+        for output in outputs {
+            match output {
+                Output::Packet { to, bytes } => self.send_packet(from, to.port().into(), bytes),
+                Output::Request { to, bytes } => {
+                    self.bytes += bytes.len() + OVERHEAD;
+                    self.send(to.port().into(), Event::Request { from, run, bytes });
+                }
+                other => unreachable!("the simulator does not know {other:?}"),
+            }
+        }
+        if save.is_some() {
+            self.hosts[from].writing = save;
+            let millis = if is_disk_full { 1000 } else { self.rng.below(40) };
+            self.schedule(self.now + Duration::from_millis(millis), from, Event::Saved { run });
+        }
+        if let Some(due) = due.filter(|&due| timer.is_none_or(|timer| due < timer)) {
+            self.hosts[from].timer = Some(due);
+            self.schedule(due.max(self.now), from, Event::Timer);
+        }
+    }
+
+    fn send_packet(&mut self, from: usize, to: usize, bytes: Vec<u8>) {
+        assert!(bytes.len() <= self.room, "a packet has {} bytes", bytes.len());
+        self.bytes += bytes.len() + OVERHEAD;
+        if !self.is_connected(from, to) || self.rng.chance(self.loss) {
+            return;
+        }
+        if self.rng.chance(self.duplication) {
+            let at = self.now + Duration::from_millis(self.rng.below(2000));
+            self.schedule(at, to, Event::Packet { from, bytes: bytes.clone() });
+        }
+        self.send(to, Event::Packet { from, bytes });
+    }
+
+    fn is_connected(&self, one: usize, other: usize) -> bool {
+        self.hosts[one].side == self.hosts[other].side
+    }
+
+    pub(super) fn send(&mut self, to: usize, event: Event) {
+        let at = self.now + self.latency.draw(&mut self.rng);
+        self.schedule(at, to, event);
+    }
+
+    fn schedule(&mut self, at: Instant, host: usize, event: Event) {
+        self.scheduled += 1;
+        self.queue.insert((at, self.scheduled), (host, event));
+    }
+
+    pub(super) fn machines(&self) -> impl Iterator<Item = &Machine> {
+        self.hosts.iter().filter_map(|host| host.machine.as_ref())
+    }
+
+    /// Returns `true` if all running hosts have seen the same writes.
+    pub(super) fn agrees(&self) -> bool {
+        let mut all = self.machines().map(|machine| machine.replica().seen());
+        let first = all.next().map(|seen| seen.digest(0)).unwrap_or_default();
+        all.all(|seen| seen.agrees_with(&first))
+    }
+}
+
+impl Host {
+    fn write(&mut self, save: Save) {
+        match &mut self.file {
+            Some(file) if !save.replaces => file.extend(save.bytes),
+            file => *file = Some(save.bytes),
+        }
+    }
+}

@@ -1,0 +1,90 @@
+use bytes::Bytes;
+use mingle::Cluster;
+use mingle::replication::Replicator;
+
+use crate::write::Action;
+use crate::{DEFAULT_LIMIT, Entry, OpenError, Status, Watch, Write};
+
+/// The handle of a replicated map. It is cheap to clone, and works from any thread.
+///
+/// The store closes with its last handle or watch, or when the node stops.
+#[derive(Clone, Debug)]
+pub struct Store(Replicator);
+
+impl Store {
+    /// Opens the store with this name for up to 64 MiB. It starts with the entries from the node's
+    /// state folder, and pulls the others in the background: see [`Store::caught_up`].
+    ///
+    /// # Errors
+    ///
+    /// Fails if the name is invalid or already open on this node, or if its file can't be read.
+    pub async fn open(cluster: &Cluster, name: &str) -> Result<Self, OpenError> {
+        Self::open_with_limit(cluster, name, DEFAULT_LIMIT).await
+    }
+
+    /// Opens a store whose keys and values take at most `bytes`, with 256 more for each entry. Give
+    /// all members the same limit.
+    ///
+    /// # Errors
+    ///
+    /// Fails like [`Store::open`].
+    pub async fn open_with_limit(
+        cluster: &Cluster,
+        name: &str,
+        bytes: usize,
+    ) -> Result<Self, OpenError> {
+        Replicator::open(cluster, "store", name, bytes).await.map(Self)
+    }
+
+    /// Returns the entry with this key.
+    #[must_use]
+    pub fn get(&self, key: &str) -> Option<Entry> {
+        let replica = self.0.lock();
+        replica.get(key).map(|item| Entry::new(item, replica.now()))
+    }
+
+    /// Returns the entries whose keys start with this prefix, ordered by key.
+    #[must_use]
+    pub fn list(&self, prefix: &str) -> Vec<Entry> {
+        let replica = self.0.lock();
+        replica.list(prefix).map(|item| Entry::new(item, replica.now())).collect()
+    }
+
+    /// Sets the value of a key.
+    pub fn put(&self, key: impl Into<String>, value: impl Into<Bytes>) -> Write {
+        Write::new(&self.0, key.into(), Action::Put(value.into()))
+    }
+
+    /// Removes a key. A value that this member has not received yet stays.
+    pub fn remove(&self, key: impl Into<String>) -> Write {
+        Write::new(&self.0, key.into(), Action::Remove)
+    }
+
+    /// Removes all keys that start with this prefix. Each member sees all of them go at once.
+    pub fn remove_prefix(&self, prefix: impl Into<String>) -> Write {
+        Write::new(&self.0, prefix.into(), Action::RemovePrefix)
+    }
+
+    /// Follows the keys that start with this prefix, beginning with a snapshot of them.
+    #[must_use]
+    pub fn watch(&self, prefix: impl Into<String>) -> Watch {
+        Watch::new(self.0.clone(), prefix.into())
+    }
+
+    /// Waits until another member with this store has answered, and this one has pulled its entries.
+    /// Returns `false` if the store closes first. Add a timeout if this member may be the only one.
+    pub async fn caught_up(&self) -> bool {
+        self.0.caught_up().await
+    }
+
+    /// Returns the size of the store, its counters and its problems.
+    #[must_use]
+    pub fn status(&self) -> Status {
+        self.0.status()
+    }
+
+    /// Closes the store for all handles, and waits until it is saved. Reads still work afterwards.
+    pub async fn close(&self) {
+        self.0.close().await;
+    }
+}
