@@ -2,7 +2,7 @@
 
 import { byId, element, mark, setAttribute, setText } from './dom.js';
 import { STATES } from './store.js';
-import { clock, duration, legible, placeOf, spell } from './text.js';
+import { clock, counted, duration, legible, placeOf, scaled, spell } from './text.js';
 
 /** The time for which the banner announces that the agent is back. */
 const BACK_MS = 15_000;
@@ -41,13 +41,14 @@ export class Header {
     this.tick();
   }
 
-  showStatus({ view, health, missing, warnings }) {
+  showStatus({ view, health, missing, warnings, stores = [] }) {
     const agreed = view.told === 0 ? 'no reports yet' : `agreed by ${view.agreeing} of ${view.told}`;
     judge(byId('agreement'), agreed, view.told === 0 ? null : view.agreeing === view.told);
     judge(byId('health'), health === 0 ? 'healthy' : `score ${health} (0 is healthy)`, health === 0);
     const absent = [[missing.failed, 'failed'], [missing.seeds, missing.seeds === 1 ? 'seed' : 'seeds'], [missing.remembered, 'remembered']].filter(([number]) => number > 0);
     judge(byId('missing'), absent.map(([number, what]) => `${number} ${what}`).join(', ') || 'none', absent.length === 0);
     this.#showWarnings(warnings);
+    showShared(storeFacts(stores));
   }
 
   /** Updates the uptime and the age of the last data. */
@@ -112,6 +113,29 @@ export class Header {
     const isSame = spelled.length === shown.children.length && spelled.every((text, index) => shown.children[index].textContent === text);
     if (!isSame) shown.replaceChildren(...spelled.map((text) => element('li', {}, text)));
   }
+}
+
+/**
+ * Describes the stores, except for the default one while it is unused.
+ * @param {{name: string, keys: number, bytes: number, limit_bytes: number, writes: number, saved: boolean}[]} stores
+ * @returns {string[][]} pairs of a title and a text
+ */
+function storeFacts(stores) {
+  return stores.filter(({ name, writes }) => writes > 0 || name !== 'default').map(({ name, keys, bytes, limit_bytes, saved }) => [
+    `Store ${spell(name)}`,
+    `${counted(keys, 'key')}, ${scaled(bytes, 'B')} of ${scaled(limit_bytes, 'B')}${saved ? '' : ', not saved'}`,
+  ]);
+}
+
+/**
+ * Shows facts about the data that members share.
+ * @param {string[][]} facts pairs of a title and a text
+ */
+function showShared(facts) {
+  const shown = byId('shared');
+  shown.hidden = facts.length === 0;
+  if (shown.textContent === facts.flat().join('')) return;
+  shown.replaceChildren(...facts.map(([title, text]) => element('div', {}, element('dt', {}, title), element('dd', {}, text))));
 }
 
 function createTally(state) {

@@ -5,6 +5,7 @@
 
 mod events;
 mod messages;
+mod stores;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -19,6 +20,7 @@ pub(crate) use self::messages::{
     AnswerRequest, AnswerView, EventAnswer, EventRequest, MissingMember, Payload, QueryRequest,
     QueryView, ReceivedView, UserEventView,
 };
+pub(crate) use self::stores::{EntryEvent, EntryView, StoreView, WriteAnswer};
 use crate::output::{escape, printable};
 
 /// The most addresses in one request to join.
@@ -108,6 +110,9 @@ pub(crate) struct SelfView {
     /// The file that stores the incarnation and the members across restarts; `null` without
     /// `--state`.
     pub(crate) state_file: Option<StateFileView>,
+    /// The stores, ordered by name.
+    #[serde(default)]
+    pub(crate) stores: Vec<StoreView>,
     /// The time since the agent started, in seconds.
     pub(crate) uptime_seconds: u64,
     /// A shell command that starts another agent and joins it to this one. It is for the same

@@ -14,7 +14,7 @@ mod settings;
 use std::ffi::OsString;
 use std::process::ExitCode;
 
-use crate::commands::{about, members, messages, monitor, top, why};
+use crate::commands::{about, members, messages, monitor, stores, top, why};
 use crate::daemon::agent;
 use crate::daemon::reload::Source;
 use crate::exit::Failure;
@@ -45,6 +45,7 @@ fn run(Parsed { cli, settings }: Parsed, line: Vec<OsString>) -> Result<ExitCode
         Command::Monitor(args) => monitor::monitor(&args)?,
         Command::Event(args) => messages::event(args)?,
         Command::Query(args) => messages::query(args)?,
+        Command::Kv(command) => stores::kv(command)?,
         Command::Join(args) => commands::join(args)?,
         Command::Leave(args) => commands::leave(&args)?,
         Command::ForceLeave(args) => commands::force_leave(args)?,

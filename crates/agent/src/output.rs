@@ -20,9 +20,9 @@ pub(crate) enum Reader {
 }
 
 /// Writes to stdout, and returns whether it still has a reader.
-pub(crate) fn write(text: &str) -> Result<Reader, Failure> {
+pub(crate) fn write(text: &(impl AsRef<[u8]> + ?Sized)) -> Result<Reader, Failure> {
     let mut stdout = io::stdout().lock();
-    match stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush()) {
+    match stdout.write_all(text.as_ref()).and_then(|()| stdout.flush()) {
         Ok(()) => Ok(Reader::There),
         Err(error) if is_closed(&error) => Ok(Reader::Gone),
         Err(error) => Err(Failure::Failed(format!("can't write to stdout: {}", error.kind()))),

@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::{
-    AnswerView, DecisionView, MemberCounts, MemberView, MissingView, Nothing, QueryView,
-    UserEventView, ViewSummary,
+    AnswerView, DecisionView, EntryEvent, MemberCounts, MemberView, MissingView, Nothing,
+    QueryView, StoreView, UserEventView, ViewSummary,
 };
 use crate::output::json_line;
 
@@ -25,6 +25,7 @@ pub(crate) enum StreamEvent {
     UserEvent(Box<UserEventView>),
     Query(Box<QueryView>),
     Answer(Box<AnswerView>),
+    Entry(Box<EntryEvent>),
     /// Nothing happened for a second. Sent so that closed connections are noticed.
     Still,
     /// The agent stops, or there are no further answers.
@@ -46,6 +47,7 @@ impl StreamEvent {
             Self::UserEvent(_) => "user_event",
             Self::Query(_) => "query",
             Self::Answer(_) => "answer",
+            Self::Entry(_) => "entry",
             Self::Still => "still",
             Self::End => "end",
             Self::Unknown => "unknown",
@@ -66,6 +68,7 @@ impl StreamEvent {
             Self::UserEvent(data) => json_line(data),
             Self::Query(data) => json_line(data),
             Self::Answer(data) => json_line(data),
+            Self::Entry(data) => json_line(data),
             Self::Still | Self::End | Self::Unknown => json_line(&Nothing {}),
         };
         format!("event: {}\ndata: {data}\n", self.kind())
@@ -84,6 +87,7 @@ impl StreamEvent {
             "user_event" => Self::UserEvent(serde_json::from_str(data)?),
             "query" => Self::Query(serde_json::from_str(data)?),
             "answer" => Self::Answer(serde_json::from_str(data)?),
+            "entry" => Self::Entry(serde_json::from_str(data)?),
             "still" => Self::Still,
             "end" => Self::End,
             _ => Self::Unknown,
@@ -158,6 +162,9 @@ pub(crate) struct StatusEvent {
     pub(crate) lag_ms: f64,
     /// The network traffic for gossip.
     pub(crate) traffic: TrafficView,
+    /// The stores, ordered by name.
+    #[serde(default)]
+    pub(crate) stores: Vec<StoreView>,
     /// Problems that an operator should fix, one sentence each.
     pub(crate) warnings: Vec<String>,
 }

@@ -94,6 +94,7 @@ fn watch(client: &Client, args: &MembersArgs, selection: &Selection) -> Result<(
             | StreamEvent::UserEvent(_)
             | StreamEvent::Query(_)
             | StreamEvent::Answer(_)
+            | StreamEvent::Entry(_)
             | StreamEvent::Still
             | StreamEvent::Unknown => continue,
             StreamEvent::End => return Ok(()),

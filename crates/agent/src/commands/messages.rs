@@ -1,11 +1,10 @@
 //! The commands that send events and ask queries.
 
 use std::fmt::Write;
-use std::io::Read;
 
 use crate::api::{AnswerView, EventAnswer, EventRequest, Payload, QueryRequest, StreamEvent};
-use crate::commands::LONG_TIMEOUT;
 use crate::commands::client::Client;
+use crate::commands::{LONG_TIMEOUT, content};
 use crate::daemon::messages::wire::MAX_PAYLOAD;
 use crate::exit::Failure;
 use crate::output::{self, Reader, escape, printable};
@@ -40,24 +39,7 @@ fn event_text(EventAnswer { reached, missing }: &EventAnswer) -> String {
 
 /// Returns the payload from the command line, or from stdin for `-`.
 fn payload(text: Option<&str>) -> Result<Payload, Failure> {
-    let bytes = match text {
-        None => Vec::new(),
-        Some("-") => {
-            let mut bytes = Vec::new();
-            let most = MAX_PAYLOAD as u64 + 1;
-            std::io::stdin().take(most).read_to_end(&mut bytes).map_err(|error| {
-                Failure::Invalid(format!("can't read the payload from stdin: {}", error.kind()))
-            })?;
-            bytes
-        }
-        Some(text) => text.as_bytes().to_vec(),
-    };
-    if bytes.len() > MAX_PAYLOAD {
-        return Err(Failure::Invalid(format!(
-            "the payload has more than {MAX_PAYLOAD} bytes; send the place of the data instead"
-        )));
-    }
-    Ok(Payload::encoded(&bytes))
+    Ok(Payload::encoded(&content("payload", text.unwrap_or_default(), MAX_PAYLOAD)?))
 }
 
 /// Runs `mingle query`. Prints each answer as it arrives.

@@ -5,6 +5,7 @@ pub(crate) mod client;
 pub(crate) mod members;
 pub(crate) mod messages;
 pub(crate) mod monitor;
+pub(crate) mod stores;
 pub(crate) mod top;
 pub(crate) mod why;
 
@@ -15,7 +16,7 @@ use std::time::Duration;
 use crate::api::{
     Attempt, ForceLeaveAnswer, ForceLeaveRequest, JoinAnswer, JoinRequest, KeyView, KeysRequest,
     KeysView, LeaveAnswer, Listening, MissingView, ReceiveBufferView, ReloadAnswer, SelfView,
-    SettingChange, StateFileView, TagsAnswer, TagsRequest, ViewSummary, place,
+    SettingChange, StateFileView, StoreView, TagsAnswer, TagsRequest, ViewSummary, place,
 };
 use crate::commands::client::Client;
 use crate::exit::Failure;
@@ -30,6 +31,24 @@ use crate::settings::size;
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout for joining and leaving. Longer than the agent's own, so that its error arrives.
 const LONG_TIMEOUT: Duration = Duration::from_secs(65);
+
+/// Returns the bytes of an argument, or those of stdin for `-`. `what` names them in errors.
+fn content(what: &str, text: &str, limit: usize) -> Result<Vec<u8>, Failure> {
+    let mut bytes = Vec::new();
+    if text == "-" {
+        std::io::stdin().take(limit as u64 + 1).read_to_end(&mut bytes).map_err(|error| {
+            Failure::Invalid(format!("can't read the {what} from stdin: {}", error.kind()))
+        })?;
+    } else {
+        bytes.extend(text.as_bytes());
+    }
+    if bytes.len() > limit {
+        return Err(Failure::Invalid(format!(
+            "the {what} has more than {limit} bytes; send the place of the data instead"
+        )));
+    }
+    Ok(bytes)
+}
 
 /// Runs `mingle join`.
 pub(crate) fn join(args: JoinArgs) -> Result<(), Failure> {
@@ -242,13 +261,21 @@ fn info_text(view: &SelfView) -> String {
         ("uptime", format!("{:?}", Duration::from_secs(view.uptime_seconds))),
     ];
     let mut text = String::new();
-    for (name, value) in lines {
+    let stores = view.stores.iter().filter(|it| it.writes > 0).map(|it| ("store", store(it)));
+    for (name, value) in lines.into_iter().chain(stores) {
         let _ = writeln!(text, "{name:<10}  {value}");
     }
     for warning in &view.warnings {
         let _ = writeln!(text, "{:<10}  {}", "warning", printable(warning));
     }
     text
+}
+
+fn store(StoreView { name, keys, bytes, limit_bytes, saved, .. }: &StoreView) -> String {
+    let (name, limit) = (escape(name), size::spell(*limit_bytes as u64));
+    let noun = if *keys == 1 { "key" } else { "keys" };
+    let place = if *saved { "saved" } else { "in memory only" };
+    format!("{name}: {keys} {noun}, {bytes} bytes of {limit}, {place}")
 }
 
 fn gossip(listening: &Listening) -> String {

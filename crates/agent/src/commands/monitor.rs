@@ -42,6 +42,7 @@ fn follow(
             | StreamEvent::UserEvent(_)
             | StreamEvent::Query(_)
             | StreamEvent::Answer(_)
+            | StreamEvent::Entry(_)
             | StreamEvent::Still
             | StreamEvent::Unknown => continue,
             StreamEvent::End => return Ok(()),

@@ -3,7 +3,7 @@ use std::time::Duration;
 
 use crate::api::{DecisionView, Details, EvidenceView, MemberView, SelfView, WhyView};
 use crate::commands::TIMEOUT;
-use crate::commands::client::Client;
+use crate::commands::client::{Client, encode};
 use crate::commands::members::words;
 use crate::exit::Failure;
 use crate::output::{self, escape, printable};
@@ -16,24 +16,8 @@ pub(crate) fn why(args: &WhyArgs) -> Result<(), Failure> {
         Some(name) => name.clone(),
         None => client.get::<SelfView>("/v1/self")?.name,
     };
-    let view: WhyView = client.get(&format!("/v1/members/{}/why", in_path(&name)))?;
+    let view: WhyView = client.get(&format!("/v1/members/{}/why", encode(&name)))?;
     output::print(&if args.json { output::json(&view) } else { text(&view) })
-}
-
-/// Returns a name, percent-encoded for one segment of a path.
-fn in_path(name: &str) -> String {
-    let mut segment = String::with_capacity(name.len());
-    for byte in name.bytes() {
-        match byte {
-            b'A'..=b'Z' | b'a'..=b'z' | b'0'..=b'9' | b'-' | b'_' | b'.' | b'~' => {
-                segment.push(char::from(byte));
-            }
-            _ => {
-                let _ = write!(segment, "%{byte:02X}");
-            }
-        }
-    }
-    segment
 }
 
 /// Returns the answer as text that is safe to print on a terminal.
@@ -194,7 +178,7 @@ mod tests {
             ("z\u{fc} \u{1b}", "z%C3%BC%20%1B"),
         ];
         for (name, expected) in table {
-            assert_eq!(in_path(name), expected);
+            assert_eq!(encode(name), expected);
         }
     }
 

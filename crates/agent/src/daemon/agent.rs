@@ -25,9 +25,10 @@ use crate::daemon::outsiders;
 use crate::daemon::ready;
 use crate::daemon::reload::{Changing, Source, reload};
 use crate::daemon::signals::{Hangups, Signal, Signals};
+use crate::daemon::stores::Stores;
 use crate::daemon::supervisor;
 use crate::exit::{self, Failure};
-use crate::http::{self, Connections, HealthCheck, Server};
+use crate::http::{self, Connections, Followers, HealthCheck, Server};
 use crate::output;
 use crate::settings::access::Access;
 use crate::settings::carrier::Carrier;
@@ -96,6 +97,9 @@ pub(crate) struct Running {
     pub(crate) logs: Arc<Logs>,
     /// The user events and queries.
     pub(crate) messages: Messages,
+    pub(crate) stores: Stores,
+    /// The clients that follow a store.
+    pub(crate) followers: Followers,
     /// The commands that react to events.
     pub(crate) handlers: Handlers,
     /// `true` if the agent advertises tags, as Serf agents do.
@@ -153,6 +157,8 @@ impl Running {
             feed: Feed::new(SystemTime::now()),
             logs: Arc::default(),
             messages: Messages::default(),
+            stores: Stores::default(),
+            followers: Followers::default(),
             handlers: Handlers::default(),
             advertises_tags: true,
             own_ip: None,
@@ -177,6 +183,7 @@ impl Running {
         let mut warnings: Vec<_> = self.open_gossip().into_iter().collect();
         warnings.extend(self.own_warnings());
         warnings.extend(self.cluster.translated().iter().map(ToString::to_string));
+        warnings.extend(self.cluster.replicas().iter().flat_map(mingle_store::Status::warnings));
         warnings.extend(outsiders::refused(&self.cluster));
         warnings.extend(outsiders::name_conflicts(&self.cluster));
         warnings
@@ -242,27 +249,14 @@ async fn serve(
         advertises_tags: matches!(plan.advertised, Advertised::Serf(_)),
         own_ip: has_own_ip.then(|| cluster.local().address().ip()),
         changing: tokio::sync::Mutex::new(changing),
+        stores: Stores::open(&cluster, &plan.stores).await?,
         leave,
         logs,
         access: Arc::clone(&plan.access),
         gossip: Some(gossip.clone()),
         ..Running::new(cluster, listener.place().clone(), plan.profile, security)
     });
-    for warning in running.own_warnings() {
-        warn!(target: TARGET, "{warning}");
-    }
-    if let Some(Recording { folder, bytes }) = &running.recording {
-        info!(
-            target: TARGET,
-            ?folder, bytes, "recording received messages in plain text, without keys"
-        );
-    }
-    if let Some(StateFile { path, .. }) = running.cluster.state_file() {
-        info!(
-            target: TARGET,
-            file = ?path, "saving the incarnation and the members for the next start"
-        );
-    }
+    log_start(&running);
     running.handlers.set(&running, &plan.handlers);
     let server = Server::start(listener, Arc::clone(&running));
     let exporting = export.map(|export| export.start(&running));
@@ -284,6 +278,25 @@ async fn serve(
             running.handlers.stop().await;
             Ok(ExitCode::from(second.exit_code()))
         }
+    }
+}
+
+/// Logs the warnings and the files of an agent that has started.
+fn log_start(running: &Running) {
+    for warning in running.own_warnings() {
+        warn!(target: TARGET, "{warning}");
+    }
+    if let Some(Recording { folder, bytes }) = &running.recording {
+        info!(
+            target: TARGET,
+            ?folder, bytes, "recording received messages in plain text, without keys"
+        );
+    }
+    if let Some(StateFile { path, .. }) = running.cluster.state_file() {
+        info!(
+            target: TARGET,
+            file = ?path, "saving the incarnation and the members for the next start"
+        );
     }
 }
 

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use mingle::{Histogram, Kind, Stat, Stats};
+use mingle_store::Status;
 use tokio::runtime::Handle;
 
 use crate::api::MemberCounts;
@@ -44,6 +45,7 @@ pub(crate) async fn families(running: &Running) -> Vec<Family> {
     let stats = running.cluster.stats().await;
     let mut families = agent(running);
     families.extend(handlers(running));
+    families.extend(replicas(&running.cluster.replicas()));
     families.push(members(&views::counts(running)));
     families.extend(sealed(running, &stats));
     add_stats(&mut families, &stats);
@@ -169,6 +171,34 @@ fn handlers(running: &Running) -> [Family; 4] {
             "User events and queries from members with an invalid name or payload.",
             &running.messages.refused,
         ),
+    ]
+}
+
+/// Returns the metrics of stores and kept messages.
+fn replicas(all: &[Status]) -> Vec<Family> {
+    let family = |kind, name, help, value: fn(&Status) -> u64| {
+        let add = |family: Family, status: &Status| {
+            family.with(Some(Label::new("replica", status.name.clone())), value(status))
+        };
+        all.iter().fold(Family::new(&format!("replica_{name}"), help, kind), add)
+    };
+    let gauge = |name, help, value: fn(&Status) -> u64| family(Kind::Gauge, name, help, value);
+    let counter = |name, help, value: fn(&Status) -> u64| family(Kind::Counter, name, help, value);
+    vec![
+        gauge("items", "Keys of a store, or kept messages.", |it| it.items as u64),
+        gauge("bytes", "Size of the items.", |it| it.bytes as u64),
+        gauge("limit_bytes", "Size at which writes fail.", |it| it.limit as u64),
+        gauge("version", "Writes by all members; equal on members that agree.", |it| it.writes),
+        gauge("writers", "Runs of members that have written.", |it| it.writers as u64),
+        gauge("contacts", "Other holders that answer, up to 64.", |it| it.contacts as u64),
+        counter("writes_lost", "Own writes that lost to concurrent ones.", |it| it.lost),
+        counter("stamps_refused", "Writes received from the future.", |it| it.stamps_refused),
+        counter("sent_bytes", "Bytes sent, without headers.", |it| it.counters.bytes_sent),
+        counter("streams_failed", "Pulls on streams that failed.", |it| it.counters.streams_failed),
+        counter("messages_refused", "Messages that were invalid or above a limit.", |it| {
+            let counters = it.counters;
+            it.refused + counters.invalid + counters.too_large + counters.confirmations_dropped
+        }),
     ]
 }
 

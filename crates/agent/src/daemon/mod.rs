@@ -19,4 +19,5 @@ mod outsiders;
 pub(crate) mod ready;
 pub(crate) mod reload;
 pub(crate) mod signals;
+pub(crate) mod stores;
 mod supervisor;

@@ -47,6 +47,7 @@ pub(crate) async fn itself(State(running): Agent) -> Response {
         state_file: running.cluster.state_file().as_ref().map(views::state_file),
         uptime_seconds: running.started.elapsed().as_secs(),
         join_command: ready::join_command(&running),
+        stores: running.stores.views(),
         warnings: running.warnings(),
     })
 }

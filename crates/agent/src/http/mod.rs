@@ -15,12 +15,14 @@ mod messages;
 mod metrics;
 mod openapi;
 mod page;
+mod parameters;
 mod problem;
 mod seats;
 mod serving;
 mod settings;
 #[cfg(unix)]
 mod socket;
+mod stores;
 mod stream;
 pub(crate) mod views;
 mod watch;
@@ -39,8 +41,8 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
 pub(crate) use self::connections::{Connections, bind};
+pub(crate) use self::events::Followers;
 pub(crate) use self::health::HealthCheck;
-#[cfg(test)]
 pub(crate) use self::openapi::DOCUMENT;
 use self::problem::{Refusal, bad_request};
 use crate::daemon::agent::Running;
@@ -65,6 +67,7 @@ fn named(name: Name) -> Result<String, Refusal> {
 const MAX_BODY: usize = 64 * 1024;
 
 fn router(running: Arc<Running>) -> Router {
+    let entry = get(stores::value).put(stores::put).delete(stores::remove);
     Router::new()
         .route("/", get(|| ready(page::index())))
         .route("/page/{name}", get(|name: Name| ready(page::file(name))))
@@ -84,6 +87,10 @@ fn router(running: Arc<Running>) -> Router {
         .route("/v1/events", get(messages::receive).merge(with_payload(post(messages::send))))
         .route("/v1/queries", with_payload(post(messages::ask)))
         .route("/v1/answers", with_payload(post(messages::answer)))
+        .route("/v1/kv", get(stores::stores))
+        .route("/v1/kv/{store}", get(stores::entries).delete(stores::remove_prefix))
+        .route("/v1/kv/{store}/{*key}", entry.layer(DefaultBodyLimit::max(mingle_store::MAX_VALUE)))
+        .route("/v1/watch/kv/{store}", get(stores::watch_store))
         .route("/v1/stats", get(itself::stats))
         .route("/v1/openapi.json", get(|| ready(openapi::document())))
         .route("/v1/tags", post(itself::tags))
@@ -108,21 +115,14 @@ fn with_payload(route: MethodRouter<Arc<Running>>) -> MethodRouter<Arc<Running>>
 }
 
 fn unknown_path() -> Refusal {
-    Refusal::new(
-        StatusCode::NOT_FOUND,
-        "there is nothing at this path; the paths are /, /v1/members, /v1/members/{name}, \
-         /v1/members/{name}/why, /v1/recorder, /v1/self, /v1/stats, /v1/watch, /v1/logs, \
-         /v1/events, /v1/queries, /v1/answers, /v1/openapi.json, /v1/join, /v1/leave, \
-         /v1/force-leave, /v1/tags, /v1/keys, /v1/reload, /metrics, /healthz and /readyz",
-    )
+    let paths = Vec::from_iter(DOCUMENT.paths.paths.keys().map(String::as_str)).join(", ");
+    let detail = format!("there is nothing at this path; the paths are /, {paths}");
+    Refusal::new(StatusCode::NOT_FOUND, detail)
 }
 
 fn unknown_method() -> Refusal {
-    Refusal::new(
-        StatusCode::METHOD_NOT_ALLOWED,
-        "use POST for /v1/events, /v1/queries, /v1/answers, /v1/join, /v1/leave, /v1/force-leave, \
-         /v1/tags, /v1/keys and /v1/reload, and GET for /v1/events, /v1/keys and everything else",
-    )
+    let detail = "this path needs another method; use one from the Allow header of this response";
+    Refusal::new(StatusCode::METHOD_NOT_ALLOWED, detail)
 }
 
 /// Serves requests until it is stopped.
@@ -149,6 +149,7 @@ impl Server {
         let Self { task, stop, running } = self;
         running.feed.end();
         running.logs.end();
+        running.followers.end();
         running.messages.end();
         let _ = stop.send(());
         task.await.expect("serving does not panic");

@@ -12,11 +12,11 @@ use utoipa::openapi::{self, InfoBuilder, RefOr};
 use utoipa::{IntoResponses, Modify, OpenApi};
 
 use super::{
-    answer, health, itself, joining, logs, members, messages, metrics, settings, watch, why,
+    answer, health, itself, joining, logs, members, messages, metrics, settings, stores, watch, why,
 };
 use crate::api::{
-    AnswerView, ChangeEvent, Details, GapEvent, LogLine, Problem, QueryView, SnapshotEvent,
-    StatusEvent, UserEventView,
+    AnswerView, ChangeEvent, Details, EntryEvent, GapEvent, LogLine, Problem, QueryView,
+    SnapshotEvent, StatusEvent, UserEventView,
 };
 use crate::settings::cli::LogLevel;
 
@@ -47,6 +47,13 @@ pub(super) enum Refusals {
         messages::send,
         messages::ask,
         messages::answer,
+        stores::stores,
+        stores::entries,
+        stores::value,
+        stores::put,
+        stores::remove,
+        stores::remove_prefix,
+        stores::watch_store,
         itself::tags,
         joining::join,
         joining::leave,
@@ -69,6 +76,7 @@ pub(super) enum Refusals {
         UserEventView,
         QueryView,
         AnswerView,
+        EntryEvent,
         LogLevel,
         Details,
     )),
@@ -151,8 +159,12 @@ mod tests {
         let routes = include_str!("mod.rs").split(".route").skip(1);
         let path = |text: &'static str| text.split('"').nth(1).unwrap();
         let is_page = |path: &&str| *path == "/" || path.starts_with("/page/");
-        let routes: BTreeSet<_> = routes.map(path).filter(|path| !is_page(path)).collect();
-        let described: BTreeSet<_> = DOCUMENT.paths.paths.keys().map(String::as_str).collect();
+        let routes: BTreeSet<_> = routes
+            .map(path)
+            .filter(|path| !is_page(path))
+            .map(|path| path.replace('*', ""))
+            .collect();
+        let described: BTreeSet<_> = DOCUMENT.paths.paths.keys().cloned().collect();
         assert_eq!(routes, described);
     }
 

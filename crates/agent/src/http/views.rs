@@ -103,6 +103,7 @@ pub(crate) async fn status(running: &Running) -> StatusEvent {
             stream_bytes_in: number("stream_bytes_in"),
             stream_bytes_out: number("stream_bytes_out"),
         },
+        stores: running.stores.views(),
         warnings: running.warnings(),
     }
 }

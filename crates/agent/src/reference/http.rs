@@ -75,9 +75,10 @@ fn add_operation(text: &mut String, request: &str, summary: &str, operation: &Va
 
 /// Returns the type of a body, whatever its content type is.
 fn body(of: &Value) -> Option<String> {
-    let (content, body) = object(&of["content"]).next()?;
-    let kind = kind(&body["schema"]);
-    Some(if content == "application/json" { kind } else { format!("`{content}`") })
+    let describe = |(content, body): (&String, &Value)| {
+        if content == "application/json" { kind(&body["schema"]) } else { format!("`{content}`") }
+    };
+    object(&of["content"]).map(describe).reduce(|one, other| format!("{one} or {other}"))
 }
 
 fn add_schema(text: &mut String, name: &str, schema: &Value) {

@@ -26,6 +26,7 @@ async fn the_page_of_the_metrics_is_current() {
     let keyring = Keyring::new(vec![Key::from_bytes(&[7; 32]).expect("it has 32 bytes")]);
     let builder = Cluster::builder("a").bind("127.0.0.1:0").keyring(keyring).state(folder.path());
     let cluster = builder.start().await.expect("it starts on the loopback");
+    let _store = mingle_store::Store::open(&cluster, "default").await.expect("it has no file");
     let http = ListenAddress::Address(([127, 0, 0, 1], 0).into());
     let running = Arc::new(Running::new(cluster, http, Profile::Lan, Security::Encrypted));
     let mut text = INTRODUCTION.to_owned();
@@ -49,7 +50,7 @@ fn add(text: &mut String, Family { name, help, values }: &Family) {
     let labels = match label {
         "" => String::new(),
         // Their values differ from agent to agent.
-        "version" | "key" => format!("`{label}`"),
+        "version" | "key" | "replica" => format!("`{label}`"),
         _ => {
             let values: Vec<_> = labels.iter().map(|label| format!("`{}`", label.value)).collect();
             format!("`{label}`: {}", values.join(", "))

@@ -7,6 +7,7 @@ use crate::settings::cli::{Application, LogFormat, LogLevel, Profile, heading};
 use crate::settings::handlers::HandlerArgs;
 use crate::settings::http::HttpArgs;
 use crate::settings::size;
+use crate::settings::stores::StoreArgs;
 use crate::settings::timing::Timing;
 
 /// Arguments of `mingle agent`.
@@ -196,6 +197,8 @@ pub(crate) struct AgentArgs {
     pub(crate) timing: Timing,
     #[command(flatten)]
     pub(crate) handlers: HandlerArgs,
+    #[command(flatten)]
+    pub(crate) stores: StoreArgs,
     /// Keep this agent's state across restarts in this folder
     ///
     /// The file NAME.state holds the agent's incarnation (the version of its claims about itself)

@@ -10,6 +10,7 @@ pub(crate) use crate::settings::arguments::{
     ReloadArgs, SortBy, TagsArgs, TopArgs, VersionArgs, WhyArgs,
 };
 pub(crate) use crate::settings::http::HttpArgs;
+use crate::settings::stores::KvCommand;
 
 macro_rules! exit_codes {
     () => {
@@ -103,6 +104,12 @@ pub(crate) enum Command {
     /// The command ends when each member has answered, has failed, or has run out of time. The exit
     /// code is 1 if a member failed, or if none answered.
     Query(QueryArgs),
+    /// Read and change the entries that all agents share
+    ///
+    /// Each agent has a copy of the store, and answers from it even while it is cut off. If two agents
+    /// write a key without knowing of each other, the later write wins. A removed entry never returns.
+    #[command(subcommand)]
+    Kv(KvCommand),
     /// Make the agent join a cluster through these members
     ///
     /// One member that answers is enough: the exit code is then 0. It is 1 if none answers.
@@ -165,6 +172,7 @@ pub(crate) mod heading {
     pub(crate) const HTTP: &str = "HTTP (page, API, commands)";
     pub(crate) const TIMING: &str = "Timing (the same on all members)";
     pub(crate) const HANDLERS: &str = "Event handlers (commands that react)";
+    pub(crate) const DATA: &str = "Data (shared by members)";
     pub(crate) const FILES: &str = "Files (state, recordings)";
     pub(crate) const LOGS: &str = "Logs (and telemetry)";
     pub(crate) const SIGNALS: &str = "Signals (how the agent stops)";

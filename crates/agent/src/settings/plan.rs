@@ -15,6 +15,7 @@ use crate::settings::cli::{AgentArgs, Application, Profile};
 use crate::settings::endpoint::{self, ListenAddress};
 use crate::settings::handlers::HandlerArgs;
 use crate::settings::keys;
+use crate::settings::stores::StoreArgs;
 use crate::settings::timing::Timing;
 
 /// The settings of an agent after parsing. Everything that can be checked before the start is
@@ -43,6 +44,7 @@ pub(crate) struct Plan {
     pub(crate) recording: Option<Recording>,
     /// The folder of the agent's state.
     pub(crate) state: Option<PathBuf>,
+    pub(crate) stores: StoreArgs,
     /// The commands that react to events.
     pub(crate) handlers: HandlerArgs,
     /// The receiver of metrics and spans.
@@ -135,6 +137,7 @@ impl Plan {
                 .clone()
                 .map(|folder| Recording { folder, bytes: args.record_size }),
             state: args.state.clone(),
+            stores: args.stores.clone(),
             handlers: args.handlers.clone(),
             collector: Collector::find(args.otlp_endpoint.as_deref(), &mut warnings)?,
             leave_on_signal: LeaveOnSignal {

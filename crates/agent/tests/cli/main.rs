@@ -18,6 +18,7 @@ mod pressure;
 mod process;
 mod recording;
 mod state;
+mod stores;
 #[cfg(unix)]
 mod supervisor;
 mod transports;

@@ -48,7 +48,10 @@ fn help(command: &str) -> Option<String> {
 /// documentation. Other tests run both.
 #[test]
 fn rust_blocks_are_copied_from_tested_code() {
-    let examples = fs::read_dir(root().join("crates/mingle/examples")).unwrap();
+    let examples = fs::read_dir(root().join("crates"))
+        .unwrap()
+        .flat_map(|package| fs::read_dir(package.unwrap().path().join("examples")))
+        .flatten();
     let mut sources: Vec<_> =
         examples.map(|entry| fs::read_to_string(entry.unwrap().path()).unwrap()).collect();
     let library = fs::read_to_string(root().join("crates/mingle/src/lib.rs")).unwrap();

@@ -3,6 +3,7 @@
 #[cfg(unix)]
 mod socket;
 
+use std::fmt::Write;
 use std::io::{BufRead, BufReader, Read};
 use std::path::Path;
 use std::sync::Arc;
@@ -17,7 +18,7 @@ use ureq::{Agent, Body, Error, RequestBuilder};
 
 use crate::api::{Problem, QueryRequest, StreamEvent};
 use crate::exit::Failure;
-use crate::output::escape;
+use crate::output::{self, Reader, escape};
 use crate::settings::access::{self, Token};
 use crate::settings::cli::AgentAddress;
 use crate::settings::endpoint::{Plaintext, Target};
@@ -117,6 +118,22 @@ pub(crate) fn trust(path: &Path) -> Result<TlsConfig, Failure> {
 /// Returns a URL for messages, or a placeholder if it may contain a password or token.
 pub(crate) fn without_secrets(url: &str) -> &str {
     if url.contains(['@', '?']) { "(a URL with secrets)" } else { url }
+}
+
+/// Encodes a text as one segment of a path, or as the value of a parameter.
+pub(crate) fn encode(name: &str) -> String {
+    let mut segment = String::with_capacity(name.len());
+    for byte in name.bytes() {
+        match byte {
+            b'A'..=b'Z' | b'a'..=b'z' | b'0'..=b'9' | b'-' | b'_' | b'.' | b'~' => {
+                segment.push(char::from(byte));
+            }
+            _ => {
+                let _ = write!(segment, "%{byte:02X}");
+            }
+        }
+    }
+    segment
 }
 
 /// The fields that every member has in JSON.
@@ -223,6 +240,23 @@ impl Client {
         self.events(self.endless(self.http.get(self.url(path))).call())
     }
 
+    /// Prints the text for each event of a stream, until it ends or stdout is closed.
+    pub(crate) fn print_events(
+        &self,
+        path: &str,
+        text: impl Fn(StreamEvent) -> Option<String>,
+    ) -> Result<(), Failure> {
+        for event in self.stream(path)? {
+            let event = event?;
+            // The agent sends at least one event a second, so this soon notices a closed pipe.
+            if event == StreamEvent::End || output::reader() == Reader::Gone {
+                return Ok(());
+            }
+            text(event).map_or(Ok(()), |text| output::print(&text))?;
+        }
+        Err(self.lost())
+    }
+
     /// Asks a query, and returns the answers as they arrive.
     pub(crate) fn ask(
         &self,
@@ -262,6 +296,14 @@ impl Client {
         body: impl Serialize,
     ) -> Result<T, Failure> {
         self.answer(self.with_token(self.http.post(self.url(path))).send_json(body))
+    }
+
+    pub(crate) fn put<T: DeserializeOwned>(&self, path: &str, body: &[u8]) -> Result<T, Failure> {
+        self.answer(self.with_token(self.http.put(self.url(path))).send(body))
+    }
+
+    pub(crate) fn delete<T: DeserializeOwned>(&self, path: &str) -> Result<T, Failure> {
+        self.answer(self.with_token(self.http.delete(self.url(path))).call())
     }
 
     fn answer<T: DeserializeOwned>(

@@ -128,6 +128,7 @@ impl State {
             | StreamEvent::UserEvent(_)
             | StreamEvent::Query(_)
             | StreamEvent::Answer(_)
+            | StreamEvent::Entry(_)
             | StreamEvent::Still
             | StreamEvent::End
             | StreamEvent::Unknown => {}

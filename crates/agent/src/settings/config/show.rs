@@ -135,6 +135,7 @@ fn example(arg: &Arg, id: &str) -> String {
         ("pause_tolerance", _) => "\"5s\"".to_owned(),
         ("restart_grace", _) => "\"1s\"".to_owned(),
         ("on", _) => "[\"user:deploy=/usr/local/bin/deploy\"]".to_owned(),
+        ("store", _) => "[\"routes\"]".to_owned(),
         ("meta", _) => "\"00ff\"".to_owned(),
         ("state" | "record", _) => format!("\"/var/lib/mingle/{id}\""),
         _ if matches!(arg.get_action(), ArgAction::Append) => "[\"10.0.0.1\"]".to_owned(),

@@ -1,0 +1,64 @@
+//! Stores and their entries.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::Payload;
+
+/// A store, as this agent has it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub(crate) struct StoreView {
+    /// The name.
+    pub(crate) name: String,
+    /// The number of keys.
+    pub(crate) keys: usize,
+    /// The bytes of keys and values, with 256 more for each entry.
+    pub(crate) bytes: usize,
+    /// The number of bytes at which writes fail.
+    pub(crate) limit_bytes: usize,
+    /// The number of writes by all members so far. It is equal on members that agree.
+    pub(crate) writes: u64,
+    /// The number of other members that have the store and answer, up to 64.
+    pub(crate) contacts: usize,
+    /// `true` if the agent saves the store in the folder of `--state`.
+    pub(crate) saved: bool,
+}
+
+/// A key with its value.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub(crate) struct EntryView {
+    /// The key.
+    pub(crate) key: String,
+    /// The value.
+    pub(crate) value: Payload,
+    /// Identifies the write on all members. In quotes, it is the `ETag` of the value.
+    pub(crate) version: String,
+    /// The name of the member that wrote it.
+    pub(crate) writer: String,
+    /// The time of the write, by the writer's clock.
+    pub(crate) written: String,
+    /// The milliseconds until the entry expires; `null` if it stays.
+    pub(crate) ttl_ms: Option<u64>,
+}
+
+/// The result of a change of a store.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub(crate) struct WriteAnswer {
+    /// Identifies the write.
+    pub(crate) version: String,
+    /// The number of keys that it removed.
+    pub(crate) removed: usize,
+    /// The names of the members that confirmed it.
+    pub(crate) holders: Vec<String>,
+}
+
+/// The data of an `entry` event.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub(crate) struct EntryEvent {
+    /// `put`, `ready`, `removed`, `expired`, `lost` or `gap`.
+    pub(crate) change: String,
+    /// The entry that was written, or is gone; `null` for `ready` and `gap`.
+    pub(crate) entry: Option<EntryView>,
+    /// The entry that won; `null` except for `lost`.
+    pub(crate) winner: Option<EntryView>,
+}

@@ -1,0 +1,120 @@
+//! `mingle kv`.
+
+use std::io::IsTerminal;
+use std::time::Duration;
+
+use mingle_store::MAX_VALUE;
+
+use crate::api::{EntryEvent, EntryView, Payload, StreamEvent, WriteAnswer};
+use crate::commands::client::{Client, encode};
+use crate::commands::{LONG_TIMEOUT, content};
+use crate::exit::Failure;
+use crate::output::{self, cell, printable};
+use crate::settings::stores::{KvArgs, KvCommand, WriteArgs};
+
+/// Runs a subcommand of `mingle kv`.
+pub(crate) fn kv(command: KvCommand) -> Result<(), Failure> {
+    match command {
+        KvCommand::Get { key, of } => get(&key, &of),
+        KvCommand::Put { key, value, ttl, write } => put(&key, &value, ttl, &write),
+        KvCommand::Rm { key: Some(key), write, .. } => {
+            remove(&format!("/{}?", encode(&key)), &write)
+        }
+        KvCommand::Rm { prefix, write, .. } => remove(&format!("{}&", query(prefix)), &write),
+        KvCommand::List { prefix, of } => list(&query(prefix), &of),
+        KvCommand::Watch { prefix, of } => watch(&query(prefix), &of),
+    }
+}
+
+fn query(prefix: Option<String>) -> String {
+    format!("?prefix={}", encode(&prefix.unwrap_or_default()))
+}
+
+fn client(of: &KvArgs) -> Result<Client, Failure> {
+    Client::new(&of.agent, LONG_TIMEOUT)
+}
+
+fn get(key: &str, of: &KvArgs) -> Result<(), Failure> {
+    let client = client(of)?;
+    let entry: EntryView =
+        client.get(&format!("/v1/kv/{}/{}?format=json", of.store, encode(key)))?;
+    if of.json {
+        return output::print(&output::json(&entry));
+    }
+    let bytes = entry.value.bytes().ok_or_else(|| client.not_an_agent())?;
+    if !std::io::stdout().is_terminal() {
+        return output::write(&bytes).map(drop);
+    }
+    let text = String::from_utf8_lossy(&bytes);
+    output::print(&text.lines().map(|line| printable(line) + "\n").collect::<String>())
+}
+
+fn put(key: &str, value: &str, ttl: Option<Duration>, args: &WriteArgs) -> Result<(), Failure> {
+    let (WriteArgs { held_by, of }, value) = (args, content("value", value, MAX_VALUE)?);
+    let ttl = ttl.map(|ttl| format!("&ttl={}ms", ttl.as_millis())).unwrap_or_default();
+    let path = format!("/v1/kv/{}/{}?held_by={held_by}{ttl}", of.store, encode(key));
+    report(&client(of)?.put(&path, &value)?, "written", of)
+}
+
+/// Removes keys. `which` is the rest of the path, up to the next parameter.
+fn remove(which: &str, WriteArgs { held_by, of }: &WriteArgs) -> Result<(), Failure> {
+    let answer: WriteAnswer =
+        client(of)?.delete(&format!("/v1/kv/{}{which}held_by={held_by}", of.store))?;
+    let keys = if answer.removed == 1 { "key" } else { "keys" };
+    report(&answer, &format!("removed {} {keys}", answer.removed), of)
+}
+
+fn report(answer: &WriteAnswer, done: &str, of: &KvArgs) -> Result<(), Failure> {
+    let holders: Vec<_> = answer.holders.iter().map(|name| cell(name)).collect();
+    output::print(&match holders[..] {
+        _ if of.json => output::json(answer),
+        [] => format!("{done}\n"),
+        _ => format!("{done}, confirmed by {}\n", holders.join(", ")),
+    })
+}
+
+fn list(query: &str, of: &KvArgs) -> Result<(), Failure> {
+    let entries: Vec<EntryView> = client(of)?.get(&format!("/v1/kv/{}{query}", of.store))?;
+    if of.json {
+        return output::print(&output::json(&entries));
+    }
+    let row = |entry: &EntryView| {
+        let ttl = entry.ttl_ms.map(|ms| Duration::from_secs(ms.div_ceil(1000)));
+        let ttl = ttl.map_or("-".to_owned(), |ttl| humantime::format_duration(ttl).to_string());
+        vec![cell(&entry.key), cell(&entry.writer), ttl.replace(' ', ""), preview(entry)]
+    };
+    let header = ["KEY", "WRITER", "EXPIRES", "VALUE"].map(str::to_owned);
+    output::print(&output::table(&header, &entries.iter().map(row).collect::<Vec<_>>()))
+}
+
+/// Returns the start of a value, on one line.
+fn preview(entry: &EntryView) -> String {
+    const COLUMNS: usize = 60;
+    match &entry.value {
+        Payload::Text(text) => {
+            output::without_end(&cell(&text.chars().take(COLUMNS + 1).collect::<String>()), COLUMNS)
+        }
+        bytes => format!("({} bytes)", bytes.bytes().unwrap_or_default().len()),
+    }
+}
+
+fn watch(query: &str, of: &KvArgs) -> Result<(), Failure> {
+    client(of)?.print_events(&format!("/v1/watch/kv/{}{query}", of.store), |event| match event {
+        StreamEvent::Entry(event) if of.json => Some(output::json_line(&event)),
+        StreamEvent::Entry(event) => line(&event),
+        _ => None,
+    })
+}
+
+fn line(EntryEvent { change, entry, winner }: &EntryEvent) -> Option<String> {
+    let written = |entry| format!("{} (by {})", preview(entry), cell(&entry.writer));
+    let details = match (change.as_str(), entry, winner) {
+        ("gap", ..) => "changes were dropped; all present entries follow".to_owned(),
+        ("put", Some(entry), _) => format!("{} = {}", cell(&entry.key), written(entry)),
+        (_, Some(ours), Some(winner)) => {
+            format!("{} = {} to {}", cell(&ours.key), preview(ours), written(winner))
+        }
+        (_, entry, _) => cell(&entry.as_ref()?.key),
+    };
+    Some(format!("{:<8}{details}\n", printable(change)))
+}

@@ -1,0 +1,48 @@
+//! The stores of a running agent.
+
+use std::collections::BTreeMap;
+
+use mingle::Cluster;
+use mingle_store::{OpenError, Store};
+
+use crate::api::StoreView;
+use crate::exit::Failure;
+use crate::settings::stores::{DEFAULT_STORE, StoreArgs};
+
+/// The open stores, by name.
+#[derive(Default)]
+pub(crate) struct Stores(pub(crate) BTreeMap<String, Store>);
+
+impl Stores {
+    pub(crate) async fn open(cluster: &Cluster, args: &StoreArgs) -> Result<Self, Failure> {
+        let limit = usize::try_from(args.store_size).unwrap_or(usize::MAX);
+        let mut stores = BTreeMap::new();
+        for name in args.store.iter().map(String::as_str).chain([DEFAULT_STORE]) {
+            match Store::open_with_limit(cluster, name, limit).await {
+                Ok(store) => _ = stores.insert(name.to_owned(), store),
+                Err(OpenError::AlreadyOpen { .. }) => {}
+                Err(OpenError::Start(error)) if !error.is_transient() => {
+                    return Err(Failure::Invalid(error.to_string()));
+                }
+                Err(error) => return Err(Failure::Failed(error.to_string())),
+            }
+        }
+        Ok(Self(stores))
+    }
+
+    pub(crate) fn views(&self) -> Vec<StoreView> {
+        let view = |(name, store): (&String, &Store)| {
+            let status = store.status();
+            StoreView {
+                name: name.clone(),
+                keys: status.items,
+                bytes: status.bytes,
+                limit_bytes: status.limit,
+                writes: status.writes,
+                contacts: status.contacts,
+                saved: status.file.is_some(),
+            }
+        };
+        self.0.iter().map(view).collect()
+    }
+}

@@ -1,0 +1,316 @@
+//! Reads, changes and follows stores.
+
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+use axum::body::Bytes;
+use axum::extract::rejection::{BytesRejection, PathRejection};
+use axum::extract::{Path, State};
+use axum::http::{HeaderMap, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use futures_util::{StreamExt, stream};
+use mingle_store::{Change, Entry, HoldError, MAX_VALUE, Store, Write, WriteError};
+
+use super::answer::json;
+use super::openapi::Refusals;
+use super::problem::{Refusal, bad_request};
+use super::{Agent, Name, Pairs, events, named, parameters};
+use crate::api::{EntryEvent, EntryView, Payload, StoreView, StreamEvent, WriteAnswer};
+use crate::daemon::agent::Running;
+use crate::output::timestamp_millis;
+
+/// The store and the key in the path of a request.
+type Key = Result<Path<(String, String)>, PathRejection>;
+
+/// Lists the agent's stores with their sizes.
+#[utoipa::path(
+    get,
+    path = "/v1/kv",
+    responses((status = 200, description = "The stores, ordered by name", body = [StoreView]), Refusals)
+)]
+pub(super) async fn stores(State(running): Agent) -> Response {
+    json(&running.stores.views())
+}
+
+/// Lists the entries of a store.
+///
+/// The response has an `ETag`. With it in `If-None-Match`, the status is 304 until an entry changes.
+#[utoipa::path(
+    get,
+    path = "/v1/kv/{store}",
+    params(
+        ("store" = String, Path, description = "The name of the store, such as `default`"),
+        ("prefix" = Option<String>, Query, description = "Only keys that start with this text")
+    ),
+    responses(
+        (status = 200, description = "The entries, ordered by key", body = [EntryView]),
+        (status = 304, description = "No entry has changed"),
+        Refusals
+    )
+)]
+pub(super) async fn entries(
+    State(running): Agent,
+    name: Name,
+    query: Pairs,
+    headers: HeaderMap,
+) -> Result<Response, Refusal> {
+    let (store, [prefix]) = (store(&running, &named(name)?)?, parameters::read(query, ["prefix"])?);
+    let listing = tokio::task::spawn_blocking(move || {
+        let (entries, mut hash) = (store.list(&prefix.unwrap_or_default()), DefaultHasher::new());
+        entries.iter().for_each(|entry| entry.version.to_string().hash(&mut hash));
+        let tag = format!("W/\"{:016x}\"", hash.finish());
+        cached(&headers, tag, || json(&entries.iter().map(view).collect::<Vec<_>>()))
+    });
+    Ok(listing.await.expect("listing does not panic"))
+}
+
+/// Returns the value of a key.
+///
+/// The response has an `ETag` that is the same on all agents. With it in `If-None-Match`, the status
+/// is 304 until the value changes. Fails with 404 if the key does not exist.
+#[utoipa::path(
+    get,
+    path = "/v1/kv/{store}/{key}",
+    params(
+        ("store" = String, Path, description = "The name of the store"),
+        ("key" = String, Path, description = "The key, which may contain slashes"),
+        ("format" = Option<String>, Query, description = "`json` for an `EntryView` instead of the bytes")
+    ),
+    responses(
+        (
+            status = 200,
+            description = "The value",
+            content((String = "application/octet-stream"), (EntryView = "application/json"))
+        ),
+        (status = 304, description = "The value has not changed"),
+        Refusals
+    )
+)]
+pub(super) async fn value(
+    State(running): Agent,
+    key: Key,
+    query: Pairs,
+    headers: HeaderMap,
+) -> Result<Response, Refusal> {
+    let ((store, key), [format]) = (place(&running, key)?, parameters::read(query, ["format"])?);
+    let entry = store.get(&key).ok_or_else(|| {
+        let detail = format!("there is no key {key:?}; see the keys in \"mingle kv list\"");
+        Refusal::new(StatusCode::NOT_FOUND, detail)
+    })?;
+    let tag = format!("\"{}\"", entry.version);
+    match format.as_deref() {
+        // Bytes have the type application/octet-stream, so no browser runs a value as a page.
+        None => Ok(cached(&headers, tag, || entry.value.into_response())),
+        Some("json") => Ok(cached(&headers, format!("W/{tag}"), || json(&view(&entry)))),
+        Some(other) => Err(bad_request(format!("{other:?} is not a format; use json, or none"))),
+    }
+}
+
+/// Returns the response with its `ETag`, or 304 if the client has it.
+fn cached(headers: &HeaderMap, tag: String, response: impl FnOnce() -> Response) -> Response {
+    let lists = headers.get_all(header::IF_NONE_MATCH).iter().filter_map(|it| it.to_str().ok());
+    let mut known = lists.flat_map(|list| list.split(',')).map(str::trim);
+    let is_same = |other: &str| other.trim_start_matches("W/") == tag.trim_start_matches("W/");
+    let is_known = known.any(|other| other == "*" || is_same(other));
+    let response = if is_known { StatusCode::NOT_MODIFIED.into_response() } else { response() };
+    let control = (header::CACHE_CONTROL, "private, no-cache".to_owned());
+    ([(header::ETAG, tag), control], response).into_response()
+}
+
+/// Sets the value of a key.
+///
+/// The body is the value, with any content type and at most 1 MiB. Fails with 507 if the store is
+/// full. After 504 (too few members confirmed it) and 500 (the disk failed), the write stays and
+/// continues to spread.
+#[utoipa::path(
+    put,
+    path = "/v1/kv/{store}/{key}",
+    params(
+        ("store" = String, Path, description = "The name of the store"),
+        ("key" = String, Path, description = "The key, of at most 1024 bytes"),
+        ("ttl" = Option<String>, Query, description = "The time after which the entry expires, such as `90s`"),
+        ("held_by" = Option<u8>, Query, description = "The number of members that must confirm it within 10 s, up to 64; 1 by default")
+    ),
+    request_body(content = String, content_type = "application/octet-stream"),
+    responses((status = 200, description = "The members that have it", body = WriteAnswer), Refusals)
+)]
+pub(super) async fn put(
+    State(running): Agent,
+    key: Key,
+    query: Pairs,
+    headers: HeaderMap,
+    body: Result<Bytes, BytesRejection>,
+) -> Result<Response, Refusal> {
+    let (store, key) = place(&running, key)?;
+    let [ttl, held_by] = parameters::read(query, ["ttl", "held_by"])?;
+    let value = body.map_err(|rejection| {
+        let detail = format!("the value is incomplete or too long; send at most {MAX_VALUE} bytes");
+        Refusal::new(rejection.status(), detail)
+    })?;
+    let mut put = store.put(key, value);
+    if let Some(ttl) = parameters::time("ttl", ttl.as_deref())? {
+        put = put.ttl(ttl);
+    }
+    write(put, held_by, &headers).await
+}
+
+/// Removes a key.
+///
+/// It also succeeds if the key does not exist.
+#[utoipa::path(
+    delete,
+    path = "/v1/kv/{store}/{key}",
+    params(
+        ("store" = String, Path, description = "The name of the store"),
+        ("key" = String, Path, description = "The key"),
+        ("held_by" = Option<u8>, Query, description = "The number of members that must confirm it")
+    ),
+    responses((status = 200, description = "The members that have it", body = WriteAnswer), Refusals)
+)]
+pub(super) async fn remove(
+    State(running): Agent,
+    key: Key,
+    query: Pairs,
+    headers: HeaderMap,
+) -> Result<Response, Refusal> {
+    let ((store, key), [held_by]) = (place(&running, key)?, parameters::read(query, ["held_by"])?);
+    write(store.remove(key), held_by, &headers).await
+}
+
+/// Removes all keys with a prefix.
+#[utoipa::path(
+    delete,
+    path = "/v1/kv/{store}",
+    params(
+        ("store" = String, Path, description = "The name of the store"),
+        ("prefix" = String, Query, description = "The start of the keys; required, and empty for all keys"),
+        ("held_by" = Option<u8>, Query, description = "The number of members that must confirm it")
+    ),
+    responses((status = 200, description = "The members that have it", body = WriteAnswer), Refusals)
+)]
+pub(super) async fn remove_prefix(
+    State(running): Agent,
+    name: Name,
+    query: Pairs,
+    headers: HeaderMap,
+) -> Result<Response, Refusal> {
+    let store = store(&running, &named(name)?)?;
+    let [prefix, held_by] = parameters::read(query, ["prefix", "held_by"])?;
+    let prefix = prefix.ok_or_else(|| bad_request("name the keys to remove with ?prefix=TEXT"))?;
+    write(store.remove_prefix(prefix), held_by, &headers).await
+}
+
+async fn write(
+    write: Write,
+    held_by: Option<String>,
+    headers: &HeaderMap,
+) -> Result<Response, Refusal> {
+    if [header::IF_MATCH, header::IF_NONE_MATCH].iter().any(|name| headers.contains_key(name)) {
+        return Err(bad_request(
+            "a store has no conditional writes, because two members can write at once; leave out \
+             If-Match and If-None-Match",
+        ));
+    }
+    let held_by = held_by.as_deref().unwrap_or("1");
+    let invalid = |_| bad_request(format!("held_by {held_by:?} is not a number; use 0 to 64"));
+    let written = write.held_by(held_by.parse().map_err(invalid)?).await.map_err(|error| {
+        let status = match error {
+            WriteError::Full(_) => StatusCode::INSUFFICIENT_STORAGE,
+            WriteError::Unconfirmed(HoldError::Disk { .. }) => StatusCode::INTERNAL_SERVER_ERROR,
+            WriteError::Unconfirmed(_) => StatusCode::GATEWAY_TIMEOUT,
+            WriteError::Closed => StatusCode::SERVICE_UNAVAILABLE,
+            _ => StatusCode::BAD_REQUEST,
+        };
+        Refusal::new(status, error.to_string())
+    })?;
+    Ok(json(&WriteAnswer {
+        version: written.version.to_string(),
+        removed: written.removed,
+        holders: written.holders.iter().map(ToString::to_string).collect(),
+    }))
+}
+
+/// Streams the entries of a store and their changes as server-sent events.
+///
+/// Each event `entry` has an `EntryEvent`. Its `change` is:
+///
+/// - `put`: a key has this value. The stream begins with one for each entry.
+/// - `ready`: the client now has all entries.
+/// - `removed`, `expired`: a key is gone.
+/// - `lost`: a write of this agent lost to a later one that was made without knowing it.
+/// - `gap`: the client read too slowly. It must forget all entries, because the stream begins again.
+///
+/// The event `still` comes after a second without changes, and `end` when the agent stops.
+#[utoipa::path(
+    get,
+    path = "/v1/watch/kv/{store}",
+    params(
+        ("store" = String, Path, description = "The name of the store"),
+        ("prefix" = Option<String>, Query, description = "Only keys that start with this text")
+    ),
+    responses(
+        (
+            status = 200,
+            description = "The changes, until the agent stops or its token changes",
+            body = String,
+            content_type = "text/event-stream"
+        ),
+        Refusals
+    )
+)]
+pub(super) async fn watch_store(
+    running: Agent,
+    name: Name,
+    query: Pairs,
+    headers: HeaderMap,
+) -> Result<Response, Refusal> {
+    let (store, [prefix]) = (store(&running, &named(name)?)?, parameters::read(query, ["prefix"])?);
+    let changes =
+        store.watch(prefix.unwrap_or_default()).flat_map(|it| stream::iter(events_of(it)));
+    events::follow(running, &headers, changes)
+}
+
+/// Returns the events for a change. Those of a snapshot are created as the client reads them.
+fn events_of(change: Change) -> impl Iterator<Item = StreamEvent> {
+    let event = |change: &str, entry: Option<&Entry>, winner: Option<&Entry>| {
+        let (change, entry, winner) = (change.to_owned(), entry.map(view), winner.map(view));
+        StreamEvent::Entry(Box::new(EntryEvent { change, entry, winner }))
+    };
+    let last = match &change {
+        Change::Snapshot(_) => event("ready", None, None),
+        Change::Put(entry) => event("put", Some(entry), None),
+        Change::Removed(entry) => event("removed", Some(entry), None),
+        Change::Expired(entry) => event("expired", Some(entry), None),
+        Change::Lost { ours, winner } => event("lost", Some(ours), Some(winner)),
+        Change::Gap => event("gap", None, None),
+        _ => StreamEvent::Unknown,
+    };
+    let entries = if let Change::Snapshot(entries) = change { entries } else { Vec::new() };
+    entries.into_iter().map(move |entry| event("put", Some(&entry), None)).chain([last])
+}
+
+fn view(entry: &Entry) -> EntryView {
+    // A peer chooses the stamp, and RFC 3339 ends with the year 9999.
+    let latest = std::time::UNIX_EPOCH + std::time::Duration::from_secs(253_402_300_799);
+    EntryView {
+        key: entry.key.to_string(),
+        value: Payload::new(&entry.value),
+        version: entry.version.to_string(),
+        writer: entry.writer.to_string(),
+        written: timestamp_millis(entry.written.min(latest)),
+        ttl_ms: entry.ttl.map(|ttl| u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX)),
+    }
+}
+
+fn place(running: &Running, key: Key) -> Result<(Store, String), Refusal> {
+    let Path((name, key)) = key.map_err(|_| bad_request("the key in the path is not UTF-8"))?;
+    Ok((store(running, &name)?, key))
+}
+
+fn store(running: &Running, name: &str) -> Result<Store, Refusal> {
+    running.stores.0.get(name).cloned().ok_or_else(|| {
+        let open = running.stores.0.keys();
+        let detail =
+            format!("this agent has no store {name:?}, only {open:?}; start it with --store NAME");
+        Refusal::new(StatusCode::NOT_FOUND, detail)
+    })
+}

@@ -1,0 +1,147 @@
+//! The stores of an agent, and the arguments of `mingle kv`.
+
+use std::time::Duration;
+
+use clap::builder::NonEmptyStringValueParser;
+use clap::{Args, Subcommand};
+
+use crate::settings::cli::{AgentAddress, heading};
+use crate::settings::size;
+use crate::settings::timing::time;
+
+/// The store that every agent has.
+pub(crate) const DEFAULT_STORE: &str = "default";
+
+/// The stores that an agent opens.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct StoreArgs {
+    /// Keep a copy of this store too, besides "default" (repeatable)
+    ///
+    /// A store is a replicated map for "mingle kv". All members with the same store have all of its
+    /// entries, and save them in the folder of --state. A store causes no traffic until its first
+    /// write.
+    #[arg(
+        long,
+        value_name = "NAME",
+        value_delimiter = ',',
+        value_parser = name,
+        env = "MINGLE_STORE",
+        help_heading = heading::DATA,
+        hide_short_help = true
+    )]
+    pub(crate) store: Vec<String>,
+    /// Size of each store at which writes fail
+    ///
+    /// It counts keys and values, and 256 bytes for each entry. Give all members the same size.
+    #[arg(
+        long,
+        value_name = "SIZE",
+        default_value = "64MiB",
+        value_parser = size::parse,
+        env = "MINGLE_STORE_SIZE",
+        help_heading = heading::DATA,
+        hide_short_help = true
+    )]
+    pub(crate) store_size: u64,
+}
+
+fn name(text: &str) -> Result<String, String> {
+    let name = text.trim();
+    mingle_store::check_name(name).map(|()| name.to_owned()).map_err(|error| error.to_string())
+}
+
+/// The subcommands of `mingle kv`.
+#[derive(Subcommand)]
+#[command(after_help = "\
+Examples:
+  mingle kv put web/colour blue
+  mingle kv get web/colour
+  mingle kv watch web/")]
+pub(crate) enum KvCommand {
+    /// Print the value of a key; the exit code is 1 if it does not exist
+    ///
+    /// A pipe or a file gets exactly the bytes of the value. A terminal gets escaped text.
+    #[command(after_help = "Example:\n  mingle kv get web/colour")]
+    Get {
+        /// Key of the entry
+        #[arg(value_parser = NonEmptyStringValueParser::new())]
+        key: String,
+        #[command(flatten)]
+        of: KvArgs,
+    },
+    /// Set the value of a key
+    #[command(after_help = "\
+Examples:
+  mingle kv put web/colour blue --held-by 2
+  mingle kv put web/banner - --ttl 1h < banner.html")]
+    Put {
+        /// Key of at most 1024 bytes
+        #[arg(value_parser = NonEmptyStringValueParser::new())]
+        key: String,
+        /// Value of at most 1 MiB, or - to read it from stdin
+        #[arg(allow_negative_numbers = true)]
+        value: String,
+        /// Remove the entry after this time
+        #[arg(long, value_name = "TIME", value_parser = time)]
+        ttl: Option<Duration>,
+        #[command(flatten)]
+        write: WriteArgs,
+    },
+    /// Remove a key, or all keys with a prefix
+    #[command(after_help = "Examples:\n  mingle kv rm web/colour\n  mingle kv rm --prefix web/")]
+    Rm {
+        /// Key of the entry
+        #[arg(required_unless_present_any = ["prefix", "all"], value_parser = NonEmptyStringValueParser::new())]
+        key: Option<String>,
+        /// Remove all keys that start with this text
+        #[arg(long, conflicts_with = "key", value_parser = NonEmptyStringValueParser::new())]
+        prefix: Option<String>,
+        /// Remove all keys of the store
+        #[arg(long, conflicts_with_all = ["key", "prefix"])]
+        all: bool,
+        #[command(flatten)]
+        write: WriteArgs,
+    },
+    /// List entries, with the member that wrote each
+    #[command(after_help = "Example:\n  mingle kv list web/")]
+    List {
+        /// List only keys that start with this text
+        prefix: Option<String>,
+        #[command(flatten)]
+        of: KvArgs,
+    },
+    /// Print all entries, and then each change, until the agent stops
+    #[command(after_help = "Example:\n  mingle kv watch web/ --json")]
+    Watch {
+        /// Follow only keys that start with this text
+        prefix: Option<String>,
+        #[command(flatten)]
+        of: KvArgs,
+    },
+}
+
+/// Arguments of all subcommands of `mingle kv`.
+#[derive(Args)]
+pub(crate) struct KvArgs {
+    /// Name of the store; the agent needs the same --store
+    #[arg(long, value_name = "NAME", default_value = DEFAULT_STORE, value_parser = name)]
+    pub(crate) store: String,
+    /// Print JSON
+    #[arg(long)]
+    pub(crate) json: bool,
+    #[command(flatten)]
+    pub(crate) agent: AgentAddress,
+}
+
+/// Arguments of the subcommands that change a store.
+#[derive(Args)]
+pub(crate) struct WriteArgs {
+    /// Wait until this many members have the change, this agent included
+    ///
+    /// Members with --state confirm it when it is on their disk. If too few do so within 10 s, the
+    /// exit code is 1, but the change stays and continues to spread.
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u8).range(..=64))]
+    pub(crate) held_by: u8,
+    #[command(flatten)]
+    pub(crate) of: KvArgs,
+}

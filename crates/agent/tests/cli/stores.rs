@@ -1,0 +1,113 @@
+//! `mingle kv`, and the routes below `/v1/kv`.
+
+use std::io::Write;
+use std::process::Stdio;
+
+use serde_json::Value;
+
+use crate::http::refused;
+use crate::process::{Agent, DEADLINE, lines, mingle, run, run_refused, sentence, wait};
+
+fn head(request: &str) -> String {
+    format!("{request} HTTP/1.1\r\nHost: localhost")
+}
+
+#[test]
+fn entries_reach_other_agents_and_survive_a_kill() {
+    let folder = tempfile::tempdir().unwrap();
+    let state = ["--state", folder.path().to_str().unwrap()];
+    let mut a = Agent::start("a", &state);
+    a.ask(&["kv", "put", "web/early", "1"]);
+    let b = Agent::start("b", &["--join", &a.gossip()]);
+    wait("b has caught up", || b.ask(&["kv", "list"]).contains("web/early"));
+    let mut watch =
+        mingle(&["kv", "watch", "web/", "--http", &b.http]).stdout(Stdio::piped()).spawn().unwrap();
+    let watched = lines(watch.stdout.take().unwrap());
+    let next = || watched.recv_timeout(DEADLINE).unwrap();
+    assert_eq!(next(), "put     web/early = 1 (by a)");
+    b.ask(&["kv", "put", "web/short", "-1", "--ttl", "1ms"]);
+    assert_eq!([next(), next()], ["put     web/short = -1 (by b)", "expired web/short"]);
+    assert_eq!(b.ask(&["kv", "put", "db", "", "--held-by", "2"]), "written, confirmed by a, b\n");
+    let removed = b.ask(&["kv", "rm", "--prefix", "web/", "--held-by", "2"]);
+    assert_eq!(removed, "removed 1 key, confirmed by a, b\n");
+    assert_eq!(next(), "removed web/early");
+    b.ask(&["leave"]);
+    assert!(watch.wait().unwrap().success());
+    a.kill();
+    let a = Agent::start("a", &state);
+    assert_eq!(a.ask(&["kv", "get", "db"]), "");
+    assert!(run_refused(&["kv", "get", "web/early", "--http", &a.http], 1).contains("no key"));
+    assert!(a.ask(&["info"]).contains("store       default: 1 key, 258 bytes of 64 MiB"));
+    let metrics = a.request(&head("GET /metrics"), "");
+    assert!(metrics.contains("mingle_replica_items{replica=\"store.default\"} 1\n"), "{metrics}");
+}
+
+#[test]
+fn any_key_and_value_returns_unchanged_and_is_listed_as_text() {
+    let a = Agent::start("a", &[]);
+    let keys =
+        ["/", "a/../b", "..", "a b+c", "%41?x=1&y#z", "\u{feff}ü\r\n", "\x1b[2J", "a//", "<b>"];
+    for key in keys {
+        a.ask(&["kv", "put", key, key]);
+        assert_eq!(a.ask(&["kv", "get", key]), key);
+        let listed: Value = serde_json::from_str(&a.ask(&["kv", "list", key, "--json"])).unwrap();
+        assert_eq!(listed[0]["key"], key);
+    }
+    let table = a.ask(&["kv", "list"]);
+    assert!(table.lines().count() == keys.len() + 1 && !table.contains(['\x1b', '\r']), "{table}");
+    let put = |bytes: &[u8]| {
+        let mut command = mingle(&["kv", "put", "blob", "-", "--http", &a.http]);
+        let piped = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        let mut child = piped.spawn().unwrap();
+        child.stdin.take().unwrap().write_all(bytes).unwrap();
+        child.wait_with_output().unwrap()
+    };
+    let bytes: Vec<u8> = (0..=255).cycle().take((1 << 20) + 1).collect();
+    assert!(sentence(&[], &put(&bytes), 2).contains("more than 1048576 bytes"));
+    assert!(put(&bytes[1..]).status.success());
+    assert!(run(&["kv", "get", "blob", "--http", &a.http]).stdout == bytes[1..]);
+    assert_eq!(run(&["kv", "rm", "--prefix", "", "--http", &a.http]).status.code(), Some(2));
+    assert!(a.ask(&["kv", "rm", "--all"]).starts_with("removed 10 keys"));
+}
+
+#[test]
+fn responses_are_cached_until_their_entries_change() {
+    let a = Agent::start("a", &[]);
+    let put = |key| a.request(&head(&format!("PUT /v1/kv/default/{key}")), "<script>");
+    put("web/a");
+    let value = a.request(&head("GET /v1/kv/default/web/a"), "");
+    assert!(value.contains("application/octet-stream") && value.contains("nosniff"), "{value}");
+    for path in ["/web/a", "/web/a?format=json", "?prefix=web/"] {
+        let get = head(&format!("GET /v1/kv/default{path}"));
+        let first = a.request(&get, "");
+        assert!(first.contains("cache-control: private, no-cache"), "{first}");
+        let tag = first.lines().find_map(|line| line.strip_prefix("etag: ")).unwrap();
+        let again = || a.request(&format!("{get}\r\nIf-None-Match: \"old\", {tag}"), "");
+        put("other");
+        assert!(again().starts_with("HTTP/1.1 304 "), "{path}");
+        put("web/a");
+        assert!(again().starts_with("HTTP/1.1 200 "), "{path}");
+    }
+}
+
+#[test]
+fn invalid_writes_are_refused_and_change_nothing() {
+    let a = Agent::start("a", &["--store", "small, other", "--store-size", "1kB"]);
+    for (request, length, status) in [
+        ("PUT /v1/kv/unknown/a", 1, 404),
+        ("PUT /v1/kv/small/a", 1000, 507),
+        ("PUT /v1/kv/small/a", (1 << 20) + 1, 413),
+        ("PUT /v1/kv/small/a?ttl=0s", 1, 400),
+        ("PUT /v1/kv/small/a?ttl=soon", 1, 400),
+        ("PUT /v1/kv/small/a?tll=1s", 1, 400),
+        ("PUT /v1/kv/small/a?held_by=65", 1, 400),
+        ("PUT /v1/kv/small/%ff", 1, 400),
+        (&format!("PUT /v1/kv/small/{}", "k".repeat(1025)), 1, 400),
+        ("DELETE /v1/kv/small", 0, 400),
+    ] {
+        refused(&a, &head(request), &"v".repeat(length), status);
+    }
+    refused(&a, &(head("PUT /v1/kv/small/a") + "\r\nIf-Match: \"1\""), "v", 400);
+    refused(&a, &(head("PUT /v1/kv/small/a") + "\r\nOrigin: http://example.org"), "v", 403);
+    assert_eq!(a.ask(&["kv", "list", "--store", "small", "--json"]), "[]\n");
+}
