@@ -56,7 +56,7 @@ impl Id {
     }
 
     const fn hash(self) -> u64 {
-        if self.number == 0 { 0 } else { mix(self.writer.0 ^ mix(self.number)) }
+        if self.number == 0 { 0 } else { mix(mix(self.writer.0).wrapping_add(self.number)) }
     }
 }
 

@@ -1,8 +1,9 @@
 //! The file of a replica: a snapshot, followed by the changes since then.
 //!
 //! The file starts with [`MAGIC`] and a version byte. Each record has its length as a word, the
-//! CRC-32 of that word, the CRC-32 of its content, and the content. That is the wall clock, marks of
-//! the duplicate filter with their count in front, and a delta. The first record is the snapshot.
+//! CRC-32 of that word, the CRC-32 of its content, and the content. That is the wall clock, the age
+//! of the file by monotonic clocks, marks of the duplicate filter with their count in front, and a
+//! delta. Times are in milliseconds. The first record is the snapshot.
 
 use std::time::Duration;
 
@@ -49,6 +50,8 @@ pub(crate) struct Journal {
     saved: Seen,
     /// The bytes that may still be appended; 0 if the next write must replace the file.
     room: usize,
+    /// The age of the file minus the monotonic clock of this run, in milliseconds. It wraps.
+    offset: u64,
     /// The last writes and the marks that the driver is saving.
     writing: Option<(Vec<Id>, Vec<StoredMark>)>,
 }
@@ -75,6 +78,7 @@ impl Journal {
         let lacking: Vec<Id> = heads.iter().map(|last| base.last(last.writer)).collect();
         let (marks, mut content) = (filter.take_unsaved(), Vec::new());
         put_number(replica.now().wall, &mut content);
+        put_number(uptime(replica).wrapping_add(self.offset), &mut content);
         put_number(marks.len() as u64, &mut content);
         for mark in &marks {
             mark.reserved.encode(&mut content);
@@ -113,17 +117,39 @@ impl Journal {
             }
             Some(_) | None => return Err(RestoreError::Damaged),
         };
-        let mut snapshot = None;
-        while let Some(content) = read_record(&mut rest)? {
-            apply(content, replica, filter).map_err(|_| RestoreError::Damaged)?;
-            snapshot.get_or_insert(content.len());
-        }
+        let mut records = Vec::new();
+        let end = std::iter::from_fn(|| read_record(&mut rest).transpose())
+            .try_for_each(|record| record.map(|record| records.push(record)));
+        self.replay(&records, replica, filter).map_err(|_| RestoreError::Damaged).and(end)?;
         // A snapshot is written atomically, so a crash cannot cut it off.
-        let snapshot = snapshot.ok_or(RestoreError::Damaged)?;
+        let snapshot = records.first().ok_or(RestoreError::Damaged)?.len();
         if rest.is_empty() {
             self.room = (2 * snapshot + SLACK).saturating_sub(file.len());
         }
         self.saved = replica.seen().clone();
+        Ok(())
+    }
+
+    fn replay(
+        &mut self,
+        records: &[&[u8]],
+        replica: &mut Replica,
+        filter: &mut Filter,
+    ) -> Result<(), MergeError> {
+        let Some(mut last) = records.last().copied().map(Reader::new) else { return Ok(()) };
+        // The wall clock only measures the time since the last record. If it was set back, items
+        // that had expired by then still do not return.
+        let now = replica.now().wall.saturating_sub(last.number()?).saturating_add(last.number()?);
+        self.offset = now.wrapping_sub(uptime(replica));
+        for record in records {
+            let reader = &mut Reader::new(record);
+            let (_wall, then) = (reader.number()?, reader.number()?);
+            for _ in 0..reader.number()? {
+                filter
+                    .restore(StoredMark { reserved: Id::decode(reader)?, done: reader.number()? });
+            }
+            replica.restore(reader.rest(), Duration::from_millis(now.saturating_sub(then)))?;
+        }
         Ok(())
     }
 }
@@ -156,11 +182,6 @@ fn read_record<'a>(rest: &mut &'a [u8]) -> Result<Option<&'a [u8]>, RestoreError
     Ok(Some(content))
 }
 
-fn apply(content: &[u8], replica: &mut Replica, filter: &mut Filter) -> Result<(), MergeError> {
-    let reader = &mut Reader::new(content);
-    let age = Duration::from_millis(replica.now().wall.saturating_sub(reader.number()?));
-    for _ in 0..reader.number()? {
-        filter.restore(StoredMark { reserved: Id::decode(reader)?, done: reader.number()? });
-    }
-    replica.restore(reader.rest(), age)
+const fn uptime(replica: &Replica) -> u64 {
+    replica.now().instant.as_nanos() / 1_000_000
 }

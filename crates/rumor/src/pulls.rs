@@ -112,12 +112,13 @@ impl Pulls {
 
     pub(crate) fn measured(&mut self, rtt: Duration) {
         let rtt = rtt.min(MAX_TIMEOUT);
-        self.rtt = Some(self.rtt.map_or((rtt, rtt / 2), |(mean, deviation)| {
+        self.rtt = Some(self.rtt.map_or((rtt, rtt / 4), |(mean, deviation)| {
             ((mean * 7 + rtt) / 8, (deviation * 3 + mean.abs_diff(rtt)) / 4)
         }));
     }
 
+    /// Returns a tighter timeout than that of TCP, because a needless retry costs only two packets.
     fn timeout(&self) -> Duration {
-        self.rtt.map_or(FIRST_TIMEOUT, |(mean, deviation)| mean + (deviation * 4).max(MARGIN))
+        self.rtt.map_or(FIRST_TIMEOUT, |(mean, deviation)| mean + (deviation * 2).max(MARGIN))
     }
 }

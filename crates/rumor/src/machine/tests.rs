@@ -173,7 +173,10 @@ fn the_formats_of_files_and_packets_do_not_change() {
     };
     let packets: BTreeSet<_> = exchange(&mut pair).iter().map(without_tokens).collect();
     let packets = Vec::from_iter(packets).concat();
-    assert_eq!([crc32fast::hash(&file().0), crc32fast::hash(&packets)], [0, 0]);
+    assert_eq!(
+        [crc32fast::hash(&file().0), crc32fast::hash(&packets)],
+        [2_351_609_175, 3_130_651_102]
+    );
 }
 
 #[test]
@@ -187,4 +190,16 @@ fn a_file_does_not_grow_with_overwritten_values() {
         assert!(length < 1_100_000);
         machine.handle_saved(&Ok::<(), ()>(()));
     }
+}
+
+#[test]
+fn an_expired_entry_does_not_return_if_the_wall_clock_is_set_back() {
+    let (mut first, mut second, mut file) = (machine(1), machine(2), file().0);
+    first.open_file(Some(&file)).unwrap();
+    // The wall clock of these machines stands still.
+    wait(&mut first, HOUR);
+    first.replica.remove("a");
+    file.extend(first.poll_save().unwrap().bytes);
+    second.open_file(Some(&file)).unwrap();
+    assert_eq!(second.replica.count(), 0);
 }

@@ -12,6 +12,8 @@ use mingle_rumor::Delivery;
 use crate::swarm::Trouble;
 
 pub(super) const KEYS: [&str; 4] = ["a/1", "a/2", "b/1", "b/2"];
+/// The longest time that an entry can be in transit, which does not count as its time to live.
+const LONGEST_WAY: std::time::Duration = std::time::Duration::from_secs(8);
 
 #[derive(Default)]
 pub(super) struct Ledger {
@@ -66,8 +68,18 @@ impl Ledger {
     }
 
     pub(super) fn removed(&mut self, replica: &Replica, id: Id, prefix: &str) {
-        let known = self.puts.iter_mut().filter(|put| replica.seen().contains(put.id));
-        known.filter(|put| put.key.starts_with(prefix)).for_each(|put| put.tombstones.push(id));
+        for index in 0..self.puts.len() {
+            let put = &self.puts[index];
+            // A value that has expired here cannot be removed here. It expires on each other host.
+            let exists = self.is_surely_alive(put, replica.now().instant);
+            if exists && put.key.starts_with(prefix) && replica.seen().contains(put.id) {
+                self.puts[index].tombstones.push(id);
+            }
+        }
+    }
+
+    fn is_surely_alive(&self, put: &Put, now: Instant) -> bool {
+        put.expires.is_none_or(|at| self.is_surely_before(now, at))
     }
 
     pub(super) fn published(&mut self, id: Id, until: Instant) {
@@ -108,9 +120,11 @@ impl Ledger {
             format!("n{host} has a value of {key} that was replaced or removed")
         })?;
         let now = replica.now().instant;
-        let must_stay = |put: &&Put| {
-            !put.is_reported_lost && put.expires.is_none_or(|at| self.is_surely_before(now, at))
-        };
+        let is_overdue = |at| self.is_surely_before(at + LONGEST_WAY, now);
+        ensure(!shown.and_then(|put| put.expires).is_some_and(is_overdue), "expiry", || {
+            format!("n{host} has a value of {key} that has expired")
+        })?;
+        let must_stay = |put: &&Put| !put.is_reported_lost && self.is_surely_alive(put, now);
         let current = self.puts.iter().filter(|put| put.key == key && is_current(put));
         let Some(latest) = current.rev().find(must_stay) else { return Ok(()) };
         let may_win =
