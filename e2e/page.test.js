@@ -211,3 +211,22 @@ test.describe('a member with a hostile name', () => {
     await picture(page, 'hostile');
   });
 });
+
+test('stores, voters and holders are shown, with their names as text', async ({ page, cluster }, info) => {
+  await cluster.start('voter', { more: ['--join', cluster.first.gossip, '--state', info.outputPath('state')] });
+  await openPage(page, cluster);
+  await expect(page.locator('#stores')).toBeHidden();
+  await cluster.run('b', 'kv', 'put', 'colour', 'blue');
+  await expect(page.locator('#stores')).toHaveText('Store default1 key, 266 B of 67 MB, not saved');
+  await cluster.run('a', 'council', 'init', 'voter');
+  const lock = `${cluster.page}/v1/council/locks/${encodeURIComponent('<b>job</b>')}?ttl=1h`;
+  const request = { method: 'POST', headers: { 'content-type': 'application/json' } };
+  await fetch(lock, request);
+  const waiter = await fetch(`${lock}&wait=true`, request);
+  await expect(page.locator('#council dt')).toHaveText(['Council', 'Voters', 'Lock <b>job</b>']);
+  await expect(page.locator('#council dd')).toHaveText(['led by voter', 'voter', 'a; 1 waiting, next a']);
+  await picture(page, 'shared');
+  await waiter.body.cancel();
+  await cluster.kill('voter');
+  await expect(page.locator('#council')).toContainText(/no majority.*does not answer/);
+});

@@ -247,6 +247,42 @@ groups:
             Its log has "two nodes claim the same name" with the name and both addresses. Restart one of the two with another --name.
           runbook_url: https://github.com/mingle-rs/mingle/blob/main/docs/troubleshooting.md#two-nodes-have-the-same-name
 
+      # An election takes less than a second. This rule and the next need all voters to be scraped.
+      - alert: MingleCouncilWithoutMajority
+        expr: max without (instance) (mingle_council_voters) > 0 and max without (instance) (mingle_council_leading) == 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The council has no majority, so it grants no locks."
+          description: >-
+            Holders lose their locks, and elections have no leaders. "mingle council status" shows the reason for each voter.
+          runbook_url: https://github.com/mingle-rs/mingle/blob/main/docs/troubleshooting.md#the-council-has-no-majority
+
+      # Five minutes are enough for a restart.
+      - alert: MingleVoterMissing
+        expr: max without (instance) (mingle_council_voters) > sum without (instance) (mingle_council_voting)
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A voter of the council does not vote."
+          description: >-
+            The council survives fewer further failures. "mingle council status" shows the reason. Repair or replace the voter.
+          runbook_url: https://github.com/mingle-rs/mingle/blob/main/docs/troubleshooting.md#the-council-has-no-majority
+
+      # All members have the same entries, so one alert for each store is enough.
+      - alert: MingleStoreNearlyFull
+        expr: max without (instance) (mingle_replica_bytes / mingle_replica_limit_bytes) > 0.9
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A store is more than 90 % full."
+          description: >-
+            Writes fail at the limit. Remove entries with "mingle kv rm", or raise --store-size on all agents.
+          runbook_url: https://github.com/mingle-rs/mingle/blob/main/docs/troubleshooting.md#a-store-refuses-writes-or-differs-between-agents
+
       # These limits are far above the needs of a cluster, so a single refusal is enough. The window
       # of 15 minutes keeps the alert active between refusals.
       - alert: MingleBoundReached

@@ -22,7 +22,10 @@ mod runner;
 mod scenarios;
 mod view;
 
-pub use chaos::{ChaosOptions, Length, Results, run_chaos, unmet_needs};
+pub use chaos::{
+    ChaosOptions, CouncilOptions, Length, MemberOptions, Results, run_chaos, run_councils,
+    run_member, unmet_needs,
+};
 pub use context::Context;
 pub use peers::{
     Ack, Compression, Crowd, CrowdProgram, DelegateVersions, GoEvent, GoMember, GoPeer,

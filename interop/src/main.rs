@@ -7,8 +7,9 @@ use std::process::ExitCode;
 use anyhow::Result;
 use clap::{Args, Parser, Subcommand};
 use mingle_interop::{
-    ChaosOptions, Length, LogKeeping, Peers, RELEASED, RunOptions, SCENARIOS, Transport, crowds,
-    install, install_released, run, run_chaos, unmet_needs,
+    ChaosOptions, CouncilOptions, Length, LogKeeping, MemberOptions, Peers, RELEASED, RunOptions,
+    SCENARIOS, Transport, crowds, install, install_released, run, run_chaos, run_councils,
+    run_member, unmet_needs,
 };
 
 /// Live tests against real Serf agents and real memberlist nodes.
@@ -48,6 +49,11 @@ enum Command {
     /// Run chaos cases: clusters on a virtual network that drops packets. Needs root, `ip` and
     /// `nft`.
     Chaos(ChaosArguments),
+    /// Kill, pause and cut off the processes of councils, and check their histories. Needs the same.
+    Council(CouncilOptions),
+    /// Run one process of such a council.
+    #[command(hide = true)]
+    CouncilMember(MemberOptions),
 }
 
 #[derive(Debug, Args)]
@@ -112,18 +118,25 @@ fn perform(command: Command) -> Result<ExitCode> {
             let tally = run(&peers, scenarios, &RunOptions { filter, logs, jobs })?;
             return Ok(if tally.failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE });
         }
+        Command::Chaos(_) | Command::Council(_) if !is_fit() => return Ok(ExitCode::from(2)),
+        Command::Council(options) => run_councils(&options)?,
+        Command::CouncilMember(options) => run_member(options)?,
         Command::Chaos(arguments) => return chaos(arguments),
     }
     Ok(ExitCode::SUCCESS)
 }
 
-/// Exits with 2 if this machine cannot run the cases, and with 1 if a case failed.
-fn chaos(arguments: ChaosArguments) -> Result<ExitCode> {
+/// Returns `true` if this machine can create virtual networks. Otherwise prints what it lacks.
+fn is_fit() -> bool {
     let needs = unmet_needs();
     if !needs.is_empty() {
         eprintln!("mingle-interop: {}", needs.join("\n                "));
-        return Ok(ExitCode::from(2));
     }
+    needs.is_empty()
+}
+
+/// Exits with 1 if a case failed.
+fn chaos(arguments: ChaosArguments) -> Result<ExitCode> {
     let ChaosArguments { filter, long, keep_logs, jobs, json, transport } = arguments;
     let longest = if long { Length::Long } else { Length::Short };
     let logs = keep_logs.map_or(LogKeeping::Discard, LogKeeping::In);

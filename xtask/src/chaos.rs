@@ -74,7 +74,7 @@ pub(crate) fn run_short() -> Result<()> {
 }
 
 /// The exit code of `mingle-interop chaos` on a machine that cannot run the cases.
-const UNFIT: u8 = 2;
+pub(crate) const UNFIT: u8 = 2;
 
 fn arguments(options: &Options) -> Result<Vec<String>> {
     let Options { filter, long, keep_logs, jobs, json, transport } = options;
@@ -93,7 +93,7 @@ fn arguments(options: &Options) -> Result<Vec<String>> {
 }
 
 /// The programs that the cases need, and the Debian packages that contain them.
-const TOOLS: [(&str, &str); 3] =
+pub(crate) const TOOLS: [(&str, &str); 3] =
     [("ip", "iproute2"), ("nft", "nftables"), ("dnsmasq", "dnsmasq-base")];
 
 #[cfg(test)]

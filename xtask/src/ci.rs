@@ -6,7 +6,7 @@ use anyhow::{Result, anyhow, bail};
 use clap::Args;
 
 use crate::shell::{cargo, run as shell};
-use crate::{bench, chaos, deny, downstream, e2e, interop, mutate, tidy, tools};
+use crate::{bench, chaos, council, deny, downstream, e2e, interop, mutate, tidy, tools};
 
 /// Options of `cargo xtask ci`.
 #[derive(Debug, Args)]
@@ -26,7 +26,7 @@ struct Step {
     work: fn() -> Result<()>,
 }
 
-const STEPS: [Step; 12] = [
+const STEPS: [Step; 13] = [
     Step {
         name: "fmt",
         command: "cargo fmt --all --check",
@@ -71,6 +71,7 @@ const STEPS: [Step; 12] = [
         work: || interop::run(&interop::Options::default()),
     },
     Step { name: "chaos", command: "cargo xtask chaos", work: chaos::run_short },
+    Step { name: "council", command: "cargo xtask council", work: council::run_short },
     Step { name: "e2e", command: "cargo xtask e2e", work: e2e::run_where_possible },
     Step { name: "deny", command: "cargo xtask deny", work: deny::run },
 ];

@@ -41,7 +41,7 @@ pub(crate) fn run() -> Result<()> {
 }
 
 /// The packages that are not part of the workspace. They have lock files of their own.
-const SEPARATE: [&str; 3] = ["bench/nats", "bench/peers/rust", "fuzz"];
+const SEPARATE: [&str; 4] = ["bench/data", "bench/nats", "bench/peers/rust", "fuzz"];
 
 struct Program {
     /// The page that shows the dependencies.

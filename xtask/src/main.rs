@@ -7,6 +7,7 @@ mod bench;
 mod book;
 mod chaos;
 mod ci;
+mod council;
 mod deny;
 mod downstream;
 mod e2e;
@@ -45,6 +46,8 @@ enum Command {
     /// Test the agent with real Serf and memberlist nodes on a network that
     /// drops packets; needs root.
     Chaos(chaos::Options),
+    /// Check the locks of real processes that are killed, paused and cut off; needs root.
+    Council(council::Options),
     /// Send an agent thousands of valid and invalid requests, and compare the responses with its
     /// OpenAPI document.
     Api(api::Options),
@@ -106,6 +109,7 @@ fn ignore_closed_output() {
 fn perform(command: Command) -> Result<ExitCode> {
     match command {
         Command::Chaos(options) => return chaos::run(&options),
+        Command::Council(options) => return council::run(&options),
         Command::Api(options) => api::run(&options),
         Command::Alerts(options) => alerts::run(&options),
         Command::Otel(options) => otel::run(&options),

@@ -87,6 +87,7 @@ function show() {
   if (changed.entries) showTimeline();
   if (changed.status) {
     header.showStatus(store.status);
+    if (store.status.voters?.length > 0) fetchCouncil();
     charts.render(store.samples);
   }
   announcer.announce(changed.decisions);
@@ -138,6 +139,17 @@ async function fetchRest() {
   } catch {
     // The stream reports a lost agent, and a new snapshot fetches this again.
   }
+}
+
+let isFetchingCouncil = false;
+
+/** Asks for the council only while a page is open, because the agent has to ask the voters. */
+async function fetchCouncil() {
+  if (isFetchingCouncil) return;
+  isFetchingCouncil = true;
+  const council = await fetchJson('/v1/council').catch(() => null);
+  isFetchingCouncil = false;
+  header.showCouncil(council);
 }
 
 async function fetchJson(path) {

@@ -2,7 +2,7 @@
 
 import { byId, element, mark, setAttribute, setText } from './dom.js';
 import { STATES } from './store.js';
-import { clock, counted, duration, legible, placeOf, scaled, spell } from './text.js';
+import { clock, counted, duration, legible, placeOf, scaled, shorten, spell } from './text.js';
 
 /** The time for which the banner announces that the agent is back. */
 const BACK_MS = 15_000;
@@ -48,7 +48,12 @@ export class Header {
     const absent = [[missing.failed, 'failed'], [missing.seeds, missing.seeds === 1 ? 'seed' : 'seeds'], [missing.remembered, 'remembered']].filter(([number]) => number > 0);
     judge(byId('missing'), absent.map(([number, what]) => `${number} ${what}`).join(', ') || 'none', absent.length === 0);
     this.#showWarnings(warnings);
-    showShared(storeFacts(stores));
+    showFacts(byId('stores'), storeFacts(stores));
+  }
+
+  /** @param {Council | null} council the response of `/v1/council`, if there is one */
+  showCouncil(council) {
+    showFacts(byId('council'), council === null ? [] : councilFacts(council));
   }
 
   /** Updates the uptime and the age of the last data. */
@@ -128,11 +133,38 @@ function storeFacts(stores) {
 }
 
 /**
- * Shows facts about the data that members share.
+ * @typedef {{kind: string, name: string, among: ?string, holder: {member: string}, waiters: string[]}} Held
+ * @typedef {{voters: {name: string, problem: ?string}[], leader: ?string, held: Held[]}} Council
+ */
+
+/** The most locks and elections to show. */
+const MOST_HELD = 6;
+
+/**
+ * Describes the voters, and the locks with the most waiters.
+ * @param {Council} council
+ * @returns {string[][]} pairs of a title and a text
+ */
+function councilFacts({ voters, leader, held }) {
+  const busiest = held.toSorted((a, b) => b.waiters.length - a.waiters.length).slice(0, MOST_HELD);
+  return [
+    ['Council', leader === null ? 'no majority' : `led by ${spell(leader)}`],
+    ['Voters', voters.map(({ name }) => spell(name)).join(', ')],
+    ...voters.flatMap(({ name, problem }) => (problem === null ? [] : [[`Voter ${spell(name)}`, legible(problem)]])),
+    ...busiest.map(({ kind, name, among, holder, waiters }) => [
+      `${kind === 'lock' ? 'Lock' : 'Election'} ${shorten(spell(name), 40)}${among === null ? '' : ` among ${shorten(spell(among), 30)}`}`,
+      `${spell(holder.member)}${waiters.length === 0 ? '' : `; ${waiters.length} waiting, next ${spell(waiters[0])}`}`,
+    ]),
+    ...(held.length > MOST_HELD ? [[`${held.length - MOST_HELD} more`, 'see mingle council status']] : []),
+  ];
+}
+
+/**
+ * Fills a list of facts, or hides it.
+ * @param {HTMLElement} shown
  * @param {string[][]} facts pairs of a title and a text
  */
-function showShared(facts) {
-  const shown = byId('shared');
+function showFacts(shown, facts) {
   shown.hidden = facts.length === 0;
   if (shown.textContent === facts.flat().join('')) return;
   shown.replaceChildren(...facts.map(([title, text]) => element('div', {}, element('dt', {}, title), element('dd', {}, text))));

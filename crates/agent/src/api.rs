@@ -3,6 +3,7 @@
 //! The comments on types and fields become the descriptions in the `OpenAPI` document. Optional
 //! fields and those with `#[serde(default)]` may be missing in responses of older agents.
 
+pub(crate) mod council;
 mod events;
 mod messages;
 mod stores;
@@ -113,6 +114,9 @@ pub(crate) struct SelfView {
     /// The stores, ordered by name.
     #[serde(default)]
     pub(crate) stores: Vec<StoreView>,
+    /// The voters of the council; empty without a council. `/v1/council` has the details.
+    #[serde(default)]
+    pub(crate) voters: Vec<String>,
     /// The time since the agent started, in seconds.
     pub(crate) uptime_seconds: u64,
     /// A shell command that starts another agent and joins it to this one. It is for the same

@@ -4,6 +4,7 @@ use std::sync::mpsc::channel;
 use std::thread;
 use std::time::Duration;
 
+use crate::api::Problem;
 use crate::output;
 use crate::settings::secrets;
 
@@ -16,6 +17,16 @@ pub(crate) enum Failure {
     Invalid(String),
     /// No agent answers.
     Unreachable(String),
+    /// The agent refused a request with this HTTP status.
+    Refused(u16, String),
+    /// A failure of `mingle lock` or `mingle elect`, with an exit code of its own.
+    Exit(u8, String),
+}
+
+impl From<Problem> for Failure {
+    fn from(problem: Problem) -> Self {
+        Self::Refused(problem.status, output::escape(&problem.detail))
+    }
 }
 
 impl Failure {
@@ -27,15 +38,20 @@ impl Failure {
     }
 
     pub(crate) fn sentence(&self) -> &str {
-        let (Self::Failed(sentence) | Self::Invalid(sentence) | Self::Unreachable(sentence)) = self;
+        let (Self::Failed(sentence)
+        | Self::Invalid(sentence)
+        | Self::Unreachable(sentence)
+        | Self::Refused(_, sentence)
+        | Self::Exit(_, sentence)) = self;
         sentence
     }
 
     const fn code(&self) -> u8 {
         match self {
-            Self::Failed(_) => 1,
+            Self::Failed(_) | Self::Refused(..) => 1,
             Self::Invalid(_) => 2,
             Self::Unreachable(_) => 3,
+            Self::Exit(code, _) => *code,
         }
     }
 }

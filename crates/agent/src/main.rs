@@ -14,7 +14,7 @@ mod settings;
 use std::ffi::OsString;
 use std::process::ExitCode;
 
-use crate::commands::{about, members, messages, monitor, stores, top, why};
+use crate::commands::{about, council, lock, members, messages, monitor, stores, top, why};
 use crate::daemon::agent;
 use crate::daemon::reload::Source;
 use crate::exit::Failure;
@@ -46,6 +46,9 @@ fn run(Parsed { cli, settings }: Parsed, line: Vec<OsString>) -> Result<ExitCode
         Command::Event(args) => messages::event(args)?,
         Command::Query(args) => messages::query(args)?,
         Command::Kv(command) => stores::kv(command)?,
+        Command::Lock(args) => return lock::lock(&args),
+        Command::Elect(args) => return lock::elect(&args),
+        Command::Council(command) => council::council(command)?,
         Command::Join(args) => commands::join(args)?,
         Command::Leave(args) => commands::leave(&args)?,
         Command::ForceLeave(args) => commands::force_leave(args)?,

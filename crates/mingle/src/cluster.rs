@@ -58,6 +58,13 @@ impl Cluster {
         self.shared.published.local_addr
     }
 
+    /// Returns the time since the node started, by a monotonic clock. On Linux it includes the time
+    /// that the machine was suspended.
+    #[must_use]
+    pub fn uptime(&self) -> Duration {
+        self.shared.clock.now().since(mingle_proto::Instant::ORIGIN)
+    }
+
     /// Returns this node as a member.
     #[must_use]
     pub fn local(&self) -> Arc<Member> {

@@ -12,6 +12,7 @@ mod crowd;
 pub mod experiments;
 pub mod guest;
 mod hostile;
+pub mod leases;
 mod measure;
 mod memory;
 pub mod messaging;

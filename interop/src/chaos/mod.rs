@@ -12,6 +12,7 @@
 mod beliefs;
 mod cases;
 mod cluster;
+mod council;
 mod disk;
 mod dns;
 mod evidence;
@@ -40,6 +41,7 @@ use crate::peers::{Peers, Transport};
 use crate::runner::{LogKeeping, empty_folder, work_through};
 
 pub use self::cases::Length;
+pub use self::council::{CouncilOptions, MemberOptions, run_councils, run_member};
 pub use self::machine::unmet_needs;
 pub use self::report::Results;
 

@@ -26,7 +26,7 @@ pub(super) struct Case {
 /// The cluster without a fault, in which no alert may fire.
 pub(super) const HEALTHY: &str = "healthy";
 
-pub(super) const CASES: [Case; 13] = [
+pub(super) const CASES: [Case; 15] = [
     Case {
         cluster: HEALTHY,
         agents: 3,
@@ -52,6 +52,16 @@ pub(super) const CASES: [Case; 13] = [
     Case { fault: no_folder, ..one("no_folder", &["MingleStateFileFailing"]) },
     Case { agents: 0, late: 1, fault: open, ..one("open", &["MingleInsecure"]) },
     Case { agents: 2, late: 1, fault: namesake, ..one("namesake", &["MingleNameConflict"]) },
+    Case {
+        agents: 3,
+        fault: no_majority,
+        ..one("no_majority", &["MingleCouncilWithoutMajority", "MingleVoterMissing"])
+    },
+    Case {
+        flags: &["--store-size", "260"],
+        fault: full_store,
+        ..one("full_store", &["MingleStoreNearlyFull"])
+    },
 ];
 
 const fn one(cluster: &'static str, fires: &'static [&'static str]) -> Case {
@@ -118,9 +128,14 @@ impl Ground {
 
     /// Sets a tag of an agent.
     fn tag(&self, agent: u8, tag: &str) -> Result<()> {
+        self.ask(agent, &["tags", "--set", tag])
+    }
+
+    /// Runs a command against an agent.
+    fn ask(&self, agent: u8, words: &[&str]) -> Result<()> {
         let http = self.place(agent).http().to_string();
         let mut command = Command::new(&self.program);
-        output(command.args(["tags", "--set", tag, "--http", &http])).map(drop)
+        output(command.args(words).args(["--http", &http])).map(drop)
     }
 
     /// Silently drops incoming packets that match a rule, as a network would.
@@ -231,4 +246,17 @@ fn open(ground: &mut Ground) -> Result<()> {
 fn namesake(ground: &mut Ground) -> Result<()> {
     let (name, seed) = (format!("{}-1", ground.number), ground.place(2).gossip().to_string());
     ground.add(3, &["--name", &name, "--retry-join", &seed])
+}
+
+/// Founds a council, and kills two of its three voters.
+fn no_majority(ground: &mut Ground) -> Result<()> {
+    let voters = [1, 2, 3].map(|agent| ground.place(agent).name()).join(",");
+    ground.ask(1, &["council", "init", &voters])?;
+    ground.agents.truncate(1);
+    Ok(())
+}
+
+/// Writes one entry into a store that has just enough room for it.
+fn full_store(ground: &mut Ground) -> Result<()> {
+    ground.ask(1, &["kv", "put", "a", "1"])
 }

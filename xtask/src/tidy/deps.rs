@@ -7,7 +7,8 @@ use super::finding::Finding;
 use super::packages::{Kind, Package};
 
 /// The packages that use no clock, entropy or I/O.
-pub(super) const PURE: [&str; 6] = [
+pub(super) const PURE: [&str; 7] = [
+    "mingle-leases",
     "mingle-wire",
     "mingle-proto",
     "mingle-serf",
@@ -17,13 +18,15 @@ pub(super) const PURE: [&str; 6] = [
 ];
 
 /// The packages of the workspace, each with those that it may depend on.
-const ALLOWED: [(&str, &[&str]); 14] = [
+const ALLOWED: [(&str, &[&str]); 16] = [
     ("mingle-wire", &[]),
     ("mingle-proto", &["mingle-wire"]),
     ("mingle-serf", &["mingle-wire", "mingle-proto"]),
     ("mingle-messaging", &["mingle-wire", "mingle-proto"]),
     ("mingle-reconcile", &["mingle-proto"]),
     ("mingle-rumor", &["mingle-proto", "mingle-reconcile"]),
+    ("mingle-leases", &[]),
+    ("mingle-council", &["mingle", "mingle-leases"]),
     ("mingle-store", &["mingle"]),
     (
         "mingle",
@@ -37,12 +40,20 @@ const ALLOWED: [(&str, &[&str]); 14] = [
         ],
     ),
     // The simulator is only for tests, which replay an agent's recordings.
-    ("mingle-agent", &["mingle", "mingle-store", "mingle-sim"]),
+    ("mingle-agent", &["mingle", "mingle-store", "mingle-council", "mingle-sim"]),
     (
         "mingle-sim",
-        &["mingle-wire", "mingle-proto", "mingle-messaging", "mingle-reconcile", "mingle-rumor"],
+        &[
+            "mingle-wire",
+            "mingle-proto",
+            "mingle-messaging",
+            "mingle-leases",
+            "mingle-reconcile",
+            "mingle-rumor",
+        ],
     ),
-    ("mingle-interop", &["mingle"]),
+    // The simulator has the checker for histories of locks.
+    ("mingle-interop", &["mingle", "mingle-council", "mingle-sim"]),
     ("mingle-bench", &["mingle-wire", "mingle-proto", "mingle", "mingle-sim"]),
     ("mingle-fuzz-targets", &["mingle-wire", "mingle-proto", "mingle-messaging"]),
     ("xtask", &[]),

@@ -121,7 +121,8 @@ pub(super) fn pure_bans_agree(tree: &Tree) -> Vec<Finding> {
     findings
 }
 
-const BANS: [&str; 6] = [
+const BANS: [&str; 7] = [
+    "crates/leases/clippy.toml",
     "crates/wire/clippy.toml",
     "crates/proto/clippy.toml",
     "crates/serf/clippy.toml",

@@ -43,7 +43,8 @@ pub(super) fn no_unwraps(tree: &Tree) -> Vec<Finding> {
 }
 
 /// The folders of the pure crates.
-const PURE: [&str; 6] = [
+const PURE: [&str; 7] = [
+    "crates/leases/src/",
     "crates/wire/src/",
     "crates/proto/src/",
     "crates/serf/src/",

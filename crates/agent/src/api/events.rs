@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use super::council::{HolderState, TurnEvent};
 use super::{
     AnswerView, DecisionView, EntryEvent, MemberCounts, MemberView, MissingView, Nothing,
     QueryView, StoreView, UserEventView, ViewSummary,
@@ -26,6 +27,8 @@ pub(crate) enum StreamEvent {
     Query(Box<QueryView>),
     Answer(Box<AnswerView>),
     Entry(Box<EntryEvent>),
+    Holder(Box<HolderState>),
+    Turn(Box<TurnEvent>),
     /// Nothing happened for a second. Sent so that closed connections are noticed.
     Still,
     /// The agent stops, or there are no further answers.
@@ -48,6 +51,8 @@ impl StreamEvent {
             Self::Query(_) => "query",
             Self::Answer(_) => "answer",
             Self::Entry(_) => "entry",
+            Self::Holder(_) => "holder",
+            Self::Turn(_) => "turn",
             Self::Still => "still",
             Self::End => "end",
             Self::Unknown => "unknown",
@@ -69,6 +74,8 @@ impl StreamEvent {
             Self::Query(data) => json_line(data),
             Self::Answer(data) => json_line(data),
             Self::Entry(data) => json_line(data),
+            Self::Holder(data) => json_line(data),
+            Self::Turn(data) => json_line(data),
             Self::Still | Self::End | Self::Unknown => json_line(&Nothing {}),
         };
         format!("event: {}\ndata: {data}\n", self.kind())
@@ -88,6 +95,8 @@ impl StreamEvent {
             "query" => Self::Query(serde_json::from_str(data)?),
             "answer" => Self::Answer(serde_json::from_str(data)?),
             "entry" => Self::Entry(serde_json::from_str(data)?),
+            "holder" => Self::Holder(serde_json::from_str(data)?),
+            "turn" => Self::Turn(serde_json::from_str(data)?),
             "still" => Self::Still,
             "end" => Self::End,
             _ => Self::Unknown,
@@ -165,6 +174,9 @@ pub(crate) struct StatusEvent {
     /// The stores, ordered by name.
     #[serde(default)]
     pub(crate) stores: Vec<StoreView>,
+    /// The voters of the council; empty without a council. `/v1/council` has the details.
+    #[serde(default)]
+    pub(crate) voters: Vec<String>,
     /// Problems that an operator should fix, one sentence each.
     pub(crate) warnings: Vec<String>,
 }

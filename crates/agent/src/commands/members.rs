@@ -95,6 +95,8 @@ fn watch(client: &Client, args: &MembersArgs, selection: &Selection) -> Result<(
             | StreamEvent::Query(_)
             | StreamEvent::Answer(_)
             | StreamEvent::Entry(_)
+            | StreamEvent::Holder(_)
+            | StreamEvent::Turn(_)
             | StreamEvent::Still
             | StreamEvent::Unknown => continue,
             StreamEvent::End => return Ok(()),

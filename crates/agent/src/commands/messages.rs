@@ -53,7 +53,7 @@ pub(crate) fn query(args: QueryArgs) -> Result<(), Failure> {
     };
     let client = Client::new(&args.agent, LONG_TIMEOUT)?;
     let (mut answered, mut failed) = (0_usize, 0_usize);
-    for event in client.ask(&request)? {
+    for event in client.post_for_events("/v1/queries", request)? {
         // The agent sends at least one event a second, so this soon notices a closed pipe.
         if output::reader() == Reader::Gone {
             return Ok(());

@@ -2,6 +2,8 @@
 
 pub(crate) mod about;
 pub(crate) mod client;
+pub(crate) mod council;
+pub(crate) mod lock;
 pub(crate) mod members;
 pub(crate) mod messages;
 pub(crate) mod monitor;
@@ -262,7 +264,8 @@ fn info_text(view: &SelfView) -> String {
     ];
     let mut text = String::new();
     let stores = view.stores.iter().filter(|it| it.writes > 0).map(|it| ("store", store(it)));
-    for (name, value) in lines.into_iter().chain(stores) {
+    let voters = view.voters.iter().map(|name| output::cell(name)).reduce(|a, b| a + ", " + &b);
+    for (name, value) in lines.into_iter().chain(stores).chain(voters.map(|it| ("council", it))) {
         let _ = writeln!(text, "{name:<10}  {value}");
     }
     for warning in &view.warnings {

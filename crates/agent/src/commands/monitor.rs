@@ -43,6 +43,8 @@ fn follow(
             | StreamEvent::Query(_)
             | StreamEvent::Answer(_)
             | StreamEvent::Entry(_)
+            | StreamEvent::Holder(_)
+            | StreamEvent::Turn(_)
             | StreamEvent::Still
             | StreamEvent::Unknown => continue,
             StreamEvent::End => return Ok(()),

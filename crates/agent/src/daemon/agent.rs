@@ -8,6 +8,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant, SystemTime};
 
 use mingle::{Cluster, DEFAULT_PORT, StartError, StateFile};
+use mingle_council::{Council, LocalStatus};
 use tokio::runtime::{Handle, Runtime};
 use tokio::sync::{mpsc, oneshot};
 use tracing::{Instrument, info, info_span, warn};
@@ -98,7 +99,9 @@ pub(crate) struct Running {
     /// The user events and queries.
     pub(crate) messages: Messages,
     pub(crate) stores: Stores,
-    /// The clients that follow a store.
+    /// `None` in the demo.
+    pub(crate) council: Option<Council>,
+    /// The clients that follow a store or a lock.
     pub(crate) followers: Followers,
     /// The commands that react to events.
     pub(crate) handlers: Handlers,
@@ -158,6 +161,7 @@ impl Running {
             logs: Arc::default(),
             messages: Messages::default(),
             stores: Stores::default(),
+            council: None,
             followers: Followers::default(),
             handlers: Handlers::default(),
             advertises_tags: true,
@@ -165,6 +169,10 @@ impl Running {
             changing: tokio::sync::Mutex::default(),
             leave,
         }
+    }
+
+    pub(crate) fn council_status(&self) -> LocalStatus {
+        self.council.as_ref().map(Council::local).unwrap_or_default()
     }
 
     /// Warns if other hosts can read and change the membership.
@@ -184,6 +192,7 @@ impl Running {
         warnings.extend(self.own_warnings());
         warnings.extend(self.cluster.translated().iter().map(ToString::to_string));
         warnings.extend(self.cluster.replicas().iter().flat_map(mingle_store::Status::warnings));
+        warnings.extend(self.council_status().warnings);
         warnings.extend(outsiders::refused(&self.cluster));
         warnings.extend(outsiders::name_conflicts(&self.cluster));
         warnings
@@ -250,6 +259,7 @@ async fn serve(
         own_ip: has_own_ip.then(|| cluster.local().address().ip()),
         changing: tokio::sync::Mutex::new(changing),
         stores: Stores::open(&cluster, &plan.stores).await?,
+        council: Some(Council::join(&cluster).await?),
         leave,
         logs,
         access: Arc::clone(&plan.access),
@@ -449,6 +459,9 @@ async fn end(
         }
     };
     server.stop().await;
+    if let Some(council) = &running.council {
+        council.close().await;
+    }
     running.handlers.stop().await;
     if let Some(exporting) = exporting {
         exporting.stop().await;

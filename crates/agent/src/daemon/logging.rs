@@ -65,7 +65,11 @@ pub(crate) fn start(
 /// exported.
 fn events_up_to(level: LogLevel) -> FilterFn<impl Fn(&Metadata<'_>) -> bool> {
     let level = filter(level);
-    filter_fn(move |it| it.is_event() && *it.level() <= level).with_max_level_hint(level)
+    // openraft logs an error for each message to a voter that is down. The council has its own lines.
+    let is_wanted =
+        move |target: &str| level == LevelFilter::TRACE || !target.starts_with("openraft");
+    filter_fn(move |it| it.is_event() && *it.level() <= level && is_wanted(it.target()))
+        .with_max_level_hint(level)
 }
 
 pub(crate) const fn filter(level: LogLevel) -> LevelFilter {

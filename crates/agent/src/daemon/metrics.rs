@@ -46,6 +46,7 @@ pub(crate) async fn families(running: &Running) -> Vec<Family> {
     let mut families = agent(running);
     families.extend(handlers(running));
     families.extend(replicas(&running.cluster.replicas()));
+    families.extend(council(running));
     families.push(members(&views::counts(running)));
     families.extend(sealed(running, &stats));
     add_stats(&mut families, &stats);
@@ -200,6 +201,22 @@ fn replicas(all: &[Status]) -> Vec<Family> {
             it.refused + counters.invalid + counters.too_large + counters.confirmations_dropped
         }),
     ]
+}
+
+fn council(running: &Running) -> [Family; 5] {
+    let status = running.council_status();
+    [
+        ("council_voters", "Voters of the council; 0 if there is none.", status.voters.len()),
+        ("council_voting", "1 if this agent votes.", status.votes.into()),
+        (
+            "council_leading",
+            "1 if a majority of the voters follows this agent.",
+            status.leads.into(),
+        ),
+        ("council_holders", "Locks and elections with a holder; only on voters.", status.holders),
+        ("council_waiters", "Clients that wait for one of them; only on voters.", status.waiters),
+    ]
+    .map(|(name, help, value)| Family::gauge(name, help, value as u64))
 }
 
 fn members(counts: &MemberCounts) -> Family {

@@ -21,10 +21,7 @@ impl Stores {
             match Store::open_with_limit(cluster, name, limit).await {
                 Ok(store) => _ = stores.insert(name.to_owned(), store),
                 Err(OpenError::AlreadyOpen { .. }) => {}
-                Err(OpenError::Start(error)) if !error.is_transient() => {
-                    return Err(Failure::Invalid(error.to_string()));
-                }
-                Err(error) => return Err(Failure::Failed(error.to_string())),
+                Err(error) => return Err(error.into()),
             }
         }
         Ok(Self(stores))
@@ -44,5 +41,14 @@ impl Stores {
             }
         };
         self.0.iter().map(view).collect()
+    }
+}
+
+impl From<OpenError> for Failure {
+    fn from(error: OpenError) -> Self {
+        match error {
+            OpenError::Start(error) if !error.is_transient() => Self::Invalid(error.to_string()),
+            error => Self::Failed(error.to_string()),
+        }
     }
 }

@@ -46,7 +46,9 @@ impl Body {
         if self.0.is_empty() || object.is_ok_and(|object| object.is_empty()) {
             return Ok(());
         }
-        Err(bad_request(format!("a request to {what} takes no parameters; send {{}} or no body")))
+        Err(bad_request(format!(
+            "a request to {what} takes no parameters in its body; send {{}} or no body"
+        )))
     }
 }
 

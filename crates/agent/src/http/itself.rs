@@ -48,6 +48,7 @@ pub(crate) async fn itself(State(running): Agent) -> Response {
         uptime_seconds: running.started.elapsed().as_secs(),
         join_command: ready::join_command(&running),
         stores: running.stores.views(),
+        voters: running.council_status().voters,
         warnings: running.warnings(),
     })
 }

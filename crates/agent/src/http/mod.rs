@@ -3,12 +3,14 @@
 mod answer;
 mod body;
 mod connections;
+mod council;
 mod events;
 mod guard;
 mod health;
 pub(crate) mod hints;
 mod itself;
 mod joining;
+mod leases;
 mod logs;
 mod members;
 mod messages;
@@ -36,7 +38,7 @@ use axum::extract::rejection::{PathRejection, QueryRejection};
 use axum::extract::{DefaultBodyLimit, Path, Query, State};
 use axum::http::StatusCode;
 use axum::middleware::from_fn_with_state;
-use axum::routing::{MethodRouter, get, post};
+use axum::routing::{MethodRouter, get, post, put};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
@@ -91,6 +93,11 @@ fn router(running: Arc<Running>) -> Router {
         .route("/v1/kv/{store}", get(stores::entries).delete(stores::remove_prefix))
         .route("/v1/kv/{store}/{*key}", entry.layer(DefaultBodyLimit::max(mingle_store::MAX_VALUE)))
         .route("/v1/watch/kv/{store}", get(stores::watch_store))
+        .route("/v1/council", get(council::status).post(council::init))
+        .route("/v1/council/recover", post(council::recover))
+        .route("/v1/council/voters/{name}", put(council::add_voter).delete(council::remove_voter))
+        .route("/v1/council/{kind}/{name}", get(leases::holder).post(leases::acquire))
+        .route("/v1/leases/{ticket}", put(leases::renew).delete(leases::release))
         .route("/v1/stats", get(itself::stats))
         .route("/v1/openapi.json", get(|| ready(openapi::document())))
         .route("/v1/tags", post(itself::tags))

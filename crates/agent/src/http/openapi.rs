@@ -12,8 +12,10 @@ use utoipa::openapi::{self, InfoBuilder, RefOr};
 use utoipa::{IntoResponses, Modify, OpenApi};
 
 use super::{
-    answer, health, itself, joining, logs, members, messages, metrics, settings, stores, watch, why,
+    answer, council, health, itself, joining, leases, logs, members, messages, metrics, settings,
+    stores, watch, why,
 };
+use crate::api::council::TurnEvent;
 use crate::api::{
     AnswerView, ChangeEvent, Details, EntryEvent, GapEvent, LogLine, Problem, QueryView,
     SnapshotEvent, StatusEvent, UserEventView,
@@ -54,6 +56,15 @@ pub(super) enum Refusals {
         stores::remove,
         stores::remove_prefix,
         stores::watch_store,
+        council::status,
+        council::init,
+        council::add_voter,
+        council::remove_voter,
+        council::recover,
+        leases::holder,
+        leases::acquire,
+        leases::renew,
+        leases::release,
         itself::tags,
         joining::join,
         joining::leave,
@@ -77,6 +88,7 @@ pub(super) enum Refusals {
         QueryView,
         AnswerView,
         EntryEvent,
+        TurnEvent,
         LogLevel,
         Details,
     )),

@@ -31,3 +31,12 @@ pub(super) fn time(name: &str, text: Option<&str>) -> Result<Option<Duration>, R
     let invalid = |why| bad_request(format!("{name} {:?}: {why}", text.unwrap_or_default()));
     text.map(crate::settings::timing::time).transpose().map_err(invalid)
 }
+
+/// Parses a parameter that is `false` by default, and `true` without a value.
+pub(super) fn flag(name: &str, text: Option<&str>) -> Result<bool, Refusal> {
+    match text.map(str::to_ascii_lowercase).as_deref() {
+        None | Some("false" | "0") => Ok(false),
+        Some("true" | "1" | "") => Ok(true),
+        Some(other) => Err(bad_request(format!("{name} {other:?} is invalid; use true or false"))),
+    }
+}

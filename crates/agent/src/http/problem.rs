@@ -17,18 +17,21 @@ impl Refusal {
     pub(crate) fn new(status: StatusCode, detail: impl Into<String>) -> Self {
         Self { status, detail: detail.into() }
     }
-}
 
-impl IntoResponse for Refusal {
-    fn into_response(self) -> Response {
-        let problem = Problem {
+    pub(super) fn problem(&self) -> Problem {
+        Problem {
             kind: "about:blank".to_owned(),
             title: self.status.canonical_reason().unwrap_or_default().to_owned(),
             status: self.status.as_u16(),
             detail: secrets::hide(&self.detail).into_owned(),
-        };
+        }
+    }
+}
+
+impl IntoResponse for Refusal {
+    fn into_response(self) -> Response {
         let json = [(header::CONTENT_TYPE, "application/problem+json")];
-        (self.status, json, output::json(&problem)).into_response()
+        (self.status, json, output::json(&self.problem())).into_response()
     }
 }
 

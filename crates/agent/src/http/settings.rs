@@ -65,8 +65,9 @@ pub(super) async fn reload(State(running): Agent, body: Body) -> Result<Response
 fn refusal(failure: Failure) -> Refusal {
     match failure {
         Failure::Invalid(sentence) => Refusal::new(StatusCode::UNPROCESSABLE_ENTITY, sentence),
-        Failure::Failed(sentence) | Failure::Unreachable(sentence) => {
-            Refusal::new(StatusCode::CONFLICT, sentence)
-        }
+        Failure::Failed(sentence)
+        | Failure::Unreachable(sentence)
+        | Failure::Refused(_, sentence)
+        | Failure::Exit(_, sentence) => Refusal::new(StatusCode::CONFLICT, sentence),
     }
 }

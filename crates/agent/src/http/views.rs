@@ -104,6 +104,7 @@ pub(crate) async fn status(running: &Running) -> StatusEvent {
             stream_bytes_out: number("stream_bytes_out"),
         },
         stores: running.stores.views(),
+        voters: running.council_status().voters,
         warnings: running.warnings(),
     }
 }

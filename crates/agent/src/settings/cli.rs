@@ -9,6 +9,7 @@ pub(crate) use crate::settings::arguments::{
     KeyArgs, KeygenArgs, KeysCommand, LeaveArgs, ManArgs, MembersArgs, MonitorArgs, QueryArgs,
     ReloadArgs, SortBy, TagsArgs, TopArgs, VersionArgs, WhyArgs,
 };
+use crate::settings::council::{CouncilCommand, ElectArgs, LockArgs};
 pub(crate) use crate::settings::http::HttpArgs;
 use crate::settings::stores::KvCommand;
 
@@ -110,6 +111,25 @@ pub(crate) enum Command {
     /// write a key without knowing of each other, the later write wins. A removed entry never returns.
     #[command(subcommand)]
     Kv(KvCommand),
+    /// Run a command while holding a lock that no other process in the cluster has
+    ///
+    /// It waits in line, and renews the lock while the command runs. If renewals fail, the command gets
+    /// SIGTERM and then SIGKILL, before another process can get the lock. No lock can stop a paused
+    /// machine, so pass the number in MINGLE_FENCE to storage that refuses lower ones.
+    ///
+    /// The command can't read from a terminal, and its background processes end with it.
+    Lock(LockArgs),
+    /// Campaign in an election, or watch its leader
+    ///
+    /// Candidates lead in the order in which they came. A command runs as with "mingle lock", and the
+    /// term is its MINGLE_FENCE.
+    Elect(ElectArgs),
+    /// Found, show or change the council that decides locks and elections
+    ///
+    /// Three or five named agents vote, and a majority of them must be reachable. All agents of the
+    /// cluster can use the council.
+    #[command(subcommand)]
+    Council(CouncilCommand),
     /// Make the agent join a cluster through these members
     ///
     /// One member that answers is enough: the exit code is then 0. It is 1 if none answers.

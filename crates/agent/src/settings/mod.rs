@@ -6,6 +6,7 @@ pub(crate) mod arguments;
 pub(crate) mod carrier;
 pub(crate) mod cli;
 pub(crate) mod config;
+pub(crate) mod council;
 pub(crate) mod endpoint;
 pub(crate) mod files;
 pub(crate) mod handlers;

@@ -8,6 +8,8 @@ mod agents;
 mod changes;
 mod commands;
 mod config;
+#[cfg(unix)]
+mod council;
 mod demo;
 mod http;
 mod input;

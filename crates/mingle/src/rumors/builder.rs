@@ -76,7 +76,7 @@ impl RumorsBuilder {
         self
     }
 
-    /// Adds the key that Argon2id derives from a passphrase and the name. That takes 19 MiB and some
+    /// Adds the key that Argon2id derives from a passphrase and the name. It takes 19 MiB and some
     /// milliseconds. An empty passphrase adds no key. Needs the feature `passphrase`.
     #[cfg(feature = "passphrase")]
     pub fn passphrase(self, passphrase: &str) -> Self {

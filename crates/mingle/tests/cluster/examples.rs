@@ -143,3 +143,13 @@ fn config_everywhere_follows_a_store() {
     let expected = "confirmed by [\"admin\", \"web\"]\nweb ends with {\"web/banner\": b\"sale\"}\n";
     assert_eq!(output("config-everywhere"), expected);
 }
+
+#[test]
+fn lock_refuses_a_paused_holder() {
+    assert_eq!(output("lock"), "new holder: accepted\npaused holder: refused\n");
+}
+
+#[test]
+fn leader_shows_both_candidates_in_turn() {
+    assert_eq!(output("leader"), "a leads at 10.0.0.1:80\nb leads at 10.0.0.2:80\n");
+}

@@ -77,6 +77,12 @@ enum Command {
     #[command(after_help = "Example: mingle-sim replicas --seeds 1000000")]
     Replicas(sweep::Options),
     Rumors(rumors::Options),
+    /// Run many random worlds with a lock, and stop at the first that fails.
+    ///
+    /// In each world, clients wait for the lock, write to fenced storage and release it, while messages
+    /// get lost, processes pause, and clocks drift or jump. Each history must be linearizable.
+    #[command(after_help = "Example: mingle-sim leases --seeds 100000")]
+    Leases(sweep::Options),
     Publish(publish::Options),
     Script(script::Options),
     Lifeguard(lifeguard::Options),
@@ -199,6 +205,7 @@ pub(crate) fn run() -> ExitCode {
         Command::Loss(options) => loss::run(&options),
         Command::Messages(options) => sweep::run(&sweep::MESSAGES, &options),
         Command::Replicas(options) => sweep::run(&sweep::REPLICAS, &options),
+        Command::Leases(options) => sweep::run(&sweep::LEASES, &options),
         Command::Rumors(options) => rumors::run(&options),
         Command::Plan(options) => plan::run(&options),
         Command::Plane(options) => plane::run(&options),

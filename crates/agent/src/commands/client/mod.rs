@@ -16,9 +16,9 @@ use ureq::http::{Response, header};
 use ureq::tls::{Certificate, RootCerts, TlsConfig};
 use ureq::{Agent, Body, Error, RequestBuilder};
 
-use crate::api::{Problem, QueryRequest, StreamEvent};
+use crate::api::{Problem, StreamEvent};
 use crate::exit::Failure;
-use crate::output::{self, Reader, escape};
+use crate::output::{self, Reader};
 use crate::settings::access::{self, Token};
 use crate::settings::cli::AgentAddress;
 use crate::settings::endpoint::{Plaintext, Target};
@@ -257,12 +257,13 @@ impl Client {
         Err(self.lost())
     }
 
-    /// Asks a query, and returns the answers as they arrive.
-    pub(crate) fn ask(
+    /// Sends a POST request, and returns the events of its response as they arrive.
+    pub(crate) fn post_for_events<B: Serialize>(
         &self,
-        query: &QueryRequest,
-    ) -> Result<impl Iterator<Item = Result<StreamEvent, Failure>> + use<>, Failure> {
-        self.events(self.endless(self.http.post(self.url("/v1/queries"))).send_json(query))
+        path: &str,
+        body: B,
+    ) -> Result<impl Iterator<Item = Result<StreamEvent, Failure>> + use<B>, Failure> {
+        self.events(self.endless(self.http.post(self.url(path))).send_json(body))
     }
 
     /// Adds the token to a request, and limits only the time until the response begins.
@@ -329,7 +330,7 @@ impl Client {
     /// Returns the agent's error.
     fn problem(&self, body: &[u8]) -> Failure {
         match serde_json::from_slice::<Problem>(body) {
-            Ok(problem) => Failure::Failed(escape(&problem.detail)),
+            Ok(problem) => problem.into(),
             Err(_) => self.not_an_agent(),
         }
     }

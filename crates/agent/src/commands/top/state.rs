@@ -129,6 +129,8 @@ impl State {
             | StreamEvent::Query(_)
             | StreamEvent::Answer(_)
             | StreamEvent::Entry(_)
+            | StreamEvent::Holder(_)
+            | StreamEvent::Turn(_)
             | StreamEvent::Still
             | StreamEvent::End
             | StreamEvent::Unknown => {}

@@ -1,0 +1,100 @@
+//! The council, its locks and its elections.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// The council, as this agent can reach it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub(crate) struct CouncilView {
+    /// The voters, ordered by name.
+    pub(crate) voters: Vec<VoterView>,
+    /// The voter that a majority follows; `null` if the agent reaches no majority.
+    pub(crate) leader: Option<String>,
+    /// The locks and elections that have a holder; empty without a leader.
+    pub(crate) held: Vec<HeldView>,
+}
+
+/// A voter of the council.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub(crate) struct VoterView {
+    /// The name of the member.
+    pub(crate) name: String,
+    /// The reason why it does not vote; `null` if it does.
+    pub(crate) problem: Option<String>,
+}
+
+/// A lock or an election that has a holder.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub(crate) struct HeldView {
+    /// `lock` or `election`.
+    pub(crate) kind: String,
+    /// The name.
+    pub(crate) name: String,
+    /// The tag that candidates need, as `KEY=VALUE`; `null` for all members.
+    pub(crate) among: Option<String>,
+    /// The holder.
+    pub(crate) holder: HolderView,
+    /// The members that wait, in order.
+    pub(crate) waiters: Vec<String>,
+}
+
+/// The holder of a lock, or the leader of an election.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub(crate) struct HolderView {
+    /// The name of its member.
+    pub(crate) member: String,
+    /// The text that it has set.
+    pub(crate) value: String,
+    /// A number that is higher for each new holder. It is the term of a leader.
+    pub(crate) fence: u64,
+}
+
+/// The state of a lock or an election.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub(crate) struct HolderState {
+    /// The holder; `null` if it is free, or if `error` is set.
+    pub(crate) holder: Option<HolderView>,
+    /// The reason why the holder is unknown. Only events have it.
+    pub(crate) error: Option<String>,
+}
+
+/// A lease that holds a lock, or leads an election.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub(crate) struct LeaseView {
+    /// The name of the lease in `/v1/leases/{ticket}`.
+    pub(crate) ticket: String,
+    /// A number that is higher for each new holder.
+    pub(crate) fence: u64,
+    /// The milliseconds for which the client is the holder, from when it *sent* this request.
+    pub(crate) valid_ms: u64,
+}
+
+/// The data of a `turn` event, which ends a wait.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub(crate) struct TurnEvent {
+    /// The lease, which the client must renew before it starts to work; `null` after an error.
+    pub(crate) ticket: Option<String>,
+    /// The reason why the wait failed.
+    pub(crate) problem: Option<super::Problem>,
+}
+
+/// The first voters of a council.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct InitRequest {
+    /// The names of 3 or 5 members with a state folder, or of 1 for tests.
+    pub(crate) voters: Vec<String>,
+}
+
+/// The consent to replace a council.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct RecoverRequest {
+    /// Must be `true`.
+    pub(crate) accept_loss: bool,
+}
+
+/// The consequences of replacing a council.
+pub(crate) const RECOVERY_RISK: &str = "a recovery makes this member the only voter, and forgets \
+    the locks that it does not know, so two holders can overlap for one time to live, or for as \
+    long as the old majority runs";

@@ -1,0 +1,155 @@
+//! A lease that this process renews over HTTP, and times with its own clock. It therefore ends in
+//! time if the agent hangs, and continues if the agent restarts.
+
+use std::io::{IsTerminal, Write};
+use std::thread;
+use std::time::Duration;
+
+use tokio::sync::watch;
+
+use super::{BUSY, LOST, UNAVAILABLE};
+use crate::api::council::{LeaseView, TurnEvent};
+use crate::api::{Nothing, StreamEvent};
+use crate::commands::LONG_TIMEOUT;
+use crate::commands::client::{Client, encode};
+use crate::exit::Failure;
+use crate::settings::cli::AgentAddress;
+use crate::settings::council::LeaseArgs;
+
+pub(super) struct Lease {
+    pub(super) view: LeaseView,
+    pub(super) ttl: Duration,
+    client: Client,
+    /// The time at which the lease ends, and the error of the last renewal.
+    validity: watch::Receiver<(Duration, Option<String>)>,
+}
+
+/// The pause after a failed renewal, and the longest sleep, which a suspension could extend.
+const TICK: Duration = Duration::from_millis(100);
+
+impl Lease {
+    /// Acquires the lock at `path`, which ends where a parameter can follow.
+    pub(super) fn acquire(
+        agent: &AgentAddress,
+        path: &str,
+        args: &LeaseArgs,
+    ) -> Result<Self, Failure> {
+        let (ttl, value) = (args.ttl, encode(args.value.as_deref().unwrap_or_default()));
+        let path = format!("{path}ttl={}ms&value={value}", ttl.as_millis());
+        let granted = request(&Client::new(agent, LONG_TIMEOUT)?, &path, args);
+        let (view, sent) = granted.map_err(|failure| match failure {
+            Failure::Refused(400, why) => Failure::Invalid(why),
+            Failure::Refused(status, why) => {
+                let code = if status == 423 { BUSY } else { UNAVAILABLE };
+                Failure::Exit(code, format!("can't acquire {:?}: {why}", args.name))
+            }
+            other => other,
+        })?;
+        let (sender, validity) =
+            watch::channel((sent + Duration::from_millis(view.valid_ms), None));
+        let (renewer, path) = (Client::new(agent, ttl / 2)?, path_of(&view.ticket));
+        thread::spawn(move || renew(&renewer, &path, sent, ttl, &sender));
+        Ok(Self { view, ttl, client: Client::new(agent, 20 * TICK)?, validity })
+    }
+
+    /// Returns the time until only `margin` is left of the lease. Fails if that has passed.
+    pub(super) fn check(&self, margin: Duration) -> Result<Duration, Failure> {
+        let (end, error) = &*self.validity.borrow();
+        end.checked_sub(now() + margin).ok_or_else(|| {
+            let why = error.as_deref().unwrap_or("no renewal was confirmed in time");
+            Failure::Exit(LOST, format!("the lease is lost: {why}"))
+        })
+    }
+
+    /// Waits until only `margin` is left of the lease.
+    pub(super) async fn ends_within(&self, margin: Duration) -> Failure {
+        loop {
+            match self.check(margin) {
+                Ok(left) => tokio::time::sleep(left.min(TICK)).await,
+                Err(failure) => return failure,
+            }
+        }
+    }
+
+    pub(super) fn release(&self) {
+        // A lease that is not released expires.
+        let _ = self.client.delete::<Nothing>(&path_of(&self.view.ticket));
+    }
+}
+
+fn path_of(ticket: &str) -> String {
+    format!("/v1/leases/{}", encode(ticket))
+}
+
+/// Returns the lease, and the time from which it counts.
+fn request(
+    client: &Client,
+    path: &str,
+    args: &LeaseArgs,
+) -> Result<(LeaseView, Duration), Failure> {
+    let ticket = if args.no_wait {
+        client.post::<LeaseView>(path, Nothing {})?.ticket
+    } else {
+        wait(client, path, args)?
+    };
+    let sent = now();
+    Ok((client.put(&path_of(&ticket), &[])?, sent))
+}
+
+fn wait(client: &Client, path: &str, args: &LeaseArgs) -> Result<String, Failure> {
+    let began = now();
+    for (seconds, event) in
+        client.post_for_events(&format!("{path}&wait=true"), Nothing {})?.enumerate()
+    {
+        if let StreamEvent::Turn(turn) = event? {
+            let TurnEvent { ticket, problem } = *turn;
+            return ticket.ok_or_else(|| problem.map_or_else(|| client.not_an_agent(), Into::into));
+        }
+        if let Some(timeout) = args.timeout.filter(|&timeout| now() - began >= timeout) {
+            return Err(Failure::Refused(423, format!("it is still held after {timeout:?}")));
+        }
+        if seconds == 0 && std::io::stderr().is_terminal() {
+            let hint = "\"mingle council status\" shows its holder";
+            let _ = writeln!(std::io::stderr(), "waiting for {:?}; {hint}", args.name);
+        }
+    }
+    Err(client.lost())
+}
+
+/// Renews a lease until it has ended.
+fn renew(
+    client: &Client,
+    path: &str,
+    mut renewed: Duration,
+    ttl: Duration,
+    validity: &watch::Sender<(Duration, Option<String>)>,
+) {
+    while now() < validity.borrow().0 {
+        thread::sleep((renewed + ttl / 5).saturating_sub(now()).max(TICK));
+        let sent = now();
+        let result = client.put::<LeaseView>(path, &[]);
+        validity.send_modify(|(end, error)| {
+            *error = result.as_ref().err().map(|failure| failure.sentence().to_owned());
+            match result {
+                Ok(lease) => (renewed, *end) = (sent, sent + Duration::from_millis(lease.valid_ms)),
+                Err(Failure::Refused(410, _)) => *end = Duration::ZERO,
+                Err(_) => {}
+            }
+        });
+    }
+}
+
+/// Reads a monotonic clock that continues while the machine is suspended.
+#[cfg(target_os = "linux")]
+fn now() -> Duration {
+    let time = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
+    time.try_into().expect("the time since the boot is not negative")
+}
+
+/// Reads a monotonic clock.
+#[cfg(not(target_os = "linux"))]
+fn now() -> Duration {
+    static START: std::sync::LazyLock<std::time::Instant> =
+        std::sync::LazyLock::new(std::time::Instant::now);
+    START.elapsed()
+}

@@ -1,0 +1,148 @@
+//! The arguments of `mingle council`, `mingle lock` and `mingle elect`.
+
+use std::ffi::OsString;
+use std::time::Duration;
+
+use clap::builder::NonEmptyStringValueParser;
+use clap::{Args, Subcommand};
+use mingle_council::{Error, TTL};
+
+use crate::settings::cli::AgentAddress;
+use crate::settings::timing::time;
+
+/// The subcommands of `mingle council`.
+#[derive(Subcommand)]
+#[command(after_help = "Examples:\n  mingle council init db-1 db-2 db-3\n  mingle council status")]
+pub(crate) enum CouncilCommand {
+    /// Found the council, once for each cluster
+    #[command(after_help = "Example:\n  mingle council init db-1 db-2 db-3")]
+    Init {
+        /// Names of 3 or 5 live members that run with --state, or of 1 for tests
+        #[arg(required = true, value_name = "VOTER", value_delimiter = ',')]
+        voters: Vec<String>,
+        #[command(flatten)]
+        of: CouncilArgs,
+    },
+    /// Show the voters, and all holders and waiters; the exit code is 1 without a majority
+    #[command(after_help = "Example:\n  mingle council status --json")]
+    Status(CouncilArgs),
+    /// Make a member a voter, or replace a voter that has lost its disk
+    #[command(after_help = "Example:\n  mingle council add db-4")]
+    Add(VoterArgs),
+    /// Remove a voter, which need not be alive
+    #[command(after_help = "Example:\n  mingle council remove db-1")]
+    Remove(VoterArgs),
+    /// Replace a council whose majority is gone for good; this agent becomes the only voter
+    ///
+    /// Run it on a surviving voter, after you have made sure that the others stay off. Locks that this
+    /// voter does not know are forgotten, so wait for the longest time to live first. Then add voters.
+    #[command(after_help = "Example:\n  mingle council recover --accept-loss")]
+    Recover {
+        /// Accept that two holders can overlap
+        #[arg(long)]
+        accept_loss: bool,
+        #[command(flatten)]
+        of: CouncilArgs,
+    },
+}
+
+/// Arguments of all subcommands of `mingle council`.
+#[derive(Args)]
+pub(crate) struct CouncilArgs {
+    /// Print JSON
+    #[arg(long)]
+    pub(crate) json: bool,
+    #[command(flatten)]
+    pub(crate) agent: AgentAddress,
+}
+
+/// Arguments for changing one voter.
+#[derive(Args)]
+pub(crate) struct VoterArgs {
+    /// Name of the member
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
+    pub(crate) name: String,
+    #[command(flatten)]
+    pub(crate) of: CouncilArgs,
+}
+
+macro_rules! with_exit_codes {
+    ($examples:literal) => {
+        concat!(
+            $examples,
+            "
+
+Exit codes, besides that of the command:
+  2        invalid command line
+  3        no agent answers
+  69       the council refused or has no majority; the command did not run
+  75       another process is the holder (--no-wait, --timeout); the command did not run
+  76       the lease was lost, and the command was ended
+  126/127  the command can't be started, or was not found"
+        )
+    };
+}
+
+/// Arguments of `mingle lock`.
+#[derive(Args)]
+#[command(after_help = with_exit_codes!("\
+Examples:
+  mingle lock backup -- ./backup.sh
+  mingle lock nightly --no-wait -- sh -c './report --fence $MINGLE_FENCE'"))]
+pub(crate) struct LockArgs {
+    #[command(flatten)]
+    pub(crate) lease: LeaseArgs,
+    /// Program to run, and its arguments
+    #[arg(last = true, required = true)]
+    pub(crate) command: Vec<OsString>,
+    #[command(flatten)]
+    pub(crate) agent: AgentAddress,
+}
+
+/// Arguments of `mingle elect`.
+#[derive(Args)]
+#[command(after_help = with_exit_codes!("\
+Examples:
+  mingle elect scheduler --value 10.0.0.1:8080 -- ./scheduler
+  mingle elect primary --among dc=eu
+  mingle elect scheduler --watch"))]
+pub(crate) struct ElectArgs {
+    #[command(flatten)]
+    pub(crate) lease: LeaseArgs,
+    /// Use the election of the members with this tag
+    #[arg(long, value_name = "KEY=VALUE")]
+    pub(crate) among: Option<String>,
+    /// Print each new leader, instead of campaigning
+    #[arg(long, conflicts_with_all = ["command", "value", "no_wait", "timeout"])]
+    pub(crate) watch: bool,
+    /// Program to run while this process leads; without one, it leads until Ctrl-C
+    #[arg(last = true, conflicts_with = "json")]
+    pub(crate) command: Vec<OsString>,
+    #[command(flatten)]
+    pub(crate) of: CouncilArgs,
+}
+
+/// The lease that `mingle lock` and `mingle elect` request.
+#[derive(Args)]
+pub(crate) struct LeaseArgs {
+    /// Name of the lock or election
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
+    pub(crate) name: String,
+    /// Time that others wait after this process has crashed, from 1s to 1h
+    #[arg(long, value_name = "TIME", default_value = "10s", value_parser = ttl)]
+    pub(crate) ttl: Duration,
+    /// Text that others see with the holder, such as an address
+    #[arg(long, value_name = "TEXT")]
+    pub(crate) value: Option<String>,
+    /// Give up at once if another process is the holder
+    #[arg(long, conflicts_with = "timeout")]
+    pub(crate) no_wait: bool,
+    /// Give up after waiting for this time
+    #[arg(long, value_name = "TIME", value_parser = time)]
+    pub(crate) timeout: Option<Duration>,
+}
+
+fn ttl(text: &str) -> Result<Duration, String> {
+    let ttl = time(text)?;
+    if TTL.contains(&ttl) { Ok(ttl) } else { Err(Error::Ttl(ttl).to_string()) }
+}

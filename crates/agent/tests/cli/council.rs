@@ -1,0 +1,182 @@
+//! `mingle council`, `mingle lock`, `mingle elect`, and their routes.
+
+use std::process::{Child, Command, Stdio};
+use std::sync::mpsc::{Receiver, RecvTimeoutError};
+
+use serde_json::Value;
+use tempfile::TempDir;
+
+use crate::http::{JSON, refused};
+use crate::process::{Agent, DEADLINE, free, lines, mingle, sentence, wait};
+
+fn voter(name: &str, folder: &TempDir, more: &[&str]) -> Agent {
+    let state = folder.path().join(name);
+    Agent::start(name, &[&["--state", state.to_str().unwrap()], more].concat())
+}
+
+/// Starts a council of one.
+fn founded(more: &[&str]) -> (Agent, TempDir) {
+    let folder = tempfile::tempdir().unwrap();
+    let agent = voter("a", &folder, more);
+    agent.ask(&["council", "init", "a"]);
+    (agent, folder)
+}
+
+/// Returns a command with these words, and with a shell script unless that is empty.
+fn command(agent: &Agent, words: &str, script: &str) -> Command {
+    let mut command = mingle(&Vec::from_iter(words.split(' ')));
+    command.env("MINGLE_HTTP", &agent.http);
+    if !script.is_empty() {
+        command.args(["--", "sh", "-c", script]);
+    }
+    command
+}
+
+fn fails(agent: &Agent, words: &str, code: i32) -> String {
+    sentence(&[words], &command(agent, words, "").output().unwrap(), code)
+}
+
+/// A command in the background, with the lines of its output.
+struct Running(Child, Receiver<String>);
+
+impl Running {
+    fn start(agent: &Agent, words: &str, script: &str) -> Self {
+        let mut child = command(agent, words, script).stdout(Stdio::piped()).spawn().unwrap();
+        let lines = lines(child.stdout.take().unwrap());
+        Self(child, lines)
+    }
+
+    fn line(&self) -> String {
+        self.1.recv_timeout(DEADLINE).unwrap()
+    }
+
+    fn terminate(&self) {
+        assert!(Command::new("kill").arg(self.0.id().to_string()).status().unwrap().success());
+    }
+
+    /// Waits until all its processes have closed their output, and returns the exit code.
+    fn end(&mut self) -> Option<i32> {
+        assert_eq!(self.1.recv_timeout(DEADLINE), Err(RecvTimeoutError::Disconnected));
+        self.0.wait().unwrap().code()
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+/// Prints the fence, and stays with a second process.
+const STAY: &str = "sleep 100 & echo $MINGLE_FENCE; wait";
+
+#[test]
+fn a_lock_passes_on_when_its_holder_is_killed_and_takes_the_command_along() {
+    let (a, _folder) = founded(&[]);
+    let b = Agent::start("b", &["--join", &a.gossip()]);
+    let mut first = Running::start(&a, "lock job --ttl 3s", STAY);
+    let fence: u64 = first.line().parse().unwrap();
+    wait("b knows the council", || b.ask(&["info"]).contains("council     a\n"));
+    assert!(fails(&b, "lock job --no-wait -- true", 75).ends_with("it is held by \"a\""));
+    assert!(fails(&b, "lock job --timeout 1s -- true", 75).contains("still held"));
+    let status = || b.ask(&["council", "status"]);
+    wait("the waiter that gave up is gone", || status().ends_with(&format!("{fence}  -\n")));
+    let mut second = Running::start(&b, "lock job", "sleep 100 & echo $MINGLE_FENCE; exit 9");
+    wait("the second waits", || status().ends_with(&format!("{fence}  b\n")));
+    let metrics = a.request("GET /metrics HTTP/1.1\r\nHost: localhost", "");
+    for name in ["voters", "leading", "holders", "waiters"] {
+        assert!(metrics.contains(&format!("\nmingle_council_{name} 1\n")), "{name}: {metrics}");
+    }
+    first.0.kill().unwrap();
+    assert_eq!(first.end(), None);
+    assert_eq!((second.line(), second.end()), ((fence + 1).to_string(), Some(9)));
+    assert!(fails(&a, "lock job --no-wait -- /no/such/program", 127).starts_with("can't run"));
+    assert!(!status().contains("job"));
+}
+
+#[test]
+fn a_command_is_warned_and_then_killed_if_its_agent_hangs() {
+    let (a, _folder) = founded(&[]);
+    let stubborn = "trap 'echo warned' TERM; echo running; sleep 100 & wait; sleep 100";
+    let mut holder = Running::start(&a, "lock job --ttl 4s", stubborn);
+    assert_eq!(holder.line(), "running");
+    a.pause();
+    assert_eq!((holder.line(), holder.end()), ("warned".to_owned(), Some(76)));
+}
+
+#[test]
+fn a_lock_outlasts_a_restart_of_its_agent() {
+    let http = free()[0].to_string();
+    let (mut a, folder) = founded(&["--http", &http]);
+    let mut holder = Running::start(&a, "lock job --ttl 1m", STAY);
+    let fence = holder.line();
+    a.kill();
+    let a = voter("a", &folder, &["--http", &http]);
+    fails(&a, "lock job --no-wait -- true", 75);
+    assert!(a.ask(&["council", "status"]).contains(&fence));
+    holder.terminate();
+    assert_eq!(holder.end(), Some(143));
+    assert!(!a.ask(&["council", "status"]).contains(&fence));
+}
+
+#[test]
+fn a_watcher_sees_a_candidate_lead_and_resign() {
+    let (a, _folder) = founded(&["--tag", "dc=eu"]);
+    let watcher = Running::start(&a, "elect x/y --among dc=eu --watch", "");
+    assert_eq!(watcher.line(), "no leader");
+    let mut candidate = Running::start(&a, "elect x/y --among dc=eu --value \x1b[2J", "");
+    let term = candidate.line().strip_prefix("leading, ").unwrap().to_owned();
+    assert_eq!(watcher.line(), format!("a leads, {term}: \"\\u{{1b}}[2J\""));
+    assert!(fails(&a, "elect x/y --among dc=us", 69).contains("lacks the tag \"dc\""));
+    assert!(fails(&a, "elect x/y --among dc", 2).contains("write it as role=db"));
+    candidate.terminate();
+    assert_eq!((candidate.end(), watcher.line()), (Some(0), "no leader".to_owned()));
+}
+
+#[test]
+fn voters_are_changed_by_command_and_recovered_only_with_consent() {
+    let folder = tempfile::tempdir().unwrap();
+    let a = voter("a", &folder, &[]);
+    let [mut b, _c] = ["b", "c"].map(|name| voter(name, &folder, &["--join", &a.gossip()]));
+    assert!(fails(&a, "lock job -- true", 69).contains("mingle council init"));
+    assert!(a.ask(&["council", "init", "a,b,", "c"]).contains("leads"));
+    assert!(a.ask(&["council", "remove", "c"]).contains("If one more voter fails"));
+    b.kill();
+    assert!(fails(&a, "lock job -- true", 69).contains("[\"b\"] do not take part"));
+    assert!(fails(&a, "council status", 1).contains("no leader"));
+    assert!(fails(&a, "council recover", 2).contains("two holders can overlap"));
+    a.ask(&["council", "recover", "--accept-loss"]);
+    assert!(fails(&a, "council add c", 1).contains("move it away"));
+    std::fs::remove_file(folder.path().join("c/council.redb")).unwrap();
+    assert!(a.ask(&["council", "add", "c"]).contains("c      votes"));
+}
+
+#[test]
+fn a_lease_over_http_is_renewed_and_released_by_its_ticket() {
+    let (a, _folder) = founded(&[]);
+    let head = |request: &str| format!("{request} HTTP/1.1\r\n{JSON}");
+    let ask = |request: &str| -> Value {
+        serde_json::from_str(a.request(&head(request), "").split_once("\r\n\r\n").unwrap().1)
+            .unwrap()
+    };
+    let lease = ask("POST /v1/council/locks/job?ttl=100s&value=here");
+    let path = format!("/v1/leases/{}", lease["ticket"].as_str().unwrap());
+    assert_eq!((&ask(&format!("PUT {path}")), &lease["valid_ms"]), (&lease, &95_000.into()));
+    assert_eq!(ask("GET /v1/council/locks/job")["holder"]["value"], "here");
+    for (request, status) in [
+        ("POST /v1/council/locks/job", 423),
+        ("POST /v1/council/locks/job?ttl=0s", 400),
+        ("POST /v1/council/locks/job?ttl=1year", 400),
+        ("POST /v1/council/locks/job?wait=maybe", 400),
+        ("POST /v1/council/keys/job", 404),
+        ("POST /v1/council/recover", 400),
+        ("PUT /v1/council/voters/a", 409),
+        ("DELETE /v1/council/voters/a", 400),
+        ("PUT /v1/leases/nonsense", 400),
+    ] {
+        refused(&a, &head(request), "", status);
+    }
+    (0..2).for_each(|_| assert_eq!(ask(&format!("DELETE {path}")), serde_json::json!({})));
+    refused(&a, &head(&format!("PUT {path}")), "", 410);
+}

@@ -1,0 +1,116 @@
+//! Sends commands to the leader, and repeats them until one is decided.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use mingle_leases::{Command, Holder, MAX_NAME, MAX_VALUE, Name, Reply, TTL};
+use tokio::time::{Instant, sleep};
+
+use super::locator::ROUND;
+use crate::Error;
+use crate::messages::{Answer, Ask, Order};
+use crate::node::{HELLO, Node};
+use crate::roster::Roster;
+
+/// The longest time for a decision while a majority answers.
+pub(crate) const DECISION: Duration = Duration::from_secs(10);
+/// The rounds without an answer from a majority after which a call fails. They take about 0.85 s.
+const PATIENCE: u32 = 21;
+
+/// Checks the limits of a command. Both the client and the leader do.
+pub(crate) fn check(command: &Command) -> Result<(), Error> {
+    let fits = match command {
+        Command::Acquire(_, it) if !TTL.contains(&it.ttl) => return Err(Error::Ttl(it.ttl)),
+        Command::Acquire(_, it) => {
+            it.name.is_valid() && it.member.len() <= MAX_NAME && it.value.len() <= MAX_VALUE
+        }
+        Command::Read(name) => name.is_valid(),
+        _ => true,
+    };
+    if fits { Ok(()) } else { Err(Error::Length) }
+}
+
+/// Returns the reply to a command that a majority has stored.
+pub(crate) async fn apply(node: &Arc<Node>, command: Command) -> Result<Reply, Error> {
+    Ok(decide(node, command).await?.1)
+}
+
+pub(crate) async fn read(node: &Arc<Node>, name: &Name) -> Result<Option<Holder>, Error> {
+    match apply(node, Command::Read(name.clone())).await? {
+        Reply::Holder(holder) => Ok(holder),
+        _ => Ok(None),
+    }
+}
+
+/// Returns the roster, and a leader that has just proved that it has a majority.
+pub(crate) async fn find_leader(node: &Arc<Node>) -> Result<(Roster, String), Error> {
+    let (leader, _) = decide(node, Command::Read(Name::lock("-"))).await?;
+    Ok((node.rosters.current()?, leader))
+}
+
+async fn decide(node: &Arc<Node>, command: Command) -> Result<(String, Reply), Error> {
+    check(&command)?;
+    let retries = async {
+        loop {
+            if let Some(decided) = attempt(node, Order::Apply(command.clone()), DECISION).await {
+                return decided;
+            }
+        }
+    };
+    tokio::select! {
+        biased;
+        decided = retries => Ok(decided),
+        error = give_up(node) => Err(error),
+    }
+}
+
+/// Asks the leader to report a change. Returns `None` if the leader is unknown or has failed.
+pub(super) async fn poll(node: &Arc<Node>, order: Order) -> Option<Reply> {
+    Some(attempt(node, order, HELLO * 3 / 2).await?.1)
+}
+
+/// Sends an order to the known leader. After a failure, it pauses until a retry makes sense.
+async fn attempt(node: &Arc<Node>, order: Order, within: Duration) -> Option<(String, Reply)> {
+    let mut leaders = node.locator.leader.subscribe();
+    let leader = leaders.borrow_and_update().clone();
+    let ask = async {
+        if let (Ok(roster), Some(leader)) = (node.rosters.current(), leader) {
+            match node.ask(&leader, Ask::Leader(roster.council, order), within).await {
+                Ok(Answer::Reply(reply)) => return Some((leader, reply)),
+                Ok(_) | Err(_) => node.locator.forget(&leader),
+            }
+        }
+        node.locator.search();
+        sleep(ROUND).await;
+        None
+    };
+    tokio::select! {
+        biased;
+        decided = ask => decided,
+        _ = leaders.changed() => None,
+    }
+}
+
+/// Returns when a call should fail. An election takes time, but a majority answers meanwhile.
+async fn give_up(node: &Node) -> Error {
+    // Counting rounds instead of time keeps a pause of this process from looking like a partition.
+    let (mut since, mut rounds) = (Instant::now(), 0);
+    for _ in 0..DECISION.as_millis() / ROUND.as_millis() {
+        if *node.stopped.borrow() {
+            return Error::Closed;
+        }
+        sleep(ROUND).await;
+        node.locator.search();
+        let reached = node.rosters.current().and_then(|roster| {
+            let missing = node.locator.silent_since(&roster, since);
+            let is_majority = 2 * missing.len() < roster.voters.len();
+            if is_majority { Ok(()) } else { Err(Error::NoMajority { missing }) }
+        });
+        match reached {
+            Ok(()) => (since, rounds) = (Instant::now(), 0),
+            Err(error) if rounds + 1 == PATIENCE => return error,
+            Err(_) => rounds += 1,
+        }
+    }
+    Error::TimedOut
+}

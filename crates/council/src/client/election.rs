@@ -1,0 +1,86 @@
+use mingle_leases::{Holder, Name, Reply};
+
+use super::calls::{poll, read};
+use super::locator::ROUND;
+use crate::messages::Order;
+use crate::{Council, Error, Locking};
+
+/// An election: [`Council::election`]. Its leader is the candidate that has waited longest.
+#[derive(Clone, Debug)]
+pub struct Election {
+    pub(crate) council: Council,
+    pub(crate) name: Name,
+}
+
+impl Election {
+    /// Limits the election to the members with this tag. Each value has a leader of its own. A leader
+    /// that no longer has the tag loses the lead at its next renewal.
+    #[must_use]
+    pub fn among(mut self, tag: impl Into<String>, value: impl Into<String>) -> Self {
+        self.name.group = Some((tag.into(), value.into()));
+        self
+    }
+
+    /// Waits until this process is the leader. To resign, release or drop the result.
+    pub fn campaign(&self) -> Locking {
+        self.council.acquire(self.name.clone())
+    }
+
+    /// Returns the present leader, as confirmed by a majority.
+    ///
+    /// # Errors
+    ///
+    /// Fails without a majority.
+    pub async fn leader(&self) -> Result<Option<Holder>, Error> {
+        self.council.holder(&self.name).await
+    }
+
+    /// Follows the leader, beginning with the present one.
+    #[must_use]
+    pub fn watch(&self) -> Leaders {
+        self.council.watch(self.name.clone())
+    }
+}
+
+/// Follows the leader of an election, or the holder of a lock. It may skip one that lasts briefly.
+#[derive(Debug)]
+pub struct Leaders {
+    council: Council,
+    name: Name,
+    last: Option<Result<Option<Holder>, Error>>,
+}
+
+impl Leaders {
+    pub(crate) fn new(council: &Council, name: Name) -> Self {
+        Self { council: council.clone(), name, last: None }
+    }
+
+    /// Waits for the next state: a leader, no leader, or the reason why that is unknown. It continues
+    /// after an error, and returns `None` when the council is closed.
+    ///
+    /// Dropping the future loses nothing.
+    pub async fn next(&mut self) -> Option<Result<Option<Holder>, Error>> {
+        self.last = tokio::select! {
+            biased;
+            () = self.council.node().closed() => None,
+            state = Box::pin(self.next_state()) => Some(state),
+        };
+        self.last.clone()
+    }
+
+    async fn next_state(&self) -> Result<Option<Holder>, Error> {
+        let node = self.council.node();
+        loop {
+            if let Some(Ok(last)) = &self.last {
+                let order = Order::AwaitChange(self.name.clone(), last.as_ref().map(|it| it.fence));
+                while poll(node, order.clone()).await == Some(Reply::Holder(last.clone())) {}
+            }
+            // The report may come from a leader that is deposed, so a majority must confirm it.
+            let state = read(node, &self.name).await;
+            if self.last.as_ref() != Some(&state) {
+                return state;
+            }
+            tokio::time::sleep(ROUND).await;
+        }
+    }
+}

@@ -1,0 +1,187 @@
+//! The task that requests a lease, renews it and releases it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use mingle_leases::{Claim, Command, Name, Reply, Ticket};
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+use super::calls::{apply, poll};
+use crate::Error;
+use crate::messages::Order;
+use crate::node::{Node, random};
+
+/// A lease, shared by its handle and its task.
+#[derive(Clone)]
+pub(super) struct Keeper {
+    node: Arc<Node>,
+    pub(super) state: watch::Sender<State>,
+}
+
+pub(super) struct State {
+    pub(super) claim: Claim,
+    /// The reason why the claim has ended, unless its time ran out.
+    reason: Option<Error>,
+    /// `true` when the handle is gone.
+    pub(super) is_dropped: bool,
+    /// `false` if the lease was refused or released, or if another process takes it over.
+    pub(super) needs_release: bool,
+}
+
+/// The longest sleep. tokio's clock stops while the machine is suspended, but leases run on.
+const LONGEST_SLEEP: Duration = Duration::from_millis(500);
+
+pub(super) fn new_ticket() -> Ticket {
+    Ticket(u128::from(random()) << 64 | u128::from(random()))
+}
+
+/// Checks that this node has the tag of an election's group.
+pub(super) fn check_group(node: &Node, name: &Name) -> Result<(), Error> {
+    match name.group.clone() {
+        Some((tag, value)) if node.cluster.local().tags().get(&tag) != Some(&value) => {
+            Err(Error::NotInGroup { tag, value })
+        }
+        Some(_) | None => Ok(()),
+    }
+}
+
+impl Keeper {
+    pub(super) fn start(node: &Arc<Node>, claim: Claim) -> Self {
+        let state = State { claim, reason: None, is_dropped: false, needs_release: true };
+        let keeper = Self { node: Arc::clone(node), state: watch::Sender::new(state) };
+        tokio::spawn(keeper.clone().run(node.closing.subscribe()));
+        keeper
+    }
+
+    /// The council waits for all receivers of `closing` before it stops.
+    async fn run(self, mut closing: watch::Receiver<bool>) {
+        let mut state = self.state.subscribe();
+        let keep = async {
+            tokio::select! {
+                why = self.renew() => self.end(why),
+                _ = self.ended() => {}
+            }
+            // The program may still be working, so the lease is only released with its handle.
+            std::future::pending::<()>().await;
+        };
+        tokio::select! {
+            biased;
+            _ = closing.wait_for(|is_closing| *is_closing) => {}
+            _ = state.wait_for(|state| state.is_dropped) => {}
+            () = keep => {}
+        }
+        self.end(Error::Closed);
+        if self.state.borrow().needs_release {
+            // Without a majority, the lease expires.
+            let _ = self.release().await;
+        }
+    }
+
+    async fn renew(&self) -> Error {
+        loop {
+            let claim = self.state.borrow().claim.clone();
+            if claim.deadline().is_some() {
+                tokio::select! {
+                    () = self.sleep_until(claim.due()) => {}
+                    () = self.await_grant(claim.ticket()) => {}
+                }
+            }
+            let renewed = self.send(&claim).await;
+            match renewed {
+                // A lease that exists outlasts a short loss of the majority.
+                Err(Error::NoMajority { .. } | Error::TimedOut) if claim.deadline().is_some() => {}
+                Err(error) => return error,
+                Ok(()) => {}
+            }
+        }
+    }
+
+    async fn send(&self, claim: &Claim) -> Result<(), Error> {
+        check_group(&self.node, &claim.request().name)?;
+        let (sent, is_first) = (self.now(), claim.deadline().is_none());
+        let refusal = match apply(&self.node, claim.command()).await? {
+            Reply::Holder(Some(holder)) => Error::Busy(holder),
+            Reply::Full => Error::Full,
+            // An earlier copy of the request was refused or has expired, and its reply got lost.
+            Reply::Ended if is_first => {
+                let claim = Claim::new(new_ticket(), claim.request().clone());
+                self.state.send_modify(|state| state.claim = claim);
+                return Ok(());
+            }
+            // After an election, little of the lease may be left. Asking again renews it.
+            _ if is_first && self.now() > sent + claim.request().ttl / 2 => return Ok(()),
+            reply => {
+                self.state.send_modify(|state| state.claim.handle(sent, self.now(), &reply));
+                return Ok(());
+            }
+        };
+        self.state.send_modify(|state| state.needs_release = false);
+        Err(refusal)
+    }
+
+    /// Notes the fence as soon as the lease is the holder. Returns only if the lease seems to be gone.
+    async fn await_grant(&self, ticket: Ticket) {
+        while self.fence().is_none() {
+            match poll(&self.node, Order::AwaitGrant(ticket)).await {
+                Some(Reply::Lease(_, Some(fence))) => {
+                    self.state.send_modify(|state| state.claim.granted(fence));
+                    break;
+                }
+                // A leader that has just started may not have applied the request yet.
+                Some(Reply::Ended) => return,
+                Some(_) | None => {}
+            }
+        }
+        std::future::pending::<()>().await;
+    }
+
+    pub(super) fn end(&self, why: Error) {
+        self.state.send_modify(|state| {
+            if !state.claim.has_ended(self.now()) {
+                state.reason = Some(why);
+            }
+            state.claim.end();
+        });
+    }
+
+    pub(super) async fn release(&self) -> Result<(), Error> {
+        self.end(Error::Lost);
+        let ticket = self.state.borrow().claim.ticket();
+        apply(&self.node, Command::Release(ticket)).await?;
+        self.state.send_modify(|state| state.needs_release = false);
+        Ok(())
+    }
+
+    pub(super) fn fence(&self) -> Option<u64> {
+        self.state.borrow().claim.fence(self.now())
+    }
+
+    /// Waits until the claim has ended. It reads the clock itself, so it does not depend on the task.
+    pub(super) async fn ended(&self) -> Error {
+        let mut changes = self.state.subscribe();
+        loop {
+            let deadline = {
+                let state = changes.borrow_and_update();
+                if state.claim.has_ended(self.now()) {
+                    return state.reason.clone().unwrap_or(Error::Lost);
+                }
+                state.claim.deadline()
+            };
+            tokio::select! {
+                _ = changes.changed() => {}
+                () = self.sleep_until(deadline.unwrap_or(Duration::MAX)) => {}
+            }
+        }
+    }
+
+    async fn sleep_until(&self, time: Duration) {
+        while let Some(left) = time.checked_sub(self.now()) {
+            sleep(left.min(LONGEST_SLEEP)).await;
+        }
+    }
+
+    fn now(&self) -> Duration {
+        self.node.cluster.uptime()
+    }
+}

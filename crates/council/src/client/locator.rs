@@ -1,0 +1,70 @@
+//! Finds the leader. All calls of a node share one search, which only runs while one needs it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use tokio::sync::{Notify, watch};
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+use crate::node::{Node, lock};
+use crate::roster::{Roster, names};
+
+/// The pause between rounds of the search.
+pub(super) const ROUND: Duration = Duration::from_millis(40);
+
+#[derive(Default)]
+pub(crate) struct Locator {
+    /// The last voter that claimed to lead.
+    pub(super) leader: watch::Sender<Option<String>>,
+    /// The time of the last answer of each voter that is able to vote.
+    answered: Mutex<BTreeMap<String, Instant>>,
+    wanted: Notify,
+}
+
+impl Locator {
+    /// Requests a round of the search.
+    pub(super) fn search(&self) {
+        self.wanted.notify_one();
+    }
+
+    /// Forgets a leader that has failed to answer.
+    pub(super) fn forget(&self, name: &str) {
+        self.leader.send_if_modified(|leader| leader.take_if(|it| it == name).is_some());
+    }
+
+    /// Returns the voters that have not answered since this time.
+    pub(super) fn silent_since(&self, roster: &Roster, since: Instant) -> Vec<String> {
+        let (answered, mut silent) = (lock(&self.answered), names(&roster.voters));
+        silent.retain(|name| answered.get(name).is_none_or(|&at| at < since));
+        silent
+    }
+
+    pub(crate) async fn run(&self, node: &Arc<Node>) {
+        let (mut greetings, mut asked, mut due) = (JoinSet::new(), BTreeSet::new(), Instant::now());
+        loop {
+            let wanted = async move {
+                tokio::time::sleep_until(due).await;
+                self.wanted.notified().await;
+            };
+            tokio::select! {
+                () = wanted => {
+                    due = Instant::now() + ROUND;
+                    let voters = node.rosters.current().into_iter().flat_map(|it| it.voters);
+                    for (id, name) in voters.filter(|(_, name)| asked.insert(name.clone())) {
+                        greetings.spawn(Arc::clone(node).hello(id, name));
+                    }
+                }
+                Some(Ok((name, condition))) = greetings.join_next() => {
+                    asked.remove(&name);
+                    let Ok(condition) = condition else { continue };
+                    lock(&self.answered).insert(name.clone(), Instant::now());
+                    if condition.leads {
+                        self.leader.send_if_modified(|leader| leader.replace(name) != *leader);
+                    }
+                }
+            }
+        }
+    }
+}

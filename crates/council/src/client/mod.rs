@@ -1,0 +1,13 @@
+//! The side of a member that uses locks and elections.
+
+mod calls;
+mod election;
+mod keeper;
+mod locator;
+mod lock;
+
+pub use election::{Election, Leaders};
+pub use lock::{Lock, Locking, Renewal};
+
+pub(crate) use calls::{DECISION, apply, check, find_leader, read};
+pub(crate) use locator::Locator;

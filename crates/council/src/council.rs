@@ -1,0 +1,236 @@
+use std::fmt;
+use std::sync::Arc;
+
+use mingle::Cluster;
+use mingle::replication::OpenError;
+use mingle_leases::{Command, Holder, Name, Ticket};
+use tokio::sync::watch;
+
+use crate::client::{self, Locator};
+use crate::messages::{Answer, Ask, Order};
+use crate::node::Node;
+use crate::roster::{Rosters, names};
+use crate::voter::Seat;
+use crate::{
+    Election, Error, Leaders, LocalStatus, Lock, Locking, Problem, Renewal, Status, VoterStatus,
+    founding,
+};
+
+/// A member's handle of the council. It is cheap to clone, and works from any thread.
+///
+/// A voter votes as long as it has a handle or a lock.
+#[derive(Clone)]
+pub struct Council(Arc<CloseOnDrop>);
+
+struct CloseOnDrop(Arc<Node>);
+
+impl Drop for CloseOnDrop {
+    fn drop(&mut self) {
+        self.0.closing.send_replace(true);
+    }
+}
+
+/// Locks and elections.
+impl Council {
+    /// Lets this node use the cluster's council, and vote if it is a voter. It never founds one.
+    ///
+    /// # Errors
+    ///
+    /// Fails if this node has joined already, or if its state folder can't be read.
+    pub async fn join(cluster: &Cluster) -> Result<Self, OpenError> {
+        let node = Arc::new(Node {
+            cluster: cluster.clone(),
+            rosters: Rosters::open(cluster).await?,
+            seat: Seat::new(cluster),
+            locator: Locator::default(),
+            closing: watch::Sender::new(false),
+            stopped: watch::Sender::new(false),
+        });
+        tokio::spawn(Arc::clone(&node).run(cluster.requests(), cluster.requests()));
+        let council = Self(Arc::new(CloseOnDrop(node)));
+        council.node().seat.review(council.node()).await;
+        Ok(council)
+    }
+
+    pub(crate) fn node(&self) -> &Arc<Node> {
+        &self.0.0
+    }
+
+    /// Waits in line for a lock. [`Locking::no_wait`] only tries.
+    pub fn lock(&self, name: impl Into<String>) -> Locking {
+        self.acquire(Name::lock(name))
+    }
+
+    /// Returns the election with this name, to campaign in it or to watch it.
+    #[must_use]
+    pub fn election(&self, name: impl Into<String>) -> Election {
+        Election { council: self.clone(), name: Name::election(name) }
+    }
+
+    /// Waits for a lock or for the lead of an election, for programs that treat both alike.
+    pub fn acquire(&self, name: Name) -> Locking {
+        Locking::new(self, name)
+    }
+
+    /// Returns the present holder of a lock or an election, as confirmed by a majority.
+    ///
+    /// # Errors
+    ///
+    /// Fails without a majority.
+    pub async fn holder(&self, name: &Name) -> Result<Option<Holder>, Error> {
+        client::read(self.node(), name).await
+    }
+
+    /// Follows the holder of a lock or an election.
+    #[must_use]
+    pub fn watch(&self, name: Name) -> Leaders {
+        Leaders::new(self, name)
+    }
+
+    /// Releases all locks of this node, stops voting, and waits for both. Call it before the node
+    /// stops, so that waiters do not have to wait for the time to live.
+    pub async fn close(&self) {
+        self.node().closing.send_replace(true);
+        drop(self.node().stopped.subscribe().wait_for(|has_stopped| *has_stopped).await);
+    }
+}
+
+/// Leases that outlive a [`Lock`].
+impl Council {
+    /// Continues a lock with the same fence, for example after a restart. The program must have
+    /// stored its [`Lock::ticket`], and only one process may use that.
+    ///
+    /// # Errors
+    ///
+    /// Fails with [`Error::Lost`] if the lease has ended meanwhile.
+    pub async fn resume(&self, ticket: Ticket) -> Result<Lock, Error> {
+        Lock::resume(self, ticket).await
+    }
+
+    /// Renews a lease once, for a holder in another process: see [`Lock::detach`].
+    ///
+    /// # Errors
+    ///
+    /// Fails with [`Error::Lost`] if the lease has ended.
+    pub async fn renew(&self, ticket: Ticket) -> Result<Renewal, Error> {
+        Renewal::request(self.node(), ticket).await
+    }
+
+    /// Ends a lease. It also succeeds if the lease has ended already.
+    ///
+    /// # Errors
+    ///
+    /// Fails without a majority. The lease then expires.
+    pub async fn release(&self, ticket: Ticket) -> Result<(), Error> {
+        client::apply(self.node(), Command::Release(ticket)).await.map(drop)
+    }
+}
+
+/// The commands of operators.
+impl Council {
+    /// Founds the council. The voters must be alive, have a state folder, and have called
+    /// [`Council::join`].
+    ///
+    /// Do not call this at each start. Voters that are cut off and have lost their disks would
+    /// found a second council.
+    ///
+    /// # Errors
+    ///
+    /// Fails if there is a council, or unless there are 3 or 5 suitable voters, or 1 for tests.
+    pub async fn create(
+        &self,
+        voters: impl IntoIterator<Item = impl Into<String>>,
+    ) -> Result<(), Error> {
+        let voters = voters.into_iter().map(Into::into).collect();
+        founding::create(self.node(), voters).await
+    }
+
+    /// Makes a member a voter, or replaces a voter of this name that has lost its disk.
+    ///
+    /// # Errors
+    ///
+    /// Fails without a majority, or if the member is unsuitable.
+    pub async fn add_voter(&self, name: &str) -> Result<(), Error> {
+        self.change(Order::Add(name.to_owned())).await
+    }
+
+    /// Removes a voter, which need not be alive.
+    ///
+    /// # Errors
+    ///
+    /// Fails without a majority before or after the change.
+    pub async fn remove_voter(&self, name: &str) -> Result<(), Error> {
+        self.change(Order::Remove(name.to_owned())).await
+    }
+
+    async fn change(&self, order: Order) -> Result<(), Error> {
+        let node = self.node();
+        let (roster, leader) = client::find_leader(node).await?;
+        let mut rosters = node.rosters.0.lock().watch("");
+        node.order(&leader, Ask::Leader(roster.council, order)).await?;
+        // The change is done, but the next call needs the new roster and perhaps a new leader.
+        let _ = tokio::time::timeout(client::DECISION, rosters.next()).await;
+        let _ = client::find_leader(node).await;
+        Ok(())
+    }
+
+    /// Replaces a council whose majority is gone for good. This node becomes the only voter.
+    ///
+    /// **This can create two holders.** Leases that this node does not know are lost, and their
+    /// holders continue until their time to live ends. If the old majority still runs behind a
+    /// partition, it continues to grant locks. New fences are higher than all old ones.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the council still works, or if this node has no state folder.
+    pub async fn recover(&self) -> Result<(), Error> {
+        founding::recover(self.node()).await
+    }
+
+    /// Asks all voters for their condition, and the leader for all holders and waiters.
+    ///
+    /// # Errors
+    ///
+    /// Fails if there is no council.
+    pub async fn status(&self) -> Result<Status, Error> {
+        let (node, mut status) =
+            (self.node(), Status { voters: vec![], leader: None, held: vec![] });
+        let roster = node.rosters.current()?;
+        for (name, condition) in node.hello_all(roster.voters).join_all().await {
+            let list = Ask::Leader(roster.council, Order::List);
+            if condition.as_ref().is_ok_and(|condition| condition.leads)
+                && let Ok(Answer::List(held)) = node.ask(&name, list, client::DECISION).await
+            {
+                (status.leader, status.held) = (Some(name.clone()), held);
+            }
+            status.voters.push(VoterStatus { name, problem: condition.err() });
+        }
+        status.voters.sort_by(|one, other| one.name.cmp(&other.name));
+        Ok(status)
+    }
+
+    /// Returns this node's part in the council, without any request.
+    #[must_use]
+    pub fn local(&self) -> LocalStatus {
+        let (node, mut status) = (self.node(), LocalStatus::default());
+        status.voters = node.rosters.all().iter().flat_map(|it| names(&it.voters)).collect();
+        if let Err(error @ Error::SeveralCouncils { .. }) = node.rosters.current() {
+            status.warnings.push(error.to_string());
+        }
+        match node.seat.voter() {
+            Ok(voter) => {
+                (status.votes, status.leads) = (true, voter.leads());
+                (status.holders, status.waiters) = voter.state.counts();
+            }
+            Err(Problem::NotAVoter) => {}
+            Err(problem) => status.warnings.push(format!("this member {problem}")),
+        }
+        status
+    }
+}
+
+impl fmt::Debug for Council {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Council").field("node", &self.node().cluster.name()).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,149 @@
+use std::time::Duration;
+
+use mingle_leases::{Holder, MAX_LEASES, MAX_NAME, MAX_VALUE};
+use serde::{Deserialize, Serialize};
+
+/// The reason why a call failed, or why a lock is no longer held.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// Another client is the holder, and this one does not wait.
+    #[error("it is held by {:?}", .0.member)]
+    Busy(Holder),
+    /// The lease was not renewed in time.
+    #[error("the lease has ended, because it was released or no majority renewed it in time")]
+    Lost,
+    /// This node does not have the tag of the election's group.
+    #[error("this member lacks the tag {tag:?} with the value {value:?}, which candidates need")]
+    NotInGroup {
+        /// The name of the tag.
+        tag: String,
+        /// The required value.
+        value: String,
+    },
+    /// The council was closed on this node, or the node has left or stopped.
+    #[error("the council is closed on this node")]
+    Closed,
+    /// No member that this node knows has a council.
+    #[error(
+        "this member knows no council; join its cluster, or found one with \"mingle council init\""
+    )]
+    NoCouncil,
+    /// Too few voters answer. A request may still be carried out, and its lease then expires.
+    #[error(
+        "the council has no majority here, because the voters {missing:?} do not take part; \
+         \"mingle council status\" shows why"
+    )]
+    NoMajority {
+        /// The voters that do not answer, or can't vote.
+        missing: Vec<String>,
+    },
+    /// A majority answers, but it has not decided in time.
+    #[error(
+        "the voters answer, but have not decided within 10 s; check their disks and their links"
+    )]
+    TimedOut,
+    /// Clusters with separate councils have merged.
+    #[error(
+        "this cluster has several councils, with the voters {voters:?}; run \"mingle council \
+         recover\" on a voter of the one that should stay"
+    )]
+    SeveralCouncils {
+        /// The voters of each.
+        voters: Vec<Vec<String>>,
+    },
+    /// There is a council already.
+    #[error(
+        "there is a council already, with the voters {voters:?}; change them with \"mingle council \
+         add\" and \"remove\", or use \"recover\" if a majority is gone for good"
+    )]
+    Exists {
+        /// The present voters.
+        voters: Vec<String>,
+    },
+    /// The number of voters is unsuitable.
+    #[error(
+        "the council can't have the voters {voters:?}; use 3 or 5 different ones, or 1 for tests"
+    )]
+    Voters {
+        /// The voters that it would have.
+        voters: Vec<String>,
+    },
+    /// A member can't be added or removed.
+    #[error("{name:?} {problem}")]
+    Member {
+        /// The name of the member.
+        name: String,
+        /// The reason.
+        problem: Problem,
+    },
+    /// The voters were not changed, because too few of the new ones take part.
+    #[error(
+        "the council would lose its majority, because {missing:?} do not take part; remove or repair those first"
+    )]
+    WouldLoseMajority {
+        /// The voters that do not answer, or can't vote.
+        missing: Vec<String>,
+    },
+    /// The voters were not changed, or it is unknown whether they were.
+    #[error(
+        "the change of voters did not finish: {0}; see \"mingle council status\", and repeat it"
+    )]
+    Unfinished(String),
+    /// The time to live is out of range.
+    #[error(
+        "the time to live is {0:?}; use 1s to 1h, because a lock renews itself while it is held"
+    )]
+    Ttl(Duration),
+    /// The name is empty, or a text is too long.
+    #[error(
+        "use a name of 1 to {MAX_NAME} bytes, a group of at most as many, and a value of at most {MAX_VALUE}"
+    )]
+    Length,
+    /// The council has too many leases.
+    #[error("the council already has {MAX_LEASES} holders and waiters; release some locks")]
+    Full,
+}
+
+/// The reason why a member does not vote, or can't become a voter.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[non_exhaustive]
+pub enum Problem {
+    /// It does not answer, for this reason.
+    #[error("does not answer: {0}")]
+    Unreachable(String),
+    /// It is not one of the voters.
+    #[error("is not a voter")]
+    NotAVoter,
+    /// It votes already.
+    #[error("is a voter already")]
+    AlreadyAVoter,
+    /// It has no state folder.
+    #[error("has no state folder; start it with --state or `Builder::state`")]
+    NoStateFolder,
+    /// It is a voter by name, but does not have that voter's file.
+    #[error(
+        "has lost its council file, so it does not vote; replace it with \"mingle council add\""
+    )]
+    LostDisk,
+    /// It has this file from another council.
+    #[error("has the file {0:?} of another council or member; move it away")]
+    ForeignFile(String),
+    /// Another node has the same name.
+    #[error(
+        "shares its name with the node at {0}, so it does not vote; stop or rename one of them"
+    )]
+    Namesake(std::net::SocketAddr),
+    /// It can't read or write its file, for this reason.
+    #[error(
+        "can't use its council file: {0}; free disk space, or move a damaged file away and run \
+         \"mingle council add\""
+    )]
+    Disk(String),
+}
+
+impl Problem {
+    pub(crate) fn of(self, name: &str) -> Error {
+        Error::Member { name: name.to_owned(), problem: self }
+    }
+}

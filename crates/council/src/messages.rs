@@ -1,0 +1,69 @@
+//! The requests of clients and operators. New variants go to the end.
+
+use mingle::Request;
+use mingle_leases::{Command, Name, Reply, Ticket};
+use openraft::LogId;
+use serde::{Deserialize, Serialize};
+
+use crate::roster::Voters;
+use crate::voter::Header;
+use crate::{Error, Held, Problem};
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum Ask {
+    /// Asks for the member's condition.
+    Hello,
+    /// Asks whether the member could become a voter of a new council.
+    Inspect,
+    /// Creates the file of a voter.
+    Enlist(Box<Header>),
+    /// Writes the first log entry of the council with this id.
+    Found(u64, Voters),
+    /// A request for the leader of the council with this id.
+    Leader(u64, Order),
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum Order {
+    Apply(Command),
+    /// Waits a moment for a lease to become the holder.
+    AwaitGrant(Ticket),
+    /// Waits a moment for a holder with another fence than this one.
+    AwaitChange(Name, Option<u64>),
+    List,
+    Add(String),
+    Remove(String),
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Answer {
+    Done,
+    Failed(Error),
+    /// The member does not lead that council, or has no majority.
+    NotLeader,
+    Hello(Result<Condition, Problem>),
+    Reply(Reply),
+    List(Vec<Held>),
+}
+
+impl Request for Ask {
+    const NAME: &'static str = "mingle.council";
+    type Response = Answer;
+}
+
+impl From<Result<(), Error>> for Answer {
+    fn from(result: Result<(), Error>) -> Self {
+        result.map_or_else(Self::Failed, |()| Self::Done)
+    }
+}
+
+/// The condition of a running voter.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Condition {
+    pub(crate) id: u64,
+    /// `true` if it is the leader, and a majority follows it.
+    pub(crate) leads: bool,
+    /// `true` if it leads, or has just received something from a leader.
+    pub(crate) has_leader: bool,
+    pub(crate) last_entry: Option<LogId<u64>>,
+}

@@ -1,0 +1,173 @@
+//! The council's part of one node, which answers the requests of all others.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use mingle::{Cluster, Requests};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use crate::client::Locator;
+use crate::messages::{Answer, Ask, Condition};
+use crate::roster::{Rosters, Voters};
+use crate::voter::{Rpc, Seat};
+use crate::{Error, Problem};
+
+pub(crate) struct Node {
+    pub(crate) cluster: Cluster,
+    pub(crate) rosters: Rosters,
+    pub(crate) seat: Seat,
+    pub(crate) locator: Locator,
+    /// `true` when the council closes. The task of each lock has a receiver until it has released.
+    pub(crate) closing: watch::Sender<bool>,
+    /// `true` when all tasks have ended.
+    pub(crate) stopped: watch::Sender<bool>,
+}
+
+/// The most requests of clients in progress. Further ones wait.
+const MAX_CALLS: usize = 2 * mingle_leases::MAX_LEASES;
+/// The time that locks get for their release when the council closes.
+const LAST_RELEASES: Duration = Duration::from_secs(2);
+/// The timeout for a question that a member answers from memory.
+pub(crate) const HELLO: Duration = Duration::from_millis(500);
+
+impl Node {
+    /// Runs until the council closes, or the node leaves or stops.
+    pub(crate) async fn run(self: Arc<Self>, asks: Requests<Ask>, rpcs: Requests<Rpc>) {
+        let closed = async {
+            self.closed().await;
+            // A lease that is not released expires.
+            let _ = timeout(LAST_RELEASES, self.closing.closed()).await;
+        };
+        let work = async {
+            tokio::join!(
+                self.serve(asks, rpcs),
+                self.seat.supervise(&self),
+                self.locator.run(&self)
+            )
+        };
+        tokio::select! {
+            () = closed => {}
+            _ = work => {}
+        }
+        self.seat.vacate().await;
+        self.rosters.0.close().await;
+        self.stopped.send_replace(true);
+    }
+
+    pub(crate) async fn closed(&self) {
+        drop(self.closing.subscribe().wait_for(|is_closing| *is_closing).await);
+    }
+
+    async fn serve(self: &Arc<Self>, mut asks: Requests<Ask>, mut rpcs: Requests<Rpc>) {
+        let mut calls = JoinSet::new();
+        loop {
+            let node = Arc::clone(self);
+            tokio::select! {
+                Some(_) = calls.join_next() => {}
+                Some(call) = rpcs.next() => {
+                    let Ok(voter) = self.seat.voter() else { continue };
+                    calls.spawn(async move {
+                        tokio::select! {
+                            result = voter.handle_rpc(Rpc::clone(&call)) => drop(call.respond(&result)),
+                            () = call.cancelled() => {}
+                        }
+                    });
+                }
+                call = asks.next(), if calls.len() < MAX_CALLS => {
+                    let Some(call) = call else { break };
+                    calls.spawn(async move {
+                        tokio::select! {
+                            answer = node.answer(Ask::clone(&call)) => drop(call.respond(&answer)),
+                            () = call.cancelled() => {}
+                        }
+                    });
+                }
+            }
+        }
+        self.closing.send_replace(true);
+    }
+
+    /// Returns a boxed future, because answering can involve asking.
+    fn answer(
+        self: &Arc<Self>,
+        ask: Ask,
+    ) -> std::pin::Pin<Box<dyn Future<Output = Answer> + Send>> {
+        let node = Arc::clone(self);
+        Box::pin(async move {
+            let own = |problem: Problem| problem.of(node.cluster.name());
+            match (ask, node.seat.voter()) {
+                (Ask::Hello, voter) => Answer::Hello(voter.map(|voter| voter.condition())),
+                (Ask::Inspect, _) => crate::founding::inspect(&node).await.into(),
+                (Ask::Enlist(header), _) => {
+                    node.seat.enlist(&node, *header).await.map_err(own).into()
+                }
+                (Ask::Found(council, voters), Ok(voter)) => {
+                    voter.found(council, voters).await.into()
+                }
+                (Ask::Found(..), Err(problem)) => Answer::Failed(own(problem)),
+                (Ask::Leader(council, order), Ok(voter)) if voter.header.council == council => {
+                    voter.lead(&node, order).await
+                }
+                (Ask::Leader(..), _) => Answer::NotLeader,
+            }
+        })
+    }
+
+    /// Sends a request to a member, which may be this node.
+    pub(crate) async fn ask(
+        self: &Arc<Self>,
+        member: &str,
+        ask: Ask,
+        within: Duration,
+    ) -> Result<Answer, Problem> {
+        // A node that is leaving accepts no requests, but it still releases its own locks.
+        let answer = if member == self.cluster.name() {
+            timeout(within, self.answer(ask)).await.map_err(|error| error.to_string())
+        } else {
+            self.cluster.request(member, &ask).within(within).await.map_err(|error| match error {
+                mingle::CallError::NotSent { why, .. } => why.to_string(),
+                mingle::CallError::Unclear { why, .. } => why.to_string(),
+                error => error.to_string(),
+            })
+        };
+        answer.map_err(Problem::Unreachable)
+    }
+
+    /// Sends a request that a member carries out once.
+    pub(crate) async fn order(self: &Arc<Self>, member: &str, ask: Ask) -> Result<(), Error> {
+        match self.ask(member, ask, Duration::from_secs(45)).await.map_err(|it| it.of(member))? {
+            Answer::Done => Ok(()),
+            Answer::Failed(error) => Err(error),
+            _ => Err(Error::Unfinished("the leader has changed".to_owned())),
+        }
+    }
+
+    /// Asks the voter with this id and name for its condition.
+    pub(crate) async fn hello(self: Arc<Self>, id: u64, name: String) -> Greeting {
+        let condition = match self.ask(&name, Ask::Hello, HELLO).await {
+            Ok(Answer::Hello(Ok(condition))) if condition.id == id => Ok(condition),
+            Ok(Answer::Hello(Err(problem))) | Err(problem) => Err(problem),
+            Ok(_) => Err(Problem::LostDisk),
+        };
+        (name, condition)
+    }
+
+    /// Asks all voters for their conditions at once.
+    pub(crate) fn hello_all(self: &Arc<Self>, voters: Voters) -> JoinSet<Greeting> {
+        voters.into_iter().map(|(id, name)| Arc::clone(self).hello(id, name)).collect()
+    }
+}
+
+/// The name of a voter, and its answer.
+pub(crate) type Greeting = (String, Result<Condition, Problem>);
+
+pub(crate) fn random() -> u64 {
+    getrandom::u64().expect("the system provided entropy at the start, so it still does")
+}
+
+/// Locks a mutex whose data is changed in single steps.
+pub(crate) fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+}

@@ -1,0 +1,56 @@
+use mingle_leases::{Holder, Name};
+use serde::{Deserialize, Serialize};
+
+use crate::Problem;
+
+/// The council as this node can reach it: [`Council::status`](crate::Council::status).
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Status {
+    /// The voters, ordered by name.
+    pub voters: Vec<VoterStatus>,
+    /// The voter that a majority follows, if this node reaches it.
+    pub leader: Option<String>,
+    /// The locks and elections that have a holder; empty without a leader.
+    pub held: Vec<Held>,
+}
+
+/// One voter.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct VoterStatus {
+    /// The name of the member.
+    pub name: String,
+    /// The reason why it does not vote.
+    pub problem: Option<Problem>,
+}
+
+/// A lock or an election that has a holder.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Held {
+    /// The lock or election.
+    pub name: Name,
+    /// The holder.
+    pub holder: Holder,
+    /// The members that wait, in order.
+    pub waiters: Vec<String>,
+}
+
+/// The part of the status that needs no request: [`Council::local`](crate::Council::local).
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LocalStatus {
+    /// The names of the voters; empty if this node knows no council.
+    pub voters: Vec<String>,
+    /// `true` if this node votes.
+    pub votes: bool,
+    /// `true` if this node is the leader, and a majority follows it.
+    pub leads: bool,
+    /// The number of locks and elections with a holder; 0 unless this node votes.
+    pub holders: usize,
+    /// The number of waiters; 0 unless this node votes.
+    pub waiters: usize,
+    /// A sentence for each problem that an operator should solve.
+    pub warnings: Vec<String>,
+}

@@ -1,0 +1,122 @@
+//! Changes the voters through openraft's joint consensus, and publishes the result.
+
+use std::collections::BTreeSet;
+use std::fmt::Display;
+use std::sync::Arc;
+use std::time::Duration;
+
+use openraft::{BasicNode, ChangeMembers};
+use tokio::time::{sleep, timeout};
+use tracing::{debug, info};
+
+use super::{Header, Voter, voters_of};
+use crate::client::DECISION;
+use crate::messages::Ask;
+use crate::node::Node;
+use crate::roster::{Roster, Voters, names};
+use crate::{Error, Problem};
+
+/// The most voters, which leaves room to replace two of five.
+const MAX_VOTERS: usize = 7;
+
+impl Voter {
+    pub(super) async fn add(&self, node: &Arc<Node>, name: &str) -> Result<(), Error> {
+        let _changing = self.changing.lock().await;
+        let mut voters = voters_of(&self.membership());
+        let old = voters.extract_if(.., |_, other| other == name).next();
+        if let Some((id, _)) = old {
+            // Enlisting replaces the member's file, which a working voter must keep.
+            match Arc::clone(node).hello(id, name.to_owned()).await.1 {
+                Err(Problem::LostDisk) => {}
+                Err(problem) => return Err(problem.of(name)),
+                Ok(_) => return Err(Problem::AlreadyAVoter.of(name)),
+            }
+        }
+        let mut header = Header::new(self.header.council, name, self.header.start.clone());
+        header.since = self.log.last().map_or(0, |last| last.index);
+        let id = header.id;
+        voters.insert(id, name.to_owned());
+        if voters.len() > MAX_VOTERS {
+            return Err(Error::Voters { voters: names(&voters) });
+        }
+        node.order(name, Ask::Enlist(Box::new(header))).await?;
+        let added = step(self.raft.add_learner(id, BasicNode::new(name), false)).await?.log_id;
+        // A voter counts for the majority at once, so it must have the log before.
+        let wait = self.raft.wait(Some(DECISION));
+        let has_log = |metrics: &openraft::RaftMetrics<_, _>| {
+            metrics.replication.as_ref().is_some_and(|all| all.get(&id) >= Some(&Some(added)))
+        };
+        step(wait.metrics(has_log, "the new voter has the log")).await?;
+        self.set_voters(node, voters).await
+    }
+
+    pub(super) async fn remove(&self, node: &Arc<Node>, name: &str) -> Result<(), Error> {
+        let _changing = self.changing.lock().await;
+        let mut voters = voters_of(&self.membership());
+        if voters.extract_if(.., |_, other| other == name).count() == 0 {
+            return Err(Problem::NotAVoter.of(name));
+        }
+        if voters.is_empty() {
+            return Err(Error::Voters { voters: Vec::new() });
+        }
+        self.set_voters(node, voters).await
+    }
+
+    async fn set_voters(&self, node: &Arc<Node>, voters: Voters) -> Result<(), Error> {
+        // A change whose new voters have no majority would stop the council, and cannot be undone.
+        let greetings = node.hello_all(voters.clone()).join_all().await;
+        let missing = greetings.into_iter().filter(|(_, it)| it.is_err()).map(|(name, _)| name);
+        let missing: Vec<String> = missing.collect();
+        if 2 * missing.len() >= voters.len() {
+            return Err(Error::WouldLoseMajority { missing });
+        }
+        step(self.raft.change_membership(voters.into_keys(), false)).await?;
+        self.publish(node);
+        Ok(())
+    }
+
+    /// Publishes the voters, and completes a change that an earlier leader has left unfinished.
+    pub(super) async fn keep_the_roster(&self, node: &Node) {
+        loop {
+            sleep(Duration::from_millis(200)).await;
+            let _changing = self.changing.lock().await;
+            if !self.leads() {
+                continue;
+            }
+            self.publish(node);
+            let membership = self.membership();
+            let learners: BTreeSet<u64> = membership.learner_ids().collect();
+            let change = match &membership.get_joint_config()[..] {
+                [_, .., goal] => ChangeMembers::ReplaceAllVoters(goal.clone()),
+                _ if learners.is_empty() => continue,
+                _ => ChangeMembers::RemoveNodes(learners),
+            };
+            if let Err(error) = step(self.raft.change_membership(change, false)).await {
+                debug!(%error, "an unfinished change of voters is tried again");
+            }
+        }
+    }
+
+    fn publish(&self, node: &Node) {
+        let (applied, council) = (self.state.membership(), self.header.council);
+        let is_final = applied.membership().get_joint_config().len() == 1;
+        let Some(version) = applied.log_id().filter(|_| is_final).map(|it| it.index) else {
+            return;
+        };
+        let (voters, known) = (voters_of(applied.membership()), node.rosters.all());
+        let is_outdated =
+            |old: &Roster| old.council == council && old.version < version && old.voters != voters;
+        if known.is_empty() || known.iter().any(is_outdated) {
+            info!(voters = ?names(&voters), "the council has new voters");
+            node.rosters.publish(&Roster { council, version, voters });
+        }
+    }
+}
+
+async fn step<T, E: Display>(work: impl Future<Output = Result<T, E>>) -> Result<T, Error> {
+    let late = |_| Error::Unfinished(format!("the voters did not agree within {DECISION:?}"));
+    timeout(DECISION, work)
+        .await
+        .map_err(late)?
+        .map_err(|error| Error::Unfinished(error.to_string()))
+}

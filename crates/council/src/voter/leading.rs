@@ -1,0 +1,79 @@
+//! The work of the leader: commands of clients, and the expiry of leases.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use mingle_leases::{Command, Reply};
+use tokio::sync::{mpsc, oneshot};
+
+use super::Voter;
+use crate::client::check;
+use crate::messages::{Answer, Order};
+use crate::node::Node;
+
+/// The most commands in one log entry.
+pub(super) const MAX_BATCH: usize = 256;
+/// The pause between checks for leases whose time is over.
+const EXPIRY_CHECK: Duration = Duration::from_millis(50);
+
+pub(super) type Proposal = (Command, oneshot::Sender<Reply>);
+
+impl Voter {
+    pub(crate) async fn lead(&self, node: &Arc<Node>, order: Order) -> Answer {
+        match order {
+            _ if !self.leads() => Answer::NotLeader,
+            // Only a leader's own timers may end a lease.
+            Order::Apply(Command::Expire(..)) => Answer::NotLeader,
+            Order::Apply(command) => match check(&command) {
+                Ok(()) => self.propose(command).await.map_or(Answer::NotLeader, Answer::Reply),
+                Err(error) => Answer::Failed(error),
+            },
+            Order::AwaitGrant(ticket) => Answer::Reply(self.state.await_grant(ticket).await),
+            Order::AwaitChange(name, fence) => {
+                Answer::Reply(self.state.await_change(name, fence).await)
+            }
+            Order::List => Answer::List(self.state.list()),
+            Order::Add(name) => Box::pin(self.add(node, &name)).await.into(),
+            Order::Remove(name) => Box::pin(self.remove(node, &name)).await.into(),
+        }
+    }
+
+    async fn propose(&self, command: Command) -> Option<Reply> {
+        let (sender, reply) = oneshot::channel();
+        self.proposals.send((command, sender)).await.ok()?;
+        reply.await.ok()
+    }
+
+    /// Writes one entry at a time. The commands that arrive meanwhile share the next one.
+    pub(super) async fn write_proposals(&self, mut queue: mpsc::Receiver<Proposal>) {
+        let mut batch = Vec::new();
+        while queue.recv_many(&mut batch, MAX_BATCH).await > 0 {
+            let awaited = batch.drain(..).filter(|(_, caller)| !caller.is_closed());
+            let (commands, callers): (Vec<_>, Vec<_>) = awaited.unzip();
+            for (caller, reply) in callers.into_iter().zip(self.write(commands).await) {
+                // The caller may have given up.
+                let _ = caller.send(reply);
+            }
+        }
+    }
+
+    pub(super) async fn expire_leases(&self) {
+        loop {
+            tokio::time::sleep(EXPIRY_CHECK).await;
+            while self.leads() && !self.write(self.state.due(MAX_BATCH)).await.is_empty() {}
+        }
+    }
+
+    /// Returns the replies, or nothing if this voter is deposed first.
+    async fn write(&self, commands: Vec<Command>) -> Vec<Reply> {
+        if commands.is_empty() {
+            return Vec::new();
+        }
+        let mut metrics = self.raft.server_metrics();
+        let vote = metrics.borrow().vote;
+        tokio::select! {
+            written = self.raft.client_write(commands) => written.map(|it| it.data).unwrap_or_default(),
+            _ = metrics.wait_for(|now| now.vote != vote || !now.state.is_leader()) => Vec::new(),
+        }
+    }
+}

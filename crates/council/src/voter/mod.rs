@@ -1,0 +1,147 @@
+//! The side of a member that votes: openraft with a file, a table of leases, and mingle's requests.
+
+mod changes;
+mod disk;
+mod elections;
+mod leading;
+mod log;
+mod network;
+mod seat;
+mod state;
+
+use std::io::Cursor;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use mingle_leases::{Command, Reply};
+use openraft::{BasicNode, Config, Membership, Raft, SnapshotPolicy};
+use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
+use tokio::time::Instant;
+
+pub(crate) use self::disk::Header;
+use self::disk::{Contents, Disk};
+use self::leading::Proposal;
+use self::log::Log;
+pub(crate) use self::network::Rpc;
+pub(crate) use self::seat::Seat;
+use self::state::State;
+use crate::messages::Condition;
+use crate::node::{Node, lock};
+use crate::roster::Voters;
+use crate::{Error, Problem};
+
+openraft::declare_raft_types!(
+    /// A log entry has many commands, so that they share one sync. A node's address is its name.
+    pub(crate) Types: D = Vec<Command>, R = Vec<Reply>
+);
+
+/// A running voter.
+pub(crate) struct Voter {
+    pub(crate) header: Header,
+    pub(crate) state: State,
+    raft: Raft<Types>,
+    log: Log,
+    disk: Disk,
+    /// The time of the last message from a leader, or of the last vote for a candidate.
+    led: Mutex<Instant>,
+    proposals: mpsc::Sender<Proposal>,
+    /// Locked during a change of voters.
+    changing: tokio::sync::Mutex<()>,
+    task: Mutex<Option<JoinHandle<()>>>,
+}
+
+/// The milliseconds after a message from the leader in which a voter supports no other candidate.
+const LOYALTY: u64 = 300;
+/// The milliseconds without answers from a majority after which a leader refuses commands.
+const ISOLATION: u64 = 600;
+
+impl Voter {
+    async fn start(node: &Arc<Node>, disk: Disk, contents: Contents) -> Result<Arc<Self>, Problem> {
+        let config = Config {
+            // openraft uses this as the timeout for appending. `elections` sends the heartbeats.
+            heartbeat_interval: LOYALTY - 2,
+            election_timeout_min: LOYALTY - 1,
+            election_timeout_max: LOYALTY,
+            enable_heartbeat: false,
+            enable_elect: false,
+            install_snapshot_timeout: 10_000,
+            max_payload_entries: 32,
+            snapshot_policy: SnapshotPolicy::LogsSinceLast(500),
+            max_in_snapshot_log_to_keep: 100,
+            ..Config::default()
+        };
+        let Contents { header, log, snapshot } = contents;
+        let state = State::new(&node.cluster, &disk, &header, snapshot);
+        let (log, network) = (Log::new(&disk, log, &state), network::Network::new(node, &header));
+        let raft = Raft::new(header.id, Arc::new(config), network, log.clone(), state.clone());
+        let raft = Box::pin(raft).await.map_err(|error| disk.problem(&error))?;
+        let (proposals, queue) = mpsc::channel(leading::MAX_BATCH);
+        let (led, changing, task) = (Mutex::new(Instant::now()), ().into(), Mutex::default());
+        let voter =
+            Arc::new(Self { header, state, raft, log, disk, led, proposals, changing, task });
+        let (own, node) = (Arc::clone(&voter), Arc::clone(node));
+        *lock(&voter.task) = Some(tokio::spawn(async move {
+            tokio::join!(
+                own.write_proposals(queue),
+                own.expire_leases(),
+                own.keep_a_leader(&node),
+                own.keep_the_roster(&node),
+            );
+        }));
+        Ok(voter)
+    }
+
+    /// Stops voting, and closes the file.
+    async fn stop(&self) {
+        if let Some(task) = lock(&self.task).take() {
+            task.abort();
+        }
+        // This fails if openraft has stopped already.
+        let _ = self.raft.shutdown().await;
+        self.disk.close().await;
+    }
+
+    /// Returns the error that has stopped openraft.
+    fn failure(&self) -> Option<Problem> {
+        let metrics = self.raft.metrics();
+        let error = metrics.borrow().running_state.clone().err();
+        let panicked =
+            || metrics.has_changed().is_err().then_some(openraft::error::Fatal::Panicked);
+        error.or_else(panicked).map(|error| self.disk.problem(&error))
+    }
+
+    /// Writes the first log entry, with all voters.
+    pub(crate) async fn found(&self, council: u64, voters: Voters) -> Result<(), Error> {
+        if council != self.header.council {
+            return Err(Error::Unfinished("another council was founded meanwhile".to_owned()));
+        }
+        let nodes = voters.into_iter().map(|(id, name)| (id, BasicNode::new(name)));
+        let nodes = std::collections::BTreeMap::from_iter(nodes);
+        self.raft.initialize(nodes).await.map_err(|error| Error::Unfinished(error.to_string()))
+    }
+
+    /// Returns `true` if this voter is the leader, and a majority has answered it recently.
+    pub(crate) fn leads(&self) -> bool {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow();
+        metrics.state.is_leader()
+            && metrics.millis_since_quorum_ack.is_some_and(|it| it < ISOLATION)
+    }
+
+    pub(crate) fn condition(&self) -> Condition {
+        let (id, leads, last_entry) = (self.header.id, self.leads(), self.log.last());
+        let has_leader = leads || lock(&self.led).elapsed() <= Duration::from_millis(LOYALTY);
+        Condition { id, leads, has_leader, last_entry }
+    }
+
+    /// Returns the members of the last such entry in the log, which may not be committed yet.
+    fn membership(&self) -> Membership<u64, BasicNode> {
+        self.raft.metrics().borrow().membership_config.membership().clone()
+    }
+}
+
+fn voters_of(membership: &Membership<u64, BasicNode>) -> Voters {
+    let named = |id| Some((id, membership.get_node(&id)?.addr.clone()));
+    membership.voter_ids().filter_map(named).collect()
+}

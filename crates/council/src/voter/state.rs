@@ -1,0 +1,232 @@
+//! The state machine for openraft: the table of leases, its timers and its snapshots.
+
+use std::collections::BTreeMap;
+use std::io::Cursor;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use mingle::Cluster;
+use mingle_leases::{Command, Name, Reply, Table, Ticket, Timers};
+use openraft::storage::RaftStateMachine;
+use openraft::{
+    BasicNode, Entry, EntryPayload, LogId, RaftSnapshotBuilder, Snapshot, SnapshotMeta,
+    StorageIOError, StoredMembership,
+};
+use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+use super::disk::{Disk, Write, decode, encode};
+use super::log::Stored;
+use super::{Header, Types};
+use crate::Held;
+use crate::client::DECISION;
+use crate::node::{HELLO, lock};
+
+#[derive(Clone)]
+pub(crate) struct State {
+    cluster: Cluster,
+    disk: Disk,
+    live: Arc<Mutex<Live>>,
+    /// The snapshot in the file.
+    snapshot: watch::Sender<Option<Applied>>,
+    /// Locked while a snapshot is written, so that an older one never replaces a newer one.
+    saving: Arc<tokio::sync::Mutex<()>>,
+}
+
+/// The result of all entries up to one. It is also the content of a snapshot.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Applied {
+    pub(super) last: Option<LogId<u64>>,
+    membership: StoredMembership<u64, BasicNode>,
+    pub(super) table: Table,
+}
+
+struct Live {
+    applied: Applied,
+    timers: Timers,
+    /// Clients that wait for a change. Dropping a sender wakes them.
+    waiting: BTreeMap<Subject, watch::Sender<()>>,
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Subject {
+    Lease(Ticket),
+    Holder(Name),
+}
+
+impl Applied {
+    pub(super) fn new(table: Table) -> Self {
+        Self { last: None, membership: StoredMembership::default(), table }
+    }
+
+    fn to_snapshot(&self) -> Snapshot<Types> {
+        let (last_log_id, last_membership) = (self.last, self.membership.clone());
+        let snapshot_id = format!("{last_log_id:?}");
+        let meta = SnapshotMeta { last_log_id, last_membership, snapshot_id };
+        Snapshot { meta, snapshot: Box::new(Cursor::new(encode(self))) }
+    }
+}
+
+impl Live {
+    fn new(applied: Applied, now: Duration) -> Self {
+        Self { timers: Timers::new(&applied.table, now), applied, waiting: BTreeMap::new() }
+    }
+
+    fn apply(&mut self, command: &Command, now: Duration) -> Reply {
+        let table = &mut self.applied.table;
+        let Some(ticket) = command.ticket() else { return table.apply(command) };
+        let before = table.name_of(ticket).cloned();
+        let reply = table.apply(command);
+        self.timers.update(table, ticket, now);
+        // Only the start or the end of a lease can change the holder.
+        if let Some(name) = before.xor(table.name_of(ticket).cloned()) {
+            for ticket in table.first(&name).into_iter().chain([ticket]) {
+                self.waiting.remove(&Subject::Lease(ticket));
+            }
+            self.waiting.remove(&Subject::Holder(name));
+        }
+        reply
+    }
+}
+
+impl State {
+    pub(super) fn new(
+        cluster: &Cluster,
+        disk: &Disk,
+        header: &Header,
+        snapshot: Option<Applied>,
+    ) -> Self {
+        let applied = snapshot.clone().unwrap_or_else(|| Applied::new(header.start.clone()));
+        let live = Arc::new(Mutex::new(Live::new(applied, cluster.uptime())));
+        let (snapshot, saving) = (watch::Sender::new(snapshot), Arc::default());
+        Self { cluster: cluster.clone(), disk: disk.clone(), live, snapshot, saving }
+    }
+
+    pub(super) fn membership(&self) -> StoredMembership<u64, BasicNode> {
+        lock(&self.live).applied.membership.clone()
+    }
+
+    /// Returns the numbers of holders and of waiters.
+    pub(crate) fn counts(&self) -> (usize, usize) {
+        let table = &lock(&self.live).applied.table;
+        (table.names().len(), table.tickets().len() - table.names().len())
+    }
+
+    pub(super) fn list(&self) -> Vec<Held> {
+        let table = &lock(&self.live).applied.table;
+        let held = |name: &Name| {
+            let waiters = table.waiters(name).map(str::to_owned).collect();
+            Some(Held { name: name.clone(), holder: table.holder(name)?, waiters })
+        };
+        table.names().filter_map(held).collect()
+    }
+
+    /// Returns the commands for leases whose time is over, and forgets clients that no longer wait.
+    pub(super) fn due(&self, most: usize) -> Vec<Command> {
+        let mut live = lock(&self.live);
+        live.waiting.retain(|_, clients| !clients.is_closed());
+        live.timers.due(self.cluster.uptime()).take(most).collect()
+    }
+
+    pub(super) async fn await_grant(&self, ticket: Ticket) -> Reply {
+        let waits = |table: &Table| matches!(table.state(ticket), Reply::Lease(_, None));
+        self.wait_if(Subject::Lease(ticket), waits).await;
+        lock(&self.live).applied.table.state(ticket)
+    }
+
+    pub(super) async fn await_change(&self, name: Name, fence: Option<u64>) -> Reply {
+        let is_same = |table: &Table| table.holder(&name).map(|holder| holder.fence) == fence;
+        self.wait_if(Subject::Holder(name.clone()), is_same).await;
+        Reply::Holder(lock(&self.live).applied.table.holder(&name))
+    }
+
+    async fn wait_if(&self, subject: Subject, condition: impl FnOnce(&Table) -> bool) {
+        let changes = {
+            let live = &mut *lock(&self.live);
+            condition(&live.applied.table)
+                .then(|| live.waiting.entry(subject).or_default().subscribe())
+        };
+        if let Some(mut changes) = changes {
+            // An answer without a change shows the client that this leader is alive.
+            let _ = timeout(HELLO, changes.changed()).await;
+        }
+    }
+
+    /// Waits until the file has a snapshot that includes this entry.
+    pub(super) async fn await_snapshot(&self, entry: LogId<u64>) -> Stored<()> {
+        let mut snapshots = self.snapshot.subscribe();
+        let saved = snapshots.wait_for(|it| it.as_ref().is_some_and(|it| it.last >= Some(entry)));
+        timeout(DECISION, saved).await.map(drop).map_err(|it| StorageIOError::write(&it).into())
+    }
+
+    async fn save(&self, applied: Applied) -> Stored<()> {
+        let _saving = self.saving.lock().await;
+        if self.snapshot.borrow().as_ref().is_none_or(|saved| saved.last < applied.last) {
+            self.disk.write(Write::Snapshot(encode(&applied))).await?;
+            self.snapshot.send_replace(Some(applied));
+        }
+        Ok(())
+    }
+}
+
+impl RaftStateMachine<Types> for State {
+    type SnapshotBuilder = Self;
+
+    async fn applied_state(
+        &mut self,
+    ) -> Stored<(Option<LogId<u64>>, StoredMembership<u64, BasicNode>)> {
+        let applied = &lock(&self.live).applied;
+        Ok((applied.last, applied.membership.clone()))
+    }
+
+    async fn apply<I>(&mut self, entries: I) -> Stored<Vec<Vec<Reply>>>
+    where
+        I: IntoIterator<Item = Entry<Types>> + Send,
+    {
+        let (mut live, now) = (lock(&self.live), self.cluster.uptime());
+        let apply = |Entry { log_id, payload }: Entry<Types>| {
+            live.applied.last = Some(log_id);
+            match payload {
+                EntryPayload::Normal(all) => all.iter().map(|it| live.apply(it, now)).collect(),
+                EntryPayload::Membership(membership) => {
+                    live.applied.membership = StoredMembership::new(Some(log_id), membership);
+                    Vec::new()
+                }
+                EntryPayload::Blank => Vec::new(),
+            }
+        };
+        Ok(entries.into_iter().map(apply).collect())
+    }
+
+    async fn get_snapshot_builder(&mut self) -> Self {
+        self.clone()
+    }
+
+    async fn begin_receiving_snapshot(&mut self) -> Stored<Box<Cursor<Vec<u8>>>> {
+        Ok(Box::default())
+    }
+
+    async fn install_snapshot(
+        &mut self,
+        _: &SnapshotMeta<u64, BasicNode>,
+        bytes: Box<Cursor<Vec<u8>>>,
+    ) -> Stored<()> {
+        let applied: Applied = decode(bytes.get_ref()).map_err(|it| StorageIOError::read(&it))?;
+        self.save(applied.clone()).await?;
+        *lock(&self.live) = Live::new(applied, self.cluster.uptime());
+        Ok(())
+    }
+
+    async fn get_current_snapshot(&mut self) -> Stored<Option<Snapshot<Types>>> {
+        Ok(self.snapshot.borrow().as_ref().map(Applied::to_snapshot))
+    }
+}
+
+impl RaftSnapshotBuilder<Types> for State {
+    async fn build_snapshot(&mut self) -> Stored<Snapshot<Types>> {
+        let applied = lock(&self.live).applied.clone();
+        let snapshot = applied.to_snapshot();
+        self.save(applied).await.map(|()| snapshot)
+    }
+}

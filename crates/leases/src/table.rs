@@ -1,0 +1,170 @@
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use serde::{Deserialize, Serialize};
+
+use crate::{Command, Holder, Name, Reply, Request, Ticket};
+
+/// The most holders and waiters of all locks and elections together.
+pub const MAX_LEASES: usize = 16_384;
+/// The number of ended tickets to remember. An older request that arrives late creates a lease that
+/// no client uses, which delays others for its time to live.
+const MAX_ENDED: usize = 8192;
+
+/// The state that voters agree on: all leases, in the order of their requests.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Table {
+    leases: BTreeMap<Ticket, Lease>,
+    /// The leases of each name. The first is the holder.
+    lines: BTreeMap<Name, VecDeque<Ticket>>,
+    last_fence: u64,
+    ended: BTreeSet<Ticket>,
+    /// The same tickets, the oldest first.
+    ended_in_order: VecDeque<Ticket>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(crate) struct Lease {
+    pub(crate) request: Request,
+    pub(crate) renewals: u64,
+    fence: Option<u64>,
+}
+
+impl Table {
+    /// Applies a command.
+    pub fn apply(&mut self, command: &Command) -> Reply {
+        match *command {
+            Command::Acquire(ticket, ref request) => self.acquire(ticket, request),
+            Command::Renew(ticket) => self.renew(ticket),
+            Command::Release(ticket) => self.end(ticket),
+            Command::Expire(ticket, renewals) => match self.lease(ticket) {
+                Some(lease) if lease.renewals == renewals => self.end(ticket),
+                Some(_) | None => self.state(ticket),
+            },
+            Command::Read(ref name) => Reply::Holder(self.holder(name)),
+        }
+    }
+
+    fn acquire(&mut self, ticket: Ticket, request: &Request) -> Reply {
+        if self.leases.contains_key(&ticket) || self.ended.contains(&ticket) {
+            return self.renew(ticket);
+        }
+        let holder = self.holder(&request.name).filter(|_| !request.waits);
+        if holder.is_some() || self.leases.len() >= MAX_LEASES {
+            // A copy of the request must not succeed after the client has seen this refusal.
+            self.end(ticket);
+            return if holder.is_some() { Reply::Holder(holder) } else { Reply::Full };
+        }
+        self.leases.insert(ticket, Lease { request: request.clone(), renewals: 0, fence: None });
+        self.lines.entry(request.name.clone()).or_default().push_back(ticket);
+        self.grant(&request.name);
+        self.state(ticket)
+    }
+
+    fn renew(&mut self, ticket: Ticket) -> Reply {
+        if let Some(lease) = self.leases.get_mut(&ticket) {
+            lease.renewals += 1;
+        }
+        self.state(ticket)
+    }
+
+    fn end(&mut self, ticket: Ticket) -> Reply {
+        if self.ended.insert(ticket) {
+            self.ended_in_order.push_back(ticket);
+        }
+        if self.ended.len() > MAX_ENDED
+            && let Some(oldest) = self.ended_in_order.pop_front()
+        {
+            self.ended.remove(&oldest);
+        }
+        if let Some(Lease { request, .. }) = self.leases.remove(&ticket)
+            && let Some(line) = self.lines.get_mut(&request.name)
+        {
+            line.retain(|&other| other != ticket);
+            self.grant(&request.name);
+        }
+        Reply::Ended
+    }
+
+    /// Gives the first lease in a line its fence, or removes the line if it is empty.
+    fn grant(&mut self, name: &Name) {
+        match self.first(name).and_then(|ticket| self.leases.get_mut(&ticket)) {
+            Some(Lease { fence: fence @ None, .. }) => {
+                self.last_fence += 1;
+                *fence = Some(self.last_fence);
+            }
+            Some(_) => {}
+            None => _ = self.lines.remove(name),
+        }
+    }
+
+    /// Returns the state of a lease, without renewing it.
+    #[must_use]
+    pub fn state(&self, ticket: Ticket) -> Reply {
+        self.lease(ticket).map_or(Reply::Ended, |it| Reply::Lease(it.request.clone(), it.fence))
+    }
+
+    /// Returns the lock or election of a lease.
+    #[must_use]
+    pub fn name_of(&self, ticket: Ticket) -> Option<&Name> {
+        self.lease(ticket).map(|lease| &lease.request.name)
+    }
+
+    /// Returns the holder's lease.
+    #[must_use]
+    pub fn first(&self, name: &Name) -> Option<Ticket> {
+        self.lines.get(name)?.front().copied()
+    }
+
+    /// Returns the holder.
+    #[must_use]
+    pub fn holder(&self, name: &Name) -> Option<Holder> {
+        let Lease { request, fence, .. } = self.lease(self.first(name)?)?;
+        Some(Holder {
+            member: request.member.clone(),
+            value: request.value.clone(),
+            fence: (*fence)?,
+        })
+    }
+
+    /// Returns the members that wait, in order.
+    pub fn waiters(&self, name: &Name) -> impl Iterator<Item = &str> {
+        let waiting = self.lines.get(name).into_iter().flatten().skip(1);
+        waiting.filter_map(|&ticket| Some(self.lease(ticket)?.request.member.as_str()))
+    }
+
+    /// Returns the locks and elections that have a holder.
+    pub fn names(&self) -> impl ExactSizeIterator<Item = &Name> {
+        self.lines.keys()
+    }
+
+    /// Returns all leases.
+    pub fn tickets(&self) -> impl ExactSizeIterator<Item = Ticket> {
+        self.leases.keys().copied()
+    }
+
+    /// Skips 2^32 fences, and all up to `least`. A council does that when it may have lost history.
+    pub fn skip_fences(&mut self, least: u64) {
+        self.last_fence = (self.last_fence + (1 << 32)).max(least);
+    }
+
+    pub(crate) fn lease(&self, ticket: Ticket) -> Option<&Lease> {
+        self.leases.get(&ticket)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_table_is_bounded_and_keeps_nothing_of_free_locks() {
+        let mut table = Table::default();
+        let tickets = (0..=MAX_LEASES as u128).map(Ticket);
+        let request =
+            |it: Ticket| Request::new(Name::lock(it.to_string()), "a", *crate::TTL.start());
+        let mut replies = tickets.clone().map(|it| table.apply(&Command::Acquire(it, request(it))));
+        assert_eq!(replies.position(|reply| reply == Reply::Full), Some(MAX_LEASES));
+        tickets.for_each(|ticket| _ = table.apply(&Command::Release(ticket)));
+        assert_eq!((table.lines.len(), table.ended_in_order.len()), (0, MAX_ENDED));
+    }
+}

@@ -1,0 +1,35 @@
+//! Simulates a lock, with the state machines of `mingle-leases`.
+//!
+//! These worlds assume that consensus works: there is one log, which each voter applies with a delay.
+//! The live tests run real voters, and pass their histories to the same [`check`].
+
+mod faults;
+mod history;
+mod voters;
+mod world;
+
+pub use faults::Fault;
+pub use history::{Operation, Pauses, Step, check};
+
+use crate::swarm::Summary;
+use world::World;
+
+/// Runs the world of a seed.
+#[must_use]
+pub fn run(seed: u64) -> Summary {
+    World::draw(seed, None).run()
+}
+
+/// Runs the world of a seed with a deliberate fault, to test the checker.
+#[must_use]
+pub fn run_with(seed: u64, fault: Fault) -> Summary {
+    World::draw(seed, Some(fault)).run()
+}
+
+/// Runs the world of a seed, and returns a line for each operation of a client.
+#[must_use]
+pub fn story(seed: u64) -> Vec<String> {
+    let mut world = World::draw(seed, None);
+    world.run();
+    world.history.iter().map(ToString::to_string).collect()
+}
