@@ -66,8 +66,9 @@ async fn check_no_council(node: &Node) -> Result<(), Error> {
 pub(crate) async fn recover(node: &Arc<Node>) -> Result<(), Error> {
     match find_leader(node).await {
         Ok((roster, _)) => return Err(Error::Exists { voters: names(&roster.voters) }),
-        Err(Error::Closed) => return Err(Error::Closed),
-        Err(_) => {}
+        Err(Error::NoMajority { .. } | Error::SeveralCouncils { .. }) => {}
+        // A majority may be slow, or this node may not know the council yet.
+        Err(error) => return Err(error),
     }
     let name = node.cluster.name();
     let own = |problem: Problem| problem.of(name);

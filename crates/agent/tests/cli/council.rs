@@ -50,8 +50,9 @@ impl Running {
         self.1.recv_timeout(DEADLINE).unwrap()
     }
 
-    fn terminate(&self) {
-        assert!(Command::new("kill").arg(self.0.id().to_string()).status().unwrap().success());
+    fn signal(&self, name: &str) {
+        let id = self.0.id().to_string();
+        assert!(Command::new("kill").args(["-s", name, &id]).status().unwrap().success());
     }
 
     /// Waits until all its processes have closed their output, and returns the exit code.
@@ -106,17 +107,21 @@ fn a_command_is_warned_and_then_killed_if_its_agent_hangs() {
 }
 
 #[test]
-fn a_lock_outlasts_a_restart_of_its_agent() {
+fn holders_and_waiters_outlast_ctrl_z_and_a_restart_of_their_agent() {
     let http = free()[0].to_string();
     let (mut a, folder) = founded(&["--http", &http]);
     let mut holder = Running::start(&a, "lock job --ttl 1m", STAY);
     let fence = holder.line();
+    holder.signal("TSTP");
+    let mut waiter = Running::start(&a, "lock job --ttl 3s", "echo next");
+    wait("it waits", || a.ask(&["council", "status"]).ends_with(&format!("{fence}  a\n")));
     a.kill();
     let a = voter("a", &folder, &["--http", &http]);
     fails(&a, "lock job --no-wait -- true", 75);
     assert!(a.ask(&["council", "status"]).contains(&fence));
-    holder.terminate();
+    holder.signal("TERM");
     assert_eq!(holder.end(), Some(143));
+    assert_eq!((waiter.line(), waiter.end()), ("next".to_owned(), Some(0)));
     assert!(!a.ask(&["council", "status"]).contains(&fence));
 }
 
@@ -130,7 +135,7 @@ fn a_watcher_sees_a_candidate_lead_and_resign() {
     assert_eq!(watcher.line(), format!("a leads, {term}: \"\\u{{1b}}[2J\""));
     assert!(fails(&a, "elect x/y --among dc=us", 69).contains("lacks the tag \"dc\""));
     assert!(fails(&a, "elect x/y --among dc", 2).contains("write it as role=db"));
-    candidate.terminate();
+    candidate.signal("TERM");
     assert_eq!((candidate.end(), watcher.line()), (Some(0), "no leader".to_owned()));
 }
 

@@ -31,6 +31,8 @@ pub(super) struct State {
 
 /// The longest sleep. tokio's clock stops while the machine is suspended, but leases run on.
 const LONGEST_SLEEP: Duration = Duration::from_millis(500);
+/// The most requests for one lease. A client whose replies all come too late must not block others.
+const MAX_REQUESTS: u32 = 5;
 
 pub(super) fn new_ticket() -> Ticket {
     Ticket(u128::from(random()) << 64 | u128::from(random()))
@@ -79,6 +81,7 @@ impl Keeper {
     }
 
     async fn renew(&self) -> Error {
+        let mut requests = 0..MAX_REQUESTS;
         loop {
             let claim = self.state.borrow().claim.clone();
             if claim.deadline().is_some() {
@@ -86,6 +89,8 @@ impl Keeper {
                     () = self.sleep_until(claim.due()) => {}
                     () = self.await_grant(claim.ticket()) => {}
                 }
+            } else if requests.next().is_none() {
+                return Error::TimedOut;
             }
             let renewed = self.send(&claim).await;
             match renewed {

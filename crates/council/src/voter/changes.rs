@@ -22,6 +22,7 @@ const MAX_VOTERS: usize = 7;
 impl Voter {
     pub(super) async fn add(&self, node: &Arc<Node>, name: &str) -> Result<(), Error> {
         let _changing = self.changing.lock().await;
+        self.finish_change().await?;
         let mut voters = voters_of(&self.membership());
         let old = voters.extract_if(.., |_, other| other == name).next();
         if let Some((id, _)) = old {
@@ -52,6 +53,7 @@ impl Voter {
 
     pub(super) async fn remove(&self, node: &Arc<Node>, name: &str) -> Result<(), Error> {
         let _changing = self.changing.lock().await;
+        self.finish_change().await?;
         let mut voters = voters_of(&self.membership());
         if voters.extract_if(.., |_, other| other == name).count() == 0 {
             return Err(Problem::NotAVoter.of(name));
@@ -84,17 +86,23 @@ impl Voter {
                 continue;
             }
             self.publish(node);
-            let membership = self.membership();
-            let learners: BTreeSet<u64> = membership.learner_ids().collect();
-            let change = match &membership.get_joint_config()[..] {
-                [_, .., goal] => ChangeMembers::ReplaceAllVoters(goal.clone()),
-                _ if learners.is_empty() => continue,
-                _ => ChangeMembers::RemoveNodes(learners),
-            };
-            if let Err(error) = step(self.raft.change_membership(change, false)).await {
+            if let Err(error) = self.finish_change().await {
                 debug!(%error, "an unfinished change of voters is tried again");
             }
         }
+    }
+
+    async fn finish_change(&self) -> Result<(), Error> {
+        let membership = self.membership();
+        let learners: BTreeSet<u64> = membership.learner_ids().collect();
+        let change = match &membership.get_joint_config()[..] {
+            [_, .., goal] => ChangeMembers::ReplaceAllVoters(goal.clone()),
+            _ if learners.is_empty() => return Ok(()),
+            _ => ChangeMembers::RemoveNodes(learners),
+        };
+        let changed = step(self.raft.change_membership(change, false)).await?.log_id.index;
+        let wait = self.raft.wait(Some(DECISION));
+        step(wait.applied_index_at_least(Some(changed), "the metrics show it")).await.map(drop)
     }
 
     fn publish(&self, node: &Node) {

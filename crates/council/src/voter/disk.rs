@@ -215,3 +215,34 @@ pub(super) fn encode(value: &impl Serialize) -> Vec<u8> {
 pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<T> {
     postcard::from_bytes(bytes).map_err(io::Error::other)
 }
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use mingle::Cluster;
+    use tokio::time::{sleep, timeout};
+
+    use crate::Council;
+    use crate::node::lock;
+
+    #[tokio::test]
+    #[expect(clippy::await_holding_lock, reason = "the lock is what makes the disk hang")]
+    async fn a_leader_whose_disk_hangs_stops_claiming_to_lead() {
+        let folder = tempfile::tempdir().unwrap();
+        let node = Cluster::builder("a").bind("127.0.0.1:0").state(folder.path());
+        let council = Council::join(&node.start().await.unwrap()).await.unwrap();
+        council.create(["a"]).await.unwrap();
+        let voter = council.node().seat.voter().unwrap();
+        let hanging = lock(&voter.disk.database);
+        let request = tokio::spawn(council.lock("x").into_future());
+        let deposed = async {
+            while voter.leads() {
+                sleep(Duration::from_millis(20)).await;
+            }
+        };
+        timeout(Duration::from_secs(60), deposed).await.unwrap();
+        drop(hanging);
+        request.await.unwrap().unwrap().release().await.unwrap();
+    }
+}

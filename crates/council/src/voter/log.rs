@@ -2,11 +2,13 @@
 
 use std::ops::RangeBounds;
 use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
 
 use openraft::storage::{LogFlushed, RaftLogStorage};
 use openraft::{Entry, LogId, LogState, RaftLogReader, StorageError, Vote};
 
 use super::Types;
+use super::disk::encode;
 use super::disk::{Disk, Entries, Write};
 use super::state::State;
 use crate::node::lock;
@@ -16,13 +18,31 @@ pub(super) struct Log {
     disk: Disk,
     entries: Arc<Mutex<Entries>>,
     state: State,
+    /// The start of the running write. openraft does nothing else until it ends.
+    writing: Arc<Mutex<Option<Instant>>>,
 }
+
+/// The size at which a message to a follower gets no further entry, so that it arrives in time.
+const MESSAGE_BYTES: usize = 64 << 10;
 
 pub(super) type Stored<T> = Result<T, StorageError<u64>>;
 
 impl Log {
     pub(super) fn new(disk: &Disk, entries: Entries, state: &State) -> Self {
-        Self { disk: disk.clone(), entries: Arc::new(Mutex::new(entries)), state: state.clone() }
+        let entries = Arc::new(Mutex::new(entries));
+        Self { disk: disk.clone(), entries, state: state.clone(), writing: Arc::default() }
+    }
+
+    async fn write(&self, write: Write) -> Stored<()> {
+        *lock(&self.writing) = Some(Instant::now());
+        let result = self.disk.write(write).await;
+        *lock(&self.writing) = None;
+        result
+    }
+
+    /// Returns the age of the running write.
+    pub(super) fn blocked_for(&self) -> Duration {
+        lock(&self.writing).map_or(Duration::ZERO, |start| start.elapsed())
     }
 
     pub(super) fn last(&self) -> Option<LogId<u64>> {
@@ -37,6 +57,16 @@ impl RaftLogReader<Types> for Log {
         range: R,
     ) -> Stored<Vec<Entry<Types>>> {
         Ok(lock(&self.entries).by_index.range(range).map(|(_, entry)| entry.clone()).collect())
+    }
+
+    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Stored<Vec<Entry<Types>>> {
+        let (entries, mut bytes) = (lock(&self.entries), 0);
+        let fitting = entries.by_index.range(start..end).take_while(|(_, entry)| {
+            let has_room = bytes < MESSAGE_BYTES;
+            bytes += encode(entry).len();
+            has_room
+        });
+        Ok(fitting.map(|(_, entry)| entry.clone()).collect())
     }
 }
 
@@ -53,7 +83,7 @@ impl RaftLogStorage<Types> for Log {
     }
 
     async fn save_vote(&mut self, vote: &Vote<u64>) -> Stored<()> {
-        self.disk.write(Write::Vote(*vote)).await?;
+        self.write(Write::Vote(*vote)).await?;
         lock(&self.entries).vote = Some(*vote);
         Ok(())
     }
@@ -67,14 +97,14 @@ impl RaftLogStorage<Types> for Log {
         I: IntoIterator<Item = Entry<Types>> + Send,
     {
         let new = Vec::from_iter(entries);
-        self.disk.write(Write::Append(new.clone())).await?;
+        self.write(Write::Append(new.clone())).await?;
         lock(&self.entries).by_index.extend(new.into_iter().map(|it| (it.log_id.index, it)));
         callback.log_io_completed(Ok(()));
         Ok(())
     }
 
     async fn truncate(&mut self, first: LogId<u64>) -> Stored<()> {
-        self.disk.write(Write::Truncate(first.index)).await?;
+        self.write(Write::Truncate(first.index)).await?;
         lock(&self.entries).by_index.split_off(&first.index);
         Ok(())
     }
@@ -82,7 +112,7 @@ impl RaftLogStorage<Types> for Log {
     async fn purge(&mut self, last: LogId<u64>) -> Stored<()> {
         // openraft purges while it still installs a snapshot. A crash in between would lose both.
         self.state.await_snapshot(last).await?;
-        self.disk.write(Write::Purge(last)).await?;
+        self.write(Write::Purge(last)).await?;
         let mut entries = lock(&self.entries);
         entries.by_index = entries.by_index.split_off(&(last.index + 1));
         entries.purged = Some(last);

@@ -127,6 +127,8 @@ impl Voter {
         let metrics = metrics.borrow();
         metrics.state.is_leader()
             && metrics.millis_since_quorum_ack.is_some_and(|it| it < ISOLATION)
+            // The metrics are not updated while the disk hangs.
+            && self.log.blocked_for() < Duration::from_millis(ISOLATION)
     }
 
     pub(crate) fn condition(&self) -> Condition {

@@ -27,6 +27,7 @@ async fn a_council_is_founded_once_and_only_with_suitable_voters() {
         problem(Council::join(&e).await.unwrap().create(["e"]).await),
         Problem::NoStateFolder
     );
+    assert_eq!(members["d"].recover().await, Err(Error::NoCouncil));
     members["d"].create(VOTERS).await.unwrap();
     assert!(matches!(members["d"].create(["d"]).await, Err(Error::Exists { .. })));
     assert!(matches!(members["d"].recover().await, Err(Error::Exists { .. })));

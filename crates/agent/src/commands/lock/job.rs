@@ -81,6 +81,9 @@ impl Guard {
     fn start() -> io::Result<Self> {
         use std::io::Read;
         use std::os::unix::process::CommandExt;
+        // Ctrl-Z would stop the renewals, but not the command. The handler stays installed.
+        let stop = tokio::signal::unix::SignalKind::from_raw(Signal::TSTP.as_raw());
+        drop(tokio::signal::unix::signal(stop)?);
         let mut shell = std::process::Command::new("/bin/sh");
         shell
             .args(["-c", "trap '' TERM INT HUP; echo; read line; kill -s KILL 0"])

@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use super::{BUSY, LOST, UNAVAILABLE};
-use crate::api::council::{LeaseView, TurnEvent};
+use crate::api::council::{HolderState, LeaseView, TurnEvent};
 use crate::api::{Nothing, StreamEvent};
 use crate::commands::LONG_TIMEOUT;
 use crate::commands::client::{Client, encode};
@@ -26,6 +26,8 @@ pub(super) struct Lease {
 
 /// The pause after a failed renewal, and the longest sleep, which a suspension could extend.
 const TICK: Duration = Duration::from_millis(100);
+/// The longest time that a waiter allows for a restart of its agent.
+const RESTART: Duration = Duration::from_secs(60);
 
 impl Lease {
     /// Acquires the lock at `path`, which ends where a parameter can follow.
@@ -72,8 +74,28 @@ impl Lease {
     }
 
     pub(super) fn release(&self) {
-        // A lease that is not released expires.
-        let _ = self.client.delete::<Nothing>(&path_of(&self.view.ticket));
+        let left = self.check(self.ttl / 5).unwrap_or_default();
+        let delete = || self.client.delete::<Nothing>(&path_of(&self.view.ticket));
+        if let Err(failure) = retry(left.min(50 * TICK), delete)
+            && !left.is_zero()
+        {
+            let (ttl, why) = (self.ttl, failure.sentence());
+            let _ =
+                writeln!(std::io::stderr(), "warning: the lease stays for up to {ttl:?}: {why}");
+        }
+    }
+}
+
+/// Repeats a call for some time while the agent or the council is unavailable.
+fn retry<T>(time: Duration, call: impl Fn() -> Result<T, Failure>) -> Result<T, Failure> {
+    let end = now() + time;
+    loop {
+        match call() {
+            Err(Failure::Unreachable(_) | Failure::Refused(503, _)) if now() < end => {
+                thread::sleep(TICK);
+            }
+            result => return result,
+        }
     }
 }
 
@@ -92,15 +114,35 @@ fn request(
     } else {
         wait(client, path, args)?
     };
-    let sent = now();
-    Ok((client.put(&path_of(&ticket), &[])?, sent))
+    retry(args.ttl.min(RESTART), || {
+        let sent = now();
+        Ok((client.put(&path_of(&ticket), &[])?, sent))
+    })
 }
 
+/// Waits for the ticket. If the agent restarts, it joins the line again, at its end.
 fn wait(client: &Client, path: &str, args: &LeaseArgs) -> Result<String, Failure> {
-    let began = now();
-    for (seconds, event) in
-        client.post_for_events(&format!("{path}&wait=true"), Nothing {})?.enumerate()
-    {
+    let (began, closed) = (now(), mingle_council::Error::Closed.to_string());
+    loop {
+        let events = client.post_for_events(&format!("{path}&wait=true"), Nothing {})?;
+        match await_turn(client, events, began, args) {
+            Err(Failure::Unreachable(_)) => {}
+            Err(Failure::Refused(503, why)) if why == closed => {}
+            result => return result,
+        }
+        thread::sleep(TICK);
+        let left = args.timeout.map_or(RESTART, |timeout| timeout.saturating_sub(now() - began));
+        retry(left.min(RESTART), || client.get::<HolderState>("/v1/council/locks/-"))?;
+    }
+}
+
+fn await_turn(
+    client: &Client,
+    events: impl Iterator<Item = Result<StreamEvent, Failure>>,
+    began: Duration,
+    args: &LeaseArgs,
+) -> Result<String, Failure> {
+    for (seconds, event) in events.enumerate() {
         if let StreamEvent::Turn(turn) = event? {
             let TurnEvent { ticket, problem } = *turn;
             return ticket.ok_or_else(|| problem.map_or_else(|| client.not_an_agent(), Into::into));
