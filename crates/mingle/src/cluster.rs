@@ -226,13 +226,17 @@ impl Cluster {
     /// for `leave_timeout` (5 s). They inform the others. If there are Serf agents in the cluster,
     /// the node first sends them Serf's own leave message, which takes two more gossip intervals.
     /// The node keeps answering pings until [`Cluster::stop`]. Requests that no subscriber has taken
-    /// are refused, so that their callers can ask another member.
+    /// are refused, so that their callers can ask another member. A node that has written to a store
+    /// or published kept messages first waits up to a second for a member to get them.
     ///
     /// # Errors
     ///
     /// Fails if no member has acknowledged it, not even on a stream, or if the node has stopped.
     pub async fn leave(&self) -> Result<LeaveReceipt, LeaveError> {
         self.shared.messaging.requests.close();
+        if !self.select(&crate::Target::others()).is_empty() {
+            self.shared.replicas.hand_over().await;
+        }
         let confirmed = self.order(Command::Leave).await.ok_or(LeaveError::Stopped)??;
         Ok(LeaveReceipt { confirmed })
     }

@@ -36,6 +36,10 @@ impl Now {
 pub struct Stamp(pub(crate) u64);
 
 impl Stamp {
+    pub(crate) const fn at(millis: u64) -> Self {
+        Self(millis << 16)
+    }
+
     /// Returns the milliseconds since 1970.
     #[must_use]
     pub const fn millis(self) -> u64 {
@@ -84,7 +88,7 @@ impl Clock {
     pub(crate) fn set_back(&mut self, time: u64) -> bool {
         let is_ahead = self.last.is_ahead_of(time);
         if is_ahead {
-            self.last = Stamp(time << 16);
+            self.last = Stamp::at(time);
         }
         is_ahead
     }

@@ -99,8 +99,10 @@ pub(crate) fn decode(
     while !decoder.reader.rest().is_empty() {
         let last = decoder.part()?;
         check(heads.insert(last.writer, last).is_none())?;
-        writers += usize::from(replica.origin(last.writer).is_none());
-        if writers > MAX_WRITERS {
+        let is_new = replica.origin(last.writer).is_none();
+        writers += usize::from(is_new);
+        // The node's own file has no limit, and known writers can always continue.
+        if is_new && writers > MAX_WRITERS && room < usize::MAX {
             return Err(MergeError::TooLarge);
         }
     }

@@ -24,6 +24,8 @@ struct Contact {
     address: SocketAddr,
     /// The number of probes since its last message.
     unanswered: u32,
+    /// The number of writes that it has seen.
+    writes: u64,
 }
 
 /// The number of peers that receive an announcement.
@@ -63,14 +65,19 @@ impl Peers {
         self.is_listed(peer) || self.contacts.iter().any(|contact| contact.address == peer)
     }
 
-    pub(crate) fn received_from(&mut self, address: SocketAddr) {
+    pub(crate) fn received_from(&mut self, address: SocketAddr, writes: u64) {
         self.contacts.retain(|contact| contact.address != address);
         self.contacts.truncate(MAX_CONTACTS - 1);
-        self.contacts.push_front(Contact { address, unanswered: 0 });
+        self.contacts.push_front(Contact { address, unanswered: 0, writes });
     }
 
     pub(crate) fn answering(&self) -> impl Iterator<Item = SocketAddr> {
         self.contacts.iter().filter(|it| it.unanswered < SILENT).map(|contact| contact.address)
+    }
+
+    /// Returns the highest number of writes among the contacts that answer.
+    pub(crate) fn most_writes(&self) -> Option<u64> {
+        self.contacts.iter().filter(|it| it.unanswered < SILENT).map(|it| it.writes).max()
     }
 
     pub(crate) const fn has_new(&self) -> bool {

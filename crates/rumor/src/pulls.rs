@@ -15,6 +15,8 @@ pub(crate) struct Pulls {
     running: Option<(Source, Instant)>,
     /// The smoothed round trip time to all peers, and its mean deviation (RFC 6298).
     rtt: Option<(Duration, Duration)>,
+    /// Peers with at least this many writes are not asked before this time.
+    avoided: Option<(u64, Instant)>,
 }
 
 /// A peer that has writes that this node lacks.
@@ -46,6 +48,8 @@ const FIRST_TIMEOUT: Duration = Duration::from_millis(200);
 const MAX_TIMEOUT: Duration = Duration::from_secs(2);
 /// The least margin of a timeout, for the resolution of timers.
 const MARGIN: Duration = Duration::from_millis(1);
+/// The pause after a delta that was too large. Each attempt costs the peer a whole transfer.
+const AVOIDANCE: Duration = Duration::from_secs(60);
 
 impl Pulls {
     pub(crate) fn offer(&mut self, source: Source) {
@@ -67,6 +71,9 @@ impl Pulls {
             return None;
         }
         self.waiting.retain(|source| source.tries < MAX_TRIES && seen.is_behind(&source.digest));
+        if let Some((writes, _)) = self.avoided.filter(|&(_, until)| now < until) {
+            self.waiting.retain(|source| source.digest.count() < writes);
+        }
         let mut source = self.waiting.pop_front()?;
         let is_far_ahead = source.digest.count().saturating_sub(seen.count()) > MANY;
         // A path that drops long packets still lets a stream through.
@@ -100,6 +107,11 @@ impl Pulls {
     pub(crate) fn repeat(&mut self, source: Source) {
         self.waiting.retain(|known| known.peer != source.peer);
         self.waiting.push_front(source);
+    }
+
+    /// Pauses all pulls from peers that have as many writes as one whose delta was too large.
+    pub(crate) fn avoid(&mut self, digest: &Digest, now: Instant) {
+        self.avoided = Some((digest.count(), now + AVOIDANCE));
     }
 
     pub(crate) fn is_idle(&self) -> bool {

@@ -84,6 +84,9 @@ impl Store {
     }
 
     /// Closes the store for all handles, and waits until it is saved. Reads still work afterwards.
+    ///
+    /// It first waits up to a second for a member to get the last writes, as `Cluster::leave` does.
+    /// Dropping the store or stopping the node does not.
     pub async fn close(&self) {
         self.0.close().await;
     }

@@ -13,7 +13,8 @@ use mingle_reconcile::{Change, Id, Now, Replica};
 use mingle_rumor::{Cursor, Machine};
 use tokio::sync::Notify;
 use tokio::sync::futures::OwnedNotified;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout, timeout_at};
+use tracing::warn;
 
 use super::{HoldError, file};
 use crate::clock::Clock;
@@ -68,6 +69,8 @@ const FIRST_RETRY: Duration = Duration::from_millis(25);
 const LONGEST_RETRY: Duration = Duration::from_millis(400);
 /// The most peers to ask at once, so that their answers fit into the receive buffer.
 const MAX_ASKED: usize = 512;
+/// The longest wait for peers before an orderly end.
+pub(super) const HANDOVER: Duration = Duration::from_secs(1);
 
 impl Core {
     /// Creates the machine, and reads its file.
@@ -168,6 +171,23 @@ impl Core {
                 return;
             }
             pause = (pause * 2).min(LONGEST_RETRY);
+        }
+    }
+
+    /// Gives peers a moment to pull this node's last writes, before an orderly end.
+    pub(super) async fn hand_over(&self, deadline: Instant) {
+        let last = Vec::from_iter(self.lock().machine.replica().last_writes());
+        let missing = |machine: &Machine, holders: &[SocketAddr]| {
+            holders.is_empty().then(|| machine.contacts().take(4).collect())
+        };
+        for id in last {
+            if timeout_at(deadline, self.confirm(id, missing)).await.is_err() {
+                let fate = if self.file.is_some() { "wait for its next start" } else { "are lost" };
+                return warn!(
+                    replica = self.name,
+                    "no peer confirmed the last writes of this node; those that no peer has {fate}"
+                );
+            }
         }
     }
 

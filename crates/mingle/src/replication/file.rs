@@ -27,6 +27,10 @@ pub(super) fn load(file: &Path, machine: &mut Machine) -> Result<Option<PathBuf>
         }
         Err(_) => {
             let kept_as = set_aside(file)?;
+            // The start may still fail, and must not take the readable part along.
+            if let Some(rest) = machine.poll_save() {
+                machine.handle_saved(&save(file, &rest));
+            }
             warn!(
                 ?file,
                 ?kept_as,

@@ -5,13 +5,13 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
-use mingle_rumor::{MAX_REQUEST, Machine};
+use mingle_rumor::Machine;
 use mingle_wire::Checksum;
 use mingle_wire::messaging::Opening;
 use mingle_wire::native::Replicated;
 use tokio::sync::{Semaphore, mpsc};
 
-use super::{Core, Link, Server, read_all, write_all};
+use super::{Core, Link, Server, read_all, read_request, write_all};
 use crate::history::queue::lock;
 use crate::messaging::{self, supports_messages};
 use crate::shared::Shared;
@@ -129,7 +129,7 @@ async fn answer(
     mut stream: ByteStream,
     transfers: Arc<Semaphore>,
 ) -> io::Result<()> {
-    let request = read_all(&mut stream, MAX_REQUEST).await?;
+    let request = read_request(&mut stream).await?;
     let _permit = transfers.acquire().await;
     let response = core.input().machine.handle_request(from, &request);
     write_all(&mut stream, &response.ok_or(io::ErrorKind::InvalidData)?).await

@@ -21,7 +21,7 @@ pub use status::Status;
 
 pub(crate) use self::core::{Core, Reader, Settings};
 pub(crate) use registry::Registry;
-pub(crate) use task::{Link, Server, read_all, spawn, write_all};
+pub(crate) use task::{Link, Server, read_all, read_request, spawn, write_all};
 
 /// The default limit of a replica, in bytes.
 pub const DEFAULT_LIMIT: usize = 64 << 20;

@@ -8,7 +8,10 @@ use std::time::Duration;
 use mingle_wire::native::Replicated;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
 
+use super::core::HANDOVER;
 use super::members::{Members, Packet};
 use super::{Core, DEFAULT_LIMIT, OpenError, Settings, Status, spawn};
 use crate::StartError;
@@ -122,6 +125,17 @@ impl Registry {
     /// Returns the condition of all open replicas.
     pub(crate) fn statuses(&self) -> Vec<Status> {
         self.cores().iter().filter(|it| !it.stopped.is_set()).map(|it| Status::of(it)).collect()
+    }
+
+    /// Gives peers a moment to pull the last writes of all replicas.
+    pub(crate) async fn hand_over(&self) {
+        let (deadline, mut tasks) = (Instant::now() + HANDOVER, JoinSet::new());
+        for core in self.cores() {
+            if core.lock().machine.replica().last_writes().next().is_some() {
+                tasks.spawn_on(async move { core.hand_over(deadline).await }, &self.runtime);
+            }
+        }
+        while tasks.join_next().await.is_some() {}
     }
 
     /// Closes all replicas. The future waits until they are saved.

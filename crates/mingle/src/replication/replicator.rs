@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mingle_rumor::Machine;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
-use super::core::Guard;
+use super::core::{Guard, HANDOVER};
 use super::{Change, Core, HoldError, Id, OpenError, Registry, Replica, Status};
 use crate::history::queue::Queue;
 use crate::{Cluster, Subscription, Target};
@@ -124,8 +124,12 @@ impl Replicator {
         Status::of(self.core())
     }
 
-    /// Closes the replica for all handles, and waits until it is saved.
+    /// Closes the replica for all handles, and waits until it is saved. It first waits up to a second
+    /// for a peer to get the last writes.
     pub async fn close(&self) {
+        if self.cluster.as_ref().is_none_or(|it| !it.select(&Target::others()).is_empty()) {
+            self.core().hand_over(Instant::now() + HANDOVER).await;
+        }
         self.core().close();
         self.core().stopped.wait().await;
     }

@@ -1,6 +1,8 @@
 use std::io;
 use std::path::PathBuf;
 
+use mingle_reconcile::MAX_WRITERS;
+
 use super::{Core, Counters};
 
 /// The size and the condition of a replica on this node.
@@ -17,7 +19,8 @@ pub struct Status {
     pub limit: usize,
     /// The number of writes by all nodes so far. It is equal on nodes that agree.
     pub writes: u64,
-    /// The number of runs of nodes that have ever written. At most 262,144 are possible.
+    /// The number of runs of nodes that have ever written, counted once for each name of a kept
+    /// message. Above 262,144, the writes of further ones do not spread.
     pub writers: usize,
     /// The number of peers that have the replica and answer, up to 64.
     pub contacts: usize,
@@ -90,6 +93,12 @@ impl Status {
                 "a peer has far more data in {name} than the limit of {} bytes, so this node \
                  refused it: give all nodes the same limit",
                 self.limit
+            ));
+        }
+        if self.writers > MAX_WRITERS / 2 {
+            warnings.push(format!(
+                "{name} has used over half of its {MAX_WRITERS} writers, after which new runs can't \
+                 write: move to a new name, or stop all nodes and delete its files"
             ));
         }
         warnings

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mingle_rumor::{Output, Save};
+use mingle_rumor::{MAX_REQUEST, Output, Save};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
@@ -14,6 +14,7 @@ use tokio::time::{sleep, timeout};
 use tracing::{debug, warn};
 
 use super::{Core, Status, file};
+use crate::builder::PACKET_SIZE;
 
 /// The connection of a replica to its peers.
 pub(crate) trait Link: Send + Sync + 'static {
@@ -36,7 +37,9 @@ pub(crate) trait Link: Send + Sync + 'static {
 const STALL: Duration = Duration::from_secs(10);
 /// The longest time for a whole request with its response.
 const STREAM_TIMEOUT: Duration = Duration::from_secs(300);
-/// The most deltas that are in transfer in each direction. Each can be as large as the replica.
+/// The most streams that pull at once. They share one link, and often carry the same writes.
+const MAX_PULLS: usize = 2;
+/// The most deltas that are sent at once. Each can be as large as the replica.
 const MAX_TRANSFERS: usize = 8;
 /// The most open streams of peers.
 const MAX_SERVED: usize = 64;
@@ -73,7 +76,7 @@ async fn send(core: &Core, link: &Arc<impl Link>) {
         for output in outputs {
             match output {
                 Output::Packet { to, bytes } => link.send(to, &bytes),
-                Output::Request { to, bytes } if busy.len() < MAX_TRANSFERS && busy.insert(to) => {
+                Output::Request { to, bytes } if busy.len() < MAX_PULLS && busy.insert(to) => {
                     let link = Arc::clone(link);
                     requests.spawn(async move {
                         (to, within(STREAM_TIMEOUT, link.request(to, &bytes, limit)).await)
@@ -183,6 +186,12 @@ impl Server {
     pub(crate) async fn stop(mut self) {
         self.tasks.shutdown().await;
     }
+}
+
+/// Reads the request of a peer, which must not occupy the server by sending it slowly.
+pub(crate) async fn read_request(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
+    // The envelope of a request is shorter than a packet.
+    within(STALL, read_all(stream, MAX_REQUEST + PACKET_SIZE)).await
 }
 
 /// Reads a stream to its end.

@@ -126,6 +126,7 @@ impl Rumors {
     }
 
     /// Stops this peer, and returns when its state is saved and its own sockets are closed.
+    /// It first waits up to a second for a peer to get the last messages.
     pub async fn stop(&self) {
         self.replicator.close().await;
     }

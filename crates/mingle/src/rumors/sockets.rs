@@ -8,17 +8,15 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mingle_rumor::MAX_REQUEST;
 use mingle_wire::native::Replicated;
 use mingle_wire::{Checksum, Envelope, Scratch};
 use tokio::sync::Semaphore;
 
 use super::peers::PeerList;
-use crate::builder::PACKET_SIZE;
 use crate::packets::buffers::Inbox;
 use crate::packets::refusals::Refusals;
 use crate::packets::sealer::draw_nonce;
-use crate::replication::{Core, Link, Server, read_all, write_all};
+use crate::replication::{Core, Link, Server, read_all, read_request, write_all};
 use crate::transport::{AnyTransport, Transport};
 
 pub(super) struct Sockets {
@@ -105,7 +103,7 @@ impl Sockets {
         (mut stream, mut from): (<AnyTransport as Transport>::Stream, SocketAddr),
         transfers: Arc<Semaphore>,
     ) -> io::Result<()> {
-        let sealed = read_all(&mut stream, MAX_REQUEST + PACKET_SIZE).await;
+        let sealed = read_request(&mut stream).await;
         let Some((request, port)) = sealed.ok().and_then(|sealed| self.open(from, &sealed)) else {
             core.lock().refused += 1;
             return Ok(());

@@ -45,6 +45,15 @@ async fn a_late_peer_gets_ten_thousand_messages_in_order_with_one_pull() {
 }
 
 #[tokio::test]
+async fn a_message_right_before_a_stop_arrives() {
+    let stays = peer().start().await.unwrap();
+    let goes = peer().peers([stays.local_addr()]).start().await.unwrap();
+    goes.publish("bye").await.unwrap();
+    goes.stop().await;
+    assert_eq!(next(&mut stays.subscribe()).await.unwrap(), "bye");
+}
+
+#[tokio::test]
 async fn messages_of_any_length_pass_peers_that_do_not_list_their_sender() {
     let hub = peer().start().await.unwrap();
     let spoke = || peer().peers([hub.local_addr()]).start();

@@ -9,7 +9,7 @@ use crate::clock::Clock;
 use crate::delta::{self, Delta};
 use crate::items::Items;
 use crate::removed::{Interval, Removed};
-use crate::{Change, Id, Item, MergeError, Now, Origin, Seen, Writer, mix};
+use crate::{Change, Id, Item, MergeError, Now, Origin, Seen, Stamp, Writer, mix};
 
 /// One node's copy of a map, or of a set of messages.
 ///
@@ -95,6 +95,11 @@ impl Replica {
     #[must_use]
     pub const fn seen(&self) -> &Seen {
         &self.seen
+    }
+
+    /// Returns the last write of each writer of this run.
+    pub fn last_writes(&self) -> impl Iterator<Item = Id> {
+        self.own.values().map(|&writer| self.seen.last(writer))
     }
 
     /// Returns the description of a writer.
@@ -336,7 +341,13 @@ impl Replica {
 
     /// Notes the wall clock of a peer. `peer` is any number that distinguishes it from others.
     pub fn compare_clock(&mut self, peer: u64, wall: u64) {
+        let before = self.clock.time(self.now);
         self.clock.compare(peer, Now::new(self.now.instant, wall));
+        let time = self.clock.time(self.now);
+        if Stamp::at(time).is_ahead_of(before) {
+            let shifted = |old: Stamp| Stamp::at(time.min(old.millis() + time - before));
+            self.restamp(|old| Some(shifted(old)).filter(|&new| new > old));
+        }
         self.correct_stamps();
     }
 
@@ -362,13 +373,20 @@ impl Replica {
     /// Writes the entries again that were stamped by a clock that was ahead.
     fn correct_stamps(&mut self) {
         let time = self.clock.time(self.now);
-        let was_ahead = self.clock.set_back(time);
-        let Some(&writer) = self.own.get(ENTRIES).filter(|_| was_ahead) else { return };
+        if self.clock.set_back(time) {
+            self.restamp(|old| old.is_ahead_of(time).then_some(Stamp::at(time)));
+        }
+    }
+
+    /// Writes each entry again that no peer has received, if `corrected` returns a stamp for it.
+    fn restamp(&mut self, corrected: impl Fn(Stamp) -> Option<Stamp>) {
+        let Some(&writer) = self.own.get(ENTRIES) else { return };
         // A peer may have removed an entry that it received, and a new write would bring it back.
         let shared = self.shared.filter(|id| id.writer == writer).unwrap_or(writer.at(0));
-        let wrong = self.items.after(shared).filter(|item| item.stamp.is_ahead_of(time));
-        for item in wrong.cloned().collect::<Vec<_>>() {
-            let id = self.add(ENTRIES, &item.key, item.value.clone(), item.expires);
+        for item in self.items.after(shared).cloned().collect::<Vec<_>>() {
+            let Some(stamp) = corrected(item.stamp) else { continue };
+            let id = self.next_id(ENTRIES);
+            self.items.insert(Item { id, stamp, ..Item::clone(&item) });
             self.retire(vec![item.id], id);
             self.restamped = Some(id);
         }

@@ -155,6 +155,17 @@ fn a_write_from_a_clock_that_is_ahead_is_stamped_again() {
 }
 
 #[test]
+fn an_unsent_write_gets_the_time_of_most_clocks_in_any_order() {
+    for (own, peers) in [(4, [5, 5]), (5, [4, 5]), (5, [6, 5]), (6, [4, 5])] {
+        let [mut replica] = replicas();
+        replica.advance(at(own * HOUR));
+        replica.put("x", Bytes::new(), None).unwrap();
+        (0..).zip(peers).for_each(|(peer, hours)| replica.compare_clock(peer, hours * HOUR));
+        assert_eq!(replica.get("x").unwrap().stamp.millis(), 5 * HOUR, "{own} {peers:?}");
+    }
+}
+
+#[test]
 fn a_stamp_from_the_future_freezes_neither_its_key_nor_other_clocks() {
     let [mut ahead, mut b] = replicas();
     ahead.advance(Now::new(Instant::ORIGIN, HOUR));

@@ -184,10 +184,11 @@ impl Machine {
         self.peers.answering()
     }
 
-    /// Returns `true` if a peer answers, and no pull is running or waiting.
+    /// Returns `true` if a peer answers, none has more writes, and no pull is running or waiting.
     #[must_use]
     pub fn is_caught_up(&self) -> bool {
-        self.contacts().next().is_some() && self.pulls.is_idle()
+        self.peers.most_writes().is_some_and(|most| most <= self.replica.seen().count())
+            && self.pulls.is_idle()
     }
 
     /// Returns the next message to send.

@@ -53,7 +53,9 @@ impl Machine {
     /// Handles an [`Output::Request`] whose response exceeded the replica's hard limit.
     pub fn handle_too_large(&mut self, from: SocketAddr) {
         self.counters.too_large += 1;
-        self.pulls.finish(from, Via::Stream);
+        if let Some(source) = self.pulls.finish(from, Via::Stream) {
+            self.pulls.avoid(&source.digest, self.now());
+        }
     }
 
     fn decode<'a>(&mut self, bytes: &'a [u8]) -> Option<Message<'a>> {
@@ -64,7 +66,7 @@ impl Machine {
     fn handle(&mut self, peer: SocketAddr, via: Via, message: Message<'_>) -> Option<Vec<u8>> {
         let Message { wall, token, digest, kind, .. } = message;
         let (sender, mut answer) = ((peer, token), None);
-        self.peers.received_from(peer);
+        self.peers.received_from(peer, digest.count());
         self.replica.compare_clock(self.token(peer), wall);
         match kind {
             Kind::Probe(time) => answer = Some(self.on_probe(sender, &digest, time)),
@@ -117,7 +119,10 @@ impl Machine {
                 self.send(sender, LISTED, Kind::News);
             }
             Ok(()) => {}
-            Err(MergeError::TooLarge) => self.counters.too_large += 1,
+            Err(MergeError::TooLarge) => {
+                self.counters.too_large += 1;
+                self.pulls.avoid(theirs, self.now());
+            }
             Err(_) => self.counters.invalid += 1,
         }
         self.confirm_stored();

@@ -51,7 +51,7 @@ impl Machine {
 
 /// Confirmations.
 impl Machine {
-    /// Asks a listed peer to confirm a write when it has stored it. The packet may get lost.
+    /// Asks a peer to confirm a write when it has stored it. The packet may get lost.
     pub fn request_confirmation(&mut self, peer: SocketAddr, id: Id) {
         self.confirmed.entry(id.writer).or_default();
         self.send((peer, 0), 0, Kind::Confirm(id));
@@ -91,7 +91,10 @@ impl Machine {
     }
 
     pub(super) fn on_held(&mut self, peer: SocketAddr, id: Id) {
-        let is_plausible = self.peers.is_listed(peer) && self.replica.seen().contains(id);
+        // Outside a cluster, the only peers may be those that list this node.
+        let has_room = self.confirmed.get(&id.writer).is_some_and(|it| it.len() < MAX_OWED);
+        let is_peer = self.peers.is_listed(peer) || (!self.is_listed_by_peers && has_room);
+        let is_plausible = is_peer && self.replica.seen().contains(id);
         match self.confirmed.get_mut(&id.writer).filter(|_| is_plausible) {
             Some(holders) => {
                 let last = holders.entry(peer).or_default();

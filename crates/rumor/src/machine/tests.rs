@@ -109,6 +109,19 @@ fn an_unproven_address_gets_at_most_three_times_what_it_sent() {
     }
 }
 
+#[test]
+fn a_peer_that_refuses_a_delta_is_not_caught_up_and_pauses_its_pulls() {
+    let mut pair = pair();
+    pair[1].replica = Replica::new("small", 3, 1, Now::ORIGIN);
+    pair[0].replica.put("x", vec![0; 16 << 20].into(), None).unwrap();
+    for _ in 0..45 {
+        exchange(&mut pair);
+        assert!(!pair[1].is_caught_up());
+        pair.iter_mut().for_each(|machine| wait(machine, IDLE));
+    }
+    assert_eq!(pair[1].counters.too_large, 2);
+}
+
 proptest! {
     #[test]
     fn damaged_packets_neither_crash_a_peer_nor_keep_it_busy(
