@@ -69,7 +69,7 @@ impl Status {
     #[must_use]
     pub fn warnings(&self) -> Vec<String> {
         let (name, mut warnings) = (&self.name, Vec::new());
-        if self.clock_error_ms != 0 {
+        if self.clock_error_ms != 0 && self.writes > 0 {
             let minutes = (self.clock_error_ms.abs() + 30_000) / 60_000;
             let side = if self.clock_error_ms > 0 { "ahead of" } else { "behind" };
             warnings.push(format!(
