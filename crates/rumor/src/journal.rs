@@ -50,6 +50,8 @@ pub(crate) struct Journal {
     saved: Seen,
     /// The bytes that may still be appended; 0 if the next write must replace the file.
     room: usize,
+    /// `true` if the file must be replaced even without new writes.
+    is_outdated: bool,
     /// The age of the file minus the monotonic clock of this run, in milliseconds. It wraps.
     offset: u64,
     /// The last writes and the marks that the driver is saving.
@@ -62,8 +64,12 @@ impl Journal {
     }
 
     pub(crate) fn is_due(&self, replica: &Replica, filter: &Filter) -> bool {
-        self.writing.is_none()
-            && (self.saved.count() < replica.seen().count() || filter.has_unsaved())
+        let has_news = self.saved.count() < replica.seen().count() || filter.has_unsaved();
+        self.writing.is_none() && (has_news || self.is_outdated)
+    }
+
+    pub(crate) const fn replace_soon(&mut self) {
+        (self.is_outdated, self.room) = (true, 0);
     }
 
     pub(crate) fn begin(&mut self, replica: &Replica, filter: &mut Filter) -> Save {
@@ -94,6 +100,7 @@ impl Journal {
 
     pub(crate) fn succeeded(&mut self, filter: &mut Filter) {
         let (heads, marks) = self.writing.take().expect("a write has begun");
+        self.is_outdated &= self.room == 0;
         heads.into_iter().for_each(|last| self.saved.extend_to(last));
         marks.into_iter().for_each(|mark| filter.saved(mark));
     }
@@ -139,7 +146,8 @@ impl Journal {
         let Some(mut last) = records.last().copied().map(Reader::new) else { return Ok(()) };
         // The wall clock only measures the time since the last record. If it was set back, items
         // that had expired by then still do not return.
-        let now = replica.now().wall.saturating_sub(last.number()?).saturating_add(last.number()?);
+        let (stopped, age) = (last.number()?, last.number()?);
+        let now = replica.now().wall.saturating_sub(stopped).saturating_add(age);
         self.offset = now.wrapping_sub(uptime(replica));
         for record in records {
             let reader = &mut Reader::new(record);
@@ -148,7 +156,11 @@ impl Journal {
                 filter
                     .restore(StoredMark { reserved: Id::decode(reader)?, done: reader.number()? });
             }
-            replica.restore(reader.rest(), Duration::from_millis(now.saturating_sub(then)))?;
+            replica.restore(
+                reader.rest(),
+                Duration::from_millis(age.saturating_sub(then)),
+                stopped,
+            )?;
         }
         Ok(())
     }

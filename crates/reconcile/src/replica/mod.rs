@@ -1,3 +1,5 @@
+mod restart;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -5,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use mingle_proto::Instant;
 
+use self::restart::Unsettled;
 use crate::clock::Clock;
 use crate::delta::{self, Delta};
 use crate::items::Items;
@@ -24,6 +27,7 @@ pub struct Replica {
     seen: Seen,
     origins: BTreeMap<Writer, Arc<Origin>>,
     items: Items,
+    unsettled: Unsettled,
     pub(crate) removed: Removed,
     /// The writers of this run, by topic.
     own: BTreeMap<Arc<str>, Writer>,
@@ -65,6 +69,7 @@ impl Replica {
             seen: Seen::default(),
             origins: BTreeMap::new(),
             items: Items::default(),
+            unsettled: Unsettled::default(),
             removed: Removed::default(),
             own: BTreeMap::new(),
             seed,
@@ -152,7 +157,7 @@ impl Replica {
         let old = self.items.values(key);
         let freed = old.iter().map(|item| item.size()).sum();
         self.check_room(Item::size_of(key, &value).saturating_sub(freed))?;
-        let old = ids(old);
+        let old = self.ids(|items| items.values(key));
         let id = self.add(ENTRIES, key, value, ttl.map(|ttl| self.now.instant + ttl));
         self.retire(old, id);
         Ok(id)
@@ -160,12 +165,12 @@ impl Replica {
 
     /// Removes a key. This is a write even if the key does not exist.
     pub fn remove(&mut self, key: &str) -> Id {
-        self.remove_all(ids(self.items.values(key)))
+        self.remove_all(self.ids(|items| items.values(key)))
     }
 
     /// Removes all keys with this prefix, in one write.
     pub fn remove_prefix(&mut self, prefix: &str) -> Id {
-        self.remove_all(ids(self.items.with_prefix(prefix).flatten()))
+        self.remove_all(self.ids(|items| items.with_prefix(prefix).flatten()))
     }
 
     /// Adds a message that is kept for some time.
@@ -214,20 +219,36 @@ impl Replica {
 
     /// Removes items because of a local write.
     fn retire(&mut self, mut old: Vec<Id>, cause: Id) {
-        old.iter().for_each(|&id| self.items.remove(id));
+        self.discard(&old);
         // Expiry and concurrent removals leave intervals without an item between them. Join those.
-        if self.removed.len() > 2 * (self.items.len() + self.seen.writers()) {
+        let items = self.items.len() + self.unsettled.items.len();
+        if self.removed.len() > 2 * (items + self.seen.writers()) {
             old.extend(self.removed.firsts());
         }
         for id in old {
             let writer = id.writer;
-            let before = self.items.range(writer.at(0)..id).next_back();
-            let first = writer.at(before.map_or(1, |item| item.id.number + 1));
-            let next = self.items.after(id).next();
-            let last = next.map_or(self.seen.last(writer), |item| writer.at(item.id.number - 1));
+            let before = self.ids(|items| items.range(writer.at(0)..id).next_back());
+            let first = writer.at(before.iter().max().map_or(1, |id| id.number + 1));
+            let next = self.ids(|items| items.after(id).next()).into_iter().min();
+            let last = next.map_or(self.seen.last(writer), |id| writer.at(id.number - 1));
             self.removed.insert(Interval { first, last, cause });
         }
         self.report(Change::Removed);
+    }
+
+    /// Selects among all items that peers may still hold.
+    fn ids<'a, I>(&'a self, select: impl Fn(&'a Items) -> I) -> Vec<Id>
+    where
+        I: IntoIterator<Item = &'a Arc<Item>>,
+    {
+        [&self.items, &self.unsettled.items].into_iter().flat_map(select).map(|it| it.id).collect()
+    }
+
+    fn discard(&mut self, ids: &[Id]) {
+        for &id in ids {
+            self.items.remove(id);
+            self.unsettled.items.remove(id);
+        }
     }
 
     /// Notes the changes of all touched keys. `gone` describes a key that no longer has a value.
@@ -278,13 +299,6 @@ impl Replica {
         delta::encode(self, lacking, usize::MAX).expect("there is no limit")
     }
 
-    /// Merges a delta that an earlier run saved `age` ago. It reports no changes.
-    pub fn restore(&mut self, delta: &[u8], age: Duration) -> Result<(), MergeError> {
-        self.apply(delta::decode(self, delta, age, usize::MAX)?);
-        self.items.take_touched();
-        Ok(())
-    }
-
     fn apply(&mut self, Delta { heads, items, removed }: Delta) {
         for (last, origin) in heads {
             // Only a forged delta continues a writer of this run. Its numbers are useless then.
@@ -298,9 +312,7 @@ impl Replica {
             self.items.insert(item);
         }
         for interval in removed {
-            for id in ids(self.items.range(interval.first..=interval.last)) {
-                self.items.remove(id);
-            }
+            self.discard(&self.ids(|items| items.range(interval.first..=interval.last)));
             self.removed.insert(interval);
         }
         self.drop_old();
@@ -318,6 +330,7 @@ impl Replica {
 
     /// Drops expired items. Above the limit it also drops messages early, but never entries.
     fn drop_old(&mut self) {
+        self.unsettled.drop_old(self.now.instant);
         while let Some(item) = self.items.first_to_expire() {
             let is_evicted = item.key.is_empty() && self.bytes() > self.limit;
             if item.expires > Some(self.now.instant) && !is_evicted {
@@ -391,10 +404,6 @@ impl Replica {
             self.restamped = Some(id);
         }
     }
-}
-
-fn ids<'a>(items: impl IntoIterator<Item = &'a Arc<Item>>) -> Vec<Id> {
-    items.into_iter().map(|item| item.id).collect()
 }
 
 #[cfg(test)]

@@ -78,7 +78,7 @@ proptest! {
             lost.retain(|change| matches!(change, Change::Lost { .. }));
             tombstones.extend(lost.iter().map(|change| change.item().id));
             let expected = written.keys().copied().filter(|id| !tombstones.contains(id));
-            prop_assert_eq!(ids(real[n].items.range(..)), expected.collect::<Vec<_>>());
+            prop_assert_eq!(real[n].ids(|items| items.range(..)), expected.collect::<Vec<_>>());
         }
     }
 

@@ -5,7 +5,7 @@ mod storing;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -48,6 +48,10 @@ pub struct Machine {
     owed: VecDeque<(Sender, Id)>,
     /// The last number of each writer that a peer has confirmed.
     confirmed: BTreeMap<Writer, BTreeMap<SocketAddr, u64>>,
+    /// The requests for confirmation that are not sent yet.
+    to_ask: BTreeMap<(SocketAddr, Writer), Id>,
+    /// The peers that get an announcement at once.
+    to_inform: BTreeSet<SocketAddr>,
     outputs: VecDeque<Output>,
     counters: Counters,
 }
@@ -138,6 +142,8 @@ impl Machine {
             due: Due { announcement: now, search: now, probe: now, stream_probe: now + SILENCE },
             owed: VecDeque::new(),
             confirmed: BTreeMap::new(),
+            to_ask: BTreeMap::new(),
+            to_inform: BTreeSet::new(),
             outputs: VecDeque::new(),
             counters: Counters::default(),
         }
@@ -194,6 +200,7 @@ impl Machine {
     /// Returns the next message to send.
     pub fn poll_output(&mut self) -> Option<Output> {
         if self.outputs.is_empty() {
+            self.ask();
             self.pull();
             self.announce();
             self.search();
@@ -205,8 +212,9 @@ impl Machine {
     /// Returns the time at which there may be new outputs or expired items.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Instant> {
+        let waiting = self.outputs.len() + self.to_ask.len() + self.to_inform.len();
         let deadlines = [
-            (!self.outputs.is_empty()).then_some(Instant::ORIGIN),
+            (waiting > 0).then_some(Instant::ORIGIN),
             self.has_news().then_some(self.due.announcement),
             self.peers.has_new().then_some(self.due.search),
             self.must_probe().then_some(self.due.probe),

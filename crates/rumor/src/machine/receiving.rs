@@ -68,6 +68,11 @@ impl Machine {
         let (sender, mut answer) = ((peer, token), None);
         self.peers.received_from(peer, digest.count());
         self.replica.compare_clock(self.token(peer), wall);
+        if self.replica.settle_downtime()
+            && let Some(journal) = &mut self.journal
+        {
+            journal.replace_soon();
+        }
         match kind {
             Kind::Probe(time) => answer = Some(self.on_probe(sender, &digest, time)),
             Kind::Pull => answer = self.on_pull(sender, via, &digest),

@@ -54,12 +54,23 @@ impl Machine {
     /// Asks a peer to confirm a write when it has stored it. The packet may get lost.
     pub fn request_confirmation(&mut self, peer: SocketAddr, id: Id) {
         self.confirmed.entry(id.writer).or_default();
-        self.send((peer, 0), 0, Kind::Confirm(id));
+        let last = self.to_ask.entry((peer, id.writer)).or_insert(id);
+        *last = id.max(*last);
     }
 
     /// Announces the latest writes to a peer that gossip has not reached yet.
     pub fn announce_to(&mut self, peer: SocketAddr) {
-        self.send((peer, 0), LISTED, Kind::News);
+        self.to_inform.insert(peer);
+    }
+
+    /// Sends one packet for many waiting writes. A confirmation covers all earlier ones of its writer.
+    pub(super) fn ask(&mut self) {
+        for peer in std::mem::take(&mut self.to_inform) {
+            self.send((peer, 0), LISTED, Kind::News);
+        }
+        for ((peer, _), id) in std::mem::take(&mut self.to_ask) {
+            self.send((peer, 0), 0, Kind::Confirm(id));
+        }
     }
 
     /// Returns the peers that have confirmed a write, sorted by address.

@@ -216,3 +216,64 @@ fn an_expired_entry_does_not_return_if_the_wall_clock_is_set_back() {
     second.open_file(Some(&file)).unwrap();
     assert_eq!(second.replica.count(), 0);
 }
+
+fn with_clock(seed: u64, hours: u64) -> Machine {
+    let mut machine = machine(seed);
+    machine.replica.advance(Now::new(Instant::ORIGIN, hours * 3_600_000));
+    machine
+}
+
+#[test]
+fn most_clocks_decide_whether_entries_expired_during_a_restart() {
+    for (clocks, expected) in [([0, 0], &["b"][..]), ([0, 2], &[]), ([2, 0], &[])] {
+        let (mut restarted, mut file) = (with_clock(2, 2), file().0);
+        let mut save = |machine: &mut Machine| {
+            let Some(save) = machine.poll_save() else { return file.clone() };
+            file.truncate(if save.replaces { 0 } else { file.len() });
+            file.extend(save.bytes);
+            machine.handle_saved(&Ok::<(), ()>(()));
+            file.clone()
+        };
+        let content = save(&mut restarted);
+        restarted.open_file(Some(&content)).unwrap();
+        restarted.replica.remove("a");
+        for (peer, hours) in clocks.into_iter().enumerate() {
+            assert_eq!(restarted.replica.count(), 0);
+            save(&mut restarted);
+            let probe =
+                with_clock(3, hours).encode((address(9), 0), Digest::default(), Kind::Probe(0));
+            restarted.handle_request(address(peer), &probe);
+        }
+        let mut again = with_clock(4, 2);
+        again.open_file(Some(&save(&mut restarted))).unwrap();
+        for mut machine in [restarted, again] {
+            assert_eq!(Vec::from_iter(machine.replica.list("").map(|it| &*it.key)), expected);
+            wait(&mut machine, HOUR);
+            assert_eq!((machine.replica.count(), machine.must_save()), (0, false));
+        }
+    }
+}
+
+#[test]
+fn a_restart_with_a_clock_that_is_ahead_removes_only_what_it_should_from_a_peer() {
+    let mut pair = [with_clock(2, 2), with_clock(3, 0)];
+    pair[0].add_peer(address(1));
+    pair[1].add_peer(address(0));
+    pair.iter_mut().for_each(|machine| machine.open_file(Some(&file().0)).unwrap());
+    pair[0].replica.remove("a");
+    exchange(&mut pair);
+    assert_eq!(Vec::from_iter(pair[1].replica.list("").map(|it| &*it.key)), ["b"]);
+}
+
+#[test]
+fn many_waiting_writes_are_confirmed_together() {
+    let mut pair = pair();
+    let ids = Vec::from_iter((0..5000).map(|_| {
+        let id = pair[0].replica.publish("t", "news".into(), HOUR).unwrap();
+        pair[0].announce_to(address(1));
+        pair[0].request_confirmation(address(1), id);
+        id
+    }));
+    assert!(exchange(&mut pair).len() < 20);
+    assert!(ids.into_iter().all(|id| pair[0].holders(id).eq([address(1)])));
+}
