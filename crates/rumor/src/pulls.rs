@@ -62,8 +62,8 @@ impl Pulls {
         }
     }
 
-    /// Starts the next pull, unless one is running.
-    pub(crate) fn start(&mut self, now: Instant, seen: &Seen) -> Option<Source> {
+    /// Starts the next pull, unless one is running. A packet can list `most` writers.
+    pub(crate) fn start(&mut self, now: Instant, seen: &Seen, most: usize) -> Option<Source> {
         if let Some((source, _)) = self.running.take_if(|(_, deadline)| *deadline <= now) {
             self.retry_later(source);
         }
@@ -76,8 +76,9 @@ impl Pulls {
         }
         let mut source = self.waiting.pop_front()?;
         let is_far_ahead = source.digest.count().saturating_sub(seen.count()) > MANY;
+        let is_too_long = source.needs_whole && seen.writers() > most;
         // A path that drops long packets still lets a stream through.
-        if is_far_ahead || source.tries == MAX_TRIES - 1 {
+        if is_far_ahead || is_too_long || source.tries == MAX_TRIES - 1 {
             source.via = Via::Stream;
         }
         let timeout = match source.via {

@@ -240,9 +240,9 @@ impl Machine {
 
     fn pull(&mut self) {
         let seen = self.replica.seen();
-        let Some(source) = self.pulls.start(self.now(), seen) else { return };
+        let most = (self.room - HEAD) / Digest::BYTES_PER_WRITER;
+        let Some(source) = self.pulls.start(self.now(), seen, most) else { return };
         let Source { peer, token, digest, via, needs_whole, .. } = source;
-        let most = self.writers_per_packet();
         let digest = if needs_whole { seen.whole_digest() } else { seen.digest_for(&digest, most) };
         self.counters.pulls += 1;
         let bytes = self.encode((peer, token), digest, Kind::Pull);
@@ -250,10 +250,6 @@ impl Machine {
             Via::Packet => Output::Packet { to: peer, bytes },
             Via::Stream => Output::Request { to: peer, bytes },
         });
-    }
-
-    const fn writers_per_packet(&self) -> usize {
-        (self.room - HEAD) / Digest::BYTES_PER_WRITER
     }
 
     fn announce(&mut self) {

@@ -136,7 +136,7 @@ impl Machine {
     fn on_refusal(&mut self, peer: SocketAddr, via: Via, kind: Kind<'_>) {
         let Some(mut source) = self.pulls.finish(peer, via) else { return };
         source.needs_whole |= kind == Kind::Ambiguous;
-        if kind == Kind::TooLong || self.replica.seen().writers() > self.writers_per_packet() {
+        if kind == Kind::TooLong {
             source.via = Via::Stream;
         }
         self.pulls.repeat(source);

@@ -277,3 +277,22 @@ fn many_waiting_writes_are_confirmed_together() {
     assert!(exchange(&mut pair).len() < 20);
     assert!(ids.into_iter().all(|id| pair[0].holders(id).eq([address(1)])));
 }
+
+#[test]
+fn a_pull_that_outgrows_a_packet_while_it_waits_uses_a_stream() {
+    let [mut puller, mut peer] = pair();
+    peer.replica.remove("a");
+    for kind in [Kind::News, Kind::Ambiguous] {
+        let digest = peer.replica.seen().whole_digest();
+        let packet = peer.encode((address(0), puller.token(address(1))), digest, kind);
+        puller.handle_packet(address(1), &packet);
+        outputs(&mut puller);
+    }
+    for topic in 0..200 {
+        puller.replica.publish(&topic.to_string(), "news".into(), HOUR).unwrap();
+    }
+    wait(&mut puller, IDLE);
+    assert!(
+        matches!(&outputs(&mut puller)[0], Output::Request { bytes, .. } if bytes.len() > ROOM)
+    );
+}

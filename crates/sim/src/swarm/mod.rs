@@ -99,12 +99,7 @@ pub fn sweep(
 ) -> Swept {
     let run = |seed| {
         let scenario = draw(seed);
-        let run = AssertUnwindSafe(|| scenario.run(seed).expect("drawn scenarios are valid"));
-        let outcome = panic::catch_unwind(run).unwrap_or_else(|panic| {
-            stop.store(true, Ordering::Relaxed);
-            eprintln!("seed {seed} panicked");
-            panic::resume_unwind(panic)
-        });
+        let outcome = scenario.run(seed).expect("drawn scenarios are valid");
         let failure = Trouble::of(&outcome).map(|trouble| (scenario, trouble));
         (Ran { seed, outcome }, failure)
     };
@@ -136,7 +131,12 @@ fn until_failure<R: Send, F: Send>(
                     if seed >= until.load(Ordering::Relaxed) {
                         return;
                     }
-                    let (result, failure) = run(seed);
+                    let ran = panic::catch_unwind(AssertUnwindSafe(|| run(seed)));
+                    let (result, failure) = ran.unwrap_or_else(|panic| {
+                        stop.store(true, Ordering::Relaxed);
+                        eprintln!("seed {seed} panicked");
+                        panic::resume_unwind(panic)
+                    });
                     if let Some(failure) = failure {
                         until.fetch_min(seed, Ordering::Relaxed);
                         let mut failed = failed.lock().expect("no thread panics with it");
