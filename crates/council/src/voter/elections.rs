@@ -33,11 +33,17 @@ impl Voter {
                 if unanswered % 16 < 6 {
                     let _ = self.raft.trigger().heartbeat().await;
                 }
-            } else if self.is_abandoned() && self.could_win(node).await && self.is_abandoned() {
-                let _ = self.raft.trigger().elect().await;
+            } else if self.is_abandoned() && self.could_win(node).await && self.stand().await {
                 sleep(Duration::from_millis(LOYALTY / 2 + random() % LOYALTY)).await;
             }
         }
+    }
+
+    /// Becomes a candidate, unless this voter has just voted for another. It waits for a vote that is
+    /// still being synced, because a second election would depose the winner of the first.
+    async fn stand(&self) -> bool {
+        let _ballot = self.ballot.lock().await;
+        self.is_abandoned() && self.raft.trigger().elect().await.is_ok()
     }
 
     fn is_abandoned(&self) -> bool {

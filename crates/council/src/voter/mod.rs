@@ -45,6 +45,8 @@ pub(crate) struct Voter {
     disk: Disk,
     /// The time of the last message from a leader, or of the last vote for a candidate.
     led: Mutex<Instant>,
+    /// Locked from a candidate's request until `led` shows the result.
+    ballot: tokio::sync::Mutex<()>,
     proposals: mpsc::Sender<Proposal>,
     /// Locked during a change of voters.
     changing: tokio::sync::Mutex<()>,
@@ -78,8 +80,9 @@ impl Voter {
         let raft = Box::pin(raft).await.map_err(|error| disk.problem(&error))?;
         let (proposals, queue) = mpsc::channel(leading::MAX_BATCH);
         let (led, changing, task) = (Mutex::new(Instant::now()), ().into(), Mutex::default());
-        let voter =
-            Arc::new(Self { header, state, raft, log, disk, led, proposals, changing, task });
+        let ballot = ().into();
+        let voter = Self { header, state, raft, log, disk, led, ballot, proposals, changing, task };
+        let voter = Arc::new(voter);
         let (own, node) = (Arc::clone(&voter), Arc::clone(node));
         *lock(&voter.task) = Some(tokio::spawn(async move {
             tokio::join!(

@@ -48,12 +48,14 @@ impl Voter {
         if (rpc.council, rpc.voter) != (self.header.council, self.header.id) {
             return None;
         }
+        let _ballot;
         let (is_led, response) = match rpc.body {
             Body::Append(request) => {
                 let response = self.raft.append_entries(request).await.ok()?;
                 (response.is_success() || response.is_conflict(), Response::Append(response))
             }
             Body::Vote(request) => {
+                _ballot = self.ballot.lock().await;
                 let response = self.raft.vote(request).await.ok()?;
                 (response.vote_granted, Response::Vote(response))
             }
