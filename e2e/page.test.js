@@ -213,8 +213,8 @@ test.describe('a member with a hostile name', () => {
 });
 
 test('stores, voters and holders are shown, with their names as text', async ({ page, cluster }, info) => {
-  await cluster.start('voter', { more: ['--join', cluster.first.gossip, '--state', info.outputPath('state')] });
   await openPage(page, cluster);
+  await cluster.start('voter', { more: ['--join', cluster.first.gossip, '--state', info.outputPath('state')] });
   await expect(page.locator('#stores')).toBeHidden();
   await cluster.run('b', 'kv', 'put', 'colour', 'blue');
   await expect(page.locator('#stores')).toHaveText('Store default1 key, 266 B of 67 MB, not saved');
