@@ -37,6 +37,10 @@ impl<S: Send + Sync> FromRequest<S> for Body {
 impl Body {
     /// Parses the body. `usage` is the error message if it is invalid.
     pub(super) fn read<T: DeserializeOwned>(&self, usage: &str) -> Result<T, Refusal> {
+        // serde would take the elements of an array as the fields of a struct.
+        if !self.0.trim_ascii_start().starts_with(b"{") {
+            return Err(bad_request(usage));
+        }
         serde_json::from_slice(&self.0).map_err(|_| bad_request(usage))
     }
 
@@ -68,6 +72,12 @@ fn is_json(headers: &HeaderMap) -> Result<bool, Refusal> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_body_must_be_an_object() {
+        let is_valid = |text: &'static str| Body(text.into()).read::<serde_json::Value>("").is_ok();
+        assert_eq!(["\r\n {}", "[]", "[{}]", ""].map(is_valid), [true, false, false, false]);
+    }
 
     #[test]
     fn only_json_is_accepted_and_only_one_content_type() {
