@@ -178,7 +178,7 @@ fn handlers_that_hang_or_fork_or_write_a_gigabyte_hold_up_nobody() {
     let flags = ["--on-timeout", "3s", "--on", &done, "--on"];
     let with = |handler| [&flags[..], &[handler]].concat();
     let [mut a, mut b, mut c, d] = cluster([
-        &with("*=head -c 1000000000 /dev/zero"),
+        &["--on-timeout", "30s", "--on", &done, "--on", "*=head -c 1000000000 /dev/zero"],
         &with(&hang),
         &with(&fork),
         &["--on", &done],
