@@ -71,29 +71,32 @@ impl Clock {
         self.readings.truncate(MAX_READINGS);
     }
 
-    /// Returns the present time on this node's clock and on those of its peers, in order.
-    fn times(&self, now: Now) -> Vec<u64> {
-        let theirs = self.readings.iter().filter_map(|(_, reading)| {
+    /// Returns the present time on this node's clock and on those of its peers.
+    fn times(&self, now: Now) -> impl Iterator<Item = u64> {
+        let theirs = self.readings.iter().filter_map(move |(_, reading)| {
             let age = now.instant.since(reading.instant);
             (age < MAX_AGE).then(|| reading.wall + millis(age))
         });
-        let mut times: Vec<u64> = theirs.chain([now.wall]).collect();
-        times.sort_unstable();
-        times
+        theirs.chain([now.wall])
     }
 
     /// Returns `true` if most clocks, and at least two, agree on the time.
     pub(crate) fn is_confirmed(&self, now: Now) -> bool {
-        let (times, time) = (self.times(now), self.time(now));
-        let agreeing = times.iter().filter(|other| other.abs_diff(time) <= DRIFT).count();
-        agreeing >= 2 && 2 * agreeing > times.len()
+        let time = self.time(now);
+        let agreeing = self.times(now).filter(|other| other.abs_diff(time) <= DRIFT).count();
+        agreeing >= 2 && 2 * agreeing > self.times(now).count()
     }
 
     /// Returns the time for stamps, in milliseconds since 1970.
     pub(crate) fn time(&self, now: Now) -> u64 {
-        let times = self.times(now);
+        let (mut times, mut count) = ([0; MAX_READINGS + 1], 0);
+        for time in self.times(now) {
+            times[count] = time;
+            count += 1;
+        }
+        times[..count].sort_unstable();
         // In a tie the earlier time counts, because a clock that is ahead wins every conflict.
-        let median = times[(times.len() - 1) / 2].min(MAX_MILLIS);
+        let median = times[(count - 1) / 2].min(MAX_MILLIS);
         if median.abs_diff(now.wall) > DRIFT { median } else { now.wall }
     }
 
