@@ -296,3 +296,23 @@ fn a_pull_that_outgrows_a_packet_while_it_waits_uses_a_stream() {
         matches!(&outputs(&mut puller)[0], Output::Request { bytes, .. } if bytes.len() > ROOM)
     );
 }
+
+#[test]
+fn the_corrected_downtime_still_counts_against_the_time_to_live() {
+    let mut restarted = with_clock(2, 2);
+    restarted.open_file(Some(&file().0)).unwrap();
+    (0..2).for_each(|peer| restarted.replica.compare_clock(peer, 45 * 60_000));
+    assert!(restarted.replica.settle_downtime());
+    assert_eq!(restarted.replica.next_expiry(), Some(Instant::ORIGIN + HOUR / 4));
+}
+
+#[test]
+fn a_request_for_confirmation_or_an_announcement_is_due_at_once() {
+    let mut pair = pair();
+    let id = pair[0].replica.remove("a");
+    exchange(&mut pair);
+    assert!(pair.iter().all(|machine| machine.poll_timeout() > Some(Instant::ORIGIN)));
+    pair[0].request_confirmation(address(1), id);
+    pair[1].announce_to(address(0));
+    assert_eq!(pair.map(|machine| machine.poll_timeout()), [Some(Instant::ORIGIN); 2]);
+}
