@@ -10,12 +10,12 @@ pub struct Versions(pub [u8; 6]);
 
 impl Versions {
     /// Bit 7 of pmax, which marks a mingle node. Go only compares the byte as a number, so to a Go
-    /// node 141 means "supports all versions up to 141".
+    /// node 149 means "supports all versions up to 149".
     pub const MINGLE: u8 = 0x80;
 
     /// The version of the second dialect, used only between mingle nodes, that this release
     /// supports.
-    pub const DIALECT: u8 = 1;
+    pub const DIALECT: u8 = 2;
 
     /// Returns the version bytes that a node of this release advertises: memberlist protocol 1 to
     /// 5, speaking 2, with the given delegate versions and [`Versions::DIALECT`].
@@ -141,7 +141,7 @@ mod tests {
     #[test]
     fn our_version_bytes_mark_mingle_and_all_capabilities() {
         let ours = Versions::current(Delegate::SERF, Mark::Mingle);
-        assert_eq!(ours.0, [1, 0x8d, 2, 2, 5, 5]);
+        assert_eq!(ours.0, [1, 0x95, 2, 2, 5, 5]);
         let can = Capabilities::of(ours);
         assert!(can.stream_ping && can.nack && can.checksum && can.mingle);
         assert!(!Capabilities::of(Versions::current(Delegate::NONE, Mark::Plain)).mingle);
@@ -150,7 +150,7 @@ mod tests {
     #[test]
     fn pmax_contains_the_dialect_version() {
         let dialect = |pmax| Versions([1, pmax, 2, 0, 0, 0]).dialect();
-        assert_eq!(Versions::current(Delegate::NONE, Mark::Mingle).dialect(), Some(1));
+        assert_eq!(Versions::current(Delegate::NONE, Mark::Mingle).dialect(), Some(2));
         assert_eq!(Versions::current(Delegate::NONE, Mark::Plain).dialect(), None);
         let released = Versions::ours(Delegate::SERF, Mark::Mingle);
         assert_eq!((released.0, released.dialect()), ([1, 0x85, 2, 2, 5, 5], Some(0)));
