@@ -7,7 +7,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::http::{JSON, refused};
-use crate::process::{Agent, DEADLINE, free, lines, mingle, sentence, wait};
+use crate::process::{Agent, DEADLINE, free, lines, mingle, send_signal, sentence, wait};
 
 fn voter(name: &str, folder: &TempDir, more: &[&str]) -> Agent {
     let state = folder.path().join(name);
@@ -51,8 +51,7 @@ impl Running {
     }
 
     fn signal(&self, name: &str) {
-        let id = self.0.id().to_string();
-        assert!(Command::new("kill").args(["-s", name, &id]).status().unwrap().success());
+        send_signal(&self.0, &format!("-{name}"));
     }
 
     /// Waits until all its processes have closed their output, and returns the exit code.

@@ -5,7 +5,7 @@ use std::net::{TcpStream, UdpSocket};
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc;
 
-use crate::process::{Agent, DEADLINE, free, mingle, wait};
+use crate::process::{Agent, DEADLINE, free, mingle, send_signal, wait};
 
 /// An agent whose output is not read. It is killed when this is dropped.
 struct Unread {
@@ -44,8 +44,7 @@ impl Unread {
     }
 
     fn ends_on_sigterm(&mut self) {
-        let pid = self.child.id().to_string();
-        assert!(Command::new("kill").args(["-TERM", &pid]).status().unwrap().success());
+        send_signal(&self.child, "-TERM");
         wait("the agent ends", || self.child.try_wait().unwrap().is_some());
         assert_eq!(self.child.wait().unwrap().code(), Some(0));
     }

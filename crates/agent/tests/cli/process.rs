@@ -149,20 +149,17 @@ impl Agent {
 
     #[cfg(unix)]
     pub(crate) fn signal(&self, signal: &str) {
-        let pid = self.child.id().to_string();
-        assert!(Command::new("kill").args([signal, &pid]).status().unwrap().success());
+        send_signal(&self.child, signal);
     }
 
     /// Stops the process until it receives the signal `-CONT`. Waits for the effect, because
     /// threads can continue for a moment after the signal.
     #[cfg(unix)]
     pub(crate) fn pause(&self) {
+        use rustix::process::{Pid, WaitId, WaitIdOptions, waitid};
         self.signal("-STOP");
-        let pid = self.child.id().to_string();
-        wait("the process is stopped", || {
-            let state = Command::new("ps").args(["-o", "state=", "-p", &pid]).output().unwrap();
-            state.stdout.starts_with(b"T")
-        });
+        let process = WaitId::Pid(Pid::from_child(&self.child));
+        waitid(process, WaitIdOptions::STOPPED | WaitIdOptions::NOWAIT).unwrap();
     }
 
     /// Waits until the agent ends, and returns its exit code.
@@ -216,4 +213,11 @@ pub(crate) fn lines(stream: impl Read + Send + 'static) -> Receiver<String> {
         lines.map_while(Result::ok).try_for_each(|line| sender.send(line))
     });
     receiver
+}
+
+/// Sends a signal such as `-TERM`. It uses the shell, because small systems have no program `kill`.
+#[cfg(unix)]
+pub(crate) fn send_signal(child: &Child, signal: &str) {
+    let kill = format!("kill {signal} {}", child.id());
+    assert!(Command::new("sh").args(["-c", &kill]).status().unwrap().success());
 }

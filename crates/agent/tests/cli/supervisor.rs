@@ -4,7 +4,7 @@ use std::net::TcpListener;
 use std::os::unix::net::UnixDatagram;
 use std::process::{Child, Command, Stdio};
 
-use crate::process::{DEADLINE, wait};
+use crate::process::{DEADLINE, send_signal, wait};
 
 /// Kills the process when dropped, also if the test fails.
 struct Killed(Child);
@@ -59,8 +59,7 @@ fn an_agent_reports_that_it_is_ready_alive_and_stopping() {
     let (mut agent, mut hear) = supervised("");
     while hear().iter().filter(|text| *text == "WATCHDOG=1").count() < 3 {}
     assert!(hear().contains(&"READY=1".to_owned()));
-    let pid = agent.0.id().to_string();
-    Command::new("kill").args(["-TERM", &pid]).status().unwrap();
+    send_signal(&agent.0, "-TERM");
     while !hear().contains(&"STOPPING=1".to_owned()) {}
     wait("the agent ends", || agent.0.try_wait().unwrap().is_some());
 }

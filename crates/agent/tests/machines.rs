@@ -1,0 +1,174 @@
+//! Agents on machines with particular addresses, name servers and disks.
+//!
+//! Each machine is a set of namespaces, so these tests need `unshare` and `ip`, and root or user
+//! namespaces. `cargo xtask ci` runs them.
+
+#![cfg(target_os = "linux")]
+#![expect(clippy::unwrap_used, reason = "a test that panics has failed, as it should")]
+
+/// Runs a shell script in a new network namespace, which has only the loopback interface. The
+/// program is in the path. Returns the output.
+fn in_own_network(script: &str) -> String {
+    let program = std::path::Path::new(env!("CARGO_BIN_EXE_mingle"));
+    let path =
+        format!("{}:{}", program.parent().unwrap().display(), std::env::var("PATH").unwrap());
+    let script = format!("set -e\nip link set lo up\n{script}");
+    let output = std::process::Command::new("unshare")
+        .args([
+            "--map-root-user",
+            "--net",
+            "--mount",
+            "--uts",
+            "--kill-child",
+            "--fork",
+            "--pid",
+            "--mount-proc",
+        ])
+        .args(["sh", "-c", &script])
+        .env("PATH", path)
+        .output()
+        .expect("unshare and ip are installed");
+    let text = |bytes| String::from_utf8(bytes).unwrap();
+    let (out, err) = (text(output.stdout), text(output.stderr));
+    assert!(output.status.success(), "{script}\n{out}\n{err}");
+    out
+}
+
+/// Shell commands that give the namespace the address 10.77.0.1.
+const LINK: &str = "ip link add d0 type veth peer name d1; ip link set d1 up; ip link set d0 up
+         ip addr add 10.77.0.1/24 dev d0";
+
+/// Defines the shell function `until_it COMMAND PATTERN`, which waits until the command prints a
+/// matching line.
+const UNTIL: &str = r#"until_it() { tries=0; until eval "$1" 2>&1 | grep -qE "$2"; do
+    tries=$((tries + 1)); [ $tries -lt 300 ] || { eval "$1"; exit 1; }; sleep 0.1; done; }"#;
+
+#[test]
+fn the_only_address_of_a_machine_is_advertised() {
+    let table = [
+        ("70.70.0.5/16", "0.0.0.0", "ip route add default dev d0"),
+        ("10.77.0.3/24", "0.0.0.0", ""),
+        ("10.77.0.3/24", "[::]", ""),
+        ("2600:1f13::3/64", "[::]", "ip -6 route add default dev d0"),
+    ];
+    for (address, bind, route) in table {
+        let out = in_own_network(&format!(
+            "{UNTIL}
+             ip link add d0 type bridge; ip link set d0 up
+             case {address} in *:*) ip addr add {address} dev d0 nodad;; *) ip addr add {address} dev d0;; esac
+             {route}
+             mingle agent --name a --bind '{bind}' 2>/dev/null >/dev/null &
+             until_it 'mingle info --ready' ready; mingle info; mingle leave"
+        ));
+        let (ip, _) = address.split_once('/').unwrap();
+        assert!(out.lines().any(|line| line.starts_with("address") && line.contains(ip)), "{out}");
+    }
+    let out = in_own_network(
+        "ip link add d0 type bridge; ip link set d0 up
+         ip addr add 70.70.0.5/16 dev d0; ip addr add 70.80.0.5/16 dev d0
+         mingle agent --name a --bind 0.0.0.0 2>&1 || echo \"ended with $?\"",
+    );
+    assert!(out.contains(": 70.70.0.5, 70.80.0.5") && out.contains("ended with 1"), "{out}");
+    // Many machines have the same address on their bridge to containers, so it is never advertised.
+    let out = in_own_network(&format!(
+        "{UNTIL}
+         mount -t sysfs none /sys; ip link add d0 type bridge; ip link set d0 up
+         ip addr add 172.17.0.1/16 dev d0
+         mingle agent --name a --bind 0.0.0.0 2>&1 || echo \"ended with $?\"
+         ip link add d1 type veth peer name d2; ip link set d1 up; ip addr add 10.77.0.3/24 dev d1
+         mingle agent --name a --bind 0.0.0.0 >/dev/null 2>&1 &
+         until_it 'mingle info --ready' ready; mingle info; mingle leave"
+    ));
+    assert!(out.contains("only those of bridges") && out.contains("ended with 1"), "{out}");
+    assert!(
+        out.lines().any(|line| line.starts_with("address") && line.contains("10.77.0.3")),
+        "{out}"
+    );
+}
+
+#[test]
+fn the_command_that_an_ipv6_agent_prints_joins_it_from_another_machine() {
+    for bind in ["[fd77::1]:7946", "[::]:7946"] {
+        let out = in_own_network(&format!(
+            "{UNTIL}
+             unshare --net --uts sleep 60 & other=$!
+             until_it 'readlink /proc/'$other'/ns/net /proc/$$/ns/net | uniq | wc -l' 2
+             ip link add d0 type veth peer name d0 netns $other
+             there() {{ nsenter --target $other --net --uts \"$@\"; }}
+             ip link set d0 up; ip addr add fd77::1/64 dev d0 nodad
+             there hostname web-2; there ip link set lo up; there ip link set d0 up
+             there ip addr add fd77::2/64 dev d0 nodad; there ip addr add 10.77.0.2/24 dev d0
+             there ip route add default dev d0
+             folder=$(mktemp -d)
+             mingle agent --name web-1 --bind '{bind}' --advertise fd77::1 >$folder/ready 2>/dev/null &
+             until_it 'cat '$folder'/ready' 'mingle agent.*--join'
+             line=$(grep -- --join $folder/ready); rm -r $folder
+             there sh -c \"$line\" >/dev/null 2>&1 &
+             until_it 'mingle members' 'web-2 .*fd77::2.* alive|web-2 .*alive.*fd77::2'
+             echo \"$line\"; kill $other"
+        ));
+        assert!(out.contains("--bind '[::]:7946' --join '[fd77::1]:7946'"), "{out}");
+    }
+}
+
+#[test]
+fn the_loss_of_the_advertised_address_is_reported() {
+    let out = in_own_network(&format!(
+        "{UNTIL}
+         {LINK}
+         mingle agent --name a --bind 0.0.0.0 >/dev/null 2>&1 &
+         until_it 'mingle info --ready' ready; ip addr del 10.77.0.1/24 dev d0; mingle info; mingle leave"
+    ));
+    assert!(out.contains("no longer has the address 10.77.0.1"), "{out}");
+}
+
+#[test]
+fn an_agent_on_a_full_disk_starts_with_a_warning() {
+    let out = in_own_network(&format!(
+        "{UNTIL}
+         folder=$(mktemp -d); mount -t tmpfs -o size=16k none $folder
+         mkdir -m 700 $folder/state; cat /dev/zero >$folder/full 2>/dev/null || true
+         mingle agent --name a --state $folder/state >/dev/null 2>&1 &
+         until_it 'mingle info --ready' ready; mingle info; rm $folder/full
+         until_it 'mingle info' 'state file .* bytes, written'; mingle leave"
+    ));
+    assert!(out.contains("can't be written (no storage space)"), "{out}");
+}
+
+#[test]
+fn sigterm_ends_an_agent_during_a_name_lookup() {
+    // The name server does not exist, so the lookup hangs. Bit 14 of SigCgt shows that the agent
+    // handles SIGTERM.
+    let out = in_own_network(&format!(
+        "{UNTIL}
+         {LINK}
+         folder=$(mktemp -d); echo nameserver 10.77.0.9 >$folder/resolv.conf
+         mount --bind $folder/resolv.conf /etc/resolv.conf; rm -r $folder 2>/dev/null || true
+         mingle agent --name a --join web-1.example.org >/dev/null 2>&1 & agent=$!
+         until_it 'grep SigCgt /proc/'$agent'/status' '[4567cdef][0-9a-f]{{3}}$'
+         kill $agent; wait $agent && echo ended"
+    ));
+    assert_eq!(out, "ended\n");
+}
+
+#[test]
+fn a_seed_name_may_have_several_addresses_or_be_the_agent_itself() {
+    let dual_stack = "10.77.0.1 web-1\\nfd77::1 web-1\\n10.77.0.2 web-2\\nfd77::2 web-2\\n";
+    let debian = "127.0.1.1 web-2.example.org web-2\\n10.77.0.1 web-1\\n";
+    for hosts in [dual_stack, debian] {
+        in_own_network(&format!(
+            "{UNTIL}
+             folder=$(mktemp -d); printf '127.0.0.1 localhost\\n{hosts}' >$folder/hosts
+             mount --bind $folder/hosts /etc/hosts; rm -r $folder 2>/dev/null || true
+             ip addr add 10.77.0.1/32 dev lo; ip addr add 10.77.0.2/32 dev lo
+             for n in 1 2; do
+               mingle agent --name web-$n --bind 10.77.0.$n --http 127.0.0.1:737$n --profile local \\
+                 --retry-join web-1 --retry-join web-2 --retry-join 10.77.0.1 >/dev/null 2>&1 &
+             done
+             for n in 1 2; do
+               until_it \"mingle info --http 127.0.0.1:737$n\" 'members +2 alive'
+               until_it \"mingle info --http 127.0.0.1:737$n\" 'missing +none'
+             done"
+        ));
+    }
+}
