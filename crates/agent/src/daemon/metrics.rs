@@ -44,6 +44,9 @@ pub(crate) struct Label {
 pub(crate) async fn families(running: &Running) -> Vec<Family> {
     let stats = running.cluster.stats().await;
     let mut families = agent(running);
+    #[cfg(feature = "count-allocations")]
+    families
+        .extend(super::heap::gauges().map(|(name, help, live)| Family::gauge(name, help, live)));
     families.extend(handlers(running));
     families.extend(replicas(&running.cluster.replicas()));
     families.extend(council(running));

@@ -3,6 +3,8 @@
 pub(crate) mod agent;
 pub(crate) mod feed;
 pub(crate) mod handlers;
+#[cfg(feature = "count-allocations")]
+mod heap;
 pub(crate) mod joining;
 mod logfmt;
 pub(crate) mod logging;
