@@ -145,6 +145,8 @@ impl<E> Topic<E> {
         if subscribers.is_closed {
             queue.close();
         } else {
+            // A topic without items would otherwise keep every subscription that it ever had.
+            subscribers.queues.retain(|queue| queue.strong_count() > 0);
             let queue: Weak<Queue<T>> = Arc::downgrade(queue);
             subscribers.queues.push(queue);
         }

@@ -13,7 +13,7 @@ use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use super::dialing;
 use super::error::{CallError, NotSent};
-use super::line::Line;
+use super::line::Reader;
 use super::records::{Broken, Records};
 use crate::driver::Command;
 use crate::shared::Shared;
@@ -167,7 +167,7 @@ impl fmt::Debug for ByteStream {
 ///
 /// If there are several subscriptions, each stream goes to one of them.
 #[derive(Debug)]
-pub struct ByteStreams(Arc<Line<ByteStream>>);
+pub struct ByteStreams(Reader<ByteStream>);
 
 impl ByteStreams {
     pub(crate) fn new(shared: &Shared, name: &str) -> Self {

@@ -13,7 +13,7 @@ use tracing::debug;
 
 use super::arrival::{Arrival, Reply};
 use super::codec::{Exchange, Payload};
-use super::line::Line;
+use super::line::Reader;
 use crate::history::queue::lock;
 use crate::shared::Shared;
 use crate::stats::Tally;
@@ -26,7 +26,7 @@ use crate::stats::Tally;
 pub struct Requests<R> {
     shared: Arc<Shared>,
     name: Arc<str>,
-    line: Arc<Line<Arrival>>,
+    line: Reader<Arrival>,
     kind: PhantomData<fn() -> R>,
 }
 

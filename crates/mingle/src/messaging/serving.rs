@@ -40,7 +40,10 @@ impl Served {
 
     /// Answers a call. Returns `false` if nobody waits for the answer.
     pub(super) fn answer(&self, id: u32, answer: Answer) -> bool {
-        self.change(|state| state.responder.answer(id, answer))
+        let is_awaited = self.change(|state| state.responder.answer(id, answer));
+        // Every call ends here, and a waker that stayed would keep its whole task in memory.
+        self.cancel(Some(id));
+        is_awaited
     }
 
     fn change<R>(&self, change: impl FnOnce(&mut State) -> R) -> R {
@@ -64,7 +67,7 @@ impl Served {
         Poll::Pending
     }
 
-    /// Wakes the subscribers that work on a cancelled call, or on all calls.
+    /// Wakes and forgets the subscribers that work on a call that is over, or on any call.
     fn cancel(&self, id: Option<u32>) {
         let mut state = lock(&self.0);
         state.is_closed |= id.is_none();
