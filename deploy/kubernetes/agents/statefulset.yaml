@@ -87,10 +87,11 @@ spec:
           resources:
             requests:
               cpu: 50m
-              memory: 32Mi
+              # The agent needs 32Mi, and up to twice the size of each store, which is 64Mi by default.
+              memory: 160Mi
             # There is no CPU limit, because a throttled agent falsely suspects other members.
             limits:
-              memory: 256Mi
+              memory: 384Mi
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -125,4 +126,6 @@ spec:
         accessModes: ["ReadWriteOnce"]
         resources:
           requests:
-            storage: 64Mi
+            # Twice the size of each store, the same again while its file is rewritten, and the rest of
+            # the state.
+            storage: 512Mi

@@ -28,6 +28,11 @@ is ActiveState active
 cat /settings.toml > /etc/mingle/mingle.toml
 systemctl reload mingle
 
+# Handlers can use everyday tools within the limits of the unit.
+sed -i '1i on = ["query:tools=cd /tmp && echo a > f && sed -i s/a/works/ f && gzip f && nice zcat f.gz"]' /etc/mingle/mingle.toml
+systemctl reload mingle
+for _ in $(seq 50); do mingle query tools && break; sleep 0.1; done | grep works
+
 # The agent reports to the watchdog, so that systemd does not restart it.
 sleep 35
 is ActiveState active

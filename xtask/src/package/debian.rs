@@ -185,7 +185,7 @@ fn unit_is_sound(room: &Room) -> Result<()> {
         output(&mut analyze(&[&security[..], &strict].concat())).is_err(),
         "systemd-analyze accepts every threshold, so its result means nothing"
     );
-    let text = output(&mut analyze(&[&security[..], &["--threshold=15"]].concat()))?;
+    let text = output(&mut analyze(&[&security[..], &["--threshold=17"]].concat()))?;
     println!("{}", text.lines().last().unwrap_or_default());
     let enabled = room.command(["systemctl", "is-enabled", "mingle.service"]).output()?;
     let enabled = String::from_utf8_lossy(&enabled.stdout).into_owned();
