@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout_at};
 use tracing::warn;
 
 use crate::history::queue::lock;
-use crate::messaging::{Line, Lines};
+use crate::messaging::{Lines, Reader};
 use crate::shared::Shared;
 use crate::stats::Tally;
 
@@ -110,7 +110,7 @@ impl Joiner {
 
 /// Receives the members that want to join through this node: [`crate::Cluster::joiners`].
 #[derive(Debug)]
-pub struct Joiners(pub(crate) Arc<Line<Joiner>>);
+pub struct Joiners(pub(crate) Reader<Joiner>);
 
 impl Joiners {
     /// Waits for the next member. Returns `None` when the node has stopped.
