@@ -4,7 +4,7 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 use std::str::FromStr;
-use std::sync::{Arc, Mutex};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use mingle_wire::{NodeState, State, StreamMessage, memberlist};
@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout_at};
 use tracing::warn;
 
 use crate::history::queue::lock;
-use crate::messaging::{Lines, Reader};
+use crate::messaging::{Line, Lines, Reader};
 use crate::shared::Shared;
 use crate::stats::Tally;
 

@@ -39,6 +39,6 @@ pub use user::{Broadcast, BroadcastReceipt, Message, PeerState, Pong, Recipient}
 
 pub(crate) use arrival::{Messaging, serve};
 pub(crate) use dialing::{Dialer, open as dial};
-pub(crate) use line::{Line, Lines};
+pub(crate) use line::{Line, Lines, Reader};
 pub(crate) use publish::supports_messages;
 pub(crate) use topics::deliver_short;
