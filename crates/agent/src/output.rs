@@ -175,6 +175,31 @@ pub(crate) fn json_line(value: &impl Serialize) -> String {
     serialize(value, Printable(serde_json::ser::CompactFormatter)) + "\n"
 }
 
+/// Formats a list as [`json`] does, item by item.
+#[derive(Default)]
+pub(crate) struct JsonList {
+    has_items: bool,
+}
+
+impl JsonList {
+    const END: &str = "\n]\n";
+
+    /// Returns the text from the end of the last item to the end of this one.
+    pub(crate) fn item(&mut self, item: &impl Serialize) -> String {
+        let mut text = json(&[item]);
+        text.truncate(text.len() - Self::END.len());
+        if std::mem::replace(&mut self.has_items, true) {
+            text.replace_range(..1, ",");
+        }
+        text
+    }
+
+    /// Returns the text after the last item.
+    pub(crate) const fn end(&self) -> &'static str {
+        if self.has_items { Self::END } else { "[]\n" }
+    }
+}
+
 fn serialize(value: &impl Serialize, formatter: impl Formatter) -> String {
     let mut bytes = Vec::with_capacity(256);
     let mut serializer = serde_json::Serializer::with_formatter(&mut bytes, formatter);

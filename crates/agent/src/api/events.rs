@@ -1,6 +1,7 @@
 //! Server-sent events.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -127,11 +128,25 @@ pub(crate) struct ChangeEvent {
     pub(crate) decision: DecisionView,
 }
 
-/// The data of a `gap` event: the client read too slowly, so that events were dropped.
+/// The data of a `gap` event: events are missing, because the client read too slowly or has reconnected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub(crate) struct GapEvent {
-    /// The number of dropped events.
+    /// The number of dropped events; 0 after a reconnect, where the number is unknown.
     pub(crate) missed: u64,
+}
+
+impl GapEvent {
+    /// The gap between two connections.
+    pub(crate) const RECONNECTED: Self = Self { missed: 0 };
+}
+
+impl fmt::Display for GapEvent {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match *self {
+            Self::RECONNECTED => f.write_str("gap: reconnected, so events may be missing"),
+            Self { missed } => write!(f, "{missed} events were dropped"),
+        }
+    }
 }
 
 /// The data of a `log` event: a line of the agent's log.

@@ -7,9 +7,9 @@ use mingle::Selection;
 
 use crate::api::{MemberView, StreamEvent, place};
 use crate::commands::TIMEOUT;
-use crate::commands::client::Client;
+use crate::commands::client::{Client, gap_json};
 use crate::exit::Failure;
-use crate::output::{self, Reader, cell, escape};
+use crate::output::{self, cell, escape};
 use crate::settings::cli::{MembersArgs, SortBy};
 
 /// Runs `mingle members`.
@@ -19,7 +19,8 @@ pub(crate) fn members(args: &MembersArgs) -> Result<ExitCode, Failure> {
     let selection = selection.map_err(|error| Failure::Invalid(error.to_string()))?;
     let client = Client::new(&args.agent, TIMEOUT)?;
     if args.watch {
-        return watch(&client, args, &selection).map(|()| ExitCode::SUCCESS);
+        return watch(&client.reconnecting(&args.reconnect), args, &selection)
+            .map(|()| ExitCode::SUCCESS);
     }
     let text = client.members(&pairs)?;
     if args.json && args.sort == SortBy::Name && output::is_plain(&text) {
@@ -54,12 +55,8 @@ fn pairs(args: &MembersArgs) -> Vec<(&'static str, &str)> {
 /// Prints all members, and then a line for each change, until the agent stops or stdout is closed.
 fn watch(client: &Client, args: &MembersArgs, selection: &Selection) -> Result<(), Failure> {
     let mut layout = Layout::new(&[], args, output::columns());
-    for event in client.watch()? {
-        // The agent sends at least one event a second, so this soon notices a closed pipe.
-        if output::reader() == Reader::Gone {
-            return Ok(());
-        }
-        let lines = match event? {
+    client.print_events("/v1/watch", |event| {
+        Some(match event {
             StreamEvent::Snapshot(mut snapshot) => {
                 snapshot.members.retain(|member| matches(selection, member));
                 snapshot.members.sort_by(|one, other| compare(args.sort, one, other));
@@ -78,34 +75,11 @@ fn watch(client: &Client, args: &MembersArgs, selection: &Selection) -> Result<(
                     with_reason(&row, &output::printable(&change.decision.text), output::columns())
                 }
             }
-            StreamEvent::Gap(gap) => {
-                let missed = gap.missed;
-                if args.json {
-                    output::json_line(&serde_json::json!({ "gap": gap }))
-                } else {
-                    format!("({missed} events were dropped; here are all members again)\n")
-                }
-            }
-            StreamEvent::Change(_)
-            | StreamEvent::Decision(_)
-            | StreamEvent::Status(_)
-            | StreamEvent::Rtts(_)
-            | StreamEvent::Log(_)
-            | StreamEvent::UserEvent(_)
-            | StreamEvent::Query(_)
-            | StreamEvent::Answer(_)
-            | StreamEvent::Entry(_)
-            | StreamEvent::Holder(_)
-            | StreamEvent::Turn(_)
-            | StreamEvent::Still
-            | StreamEvent::Unknown => continue,
-            StreamEvent::End => return Ok(()),
-        };
-        if output::write(&lines)? == Reader::Gone {
-            return Ok(());
-        }
-    }
-    Err(client.lost())
+            StreamEvent::Gap(gap) if args.json => gap_json(gap),
+            StreamEvent::Gap(gap) => format!("({gap}; here are all members again)\n"),
+            _ => return None,
+        })
+    })
 }
 
 /// Returns a change with its reason, which moves to the next line if the terminal is too narrow.

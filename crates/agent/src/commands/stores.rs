@@ -5,25 +5,38 @@ use std::time::Duration;
 
 use mingle_store::MAX_VALUE;
 
-use crate::api::{EntryEvent, EntryView, Payload, StreamEvent, WriteAnswer};
+use crate::api::{EntryEvent, EntryView, Payload, StoreView, StreamEvent, WriteAnswer};
 use crate::commands::client::{Client, encode};
-use crate::commands::{LONG_TIMEOUT, content};
+use crate::commands::{LONG_TIMEOUT, TIMEOUT, content};
 use crate::exit::Failure;
-use crate::output::{self, cell, printable};
+use crate::output::{self, JsonList, Reader, cell, printable};
+use crate::settings::reconnect::ReconnectArgs;
 use crate::settings::stores::{KvArgs, KvCommand, WriteArgs};
 
 /// Runs a subcommand of `mingle kv`.
 pub(crate) fn kv(command: KvCommand) -> Result<(), Failure> {
-    match command {
-        KvCommand::Get { key, of } => get(&key, &of),
-        KvCommand::Put { key, value, ttl, write } => put(&key, &value, ttl, &write),
+    let (result, of) = match command {
+        KvCommand::Get { key, of } => (get(&key, &of), of),
+        KvCommand::Put { key, value, ttl, write } => (put(&key, &value, ttl, &write), write.of),
         KvCommand::Rm { key: Some(key), write, .. } => {
-            remove(&format!("/{}?", encode(&key)), &write)
+            (remove(&format!("/{}?", encode(&key)), &write), write.of)
         }
-        KvCommand::Rm { prefix, write, .. } => remove(&format!("{}&", query(prefix)), &write),
-        KvCommand::List { prefix, of } => list(&query(prefix), &of),
-        KvCommand::Watch { prefix, of } => watch(&query(prefix), &of),
+        KvCommand::Rm { prefix, write, .. } => {
+            (remove(&format!("{}&", query(prefix)), &write), write.of)
+        }
+        KvCommand::List { prefix, of } => (list(&query(prefix), &of), of),
+        KvCommand::Watch { prefix, reconnect, of } => (watch(&query(prefix), &reconnect, &of), of),
+    };
+    match result {
+        // The status is the same for a key, but scripts take the exit code 1 for its absence.
+        Err(Failure::Refused(404, why)) if !has_store(&of)? => Err(Failure::Invalid(why)),
+        result => result,
     }
+}
+
+fn has_store(of: &KvArgs) -> Result<bool, Failure> {
+    let stores: Vec<StoreView> = Client::new(&of.agent, TIMEOUT)?.get("/v1/kv")?;
+    Ok(stores.iter().any(|store| store.name == of.store))
 }
 
 fn query(prefix: Option<String>) -> String {
@@ -35,7 +48,7 @@ fn client(of: &KvArgs) -> Result<Client, Failure> {
 }
 
 fn get(key: &str, of: &KvArgs) -> Result<(), Failure> {
-    let client = client(of)?;
+    let client = Client::new(&of.agent, TIMEOUT)?;
     let entry: EntryView =
         client.get(&format!("/v1/kv/{}/{}?format=json", of.store, encode(key)))?;
     if of.json {
@@ -73,18 +86,34 @@ fn report(answer: &WriteAnswer, done: &str, of: &KvArgs) -> Result<(), Failure> 
     })
 }
 
+/// Prints the entries. It keeps only one value in memory, however large the store is.
 fn list(query: &str, of: &KvArgs) -> Result<(), Failure> {
-    let entries: Vec<EntryView> = client(of)?.get(&format!("/v1/kv/{}{query}", of.store))?;
+    let (client, path) = (client(of)?, format!("/v1/kv/{}{query}", of.store));
     if of.json {
-        return output::print(&output::json(&entries));
+        let mut list = JsonList::default();
+        client.list(&path, |entry: EntryView| output::write(&list.item(&entry)))?;
+        return output::print(list.end());
     }
-    let row = |entry: &EntryView| {
+    // The widths are known only at the end. Cells have no tabs or line breaks, which are escaped.
+    let mut rows = "KEY\tWRITER\tEXPIRES\tVALUE\n".to_owned();
+    client.list(&path, |entry: EntryView| {
         let ttl = entry.ttl_ms.map(|ms| Duration::from_secs(ms.div_ceil(1000)));
         let ttl = ttl.map_or("-".to_owned(), |ttl| humantime::format_duration(ttl).to_string());
-        vec![cell(&entry.key), cell(&entry.writer), ttl.replace(' ', ""), preview(entry)]
-    };
-    let header = ["KEY", "WRITER", "EXPIRES", "VALUE"].map(str::to_owned);
-    output::print(&output::table(&header, &entries.iter().map(row).collect::<Vec<_>>()))
+        let cells = [cell(&entry.key), cell(&entry.writer), ttl.replace(' ', ""), preview(&entry)];
+        rows += &(cells.join("\t") + "\n");
+        Ok(Reader::There)
+    })?;
+    let mut widths = [0; 4];
+    for (column, cell) in rows.lines().flat_map(|row| row.split('\t').enumerate()) {
+        widths[column] = widths[column].max(output::width(cell));
+    }
+    for row in rows.lines() {
+        let cells = Vec::from_iter(row.split('\t').map(str::to_owned));
+        if output::write(&(output::row(&cells, &widths) + "\n"))? == Reader::Gone {
+            break;
+        }
+    }
+    Ok(())
 }
 
 /// Returns the start of a value, on one line.
@@ -98,11 +127,17 @@ fn preview(entry: &EntryView) -> String {
     }
 }
 
-fn watch(query: &str, of: &KvArgs) -> Result<(), Failure> {
-    client(of)?.print_events(&format!("/v1/watch/kv/{}{query}", of.store), |event| match event {
-        StreamEvent::Entry(event) if of.json => Some(output::json_line(&event)),
-        StreamEvent::Entry(event) => line(&event),
-        _ => None,
+fn watch(query: &str, reconnect: &ReconnectArgs, of: &KvArgs) -> Result<(), Failure> {
+    let path = format!("/v1/watch/kv/{}{query}", of.store);
+    client(of)?.reconnecting(reconnect).print_events(&path, |event| {
+        let event = match event {
+            StreamEvent::Entry(event) => *event,
+            StreamEvent::Gap(_) => {
+                EntryEvent { change: "gap".to_owned(), entry: None, winner: None }
+            }
+            _ => return None,
+        };
+        if of.json { Some(output::json_line(&event)) } else { line(&event) }
     })
 }
 

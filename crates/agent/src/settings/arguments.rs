@@ -9,6 +9,7 @@ use mingle::Selection;
 
 use crate::settings::cli::{LogLevel, heading};
 use crate::settings::endpoint;
+use crate::settings::reconnect::ReconnectArgs;
 use crate::settings::timing::time;
 
 /// The flags that determine how a command reaches the agent.
@@ -85,6 +86,7 @@ Examples:
   mingle members --tag role=web --tag 'dc=eu-.*' --json
   mingle members --watch
   mingle members --http 127.0.0.1:7375")]
+#[command(mut_arg("reconnect", |it| it.requires("watch")))]
 pub(crate) struct MembersArgs {
     #[command(flatten)]
     pub(crate) agent: AgentAddress,
@@ -110,6 +112,8 @@ pub(crate) struct MembersArgs {
     /// Then print each change and its reason, until the agent stops
     #[arg(long)]
     pub(crate) watch: bool,
+    #[command(flatten)]
+    pub(crate) reconnect: ReconnectArgs,
     /// Print the API's JSON array; with --watch, one line of JSON for each event
     #[arg(long)]
     pub(crate) json: bool,
@@ -145,6 +149,8 @@ pub(crate) struct TopArgs {
     /// Initial column to sort by
     #[arg(long, value_enum, default_value_t = SortBy::State)]
     pub(crate) sort: SortBy,
+    #[command(flatten)]
+    pub(crate) reconnect: ReconnectArgs,
 }
 
 /// Arguments of `mingle monitor`.
@@ -162,6 +168,8 @@ pub(crate) struct MonitorArgs {
     /// The level may differ from the agent's own --log-level, which does not change.
     #[arg(long, value_name = "LEVEL")]
     pub(crate) log_level: Option<LogLevel>,
+    #[command(flatten)]
+    pub(crate) reconnect: ReconnectArgs,
     /// Print each event or log line as one line of JSON
     #[arg(long)]
     pub(crate) json: bool,

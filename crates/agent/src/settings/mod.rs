@@ -13,6 +13,7 @@ pub(crate) mod handlers;
 pub(crate) mod http;
 pub(crate) mod keys;
 pub(crate) mod plan;
+pub(crate) mod reconnect;
 pub(crate) mod secrets;
 pub(crate) mod size;
 pub(crate) mod stores;

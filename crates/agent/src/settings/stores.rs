@@ -4,8 +4,10 @@ use std::time::Duration;
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
+use mingle_store::MAX_KEY;
 
 use crate::settings::cli::{AgentAddress, heading};
+use crate::settings::reconnect::ReconnectArgs;
 use crate::settings::size;
 use crate::settings::timing::time;
 
@@ -50,6 +52,13 @@ fn name(text: &str) -> Result<String, String> {
     mingle_store::check_name(name).map(|()| name.to_owned()).map_err(|error| error.to_string())
 }
 
+fn key(text: &str) -> Result<String, String> {
+    match text.len() {
+        1..=MAX_KEY => Ok(text.to_owned()),
+        length => Err(format!("the key has {length} bytes; use 1 to {MAX_KEY}")),
+    }
+}
+
 /// The subcommands of `mingle kv`.
 #[derive(Subcommand)]
 #[command(after_help = "\
@@ -60,26 +69,32 @@ Examples:
 pub(crate) enum KvCommand {
     /// Print the value of a key; the exit code is 1 if it does not exist
     ///
-    /// A pipe or a file gets exactly the bytes of the value. A terminal gets escaped text.
+    /// A pipe or a file gets exactly the bytes of the value. A terminal gets escaped text. The exit
+    /// code is 2 if the agent does not have the store.
     #[command(after_help = "Example:\n  mingle kv get web/colour")]
     Get {
         /// Key of the entry
-        #[arg(value_parser = NonEmptyStringValueParser::new())]
+        #[arg(value_parser = key)]
         key: String,
         #[command(flatten)]
         of: KvArgs,
     },
     /// Set the value of a key
-    #[command(after_help = "\
+    #[command(
+        visible_alias = "set",
+        after_help = "\
 Examples:
   mingle kv put web/colour blue --held-by 2
-  mingle kv put web/banner - --ttl 1h < banner.html")]
+  mingle kv put web/banner - --ttl 1h < banner.html"
+    )]
     Put {
         /// Key of at most 1024 bytes
-        #[arg(value_parser = NonEmptyStringValueParser::new())]
+        #[arg(value_parser = key)]
         key: String,
         /// Value of at most 1 MiB, or - to read it from stdin
-        #[arg(allow_negative_numbers = true)]
+        ///
+        /// It may begin with a dash. If it could be one of the flags below, write -- before the key.
+        #[arg(allow_hyphen_values = true)]
         value: String,
         /// Remove the entry after this time
         #[arg(long, value_name = "TIME", value_parser = time)]
@@ -88,10 +103,11 @@ Examples:
         write: WriteArgs,
     },
     /// Remove a key, or all keys with a prefix
+    #[command(visible_aliases = ["del", "delete", "remove"])]
     #[command(after_help = "Examples:\n  mingle kv rm web/colour\n  mingle kv rm --prefix web/")]
     Rm {
         /// Key of the entry
-        #[arg(required_unless_present_any = ["prefix", "all"], value_parser = NonEmptyStringValueParser::new())]
+        #[arg(required_unless_present_any = ["prefix", "all"], value_parser = key)]
         key: Option<String>,
         /// Remove all keys that start with this text
         #[arg(long, conflicts_with = "key", value_parser = NonEmptyStringValueParser::new())]
@@ -103,7 +119,7 @@ Examples:
         write: WriteArgs,
     },
     /// List entries, with the member that wrote each
-    #[command(after_help = "Example:\n  mingle kv list web/")]
+    #[command(visible_alias = "ls", after_help = "Example:\n  mingle kv list web/")]
     List {
         /// List only keys that start with this text
         prefix: Option<String>,
@@ -115,6 +131,8 @@ Examples:
     Watch {
         /// Follow only keys that start with this text
         prefix: Option<String>,
+        #[command(flatten)]
+        reconnect: ReconnectArgs,
         #[command(flatten)]
         of: KvArgs,
     },

@@ -18,6 +18,7 @@ mod otlp;
 #[cfg(target_os = "linux")]
 mod pressure;
 mod process;
+mod reconnect;
 mod recording;
 mod state;
 mod stores;

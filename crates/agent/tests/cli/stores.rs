@@ -111,3 +111,30 @@ fn invalid_writes_are_refused_and_change_nothing() {
     refused(&a, &(head("PUT /v1/kv/small/a") + "\r\nOrigin: http://example.org"), "v", 403);
     assert_eq!(a.ask(&["kv", "list", "--store", "small", "--json"]), "[]\n");
 }
+
+#[test]
+fn a_value_may_begin_with_a_dash_and_commands_have_their_usual_aliases() {
+    let a = Agent::start("a", &[]);
+    let values = ["-host=db1", "-Xmx512m", "-----BEGIN CERTIFICATE-----", "--verbose"];
+    for (value, remove) in values.into_iter().zip(["rm", "del", "delete", "remove"]) {
+        a.ask(&["kv", "set", "k", value, "--ttl", "1h"]);
+        assert_eq!(a.ask(&["kv", "get", "k"]), value);
+        assert!(a.ask(&["kv", "ls"]).contains(value));
+        assert!(a.ask(&["kv", remove, "k"]).starts_with("removed 1 key"));
+    }
+}
+
+#[test]
+fn an_unknown_store_or_an_invalid_key_is_no_missing_key() {
+    let a = Agent::start("a", &[]);
+    for line in ["get k", "put k v", "rm k", "rm --all", "list", "watch", "watch --reconnect"] {
+        let line = format!("kv {line} --store defualt --http {}", a.http);
+        let sentence = run_refused(&Vec::from_iter(line.split(' ')), 2);
+        assert!(sentence.contains("no store \"defualt\""), "{sentence}");
+    }
+    run_refused(&["kv", "get", "k", "--http", &a.http], 1);
+    let long = "k".repeat(1025);
+    for line in [&["get", &long][..], &["put", &long, "v"], &["rm", &long]] {
+        assert_eq!(run(&[&["kv"], line, &["--http", &a.http]].concat()).status.code(), Some(2));
+    }
+}

@@ -1,13 +1,14 @@
 //! The HTTP client of the commands.
 
+mod follow;
 #[cfg(unix)]
 mod socket;
+mod streams;
 
 use std::fmt::Write;
-use std::io::{BufRead, BufReader, Read};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
@@ -16,67 +17,24 @@ use ureq::http::{Response, header};
 use ureq::tls::{Certificate, RootCerts, TlsConfig};
 use ureq::{Agent, Body, Error, RequestBuilder};
 
-use crate::api::{Problem, StreamEvent};
+pub(crate) use self::follow::{Step, gap_json, gap_line};
+pub(crate) use self::streams::read_ahead;
+use crate::api::Problem;
 use crate::exit::Failure;
-use crate::output::{self, Reader};
 use crate::settings::access::{self, Token};
 use crate::settings::cli::AgentAddress;
 use crate::settings::endpoint::{Plaintext, Target};
 
 /// A client for one agent.
+#[derive(Clone)]
 pub(crate) struct Client {
     http: Agent,
     target: Target,
+    token_file: Option<PathBuf>,
     authorization: Option<String>,
     timeout: Duration,
-}
-
-/// Parses server-sent events in the form that agents send: with one line of data each.
-struct Events<R>(BufReader<R>);
-
-/// The longest line of an event, in bytes.
-const MAX_LINE: u64 = 16 << 20;
-/// The longest line of an event that grows with the number of members. 100,000 members with long
-/// names and full tags take half of this.
-const MAX_LINE_OF_ALL: u64 = 256 << 20;
-
-fn max_line(kind: &str) -> u64 {
-    if matches!(kind, "snapshot" | "rtts") { MAX_LINE_OF_ALL } else { MAX_LINE }
-}
-
-impl<R: Read> Iterator for Events<R> {
-    type Item = Result<StreamEvent, Failure>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        let mut kind = String::new();
-        let mut line = String::new();
-        loop {
-            line.clear();
-            let most = max_line(&kind);
-            // The connection to the agent is lost, whatever the error is.
-            let read = self.0.by_ref().take(most).read_line(&mut line).ok()?;
-            if read == 0 {
-                return None;
-            }
-            if !line.ends_with('\n') && read as u64 == most {
-                return Some(Err(Failure::Unreachable(format!(
-                    "the server sent a line of more than {most} bytes, so it is not a mingle \
-                     agent: name one with --http or MINGLE_HTTP"
-                ))));
-            }
-            if let Some(text) = line.strip_prefix("event: ") {
-                text.trim_end().clone_into(&mut kind);
-            } else if let Some(data) = line.strip_prefix("data: ") {
-                let invalid = |_| {
-                    Failure::Unreachable(format!(
-                        "the agent sent an invalid event ({kind}): compare the versions of the \
-                         agent and of this command"
-                    ))
-                };
-                return Some(StreamEvent::parse(&kind, data).map_err(invalid));
-            }
-        }
-    }
+    deadline: Option<Instant>,
+    reconnects: bool,
 }
 
 /// Returns `true` if TLS failed.
@@ -148,17 +106,20 @@ struct MemberLike {
 /// The longest response, in bytes. Far more than a list of all members takes.
 const MAX_ANSWER: u64 = 1 << 30;
 
+/// Returns the header for the token in this file.
+fn authorization(file: Option<&Path>) -> Result<Option<String>, Failure> {
+    Ok(file.map(Token::read).transpose()?.map(|token| token.header()))
+}
+
 impl Client {
     /// Makes a client whose requests fail after `timeout`.
     pub(crate) fn new(agent: &AgentAddress, timeout: Duration) -> Result<Self, Failure> {
         let plaintext = if agent.http_insecure { Plaintext::Anywhere } else { Plaintext::Here };
         let target = Target::parse(&agent.http, plaintext)?;
-        let authorization = agent.http_token_file.as_deref().map(Token::read).transpose()?;
-        let config = Agent::config_builder()
-            .timeout_global(Some(timeout))
-            .http_status_as_error(false)
-            .max_redirects(0)
-            .proxy(None);
+        let token_file = agent.http_token_file.clone();
+        let authorization = authorization(token_file.as_deref())?;
+        let config =
+            Agent::config_builder().http_status_as_error(false).max_redirects(0).proxy(None);
         let trust = agent.http_ca.as_deref().map(trust).transpose()?;
         let config = match trust {
             Some(trust) => config.tls_config(trust).build(),
@@ -180,8 +141,25 @@ impl Client {
                 )));
             }
         };
-        let authorization = authorization.map(|token| token.header());
-        Ok(Self { http, target, authorization, timeout })
+        Ok(Self {
+            http,
+            target,
+            token_file,
+            authorization,
+            timeout,
+            deadline: None,
+            reconnects: false,
+        })
+    }
+
+    /// Returns a client whose requests and streams fail at the deadline at the latest.
+    pub(crate) fn until(&self, deadline: Option<Instant>) -> Self {
+        Self { deadline, ..self.clone() }
+    }
+
+    fn read_token(&mut self) -> Result<(), Failure> {
+        self.authorization = authorization(self.token_file.as_deref())?;
+        Ok(())
     }
 
     fn url(&self, path: &str) -> String {
@@ -199,88 +177,34 @@ impl Client {
         }
     }
 
+    /// Adds the token to a request, and limits the time for the whole response.
+    fn limited<B>(&self, request: RequestBuilder<B>) -> RequestBuilder<B> {
+        let left = self.left().map_or(self.timeout, |left| left.min(self.timeout));
+        self.with_token(request).config().timeout_global(Some(left)).build()
+    }
+
+    /// Returns the time until the deadline.
+    fn left(&self) -> Option<Duration> {
+        self.deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()))
+    }
+
     pub(crate) fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Failure> {
-        self.answer(self.with_token(self.http.get(self.url(path))).call())
+        self.answer(self.limited(self.http.get(self.url(path))).call())
     }
 
     /// Sends a GET request, and fails unless it succeeds.
     pub(crate) fn check(&self, path: &str) -> Result<(), Failure> {
-        self.success(self.with_token(self.http.get(self.url(path))).call()).map(|_| ())
+        self.success(self.limited(self.http.get(self.url(path))).call()).map(|_| ())
     }
 
     /// Returns the agent's response for the members that match a query, ordered by name. The text
     /// was checked to be a JSON list of members.
     pub(crate) fn members(&self, query: &[(&str, &str)]) -> Result<String, Failure> {
-        let request = self.with_token(self.http.get(self.url("/v1/members")));
+        let request = self.limited(self.http.get(self.url("/v1/members")));
         let body = self.success(request.query_pairs(query.iter().copied()).call())?;
         let text = String::from_utf8(body).map_err(|_| self.not_an_agent())?;
         serde_json::from_str::<Vec<MemberLike>>(&text).map_err(|_| self.not_an_agent())?;
         Ok(text)
-    }
-
-    /// Returns all events from now on, until the agent stops.
-    pub(crate) fn watch(
-        &self,
-    ) -> Result<impl Iterator<Item = Result<StreamEvent, Failure>> + use<>, Failure> {
-        self.stream("/v1/watch")
-    }
-
-    /// Returns the agent's log lines from now on, up to this level, until the agent stops.
-    pub(crate) fn logs(
-        &self,
-        level: &str,
-    ) -> Result<impl Iterator<Item = Result<StreamEvent, Failure>> + use<>, Failure> {
-        self.stream(&format!("/v1/logs?level={level}"))
-    }
-
-    fn stream(
-        &self,
-        path: &str,
-    ) -> Result<impl Iterator<Item = Result<StreamEvent, Failure>> + use<>, Failure> {
-        self.events(self.endless(self.http.get(self.url(path))).call())
-    }
-
-    /// Prints the text for each event of a stream, until it ends or stdout is closed.
-    pub(crate) fn print_events(
-        &self,
-        path: &str,
-        text: impl Fn(StreamEvent) -> Option<String>,
-    ) -> Result<(), Failure> {
-        for event in self.stream(path)? {
-            let event = event?;
-            // The agent sends at least one event a second, so this soon notices a closed pipe.
-            if event == StreamEvent::End || output::reader() == Reader::Gone {
-                return Ok(());
-            }
-            text(event).map_or(Ok(()), |text| output::print(&text))?;
-        }
-        Err(self.lost())
-    }
-
-    /// Sends a POST request, and returns the events of its response as they arrive.
-    pub(crate) fn post_for_events<B: Serialize>(
-        &self,
-        path: &str,
-        body: B,
-    ) -> Result<impl Iterator<Item = Result<StreamEvent, Failure>> + use<B>, Failure> {
-        self.events(self.endless(self.http.post(self.url(path))).send_json(body))
-    }
-
-    /// Adds the token to a request, and limits only the time until the response begins.
-    fn endless<B>(&self, request: RequestBuilder<B>) -> RequestBuilder<B> {
-        let request = self.with_token(request).config().timeout_global(None);
-        request.timeout_recv_response(Some(self.timeout)).build()
-    }
-
-    fn events(
-        &self,
-        result: Result<Response<Body>, Error>,
-    ) -> Result<impl Iterator<Item = Result<StreamEvent, Failure>> + use<>, Failure> {
-        let response = result.map_err(|error| self.unreachable(&error))?;
-        if !response.status().is_success() {
-            return Err(self.problem(&self.body(response)?));
-        }
-        Ok(Events(BufReader::new(response.into_body().into_reader())))
     }
 
     /// Returns the error for a stream that broke off without an `end` event.
@@ -296,15 +220,15 @@ impl Client {
         path: &str,
         body: impl Serialize,
     ) -> Result<T, Failure> {
-        self.answer(self.with_token(self.http.post(self.url(path))).send_json(body))
+        self.answer(self.limited(self.http.post(self.url(path))).send_json(body))
     }
 
     pub(crate) fn put<T: DeserializeOwned>(&self, path: &str, body: &[u8]) -> Result<T, Failure> {
-        self.answer(self.with_token(self.http.put(self.url(path))).send(body))
+        self.answer(self.limited(self.http.put(self.url(path))).send(body))
     }
 
     pub(crate) fn delete<T: DeserializeOwned>(&self, path: &str) -> Result<T, Failure> {
-        self.answer(self.with_token(self.http.delete(self.url(path))).call())
+        self.answer(self.limited(self.http.delete(self.url(path))).call())
     }
 
     fn answer<T: DeserializeOwned>(
@@ -336,10 +260,15 @@ impl Client {
     }
 
     fn unreachable(&self, error: &Error) -> Failure {
-        let Self { target, timeout, .. } = self;
+        let target = &self.target;
+        let within = match error {
+            _ if self.left() == Some(Duration::ZERO) => "in time".to_owned(),
+            Error::Timeout(ureq::Timeout::Global) => format!("within {:?}", self.timeout),
+            _ => format!("within {:?}", self.pause()),
+        };
         Failure::Unreachable(match error {
             Error::Timeout(_) => format!(
-                "the agent at {target} did not answer within {timeout:?}: \
+                "the agent at {target} did not answer {within}: \
                  see its log, or name another one with --http or MINGLE_HTTP"
             ),
             _ if uses_no_tls(error) => {

@@ -1,9 +1,11 @@
 //! Requests over a Unix socket.
 
 use std::io::{ErrorKind, Read, Write};
+use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 
+use socket2::{Domain, SockAddr, Type};
 use ureq::config::Config;
 use ureq::unversioned::resolver::DefaultResolver;
 use ureq::unversioned::transport::{
@@ -27,7 +29,12 @@ impl Connector for Socket {
         details: &ConnectionDetails<'_>,
         _chained: Option<()>,
     ) -> Result<Option<Connection>, Error> {
-        let stream = UnixStream::connect(&self.0)?;
+        let socket = socket2::Socket::new(Domain::UNIX, Type::STREAM, None)?;
+        // Connecting blocks while the queue of a frozen agent is full. This timeout limits that too.
+        socket.set_write_timeout(details.timeout.not_zero().map(|timeout| *timeout))?;
+        let connected = socket.connect(&SockAddr::unix(&self.0)?);
+        connected.map_err(|error| timeout_or(error, details.timeout))?;
+        let stream = UnixStream::from(OwnedFd::from(socket));
         let config = details.config;
         let buffers = LazyBuffers::new(config.input_buffer_size(), config.output_buffer_size());
         Ok(Some(Connection { stream, buffers }))
@@ -46,15 +53,23 @@ impl Transport for Connection {
     }
 
     fn transmit_output(&mut self, amount: usize, timeout: NextTimeout) -> Result<(), Error> {
+        let timeout = timeout.for_write();
         self.stream.set_write_timeout(timeout.not_zero().map(|timeout| *timeout))?;
         let output = &self.buffers.output()[..amount];
         self.stream.write_all(output).map_err(|error| timeout_or(error, timeout))
     }
 
     fn await_input(&mut self, timeout: NextTimeout) -> Result<bool, Error> {
+        let timeout = timeout.for_read();
         self.stream.set_read_timeout(timeout.not_zero().map(|timeout| *timeout))?;
         let input = self.buffers.input_append_buf();
-        let amount = self.stream.read(input).map_err(|error| timeout_or(error, timeout))?;
+        let amount = loop {
+            match self.stream.read(input) {
+                // Any signal interrupts a read that has a timeout, even SIGCONT.
+                Err(error) if error.kind() == ErrorKind::Interrupted => {}
+                read => break read.map_err(|error| timeout_or(error, timeout))?,
+            }
+        };
         self.buffers.input_appended(amount);
         Ok(amount > 0)
     }

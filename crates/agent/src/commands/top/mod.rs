@@ -4,17 +4,16 @@ mod picture;
 mod state;
 
 use std::io::{self, IsTerminal};
-use std::sync::mpsc::{self, Receiver, TryRecvError};
+use std::sync::mpsc::{Receiver, TryRecvError};
 use std::time::{Duration, Instant};
 
 use ratatui::DefaultTerminal;
 use ratatui::crossterm::event::{self, Event, KeyCode, KeyEvent, KeyModifiers};
 
 use self::state::State;
-use crate::api::StreamEvent;
 use crate::api::{RecorderView, SelfView};
 use crate::commands::TIMEOUT;
-use crate::commands::client::Client;
+use crate::commands::client::{Client, Step, read_ahead};
 use crate::exit::Failure;
 use crate::settings::cli::{SortBy, TopArgs};
 
@@ -24,20 +23,14 @@ pub(crate) fn top(args: &TopArgs) -> Result<(), Failure> {
         let detail = "top needs a terminal; for a pipe, use \"mingle members --watch\"";
         return Err(Failure::Invalid(detail.to_owned()));
     }
-    let client = Client::new(&args.agent, TIMEOUT)?;
-    let itself: SelfView = client.get("/v1/self")?;
-    let events = client.watch()?;
+    let client = Client::new(&args.agent, TIMEOUT)?.reconnecting(&args.reconnect);
     // Subscribe before reading the history, so that no event is lost between the two. `State` drops
     // duplicates.
+    let mut steps = client.follow("/v1/watch");
+    let first = steps.wait()?;
+    let itself: SelfView = client.get("/v1/self")?;
     let past: RecorderView = client.get("/v1/recorder")?;
-    let (sender, receiver) = mpsc::channel();
-    std::thread::spawn(move || {
-        for event in events {
-            if sender.send(event).is_err() {
-                return;
-            }
-        }
-    });
+    let receiver = read_ahead(first.map(|event| Ok(Step::Event(event))).into_iter().chain(steps));
     let mut terminal = ratatui::try_init()
         .map_err(|error| Failure::Failed(format!("cannot draw on this terminal: {error}")))?;
     let end = run(&mut terminal, &receiver, State::new(args.sort, &itself, past));
@@ -45,7 +38,6 @@ pub(crate) fn top(args: &TopArgs) -> Result<(), Failure> {
     match end? {
         End::Quit => Ok(()),
         End::AgentStopped => crate::output::print("the agent has stopped\n"),
-        End::ConnectionLost => Err(client.lost()),
     }
 }
 
@@ -53,7 +45,6 @@ pub(crate) fn top(args: &TopArgs) -> Result<(), Failure> {
 enum End {
     Quit,
     AgentStopped,
-    ConnectionLost,
 }
 
 /// The time until the screen is drawn again.
@@ -61,22 +52,23 @@ const REDRAW: Duration = Duration::from_millis(200);
 
 fn run(
     terminal: &mut DefaultTerminal,
-    events: &Receiver<Result<StreamEvent, Failure>>,
+    events: &Receiver<Result<Step, Failure>>,
     mut state: State,
 ) -> Result<End, Failure> {
     let mut last_event = Instant::now();
     loop {
         loop {
             match events.try_recv() {
-                Ok(event) => match event? {
-                    StreamEvent::End => return Ok(End::AgentStopped),
-                    event => {
+                Ok(step) => match step? {
+                    Step::Event(event) => {
                         last_event = Instant::now();
                         state.take(event);
                     }
+                    // The screen shows for how long there has been no data.
+                    Step::Outage(_) => {}
                 },
                 Err(TryRecvError::Empty) => break,
-                Err(TryRecvError::Disconnected) => return Ok(End::ConnectionLost),
+                Err(TryRecvError::Disconnected) => return Ok(End::AgentStopped),
             }
         }
         let draw_error = |error: io::Error| Failure::Failed(format!("drawing failed: {error}"));

@@ -1,0 +1,134 @@
+//! Follows a stream of events, and with `--reconnect` the streams after it.
+
+use std::io::Write;
+use std::time::Duration;
+
+use super::Client;
+use super::streams::Events;
+use crate::api::{GapEvent, StreamEvent};
+use crate::exit::Failure;
+use crate::output::{self, Reader};
+use crate::settings::reconnect::ReconnectArgs;
+use crate::settings::secrets;
+
+/// The events of a path, until the agent stops. A client that reconnects never reaches their end.
+pub(crate) struct Follow {
+    client: Client,
+    path: String,
+    state: State,
+    /// `true` once a stream has been open, so that the next one begins with a gap.
+    has_connected: bool,
+}
+
+enum State {
+    New,
+    Open(Box<Events>),
+    Lost,
+}
+
+/// One step of a [`Follow`].
+pub(crate) enum Step {
+    Event(StreamEvent),
+    /// There is no stream for this reason, and the next step tries again.
+    Outage(Failure),
+}
+
+/// The pause before each further attempt to connect.
+const RETRY: Duration = Duration::from_millis(500);
+
+impl Client {
+    /// Makes [`Client::follow`] and [`Client::print_events`] obey `--reconnect`.
+    pub(crate) fn reconnecting(self, args: &ReconnectArgs) -> Self {
+        Self { reconnects: args.reconnect, ..self }
+    }
+
+    /// Follows the events of a path. The first step connects.
+    pub(crate) fn follow(&self, path: &str) -> Follow {
+        let (client, path) = (self.until(None), path.to_owned());
+        Follow { client, path, state: State::New, has_connected: false }
+    }
+
+    /// Prints the text for each event of a path, until they end or stdout is closed.
+    pub(crate) fn print_events(
+        &self,
+        path: &str,
+        mut text: impl FnMut(StreamEvent) -> Option<String>,
+    ) -> Result<(), Failure> {
+        let mut steps = self.follow(path);
+        while let Some(event) = steps.wait()? {
+            if let Some(text) = text(event)
+                && output::write(&text)? == Reader::Gone
+            {
+                break;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Iterator for Follow {
+    type Item = Result<Step, Failure>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        let failure = match self.event() {
+            Ok(StreamEvent::End) if self.client.reconnects => {
+                Failure::Unreachable(format!("the agent at {} has stopped", self.client.target))
+            }
+            Ok(StreamEvent::End) => return None,
+            Ok(event) => return Some(Ok(Step::Event(event))),
+            Err(failure) => failure,
+        };
+        self.state = State::Lost;
+        let may_pass = matches!(failure, Failure::Unreachable(_) | Failure::Refused(503 | 504, _));
+        let retries = may_pass && self.client.reconnects;
+        Some(if retries { Ok(Step::Outage(failure)) } else { Err(failure) })
+    }
+}
+
+impl Follow {
+    /// Waits for the next event, and warns of outages on stderr. Returns `None` at the end, and if
+    /// stdout is closed.
+    pub(crate) fn wait(&mut self) -> Result<Option<StreamEvent>, Failure> {
+        let mut warned = None;
+        // There is about one step a second, so this soon notices a closed pipe.
+        for step in self.take_while(|_| output::reader() == Reader::There) {
+            match step? {
+                Step::Event(event) => return Ok(Some(event)),
+                Step::Outage(why) if warned.as_ref() == Some(&why) => {}
+                Step::Outage(why) => {
+                    let sentence = secrets::hide(why.sentence()).into_owned();
+                    let _ = writeln!(std::io::stderr(), "warning: {sentence}; reconnecting");
+                    warned = Some(why);
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    fn event(&mut self) -> Result<StreamEvent, Failure> {
+        match &mut self.state {
+            State::Open(events) => return events.next().unwrap_or_else(|| Err(self.client.lost())),
+            State::New => {}
+            State::Lost => {
+                std::thread::sleep(RETRY);
+                // A stream also ends when the token is replaced.
+                self.client.read_token()?;
+            }
+        }
+        self.state = State::Open(Box::new(self.client.get_events(&self.path)?));
+        if std::mem::replace(&mut self.has_connected, true) {
+            return Ok(StreamEvent::Gap(GapEvent::RECONNECTED));
+        }
+        self.event()
+    }
+}
+
+/// Returns the line of text for a gap.
+pub(crate) fn gap_line(gap: GapEvent) -> String {
+    format!("({gap})\n")
+}
+
+/// Returns the line of JSON for a gap.
+pub(crate) fn gap_json(gap: GapEvent) -> String {
+    output::json_line(&serde_json::json!({ "gap": gap }))
+}
