@@ -51,9 +51,14 @@ impl Items {
         self.by_key.get(key).map_or(&[], Vec::as_slice)
     }
 
-    /// Returns the values of each key with this prefix.
-    pub(crate) fn with_prefix(&self, prefix: &str) -> impl Iterator<Item = &[Arc<Item>]> {
-        let from = self.by_key.range::<str, _>((Bound::Included(prefix), Bound::Unbounded));
+    /// Returns the values of each key that has this prefix, and comes after the key `after`.
+    pub(crate) fn with_prefix(
+        &self,
+        prefix: &str,
+        after: &str,
+    ) -> impl Iterator<Item = &[Arc<Item>]> {
+        let start = if after < prefix { Bound::Included(prefix) } else { Bound::Excluded(after) };
+        let from = self.by_key.range::<str, _>((start, Bound::Unbounded));
         from.take_while(move |(key, _)| key.starts_with(prefix)).map(|(_, values)| &values[..])
     }
 

@@ -50,6 +50,24 @@ impl Store {
         replica.list(prefix).map(|item| Entry::new(item, replica.now())).collect()
     }
 
+    /// Returns one page of [`Store::list`]: the entries after the key `after`, until they take
+    /// `bytes` as counted for the limit. The page has at least one entry, unless there are no more.
+    ///
+    /// Pass `""` for the first page, and then the last key of the page before. The store may change
+    /// between pages. A key that exists all the time appears exactly once.
+    #[must_use]
+    pub fn list_after(&self, prefix: &str, after: &str, bytes: usize) -> Vec<Entry> {
+        let (replica, mut page, mut used) = (self.0.lock(), Vec::new(), 0);
+        for item in replica.list_after(prefix, after) {
+            used += item.size();
+            if used > bytes && !page.is_empty() {
+                break;
+            }
+            page.push(Entry::new(item, replica.now()));
+        }
+        page
+    }
+
     /// Sets the value of a key.
     pub fn put(&self, key: impl Into<String>, value: impl Into<Bytes>) -> Write {
         Write::new(&self.0, key.into(), Action::Put(value.into()))
@@ -68,7 +86,17 @@ impl Store {
     /// Follows the keys that start with this prefix, beginning with a snapshot of them.
     #[must_use]
     pub fn watch(&self, prefix: impl Into<String>) -> Watch {
-        Watch::new(self.0.clone(), prefix.into())
+        Watch::with_snapshot(self.0.clone(), prefix.into())
+    }
+
+    /// Follows keys like [`Store::watch`], with little memory however large the store is.
+    ///
+    /// Instead of a snapshot, it reports a [`Change::Put`](crate::Change::Put) for each entry, and
+    /// then [`Change::Ready`](crate::Change::Ready). A reader gets a gap if it leaves more than
+    /// 512 KiB of changes waiting for over a second.
+    #[must_use]
+    pub fn follow(&self, prefix: impl Into<String>) -> Watch {
+        Watch::with_listing(self.0.clone(), prefix.into())
     }
 
     /// Waits until another member with this store has answered, and this one has pulled its entries.

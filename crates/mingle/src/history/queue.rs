@@ -305,6 +305,19 @@ impl<T> Queue<T> {
         (before - items.len(), std::mem::take(missed))
     }
 
+    /// Returns `true` if several items are waiting, and have more than this size.
+    pub(crate) fn exceeds(&self, bytes: usize) -> bool {
+        let state = lock(&self.state);
+        state.items.len() > 1 && state.bytes > bytes
+    }
+
+    /// Drops all waiting items, so that the reader gets a gap.
+    pub(crate) fn drop_all(&self) {
+        let mut state = lock(&self.state);
+        state.missed += std::mem::take(&mut state.items).len() as u64;
+        state.bytes = 0;
+    }
+
     pub(crate) fn close(&self) {
         let mut state = lock(&self.state);
         state.is_closed = true;

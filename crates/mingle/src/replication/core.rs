@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::ops::{Deref, DerefMut};
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, SystemTime};
 
@@ -16,10 +16,11 @@ use tokio::sync::futures::OwnedNotified;
 use tokio::time::{Instant, timeout, timeout_at};
 use tracing::warn;
 
+use super::watchers::Watchers;
 use super::{HoldError, file};
 use crate::clock::Clock;
 use crate::flag::Flag;
-use crate::history::queue::{Queue, lock};
+use crate::history::queue::lock;
 use crate::packets::sealer::entropy;
 use crate::{Item, StartError};
 
@@ -60,8 +61,7 @@ pub(crate) struct State {
     pub(super) lost: u64,
     /// The error of the last write to the file.
     pub(super) disk_error: Option<io::ErrorKind>,
-    /// The subscribers to changes, each with its prefix.
-    pub(super) watchers: Vec<(String, Weak<Queue<Change>>)>,
+    pub(super) watchers: Watchers,
 }
 
 /// The first pause before confirmations are requested again. It doubles up to [`LONGEST_RETRY`].
@@ -88,7 +88,7 @@ impl Core {
             refused: 0,
             lost: 0,
             disk_error: None,
-            watchers: Vec::new(),
+            watchers: Watchers::default(),
         });
         let (name, stopped, changed) = (name.to_owned(), Flag::new(), Arc::default());
         Ok(Self { name, file, damaged, clock, stopped, changed, state })
@@ -196,7 +196,7 @@ impl Core {
         let mut state = self.input();
         state.is_closed = true;
         state.machine.close();
-        state.watchers.drain(..).filter_map(|(_, it)| it.upgrade()).for_each(|it| it.close());
+        state.watchers.close();
     }
 }
 
@@ -216,13 +216,7 @@ impl State {
             return;
         }
         self.lost += changes.iter().filter(|it| matches!(it, Change::Lost { .. })).count() as u64;
-        self.watchers.retain(|(prefix, queue)| {
-            let Some(queue) = queue.upgrade() else { return false };
-            for change in changes.iter().filter(|change| change.item().key.starts_with(prefix)) {
-                queue.push(change.clone(), change.item().size());
-            }
-            true
-        });
+        self.watchers.publish(&changes);
     }
 }
 

@@ -12,6 +12,7 @@ mod registry;
 mod replicator;
 mod status;
 mod task;
+mod watchers;
 
 pub use error::{HoldError, OpenError};
 pub use mingle_reconcile::{Change, Full, Id, Item, Now, Origin, Replica, Stamp};

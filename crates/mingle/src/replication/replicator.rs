@@ -163,13 +163,28 @@ impl Locked<'_> {
     /// Subscribes to all later changes of keys with this prefix.
     #[must_use]
     pub fn watch(&mut self, prefix: &str) -> Subscription<Change> {
+        self.subscribe(prefix, usize::MAX)
+    }
+
+    /// Subscribes like [`Locked::watch`], but reports a gap when more than 512 KiB of changes have
+    /// been waiting for over a second.
+    #[must_use]
+    pub fn follow(&mut self, prefix: &str) -> Subscription<Change> {
+        self.subscribe(prefix, 512 << 10)
+    }
+
+    /// Passes all changes so far to their subscribers. Dropping the lock does that too.
+    pub fn publish_changes(&mut self) {
         self.0.publish_changes();
-        self.0.watchers.retain(|(_, queue)| queue.strong_count() > 0);
+    }
+
+    fn subscribe(&mut self, prefix: &str, backlog: usize) -> Subscription<Change> {
+        self.publish_changes();
         let queue = Arc::new(Queue::new());
         if self.is_closed() {
             queue.close();
         } else {
-            self.0.watchers.push((prefix.to_owned(), Arc::downgrade(&queue)));
+            self.0.watchers.add(prefix, &queue, backlog);
         }
         queue.into()
     }

@@ -10,7 +10,7 @@ use mingle_rumor::{MAX_REQUEST, Output, Save};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, warn};
 
 use super::{Core, Status, file};
@@ -101,7 +101,9 @@ async fn send(core: &Core, link: &Arc<impl Link>) {
 
 /// Returns the outputs and the time until the next ones; `None` if the replica is closed.
 fn take_outputs(core: &Core) -> Option<(Vec<Output>, Duration)> {
-    let machine = &mut core.lock_open()?.machine;
+    let mut state = core.lock_open()?;
+    state.watchers.tidy(Instant::now());
+    let machine = &mut state.machine;
     let outputs = std::iter::from_fn(|| machine.poll_output()).collect();
     Some((outputs, machine.poll_timeout().map_or(Duration::MAX, |at| core.clock.until(at))))
 }

@@ -88,7 +88,12 @@ impl Replica {
 
     /// Returns the entries whose keys have this prefix, ordered by key.
     pub fn list(&self, prefix: &str) -> impl Iterator<Item = &Arc<Item>> {
-        self.items.with_prefix(prefix).filter_map(<[_]>::last)
+        self.list_after(prefix, "")
+    }
+
+    /// Returns the part of [`Replica::list`] that comes after the key `after`.
+    pub fn list_after(&self, prefix: &str, after: &str) -> impl Iterator<Item = &Arc<Item>> {
+        self.items.with_prefix(prefix, after).filter_map(<[_]>::last)
     }
 
     /// Returns the later items of the same writer, in order.
@@ -170,7 +175,7 @@ impl Replica {
 
     /// Removes all keys with this prefix, in one write.
     pub fn remove_prefix(&mut self, prefix: &str) -> Id {
-        self.remove_all(self.ids(|items| items.with_prefix(prefix).flatten()))
+        self.remove_all(self.ids(|items| items.with_prefix(prefix, "").flatten()))
     }
 
     /// Adds a message that is kept for some time.

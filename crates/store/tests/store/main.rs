@@ -5,6 +5,7 @@
 mod disk;
 mod kills;
 mod members;
+mod pages;
 
 use std::time::Duration;
 
