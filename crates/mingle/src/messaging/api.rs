@@ -126,8 +126,10 @@ impl Cluster {
     /// ```
     ///
     /// Members pass long messages and those for many members on to each other. A member without a
-    /// subscriber drops the message, and counts it as `published_unheard`. Messages that are published
-    /// one after another arrive in that order. [`Publishing::keep`] also reaches members that come later.
+    /// subscriber drops the message, and counts it as `published_unheard`. A member that the receipt names
+    /// as reached has the message before all that are published afterwards. One that is missing may still
+    /// get it, even after later ones. [`Publishing::keep`] keeps the order for those too, and reaches
+    /// members that come later.
     ///
     /// # Errors
     ///

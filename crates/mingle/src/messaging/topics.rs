@@ -99,7 +99,10 @@ impl Topics {
         payload: Payload,
     ) {
         let (publisher, from) = publisher_of(publication);
-        if lock(&shared.messaging.topics.seen).insert(&publisher, publication.number) {
+        // The lock is held until the message is queued. Otherwise a copy could be confirmed first,
+        // and the publisher's next message could overtake this one.
+        let mut seen = lock(&shared.messaging.topics.seen);
+        if seen.insert(&publisher, publication.number) {
             Self::deliver(shared, publication.name, Published { from, payload }, None);
         }
     }
@@ -145,14 +148,20 @@ impl Channel {
         let mut waiting = lock(&self.waiting);
         let is_full = self.topic.is_full();
         match &mut *waiting {
-            Some(queue) if reply.is_some() || queue.len() < MAX_WAITING => {
+            Some(queue) => {
+                let is_crowded = reply.is_none() && queue.len() >= MAX_WAITING;
                 queue.push_back((message, reply));
+                // The oldest one goes on without waiting for room, so that none is overtaken.
+                if is_crowded && let Some((oldest, reply)) = queue.pop_front() {
+                    self.publish(shared, oldest);
+                    confirm(reply);
+                }
             }
             None if is_full => {
                 *waiting = Some(VecDeque::from([(message, reply)]));
                 tokio::spawn(Arc::clone(self).deliver_waiting(Arc::clone(shared)));
             }
-            _ => {
+            None => {
                 self.publish(shared, message);
                 confirm(reply);
             }
@@ -170,18 +179,16 @@ impl Channel {
     /// Delivers the waiting messages in order.
     async fn deliver_waiting(self: Arc<Self>, shared: Arc<Shared>) {
         loop {
-            let next = {
-                let mut waiting = lock(&self.waiting);
-                let next = waiting.as_mut().and_then(VecDeque::pop_front);
-                if next.is_none() {
-                    *waiting = None;
-                }
-                next
-            };
-            let Some((message, reply)) = next else { return };
             self.topic.wait_for_room(Instant::now() + PATIENCE).await;
-            self.publish(&shared, message);
-            confirm(reply);
+            // A message stays in the list until it is published, so that none can overtake it.
+            let mut waiting = lock(&self.waiting);
+            if let Some((message, reply)) = waiting.as_mut().and_then(VecDeque::pop_front) {
+                self.publish(&shared, message);
+                confirm(reply);
+            }
+            if waiting.take_if(|queue| queue.is_empty()).is_some() {
+                return;
+            }
         }
     }
 }

@@ -156,3 +156,24 @@ async fn a_member_that_joins_later_gets_only_later_messages() {
     assert!(nodes[0].publish(Target::all(), &news(2, 5)).await.unwrap().is_complete());
     assert_eq!(next(&mut subscriber).await.number, 2);
 }
+
+#[tokio::test(start_paused = true)]
+async fn no_message_overtakes_those_that_wait_for_a_slow_subscriber() {
+    let network = MemoryNetwork::new();
+    let nodes = cluster(&network, 2).await;
+    let mut subscriber = nodes[1].subscribe::<News>();
+    // These fill the subscriber's queue and the list behind it, and the last ones find no room.
+    for number in 0..2100 {
+        assert!(nodes[0].publish(Target::others(), &news(number, 1)).await.unwrap().is_complete());
+    }
+    let mut expected = 0;
+    while expected < 2100 {
+        match subscriber.next().await.unwrap() {
+            Item::Gap { missed } => expected += missed,
+            Item::Item(news) => {
+                assert_eq!(u64::from(news.number), expected);
+                expected += 1;
+            }
+        }
+    }
+}
