@@ -8,7 +8,7 @@ import { milliseconds, spell, counted } from './text.js';
  */
 export function subject(decision) {
   const member = decision.member ?? decision.conflict ?? decision.link_degraded ?? decision.link_restored ?? null;
-  const received = decision.user_event ?? decision.query ?? null;
+  const received = decision.user_event ?? decision.query ?? decision.event_dropped ?? null;
   const name = member?.name ?? received?.from ?? null;
   const change = decision.member?.change ?? null;
   const about = name ?? decision.reconnect?.to ?? '';
@@ -36,7 +36,7 @@ export function foldAttempt(entries, decision) {
 /** The state whose symbol is shown next to a decision. */
 export function stateOf(decision) {
   if (decision.member) return decision.member.change === 'reaped' ? 'left' : decision.member.state;
-  return { link_degraded: 'degraded', link_restored: 'alive', conflict: 'suspect' }[decision.kind] ?? 'none';
+  return { link_degraded: 'degraded', link_restored: 'alive', conflict: 'suspect', event_dropped: 'suspect', events_missed: 'suspect', handler_failed: 'suspect' }[decision.kind] ?? 'none';
 }
 
 /** Returns the evidence of a decision as pairs of label and value. */

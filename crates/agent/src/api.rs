@@ -18,8 +18,8 @@ pub(crate) use self::events::{
     ChangeEvent, GapEvent, LogLine, SnapshotEvent, StatusEvent, StreamEvent, TrafficView,
 };
 pub(crate) use self::messages::{
-    AnswerRequest, AnswerView, EventAnswer, EventRequest, MissingMember, Payload, QueryRequest,
-    QueryView, ReceivedView, UserEventView,
+    AnswerRequest, AnswerView, EventAnswer, EventRequest, HandlerFailedView, MissingMember,
+    Payload, QueryRequest, QueryView, ReceivedView, SKIPPED, UserEventView,
 };
 pub(crate) use self::stores::{EntryEvent, EntryView, StoreView, WriteAnswer};
 use crate::output::{escape, printable};
@@ -244,6 +244,9 @@ pub(crate) struct Attempt {
     pub(crate) members: Option<u32>,
     /// The reason for the failure and its remedy.
     pub(crate) error: Option<String>,
+    /// `true` if the text is not an address, so that another attempt fails again.
+    #[serde(default)]
+    pub(crate) invalid: bool,
 }
 
 /// A change of the agent's own tags. All tags together may take 512 bytes.
@@ -412,7 +415,7 @@ pub(crate) struct WhyView {
 pub(crate) struct RecorderView {
     /// The time of this answer.
     pub(crate) now: String,
-    /// At most 256 events, the oldest first.
+    /// The stored events, the oldest first.
     pub(crate) decisions: Vec<DecisionView>,
     /// The events that the agent no longer stores; `null` if nothing is missing.
     pub(crate) dropped: Option<DroppedView>,
@@ -427,6 +430,14 @@ pub(crate) struct DroppedView {
     pub(crate) until: String,
 }
 
+impl DroppedView {
+    /// Combines the losses of two lists of events.
+    pub(crate) fn sum(one: Option<Self>, other: Option<Self>) -> Option<Self> {
+        let add = |a: Self, b: Self| Self { count: a.count + b.count, until: a.until.max(b.until) };
+        one.into_iter().chain(other).reduce(add)
+    }
+}
+
 /// An event. Its details are in the field that is named after its `kind`, or in `late_ms`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
 pub(crate) struct DecisionView {
@@ -438,7 +449,7 @@ pub(crate) struct DecisionView {
     /// conflicts between the same two nodes, and delays within a minute are merged.
     pub(crate) times: u64,
     /// `member`, `conflict`, `refuted`, `health`, `late`, `reconnect`, `link_degraded`,
-    /// `link_restored`, `user_event` or `query`.
+    /// `link_restored`, `user_event`, `query`, `event_dropped`, `events_missed` or `handler_failed`.
     pub(crate) kind: String,
     /// One sentence for people, without the member's name. Names in it are quoted and escaped. The
     /// text may change.
@@ -472,6 +483,12 @@ pub(crate) enum Details {
     UserEvent(ReceivedView),
     /// A member sent a query.
     Query(ReceivedView),
+    /// The agent dropped a user event, for example because a later one had arrived before it.
+    EventDropped(ReceivedView),
+    /// User events arrived faster than the agent could read them.
+    EventsMissed(GapEvent),
+    /// A handler of the agent has failed.
+    HandlerFailed(HandlerFailedView),
 }
 
 impl DecisionView {
@@ -504,7 +521,11 @@ impl DecisionView {
         let name = match &self.details {
             Some(Details::Member(change)) => Some(&change.name),
             Some(Details::Conflict(conflict)) => Some(&conflict.name),
-            Some(Details::UserEvent(received) | Details::Query(received)) => Some(&received.from),
+            Some(
+                Details::UserEvent(received)
+                | Details::Query(received)
+                | Details::EventDropped(received),
+            ) => Some(&received.from),
             _ => self.link().map(|link| &link.name),
         };
         match name {

@@ -39,7 +39,7 @@ pub(crate) enum StreamEvent {
 }
 
 impl StreamEvent {
-    const fn kind(&self) -> &'static str {
+    fn kind(&self) -> &'static str {
         match self {
             Self::Snapshot(_) => "snapshot",
             Self::Change(_) => "change",
@@ -50,6 +50,8 @@ impl StreamEvent {
             Self::Log(_) => "log",
             Self::UserEvent(_) => "user_event",
             Self::Query(_) => "query",
+            // A kind of its own, because released clients count each unknown outcome as a failure.
+            Self::Answer(answer) if answer.outcome == "skipped" => "skipped",
             Self::Answer(_) => "answer",
             Self::Entry(_) => "entry",
             Self::Holder(_) => "holder",
@@ -94,7 +96,7 @@ impl StreamEvent {
             "log" => Self::Log(serde_json::from_str(data)?),
             "user_event" => Self::UserEvent(serde_json::from_str(data)?),
             "query" => Self::Query(serde_json::from_str(data)?),
-            "answer" => Self::Answer(serde_json::from_str(data)?),
+            "answer" | "skipped" => Self::Answer(serde_json::from_str(data)?),
             "entry" => Self::Entry(serde_json::from_str(data)?),
             "holder" => Self::Holder(serde_json::from_str(data)?),
             "turn" => Self::Turn(serde_json::from_str(data)?),

@@ -5,6 +5,9 @@ use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+/// The reason why an event or a query is not sent to a dead member.
+pub(crate) const SKIPPED: &str = "skipped, because it counts as dead";
+
 /// The content of an event, a query, an answer or an entry: text, or bytes in base64.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(untagged)]
@@ -61,6 +64,9 @@ pub(crate) struct EventRequest {
     /// The content, at most 64 KiB. Empty by default.
     #[serde(default)]
     pub(crate) payload: Payload,
+    /// `true` to report the members that count as dead in `missing` too.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) all: bool,
 }
 
 /// The members that have a user event.
@@ -70,6 +76,10 @@ pub(crate) struct EventAnswer {
     pub(crate) reached: Vec<String>,
     /// The members that did not confirm it.
     pub(crate) missing: Vec<MissingMember>,
+    /// The names of the members that it was not sent to, because they count as dead. They may only be
+    /// cut off, and do not get it later.
+    #[serde(default)]
+    pub(crate) skipped: Vec<String>,
 }
 
 /// A member that did not confirm an event.
@@ -100,16 +110,20 @@ pub(crate) struct QueryRequest {
     /// hour.
     #[serde(default)]
     pub(crate) timeout_ms: Option<u64>,
+    /// `true` to report the members that count as dead as `failed` instead of `skipped`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) all: bool,
 }
 
-/// The data of an `answer` event: the answer of one member to a query.
+/// The data of an `answer` or `skipped` event: the answer of one member to a query.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub(crate) struct AnswerView {
     /// The name of the member.
     pub(crate) member: String,
-    /// `answered`, `unheard` (nothing there listens to this query) or `failed`.
+    /// `answered`, `unheard` (nothing there listens to this query), `failed`, or `skipped` (the member
+    /// counts as dead, and was not asked).
     pub(crate) outcome: String,
-    /// The answer. Empty unless the outcome is `answered`.
+    /// The answer, or the output of a handler that failed.
     #[serde(default)]
     pub(crate) payload: Payload,
     /// The number of bytes that the member cut off, because its answer was longer than 64 KiB.
@@ -169,6 +183,19 @@ pub(crate) struct ReceivedView {
     pub(crate) from: String,
     /// The Lamport time.
     pub(crate) ltime: u64,
+}
+
+/// A handler that failed, was killed, or could not be started.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub(crate) struct HandlerFailedView {
+    /// The types that the handler reacts to, as in `--on`.
+    pub(crate) handler: String,
+    /// The type of the event, such as `user`, `query` or `member-join`.
+    pub(crate) event: String,
+    /// The name of the user event or query; `null` for a change of a member.
+    pub(crate) name: Option<String>,
+    /// The reason. The log has the handler's error messages.
+    pub(crate) reason: String,
 }
 
 #[cfg(test)]

@@ -1,9 +1,12 @@
 //! The commands that send events and ask queries.
 
 use std::fmt::Write;
+use std::time::{Duration, Instant};
 
-use crate::api::{AnswerView, EventAnswer, EventRequest, Payload, QueryRequest, StreamEvent};
-use crate::commands::client::Client;
+use crate::api::{
+    AnswerView, EventAnswer, EventRequest, Payload, QueryRequest, SKIPPED, StreamEvent,
+};
+use crate::commands::client::{Client, read_ahead};
 use crate::commands::{LONG_TIMEOUT, content};
 use crate::daemon::messages::wire::MAX_PAYLOAD;
 use crate::exit::Failure;
@@ -15,7 +18,7 @@ pub(crate) fn event(args: EventArgs) -> Result<(), Failure> {
     let payload = payload(args.payload.as_deref())?;
     let client = Client::new(&args.agent, LONG_TIMEOUT)?;
     let answer: EventAnswer =
-        client.post("/v1/events", EventRequest { name: args.name, payload })?;
+        client.post("/v1/events", EventRequest { name: args.name, payload, all: args.all })?;
     output::print(&if args.json { output::json(&answer) } else { event_text(&answer) })?;
     match answer.missing.len() {
         0 => Ok(()),
@@ -24,8 +27,11 @@ pub(crate) fn event(args: EventArgs) -> Result<(), Failure> {
     }
 }
 
-fn event_text(EventAnswer { reached, missing }: &EventAnswer) -> String {
-    let (have, all) = (reached.len(), reached.len() + missing.len());
+fn event_text(EventAnswer { reached, missing, skipped }: &EventAnswer) -> String {
+    // With --all, they are among the missing ones.
+    let is_missing = |name: &str| missing.iter().any(|member| member.name == name);
+    let skipped: Vec<_> = skipped.iter().filter(|name| !is_missing(name)).collect();
+    let (have, all) = (reached.len(), reached.len() + missing.len() + skipped.len());
     let mut text = match (have, all) {
         (1, 1) => "1 member has the event\n".to_owned(),
         _ if have == all => format!("{all} members have the event\n"),
@@ -33,6 +39,9 @@ fn event_text(EventAnswer { reached, missing }: &EventAnswer) -> String {
     };
     for member in missing {
         let _ = writeln!(text, "{}: {}", escape(&member.name), printable(&member.error));
+    }
+    for name in skipped {
+        let _ = writeln!(text, "{}: {SKIPPED}", escape(name));
     }
     text
 }
@@ -42,6 +51,9 @@ fn payload(text: Option<&str>) -> Result<Payload, Failure> {
     Ok(Payload::encoded(&content("payload", text.unwrap_or_default(), MAX_PAYLOAD)?))
 }
 
+/// The time after the timeout of a query in which the agent must report the result.
+const LAST_ANSWER: Duration = Duration::from_secs(2);
+
 /// Runs `mingle query`. Prints each answer as it arrives.
 pub(crate) fn query(args: QueryArgs) -> Result<(), Failure> {
     let request = QueryRequest {
@@ -50,22 +62,25 @@ pub(crate) fn query(args: QueryArgs) -> Result<(), Failure> {
         nodes: args.node,
         tags: args.tag,
         timeout_ms: Some(u64::try_from(args.timeout.as_millis()).unwrap_or(u64::MAX)),
+        all: args.all,
     };
-    let client = Client::new(&args.agent, LONG_TIMEOUT)?;
-    let (mut answered, mut failed) = (0_usize, 0_usize);
-    for event in client.post_for_events("/v1/queries", request)? {
+    let deadline = Instant::now() + args.timeout + LAST_ANSWER;
+    let client = Client::new(&args.agent, LONG_TIMEOUT)?.until(Some(deadline));
+    let (mut answered, mut unheard, mut failed) = (0_usize, 0_usize, 0_usize);
+    for event in read_ahead(client.post_for_events("/v1/queries", request)?) {
         // The agent sends at least one event a second, so this soon notices a closed pipe.
         if output::reader() == Reader::Gone {
             return Ok(());
         }
         let event = event?;
         if event == StreamEvent::End {
-            return result(answered, failed);
+            return result(answered, unheard, failed);
         }
         let StreamEvent::Answer(answer) = event else { continue };
         match answer.outcome.as_str() {
             "answered" => answered += 1,
-            "unheard" => {}
+            "unheard" => unheard += 1,
+            "skipped" => {}
             _ => failed += 1,
         }
         let text = if args.json { output::json_line(&answer) } else { answer_text(&answer) };
@@ -76,8 +91,9 @@ pub(crate) fn query(args: QueryArgs) -> Result<(), Failure> {
     Err(client.lost())
 }
 
-fn result(answered: usize, failed: usize) -> Result<(), Failure> {
+fn result(answered: usize, unheard: usize, failed: usize) -> Result<(), Failure> {
     let sentence = match (answered, failed) {
+        (0, 0) if unheard == 0 => "no live member matches; see \"mingle members\"",
         (0, 0) => "no member listens to this query; start an agent with --on query:NAME=COMMAND",
         (_, 0) => return Ok(()),
         (_, 1) => "1 member did not answer",
@@ -90,19 +106,19 @@ fn result(answered: usize, failed: usize) -> Result<(), Failure> {
 fn answer_text(answer: &AnswerView) -> String {
     let AnswerView { member, payload, dropped_bytes, error, .. } = answer;
     let name = escape(member);
-    if let Some(error) = error {
-        return format!("{name}: ({})\n", printable(error));
-    }
     let bytes = payload.bytes().unwrap_or_default();
     let text = String::from_utf8_lossy(&bytes);
     // Tabs are safe on a terminal, and common in the output of commands.
     let clean = |line: &str| line.split('\t').map(printable).collect::<Vec<_>>().join("\t");
     let mut lines: String = text.lines().map(|line| format!("{name}: {}\n", clean(line))).collect();
-    if lines.is_empty() {
+    if lines.is_empty() && error.is_none() {
         lines = format!("{name}:\n");
     }
     if *dropped_bytes > 0 {
         let _ = writeln!(lines, "{name}: ({dropped_bytes} more bytes were dropped)");
+    }
+    if let Some(error) = error {
+        let _ = writeln!(lines, "{name}: ({})", printable(error));
     }
     lines
 }

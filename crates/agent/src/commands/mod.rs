@@ -60,6 +60,9 @@ pub(crate) fn join(args: JoinArgs) -> Result<(), Failure> {
     if answer.joined {
         return Ok(());
     }
+    if answer.attempts.iter().all(|attempt| attempt.invalid) {
+        return Err(Failure::Invalid("no address is valid; see the reason for each".to_owned()));
+    }
     Err(Failure::Failed("no address could be joined; see the reason for each".to_owned()))
 }
 
@@ -344,6 +347,7 @@ mod tests {
             address: Some("10.0.0.1:7946".parse().unwrap()),
             members,
             error: error.map(str::to_owned),
+            invalid: false,
         };
         let text = attempts(&[
             attempt("10.0.0.1:7946", Some(3), None),

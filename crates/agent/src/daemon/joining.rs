@@ -106,6 +106,10 @@ pub(crate) fn attempts(report: &JoinReport) -> Vec<Attempt> {
             address,
             members,
             error: error.map(|error| secrets::hide(&error).into_owned()),
+            invalid: matches!(
+                target.result,
+                Err(ResolveError::Malformed { .. } | ResolveError::Unsuitable(_))
+            ),
         };
         match &target.result {
             Err(error) => attempts.push(attempt(None, None, Some(error.to_string()))),

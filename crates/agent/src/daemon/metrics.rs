@@ -143,7 +143,7 @@ fn agent(running: &Running) -> Vec<Family> {
     ]
 }
 
-fn handlers(running: &Running) -> [Family; 4] {
+fn handlers(running: &Running) -> [Family; 5] {
     let counters = &running.handlers.counters;
     let counter = |name, help, value: &AtomicU64| {
         Family::new(name, help, Kind::Counter).with(None, value.load(Ordering::Relaxed))
@@ -174,6 +174,11 @@ fn handlers(running: &Running) -> [Family; 4] {
             "user_events_refused",
             "User events and queries from members with an invalid name or payload.",
             &running.messages.refused,
+        ),
+        counter(
+            "user_events_late",
+            "User events dropped because they could have undone later ones of their sender.",
+            &running.messages.late,
         ),
     ]
 }

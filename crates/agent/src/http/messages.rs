@@ -1,6 +1,7 @@
 //! Sends and receives user events and queries.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Bytes;
@@ -8,7 +9,7 @@ use axum::extract::{Query as Parameters, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use futures_util::stream;
-use mingle::{Answer, Answers, CallError, NotSent, Receipt, Target};
+use mingle::{Answer, Answers, CallError, Member, NotSent, Receipt, Target};
 use tokio::time::timeout;
 
 use super::answer::json;
@@ -18,7 +19,7 @@ use super::problem::{Refusal, bad_request};
 use super::{Agent, Pairs, events, members};
 use crate::api::{
     AnswerRequest, AnswerView, EventAnswer, EventRequest, MissingMember, Nothing, Payload,
-    QueryRequest, StreamEvent,
+    QueryRequest, SKIPPED, StreamEvent,
 };
 use crate::daemon::messages::wire::{self, Query, QueryAnswer};
 use crate::daemon::messages::{KEEP_ALIVE, MAX_CLIENTS};
@@ -31,7 +32,9 @@ pub(super) const MAX_BODY: usize = 6 * wire::MAX_PAYLOAD + super::MAX_BODY;
 /// Sends a user event to all members, this agent included.
 ///
 /// Handlers (`--on`) and clients of `GET /v1/events` react to it. The response comes when all
-/// members have the event, or after 10 s. It names the members that did not confirm it.
+/// members have the event, or after about 10 s. It names the members that did not confirm it, and
+/// those that were skipped because they count as dead. All members run the events of one agent in the
+/// same order, so an event first waits for those that the agent is sending.
 #[utoipa::path(
     post,
     path = "/v1/events",
@@ -42,22 +45,37 @@ pub(super) const MAX_BODY: usize = 6 * wire::MAX_PAYLOAD + super::MAX_BODY;
     )
 )]
 pub(super) async fn send(State(running): Agent, body: Body) -> Result<Response, Refusal> {
-    let EventRequest { name, payload } = body.read(
+    let EventRequest { name, payload, all } = body.read(
         "the body is not an event; send {\"name\": \"deploy\", \"payload\": \"version 2\"}",
     )?;
     let payload = bytes(&payload)?;
     wire::check(&name, &payload).map_err(bad_request)?;
-    let receipt = running.messages.send(&running.cluster, name, payload).await;
+    let before = running.cluster.members();
+    let receipt = running.messages.send(name, payload).await;
     let Receipt { reached, missing, .. } =
         receipt.map_err(|error| Refusal::new(StatusCode::CONFLICT, error.to_string()))?;
-    let missing = missing.iter().map(|error| {
-        let (name, error) = reason(error);
-        MissingMember { name, error }
-    });
+    let sent: BTreeSet<&str> = reached
+        .iter()
+        .map(|name| &**name)
+        .chain(missing.iter().filter_map(CallError::member))
+        .collect();
+    // A member may have failed while the event waited, or have come back while it was sent.
+    let after = running.cluster.members();
+    let dead = before.iter().chain(&after).filter(|member| is_dead(member));
+    let skipped: BTreeSet<&str> =
+        dead.map(|member| member.name()).filter(|name| !sent.contains(name)).collect();
+    let required =
+        skipped.iter().filter(|_| all).map(|&name| (name.to_owned(), SKIPPED.to_owned()));
+    let missing = missing.iter().map(reason).chain(required);
     Ok(json(&EventAnswer {
         reached: reached.iter().map(ToString::to_string).collect(),
-        missing: missing.collect(),
+        missing: missing.map(|(name, error)| MissingMember { name, error }).collect(),
+        skipped: skipped.iter().map(|&name| name.to_owned()).collect(),
     }))
+}
+
+fn is_dead(member: &Member) -> bool {
+    member.state == mingle::State::Dead
 }
 
 fn bytes(payload: &Payload) -> Result<Vec<u8>, Refusal> {
@@ -81,10 +99,11 @@ fn reason(error: &CallError) -> (String, String) {
 ///
 /// - `answer`: the answer of one member, or the reason why it has not answered (`AnswerView`). There
 ///   is one for each member.
+/// - `skipped`: a member matches, but was not asked because it counts as dead (`AnswerView`).
 /// - `still`: no answer arrived for a second.
 /// - `end`: each member has answered, has failed, or has run out of time.
 ///
-/// A member without a listener for this query says so at once. Fails with 404 if no live member
+/// A member without a listener for this query says so at once. Fails with 404 if no member
 /// matches.
 #[utoipa::path(
     post,
@@ -107,16 +126,19 @@ pub(super) async fn ask(
 ) -> Result<Response, Refusal> {
     let request: QueryRequest =
         body.read("the body is not a query; send {\"name\": \"load\", \"tags\": [\"role=web\"]}")?;
-    let QueryRequest { name, payload, nodes, tags, timeout_ms } = request;
+    let QueryRequest { name, payload, nodes, tags, timeout_ms, all } = request;
     let payload = bytes(&payload)?;
     wire::check(&name, &payload).map_err(bad_request)?;
     let within = timeout_ms.map_or(TIME_LIMIT, Duration::from_millis);
     if within.is_zero() || within > MAX_TIME_LIMIT {
         return Err(bad_request("timeout_ms must be from 1 to 3600000"));
     }
-    let (target, unknown) = target(&running, nodes, tags).await?;
+    let (target, mut first) = target(&running, nodes, tags).await?;
+    if all {
+        first.iter_mut().for_each(|answer| "failed".clone_into(&mut answer.outcome));
+    }
     let answers = running.messages.ask(&running.cluster, target, (name, payload), within);
-    let asked = Asked { first: unknown.into(), answers: Some(answers) };
+    let asked = Asked { first: first.into(), answers: Some(answers) };
     let answers = stream::unfold(asked, async |mut asked| Some((asked.next().await?, asked)));
     Ok(events::answer(running, &headers, answers))
 }
@@ -125,32 +147,37 @@ pub(super) async fn ask(
 const TIME_LIMIT: Duration = Duration::from_secs(10);
 const MAX_TIME_LIMIT: Duration = Duration::from_secs(3600);
 
-/// Returns the live members to ask, and an answer for each name that no live member has.
+/// Returns the live members to ask, and an answer for each that is named or dead, and is not asked.
 async fn target(
     State(running): &Agent,
     nodes: Vec<String>,
     tags: Vec<String>,
 ) -> Result<(Target, Vec<AnswerView>), Refusal> {
-    if nodes.is_empty() && tags.is_empty() {
-        return Ok((Target::all(), Vec::new()));
-    }
     let pairs = tags.into_iter().map(|tag| ("tag".to_owned(), tag)).collect();
     let mut members = members::select(&running.cluster, pairs).await?;
+    let skip = |member: &Arc<Member>| view(member.name().to_owned(), "skipped", SKIPPED.to_owned());
+    let absent = |name: &String| {
+        let error = match running.cluster.member(name) {
+            Some(member) if member.state.is_live() => return None,
+            Some(member) if is_dead(&member) => SKIPPED,
+            Some(_) | None => "no live member has this name; see \"mingle members\"",
+        };
+        Some(failed(name.clone(), error.to_owned()))
+    };
+    let unasked: Vec<_> = if nodes.is_empty() {
+        members.iter().filter(|member| is_dead(member)).map(skip).collect()
+    } else {
+        nodes.iter().filter_map(absent).collect()
+    };
     members.retain(|member| {
         let is_named = nodes.is_empty() || nodes.iter().any(|name| name == member.name());
         member.state.is_live() && is_named
     });
-    let is_live =
-        |name: &String| running.cluster.member(name).is_some_and(|member| member.state.is_live());
-    let unknown = nodes.into_iter().filter(|name| !is_live(name));
-    let unknown: Vec<_> = unknown
-        .map(|name| failed(name, "no live member has this name; see \"mingle members\"".to_owned()))
-        .collect();
-    if members.is_empty() && unknown.is_empty() {
+    if members.is_empty() && unasked.is_empty() {
         let detail = "no live member matches; see \"mingle members\"";
         return Err(Refusal::new(StatusCode::NOT_FOUND, detail));
     }
-    Ok((Target::members(members.iter().map(|member| member.name())), unknown))
+    Ok((Target::members(members.iter().map(|member| member.name())), unasked))
 }
 
 fn failed(member: String, error: String) -> AnswerView {
@@ -208,6 +235,11 @@ impl From<Answer<QueryAnswer>> for AnswerView {
                 view(member, "unheard", why.to_string())
             }
             Ok(QueryAnswer::Failed { reason }) => failed(member, reason),
+            Ok(QueryAnswer::FailedWith { reason, payload, dropped }) => Self {
+                payload: Payload::new(&payload),
+                dropped_bytes: dropped,
+                ..failed(member, reason)
+            },
             Err(error) => failed(member, reason(&error).1),
         }
     }
@@ -218,7 +250,7 @@ impl From<Answer<QueryAnswer>> for AnswerView {
 /// - `user_event`: a member sent an event (`UserEventView`).
 /// - `query`: a member asks (`QueryView`). Answer it with `POST /v1/answers` and its `id`. The first
 ///   answer counts.
-/// - `gap`: the client read too slowly, and `missed` events were dropped.
+/// - `gap`: `missed` events were dropped, because the client read too slowly or they arrived too late.
 /// - `still`: nothing arrived for a second.
 /// - `end`: the agent stops. If a stream ends without it, connect again: the token may have
 ///   changed.

@@ -8,7 +8,7 @@ use super::answer::json;
 use super::openapi::Refusals;
 use super::problem::{Refusal, unknown};
 use super::{Name, named, views};
-use crate::api::{DecisionView, DroppedView, RecorderView, WhyView};
+use crate::api::{DecisionView, Details, DroppedView, RecorderView, WhyView};
 use crate::daemon::agent::Running;
 use crate::http::hints::{self, Others};
 use crate::output::timestamp_millis;
@@ -25,8 +25,32 @@ use crate::output::timestamp_millis;
 )]
 pub(crate) fn of(running: &Running, name: Name) -> Result<Response, Refusal> {
     let name = named(name)?;
-    let why = answer(&running.cluster, &name).ok_or_else(|| unknown(&name))?;
+    let mut why = answer(&running.cluster, &name).ok_or_else(|| unknown(&name))?;
+    let is_about = |entry: &DecisionView| match &entry.details {
+        Some(Details::UserEvent(sent) | Details::EventDropped(sent)) if sent.from == name => true,
+        Some(Details::UserEvent(_) | Details::Query(_)) => false,
+        _ => why.itself,
+    };
+    let (messages, _) = running.messages.history();
+    let mut messages: Vec<_> =
+        messages.into_iter().rev().filter(is_about).take(MAX_MESSAGES).collect();
+    messages.reverse();
+    why.timeline = merge(why.timeline, messages);
     Ok(json(&why))
+}
+
+/// The most user events and failed handlers in an explanation, so that they do not hide the rest.
+const MAX_MESSAGES: usize = 10;
+
+/// Merges two lists by time. Each keeps its own order, even if the clock was set back.
+fn merge(events: Vec<DecisionView>, messages: Vec<DecisionView>) -> Vec<DecisionView> {
+    let (mut merged, mut messages) = (Vec::new(), messages.into_iter().peekable());
+    for event in events {
+        merged.extend(std::iter::from_fn(|| messages.next_if(|message| message.at < event.at)));
+        merged.push(event);
+    }
+    merged.extend(messages);
+    merged
 }
 
 fn answer(cluster: &Cluster, name: &str) -> Option<WhyView> {
@@ -68,7 +92,8 @@ fn witnesses(members: &[Arc<Member>], without: &[&str]) -> usize {
 /// Lists the agent's recent events about all members and itself.
 ///
 /// The agent stores at most 256 events and 256 KiB. When it needs room, it drops the oldest event
-/// of the most frequent kind, so that many events of one kind do not push out all others.
+/// of the most frequent kind, so that many events of one kind do not push out all others. It also
+/// stores the last 32 each of user events, queries, dropped events and failed handlers.
 #[utoipa::path(
     get,
     path = "/v1/recorder",
@@ -76,10 +101,11 @@ fn witnesses(members: &[Arc<Member>], without: &[&str]) -> usize {
 )]
 pub(crate) fn recorder(running: &Running) -> Response {
     let History { events, dropped: lost, .. } = running.cluster.history();
+    let (messages, lost_messages) = running.messages.history();
     json(&RecorderView {
         now: timestamp_millis(SystemTime::now()),
-        decisions: decisions(&events),
-        dropped: lost.map(dropped),
+        decisions: merge(decisions(&events), messages),
+        dropped: DroppedView::sum(lost.map(dropped), lost_messages),
     })
 }
 

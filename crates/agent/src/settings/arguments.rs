@@ -180,14 +180,20 @@ pub(crate) struct MonitorArgs {
 #[command(after_help = "\
 Examples:
   mingle event deploy 'version 2'
+  mingle event deploy 'version 3' --all
   mingle event config - < settings.json")]
 pub(crate) struct EventArgs {
     /// Name of the event
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     pub(crate) name: String,
     /// Content of at most 64 KiB, or - to read it from stdin
-    #[arg(allow_negative_numbers = true)]
+    ///
+    /// It may begin with a dash. Write -- before it if it could be a flag of this command.
+    #[arg(allow_hyphen_values = true)]
     pub(crate) payload: Option<String>,
+    /// Also fail if a member is skipped because it counts as dead
+    #[arg(long)]
+    pub(crate) all: bool,
     #[command(flatten)]
     pub(crate) agent: AgentAddress,
     /// Print the API's answer as JSON
@@ -207,7 +213,9 @@ pub(crate) struct QueryArgs {
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     pub(crate) name: String,
     /// Content of at most 64 KiB, or - to read it from stdin
-    #[arg(allow_negative_numbers = true)]
+    ///
+    /// It may begin with a dash. Write -- before it if it could be a flag of this command.
+    #[arg(allow_hyphen_values = true)]
     pub(crate) payload: Option<String>,
     /// Ask only this member (repeatable)
     #[arg(long, value_name = "NAME")]
@@ -220,6 +228,9 @@ pub(crate) struct QueryArgs {
     /// Time that each member has to answer, from 1ms to 1h
     #[arg(long, value_name = "TIME", default_value = "10s", value_parser = query_time)]
     pub(crate) timeout: Duration,
+    /// Also fail if a member is skipped because it counts as dead
+    #[arg(long)]
+    pub(crate) all: bool,
     #[command(flatten)]
     pub(crate) agent: AgentAddress,
     /// Print each answer as one line of JSON
@@ -261,7 +272,7 @@ pub(crate) struct TagsArgs {
     #[arg(long, value_name = "KEY=VALUE")]
     pub(crate) set: Vec<String>,
     /// Remove this tag (repeatable)
-    #[arg(long, value_name = "KEY")]
+    #[arg(long, value_name = "KEY", aliases = ["del", "remove", "rm"])]
     pub(crate) delete: Vec<String>,
     #[command(flatten)]
     pub(crate) agent: AgentAddress,
@@ -322,7 +333,7 @@ Example:
   mingle force-leave db-3")]
 pub(crate) struct ForceLeaveArgs {
     /// Name of the dead member
-    #[arg(value_parser = NonEmptyStringValueParser::new())]
+    #[arg(allow_hyphen_values = true, value_parser = NonEmptyStringValueParser::new())]
     pub(crate) name: String,
     #[command(flatten)]
     pub(crate) agent: AgentAddress,
@@ -334,23 +345,27 @@ pub(crate) struct ForceLeaveArgs {
 /// The subcommands of `mingle keys`.
 #[derive(Subcommand)]
 #[command(after_help = "\
-Examples:
+Example: replace the key of a cluster. Create one key, and copy its file to all machines:
+  (umask 077; mingle keygen > new-key)
+Then run each of these on every machine, before you run the next one on any:
+  mingle keys install - < new-key
+  mingle keys use - < new-key
   mingle keys list
-  mingle keygen | mingle keys install -
-  mingle keys use 5b1f0a2c
-  mingle keys remove 90de41aa")]
+  mingle keys remove 90de41aa  # the fingerprint of the old key, which only decrypts")]
 pub(crate) enum KeysCommand {
     /// List the keys; the first one encrypts
-    #[command(after_help = "Example:\n  mingle keys list --json")]
+    #[command(after_help = "Example:\n  mingle keys list --json", visible_alias = "ls")]
     List(KeysArgs),
     /// Add a key, and use it to decrypt
-    #[command(after_help = "Example:\n  mingle keygen | mingle keys install -")]
+    ///
+    /// All agents need the same key, and none shows it again. Keep it until every agent has it.
+    #[command(after_help = "Example:\n  mingle keys install - < new-key")]
     Install(KeyArgs),
-    /// Encrypt with this installed key
-    #[command(after_help = "Example:\n  mingle keys use 5b1f0a2c")]
+    /// Encrypt with this key, after every agent has installed it
+    #[command(after_help = "Example:\n  mingle keys use - < new-key")]
     Use(KeyArgs),
-    /// Remove a key that does not encrypt
-    #[command(after_help = "Example:\n  mingle keys remove 90de41aa")]
+    /// Remove an old key, after every agent uses the new one
+    #[command(after_help = "Example:\n  mingle keys remove 90de41aa", visible_aliases = ["rm", "del", "delete"])]
     Remove(KeyArgs),
 }
 
@@ -419,7 +434,7 @@ Examples:
   mingle why")]
 pub(crate) struct WhyArgs {
     /// Name of the member [default: the agent itself]
-    #[arg(value_parser = NonEmptyStringValueParser::new())]
+    #[arg(allow_hyphen_values = true, value_parser = NonEmptyStringValueParser::new())]
     pub(crate) name: Option<String>,
     #[command(flatten)]
     pub(crate) agent: AgentAddress,

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::io::Write;
+use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Output, Stdio};
 use std::time::{Duration, Instant};
@@ -380,4 +381,68 @@ fn invalid_events_and_queries_are_refused() {
     let args = ["event", "a", "-"];
     let output = run_with(&agent.http, &args, &[largest.as_bytes(), b"x"].concat());
     assert!(sentence(&args, &output, 2).contains("more than 65536 bytes"));
+}
+
+#[test]
+fn events_of_concurrent_clients_run_in_one_order_whatever_their_size() {
+    for transport in ["udp", "tcp"] {
+        let flags = ["--transport", transport];
+        let [a, b] = cluster([&flags, &flags]);
+        let streams = [&a, &b].map(|agent| Events::of(agent, "/v1/events", ""));
+        // Short events go in packets, and those that cannot be compressed on streams.
+        let noise = (0..4000_u64).map(|n| format!("{:x}", n.wrapping_mul(0x9e37_79b9_7f4a_7c15)));
+        let long: String = noise.collect();
+        std::thread::scope(|scope| {
+            for payload in ["", &long].repeat(3) {
+                let body = json!({"name": "deploy", "payload": payload}).to_string();
+                let (head, length) = ("POST /v1/events HTTP/1.1", body.len());
+                let request = format!(
+                    "{head}\r\n{JSON}\r\nContent-Length: {length}\r\nConnection: close\r\n\r\n{body}"
+                );
+                let http = &a.http;
+                scope.spawn(move || {
+                    for _ in 0..5 {
+                        let mut stream = TcpStream::connect(http).unwrap();
+                        stream.write_all(request.as_bytes()).unwrap();
+                        let response = std::io::read_to_string(stream).unwrap();
+                        assert!(response.contains("\"missing\": []"), "{response}");
+                    }
+                });
+            }
+        });
+        for mut events in streams {
+            for ltime in 1..=30 {
+                let event = events.find(|event| event.kind != "still");
+                assert_eq!(event.data["ltime"], ltime, "{transport}");
+            }
+        }
+    }
+}
+
+#[test]
+fn members_that_count_as_dead_are_named_and_all_makes_that_a_failure() {
+    let on = ["--on", "query=echo yes"];
+    let [a, mut b, mut c] = cluster([&on, &["--tag", "role=db"], &[]]);
+    end(&mut c);
+    b.kill();
+    a.wait_for_state("b", "dead");
+    a.wait_for_state("c", "left");
+    let told = "1 of 2 members have the event\nb: skipped, because it counts as dead\n";
+    assert_eq!(a.ask(&["event", "deploy"]), told);
+    let answer: Value = serde_json::from_str(&a.ask(&["event", "deploy", "--json"])).unwrap();
+    assert_eq!(answer, json!({"reached": ["a"], "missing": [], "skipped": ["b"]}));
+    let output = run_with(&a.http, &["event", "deploy", "--all"], b"");
+    assert_eq!((output.status.code(), &*output.stdout), (Some(1), told.as_bytes()));
+
+    assert_eq!(a.ask(&["query", "v"]), "b: (skipped, because it counts as dead)\na: yes\n");
+    let outcomes = |args: &[&str]| {
+        let (code, answers) = query(&a.http, &[&["v"], args].concat());
+        (code, json!(answers.iter().map(|answer| &answer["outcome"]).collect::<Vec<_>>()))
+    };
+    assert_eq!(outcomes(&[]), (Some(0), json!(["answered", "skipped"])));
+    assert_eq!(outcomes(&["--all"]), (Some(1), json!(["answered", "failed"])));
+    assert_eq!(outcomes(&["--all", "--node", "a"]), (Some(0), json!(["answered"])));
+    assert_eq!(outcomes(&["--tag", "role=db"]), (Some(1), json!(["skipped"])));
+    let stream = a.request(&format!("POST /v1/queries HTTP/1.1\r\n{JSON}"), r#"{"name": "v"}"#);
+    assert!(stream.contains("event: skipped\ndata: {\"member\":\"b\""), "{stream}");
 }

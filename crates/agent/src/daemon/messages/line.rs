@@ -42,10 +42,15 @@ impl Line {
     pub(super) fn push(&self, notice: Notice) -> bool {
         let size = u32::try_from(1 + notice.payload().len() / 1024).unwrap_or(u32::MAX);
         let Ok(permit) = Arc::clone(&self.room).try_acquire_many_owned(size) else {
-            self.missed.fetch_add(1, Ordering::Relaxed);
+            self.miss(1);
             return false;
         };
         self.sender.send((notice, permit)).is_ok()
+    }
+
+    /// Notes that the receiver does not get this number of notices.
+    pub(super) fn miss(&self, count: u64) {
+        self.missed.fetch_add(count, Ordering::Relaxed);
     }
 
     /// Returns `true` if the receiver is gone.

@@ -2,30 +2,35 @@
 //! HTTP clients.
 
 mod client;
+mod journal;
 mod line;
 mod members;
 pub(crate) mod notice;
+mod order;
+mod receiving;
+mod sending;
+#[cfg(test)]
+mod tests;
 pub(crate) mod wire;
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use mingle::{
-    Answers, Call, CallError, Cluster, Events, Item, Receipt, Received, Requests, Subscriber,
-    Target,
-};
-use tokio::sync::Semaphore;
+use mingle::{Answers, CallError, Cluster, Receipt, Target};
+use tokio::sync::{Semaphore, mpsc, oneshot};
 
 pub(crate) use self::client::{Client, KEEP_ALIVE, MAX_CLIENTS};
+use self::journal::Entries;
+pub(crate) use self::journal::Journal;
 use self::line::{Line, line};
 pub(crate) use self::line::{Step, Waiting};
-use self::members::Members;
-use self::notice::{Notice, Question, Sent};
-use self::wire::{Query, QueryAnswer, UserEvent};
-use crate::api::DecisionView;
-use crate::daemon::agent::Running;
+use self::notice::{Notice, Question};
+pub(crate) use self::receiving::{Inbox, run};
+use self::sending::{Outbox, Queued};
+use self::wire::Query;
+use crate::api::{DecisionView, DroppedView};
 use crate::settings::handlers::EventType;
 
 /// The state that sending and receiving share.
@@ -40,10 +45,27 @@ pub(crate) struct Messages {
     last_query: AtomicU64,
     /// The queries that HTTP clients may answer.
     open: Mutex<BTreeMap<u64, Weak<Question>>>,
-    shown: Mutex<Shown>,
+    entries: Arc<Mutex<Entries>>,
+    outbox: Outbox,
+    /// The queues of [`Messages::flush`]: for events, and for changes of members.
+    flushes: [mpsc::UnboundedSender<oneshot::Sender<()>>; 2],
+    /// `None` once [`run`] has begun.
+    work: Mutex<Option<Work>>,
+    has_ended: AtomicBool,
+    /// The number of events that were dropped because they arrived too late.
+    pub(crate) late: AtomicU64,
     /// The number of events and queries with an invalid name or payload.
     pub(crate) refused: AtomicU64,
 }
+
+/// The receivers of the queues that [`run`] serves.
+struct Work {
+    queued: mpsc::Receiver<Queued>,
+    flushes: [Flushes; 2],
+}
+
+/// Requests to report when nothing is left to pass on. Dropping one answers it.
+type Flushes = mpsc::UnboundedReceiver<oneshot::Sender<()>>;
 
 /// The Lamport time of the next event, which is later than that of all received ones.
 struct LamportClock(AtomicU64);
@@ -55,27 +77,6 @@ impl LamportClock {
 
     fn witness(&self, time: u64) {
         self.0.fetch_max(time.saturating_add(1), Ordering::Relaxed);
-    }
-}
-
-/// Limits how many events and queries are shown to those who watch the agent. Each one costs every
-/// watcher time.
-#[derive(Default)]
-struct Shown {
-    since: Option<Instant>,
-    count: u32,
-}
-
-/// The most events and queries that are shown in a second.
-const MAX_SHOWN: u32 = 50;
-
-impl Shown {
-    fn has_room(&mut self, now: Instant) -> bool {
-        if self.since.is_none_or(|since| now.duration_since(since) >= Duration::from_secs(1)) {
-            *self = Self { since: Some(now), count: 0 };
-        }
-        self.count = self.count.saturating_add(1);
-        self.count <= MAX_SHOWN
     }
 }
 
@@ -114,6 +115,9 @@ impl Listener {
 impl Default for Messages {
     fn default() -> Self {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
+        let (outbox, queued) = Outbox::new();
+        let [(events, of_events), (changes, of_changes)] =
+            [(); 2].map(|()| mpsc::unbounded_channel());
         Self {
             event_clock: LamportClock(AtomicU64::new(1)),
             query_clock: LamportClock(AtomicU64::new(1)),
@@ -122,7 +126,12 @@ impl Default for Messages {
             client_permits: Arc::new(Semaphore::new(MAX_CLIENTS)),
             last_query: AtomicU64::new(u64::try_from(now).unwrap_or_default()),
             open: Mutex::default(),
-            shown: Mutex::default(),
+            entries: Arc::default(),
+            outbox,
+            flushes: [events, changes],
+            work: Mutex::new(Some(Work { queued, flushes: [of_events, of_changes] })),
+            has_ended: AtomicBool::new(false),
+            late: AtomicU64::new(0),
             refused: AtomicU64::new(0),
         }
     }
@@ -134,14 +143,8 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl Messages {
     /// Sends a user event to all members, this agent included.
-    pub(crate) async fn send(
-        &self,
-        cluster: &Cluster,
-        name: String,
-        payload: Vec<u8>,
-    ) -> Result<Receipt, CallError> {
-        let event = UserEvent { name, ltime: self.event_clock.tick(), payload };
-        cluster.publish(Target::all(), &event).await
+    pub(crate) async fn send(&self, name: String, payload: Vec<u8>) -> Result<Receipt, CallError> {
+        self.outbox.send(name, payload).await
     }
 
     /// Asks the members of a target.
@@ -174,8 +177,29 @@ impl Messages {
         lock(&self.open).get(&id)?.upgrade()
     }
 
-    /// Ends all handlers and the streams of all clients.
+    /// Returns the recent events, queries and failures, the oldest first, and those that are no
+    /// longer stored.
+    pub(crate) fn history(&self) -> (Vec<DecisionView>, Option<DroppedView>) {
+        lock(&self.entries).read()
+    }
+
+    /// Waits until the listeners have all events and changes of members that the node has received.
+    /// During a flood of events, it gives up after a few seconds.
+    pub(crate) async fn flush(&self) {
+        let flushing = async {
+            for queue in &self.flushes {
+                let (done, end) = oneshot::channel();
+                // Both fail only if nothing is left.
+                let _ = queue.send(done);
+                let _ = end.await;
+            }
+        };
+        let _ = tokio::time::timeout(order::PATIENCE + Duration::from_secs(1), flushing).await;
+    }
+
+    /// Ends all handlers and the streams of all clients. Later events are logged as dropped.
     pub(crate) fn end(&self) {
+        self.has_ended.store(true, Ordering::Relaxed);
         lock(&self.handlers).clear();
         lock(&self.clients).clear();
     }
@@ -193,108 +217,5 @@ impl Messages {
             }
         };
         listeners.map(push).count()
-    }
-
-    fn show(&self, running: &Running, decision: impl FnOnce() -> DecisionView) {
-        if lock(&self.shown).has_room(Instant::now()) {
-            running.feed.show(decision());
-        }
-    }
-
-    fn take_event(&self, running: &Running, received: Received<UserEvent>) {
-        let Received { message: event, from, .. } = received;
-        self.event_clock.witness(event.ltime);
-        if wire::check(&event.name, &event.payload).is_err() {
-            self.refused.fetch_add(1, Ordering::Relaxed);
-            return;
-        }
-        let sent = Arc::new(Sent { event, from });
-        self.show(running, || sent.decision());
-        self.pass_on(&Notice::User(sent));
-    }
-
-    fn take_query(&self, running: &Running, call: Call<Query>) {
-        self.query_clock.witness(call.ltime);
-        if let Err(reason) = wire::check(&call.name, &call.payload) {
-            self.refused.fetch_add(1, Ordering::Relaxed);
-            let _ = call.respond(&QueryAnswer::Failed { reason });
-            return;
-        }
-        let id = self.last_query.fetch_add(1, Ordering::Relaxed) + 1;
-        let question = Arc::new(Question::new(id, call));
-        self.show(running, || question.decision());
-        let mut open = lock(&self.open);
-        open.retain(|_, question| question.strong_count() > 0);
-        open.insert(id, Arc::downgrade(&question));
-        drop(open);
-        if self.pass_on(&Notice::Query(Arc::clone(&question))) == 0 {
-            let _ = question.call.respond(&QueryAnswer::Unheard);
-        }
-    }
-}
-
-/// The subscriptions to everything that listeners can get.
-pub(crate) struct Inbox {
-    events: Subscriber<UserEvent>,
-    queries: Requests<Query>,
-    changes: Events,
-}
-
-impl Inbox {
-    pub(crate) fn new(cluster: &Cluster) -> Self {
-        let (events, queries) = (cluster.subscribe(), cluster.requests());
-        Self { events, queries, changes: cluster.events() }
-    }
-}
-
-/// Passes events and queries on until the node stops. It never waits for a listener.
-pub(crate) async fn run(running: Arc<Running>, mut inbox: Inbox) {
-    let messages = &running.messages;
-    let mut members = Members::default();
-    loop {
-        // Other tasks of this thread get their turn, even during a flood of events.
-        tokio::task::coop::consume_budget().await;
-        tokio::select! {
-            event = inbox.events.next() => match event {
-                Some(Item::Item(event)) => messages.take_event(&running, event),
-                // The library counts what was missed.
-                Some(Item::Gap { .. }) => {}
-                None => return,
-            },
-            query = inbox.queries.next() => match query {
-                Some(call) => messages.take_query(&running, call),
-                None => return,
-            },
-            change = inbox.changes.next() => match change {
-                Some(event) => members.take(&event.kind).iter().for_each(|notice| {
-                    messages.pass_on(notice);
-                }),
-                None => return,
-            },
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_some_events_of_a_second_are_shown() {
-        let (mut shown, start) = (Shown::default(), Instant::now());
-        let mut count = |milliseconds| {
-            let now = start + Duration::from_millis(milliseconds);
-            (0..80).filter(|_| shown.has_room(now)).count()
-        };
-        assert_eq!([0, 999, 1000, 5000].map(&mut count), [50, 0, 50, 50]);
-    }
-
-    #[test]
-    fn the_next_event_is_later_than_all_received_ones() {
-        let clock = LamportClock(AtomicU64::new(1));
-        assert_eq!([clock.tick(), clock.tick()], [1, 2]);
-        clock.witness(9);
-        clock.witness(4);
-        assert_eq!(clock.tick(), 10);
     }
 }

@@ -1,12 +1,10 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::SystemTime;
 
 use mingle::{Call, Member, RespondError};
 
 use super::wire::{Query, QueryAnswer, UserEvent};
-use crate::api::{DecisionView, Details, Payload, QueryView, ReceivedView, UserEventView};
-use crate::output;
+use crate::api::{Payload, QueryView, UserEventView};
 use crate::settings::handlers::{QUERY, USER};
 
 /// An event or a query, for handlers and HTTP clients.
@@ -53,37 +51,6 @@ impl Notice {
     }
 }
 
-impl Sent {
-    /// Describes the event for those who watch the agent.
-    pub(super) fn decision(&self) -> DecisionView {
-        let UserEvent { name, ltime, payload } = &self.event;
-        let (name, from) = (name.clone(), self.from.to_string());
-        let text = format!("sent the event {name:?}{}", preview(payload));
-        decision("user_event", text, Details::UserEvent(ReceivedView { name, from, ltime: *ltime }))
-    }
-}
-
-fn decision(kind: &str, text: String, details: Details) -> DecisionView {
-    let at = output::timestamp_millis(SystemTime::now());
-    let (first, details) = (at.clone(), Some(details));
-    DecisionView { at, first, times: 1, kind: kind.to_owned(), text, details }
-}
-
-/// The most characters of a payload in a description.
-const MAX_PREVIEW: usize = 80;
-
-/// Returns the beginning of a payload for the end of a sentence.
-fn preview(payload: &[u8]) -> String {
-    if payload.is_empty() {
-        return String::new();
-    }
-    // No character is longer than four bytes.
-    let text = String::from_utf8_lossy(&payload[..payload.len().min(4 * MAX_PREVIEW + 4)]);
-    let begin: String = text.chars().take(MAX_PREVIEW).collect();
-    let rest = if begin.len() < payload.len() { "…" } else { "" };
-    format!(" with {begin:?}{rest}")
-}
-
 impl From<&Sent> for UserEventView {
     fn from(Sent { event, from }: &Sent) -> Self {
         let UserEvent { name, ltime, payload } = event;
@@ -102,13 +69,15 @@ pub(crate) struct Question {
     pub(crate) id: u64,
     pub(crate) call: Call<Query>,
     is_answered: AtomicBool,
-    /// The reason why the first listener did not answer.
-    failure: Mutex<Option<String>>,
+    /// The dialect of the asking member.
+    dialect: Option<u8>,
+    /// The answer about the first listener that failed.
+    failure: Mutex<Option<QueryAnswer>>,
 }
 
 impl Question {
-    pub(super) fn new(id: u64, call: Call<Query>) -> Self {
-        Self { id, call, is_answered: AtomicBool::new(false), failure: Mutex::default() }
+    pub(super) fn new(id: u64, call: Call<Query>, dialect: Option<u8>) -> Self {
+        Self { id, call, dialect, is_answered: AtomicBool::new(false), failure: Mutex::default() }
     }
 
     /// Answers the query.
@@ -123,21 +92,25 @@ impl Question {
 
     /// Notes why a listener did not answer. Others may still do so.
     pub(crate) fn fail(&self, reason: String) {
-        let mut failure = self.failure.lock().unwrap_or_else(PoisonError::into_inner);
-        failure.get_or_insert(reason);
+        self.fail_with(reason, Vec::new(), 0);
+    }
+
+    /// Notes why a handler failed, and what it has written. `dropped` more bytes were cut off.
+    pub(crate) fn fail_with(&self, reason: String, payload: Vec<u8>, dropped: u64) {
+        let answer = if payload.is_empty() {
+            QueryAnswer::Failed { reason }
+        } else if self.dialect > Some(1) {
+            QueryAnswer::FailedWith { reason, payload, dropped }
+        } else {
+            let output = String::from_utf8_lossy(&payload);
+            QueryAnswer::Failed { reason: format!("{reason}; its output: {}", output.trim_end()) }
+        };
+        self.failure.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert(answer);
     }
 
     /// Returns `true` if there is an answer, or if the asking member no longer waits.
     pub(crate) fn is_over(&self) -> bool {
         self.is_answered.load(Ordering::Relaxed) || self.call.time_left().is_zero()
-    }
-
-    /// Describes the query for those who watch the agent.
-    pub(super) fn decision(&self) -> DecisionView {
-        let Query { name, ltime, payload } = &*self.call;
-        let (name, from) = (name.clone(), self.call.from().to_owned());
-        let text = format!("sent the query {name:?}{}", preview(payload));
-        decision("query", text, Details::Query(ReceivedView { name, from, ltime: *ltime }))
     }
 
     pub(crate) fn view(&self) -> QueryView {
@@ -156,8 +129,8 @@ impl Question {
 impl Drop for Question {
     fn drop(&mut self) {
         let failure = self.failure.get_mut().unwrap_or_else(PoisonError::into_inner).take();
-        let reason = failure.unwrap_or_else(|| "its listener ended without an answer".to_owned());
+        let reason = "its listener ended without an answer".to_owned();
         // This has no effect if there was an answer.
-        let _ = self.call.respond(&QueryAnswer::Failed { reason });
+        let _ = self.call.respond(&failure.unwrap_or(QueryAnswer::Failed { reason }));
     }
 }

@@ -2,15 +2,17 @@
 //!
 //! Postcard has no field names, so a field that is added later needs a message with a new name.
 
+use std::time::Duration;
+
 use mingle::{Request, TypedMessage};
 use serde::{Deserialize, Serialize};
 
 /// The most bytes in the payload of an event, a query or an answer.
 pub(crate) const MAX_PAYLOAD: usize = 64 << 10;
 /// The most bytes in the name of an event or a query.
-const MAX_NAME: usize = 255;
+pub(super) const MAX_NAME: usize = 255;
 
-/// A named event for all members.
+/// A named event for all members. Only members that run mingle 0.2 send or get it on its own.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct UserEvent {
     pub(crate) name: String,
@@ -21,6 +23,43 @@ pub(crate) struct UserEvent {
 
 impl TypedMessage for UserEvent {
     const NAME: &'static str = "mingle/user-event";
+}
+
+/// Events of one sender in their order, for members of dialect 2.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Batch {
+    pub(super) stamp: Stamp,
+    pub(super) events: Vec<UserEvent>,
+}
+
+impl TypedMessage for Batch {
+    const NAME: &'static str = "mingle/events";
+}
+
+/// The position of a batch among those of its sender.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Stamp {
+    /// A random number that the sender chose when it started.
+    pub(super) run: u64,
+    /// The sender's incarnation, which is higher in a later run that has met the cluster.
+    pub(super) incarnation: u32,
+    /// The position within the run.
+    pub(super) number: u64,
+}
+
+/// Asks the sender how long ago it finished sending the batch.
+impl Request for Stamp {
+    const NAME: &'static str = "mingle/events/age";
+    type Response = Age;
+}
+
+/// The answer of a sender about one of its batches.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Age {
+    /// The batch ended at least this long ago. It is zero while the batch is being sent.
+    Ended(Duration),
+    /// The batch is of another run, and the present one began this long ago.
+    Restarted(Duration),
 }
 
 /// A named question.
@@ -49,6 +88,8 @@ pub(crate) enum QueryAnswer {
     Unheard,
     /// A handler or a client received the query, but none answered.
     Failed { reason: String },
+    /// A handler failed after it had written this. Only for members of dialect 2.
+    FailedWith { reason: String, payload: Vec<u8>, dropped: u64 },
 }
 
 /// Checks the name and the payload of an event or a query.

@@ -1,0 +1,183 @@
+//! Records events, queries and their failures in the log and the history, and shows them to those
+//! who watch the agent.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant, SystemTime};
+
+use tracing::{debug, info, warn};
+
+use super::lock;
+use super::notice::{Notice, Question, Sent};
+use super::wire::{Query, UserEvent};
+use crate::api::{DecisionView, Details, DroppedView, GapEvent, HandlerFailedView, ReceivedView};
+use crate::daemon::agent::Running;
+use crate::daemon::feed::Feed;
+use crate::output;
+
+/// The target of log lines. It stays when the module moves, because operators filter by it.
+const TARGET: &str = "mingle::messages";
+
+/// A handle for adding to the history.
+#[derive(Clone)]
+pub(crate) struct Journal {
+    entries: Arc<Mutex<Entries>>,
+    feed: Arc<Feed>,
+}
+
+impl Journal {
+    pub(crate) fn of(running: &Running) -> Self {
+        Self { entries: Arc::clone(&running.messages.entries), feed: Arc::clone(&running.feed) }
+    }
+
+    /// Records that a handler has failed, was killed, or could not be started. The caller logs it.
+    pub(crate) fn handler_failed(&self, handler: &str, notice: &Notice, reason: &str) {
+        let (event, name) = (notice.kind().to_owned(), notice.name().map(str::to_owned));
+        let named = name.as_ref().map(|name| format!(" {name:?}")).unwrap_or_default();
+        let noun = if matches!(notice, Notice::User(_)) { "event" } else { &event };
+        let text = format!("could not handle the {noun}{named}: {reason}");
+        let (handler, reason) = (handler.to_owned(), reason.to_owned());
+        let details = Details::HandlerFailed(HandlerFailedView { handler, event, name, reason });
+        self.add("handler_failed", text, details);
+    }
+
+    pub(super) fn event(&self, sent: &Sent) {
+        let (UserEvent { name, ltime, payload }, from) = (&sent.event, &*sent.from);
+        info!(target: TARGET, name, from, ltime, bytes = payload.len(), "received an event");
+        let text = format!("sent the event {name:?}{}", preview(payload));
+        self.add("user_event", text, Details::UserEvent(received(name, from, *ltime)));
+    }
+
+    pub(super) fn query(&self, question: &Question) {
+        let (Query { name, ltime, payload }, from) = (&*question.call, question.call.from());
+        debug!(target: TARGET, name, from, ltime, bytes = payload.len(), "received a query");
+        let text = format!("sent the query {name:?}{}", preview(payload));
+        self.add("query", text, Details::Query(received(name, from, *ltime)));
+    }
+
+    /// Records an event that no listener gets.
+    pub(super) fn dropped(&self, sent: &Sent, why: &str) {
+        let (name, from, ltime) = (beginning(&sent.event.name), &*sent.from, sent.event.ltime);
+        warn!(target: TARGET, name, from, ltime, why, "dropped an event");
+        let text = format!("sent the event {name:?}, which was dropped: {why}");
+        self.add("event_dropped", text, Details::EventDropped(received(name, from, ltime)));
+    }
+
+    /// Records messages with events that were lost before the agent read them.
+    pub(super) fn missed(&self, missed: u64) {
+        warn!(target: TARGET, missed, "events were dropped because they arrived too fast");
+        let text = format!("at least {missed} events were dropped because they arrived too fast");
+        self.add("events_missed", text, Details::EventsMissed(GapEvent { missed }));
+    }
+
+    fn add(&self, kind: &str, text: String, details: Details) {
+        let at = output::timestamp_millis(SystemTime::now());
+        let (first, details) = (at.clone(), Some(details));
+        let entry = DecisionView { at, first, times: 1, kind: kind.to_owned(), text, details };
+        let mut entries = lock(&self.entries);
+        entries.push(entry.clone());
+        if entries.shown.has_room(Instant::now()) {
+            self.feed.show(entry);
+        }
+    }
+}
+
+fn received(name: &str, from: &str, ltime: u64) -> ReceivedView {
+    ReceivedView { name: name.to_owned(), from: from.to_owned(), ltime }
+}
+
+/// Cuts a name that may be invalid to the length of valid ones.
+fn beginning(name: &str) -> &str {
+    &name[..name.floor_char_boundary(super::wire::MAX_NAME)]
+}
+
+/// The most characters of a payload in a description.
+const MAX_PREVIEW: usize = 80;
+
+/// Returns the beginning of a payload for the end of a sentence.
+fn preview(payload: &[u8]) -> String {
+    if payload.is_empty() {
+        return String::new();
+    }
+    // No character is longer than four bytes.
+    let text = String::from_utf8_lossy(&payload[..payload.len().min(4 * MAX_PREVIEW + 4)]);
+    let begin: String = text.chars().take(MAX_PREVIEW).collect();
+    let rest = if begin.len() < payload.len() { "…" } else { "" };
+    format!(" with {begin:?}{rest}")
+}
+
+/// The recent entries, the oldest first.
+#[derive(Default)]
+pub(super) struct Entries {
+    kept: VecDeque<DecisionView>,
+    dropped: Option<DroppedView>,
+    shown: Shown,
+}
+
+/// The most entries of one kind, so that many events do not push out a failure.
+const MAX_OF_KIND: usize = 32;
+
+impl Entries {
+    fn push(&mut self, entry: DecisionView) {
+        let mut same = self.kept.iter().enumerate().rev().filter(|(_, it)| it.kind == entry.kind);
+        let oldest = same.nth(MAX_OF_KIND - 1).map(|(index, _)| index);
+        if let Some(oldest) = oldest.and_then(|index| self.kept.remove(index)) {
+            let one = DroppedView { count: 1, until: oldest.at };
+            self.dropped = DroppedView::sum(self.dropped.take(), Some(one));
+        }
+        self.kept.push_back(entry);
+    }
+
+    pub(super) fn read(&self) -> (Vec<DecisionView>, Option<DroppedView>) {
+        (self.kept.iter().cloned().collect(), self.dropped.clone())
+    }
+}
+
+/// Limits how many entries are shown to those who watch the agent. Each one costs every watcher
+/// time.
+#[derive(Default)]
+struct Shown {
+    since: Option<Instant>,
+    count: u32,
+}
+
+/// The most entries that are shown in a second.
+const MAX_SHOWN: u32 = 50;
+
+impl Shown {
+    fn has_room(&mut self, now: Instant) -> bool {
+        if self.since.is_none_or(|since| now.duration_since(since) >= Duration::from_secs(1)) {
+            *self = Self { since: Some(now), count: 0 };
+        }
+        self.count = self.count.saturating_add(1);
+        self.count <= MAX_SHOWN
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_some_events_of_a_second_are_shown() {
+        let (mut shown, start) = (Shown::default(), Instant::now());
+        let mut count = |milliseconds| {
+            let now = start + Duration::from_millis(milliseconds);
+            (0..80).filter(|_| shown.has_room(now)).count()
+        };
+        assert_eq!([0, 999, 1000, 5000].map(&mut count), [50, 0, 50, 50]);
+    }
+
+    #[test]
+    fn many_events_do_not_push_out_a_failure() {
+        let mut entries = Entries::default();
+        let kinds = ["handler_failed"].into_iter().chain(["user_event"; 100]);
+        for (at, kind) in kinds.enumerate() {
+            let (at, kind) = (format!("{at:03}"), kind.to_owned());
+            entries.push(DecisionView { at, kind, ..DecisionView::default() });
+        }
+        let (kept, dropped) = entries.read();
+        assert_eq!((kept.len(), &*kept[0].kind, &*kept[1].at), (33, "handler_failed", "069"));
+        assert_eq!(dropped, Some(DroppedView { count: 68, until: "068".to_owned() }));
+    }
+}

@@ -1,0 +1,82 @@
+//! Recognises events that arrive after later ones of the same sender.
+//!
+//! Stamps decide within one run of both agents. After a restart of either, the sender is asked
+//! once. Wall clocks decide nothing.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use mingle::{CallError, Cluster, State};
+use tokio::time::sleep;
+
+use super::wire::{Age, Stamp};
+
+/// The time after which no member or network still tries to deliver an event.
+const LIFETIME: Duration = Duration::from_secs(15 * 60);
+/// The longest time that events wait for the answer of a sender.
+pub(super) const PATIENCE: Duration = Duration::from_secs(3);
+/// The pause before a sender that cannot be reached is asked again.
+const PAUSE: Duration = Duration::from_millis(100);
+/// The most senders to remember. The one that was silent for the longest time is forgotten.
+const MAX_SENDERS: usize = 16_384;
+
+/// The stamp of the latest batch of each sender, and the time at which it arrived.
+#[derive(Default)]
+pub(super) struct Order(BTreeMap<Arc<str>, (Stamp, Instant)>);
+
+impl Order {
+    /// Notes a batch. Returns `false` if this agent may have run a later one of the same sender.
+    pub(super) async fn admit(&mut self, cluster: &Cluster, from: &Arc<str>, stamp: Stamp) -> bool {
+        let is_next = match self.0.get(from) {
+            Some((last, _)) if last.run == stamp.run => stamp.number > last.number,
+            // A sender with a wrong clock and no state may begin with a low incarnation, so that
+            // decides only without an answer.
+            Some((last, _)) => {
+                let is_current = is_current(cluster, from, stamp).await;
+                is_current.unwrap_or(stamp.incarnation >= last.incarnation)
+            }
+            None if **from == *cluster.name() || cluster.uptime() > LIFETIME => true,
+            // An earlier run of this agent may have had later events.
+            None => is_current(cluster, from, stamp).await.unwrap_or(true),
+        };
+        if is_next && self.0.insert(Arc::clone(from), (stamp, Instant::now())).is_none() {
+            self.forget_some(cluster);
+        }
+        is_next
+    }
+
+    /// Returns `false` if an event without a stamp is late, because its sender has switched to
+    /// batches. Agents of mingle 0.2 send nothing else.
+    pub(super) fn admits_unstamped(&self, cluster: &Cluster, from: &str) -> bool {
+        let has_batches = cluster.member(from).is_some_and(|it| it.versions().dialect() > Some(1));
+        !(has_batches && self.0.contains_key(from))
+    }
+
+    fn forget_some(&mut self, cluster: &Cluster) {
+        self.0.retain(|name, (_, at)| at.elapsed() < LIFETIME || cluster.member(name).is_some());
+        if self.0.len() > MAX_SENDERS {
+            let oldest = self.0.values().map(|(_, at)| *at).min();
+            self.0.retain(|_, (_, at)| Some(*at) != oldest);
+        }
+    }
+}
+
+/// Asks the sender whether a batch is of its present run, and was still being sent when this agent
+/// started. Returns `None` if the sender does not answer, or no longer knows.
+async fn is_current(cluster: &Cluster, from: &str, stamp: Stamp) -> Option<bool> {
+    let start = Instant::now();
+    let has_left = || cluster.member(from).is_some_and(|member| member.state == State::Left);
+    loop {
+        let left = PATIENCE.checked_sub(start.elapsed())?;
+        match cluster.request(from, &stamp).within(left).await {
+            // The uptime is read after the age, so a slow answer cannot make a batch look late.
+            Ok(Age::Ended(age)) => return Some(age <= cluster.uptime()),
+            // A restart after the arrival says nothing about the batch.
+            Ok(Age::Restarted(age)) => return (age > start.elapsed()).then_some(false),
+            // After a start or a partition, an event can arrive before its sender counts as alive.
+            Err(CallError::NotSent { .. }) if !has_left() => sleep(PAUSE).await,
+            Err(_) => return None,
+        }
+    }
+}

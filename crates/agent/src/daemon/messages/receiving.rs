@@ -1,0 +1,187 @@
+//! The task that passes received events, queries and changes of members on to the listeners. It
+//! never waits for a listener.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use mingle::{Call, Cluster, Events, Item, Received, Requests, Subscriber};
+use tokio::task::coop::consume_budget;
+
+use super::members::Members;
+use super::notice::{Notice, Question, Sent};
+use super::order::Order;
+use super::wire::{self, Batch, Query, QueryAnswer, Stamp, UserEvent};
+use super::{Flushes, Journal, Work, lock};
+use crate::daemon::agent::Running;
+
+/// The subscriptions to everything that listeners can get.
+pub(crate) struct Inbox {
+    batches: Subscriber<Batch>,
+    unstamped: Subscriber<UserEvent>,
+    stamps: Requests<Stamp>,
+    queries: Requests<Query>,
+    changes: Events,
+}
+
+impl Inbox {
+    pub(crate) fn new(cluster: &Cluster) -> Self {
+        Self {
+            batches: cluster.subscribe(),
+            unstamped: cluster.subscribe(),
+            stamps: cluster.requests(),
+            queries: cluster.requests(),
+            changes: cluster.events(),
+        }
+    }
+}
+
+/// Sends and receives events and queries until the node stops.
+pub(crate) async fn run(running: Arc<Running>, inbox: Inbox) {
+    let Running { messages, cluster, .. } = &*running;
+    let Inbox { batches, unstamped, stamps, queries, changes } = inbox;
+    let work = lock(&messages.work).take().expect("an agent has one such task");
+    let Work { queued, flushes: [of_events, of_changes] } = work;
+    let receiver = Receiver { running: &running, journal: Journal::of(&running) };
+    let sending = async {
+        tokio::select! {
+            () = messages.outbox.run(cluster, &messages.event_clock, queued) => {}
+            () = cluster.stopped() => {}
+        }
+    };
+    // Each subscription is read to its own end, because that of requests comes first.
+    tokio::join!(
+        sending,
+        receiver.events(batches, unstamped, of_events),
+        receiver.stamps(stamps),
+        receiver.queries(queries),
+        receiver.changes(changes, of_changes),
+    );
+}
+
+struct Receiver<'r> {
+    running: &'r Running,
+    journal: Journal,
+}
+
+impl Receiver<'_> {
+    async fn events(
+        &self,
+        mut batches: Subscriber<Batch>,
+        mut unstamped: Subscriber<UserEvent>,
+        mut flushes: Flushes,
+    ) {
+        let (cluster, mut order) = (&self.running.cluster, Order::default());
+        loop {
+            // Other tasks of this thread get their turn, even during a flood of events.
+            consume_budget().await;
+            tokio::select! {
+                biased;
+                Some(item) = unstamped.next() => {
+                    let Some(Received { message, from, .. }) = self.unless_gap(item) else { continue };
+                    let is_next = order.admits_unstamped(cluster, &from);
+                    let sent = Sent { event: message, from };
+                    if is_next { self.take_event(sent) } else { self.drop_late(sent) }
+                }
+                item = batches.next() => {
+                    let Some(item) = item else { return };
+                    let Some(Received { message, from, .. }) = self.unless_gap(item) else { continue };
+                    let is_next = order.admit(cluster, &from, message.stamp).await;
+                    for event in message.events {
+                        let sent = Sent { event, from: Arc::clone(&from) };
+                        if is_next { self.take_event(sent) } else { self.drop_late(sent) }
+                    }
+                }
+                Some(done) = flushes.recv() => drop(done),
+            }
+        }
+    }
+
+    fn unless_gap<T>(&self, item: Item<T>) -> Option<T> {
+        match item {
+            Item::Item(item) => Some(item),
+            Item::Gap { missed } => {
+                self.journal.missed(missed);
+                lock(&self.running.messages.clients).iter().for_each(|it| it.line.miss(missed));
+                None
+            }
+        }
+    }
+
+    fn take_event(&self, sent: Sent) {
+        let messages = &self.running.messages;
+        messages.event_clock.witness(sent.event.ltime);
+        if wire::check(&sent.event.name, &sent.event.payload).is_err() {
+            messages.refused.fetch_add(1, Ordering::Relaxed);
+            return self.journal.dropped(&sent, "its name or its payload is invalid");
+        }
+        if messages.has_ended.load(Ordering::Relaxed) {
+            return self.journal.dropped(&sent, "the agent is stopping");
+        }
+        self.journal.event(&sent);
+        messages.pass_on(&Notice::User(Arc::new(sent)));
+    }
+
+    fn drop_late(&self, sent: Sent) {
+        let messages = &self.running.messages;
+        messages.late.fetch_add(1, Ordering::Relaxed);
+        self.journal
+            .dropped(&sent, "it arrived too late, and could undo later events of its sender");
+        let notice = Notice::User(Arc::new(sent));
+        let clients = lock(&messages.clients);
+        clients.iter().filter(|client| client.wants(&notice)).for_each(|it| it.line.miss(1));
+    }
+
+    async fn stamps(&self, mut stamps: Requests<Stamp>) {
+        let Running { messages, cluster, .. } = self.running;
+        while let Some(call) = stamps.next().await {
+            // This fails if the member no longer waits.
+            let _ = call.respond(&messages.outbox.age(cluster, &call));
+            consume_budget().await;
+        }
+    }
+
+    async fn queries(&self, mut queries: Requests<Query>) {
+        while let Some(call) = queries.next().await {
+            self.take_query(call);
+            consume_budget().await;
+        }
+    }
+
+    fn take_query(&self, call: Call<Query>) {
+        let Running { messages, cluster, .. } = self.running;
+        messages.query_clock.witness(call.ltime);
+        if let Err(reason) = wire::check(&call.name, &call.payload) {
+            messages.refused.fetch_add(1, Ordering::Relaxed);
+            let _ = call.respond(&QueryAnswer::Failed { reason });
+            return;
+        }
+        let id = messages.last_query.fetch_add(1, Ordering::Relaxed) + 1;
+        let dialect = cluster.member(call.from()).and_then(|member| member.versions().dialect());
+        let question = Arc::new(Question::new(id, call, dialect));
+        self.journal.query(&question);
+        let mut open = lock(&messages.open);
+        open.retain(|_, question| question.strong_count() > 0);
+        open.insert(id, Arc::downgrade(&question));
+        drop(open);
+        if messages.pass_on(&Notice::Query(Arc::clone(&question))) == 0 {
+            let _ = question.call.respond(&QueryAnswer::Unheard);
+        }
+    }
+
+    async fn changes(&self, mut changes: Events, mut flushes: Flushes) {
+        let mut members = Members::default();
+        loop {
+            consume_budget().await;
+            tokio::select! {
+                biased;
+                change = changes.next() => {
+                    let Some(event) = change else { return };
+                    for notice in members.take(&event.kind) {
+                        self.running.messages.pass_on(&notice);
+                    }
+                }
+                Some(done) = flushes.recv() => drop(done),
+            }
+        }
+    }
+}
