@@ -48,8 +48,9 @@ impl Failure {
 
     const fn code(&self) -> u8 {
         match self {
+            // With these statuses the agent refuses the input itself, so a retry fails again.
+            Self::Invalid(_) | Self::Refused(400 | 413 | 414 | 422, _) => 2,
             Self::Failed(_) | Self::Refused(..) => 1,
-            Self::Invalid(_) => 2,
             Self::Unreachable(_) => 3,
             Self::Exit(code, _) => *code,
         }

@@ -49,7 +49,9 @@ Two agents on one machine:
   mingle agent --name b --bind 127.0.0.1:7947 --http 127.0.0.1:7375 --join 127.0.0.1:7946
   mingle members
 
-An encrypted cluster of several machines; run this on each of them:
+An encrypted cluster of several machines; create one key, and copy its file to all of them:
+  mingle keygen --keyring-file keys.json
+Then run this on each of them:
   mingle agent --bind 0.0.0.0:7946 --keyring-file keys.json --retry-join 10.0.0.1
 
 ",
@@ -97,13 +99,15 @@ pub(crate) enum Command {
     ///
     /// Agents run the commands that react to it (--on user:NAME=COMMAND), and programs receive it
     /// over HTTP. The command prints how many members have the event, and names those that did not
-    /// confirm it. The exit code is then 1.
+    /// confirm it. The exit code is then 1. It also names the members that it skipped because they
+    /// count as dead. Events of one agent never run out of order.
     Event(EventArgs),
     /// Ask all members, and print their answers as they arrive
     ///
     /// Agents answer with the output of a command (--on query:NAME=COMMAND), and programs over HTTP.
     /// The command ends when each member has answered, has failed, or has run out of time. The exit
-    /// code is 1 if a member failed, or if none answered.
+    /// code is 1 if a member failed, or if none answered. Members that count as dead are named, but
+    /// not asked.
     Query(QueryArgs),
     /// Read and change the entries that all agents share
     ///
@@ -174,7 +178,8 @@ pub(crate) enum Command {
     ///
     /// The agent applies a new log level, tags, seeds (join, retry_join), event handlers, keys, HTTP
     /// token and HTTP certificate at once. Other changes need a restart, and the command lists them. If a setting
-    /// is invalid, nothing changes. SIGHUP does the same.
+    /// is invalid, nothing changes. SIGHUP does the same. Tags from "mingle tags" stay, unless the
+    /// same tag has changed in the settings.
     Reload(ReloadArgs),
     /// Print a completion script for a shell
     Completions(CompletionsArgs),
@@ -294,6 +299,34 @@ mod tests {
     #[test]
     fn the_command_line_is_consistent() {
         Cli::command().debug_assert();
+    }
+
+    /// Returns the commands in the examples of a command and its subcommands, as a shell splits them.
+    fn examples(command: &clap::Command) -> Vec<Vec<String>> {
+        let helps = [command.get_after_help(), command.get_after_long_help()];
+        let text = helps.iter().flatten().map(|help| format!("{help}\n")).collect::<String>();
+        let lines = text.lines().filter(|line| line.starts_with("  "));
+        let calls = lines.flat_map(|line| line.split(['|', ';', '&']).map(str::trim));
+        let words = |call: &str| {
+            let parts = call.split(['<', '>', '#']).next().unwrap().split(['\'', '"']);
+            let split = |(part, is_quoted): (&str, bool)| {
+                part.split(|it| it == ' ' && !is_quoted).map(str::to_owned).collect::<Vec<_>>()
+            };
+            let words = parts.zip([false, true].into_iter().cycle()).flat_map(split);
+            words.filter(|word| !word.is_empty()).collect()
+        };
+        let own = calls.filter(|call| call.starts_with("mingle ")).map(words);
+        own.chain(command.get_subcommands().flat_map(examples)).collect()
+    }
+
+    #[test]
+    fn every_example_is_a_valid_command_line() {
+        let examples = examples(&Cli::command());
+        assert!(examples.len() > 70, "{examples:?}");
+        for words in examples {
+            let error = Cli::try_parse_from(&words).err();
+            assert!(error.is_none(), "{words:?}: {error:?}");
+        }
     }
 
     #[test]

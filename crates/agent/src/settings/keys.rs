@@ -26,9 +26,11 @@ const REMEDY: &str = "make one with \"mingle keygen\"";
 
 /// Parses the key of `--encrypt`. Errors do not repeat the key.
 pub(crate) fn parse(text: &str) -> Result<Keyring, Failure> {
-    let key =
-        key(text).map_err(|reason| Failure::Invalid(format!("the key {reason}; {REMEDY}")))?;
-    Ok(Keyring::new(vec![key]))
+    Ok(Keyring::new(vec![given(text)?]))
+}
+
+fn given(text: &str) -> Result<Key, Failure> {
+    key(text).map_err(|reason| Failure::Invalid(format!("the key {reason}; {REMEDY}")))
 }
 
 /// Reads a keyring file in Serf's format: a JSON array of keys, of which the first encrypts.
@@ -92,6 +94,7 @@ pub(crate) async fn change(running: &Arc<Running>, request: KeysRequest) -> Resu
 }
 
 async fn apply(running: &Running, request: &KeysRequest) -> Result<(), Failure> {
+    check(request)?;
     let changing = running.changing.lock().await;
     let held = Keyring::new(running.cluster.list_keys());
     let mut ring = held.clone();
@@ -101,11 +104,7 @@ async fn apply(running: &Running, request: &KeysRequest) -> Result<(), Failure> 
         ));
     }
     let result = match request {
-        KeysRequest::Install(text) => {
-            let key =
-                key(text).map_err(|why| Failure::Invalid(format!("the key {why}; {REMEDY}")))?;
-            ring.add(key)
-        }
+        KeysRequest::Install(text) => ring.add(given(text)?),
         KeysRequest::Use(text) => ring.use_key(&find(&ring, text)?),
         KeysRequest::Remove(text) => ring.remove(&find(&ring, text)?),
     };
@@ -119,9 +118,30 @@ async fn apply(running: &Running, request: &KeysRequest) -> Result<(), Failure> 
     running.cluster.set_keyring(ring).map_err(|error| Failure::Failed(error.to_string()))
 }
 
+/// Refuses a request that is invalid whatever keys the agent has.
+fn check(request: &KeysRequest) -> Result<(), Failure> {
+    match request {
+        KeysRequest::Install(text) => given(text).map(drop),
+        KeysRequest::Use(text) | KeysRequest::Remove(text) => {
+            let digits = text.trim();
+            let is_fingerprint =
+                digits.len() == 8 && digits.bytes().all(|it| it.is_ascii_hexdigit());
+            if is_fingerprint || key(text).is_ok() {
+                return Ok(());
+            }
+            Err(Failure::Invalid(
+                "the text is neither a key nor a fingerprint; \"mingle keys list\" shows the \
+                 fingerprints"
+                    .to_owned(),
+            ))
+        }
+    }
+}
+
 /// Finds a key in a ring, by its fingerprint or by the key itself.
 fn find(ring: &Keyring, text: &str) -> Result<Key, Failure> {
-    let same: Vec<_> = ring.iter().filter(|key| fingerprint(key) == text.trim()).collect();
+    let is_meant = |key: &&Key| fingerprint(key).eq_ignore_ascii_case(text.trim());
+    let same: Vec<_> = ring.iter().filter(is_meant).collect();
     match same.as_slice() {
         [key] => Ok((*key).clone()),
         [] => {

@@ -76,7 +76,7 @@ fn tags_change_while_the_agent_runs() {
     });
     let http = a.http.clone();
     let huge = format!("x={}", "y".repeat(600));
-    let sentence = run_refused(&["tags", "--set", &huge, "--http", &http], 1);
+    let sentence = run_refused(&["tags", "--set", &huge, "--http", &http], 2);
     assert!(sentence.contains("512"), "{sentence}");
     run_refused(&["tags", "--set", "role", "--http", &http], 2);
     assert_eq!(a.ask(&["tags"]), "rack=7\nrole=db\n");

@@ -233,3 +233,78 @@ fn wrong_usage_exits_with_2() {
         assert!(!stderr.contains(key), "{args:?}: {stderr}");
     }
 }
+
+#[test]
+fn input_that_the_agent_refuses_exits_with_2() {
+    let agent = Agent::start("a", &["--encrypt", KEY]);
+    let (long, tag) = ("n".repeat(300), format!("t={}", "x".repeat(600)));
+    let table: [&[&str]; 12] = [
+        &["keys", "install", "garbage"],
+        &["keys", "use", "garbage"],
+        &["keys", "remove", ""],
+        &["tags", "--set", &tag],
+        &["members", "--tag", "role"],
+        &["members", "--name", "("],
+        &["members", "--watch", "--name", "("],
+        &["event", &long],
+        &["event", "a\nb"],
+        &["query", &long],
+        &["query", "load", "--tag", "role=("],
+        &["join", "host:port:x", ""],
+    ];
+    for args in table {
+        run_refused(&[args, &["--http", &agent.http]].concat(), 2);
+    }
+    // These may succeed later.
+    for command in ["use", "remove", "rm", "del", "delete"] {
+        run_refused(&["keys", command, "0123ABCD", "--http", &agent.http], 1);
+    }
+    run_refused(&["join", "host:port:x", "127.0.0.1:1", "--http", &agent.http], 1);
+    assert_eq!(agent.ask(&["keys", "ls"]).lines().count(), 1);
+}
+
+#[cfg(unix)]
+#[test]
+fn a_value_that_begins_with_a_dash_is_a_value() {
+    let agent = Agent::start("-host", &["--tag", "-h=-x", "--on", "query=cat"]);
+    let values = ["-host=db1", "-Xmx512m", "-----BEGIN CERTIFICATE-----", "--force", "-1", "-V"];
+    for value in values {
+        assert_eq!(
+            agent.ask(&["query", "q", value, "--node", "-host"]),
+            format!("-host: {value}\n")
+        );
+        assert_eq!(agent.ask(&["event", "e", value]), "1 member has the event\n");
+        assert!(agent.ask(&["why", "-host"]).contains(&format!("\"e\" with {value:?}")), "{value}");
+    }
+    let quoted = run_fine(&["query", "--http", &agent.http, "--", "-q", "--help"]);
+    assert_eq!(quoted, "-host: --help\n");
+    agent.ask(&["tags", "--set", "-help=1", "--set", "-old=1"]);
+    assert_eq!(agent.ask(&["tags", "--delete", "-old"]), "-h=-x\n-help=1\n");
+    assert!(agent.ask(&["members", "--name", "-host", "--tag", "-h=-x"]).contains("-host"));
+    assert!(run_refused(&["force-leave", "-host", "--http", &agent.http], 1).contains("is alive"));
+}
+
+#[test]
+fn a_word_that_may_be_a_flag_never_passes_for_success() {
+    let table: [(&[&str], &str); 9] = [
+        (&["event", "deploy", "-h"], "write -- before it"),
+        (&["query", "load", "--help"], "write -- before it"),
+        (&["event", "deploy", "-hh"], "is not a flag"),
+        (&["event", "-host"], "is not a flag"),
+        (&["join", "-host"], "is not a flag"),
+        (&["-Version"], "is not a flag"),
+        (&["event", "deploy", "--al"], "did you mean --all?"),
+        (&["query", "load", "-node=b"], "did you mean --node?"),
+        (&["why", "--jsno"], "did you mean --json?"),
+    ];
+    for (args, expected) in table {
+        let sentence = run_refused(args, 2);
+        assert!(sentence.contains(expected), "{args:?}: {sentence}");
+    }
+    for args in [&["tags", "--set", "--json"][..], &["agent", "--name", "-h"]] {
+        assert_eq!(run(args).status.code(), Some(2), "{args:?}");
+    }
+    for args in [&["event", "-h"][..], &["why", "--help"], &["help", "keys", "use"], &["-h"]] {
+        assert!(run_fine(args).contains("Usage"), "{args:?}");
+    }
+}

@@ -3,6 +3,7 @@
 //!
 //! Variables and files become defaults of the command line, so that one parser checks all values.
 
+mod dashes;
 mod file;
 mod foreign;
 mod show;
@@ -55,6 +56,7 @@ impl Settings {
 
 /// Parses the command line, the variables, and the files that the command line names.
 pub(crate) fn parse(line: &[OsString]) -> Result<Parsed, Stop> {
+    let line = &dashes::attach(&Cli::command(), line).map_err(Stop::Files)?;
     let given = without_variables().try_get_matches_from(line).map_err(|error| {
         // Parse again with variables, because the help shows them too.
         let again = Cli::command().try_get_matches_from(line).err();
@@ -85,7 +87,7 @@ fn command_of(matches: &ArgMatches) -> (Vec<String>, clap::Command, &ArgMatches)
 pub(crate) enum Stop {
     /// An error, help text or version from clap.
     Usage(clap::Error),
-    /// An invalid value in a file or a variable.
+    /// An invalid value in a file or a variable, or a word that is neither a flag nor a value.
     Files(Failure),
 }
 
