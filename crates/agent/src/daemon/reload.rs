@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use mingle::Keyring;
+use mingle::{Keyring, MetaError};
 use tracing::{Instrument, info, info_span, warn};
 
 use crate::api::{ReloadAnswer, SettingChange};
@@ -18,7 +18,7 @@ use crate::settings::cli::{AgentArgs, Command};
 use crate::settings::config::{self, Settings};
 use crate::settings::files;
 use crate::settings::keys;
-use crate::settings::plan::{Advertised, Plan};
+use crate::settings::plan::{self, Advertised, Plan};
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.
 const TARGET: &str = "mingle::reload";
@@ -62,7 +62,7 @@ pub(crate) async fn reload(running: &Arc<Running>) -> Result<ReloadAnswer, Failu
         .expect("a reload does not panic")
 }
 
-async fn apply(running: &Running) -> Result<ReloadAnswer, Failure> {
+async fn apply(running: &Arc<Running>) -> Result<ReloadAnswer, Failure> {
     let changing = &mut *running.changing.lock().await;
     let Some((source, set_level)) = &mut changing.settings else {
         return Err(Failure::Failed(
@@ -79,14 +79,15 @@ async fn apply(running: &Running) -> Result<ReloadAnswer, Failure> {
     let keeps_place = !is_new("http") && !is_new("http_insecure");
     // An unchanged `--encrypt` key is older than the keys that were installed since, so ignore it.
     let rereads_keys = plan.keyring_file.is_some() || is_new("encrypt") || is_new("keyring_file");
-    let keyring = keyring(running, &plan).filter(|_| rereads_keys);
+    let keyring = keyring(running, &plan, &source.current).filter(|_| rereads_keys);
     let advertises_tags = running.advertises_tags && matches!(plan.advertised, Advertised::Serf(_));
+    let mut tags_change = None;
     if is_new("tag")
         && let Advertised::Serf(tags) = &plan.advertised
         && running.advertises_tags
     {
         // This is the first change, because it is the only one that can be refused.
-        running.cluster.set_tags(tags).await.map_err(|error| Failure::Failed(error.to_string()))?;
+        tags_change = Some(change_tags(running, &source.current, tags).await?);
     }
     if is_new("join") || is_new("retry_join") {
         let seeds = plan.join.iter().chain(&plan.retry_join);
@@ -95,6 +96,12 @@ async fn apply(running: &Running) -> Result<ReloadAnswer, Failure> {
     }
     if is_new("on") || is_new("on_timeout") {
         running.handlers.set(running, &plan.handlers);
+    }
+    if let Some(real) = tags_change {
+        changes
+            .iter_mut()
+            .filter(|it| it.setting == real.setting)
+            .for_each(|it| *it = real.clone());
     }
     if let Some((ring, change)) = keyring {
         running.cluster.set_keyring(ring).map_err(|error| Failure::Failed(error.to_string()))?;
@@ -130,6 +137,32 @@ async fn apply(running: &Running) -> Result<ReloadAnswer, Failure> {
     }
     log(&changes);
     Ok(ReloadAnswer { changes })
+}
+
+/// Applies the difference between the old and the new tags of the settings, so that other changes at
+/// run time stay. The result has the agent's tags before and after.
+async fn change_tags(
+    running: &Running,
+    current: &Texts,
+    new: &BTreeMap<String, String>,
+) -> Result<SettingChange, Failure> {
+    let old = plan::tags("--tag", current.get("tag").map(Vec::as_slice).unwrap_or_default())?;
+    let before = running.cluster.local().tags();
+    let mut tags = before.clone();
+    tags.retain(|key, value| new.contains_key(key) || old.get(key) != Some(value));
+    let changed = new.iter().filter(|&(key, value)| old.get(key) != Some(value));
+    tags.extend(changed.map(|(key, value)| (key.clone(), value.clone())));
+    running.cluster.set_tags(&tags).await.map_err(|error| match error {
+        MetaError::TooLong { .. } => Failure::Invalid(format!(
+            "{error}; this includes the tags from \"mingle tags --set\", so delete some of those"
+        )),
+        _ => Failure::Failed(error.to_string()),
+    })?;
+    let [from, to] = [before, tags].map(|tags| {
+        let texts: Vec<_> = tags.iter().map(|(key, value)| format!("{key}={value}")).collect();
+        config::value("tag", &texts)
+    });
+    Ok(SettingChange { setting: "tag".to_owned(), from, to, applied: true })
 }
 
 /// Describes the change of a secret without showing it.
@@ -170,16 +203,25 @@ fn differences(current: &Texts, new: &Texts) -> Vec<SettingChange> {
 }
 
 /// Returns the new keys and a description of the change, if they differ from the current ones.
-fn keyring(running: &Running, plan: &Plan) -> Option<(Keyring, SettingChange)> {
+fn keyring(running: &Running, plan: &Plan, texts: &Texts) -> Option<(Keyring, SettingChange)> {
     let current = Keyring::new(running.cluster.list_keys());
-    let new = plan.keyring.as_ref().filter(|_| running.security == Security::Encrypted)?;
+    let mut new = plan.keyring.clone().filter(|_| running.security == Security::Encrypted)?;
+    // A keyring file has the keys that were installed at run time. Without one, only the old
+    // `--encrypt` key is replaced, because members may encrypt with the others.
+    let old = texts.get("encrypt").and_then(|texts| keys::parse(texts.first()?).ok());
+    if let Some(old) = old.filter(|_| plan.keyring_file.is_none()) {
+        for key in current.iter().filter(|key| Some(*key) != old.primary()) {
+            // If the ring is full, the report shows which key is missing.
+            let _ = new.add(key.clone());
+        }
+    }
     let change = SettingChange {
         setting: "keys".to_owned(),
         from: keys::fingerprints(&current),
-        to: keys::fingerprints(new),
+        to: keys::fingerprints(&new),
         applied: true,
     };
-    (*new != current).then(|| (new.clone(), change))
+    (new != current).then_some((new, change))
 }
 
 fn log(changes: &[SettingChange]) {

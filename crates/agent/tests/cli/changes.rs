@@ -4,10 +4,14 @@ use std::io::Write;
 use std::path::Path;
 use std::process::Stdio;
 
-use crate::process::{Agent, mingle, run_refused, wait, write_secret};
+use crate::process::{Agent, mingle, run_fine, run_refused, wait, write_secret};
 
 fn refused(agent: &Agent, args: &[&str]) -> String {
     run_refused(&[args, &["--http", &agent.http]].concat(), 1)
+}
+
+fn invalid(agent: &Agent, args: &[&str]) -> String {
+    run_refused(&[args, &["--http", &agent.http]].concat(), 2)
 }
 
 fn text(path: &Path) -> &str {
@@ -87,7 +91,7 @@ fn a_key_change_that_cannot_be_written_is_refused() {
     let sentence = refused(&agent, &["keys", "install", "AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA"]);
     assert!(sentence.contains("can't be written"), "{sentence}");
     assert_eq!(fingerprints(&agent), before);
-    assert!(refused(&agent, &["keys", "install", "AAAA"]).contains("has 3 bytes"));
+    assert!(invalid(&agent, &["keys", "install", "AAAA"]).contains("has 3 bytes"));
 
     let key = ["--encrypt", "AAAAAAAAAAAAAAAAAAAAAA=="];
     let unkept = Agent::start("b", &key);
@@ -174,10 +178,10 @@ fn a_reload_applies_settings_or_reports_that_they_need_a_restart() {
     assert_eq!(agent.ask(&["reload"]), "label: x -> y, after a restart\n");
 
     write("tags = 7\nprofile = \"moon\"\n", "[]");
-    let sentence = refused(&agent, &["reload"]);
+    let sentence = invalid(&agent, &["reload"]);
     assert!(sentence.contains("tags") && sentence.contains("\"moon\""), "{sentence}");
     write(&changed, "[]");
-    assert!(refused(&agent, &["reload"]).contains("has no key"));
+    assert!(invalid(&agent, &["reload"]).contains("has no key"));
     assert_eq!(agent.ask(&["tags"]), "role=db\n");
     assert_eq!(fingerprints(&agent).len(), 2);
 }
@@ -198,4 +202,58 @@ fn sighup_reloads_the_settings() {
     let line = agent.wait_for_log("the settings were not reloaded");
     assert!(line.contains("tags: expected a table of strings"), "{line}");
     wait("it goes on", || agent.ask(&["tags"]) == "role=db\n");
+}
+
+#[test]
+fn a_reload_keeps_the_tags_and_keys_that_changed_at_run_time() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("mingle.toml");
+    let keys = ["AAAAAAAAAAAAAAAAAAAAAA==", "AQAAAAAAAAAAAAAAAAAAAA==", "AgAAAAAAAAAAAAAAAAAAAA=="];
+    let write = |key: &str, tags: &str| {
+        std::fs::write(&file, format!("encrypt = \"{key}\"\ntags = {{ {tags} }}\n")).unwrap();
+    };
+    write(keys[0], "dc = 'eu', gone = '1', old = '1', role = 'web', v = '1'");
+    let agent = Agent::start("a", &["--config", text(&file)]);
+    agent.ask(&["tags", "--set", "canary=yes", "--set", "dc=us", "--set", "v=2", "--del", "gone"]);
+    write(keys[0], "dc = 'eu', gone = '1', role = 'db', v = '3'");
+    let told = "tag: canary=yes dc=us old=1 role=web v=2 -> canary=yes dc=us role=db v=3\n";
+    assert_eq!(agent.ask(&["reload"]), told);
+    let tags = "canary=yes\ndc=us\nrole=db\nv=3\n";
+    assert_eq!(agent.ask(&["tags"]), tags);
+
+    agent.ask(&["keys", "install", keys[1]]);
+    let before = fingerprints(&agent);
+    write(keys[2], &format!("v = '{}'", "x".repeat(500)));
+    assert!(invalid(&agent, &["reload"]).contains("mingle tags --set"));
+    assert_eq!((&*agent.ask(&["tags"]), &fingerprints(&agent)), (tags, &before));
+    write(keys[2], "");
+    agent.ask(&["reload"]);
+    assert_eq!(agent.ask(&["tags"]), "canary=yes\ndc=us\n");
+    let after = fingerprints(&agent);
+    assert!(!before.contains(&after[0]) && after[1..] == before[1..], "{before:?} {after:?}");
+}
+
+#[cfg(unix)]
+#[test]
+fn the_example_in_the_help_replaces_the_key_of_a_cluster() {
+    let folder = tempfile::tempdir().unwrap();
+    let key = "AAAAAAAAAAAAAAAAAAAAAA==";
+    let a = Agent::start("a", &["--encrypt", key]);
+    let b = Agent::start("b", &["--encrypt", key, "--join", &a.gossip()]);
+    let old = fingerprints(&a);
+    let help = run_fine(&["keys", "--help"]).replace("90de41aa", &old[0]);
+    let (_, example) = help.split_once("Example").unwrap();
+    for line in example.lines().filter(|line| line.starts_with("  ")) {
+        let agents = if line.contains("mingle keys") { &[&a, &b][..] } else { &[&a] };
+        for agent in agents {
+            let script = format!("mingle() {{ \"$PROGRAM\" \"$@\"; }}; {line}");
+            let mut shell = std::process::Command::new("sh");
+            shell.args(["-c", &script]).current_dir(&folder).env("MINGLE_HTTP", &agent.http);
+            let output = shell.env("PROGRAM", env!("CARGO_BIN_EXE_mingle")).output().unwrap();
+            assert!(output.status.success(), "{line}: {output:?}");
+        }
+    }
+    let new = fingerprints(&a);
+    assert!(new.len() == 1 && new != old && new == fingerprints(&b), "{new:?}");
+    assert_eq!(a.ask(&["event", "still-together"]), "2 members have the event\n");
 }
