@@ -581,10 +581,14 @@ impl Cluster {
     }
 
     /// Returns up to 256 hosts whose packets or streams were refused within the last five minutes
-    /// because of another key or label. They are not members, but their operators may think so.
+    /// because of another key, label or transport, or for their certificate or token. They are not
+    /// members, but their operators may think so.
     #[must_use]
     pub fn refused(&self) -> Vec<Refused> {
-        self.shared.traffic.refusals.recent()
+        let mut refused = self.shared.traffic.refusals.recent();
+        refused.extend(self.shared.traffic.packets.refused());
+        refused.truncate(crate::packets::refusals::MAX_SOURCES);
+        refused
     }
 
     /// Returns up to 64 names that two nodes claimed within the last five minutes.

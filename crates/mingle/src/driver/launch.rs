@@ -62,6 +62,7 @@ const MAX_COMMANDS: usize = 256;
 pub(crate) fn launch<T: Transport>(transport: T, launch: Launch) -> Cluster {
     let Launch { node, clock, sealer, lookup, packet_size, record, state, .. } = launch;
     let local = node.local();
+    transport.advertise(local.address().socket_addr());
     let transport = Arc::new(transport);
     let (seeds, given) = watch::channel(launch.seeds);
     let published = Published::new(&*transport, &local, &clock, state.as_ref());

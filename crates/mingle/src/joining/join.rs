@@ -52,7 +52,9 @@ pub struct JoinAttempt {
 #[non_exhaustive]
 pub enum JoinError {
     /// The peer can't be reached.
-    #[error("can't reach it: {kind}; check that an agent listens there and no firewall blocks it")]
+    #[error(
+        "can't reach it: {kind}; check that an agent with the same transport listens there, and that no firewall blocks it"
+    )]
     Unreachable {
         /// The system's error.
         kind: io::ErrorKind,

@@ -9,7 +9,7 @@ use tracing::{debug, warn};
 use crate::history::queue::lock;
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.
-const TARGET: &str = "mingle::refusals";
+pub(crate) const TARGET: &str = "mingle::refusals";
 
 /// Logs why packets and streams are refused: one line for each remedy and source, at most every ten
 /// seconds.
@@ -41,7 +41,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// try again more often than this.
 pub(crate) const RECENT: Duration = Duration::from_secs(300);
 /// The most sources to track. They can be forged, so this also limits the log.
-const MAX_SOURCES: usize = 256;
+pub(crate) const MAX_SOURCES: usize = 256;
 /// The length of the shortest encrypted message, in bytes (spec 4.1).
 const MIN_ENCRYPTED: usize = 29;
 
@@ -73,6 +73,13 @@ impl Refusals {
         }
     }
 
+    /// Logs a stream of another transport.
+    pub(crate) fn log_transport(&self, from: SocketAddr, remedy: &'static str) {
+        if self.should_log(remedy, from.ip()) {
+            warn!(target: TARGET, %from, reason = "transport", "streams are refused: {remedy}");
+        }
+    }
+
     /// Logs a packet that could not be decoded on a node without a key. It may be encrypted.
     pub(crate) fn log_undecodable(&self, from: SocketAddr, datagram: &[u8]) {
         let versioned = matches!(datagram.first(), Some(0 | 1));
@@ -92,7 +99,8 @@ impl Refusals {
         recent.map(|(&(remedy, from), _)| Refused { from, remedy }).collect()
     }
 
-    fn should_log(&self, remedy: &'static str, from: IpAddr) -> bool {
+    /// Notes a refusal, and returns `true` if it is time to log it.
+    pub(crate) fn should_log(&self, remedy: &'static str, from: IpAddr) -> bool {
         let now = Instant::now();
         let mut seen = lock(&self.seen);
         let is_recent = |seen: &Seen| now.duration_since(seen.logged) < LOG_INTERVAL;

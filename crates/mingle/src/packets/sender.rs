@@ -11,6 +11,7 @@ use mingle_wire::{Checksum, Message};
 
 use crate::SendError;
 use crate::packets::buffers::Outbox;
+use crate::packets::refusals::Refused;
 use crate::packets::sealer::draw_nonce;
 use crate::shared::Shared;
 use crate::stats::{Tallies, Tally};
@@ -27,6 +28,7 @@ pub(crate) struct PacketSender {
 trait Packets: Send + Sync {
     fn try_send(&self, packet: &[u8], to: SocketAddr) -> io::Result<()>;
     fn dropped(&self) -> Option<u64>;
+    fn refused_hosts(&self) -> Vec<Refused>;
 }
 
 impl<T: Transport> Packets for T {
@@ -36,6 +38,10 @@ impl<T: Transport> Packets for T {
 
     fn dropped(&self) -> Option<u64> {
         self.packets_dropped()
+    }
+
+    fn refused_hosts(&self) -> Vec<Refused> {
+        self.refused()
     }
 }
 
@@ -54,6 +60,11 @@ impl PacketSender {
         if let Ok(Some(dropped)) = dropped {
             tallies.set(Tally::DatagramsDropped, dropped);
         }
+    }
+
+    /// Returns the hosts that the transport has refused recently.
+    pub(crate) fn refused(&self) -> Vec<Refused> {
+        self.transport.upgrade().map(|transport| transport.refused_hosts()).unwrap_or_default()
     }
 
     /// Sends a user message in one packet. If the system does not accept it, it counts as lost.

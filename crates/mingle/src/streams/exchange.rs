@@ -6,7 +6,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::num::NonZero;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
 use std::thread::available_parallelism;
 use std::time::Duration;
@@ -29,6 +29,7 @@ use crate::stats::Tally;
 use crate::streams::inbound::{Entry, Inbound};
 use crate::streams::lanes;
 use crate::transport::Transport;
+use crate::transport::refusal::{Explained, other_transport};
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.
 const TARGET: &str = "mingle::exchange";
@@ -91,6 +92,8 @@ pub(crate) struct Open<S> {
     side: Side,
     /// Set when this side has sent a message. Only a dialer's first message has a label.
     has_sent: bool,
+    /// Set by the first bytes of the peer; to a remedy if they are those of another transport.
+    foreign: OnceLock<Option<&'static str>>,
     pub(crate) decoder: StreamDecoder,
     pub(crate) sealing: Arc<Sealing>,
     pub(crate) shared: Arc<Shared>,
@@ -133,7 +136,7 @@ pub(crate) enum Detail {
     None,
     /// The system's error.
     Io(io::ErrorKind),
-    /// The transport's own words about why a stream could not be opened.
+    /// The transport's own words about why a stream could not be opened, or has failed.
     Transport(Arc<str>),
     /// The reason why the peer's message was refused.
     Refused(StreamError),
@@ -351,6 +354,7 @@ impl<S: Stream> Open<S> {
             peer,
             side,
             has_sent: false,
+            foreign: OnceLock::new(),
             decoder: StreamDecoder::new(theirs),
             sealing: shared.traffic.sealer.current(),
             shared,
@@ -468,6 +472,9 @@ impl<S: Stream> Open<S> {
                 Outcome::Ended(ExchangeEnd::Broken, Detail::None)
             }
             ReadError::Refused(error) => {
+                if let Some(&Some(remedy)) = self.foreign.get() {
+                    return self.refuse_transport(remedy).await;
+                }
                 self.refuse(error).await;
                 Outcome::Ended(ExchangeEnd::Broken, Detail::Refused(error))
             }
@@ -498,6 +505,7 @@ impl<S: Stream> Open<S> {
         Inbox::with(|inbox| {
             let mut chunk = ReadBuf::new(&mut inbox.received);
             ready!(Pin::new(&mut self.stream).poll_read(cx, &mut chunk))?;
+            self.foreign.get_or_init(|| other_transport(chunk.filled()));
             self.decoder.push(chunk.filled());
             let length = chunk.filled().len();
             self.shared.traffic.tallies.add(Tally::StreamBytesIn, length);
@@ -566,7 +574,22 @@ impl<S: Stream> Open<S> {
     pub(crate) fn broken(&self, error: &io::Error) -> Outcome<S> {
         debug!(target: TARGET, peer = %self.peer, %error, "a stream failed");
         self.shared.traffic.tallies.count(Tally::StreamsBroken);
-        Outcome::Ended(ExchangeEnd::Broken, Detail::Io(error.kind()))
+        let detail = match Explained::of(error) {
+            Some(why) => Detail::Transport(why.to_string().into()),
+            None => Detail::Io(error.kind()),
+        };
+        Outcome::Ended(ExchangeEnd::Broken, detail)
+    }
+
+    /// Counts and logs a peer that uses another transport, and informs it if it has dialled.
+    async fn refuse_transport(&mut self, remedy: &'static str) -> Outcome<S> {
+        self.shared.traffic.tallies.count(Tally::StreamMessagesRefused);
+        if self.side == Side::Listener {
+            self.shared.traffic.refusals.log_transport(self.peer, remedy);
+            self.explain("this node uses the transport udp; give all members the same transport")
+                .await;
+        }
+        Outcome::Ended(ExchangeEnd::Broken, Detail::Transport(remedy.into()))
     }
 
     /// Answers a join with the reason for refusing it. Go members log it.

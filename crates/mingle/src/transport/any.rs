@@ -7,6 +7,7 @@ use std::sync::Arc;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::{Directory, ReceiveBuffer, Transport};
+use crate::Refused;
 
 /// A transport of any type, for programs that choose it at run time.
 ///
@@ -72,6 +73,8 @@ trait Erased: Send + Sync {
     fn receive_buffer(&self) -> Option<ReceiveBuffer>;
     fn packets_dropped(&self) -> Option<u64>;
     fn streams_refused(&self) -> Option<u64>;
+    fn refused(&self) -> Vec<Refused>;
+    fn advertise(&self, address: SocketAddr);
 }
 
 impl<T: Transport> Erased for T {
@@ -125,6 +128,14 @@ impl<T: Transport> Erased for T {
     fn streams_refused(&self) -> Option<u64> {
         Transport::streams_refused(self)
     }
+
+    fn refused(&self) -> Vec<Refused> {
+        Transport::refused(self)
+    }
+
+    fn advertise(&self, address: SocketAddr) {
+        Transport::advertise(self, address);
+    }
 }
 
 impl Transport for AnyTransport {
@@ -176,5 +187,13 @@ impl Transport for AnyTransport {
 
     fn streams_refused(&self) -> Option<u64> {
         self.0.streams_refused()
+    }
+
+    fn refused(&self) -> Vec<Refused> {
+        self.0.refused()
+    }
+
+    fn advertise(&self, address: SocketAddr) {
+        self.0.advertise(address);
     }
 }

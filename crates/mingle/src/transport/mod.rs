@@ -13,6 +13,7 @@ mod net;
 mod peers;
 #[cfg(feature = "quic")]
 mod quic;
+pub(crate) mod refusal;
 mod tcp;
 #[cfg(feature = "tls")]
 mod tls;
@@ -25,6 +26,8 @@ use std::sync::Arc;
 
 use mingle_proto::SendFailure;
 use tokio::io::{AsyncRead, AsyncWrite};
+
+use crate::Refused;
 
 pub use any::AnyTransport;
 pub use dialer::Dialer;
@@ -39,6 +42,15 @@ pub use tcp::Tcp;
 pub use tls::{Identity, IdentityError, Tls};
 #[cfg(feature = "websocket")]
 pub use websocket::{Route, Tokens, Url, WebSocket};
+
+/// The parts of TLS that the agent uses for its HTTPS too. They have types of rustls, so they may
+/// change with any version.
+#[cfg(feature = "tls")]
+#[doc(hidden)]
+pub mod unstable {
+    pub use super::tls::causes::explain;
+    pub use super::tls::{Authority, Chain, certificates, provider};
+}
 
 /// Sends and receives packets and streams at one address.
 ///
@@ -75,6 +87,10 @@ pub trait Transport: Send + Sync + 'static {
     /// Opens a stream to a peer.
     fn dial(&self, to: SocketAddr) -> impl Future<Output = io::Result<Self::Stream>> + Send;
 
+    /// Notes the address at which other members reach this node. The node calls it once, before it
+    /// sends anything. A transport that wraps another one must pass it on.
+    fn advertise(&self, _address: SocketAddr) {}
+
     /// Returns `true` if [`Self::dial`] fails with `ConnectionRefused` only because no process
     /// listens at the peer's address. A proxy in between may refuse for other reasons. If it is
     /// `true`, the node knows sooner that a process has ended.
@@ -108,6 +124,11 @@ pub trait Transport: Send + Sync + 'static {
     /// have no valid certificate or token; `None` if the transport does not know it.
     fn streams_refused(&self) -> Option<u64> {
         None
+    }
+
+    /// Returns the hosts of such streams within the last five minutes.
+    fn refused(&self) -> Vec<Refused> {
+        Vec::new()
     }
 }
 

@@ -2,7 +2,7 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use socket2::Socket;
+use socket2::{SockRef, Socket, TcpKeepalive};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
 use super::binding::{self, Refused};
@@ -15,7 +15,8 @@ use crate::joining::bind::BindAddress;
 pub struct Tcp {
     listener: TcpListener,
     local_addr: SocketAddr,
-    /// The address from which this node dials. Peers recognise it by that.
+    /// The address from which this node dials, so that peers can use its connections in both
+    /// directions.
     source: Option<IpAddr>,
 }
 
@@ -61,6 +62,17 @@ impl Tcp {
     }
 }
 
+/// Sets the options of a new connection.
+pub(super) fn prepare(stream: TcpStream) -> io::Result<TcpStream> {
+    stream.set_nodelay(true)?;
+    SockRef::from(&stream).set_tcp_keepalive(&TcpKeepalive::new().with_time(PROBE_AFTER))?;
+    Ok(stream)
+}
+
+/// The time without traffic after which the system probes a connection. That keeps it open in
+/// firewalls and load balancers, and ends it if the peer's machine is gone.
+const PROBE_AFTER: Duration = Duration::from_secs(45);
+
 impl Dialer for Tcp {
     type Incoming = TcpStream;
     type Stream = TcpStream;
@@ -71,10 +83,7 @@ impl Dialer for Tcp {
 
     async fn accept(&self) -> io::Result<(TcpStream, SocketAddr)> {
         match self.listener.accept().await {
-            Ok((stream, from)) => {
-                stream.set_nodelay(true)?;
-                Ok((stream, canonical(from)))
-            }
+            Ok((stream, from)) => Ok((prepare(stream)?, canonical(from))),
             Err(error) => {
                 // The process has probably run out of file descriptors, so the next attempt would
                 // fail at once.
@@ -89,9 +98,7 @@ impl Dialer for Tcp {
     }
 
     async fn dial(&self, to: SocketAddr) -> io::Result<TcpStream> {
-        let stream = self.socket_for(to)?.connect(to).await?;
-        stream.set_nodelay(true)?;
-        Ok(stream)
+        prepare(self.socket_for(to)?.connect(to).await?)
     }
 
     fn refuses_only_if_closed(&self) -> bool {

@@ -7,6 +7,8 @@
 
 mod admission;
 mod broadcasts;
+#[cfg(all(feature = "quic", feature = "websocket"))]
+mod certificates;
 mod common;
 mod deprecated;
 mod examples;
@@ -23,6 +25,7 @@ mod requests;
 mod reuse;
 mod rumors;
 mod serf;
+mod sidecar;
 mod state;
 mod streams;
 mod subscribers;

@@ -4,7 +4,6 @@
 //! have arrived. Without that, a node would not notice for minutes that a connection is dead.
 
 use std::io;
-use std::net::SocketAddr;
 use std::sync::Mutex;
 use std::time::Duration;
 
@@ -12,9 +11,8 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, Bu
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::outbox::Outbox;
+use super::outbox::{Link, Outbox};
 use crate::history::queue::lock;
-use crate::transport::inbox::Inbox;
 
 /// The time after which a stream without packets is closed.
 const IDLE: Duration = Duration::from_secs(60);
@@ -43,10 +41,9 @@ struct News {
 /// Moves packets until the stream fails, has nothing to do, or is no longer needed.
 pub(super) async fn run<S>(
     stream: S,
-    number: u32,
+    link: Link,
     outbox: &Outbox,
-    inbox: &Inbox,
-    peer: SocketAddr,
+    deliver: impl Fn(Vec<u8>),
 ) -> io::Result<()>
 where
     S: AsyncRead + AsyncWrite,
@@ -54,16 +51,15 @@ where
     let (reader, writer) = tokio::io::split(stream);
     let heard = Heard::default();
     tokio::select! {
-        ended = receive(reader, inbox, &heard, peer) => ended,
-        ended = send(writer, number, outbox, &heard) => ended,
+        ended = receive(reader, &heard, deliver) => ended,
+        ended = send(writer, link, outbox, &heard) => ended,
     }
 }
 
 async fn receive(
     stream: impl AsyncRead + Unpin,
-    inbox: &Inbox,
     heard: &Heard,
-    peer: SocketAddr,
+    deliver: impl Fn(Vec<u8>),
 ) -> io::Result<()> {
     let mut stream = BufReader::with_capacity(BUFFER, stream);
     loop {
@@ -78,7 +74,7 @@ async fn receive(
         news.is_alive = true;
         if !packet.is_empty() {
             news.unconfirmed.get_or_insert_with(Instant::now);
-            inbox.push(peer, packet);
+            deliver(packet);
         }
         drop(news);
         heard.changed.notify_one();
@@ -87,7 +83,7 @@ async fn receive(
 
 async fn send(
     mut stream: impl AsyncWrite + Unpin,
-    number: u32,
+    link: Link,
     outbox: &Outbox,
     heard: &Heard,
 ) -> io::Result<()> {
@@ -101,7 +97,7 @@ async fn send(
         let lost = sent.map(|sent| sent + SILENCE);
         let due = confirm.into_iter().chain(lost).fold(used + IDLE, Instant::min);
         let frames = tokio::select! {
-            packets = outbox.take(number) => {
+            packets = outbox.take(link) => {
                 let Some(packets) = packets else { return Ok(()) };
                 used = Instant::now();
                 if sent.is_none() {
@@ -128,19 +124,18 @@ async fn send(
 
 #[cfg(test)]
 mod tests {
-    use std::net::Ipv4Addr;
-
     use tokio::io::DuplexStream;
 
+    use super::super::outbox::{Origin, Pushed};
     use super::*;
 
-    const PEER: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 1);
+    const LINK: Link = Link { origin: Origin::Dialled, number: 1 };
 
     /// Runs a stream, and returns how it ended and how long that took.
     async fn run_on(stream: DuplexStream, outbox: &Outbox) -> (Result<(), io::ErrorKind>, u64) {
         let began = Instant::now();
-        outbox.begin(1);
-        let ended = run(stream, 1, outbox, &Inbox::default(), PEER).await;
+        outbox.begin(LINK);
+        let ended = run(stream, LINK, outbox, drop).await;
         (ended.map_err(|error| error.kind()), began.elapsed().as_secs())
     }
 
@@ -161,13 +156,25 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn of_two_streams_only_the_one_with_the_higher_number_stays() {
+    async fn of_two_streams_the_one_with_the_higher_number_carries_and_the_other_idles_out() {
         let ((ours, _theirs), outbox) = (tokio::io::duplex(64 << 10), Outbox::default());
-        outbox.begin(7);
-        assert_eq!(run_on(ours, &outbox).await, (Ok(()), 0));
-        assert!(!outbox.end(1));
+        let higher = Link { origin: Origin::Accepted, number: 7 };
+        outbox.begin(higher);
         outbox.push(b"ping");
-        assert!(outbox.take(7).await.is_some());
+        assert_eq!(run_on(ours, &outbox).await, (Ok(()), 60));
+        assert!(outbox.take(higher).await.is_some());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_new_stream_of_the_peer_replaces_its_last_one_whatever_its_number() {
+        let outbox = Outbox::default();
+        let [old, new] = [7, 1].map(|number| Link { origin: Origin::Accepted, number });
+        outbox.begin(old);
+        outbox.begin(new);
+        assert_eq!(outbox.push(b"ping"), Pushed::Waits);
+        assert_eq!(outbox.take(old).await, None);
+        outbox.end(old);
+        assert!(outbox.take(new).await.is_some());
     }
 
     #[tokio::test(start_paused = true)]

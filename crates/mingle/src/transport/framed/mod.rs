@@ -3,6 +3,8 @@
 //! Packets to one peer share a stream that stays open. Everything else gets a stream of its own, as
 //! on other transports. If a peer is slow, its oldest packets are dropped, as a network would do,
 //! and no other peer notices.
+//!
+//! Each stream names the address of its dialer, because behind a proxy all come from the same one.
 
 mod link;
 mod opening;
@@ -11,8 +13,7 @@ mod outbox;
 use std::fmt;
 use std::io;
 use std::net::{Ipv6Addr, SocketAddr};
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
@@ -21,11 +22,13 @@ use tracing::debug;
 
 use super::inbox::Inbox;
 use super::peers::Peers;
+use super::refusal::{Explained, Failures};
 use super::{Dialer, Directory, Transport};
+use crate::Refused;
 use crate::history::queue::lock;
 use crate::packets::sealer::entropy;
 use opening::{Content, Opening};
-use outbox::{Outbox, Pushed};
+use outbox::{Link, Origin, Outbox, Pushed};
 
 /// A transport that sends packets and streams over the streams of a [`Dialer`], such as
 /// [`Tcp`](super::Tcp). All members of a cluster need the same transport.
@@ -53,10 +56,11 @@ pub struct Framed<D: Dialer> {
 
 struct Inner<D: Dialer> {
     dialer: D,
-    /// The address that this node tells its peers. Without an IP, they use the one that they see.
-    own: SocketAddr,
-    /// The number of accepted streams that did not become part of the cluster.
-    refused: AtomicU64,
+    /// The address at which members reach this node.
+    own: OnceLock<SocketAddr>,
+    /// `true` if addresses only stand for places, so that the source of a stream means nothing.
+    has_places: bool,
+    failures: Failures,
     /// The packets that wait for each peer.
     peers: Mutex<Peers<Arc<Outbox>>>,
     inbox: Inbox,
@@ -65,8 +69,8 @@ struct Inner<D: Dialer> {
 
 /// The most accepted streams that are not open yet.
 const MAX_OPENING: usize = 256;
-/// The most accepted streams that wait for the node.
-const MAX_ACCEPTED: usize = 64;
+/// The most accepted streams that wait for the node. Further ones are closed.
+const MAX_ACCEPTED: usize = 1024;
 /// The time for a handshake with the first bytes, and for dialling.
 const OPEN_WITHIN: Duration = Duration::from_secs(5);
 /// The pause after a failed accept.
@@ -84,10 +88,15 @@ impl<D: Dialer> Framed<D> {
         let (sender, accepted) = mpsc::channel(MAX_ACCEPTED);
         let (peers, inbox) = (Mutex::default(), Inbox::default());
         let place = dialer.directory().and_then(|directory| directory.own());
-        let seen = (Ipv6Addr::UNSPECIFIED, dialer.local_addr().port()).into();
-        let own = place.map_or(seen, |place| place.address);
-        let refused = AtomicU64::default();
-        let inner = Arc::new(Inner { dialer, own, refused, peers, inbox, running: stopped });
+        let inner = Arc::new(Inner {
+            dialer,
+            has_places: place.is_some(),
+            own: place.map_or_else(OnceLock::new, |place| place.address.into()),
+            failures: Failures::default(),
+            peers,
+            inbox,
+            running: stopped,
+        });
         inner.spawn(accept_all(Arc::clone(&inner), sender));
         Self { inner, accepted: tokio::sync::Mutex::new(accepted), _running: running }
     }
@@ -140,6 +149,10 @@ impl<D: Dialer> Transport for Framed<D> {
         Ok(self.inner.open(to, Content::Stream).await?.0)
     }
 
+    fn advertise(&self, address: SocketAddr) {
+        self.inner.own.get_or_init(|| address);
+    }
+
     fn refuses_only_if_closed(&self) -> bool {
         self.inner.dialer.refuses_only_if_closed()
     }
@@ -157,7 +170,11 @@ impl<D: Dialer> Transport for Framed<D> {
     }
 
     fn streams_refused(&self) -> Option<u64> {
-        Some(self.inner.refused.load(Ordering::Relaxed))
+        Some(self.inner.failures.count())
+    }
+
+    fn refused(&self) -> Vec<Refused> {
+        self.inner.failures.hosts()
     }
 }
 
@@ -178,7 +195,9 @@ impl<D: Dialer> Inner<D> {
         let mut stream = self.dialer.dial(to).await?;
         self.dialer.verify(&stream, to)?;
         let number = entropy().map(u32::from_ne_bytes).map_err(io::Error::other)?;
-        opening::write(&mut stream, Opening { content, own: self.own, number }).await?;
+        let unnamed = || (Ipv6Addr::UNSPECIFIED, self.dialer.local_addr().port()).into();
+        let own = self.own.get().copied().unwrap_or_else(unnamed);
+        opening::write(&mut stream, Opening { content, own, number }).await?;
         Ok((stream, number))
     }
 
@@ -190,8 +209,7 @@ impl<D: Dialer> Inner<D> {
     ) -> io::Result<(D::Stream, Opening)> {
         let mut stream = self.dialer.handshake(incoming).await?;
         let opening = opening::read(&mut stream).await?;
-        let has_places = !self.own.ip().is_unspecified();
-        let ip = if has_places { opening.own.ip() } else { from.ip() };
+        let ip = if opening.own.ip().is_unspecified() { from.ip() } else { opening.own.ip() };
         let peer = SocketAddr::new(ip, opening.own.port());
         let is_member = self.dialer.verify(&stream, peer)?;
         if opening.content == Content::Packets && !is_member {
@@ -211,22 +229,38 @@ impl<D: Dialer> Inner<D> {
         Arc::clone(outbox)
     }
 
-    /// Carries packets on a stream until it ends.
+    /// Carries packets on a stream until it ends. `seen` is the peer's address as the network shows it.
     async fn carry(
         &self,
-        (stream, number): (D::Stream, u32),
+        (stream, link): (D::Stream, Link),
         outbox: &Arc<Outbox>,
         peer: SocketAddr,
+        seen: SocketAddr,
     ) {
-        outbox.begin(number);
-        if let Err(error) = link::run(stream, number, outbox, &self.inbox, peer).await {
-            debug!(%peer, %error, "the stream for packets has failed");
+        outbox.begin(link);
+        // From the real source, the node can tell that a member behind NAT names a wrong address.
+        let from = || if seen != peer && outbox.is_unreachable() { seen } else { peer };
+        let ended = link::run(stream, link, outbox, |packet| self.inbox.push(from(), packet)).await;
+        outbox.end(link);
+        if let Err(error) = ended {
+            // With TLS 1.3, the dialer only learns after its handshake that it is refused.
+            if link.origin == Origin::Dialled && Explained::of(&error).is_some() {
+                return self.fail(outbox, peer, &error);
+            }
+            self.failures.fail(peer, &error);
         }
         let mut peers = lock(&self.peers);
         let is_current = peers.get(peer).is_some_and(|current| Arc::ptr_eq(current, outbox));
-        if outbox.end(number) && is_current {
+        if is_current && outbox.is_unconnected() {
             peers.remove(peer);
         }
+    }
+
+    /// Notes that a peer could not be dialled.
+    fn fail(&self, outbox: &Outbox, peer: SocketAddr, error: &io::Error) {
+        self.failures.fail(peer, error);
+        outbox.fail(error.kind());
+        lock(&self.peers).sweep(|outbox| outbox.is_unconnected());
     }
 }
 
@@ -234,11 +268,10 @@ impl<D: Dialer> Inner<D> {
 async fn dial<D: Dialer>(inner: Arc<Inner<D>>, outbox: Arc<Outbox>, to: SocketAddr) {
     let opened = timeout(OPEN_WITHIN, inner.open(to, Content::Packets)).await;
     match opened.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
-        Ok(stream) => inner.carry(stream, &outbox, to).await,
-        Err(error) => {
-            debug!(%to, %error, "can't open a stream for packets");
-            outbox.fail(error.kind());
+        Ok((stream, number)) => {
+            inner.carry((stream, Link { origin: Origin::Dialled, number }), &outbox, to, to).await;
         }
+        Err(error) => inner.fail(&outbox, to, &error),
     }
 }
 
@@ -273,17 +306,24 @@ async fn receive<D: Dialer>(
     let opened = timeout(OPEN_WITHIN, inner.complete(incoming, from)).await;
     let opened = opened.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
     drop(slot);
-    match opened {
-        Ok((stream, Opening { content: Content::Packets, own: peer, number })) => {
-            inner.carry((stream, number), &inner.outbox(peer), peer).await;
+    let (stream, Opening { content, own: peer, number }) = match opened {
+        Ok(opened) => opened,
+        Err(error) => return inner.failures.refuse(from, &error),
+    };
+    let seen = if inner.has_places { peer } else { SocketAddr::new(from.ip(), peer.port()) };
+    match content {
+        Content::Packets => {
+            let origin = if seen == peer { Origin::Accepted } else { Origin::Relayed };
+            inner.carry((stream, Link { origin, number }), &inner.outbox(peer), peer, seen).await;
         }
-        Ok((stream, Opening { content: Content::Stream, own: peer, .. })) => {
-            // It only fails if the node has stopped.
-            let _ = sender.send((stream, peer)).await;
-        }
-        Err(error) => {
-            inner.refused.fetch_add(1, Ordering::Relaxed);
-            debug!(%from, %error, "refused a stream");
+        Content::Stream => {
+            // The node shares its room for streams among sources, so a stranger must not pick its own.
+            let is_vouched = inner.dialer.is_encrypted() || from.ip().is_loopback();
+            if sender.try_send((stream, if is_vouched { peer } else { seen })).is_err() {
+                inner
+                    .failures
+                    .refuse(from, &io::Error::other("too many streams wait for the node"));
+            }
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The packets that wait for one peer.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::io;
 use std::sync::Mutex;
 use std::time::Duration;
@@ -21,12 +21,32 @@ pub(super) struct Outbox {
 struct Queue {
     packets: VecDeque<Vec<u8>>,
     bytes: usize,
-    /// The numbers of the open streams. Only the highest one carries packets.
-    streams: BTreeSet<u32>,
+    /// The newest open stream of each origin. A peer only dials again if its stream is broken.
+    links: [Option<Link>; 3],
     is_dialling: bool,
     /// Why and when the last attempt to dial the peer failed.
     failed: Option<(io::ErrorKind, Instant)>,
     is_closed: bool,
+}
+
+/// An open stream for packets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Link {
+    pub(super) origin: Origin,
+    /// If both nodes have dialled, both send on the stream with the higher number.
+    pub(super) number: u32,
+}
+
+/// The way in which a stream was opened.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Origin {
+    /// This node has dialled it.
+    Dialled,
+    /// It comes from the peer's address.
+    Accepted,
+    /// It names the peer's address, and comes from another one, such as that of a proxy. No packets
+    /// are sent on it, because any host could take those of a member by naming its address.
+    Relayed,
 }
 
 /// The result of adding a packet.
@@ -50,7 +70,7 @@ const PAUSE: Duration = Duration::from_millis(500);
 impl Outbox {
     pub(super) fn push(&self, packet: &[u8]) -> Pushed {
         let mut queue = lock(&self.queue);
-        let has_stream = !queue.streams.is_empty() || queue.is_dialling;
+        let has_stream = queue.carrier().is_some() || queue.is_dialling;
         if let Some((kind, at)) = queue.failed.filter(|_| !has_stream)
             && at.elapsed() < PAUSE
         {
@@ -68,33 +88,46 @@ impl Outbox {
         queue.bytes += packet.len();
         queue.packets.push_back(packet.to_vec());
         drop(queue);
-        self.changed.notify_one();
+        self.changed.notify_waiters();
         pushed
     }
 
-    /// Notes that the peer could not be dialled, and drops its packets.
+    /// Notes that the peer could not be dialled.
     pub(super) fn fail(&self, kind: io::ErrorKind) {
         let mut queue = lock(&self.queue);
         queue.is_dialling = false;
         queue.failed = Some((kind, Instant::now()));
-        queue.packets.clear();
-        queue.bytes = 0;
+        queue.drop_stranded();
     }
 
-    /// Notes that a stream is open.
-    pub(super) fn begin(&self, number: u32) {
+    /// Returns `true` if the last attempt to dial the peer has failed.
+    pub(super) fn is_unreachable(&self) -> bool {
+        lock(&self.queue).failed.is_some()
+    }
+
+    /// Returns `true` if no stream is open or being dialled.
+    pub(super) fn is_unconnected(&self) -> bool {
+        let queue = lock(&self.queue);
+        queue.links.iter().all(Option::is_none) && !queue.is_dialling
+    }
+
+    /// Notes that a stream is open. It ends the previous one of the same origin.
+    pub(super) fn begin(&self, link: Link) {
         let mut queue = lock(&self.queue);
-        (queue.is_dialling, queue.failed) = (false, None);
-        queue.streams.insert(number);
+        queue.is_dialling &= link.origin != Origin::Dialled;
+        queue.failed = None;
+        queue.links[link.origin as usize] = Some(link);
         drop(queue);
         self.changed.notify_waiters();
     }
 
-    /// Notes that a stream has ended. Returns `true` if the peer is no longer needed.
-    pub(super) fn end(&self, number: u32) -> bool {
+    /// Notes that a stream has ended.
+    pub(super) fn end(&self, link: Link) {
         let mut queue = lock(&self.queue);
-        queue.streams.remove(&number);
-        queue.streams.is_empty() && !queue.is_dialling && queue.packets.is_empty()
+        queue.links[link.origin as usize].take_if(|current| *current == link);
+        queue.drop_stranded();
+        drop(queue);
+        self.changed.notify_waiters();
     }
 
     /// Ends all streams of the peer.
@@ -103,18 +136,17 @@ impl Outbox {
         self.changed.notify_waiters();
     }
 
-    /// Takes all packets, each with its length before it. Waits for the first. Returns `None` once
-    /// the outbox is closed, or a stream with a higher number is open.
-    pub(super) async fn take(&self, number: u32) -> Option<Vec<u8>> {
+    /// Takes all packets, each with its length before it. Waits until there is one for this stream.
+    /// Returns `None` once the outbox is closed, or the stream is replaced.
+    pub(super) async fn take(&self, link: Link) -> Option<Vec<u8>> {
         loop {
             let changed = self.changed.notified();
             {
                 let mut queue = lock(&self.queue);
-                if queue.is_closed || queue.streams.last().is_some_and(|&highest| highest > number)
-                {
+                if queue.is_closed || queue.links[link.origin as usize] != Some(link) {
                     return None;
                 }
-                if !queue.packets.is_empty() {
+                if !queue.packets.is_empty() && queue.carrier() == Some(link) {
                     return Some(queue.take());
                 }
             }
@@ -124,6 +156,20 @@ impl Outbox {
 }
 
 impl Queue {
+    /// Returns the stream on which packets are sent.
+    fn carrier(&self) -> Option<Link> {
+        let links = self.links.into_iter().flatten();
+        links.filter(|link| link.origin != Origin::Relayed).max_by_key(|link| link.number)
+    }
+
+    /// Drops the packets if no stream will carry them, because they would be sent much too late.
+    fn drop_stranded(&mut self) {
+        if self.carrier().is_none() && !self.is_dialling {
+            self.packets.clear();
+            self.bytes = 0;
+        }
+    }
+
     fn take(&mut self) -> Vec<u8> {
         let mut frames = Vec::with_capacity(self.bytes + 2 * self.packets.len());
         self.bytes = 0;

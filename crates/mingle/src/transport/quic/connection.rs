@@ -1,11 +1,18 @@
 //! The connection to one peer.
 
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quinn::{Connection, SendDatagramError, VarInt};
-use tokio::time::Instant;
+use quinn::{Connection, ConnectionError, SendDatagramError, TransportErrorCode, VarInt};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::{Instant, sleep};
+use tokio_rustls::rustls::AlertDescription;
+use tokio_rustls::rustls::pki_types::CertificateDer;
+
+use crate::transport::refusal::Explained;
+use crate::transport::tls::causes;
 
 /// The state of the connection to a peer.
 #[derive(Debug, Default)]
@@ -21,11 +28,21 @@ pub(super) struct Peer {
 /// A connection that is given up if the peer no longer answers.
 #[derive(Debug)]
 struct Watched {
-    connection: Connection,
+    link: Arc<Link>,
     /// The number of datagrams that had arrived at the last packet.
     heard: u64,
     /// The time of the first packet since then.
     asked: Option<Instant>,
+}
+
+/// An open connection.
+#[derive(Debug)]
+pub(super) struct Link {
+    pub(super) connection: Connection,
+    /// The slots for packets that wait for a stream.
+    large: Arc<Semaphore>,
+    /// Each open stream has a clone.
+    streams: Arc<()>,
 }
 
 /// The result of sending a packet.
@@ -36,9 +53,17 @@ pub(super) enum Sent {
     /// It waits, and the caller must connect.
     MustDial,
     /// It does not fit into a datagram. The caller must send it on a stream.
-    TooLarge(Connection, Bytes),
-    /// It was dropped, because the peer could not be reached a moment ago.
-    Unreachable(io::ErrorKind),
+    TooLarge(Large),
+    /// It or an older one was dropped, because the peer is too slow or can't be reached.
+    Dropped(io::ErrorKind),
+}
+
+/// A packet that needs a stream of its own.
+#[derive(Debug)]
+pub(super) struct Large {
+    connection: Connection,
+    packet: Bytes,
+    _slot: OwnedSemaphorePermit,
 }
 
 /// The longest time without a datagram from a peer after a packet was sent.
@@ -47,14 +72,18 @@ const SILENCE: Duration = Duration::from_secs(5);
 const PAUSE: Duration = Duration::from_millis(500);
 /// The most packets that wait for a connection.
 const MAX_WAITING: usize = 64;
+/// The most packets that wait for a stream on one connection.
+const MAX_LARGE: usize = 256;
+/// The pause between two signs of life on a connection with streams; a quarter of its idle time.
+const KEEP_ALIVE: Duration = Duration::from_secs(5);
 
 impl Watched {
     /// Returns `true` if the peer is there, as far as this node can know.
     fn is_alive(&mut self) -> bool {
-        if self.connection.close_reason().is_some() {
+        if self.link.connection.close_reason().is_some() {
             return false;
         }
-        let heard = self.connection.stats().udp_rx.datagrams;
+        let heard = self.link.connection.stats().udp_rx.datagrams;
         if heard > self.heard {
             (self.heard, self.asked) = (heard, None);
         }
@@ -64,42 +93,39 @@ impl Watched {
 
 impl Peer {
     /// Returns the connection, unless the peer no longer answers on it.
-    pub(super) fn connection(&mut self) -> Option<Connection> {
+    pub(super) fn link(&mut self) -> Option<Arc<Link>> {
         let watched = self.connection.as_mut()?;
         if watched.is_alive() {
-            return Some(watched.connection.clone());
+            return Some(Arc::clone(&watched.link));
         }
-        self.close();
+        self.connection.take()?.link.close();
         None
     }
 
     pub(super) fn send(&mut self, packet: Bytes) -> Sent {
-        let Some(connection) = self.connection() else { return self.wait(packet) };
-        match connection.send_datagram(packet.clone()) {
-            Ok(()) => Sent::Done,
-            Err(SendDatagramError::TooLarge) => Sent::TooLarge(connection, packet),
-            Err(_) => self.wait(packet),
-        }
+        let sent = self.link().and_then(|link| link.send(packet.clone()));
+        sent.unwrap_or_else(|| self.wait(packet))
     }
 
     fn wait(&mut self, packet: Bytes) -> Sent {
         if let Some((kind, at)) = self.failed.filter(|_| !self.is_dialling)
             && at.elapsed() < PAUSE
         {
-            return Sent::Unreachable(kind);
+            return Sent::Dropped(kind);
         }
-        if self.waiting.len() < MAX_WAITING {
-            self.waiting.push(packet);
+        if self.waiting.len() >= MAX_WAITING {
+            return Sent::Dropped(io::ErrorKind::WouldBlock);
         }
+        self.waiting.push(packet);
         let must_dial = !self.is_dialling;
         self.is_dialling = true;
         if must_dial { Sent::MustDial } else { Sent::Done }
     }
 
     /// Uses a new connection, and returns the packets that waited for it.
-    pub(super) fn connected(&mut self, connection: Connection) -> Vec<Bytes> {
+    pub(super) fn connected(&mut self, link: Arc<Link>) -> Vec<Bytes> {
         (self.is_dialling, self.failed) = (false, None);
-        self.connection = Some(Watched { connection, heard: 0, asked: None });
+        self.connection = Some(Watched { link, heard: 0, asked: None });
         std::mem::take(&mut self.waiting)
     }
 
@@ -110,15 +136,117 @@ impl Peer {
         self.waiting.clear();
     }
 
-    /// Returns `true` if this connection is no longer needed.
-    pub(super) fn is_without(&self, connection: &Connection) -> bool {
-        let current = self.connection.as_ref().map(|watched| watched.connection.stable_id());
-        !self.is_dialling && current.is_none_or(|current| current == connection.stable_id())
+    /// Forgets a connection that has ended, unless another one has replaced it.
+    pub(super) fn end(&mut self, link: &Arc<Link>) {
+        self.connection.take_if(|watched| Arc::ptr_eq(&watched.link, link));
     }
 
-    pub(super) fn close(&mut self) {
-        if let Some(Watched { connection, .. }) = self.connection.take() {
-            connection.close(VarInt::default(), b"");
+    /// Returns `true` if no connection is open or being opened.
+    pub(super) const fn is_unconnected(&self) -> bool {
+        self.connection.is_none() && !self.is_dialling
+    }
+
+    /// Closes the connection to make room. One with streams stays until it is idle.
+    pub(super) fn evict(self) {
+        if let Some(watched) = self.connection.filter(|watched| !watched.link.has_streams()) {
+            watched.link.close();
         }
     }
+}
+
+impl Link {
+    pub(super) fn new(connection: Connection) -> Self {
+        Self { connection, large: Arc::new(Semaphore::new(MAX_LARGE)), streams: Arc::default() }
+    }
+
+    /// Sends a packet. Returns `None` if the connection has ended.
+    pub(super) fn send(&self, packet: Bytes) -> Option<Sent> {
+        let full = Sent::Dropped(io::ErrorKind::WouldBlock);
+        let has_room = self.connection.datagram_send_buffer_space() >= packet.len();
+        match self.connection.send_datagram(packet.clone()) {
+            Ok(()) => Some(if has_room { Sent::Done } else { full }),
+            Err(SendDatagramError::TooLarge) => {
+                let Ok(slot) = Arc::clone(&self.large).try_acquire_owned() else {
+                    return Some(full);
+                };
+                Some(Sent::TooLarge(Large {
+                    connection: self.connection.clone(),
+                    packet,
+                    _slot: slot,
+                }))
+            }
+            Err(_) => None,
+        }
+    }
+
+    /// Returns a value that counts as an open stream until it is dropped.
+    pub(super) fn count_stream(&self) -> Arc<()> {
+        Arc::clone(&self.streams)
+    }
+
+    fn has_streams(&self) -> bool {
+        Arc::strong_count(&self.streams) > 1
+    }
+
+    /// Keeps the connection from timing out while it has streams. quinn's own setting for that would
+    /// keep those without streams too.
+    pub(super) async fn keep_alive(&self) {
+        loop {
+            sleep(KEEP_ALIVE).await;
+            if self.has_streams() {
+                // Peers of all versions ignore a stream that is reset.
+                let Ok(mut stream) = self.connection.open_uni().await else { return };
+                let _ = stream.reset(VarInt::default());
+            }
+        }
+    }
+
+    pub(super) fn peer_certificates(&self) -> Vec<CertificateDer<'static>> {
+        let shown = self.connection.peer_identity().and_then(|it| it.downcast().ok());
+        shown.map_or_else(Vec::new, |shown| *shown)
+    }
+
+    /// Returns the error if the connection has ended because one side refused the other.
+    pub(super) fn refusal(&self) -> Option<io::Error> {
+        Some(in_words(self.connection.close_reason()?)).filter(|it| Explained::of(it).is_some())
+    }
+
+    pub(super) fn close(&self) {
+        self.connection.close(VarInt::default(), b"");
+    }
+}
+
+impl Large {
+    /// Sends the packet. It only fails with its connection.
+    pub(super) async fn send(self) -> io::Result<()> {
+        let mut stream = self.connection.open_uni().await?;
+        stream.write_all(&self.packet).await?;
+        Ok(stream.finish()?)
+    }
+}
+
+/// The reason with which a node closes the connection of a peer that has the wrong certificate.
+pub(super) const WRONG_NAME: &[u8] = b"wrong name";
+
+/// Converts the end of a connection, with the cause and the remedy if one side refused the other.
+pub(super) fn in_words(error: ConnectionError) -> io::Error {
+    let explained = match &error {
+        ConnectionError::TransportError(ours) => {
+            alert(ours.code).map(|alert| causes::by_this_node(alert, &ours.reason))
+        }
+        ConnectionError::ConnectionClosed(theirs) => alert(theirs.error_code).map(causes::by_peer),
+        ConnectionError::ApplicationClosed(theirs) if theirs.reason == WRONG_NAME => {
+            Some(Explained::new(
+                "the peer refuses this node's certificate, because it is not for this node's name; \
+                 issue one with that DNS name",
+            ))
+        }
+        _ => None,
+    };
+    explained.map_or_else(|| error.into(), |why| why.into_error(io::ErrorKind::PermissionDenied))
+}
+
+/// Returns the alert of TLS that an error code stands for (RFC 9001, section 4.8).
+fn alert(code: TransportErrorCode) -> Option<AlertDescription> {
+    Some(u8::try_from(u64::from(code).checked_sub(0x100)?).ok()?.into())
 }

@@ -1,32 +1,32 @@
 //! QUIC: one encrypted connection for each pair of members, with datagrams for packets.
 
 mod connection;
+mod stream;
 
 use std::fmt;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use quinn::{
-    Connection, Endpoint, EndpointConfig, Incoming, RecvStream, SendStream, TokioRuntime, VarInt,
-};
-use tokio::sync::{mpsc, watch};
+use quinn::{Endpoint, EndpointConfig, Incoming, TokioRuntime, VarInt};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::time::timeout;
-use tokio_rustls::rustls::{self, pki_types::CertificateDer};
-use tracing::debug;
+use tokio_rustls::rustls::{self, Side};
 
 use super::binding::{self, Refused};
 use super::inbox::Inbox;
 use super::peers::Peers;
+use super::refusal::Failures;
+use super::tls::authority::Trust;
 use super::tls::names::Names;
 use super::{Directory, Identity, Transport, canonical};
 use crate::StartError;
 use crate::history::queue::lock;
 use crate::joining::bind::BindAddress;
-use connection::{Peer, Sent};
+use connection::{Link, Peer, Sent, WRONG_NAME, in_words};
+use stream::Stream;
 
 /// A transport over QUIC. All members of a cluster need the same transport.
 ///
@@ -53,9 +53,6 @@ pub struct Quic {
     _running: watch::Sender<()>,
 }
 
-/// A stream in both directions.
-type Stream = tokio::io::Join<RecvStream, SendStream>;
-
 struct Inner {
     endpoint: Endpoint,
     local_addr: SocketAddr,
@@ -63,21 +60,25 @@ struct Inner {
     names: Option<Arc<Names>>,
     peers: Mutex<Peers<Peer>>,
     inbox: Inbox,
-    refused: AtomicU64,
+    failures: Failures,
     streams: mpsc::Sender<(Stream, SocketAddr)>,
     running: watch::Receiver<()>,
 }
 
 /// The most accepted streams that wait for the node.
 const MAX_ACCEPTED: usize = 64;
+/// The most handshakes of peers at once. Further peers send their first datagram again.
+const MAX_OPENING: usize = 1024;
 /// The time for a handshake.
 const OPEN_WITHIN: Duration = Duration::from_secs(5);
-/// The time after which a connection without traffic ends. It is short, because each takes 100 kB.
+/// The time after which a connection without traffic and streams ends. It is short, because each
+/// takes 100 kB.
 const IDLE: Duration = Duration::from_secs(20);
 /// The most streams that a peer may have open at once.
 const MAX_STREAMS: u32 = 1024;
-/// The most bytes of packets that wait for the network. The oldest are dropped first.
-const SEND_BUFFER: usize = 64 << 10;
+/// The most bytes of packets that wait for the network. The oldest are dropped first. It has room
+/// for all that have waited for the connection.
+const SEND_BUFFER: usize = 96 << 10;
 /// The name of the protocol on such connections.
 const PROTOCOL: &[u8] = b"mingle";
 /// The largest packet, in bytes.
@@ -122,7 +123,7 @@ impl Quic {
         let refused = |error| Refused { address, error }.into_start_error();
         let local_addr = socket.local_addr().map_err(refused)?;
         let config = EndpointConfig::default();
-        let server = Some(identity.quic_server());
+        let server = Some(identity.current().map_err(refused)?.quic.0.clone());
         let endpoint = Endpoint::new(config, server, socket, Arc::new(TokioRuntime));
         let (streams, accepted) = mpsc::channel(MAX_ACCEPTED);
         let (running, stopped) = watch::channel(());
@@ -133,11 +134,13 @@ impl Quic {
             names,
             peers: Mutex::default(),
             inbox: Inbox::default(),
-            refused: AtomicU64::default(),
+            failures: Failures::default(),
             streams,
             running: stopped,
         });
         inner.spawn(accept_all(Arc::clone(&inner)));
+        let identity = inner.identity.clone();
+        inner.spawn(async move { identity.keep_fresh().await });
         Ok(Self { inner, accepted: tokio::sync::Mutex::new(accepted), _running: running })
     }
 }
@@ -162,19 +165,11 @@ impl Transport for Quic {
     }
 
     fn try_send_to(&self, packet: &[u8], to: SocketAddr) -> io::Result<()> {
-        match self.inner.peer(to, |peer| peer.send(Bytes::copy_from_slice(packet))) {
-            Sent::Done => {}
-            Sent::MustDial => {
-                let inner = Arc::clone(&self.inner);
-                // A failure is noted in the state of the peer.
-                self.inner.spawn(async move { drop(inner.connect(to).await) });
-            }
-            Sent::TooLarge(connection, packet) => {
-                self.inner.spawn(async move { drop(send_on_stream(&connection, &packet).await) });
-            }
-            Sent::Unreachable(kind) => return Err(kind.into()),
+        if packet.len() > MAX_PACKET {
+            return Err(io::ErrorKind::InvalidInput.into());
         }
-        Ok(())
+        let sent = self.inner.peer(to, |peer| peer.send(Bytes::copy_from_slice(packet)));
+        self.inner.follow_up(sent, to)
     }
 
     fn try_recv_from(&self, buffer: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
@@ -192,13 +187,11 @@ impl Transport for Quic {
     }
 
     async fn dial(&self, to: SocketAddr) -> io::Result<Stream> {
-        let known = self.inner.peer(to, Peer::connection);
-        let connection = match known {
-            Some(connection) => connection,
+        let link = match self.inner.peer(to, Peer::link) {
+            Some(link) => link,
             None => self.inner.connect(to).await?,
         };
-        let (send, receive) = connection.open_bi().await?;
-        Ok(tokio::io::join(receive, send))
+        Ok(Stream::new(&link, link.connection.open_bi().await.map_err(in_words)?))
     }
 
     fn is_encrypted(&self) -> bool {
@@ -214,7 +207,11 @@ impl Transport for Quic {
     }
 
     fn streams_refused(&self) -> Option<u64> {
-        Some(self.inner.refused.load(Ordering::Relaxed))
+        Some(self.inner.failures.count())
+    }
+
+    fn refused(&self) -> Vec<crate::Refused> {
+        self.inner.failures.hosts()
     }
 }
 
@@ -235,122 +232,170 @@ impl Inner {
         let mut peers = lock(&self.peers);
         let (peer, removed) = peers.enter(at);
         let result = work(peer);
-        if let Some(mut removed) = removed {
-            removed.close();
+        if let Some(removed) = removed {
+            removed.evict();
         }
         result
     }
 
-    /// Connects to a peer.
-    async fn connect(self: &Arc<Self>, to: SocketAddr) -> io::Result<Connection> {
-        let connected = timeout(OPEN_WITHIN, async {
-            let connecting = self.endpoint.connect_with(self.identity.quic_client(), to, "member");
-            let connection = connecting.map_err(io::Error::other)?.await?;
-            self.check(&connection, to)?;
-            io::Result::Ok(connection)
-        });
-        match connected.await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
-            Ok(connection) => {
-                self.begin(&connection, to);
-                Ok(connection)
-            }
-            Err(error) => {
-                debug!(%to, %error, "can't connect");
-                self.peer(to, |peer| peer.fail(error.kind()));
-                Err(error)
-            }
+    /// Starts the work that a packet still needs.
+    fn follow_up(self: &Arc<Self>, sent: Sent, to: SocketAddr) -> io::Result<()> {
+        match sent {
+            Sent::Done => {}
+            Sent::MustDial => self.spawn(Arc::clone(self).connect_for_packets(to)),
+            Sent::TooLarge(large) => self.spawn(async { drop(large.send().await) }),
+            Sent::Dropped(kind) => return Err(kind.into()),
         }
+        Ok(())
+    }
+
+    /// Connects to a peer, whose state notes a failure.
+    async fn connect_for_packets(self: Arc<Self>, to: SocketAddr) {
+        let _ = self.connect(to).await;
+    }
+
+    /// Connects to a peer.
+    async fn connect(self: &Arc<Self>, to: SocketAddr) -> io::Result<Arc<Link>> {
+        let handshake = self.identity.authority().handshake();
+        let connected = timeout(OPEN_WITHIN, async {
+            let config = self.identity.current()?.quic.1.clone();
+            let connecting = self.endpoint.connect_with(config, to, "member");
+            let link = Link::new(connecting.map_err(io::Error::other)?.await.map_err(in_words)?);
+            self.check(&link, to)?;
+            Ok(Arc::new(link))
+        });
+        let silent = |_| Err(io::Error::new(io::ErrorKind::TimedOut, SILENT));
+        let link =
+            connected.await.unwrap_or_else(silent).inspect_err(|error| self.fail(to, error))?;
+        self.begin(&link, handshake.trust(&link.peer_certificates(), Side::Server), to);
+        Ok(link)
+    }
+
+    /// Notes that a peer can't be reached.
+    fn fail(&self, peer: SocketAddr, error: &io::Error) {
+        self.failures.fail(peer, error);
+        self.peer(peer, |it| it.fail(error.kind()));
+        lock(&self.peers).sweep(Peer::is_unconnected);
     }
 
     /// Checks the name of a peer. Returns `false` if it is no member yet.
-    fn check(&self, connection: &Connection, peer: SocketAddr) -> io::Result<bool> {
+    fn check(&self, link: &Link, peer: SocketAddr) -> io::Result<bool> {
         let Some(names) = &self.names else { return Ok(true) };
-        let certificates = connection.peer_identity();
-        let certificates =
-            certificates.and_then(|it| it.downcast::<Vec<CertificateDer<'_>>>().ok());
-        let checked = names.check(peer, certificates.as_deref().map(Vec::as_slice));
-        checked.inspect_err(|_| connection.close(VarInt::default(), b"wrong name"))
+        let checked = names.check(peer, Some(&link.peer_certificates()));
+        checked.inspect_err(|_| link.connection.close(VarInt::default(), WRONG_NAME))
     }
 
     /// Sends the packets that waited for a connection, and receives until it ends.
-    fn begin(self: &Arc<Self>, connection: &Connection, peer: SocketAddr) {
-        for packet in self.peer(peer, |it| it.connected(connection.clone())) {
-            let _ = connection.send_datagram(packet);
+    fn begin(self: &Arc<Self>, link: &Arc<Link>, trust: Trust, peer: SocketAddr) {
+        for packet in self.peer(peer, |it| it.connected(Arc::clone(link))) {
+            // A new connection has room for all of them.
+            let _ = link.send(packet).map(|sent| self.follow_up(sent, peer));
         }
-        let (inner, connection) = (Arc::clone(self), connection.clone());
+        let (inner, link) = (Arc::clone(self), Arc::clone(link));
         self.spawn(async move {
-            tokio::select! {
-                () = inner.receive_datagrams(&connection, peer) => {}
-                () = inner.receive_packets(&connection, peer) => {}
-                () = inner.receive_streams(&connection, peer) => {}
-            }
-            let mut peers = lock(&inner.peers);
-            if peers.get(peer).is_some_and(|it| it.is_without(&connection)) {
-                peers.remove(peer);
-            }
+            let refusal = tokio::select! {
+                biased;
+                why = trust.lost() => Some(why.into_error(io::ErrorKind::PermissionDenied)),
+                ended = inner.receive(&link, peer) => ended.err().or_else(|| link.refusal()),
+            };
+            link.close();
+            inner.end(&link, peer, refusal);
         });
     }
 
-    async fn receive_datagrams(&self, connection: &Connection, peer: SocketAddr) {
-        let mut is_member = false;
-        while let Ok(packet) = connection.read_datagram().await {
-            if !is_member {
-                match self.check(connection, peer) {
-                    Ok(known) => is_member = known,
-                    Err(error) => return debug!(%peer, %error, "closed a connection"),
-                }
+    /// Forgets a connection that has ended.
+    fn end(&self, link: &Arc<Link>, peer: SocketAddr, refusal: Option<io::Error>) {
+        let mut peers = lock(&self.peers);
+        if let Some(state) = peers.get(peer) {
+            state.end(link);
+            match &refusal {
+                _ if !state.is_unconnected() => {}
+                // With TLS 1.3, the dialer only learns after its handshake that it is refused.
+                Some(error) => state.fail(error.kind()),
+                None => drop(peers.remove(peer)),
             }
+        }
+        peers.sweep(Peer::is_unconnected);
+        drop(peers);
+        if let Some(error) = refusal {
+            self.failures.fail(peer, &error);
+        }
+    }
+
+    /// Receives until the connection ends. Fails if the peer has the wrong certificate for its name.
+    async fn receive(&self, link: &Arc<Link>, peer: SocketAddr) -> io::Result<()> {
+        tokio::select! {
+            ended = self.receive_datagrams(link, peer) => ended,
+            ended = self.receive_packets(link, peer) => ended,
+            () = self.receive_streams(link, peer) => Ok(()),
+            () = link.keep_alive() => Ok(()),
+        }
+    }
+
+    async fn receive_datagrams(&self, link: &Link, peer: SocketAddr) -> io::Result<()> {
+        let mut is_member = false;
+        while let Ok(packet) = link.connection.read_datagram().await {
+            is_member = is_member || self.check(link, peer)?;
             if is_member {
                 self.inbox.push(peer, packet.into());
             }
         }
+        Ok(())
     }
 
     /// Receives packets that are too large for a datagram.
-    async fn receive_packets(&self, connection: &Connection, peer: SocketAddr) {
-        while let Ok(mut stream) = connection.accept_uni().await {
+    async fn receive_packets(&self, link: &Link, peer: SocketAddr) -> io::Result<()> {
+        while let Ok(mut stream) = link.connection.accept_uni().await {
             let packet = timeout(OPEN_WITHIN, stream.read_to_end(MAX_PACKET)).await;
             if let Ok(Ok(packet)) = packet
-                && matches!(self.check(connection, peer), Ok(true))
+                && self.check(link, peer)?
             {
                 self.inbox.push(peer, packet);
             }
         }
+        Ok(())
     }
 
-    async fn receive_streams(&self, connection: &Connection, peer: SocketAddr) {
-        while let Ok((send, receive)) = connection.accept_bi().await {
+    async fn receive_streams(&self, link: &Arc<Link>, peer: SocketAddr) {
+        while let Ok(halves) = link.connection.accept_bi().await {
             // It only fails if the node has stopped.
-            let _ = self.streams.send((tokio::io::join(receive, send), peer)).await;
+            let _ = self.streams.send((Stream::new(link, halves), peer)).await;
         }
     }
 }
 
-async fn send_on_stream(connection: &Connection, packet: &[u8]) -> io::Result<()> {
-    let mut stream = connection.open_uni().await?;
-    stream.write_all(packet).await?;
-    Ok(stream.finish()?)
-}
+const SILENT: &str = "no answer in time; check that the member runs and uses the transport quic too, \
+                      and that no firewall blocks UDP";
 
 async fn accept_all(inner: Arc<Inner>) {
+    let opening = Arc::new(Semaphore::new(MAX_OPENING));
     while let Some(incoming) = inner.endpoint.accept().await {
-        inner.spawn(accept(Arc::clone(&inner), incoming));
+        match Arc::clone(&opening).try_acquire_owned() {
+            Ok(slot) => inner.spawn(accept(Arc::clone(&inner), incoming, slot)),
+            Err(_) => {
+                let error = io::Error::other("too many peers connect at once");
+                inner.failures.refuse(canonical(incoming.remote_address()), &error);
+                incoming.ignore();
+            }
+        }
     }
 }
 
-async fn accept(inner: Arc<Inner>, incoming: Incoming) {
+async fn accept(inner: Arc<Inner>, incoming: Incoming, _slot: OwnedSemaphorePermit) {
     let from = canonical(incoming.remote_address());
+    let handshake = inner.identity.authority().handshake();
     let accepted = timeout(OPEN_WITHIN, async {
-        let connection = incoming.accept_with(Arc::new(inner.identity.quic_server()))?.await?;
-        inner.check(&connection, from)?;
-        io::Result::Ok(connection)
+        let config = Arc::new(inner.identity.current()?.quic.0.clone());
+        let connecting = incoming.accept_with(config).map_err(in_words)?;
+        let link = Link::new(connecting.await.map_err(in_words)?);
+        inner.check(&link, from)?;
+        io::Result::Ok(Arc::new(link))
     });
     match accepted.await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
-        Ok(connection) => inner.begin(&connection, from),
-        Err(error) => {
-            inner.refused.fetch_add(1, Ordering::Relaxed);
-            debug!(%from, %error, "refused a connection");
+        Ok(link) => {
+            inner.begin(&link, handshake.trust(&link.peer_certificates(), Side::Client), from);
         }
+        Err(error) => inner.failures.refuse(from, &error),
     }
 }
 

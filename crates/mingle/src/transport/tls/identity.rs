@@ -1,55 +1,45 @@
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, SystemTime};
-use std::{fmt, fs, io};
+use std::time::SystemTime;
+use std::{fmt, io};
 
-use tokio::time::Instant;
-use tokio_rustls::rustls::client::WebPkiServerVerifier;
-use tokio_rustls::rustls::pki_types::pem::PemObject as _;
-use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use tokio_rustls::rustls::server::WebPkiClientVerifier;
-use tokio_rustls::rustls::{ClientConfig, RootCertStore, ServerConfig};
-use tracing::{info, warn};
-use x509_cert::Certificate;
-use x509_cert::der::Decode as _;
+use tokio::time::sleep;
+use tokio_rustls::rustls::{AlertDescription, ClientConfig, Error, ServerConfig, Side};
 
-use super::names;
+use super::authority::{LAST_SECOND, Roots};
+use super::renewal::{PAUSE, Renewal};
 use super::verifier::AnyName;
+use super::{Authority, Chain, causes, chain, fast_provider, names, pem};
 use crate::history::queue::lock;
 
 /// A node's certificate and private key, and the authority that issues those of all members.
 ///
-/// The files are read again when they change. Streams that are open stay open.
+/// The files are read again within 20 s of a change. A connection ends when the certificate that its
+/// peer has shown expires, or when the authority of that certificate is removed from the file.
 #[derive(Clone, Debug)]
 pub struct Identity(Arc<Shared>);
 
 #[derive(Debug)]
 struct Shared {
-    files: Files,
-    current: Mutex<Current>,
-}
-
-#[derive(Clone, Debug)]
-struct Files {
     certificate: PathBuf,
     key: PathBuf,
-    authority: PathBuf,
+    authority: Authority,
+    current: Mutex<Arc<Current>>,
+    renewal: Renewal,
 }
 
-#[derive(Clone)]
-struct Current {
-    server: Arc<ServerConfig>,
-    client: Arc<ClientConfig>,
+/// The settings for handshakes with one certificate and one set of authorities.
+pub(in crate::transport) struct Current {
+    pub(super) server: Arc<ServerConfig>,
+    pub(super) client: Arc<ClientConfig>,
     /// Like `client`, but the certificates of others must have the name that was dialled.
-    client_by_name: Arc<ClientConfig>,
+    #[cfg(feature = "websocket")]
+    pub(in crate::transport) client_by_name: Arc<ClientConfig>,
     #[cfg(feature = "quic")]
-    quic: (quinn::ServerConfig, quinn::ClientConfig),
-    certificate: CertificateDer<'static>,
+    pub(in crate::transport) quic: (quinn::ServerConfig, quinn::ClientConfig),
+    chain: Arc<Chain>,
+    roots: Arc<Roots>,
     expires: SystemTime,
-    /// The time of the last change of each file.
-    changed: [Option<SystemTime>; 3],
-    /// The time of the last comparison with the files.
-    checked: Instant,
 }
 
 impl fmt::Debug for Current {
@@ -57,9 +47,6 @@ impl fmt::Debug for Current {
         f.debug_struct("Current").field("expires", &self.expires).finish_non_exhaustive()
     }
 }
-
-/// The pause between two looks at the files.
-const PAUSE: Duration = Duration::from_secs(10);
 
 /// Why the files of an [`Identity`] can't be used.
 #[derive(Debug, thiserror::Error)]
@@ -91,7 +78,7 @@ pub enum IdentityError {
         /// The last moment, in UTC.
         until: String,
     },
-    /// The certificate and the key do not fit together, or the authority is not valid.
+    /// The certificate and the key do not fit together.
     #[error("{path:?} can't be used with the other files: {why}")]
     Unusable {
         /// The certificate's file.
@@ -99,6 +86,35 @@ pub enum IdentityError {
         /// The reason.
         why: String,
     },
+    /// A file has something that peers would refuse, or that has to be converted first.
+    #[error("{path:?} {why}")]
+    Unfit {
+        /// The file.
+        path: PathBuf,
+        /// What the file has, and what to change.
+        why: String,
+    },
+    /// An intermediate certificate has expired, or it is not valid yet.
+    #[error(
+        "the intermediate certificate {subject:?} in {path:?} is only valid from {from} to {until}; \
+         replace it, or correct the clock"
+    )]
+    IntermediateDates {
+        /// The certificate's file.
+        path: PathBuf,
+        /// The name in the intermediate certificate.
+        subject: String,
+        /// The first moment, in UTC.
+        from: String,
+        /// The last moment, in UTC.
+        until: String,
+    },
+}
+
+impl IdentityError {
+    pub(super) fn unfit(path: &Path, why: &str) -> Self {
+        Self::Unfit { path: path.to_owned(), why: why.to_owned() }
+    }
 }
 
 impl Identity {
@@ -107,30 +123,53 @@ impl Identity {
     ///
     /// # Errors
     ///
-    /// Fails if a file can't be read, if it has something else, or if the certificate has expired.
+    /// Fails if a file can't be read or has something else, or if a peer with the same authority
+    /// would refuse the certificate for its dates, its issuer, its form or its key usage.
     pub fn read(
         certificate: impl Into<PathBuf>,
         key: impl Into<PathBuf>,
         authority: impl Into<PathBuf>,
     ) -> Result<Self, IdentityError> {
-        let (certificate, key, authority) = (certificate.into(), key.into(), authority.into());
-        let files = Files { certificate, key, authority };
-        let current = Mutex::new(files.read()?);
-        Ok(Self(Arc::new(Shared { files, current })))
+        let (certificate, key) = (certificate.into(), key.into());
+        let chain = read_chain(&certificate, &key)?;
+        let authority = Authority::read(&authority.into())?;
+        let current = Mutex::new(Arc::new(Current::checked(chain, authority.roots())?));
+        let renewal = Renewal::every(PAUSE);
+        Ok(Self(Arc::new(Shared { certificate, key, authority, current, renewal })))
     }
 
     /// Reads the files again now. New streams use the result.
     ///
     /// # Errors
     ///
-    /// Fails like [`Identity::read`], and then goes on with the previous certificate.
+    /// Fails like [`Identity::read`], and then goes on with the previous certificate. A valid file of
+    /// authorities takes effect even then.
     pub fn reload(&self) -> Result<(), IdentityError> {
-        let new = self.0.files.read()?;
-        *lock(&self.0.current) = new;
-        Ok(())
+        self.0.authority.reload()?;
+        self.reload_certificate().map(drop)
     }
 
-    /// Returns when the certificate expires. Peers refuse it from then on.
+    /// Reads the certificate and its key again now. Returns `true` if they have changed.
+    #[doc(hidden)]
+    pub fn reload_certificate(&self) -> Result<bool, IdentityError> {
+        let Shared { certificate, key, authority, current, .. } = &*self.0;
+        if pem::is_pipe(certificate) || pem::is_pipe(key) {
+            return Ok(false);
+        }
+        let (chain, previous) = (read_chain(certificate, key)?, self.chain());
+        if chain == *previous {
+            return Ok(false);
+        }
+        if previous.check_serves().is_ok() {
+            chain.check_serves()?;
+        }
+        let new = Current::checked(chain, authority.roots())?;
+        *lock(current) = Arc::new(new);
+        Ok(true)
+    }
+
+    /// Returns when the certificate expires, or an intermediate one that it needs. Peers refuse it
+    /// from then on.
     #[must_use]
     pub fn expires(&self) -> SystemTime {
         lock(&self.0.current).expires
@@ -142,160 +181,105 @@ impl Identity {
     /// [`Tls::check_names`]: super::Tls::check_names
     #[must_use]
     pub fn is_for(&self, name: &str) -> bool {
-        names::is_for(&lock(&self.0.current).certificate, name)
+        names::is_for(&self.chain().certificates[0], name)
     }
 
-    pub(super) fn server(&self) -> Arc<ServerConfig> {
-        Arc::clone(&self.current().server)
+    /// Checks that the certificate is good for accepting connections too. A node behind a proxy for
+    /// WebSocket only dials with it, so [`Identity::read`] does not require that.
+    ///
+    /// # Errors
+    ///
+    /// Fails if its extended key usage lacks `serverAuth`.
+    pub fn check_serves(&self) -> Result<(), IdentityError> {
+        self.chain().check_serves()
     }
 
-    pub(super) fn client(&self) -> Arc<ClientConfig> {
-        Arc::clone(&self.current().client)
+    /// Returns the authorities.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn authority(&self) -> &Authority {
+        &self.0.authority
     }
 
-    #[cfg(feature = "quic")]
-    pub(in crate::transport) fn quic_server(&self) -> quinn::ServerConfig {
-        self.current().quic.0
+    fn chain(&self) -> Arc<Chain> {
+        Arc::clone(&lock(&self.0.current).chain)
     }
 
-    #[cfg(feature = "quic")]
-    pub(in crate::transport) fn quic_client(&self) -> quinn::ClientConfig {
-        self.current().quic.1
-    }
-
-    /// Returns the settings for dialling hosts by name.
-    #[cfg(feature = "websocket")]
-    pub(in crate::transport) fn client_by_name(&self) -> Arc<ClientConfig> {
-        Arc::clone(&self.current().client_by_name)
-    }
-
-    /// Returns what the next handshake needs. Another thread looks whether the files have changed.
-    fn current(&self) -> Current {
-        let mut current = lock(&self.0.current);
-        if current.checked.elapsed() >= PAUSE {
-            current.checked = Instant::now();
-            let shared = Arc::clone(&self.0);
-            tokio::task::spawn_blocking(move || shared.refresh());
+    /// Returns what the next handshake needs.
+    pub(in crate::transport) fn current(&self) -> io::Result<Arc<Current>> {
+        self.renew();
+        let (mut current, roots) = (lock(&self.0.current), self.0.authority.roots());
+        if !Arc::ptr_eq(&current.roots, &roots) {
+            let new = Current::new(Arc::clone(&current.chain), roots, current.expires);
+            *current = Arc::new(new.map_err(io::Error::other)?);
         }
-        current.clone()
+        Ok(Arc::clone(&current))
+    }
+
+    /// Reads the files again from time to time, and never returns.
+    pub(in crate::transport) async fn keep_fresh<T>(&self) -> T {
+        loop {
+            self.renew();
+            sleep(PAUSE).await;
+        }
+    }
+
+    /// Lets other threads read the files again, if it is time for that.
+    fn renew(&self) {
+        self.0.authority.renew();
+        let identity = self.clone();
+        let reload = move || identity.reload_certificate();
+        self.0.renewal.start_if_due(Some(&self.0.certificate), reload);
     }
 }
 
-impl Shared {
-    fn refresh(&self) {
-        let changed = self.files.changed();
-        if changed == lock(&self.current).changed {
-            return;
-        }
-        match self.files.read() {
-            Ok(new) => {
-                info!(certificate = ?self.files.certificate, "read the certificate again");
-                *lock(&self.current) = new;
-            }
-            Err(error) => {
-                warn!(%error, "still using the previous certificate");
-                lock(&self.current).changed = changed;
-            }
-        }
-    }
+fn read_chain(certificate: &Path, key: &Path) -> Result<Chain, IdentityError> {
+    Chain::decode((certificate, &pem::read(certificate)?), (key, &pem::read(key)?))
 }
 
-impl Files {
-    fn changed(&self) -> [Option<SystemTime>; 3] {
-        [&self.certificate, &self.key, &self.authority]
-            .map(|path| fs::metadata(path).and_then(|file| file.modified()).ok())
+impl Current {
+    /// Verifies the chain as a peer with these authorities would.
+    fn checked(chain: Chain, roots: Arc<Roots>) -> Result<Self, IdentityError> {
+        let now = SystemTime::now();
+        chain.check_key()?;
+        let verify = |at| roots.verify(&chain.certificates, Side::Client, at);
+        if let Err(error) = verify(now) {
+            chain.check_dates(now)?;
+            let is_outdated = matches!(&error, Error::InvalidCertificate(why)
+                if AlertDescription::from(why.clone()) == AlertDescription::CertificateExpired);
+            let outdated = chain.outdated_intermediate(now).filter(|_| is_outdated);
+            return Err(outdated.unwrap_or(IdentityError::unfit(&chain.path, &causes::own(&error))));
+        }
+        // A file may have certificates that the way to the authority does not need.
+        let mut expiries = chain::expiries(&chain.certificates).into_iter();
+        let expires = expiries.find(|&at| at >= now && verify(at + LAST_SECOND).is_err());
+        Self::new(Arc::new(chain), roots, expires.unwrap_or(now))
     }
 
-    fn read(&self) -> Result<Current, IdentityError> {
-        let changed = self.changed();
-        let chain = certificates(&self.certificate)?;
-        let certificate = chain[0].clone();
-        let expires = check_dates(&self.certificate, &chain[0])?;
-        let missing = || IdentityError::Missing { path: self.key.clone(), what: "private key" };
-        let key = PrivateKeyDer::from_pem_slice(&content(&self.key)?).map_err(|_| missing())?;
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(certificates(&self.authority)?);
-        let configs = configs(roots, chain, key);
-        let (server, client, client_by_name) = configs.map_err(|error| {
-            IdentityError::Unusable { path: self.certificate.clone(), why: error.to_string() }
-        })?;
-        Ok(Current {
+    fn new(
+        chain: Arc<Chain>,
+        roots: Arc<Roots>,
+        expires: SystemTime,
+    ) -> Result<Self, IdentityError> {
+        let unusable = |error: Error| chain.unusable(&error);
+        let server = ServerConfig::builder_with_provider(Arc::new(fast_provider()))
+            .with_safe_default_protocol_versions()
+            .and_then(|it| chain.serve(it.with_client_cert_verifier(Arc::clone(&roots.clients))))
+            .map_err(unusable)?;
+        let client_by_name = roots.client(Some(&chain)).map_err(unusable)?;
+        let mut client = client_by_name.clone();
+        client.dangerous().set_certificate_verifier(Arc::new(AnyName(Arc::clone(&roots.servers))));
+        Ok(Self {
             #[cfg(feature = "quic")]
-            quic: super::super::quic::configs(&server, &client).map_err(|error| {
-                IdentityError::Unusable { path: self.certificate.clone(), why: error.to_string() }
-            })?,
+            quic: crate::transport::quic::configs(&server, &client)
+                .map_err(|error| chain.unusable(&*error))?,
             server: Arc::new(server),
             client: Arc::new(client),
+            #[cfg(feature = "websocket")]
             client_by_name: Arc::new(client_by_name),
-            certificate,
+            chain,
+            roots,
             expires,
-            changed,
-            checked: Instant::now(),
         })
     }
-}
-
-type AnyError = Box<dyn std::error::Error>;
-
-fn configs(
-    roots: RootCertStore,
-    chain: Vec<CertificateDer<'static>>,
-    key: PrivateKeyDer<'static>,
-) -> Result<(ServerConfig, ClientConfig, ClientConfig), AnyError> {
-    let (roots, provider) = (Arc::new(roots), Arc::new(super::provider()));
-    let ours = |roots: &Arc<RootCertStore>| (Arc::clone(roots), Arc::clone(&provider));
-    let (authority, crypto) = ours(&roots);
-    let clients = WebPkiClientVerifier::builder_with_provider(authority, crypto).build()?;
-    let (authority, crypto) = ours(&roots);
-    let servers = WebPkiServerVerifier::builder_with_provider(authority, crypto).build()?;
-    let server = ServerConfig::builder_with_provider(Arc::clone(&provider))
-        .with_safe_default_protocol_versions()?
-        .with_client_cert_verifier(clients)
-        .with_single_cert(chain.clone(), key.clone_key())?;
-    let client_by_name = ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()?
-        .with_webpki_verifier(Arc::clone(&servers))
-        .with_client_auth_cert(chain, key)?;
-    let mut client = client_by_name.clone();
-    client.dangerous().set_certificate_verifier(Arc::new(AnyName(servers)));
-    Ok((server, client, client_by_name))
-}
-
-fn content(path: &Path) -> Result<Vec<u8>, IdentityError> {
-    let mut content = fs::read(path)
-        .map_err(|error| IdentityError::Unreadable { path: path.to_owned(), error })?;
-    if content.starts_with(BYTE_ORDER_MARK) {
-        content.drain(..BYTE_ORDER_MARK.len());
-    }
-    Ok(content)
-}
-
-const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
-
-pub(in crate::transport) fn certificates(
-    path: &Path,
-) -> Result<Vec<CertificateDer<'static>>, IdentityError> {
-    let content = content(path)?;
-    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&content).collect();
-    let found = found.unwrap_or_default();
-    if found.is_empty() {
-        return Err(IdentityError::Missing { path: path.to_owned(), what: "certificate" });
-    }
-    Ok(found)
-}
-
-/// Returns when the certificate expires, unless it is not valid now.
-fn check_dates(path: &Path, certificate: &[u8]) -> Result<SystemTime, IdentityError> {
-    let path = path.to_owned();
-    let Ok(certificate) = Certificate::from_der(certificate) else {
-        return Err(IdentityError::Missing { path, what: "certificate" });
-    };
-    let validity = certificate.tbs_certificate.validity;
-    let (from, until) = (validity.not_before, validity.not_after);
-    let now = SystemTime::now();
-    if from.to_system_time() > now || until.to_system_time() <= now {
-        let (from, until) = (from.to_string(), until.to_string());
-        return Err(IdentityError::Dates { path, from, until });
-    }
-    Ok(until.to_system_time())
 }

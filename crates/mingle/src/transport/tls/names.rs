@@ -9,6 +9,7 @@ use tokio_rustls::rustls::server::ParsedCertificate;
 
 use crate::history::queue::lock;
 use crate::transport::Directory;
+use crate::transport::refusal::Explained;
 
 /// The names of the members, which their certificates must have too.
 #[derive(Debug, Default)]
@@ -45,10 +46,13 @@ impl Names {
         if certificates.and_then(<[_]>::first).is_some_and(|first| is_for(first, name)) {
             return Ok(true);
         }
-        Err(io::Error::new(
-            io::ErrorKind::PermissionDenied,
-            format!("the certificate of the node at {address} is not for its name {name:?}"),
-        ))
+        let remedy = "the peer's certificate is not for its name; issue one with the member's name \
+                      as a DNS name";
+        let text = format!(
+            "the certificate of the node at {address} is not for its name {name:?}; issue one with \
+             that DNS name"
+        );
+        Err(Explained::with_text(remedy, text).into_error(io::ErrorKind::PermissionDenied))
     }
 }
 

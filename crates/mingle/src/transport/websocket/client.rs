@@ -2,7 +2,6 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -12,8 +11,6 @@ use hyper::header::{self, HeaderName, HeaderValue};
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
-use tokio_rustls::rustls::ClientConfig;
 use tokio_rustls::rustls::pki_types::ServerName;
 use tokio_tungstenite::tungstenite::protocol::Role;
 
@@ -23,6 +20,9 @@ use super::trust::Trust;
 use super::{Tokens, Url};
 use crate::packets::sealer::entropy;
 use crate::transport::any::Duplex;
+use crate::transport::refusal::Explained;
+use crate::transport::tcp;
+use crate::transport::tls::Secured;
 use crate::{Host, Resolver};
 
 /// Everything that is needed to dial a URL.
@@ -42,8 +42,7 @@ impl Client {
             None => Box::new(self.connect(url).await?),
             Some(proxy) => Box::new(self.tunnel(proxy, url).await?),
         };
-        let stream =
-            if url.is_secure { encrypt(self.trust.client()?, url, stream).await? } else { stream };
+        let stream = if url.is_secure { encrypt(&self.trust, url, stream).await? } else { stream };
         let key = STANDARD.encode(entropy::<16>().map_err(io::Error::other)?);
         let key = HeaderValue::from_str(&key).map_err(io::Error::other)?;
         let mut request = Request::get(url.path.as_str())
@@ -76,9 +75,7 @@ impl Client {
             Host::Every => return Err(io::ErrorKind::InvalidInput.into()),
         };
         let addresses: Vec<_> = ips.into_iter().map(|ip| SocketAddr::new(ip, url.port)).collect();
-        let stream = TcpStream::connect(&addresses[..]).await?;
-        stream.set_nodelay(true)?;
-        Ok(stream)
+        tcp::prepare(TcpStream::connect(&addresses[..]).await?)
     }
 
     /// Asks a proxy for a connection to the host of a URL.
@@ -98,26 +95,14 @@ impl Client {
     }
 }
 
-async fn encrypt(
-    trust: Arc<ClientConfig>,
-    url: &Url,
-    stream: Box<dyn Duplex>,
-) -> io::Result<Box<dyn Duplex>> {
+async fn encrypt(trust: &Trust, url: &Url, stream: Box<dyn Duplex>) -> io::Result<Box<dyn Duplex>> {
     let name = match &url.host {
         Host::Name(name) => ServerName::try_from(name.clone()).map_err(io::Error::other)?,
         Host::Ip(ip) => ServerName::IpAddress((*ip).into()),
         Host::Every => return Err(io::ErrorKind::InvalidInput.into()),
     };
-    let stream = TlsConnector::from(trust).connect(name, stream).await;
-    let explained = |error: io::Error| {
-        io::Error::new(
-            error.kind(),
-            format!(
-                "no TLS with {url}: {error}; check its certificate, and the authority that this node trusts"
-            ),
-        )
-    };
-    Ok(Box::new(stream.map_err(explained)?))
+    let (handshake, config) = trust.client()?;
+    Ok(Box::new(Secured::connect(handshake, config, name, stream).await?))
 }
 
 /// Sends a request on a new connection, and returns the answer without its body.
@@ -130,8 +115,13 @@ async fn send(
     // It ends with the answer, or when the caller no longer waits for it.
     tokio::spawn(connection.with_upgrades());
     sender.send_request(request).await.map_err(|error| {
-        let why =
-            format!("the other side does not speak HTTP, or it closed the connection: {error}");
+        if let Some(why) = Explained::of(&error) {
+            return why.clone().into_error(io::ErrorKind::PermissionDenied);
+        }
+        let why = format!(
+            "the other side does not speak HTTP, or it closed the connection: {error}; compare \
+             http:// or https:// and the port with its URL, and the transports of both nodes"
+        );
         io::Error::new(io::ErrorKind::ConnectionReset, why)
     })
 }
@@ -158,5 +148,10 @@ fn refused(url: &Url, response: &Response<Incoming>) -> io::Error {
     let content = header(header::CONTENT_TYPE).filter(|_| size > 0);
     let content = content.map(|kind| format!(" with {kind:?}")).unwrap_or_default();
     let why = format!("{url} answers {status}{content} instead of WebSocket; {remedy}");
-    io::Error::new(io::ErrorKind::ConnectionAborted, why)
+    if status.is_server_error() {
+        // Proxies answer like this for each member that is down, which is not worth a warning.
+        return io::Error::new(io::ErrorKind::ConnectionAborted, why);
+    }
+    let remedy = "a URL answers without WebSocket";
+    Explained::with_text(remedy, why).into_error(io::ErrorKind::ConnectionAborted)
 }

@@ -9,7 +9,7 @@ mod url;
 mod urls;
 
 use std::io;
-use std::net::{Ipv6Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,6 +25,8 @@ pub use route::Route;
 pub use tokens::Tokens;
 pub use url::Url;
 
+use super::refusal::Explained;
+use super::tls::Authority;
 use super::{Dialer, Directory, Identity, IdentityError};
 use crate::Resolver;
 use client::Client;
@@ -119,14 +121,21 @@ impl WebSocket {
     }
 
     /// Trusts only certificates of this authority, from a file in PEM format. Default: all that the
-    /// system trusts.
+    /// system trusts. The file is read again when it changes, like those of an [`Identity`].
     ///
     /// # Errors
     ///
     /// Fails if the file can't be read, or has no certificate.
-    pub fn authority(mut self, path: impl AsRef<Path>) -> Result<Self, IdentityError> {
-        self.client.trust = Trust::authority(path.as_ref())?;
-        Ok(self)
+    pub fn authority(self, path: impl AsRef<Path>) -> Result<Self, IdentityError> {
+        Ok(self.trusting(Authority::read(path.as_ref())?))
+    }
+
+    /// Trusts only certificates of this authority.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn trusting(mut self, authority: Authority) -> Self {
+        self.client.trust = Trust::Authority(authority);
+        self
     }
 
     /// Shows this certificate to other members, and trusts only those of its authority. Then nodes
@@ -180,8 +189,8 @@ async fn listen<D: Dialer>(listener: Arc<D>, route: Route) {
     let requests = Arc::new(Semaphore::new(MAX_REQUESTS));
     loop {
         let Ok(slot) = Arc::clone(&requests).acquire_owned().await else { return };
-        let incoming = match listener.accept().await {
-            Ok((incoming, _)) => incoming,
+        let (incoming, from) = match listener.accept().await {
+            Ok(accepted) => accepted,
             Err(error) => {
                 debug!(%error, "can't accept a connection");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
@@ -190,11 +199,12 @@ async fn listen<D: Dialer>(listener: Arc<D>, route: Route) {
         };
         let (listener, route) = (Arc::clone(&listener), route.clone());
         tokio::spawn(async move {
-            let work = async { route.serve(listener.handshake(incoming).await?).await };
-            if let Err(error) =
-                timeout(REQUEST_WITHIN, work).await.map_err(io::Error::from).flatten()
-            {
-                debug!(%error, "a request for gossip failed");
+            let work =
+                async { route.clone().serve(listener.handshake(incoming).await?, from).await };
+            match timeout(REQUEST_WITHIN, work).await.map_err(io::Error::from).flatten() {
+                Ok(()) => {}
+                Err(error) if Explained::of(&error).is_some() => route.refuse(from, error),
+                Err(error) => debug!(%error, "a request for gossip failed"),
             }
             drop(slot);
         });
@@ -211,15 +221,17 @@ impl Dialer for WebSocket {
     }
 
     async fn accept(&self) -> io::Result<(Arrival, SocketAddr)> {
-        let arrival = self.arrivals.lock().await.recv().await;
-        // `Framed` learns the address from the first bytes.
-        let from = (Ipv6Addr::UNSPECIFIED, 0).into();
-        Ok((arrival.ok_or(io::ErrorKind::NotConnected)?, from))
+        let arrival = tokio::select! {
+            arrival = async { self.arrivals.lock().await.recv().await } => arrival,
+            never = self.client.trust.keep_fresh() => never,
+        };
+        let arrival = arrival.ok_or(io::ErrorKind::NotConnected)?;
+        let from = arrival.from;
+        Ok((arrival, from))
     }
 
     async fn handshake(&self, arrival: Arrival) -> io::Result<Socket> {
-        let refused = |why| io::Error::new(io::ErrorKind::PermissionDenied, why);
-        let upgraded = arrival.map_err(refused)?.await.map_err(io::Error::other)?;
+        let upgraded = arrival.upgrade?.await.map_err(io::Error::other)?;
         Ok(Socket::new(Box::new(TokioIo::new(upgraded)), Role::Server).await)
     }
 

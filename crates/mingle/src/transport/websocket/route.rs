@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 use std::future::ready;
 use std::io;
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -18,6 +19,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::mpsc;
 
 use super::Tokens;
+use crate::transport::refusal::Explained;
 
 /// The route for gossip in an HTTP server: [`WebSocket::route`](super::WebSocket::route).
 #[derive(Clone, Debug)]
@@ -27,7 +29,14 @@ pub struct Route {
 }
 
 /// A connection after its upgrade, or the reason for refusing it.
-pub(super) type Arrival = Result<OnUpgrade, &'static str>;
+#[derive(Debug)]
+pub struct Arrival {
+    pub(super) upgrade: io::Result<OnUpgrade>,
+    pub(super) from: SocketAddr,
+}
+
+/// The source of a request to the application's server.
+const UNKNOWN: SocketAddr = SocketAddr::new(IpAddr::V6(Ipv6Addr::UNSPECIFIED), 0);
 
 /// The most connections that wait to be accepted.
 pub(super) const MAX_ARRIVALS: usize = 256;
@@ -35,13 +44,21 @@ pub(super) const MAX_ARRIVALS: usize = 256;
 impl Route {
     /// Answers a request, and hands its connection to the node. Others, such as those of browsers,
     /// get a text that says what this route is for.
-    pub fn answer<B>(&self, mut request: Request<B>) -> Response<String> {
+    pub fn answer<B>(&self, request: Request<B>) -> Response<String> {
+        self.answer_from(request, UNKNOWN)
+    }
+
+    fn answer_from<B>(&self, mut request: Request<B>, from: SocketAddr) -> Response<String> {
         let authorization = request.headers().get(header::AUTHORIZATION);
         if !self.tokens.accept(authorization.map(HeaderValue::as_bytes)) {
-            // Connections with a token always find room.
-            if self.arrivals.capacity() > MAX_ARRIVALS / 2 {
-                let _ = self.arrivals.try_send(Err("it has no valid token"));
-            }
+            let why = "the peer has no valid token; give all members the same token";
+            let is_member = key(request.headers()).is_some();
+            let error = if is_member {
+                io::Error::other(Explained::new(why))
+            } else {
+                io::Error::other(why)
+            };
+            self.refuse(from, error);
             let mut response = text(StatusCode::UNAUTHORIZED, NO_TOKEN);
             let scheme = HeaderValue::from_static("Bearer");
             response.headers_mut().insert(header::WWW_AUTHENTICATE, scheme);
@@ -53,7 +70,10 @@ impl Route {
             return response;
         };
         let accept = accept_of(key);
-        match self.arrivals.try_send(Ok(hyper::upgrade::on(&mut request))) {
+        match self
+            .arrivals
+            .try_send(Arrival { upgrade: Ok(hyper::upgrade::on(&mut request)), from })
+        {
             Ok(()) => {
                 let mut response = Response::new(String::new());
                 *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
@@ -71,13 +91,21 @@ impl Route {
         }
     }
 
+    /// Lets the transport count and log a refused connection.
+    pub(super) fn refuse(&self, from: SocketAddr, error: io::Error) {
+        // Connections with a token always find room.
+        if self.arrivals.capacity() > MAX_ARRIVALS / 2 {
+            let _ = self.arrivals.try_send(Arrival { upgrade: Err(error), from });
+        }
+    }
+
     /// Answers the request on a connection.
-    pub(super) async fn serve<C>(self, connection: C) -> io::Result<()>
+    pub(super) async fn serve<C>(self, connection: C, from: SocketAddr) -> io::Result<()>
     where
         C: AsyncRead + AsyncWrite + Send + Unpin + 'static,
     {
         let answer = service_fn(move |request: Request<Incoming>| {
-            ready(Ok::<_, Infallible>(self.answer(request)))
+            ready(Ok::<_, Infallible>(self.answer_from(request, from)))
         });
         let server = http1::Builder::new()
             .keep_alive(false)

@@ -1,18 +1,19 @@
 use std::io;
-use std::path::Path;
 use std::sync::{Arc, Mutex};
 
-use tokio_rustls::rustls::{ClientConfig, RootCertStore};
+use tokio_rustls::rustls::ClientConfig;
 
 use crate::history::queue::lock;
-use crate::transport::tls::{self, Identity, IdentityError};
+use crate::transport::refusal::Explained;
+use crate::transport::tls::authority::Handshake;
+use crate::transport::tls::{Authority, Identity};
 
 /// The authorities whose certificates URLs may have.
 #[derive(Clone, Debug)]
 pub(super) enum Trust {
     /// Those of the system, once they are read.
-    System(Arc<Mutex<Option<Arc<ClientConfig>>>>),
-    Authority(Arc<ClientConfig>),
+    System(Arc<Mutex<Option<Authority>>>),
+    Authority(Authority),
     /// The authority of an identity, which this node also shows.
     Identity(Identity),
 }
@@ -24,44 +25,33 @@ impl Default for Trust {
 }
 
 impl Trust {
-    /// Reads the certificate of an authority.
-    pub(super) fn authority(path: &Path) -> Result<Self, IdentityError> {
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(tls::certificates(path)?);
-        let config = config(roots);
-        let unusable = |error: io::Error| IdentityError::Unusable {
-            path: path.to_owned(),
-            why: error.to_string(),
-        };
-        Ok(Self::Authority(config.map_err(unusable)?))
-    }
-
-    pub(super) fn client(&self) -> io::Result<Arc<ClientConfig>> {
-        match self {
-            Self::Authority(config) => Ok(Arc::clone(config)),
-            Self::Identity(identity) => Ok(identity.client_by_name()),
+    /// Begins a handshake, and returns the settings for it.
+    pub(super) fn client(&self) -> io::Result<(Handshake, Arc<ClientConfig>)> {
+        let authority = match self {
+            Self::Identity(identity) => {
+                let handshake = identity.authority().handshake();
+                return Ok((handshake, Arc::clone(&identity.current()?.client_by_name)));
+            }
+            Self::Authority(authority) => authority.clone(),
             Self::System(read) => {
                 let mut read = lock(read);
-                if let Some(config) = &*read {
-                    return Ok(Arc::clone(config));
-                }
-                let mut roots = RootCertStore::empty();
-                let found = rustls_native_certs::load_native_certs();
-                if roots.add_parsable_certificates(found.certs).0 == 0 {
-                    return Err(io::Error::other(
-                        "this machine knows no certificate authorities; install the package \
-                         ca-certificates, or give the authority in the settings",
-                    ));
-                }
-                Ok(Arc::clone(read.insert(config(roots)?)))
+                let found = read.clone().or_else(|| Authority::of_system().ok());
+                read.insert(found.ok_or_else(|| io::Error::other(Explained::new(NONE)))?).clone()
             }
+        };
+        Ok((authority.handshake(), Arc::new(authority.client().map_err(io::Error::other)?)))
+    }
+
+    /// Reads the files again from time to time, and never returns. The authorities of the system
+    /// are only read again for a handshake.
+    pub(super) async fn keep_fresh<T>(&self) -> T {
+        match self {
+            Self::System(_) => std::future::pending().await,
+            Self::Authority(authority) => authority.keep_fresh().await,
+            Self::Identity(identity) => identity.keep_fresh().await,
         }
     }
 }
 
-fn config(roots: RootCertStore) -> io::Result<Arc<ClientConfig>> {
-    let config = ClientConfig::builder_with_provider(Arc::new(tls::provider()))
-        .with_safe_default_protocol_versions()
-        .map_err(io::Error::other)?;
-    Ok(Arc::new(config.with_root_certificates(roots).with_no_client_auth()))
-}
+const NONE: &str = "this machine knows no certificate authorities; install the package \
+                    ca-certificates, or give the authority in the settings";
