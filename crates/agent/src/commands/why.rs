@@ -118,7 +118,10 @@ fn evidence_text(evidence: &EvidenceView, change: &str) -> Option<String> {
         });
     }
     if evidence.port_closed {
-        parts.push("its machine refuses connections, so its process has ended".to_owned());
+        parts.push(
+            "its machine refuses connections, so its process has ended or a firewall rejects them"
+                .to_owned(),
+        );
     }
     if matches!(change, "suspected" | "failed" | "refuted") {
         parts.push(match evidence.lag_ms {

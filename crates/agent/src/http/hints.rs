@@ -43,8 +43,9 @@ pub(crate) fn of(why: &Why, others: &Others<'_>) -> Vec<String> {
     let failed = last(why, Change::Failed);
     if why.member.as_ref().is_some_and(|member| member.port_closed) {
         hints.push(
-            "The member's process has ended: its machine refuses connections to the port. Look for \
-             the reason in the member's log, and start it again."
+            "The member's machine refuses connections to the port, so its process has ended, or a \
+             firewall rejects them. If the process has ended, look for the reason in its log, and \
+             start it again. If it runs, check the firewalls between the machines."
                 .to_owned(),
         );
         about_habits(why, &mut hints);
@@ -253,7 +254,7 @@ fn about_attempts(why: &Why, suspected: Option<&MemberChange>, hints: &mut Vec<S
     {
         hints.push(format!(
             "The member's machine refuses connections to {}, so the member's process has probably \
-             stopped. Start it again.",
+             stopped. Start it again. If it runs, a firewall rejects the connections.",
             attempt.to
         ));
     }

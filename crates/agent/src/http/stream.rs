@@ -3,14 +3,17 @@
 use std::future::Future;
 use std::io;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, ready};
+use std::time::{Duration, Instant};
 
+use mingle::transport::unstable::explain;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
-use tokio_rustls::rustls::ServerConfig;
+use tokio_rustls::rustls::{Error, ServerConfig};
 use tokio_rustls::server::TlsStream;
 use tokio_rustls::{Accept, TlsAcceptor};
+use tracing::{debug, warn};
 
 pub(super) enum Stream {
     Tcp(TcpStream),
@@ -41,6 +44,7 @@ impl Tls {
             match ready!(Pin::new(shaking).poll(context)) {
                 Ok(open) => *self = Self::Open(Box::new(open)),
                 Err(error) => {
+                    log_handshake(&error);
                     *self = Self::Broken;
                     return Poll::Ready(Err(error));
                 }
@@ -50,6 +54,20 @@ impl Tls {
             Self::Open(open) => Poll::Ready(Ok(Pin::new(open))),
             Self::Shaking(_) | Self::Broken => Poll::Ready(Err(io::ErrorKind::NotConnected.into())),
         }
+    }
+}
+
+/// Logs a failed handshake. It warns once a minute of clients that refuse the agent's certificate.
+fn log_handshake(error: &io::Error) {
+    static WARNED: Mutex<Option<Instant>> = Mutex::new(None);
+    let Some(error) = error.get_ref().and_then(|inner| inner.downcast_ref()) else { return };
+    let mut warned = WARNED.lock().unwrap_or_else(PoisonError::into_inner);
+    let is_due = warned.is_none_or(|at| at.elapsed() >= Duration::from_secs(60));
+    if is_due && matches!(error, Error::AlertReceived(_)) {
+        *warned = Some(Instant::now());
+        warn!("a client of HTTPS has ended its handshake: {}", explain(error));
+    } else {
+        debug!(%error, "a handshake of HTTPS has failed");
     }
 }
 

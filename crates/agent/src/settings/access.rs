@@ -2,21 +2,19 @@
 
 use std::fs::File;
 use std::io::{self, Read};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::{Duration, SystemTime};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use mingle::transport::IdentityError;
+use mingle::transport::unstable::{self, Chain};
 use mingle::{DEFAULT_PORT, Host, HostPort, decode_text};
 use subtle::ConstantTimeEq;
-use tokio_rustls::rustls::crypto::ring;
-use tokio_rustls::rustls::pki_types::pem::PemObject;
-use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use tokio_rustls::rustls::{self, ServerConfig};
-use x509_cert::Certificate;
-use x509_cert::der::Decode;
+use tokio_rustls::rustls::ServerConfig;
+use tokio_rustls::rustls::pki_types::CertificateDer;
 
 use crate::exit::Failure;
 use crate::output;
@@ -50,15 +48,19 @@ pub(crate) enum Reach {
 #[derive(Clone, Debug, Default)]
 struct Secrets {
     token: Option<Token>,
+    token_file: Option<PathBuf>,
     identity: Option<Identity>,
+    /// A renewed certificate that takes over as soon as it is valid.
+    upcoming: Option<Identity>,
 }
 
 /// The certificate and key of an agent that uses TLS.
 #[derive(Clone, Debug)]
 struct Identity {
     config: Arc<ServerConfig>,
-    certificate: CertificateDer<'static>,
-    expires: SystemTime,
+    chain: Arc<Chain>,
+    /// The files of the certificates and of the key.
+    files: [PathBuf; 2],
 }
 
 /// The secret that clients must send.
@@ -89,7 +91,7 @@ impl Access {
         };
         let token = args.http_token_file.as_deref().map(Token::read).transpose()?;
         let identity = match (&args.http_tls_cert, &args.http_tls_key) {
-            (Some(cert), Some(key)) => Some(identity(cert, key)?),
+            (Some(cert), Some(key)) => Some(Identity::read(cert, key, |_| SystemTime::now())?),
             (None, None) => None,
             (Some(_), None) => return Err(input("--http-tls-cert needs --http-tls-key")),
             (None, Some(_)) => return Err(input("--http-tls-key needs --http-tls-cert")),
@@ -113,7 +115,8 @@ impl Access {
             )));
         }
         let hosts = args.http_allowed_host.iter().map(|host| name_of(host)).collect();
-        Ok(Self::of(reach, hosts, Secrets { token, identity }))
+        let token_file = args.http_token_file.clone();
+        Ok(Self::of(reach, hosts, Secrets { token, token_file, identity, upcoming: None }))
     }
 
     fn of(reach: Reach, hosts: Vec<String>, secrets: Secrets) -> Self {
@@ -126,7 +129,7 @@ impl Access {
         let new = new.secrets.read().unwrap_or_else(PoisonError::into_inner);
         let token = |secrets: &Secrets| secrets.token.as_ref().map(|token| token.0.clone());
         let shown = |secrets: &Secrets| {
-            secrets.identity.as_ref().map(|identity| identity.certificate.clone())
+            secrets.identity.as_ref().map(|identity| Arc::clone(&identity.chain))
         };
         let token = (token(&held) != token(&new)).then_some("http_token");
         let certificate = (shown(&held) != shown(&new)).then_some("http_certificate");
@@ -139,6 +142,13 @@ impl Access {
         *self.secrets.write().unwrap_or_else(PoisonError::into_inner) = secrets;
     }
 
+    /// Returns the token, and the file that it came from.
+    #[expect(dead_code, reason = "handlers will use it")]
+    pub(crate) fn token(&self) -> Option<(Token, PathBuf)> {
+        let secrets = self.secrets.read().unwrap_or_else(PoisonError::into_inner);
+        secrets.token.clone().zip(secrets.token_file.clone())
+    }
+
     /// Returns `true` if a request with this `Authorization` header is allowed.
     pub(crate) fn admits(&self, authorization: Option<&str>) -> bool {
         let secrets = self.secrets.read().unwrap_or_else(PoisonError::into_inner);
@@ -149,16 +159,37 @@ impl Access {
         }
     }
 
+    /// Arranges for a certificate to be used later, if a reload has refused it only because it is not
+    /// valid yet. The clock of its issuer may be ahead, and nobody would repeat the reload.
+    #[cfg_attr(not(test), expect(dead_code, reason = "a reload will call it"))]
+    pub(crate) fn await_certificate(&self) {
+        let Some(Identity { files: [cert, key], .. }) = self.identity(SystemTime::now()) else {
+            return;
+        };
+        let upcoming = Identity::read(&cert, &key, |chain| chain.dates().0).ok();
+        let upcoming = upcoming.filter(|it| it.chain.dates().0 > SystemTime::now());
+        if upcoming.is_some() {
+            self.secrets.write().unwrap_or_else(PoisonError::into_inner).upcoming = upcoming;
+        }
+    }
+
+    /// Returns the certificate to show at this time.
+    fn identity(&self, now: SystemTime) -> Option<Identity> {
+        let mut secrets = self.secrets.write().unwrap_or_else(PoisonError::into_inner);
+        if let Some(valid) = secrets.upcoming.take_if(|it| it.chain.dates().0 <= now) {
+            secrets.identity = Some(valid);
+        }
+        secrets.identity.clone()
+    }
+
     /// Returns the TLS configuration, if the agent uses TLS.
     pub(crate) fn tls(&self) -> Option<Arc<ServerConfig>> {
-        let secrets = self.secrets.read().unwrap_or_else(PoisonError::into_inner);
-        secrets.identity.as_ref().map(|identity| Arc::clone(&identity.config))
+        Some(self.identity(SystemTime::now())?.config)
     }
 
     /// Returns a warning if the certificate has expired or will expire soon.
     pub(crate) fn warning(&self, now: SystemTime) -> Option<String> {
-        let secrets = self.secrets.read().unwrap_or_else(PoisonError::into_inner);
-        let expires = secrets.identity.as_ref()?.expires;
+        let expires = self.identity(now)?.chain.expires();
         expiry_warning("--http-tls-cert", "clients refuse to connect", expires, now)
     }
 }
@@ -175,7 +206,10 @@ pub(crate) fn expiry_warning(
         Ok(left) => format!("expires in {} hours", left.as_secs() / 3600),
         Err(_) => format!("has expired, so {effect}"),
     };
-    Some(format!("the certificate of {flag} {problem}; renew it, and run \"mingle reload\""))
+    Some(format!(
+        "the certificate of {flag} {problem}; renew it, or the intermediate one if that ends first, and \
+         run \"mingle reload\""
+    ))
 }
 
 impl Token {
@@ -317,69 +351,99 @@ const fn is_open_to_all(_metadata: &std::fs::Metadata) -> bool {
 
 /// Reads the certificates in a PEM file.
 pub(crate) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Failure> {
-    let refuse = || {
-        Failure::Invalid(format!(
-            "the certificate file {} holds no PEM certificates; check its path",
-            shown(path)
-        ))
-    };
+    unstable::certificates(path, &public(path)?).map_err(refusal)
+}
+
+/// Reads a file of certificates.
+fn public(path: &Path) -> Result<Vec<u8>, Failure> {
     let file = files::open(path).map_err(|error| unreadable("certificate", path, &error))?;
-    let content = content("certificate", path, file)?;
-    let found = CertificateDer::pem_slice_iter(pem(&content)).collect::<Result<Vec<_>, _>>();
-    let found = found.map_err(|_| refuse())?;
-    if found.is_empty() { Err(refuse()) } else { Ok(found) }
+    content("certificate", path, file)
 }
 
-/// Removes the byte-order mark from a PEM file. Returns files in unknown encodings unchanged, and
-/// the parser then finds nothing in them.
-fn pem(content: &[u8]) -> &[u8] {
-    decode_text(content).map_or(content, str::as_bytes)
+impl Identity {
+    /// Reads and checks the files. The dates must be valid at the time that `at` returns.
+    fn read(cert: &Path, key: &Path, at: impl Fn(&Chain) -> SystemTime) -> Result<Self, Failure> {
+        let (certificates, private) = (public(cert)?, secret("key", key)?);
+        let chain = Chain::decode((cert, &certificates), (key, &private)).map_err(refusal)?;
+        let at = at(&chain);
+        chain.check_dates(at).map_err(|error| match error {
+            IdentityError::Dates { from, until, .. } => {
+                let problem = if at < chain.dates().0 {
+                    format!("is not valid before {from}; check it and the clock")
+                } else {
+                    format!("has expired on {until}; renew it")
+                };
+                Failure::Failed(format!("the certificate file {} {problem}", shown(cert)))
+            }
+            other => refusal(other),
+        })?;
+        chain.check_serves().map_err(refusal)?;
+        let mut config = chain.server().map_err(|error| match error {
+            IdentityError::Unusable { why, .. } => Failure::Invalid(format!(
+                "the certificate {} and the key {} can't be used together: {why}",
+                shown(cert),
+                shown(key)
+            )),
+            other => refusal(other),
+        })?;
+        config.alpn_protocols = vec![b"http/1.1".to_vec()];
+        let files = [cert, key].map(Path::to_owned);
+        Ok(Self { config: Arc::new(config), chain: Arc::new(chain), files })
+    }
 }
 
-fn identity(cert: &Path, key: &Path) -> Result<Identity, Failure> {
-    let certificates = certificates(cert)?;
-    let sentence = |what: &str| format!("the certificate file {} {what}", shown(cert));
-    let first = certificates.first().and_then(|first| Certificate::from_der(first).ok());
-    let validity = first.map(|first| first.tbs_certificate.validity);
-    let validity =
-        validity.ok_or_else(|| Failure::Invalid(sentence("holds no valid certificate")))?;
-    let now = SystemTime::now();
-    // Not an input error, because a renewed certificate or a correct clock may fix it without a new
-    // setting.
-    if validity.not_after.to_system_time() <= now {
-        let on = validity.not_after;
-        return Err(Failure::Failed(sentence(&format!("has expired on {on}; renew it"))));
+/// Converts an error about the files of HTTPS.
+fn refusal(error: IdentityError) -> Failure {
+    match error {
+        IdentityError::Missing { path, what: "certificate" } => Failure::Invalid(format!(
+            "the certificate file {} holds no PEM certificates; check its path",
+            shown(&path)
+        )),
+        IdentityError::Missing { path, .. } => {
+            Failure::Invalid(format!("the key file {} holds no PEM private key", shown(&path)))
+        }
+        other => failure(&other),
     }
-    if validity.not_before.to_system_time() > now {
-        let from = validity.not_before;
-        let until = format!("is not valid before {from}; check it and the clock");
-        return Err(Failure::Failed(sentence(&until)));
+}
+
+/// Converts an error about certificates. Wrong dates are no invalid input, because a renewal or a
+/// correct clock mends them without a new setting, so a supervisor should start the agent again.
+pub(crate) fn failure(error: &IdentityError) -> Failure {
+    match error {
+        IdentityError::Dates { .. } | IdentityError::IntermediateDates { .. } => {
+            Failure::Failed(error.to_string())
+        }
+        _ => Failure::Invalid(error.to_string()),
     }
-    let certificate = certificates[0].clone();
-    let key_text = secret("key", key)?;
-    let private = PrivateKeyDer::from_pem_slice(pem(&key_text)).map_err(|_| {
-        Failure::Invalid(format!("the key file {} holds no PEM private key", shown(key)))
-    })?;
-    let provider = Arc::new(ring::default_provider());
-    let config = ServerConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .map(|builder| builder.with_no_client_auth());
-    let config = config.and_then(|builder| builder.with_single_cert(certificates, private));
-    let mut config = config.map_err(|error: rustls::Error| {
-        Failure::Invalid(format!(
-            "the certificate {} and the key {} can't be used together: {error}",
-            shown(cert),
-            shown(key)
-        ))
-    })?;
-    config.alpn_protocols = vec![b"http/1.1".to_vec()];
-    let expires = validity.not_after.to_system_time();
-    Ok(Identity { config: Arc::new(config), certificate, expires })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Writes a certificate that is valid for 1,000 years, and its key, into one private file.
+    fn certify(file: &Path, from_year: i32) {
+        let mut params = rcgen::CertificateParams::new(Vec::new()).unwrap();
+        params.not_before = rcgen::date_time_ymd(from_year, 1, 1);
+        params.not_after = rcgen::date_time_ymd(from_year + 1000, 1, 1);
+        let key = rcgen::KeyPair::generate().unwrap();
+        let both = params.self_signed(&key).unwrap().pem() + &key.serialize_pem();
+        std::fs::write(file, both).unwrap();
+    }
+
+    #[test]
+    fn a_certificate_that_was_not_valid_yet_takes_over_and_no_session_outlives_one() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        certify(file.path(), 2000);
+        let first = Identity::read(file.path(), file.path(), |_| SystemTime::now()).unwrap();
+        assert!(!first.config.session_storage.can_cache() && !first.config.ticketer.enabled());
+        let secrets = Secrets { identity: Some(first.clone()), ..Secrets::default() };
+        let access = Access::of(Reach::Loopback, Vec::new(), secrets);
+        certify(file.path(), 2900);
+        access.await_certificate();
+        assert_eq!(access.identity(SystemTime::now()).unwrap().chain, first.chain);
+        assert_ne!(access.identity(first.chain.expires()).unwrap().chain, first.chain);
+    }
 
     #[test]
     fn a_token_instead_of_its_path_is_not_repeated() {

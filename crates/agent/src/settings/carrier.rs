@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use clap::{ArgAction, Args, ValueEnum};
+use mingle::transport::unstable::Authority;
 use mingle::transport::{
     AnyTransport, Dialer as _, Directory, Framed, Identity, NetTransport, Tcp, Tls,
 };
@@ -33,10 +34,11 @@ pub(crate) struct CarrierArgs {
     transport: Protocol,
     /// Certificate of this member, in a PEM file
     ///
-    /// Intermediate certificates follow in the same file. The names in it do not matter for
+    /// Intermediate certificates follow in the same file. An extended key usage must have serverAuth
+    /// and clientAuth. The names in it do not matter for
     /// --transport tls. For websocket, the agent serves HTTPS itself with it, so it needs the host of
     /// --websocket-url; leave it out behind a proxy. The agent reads the file again when it changes,
-    /// and warns from 7 days before the expiry.
+    /// and warns from 7 days before it or an intermediate one expires.
     #[arg(
         long,
         value_name = "FILE",
@@ -59,7 +61,8 @@ pub(crate) struct CarrierArgs {
     /// Certificate of the authority that issues those of all members, in a PEM file
     ///
     /// Give two clusters with the same authority different labels. For websocket, it is optional, and
-    /// the default is all that the system trusts.
+    /// the default is all that the system trusts. The file may have several. If one is removed, the
+    /// connections of its members end.
     #[arg(
         long,
         value_name = "FILE",
@@ -70,8 +73,8 @@ pub(crate) struct CarrierArgs {
     tls_authority: Option<PathBuf>,
     /// Require that each member's certificate has its --name as a host name
     ///
-    /// Then no member can take the name of another. For --transport tls and quic. Members must see
-    /// each other's real addresses, so it does not work behind NAT.
+    /// Then no member can take the name of another. For --transport tls and quic. With quic, members
+    /// must see each other's real addresses, so it does not work behind NAT.
     #[arg(
         long,
         value_name = "BOOL",
@@ -170,7 +173,8 @@ impl CarrierArgs {
         let (cert, key, authority) = (cert?, key?, authority?);
         access::secret("key", &key)?;
         let identity = Identity::read(cert, key, authority);
-        identity.map_err(|error| Failure::Invalid(error.to_string()))
+        let identity = identity.and_then(|identity| identity.check_serves().map(|()| identity));
+        identity.map_err(|error| access::failure(&error))
     }
 
     /// Reads the certificate of the member with this name.
@@ -219,7 +223,7 @@ impl Carrier {
             Protocol::WebSocket => {
                 let serves = args.tls_cert.is_some() || args.tls_key.is_some();
                 let identity = serves.then(|| args.identity("HTTPS")).transpose()?;
-                let authority = args.tls_authority.clone();
+                let authority = args.tls_authority.as_deref();
                 OverHttp::new(&args.websocket, identity, authority, args.resolver())
                     .map(Self::WebSocket)
             }
@@ -257,7 +261,7 @@ impl Carrier {
     /// Returns the directory that parses the addresses of members, if they are no IPs or hosts.
     pub(crate) fn directory(&self) -> Option<Arc<dyn Directory>> {
         let Self::WebSocket(over_http) = self else { return None };
-        over_http.transport().ok()?.directory()
+        over_http.transport().directory()
     }
 
     /// Returns the name of the transport in settings and on HTTP.
@@ -307,9 +311,7 @@ impl Carrier {
         match self {
             Self::Udp | Self::Tcp => false,
             Self::Tls(_) | Self::Quic(_) => true,
-            Self::WebSocket(over_http) => {
-                over_http.transport().is_ok_and(|transport| transport.is_encrypted())
-            }
+            Self::WebSocket(over_http) => over_http.transport().is_encrypted(),
         }
     }
 
@@ -321,13 +323,23 @@ impl Carrier {
         }
     }
 
+    fn authority(&self) -> Option<&Authority> {
+        let Self::WebSocket(OverHttp { authority: Some(authority), .. }) = self else {
+            return self.identity().map(Identity::authority);
+        };
+        Some(authority)
+    }
+
     /// Reads the files again, and returns the names of the secrets that have changed.
     pub(crate) fn reload(&self) -> Result<Vec<&'static str>, Failure> {
         let mut changed = Vec::new();
+        let failure = |error| access::failure(&error);
+        if let Some(authority) = self.authority() {
+            changed.extend(authority.reload().map_err(failure)?.then_some("gossip authority"));
+        }
         if let Some(identity) = self.identity() {
-            let before = identity.expires();
-            identity.reload().map_err(|error| Failure::Invalid(error.to_string()))?;
-            changed.extend((identity.expires() != before).then_some("gossip certificate"));
+            let is_new = identity.reload_certificate().map_err(failure)?;
+            changed.extend(is_new.then_some("gossip certificate"));
         }
         if let Self::WebSocket(over_http) = self {
             changed.extend(over_http.reload()?.then_some("gossip token"));

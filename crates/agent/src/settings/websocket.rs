@@ -1,13 +1,14 @@
 //! The settings of gossip over WebSocket.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use mingle::Resolver;
+use mingle::transport::unstable::Authority;
 use mingle::transport::{Identity, Tcp, Tls, Tokens, Url, WebSocket};
 
 use crate::exit::Failure;
-use crate::settings::access::Token;
+use crate::settings::access::{self, Token};
 use crate::settings::cli::heading;
 
 /// The URL of a member, and what is needed to dial others.
@@ -60,7 +61,8 @@ pub(crate) struct OverHttp {
     proxy: Option<Url>,
     /// The certificate with which the agent itself serves HTTPS.
     pub(crate) identity: Option<Identity>,
-    authority: Option<PathBuf>,
+    /// The authority of the URLs, if there is no identity that has one.
+    pub(crate) authority: Option<Authority>,
     resolver: Resolver,
 }
 
@@ -80,7 +82,7 @@ impl OverHttp {
     pub(crate) fn new(
         args: &WebSocketArgs,
         identity: Option<Identity>,
-        authority: Option<PathBuf>,
+        authority: Option<&Path>,
         resolver: Resolver,
     ) -> Result<Self, Failure> {
         let url = |flag: &str, text: &Option<String>| {
@@ -93,37 +95,35 @@ impl OverHttp {
         })?;
         let token_file = args.websocket_token_file.clone();
         let tokens = token_file.as_deref().map(Token::read_two).transpose()?;
-        let new = Self {
+        let authority = authority.filter(|_| identity.is_none()).map(Authority::read).transpose();
+        Ok(Self {
             url: own,
             tokens: Tokens::new(tokens.unwrap_or_default()),
             token_file,
             proxy: url("--websocket-proxy", &args.websocket_proxy)?,
             identity,
-            authority,
+            authority: authority.map_err(|error| access::failure(&error))?,
             resolver,
-        };
-        new.transport().map(|_| new)
+        })
     }
 
     /// Returns the transport without a listener.
-    pub(crate) fn transport(&self) -> Result<WebSocket, Failure> {
+    pub(crate) fn transport(&self) -> WebSocket {
         let mut transport =
             WebSocket::new(self.url.clone()).tokens(&self.tokens).resolver(self.resolver.clone());
         if let Some(proxy) = &self.proxy {
             transport = transport.proxy(proxy.clone());
         }
         match (&self.identity, &self.authority) {
-            (Some(identity), _) => Ok(transport.identity(identity.clone())),
-            (None, Some(path)) => {
-                transport.authority(path).map_err(|error| Failure::Invalid(error.to_string()))
-            }
-            (None, None) => Ok(transport),
+            (Some(identity), _) => transport.identity(identity.clone()),
+            (None, Some(authority)) => transport.trusting(authority.clone()),
+            (None, None) => transport,
         }
     }
 
     /// Returns the transport with this listener.
     pub(crate) fn listen(self, listener: Tcp) -> WebSocket {
-        let transport = self.transport().expect("the files were read a moment ago");
+        let transport = self.transport();
         match self.identity {
             Some(identity) => transport.listen(Tls::new(listener, identity)),
             None => transport.listen(listener),

@@ -3,27 +3,42 @@
 use std::fs;
 use std::net::SocketAddr;
 use std::path::Path;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 
 use crate::process::{Agent, free, run, run_refused, set_mode, write_secret};
 
 /// Writes a certificate, its key and the authority's certificate, and returns the flags for them.
 fn certificate(folder: &Path, transport: &str) -> Vec<String> {
+    chain(folder, transport, |_, _| {})
+}
+
+/// The same, after `change` has had the member's certificate and the intermediate one.
+fn chain(
+    folder: &Path,
+    transport: &str,
+    change: impl Fn(&mut CertificateParams, &mut CertificateParams),
+) -> Vec<String> {
     let mut params = CertificateParams::new(Vec::new()).unwrap();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let key = KeyPair::generate().unwrap();
     let authority = params.self_signed(&key).unwrap().pem();
-    let issuer = Issuer::new(params, key);
-    let key = KeyPair::generate().unwrap();
-    let member = CertificateParams::new(Vec::new()).unwrap().signed_by(&key, &issuer).unwrap();
+    let (mut member, mut middle) = (CertificateParams::new(Vec::new()).unwrap(), params.clone());
+    middle.distinguished_name.push(rcgen::DnType::CommonName, "middle");
+    change(&mut member, &mut middle);
+    let (root, key) = (Issuer::new(params, key), KeyPair::generate().unwrap());
+    let intermediate = middle.signed_by(&key, &root).unwrap().pem();
+    let (issuer, key) = (Issuer::new(middle, key), KeyPair::generate().unwrap());
+    let member = member.signed_by(&key, &issuer).unwrap().pem() + &intermediate;
     let file = |name: &str, text: &str| {
         let path = folder.join(name);
         write_secret(&path, text);
         path.to_str().unwrap().to_owned()
     };
     let files = [
-        ("--tls-cert", file("cert.pem", &member.pem())),
+        ("--tls-cert", file("cert.pem", &member)),
         ("--tls-key", file("key.pem", &key.serialize_pem())),
         ("--tls-authority", file("authority.pem", &authority)),
     ];
@@ -75,6 +90,65 @@ fn the_files_of_tls_are_checked_before_the_start() {
     assert!(check(&flags).ends_with("has no private key in PEM format"));
     fs::remove_file(flags[3]).unwrap();
     assert!(check(&flags).contains("can't read"));
+}
+
+/// Returns the flags for gossip, and flags that use the same files for HTTPS.
+fn for_gossip_and_https(flags: &[String]) -> [Vec<&str>; 2] {
+    let https = vec!["--http-tls-cert", &flags[3], "--http-tls-key", &flags[5]];
+    [flags.iter().map(String::as_str).collect(), https]
+}
+
+/// Lets the intermediate certificate expire at this time.
+fn middle_until(end: SystemTime) -> impl Fn(&mut CertificateParams, &mut CertificateParams) {
+    let end = rcgen::date_time_ymd(1970, 1, 1) + end.duration_since(UNIX_EPOCH).unwrap();
+    move |_, middle| middle.not_after = end
+}
+
+const DAY: Duration = Duration::from_secs(24 * 3600);
+
+#[test]
+fn config_check_finds_unfit_chains_of_gossip_and_https() {
+    let folder = tempfile::tempdir().unwrap();
+    let check = |flags: &[&str], words: &str| {
+        let line = |pair: &[&str]| format!("{} = '{}'\n", pair[0][2..].replace('-', "_"), pair[1]);
+        let file = folder.path().join("mingle.toml");
+        fs::write(&file, flags.chunks(2).map(line).collect::<String>()).unwrap();
+        let sentence = run_refused(&["config", "check", file.to_str().unwrap()], 2);
+        assert!(sentence.contains(words), "{flags:?}: {sentence}");
+    };
+    let flags = chain(folder.path(), "tls", |it, _| it.extended_key_usages = vec![ServerAuth]);
+    check(&for_gossip_and_https(&flags)[0], "lacks clientAuth");
+    for flags in for_gossip_and_https(&flags) {
+        chain(folder.path(), "tls", |it, _| it.extended_key_usages = vec![ClientAuth]);
+        check(&flags, "lacks serverAuth");
+        chain(folder.path(), "tls", middle_until(SystemTime::now() - DAY));
+        check(&flags, "the intermediate certificate \"CN=middle\"");
+        let key = folder.path().join("key.pem");
+        let encrypted = fs::read_to_string(&key).unwrap().replace("PRIVATE", "ENCRYPTED PRIVATE");
+        write_secret(&key, &encrypted);
+        check(&flags, "is encrypted; remove its passphrase");
+    }
+}
+
+#[test]
+fn an_agent_warns_of_its_intermediate_certificate_and_reloads_its_authority() {
+    let folder = tempfile::tempdir().unwrap();
+    let flags = chain(folder.path(), "tls", middle_until(SystemTime::now() + 2 * DAY));
+    let agent = Agent::start("a", &for_gossip_and_https(&flags)[0]);
+    let info = agent.ask(&["info"]);
+    assert!(info.contains("--tls-cert expires in 47 hours"), "{info}");
+    certificate(folder.path(), "tls");
+    agent.ask(&["reload"]);
+    assert!(!agent.ask(&["info"]).contains("expires"));
+    let other = Agent::start("b", &for_gossip_and_https(&flags)[0]);
+    other.ask(&["join", &agent.gossip()]);
+
+    let forgetful = Agent::start("c", &[]);
+    let joined = run(&["join", &agent.gossip(), "--http", &forgetful.http]);
+    let said = String::from_utf8([joined.stdout, joined.stderr].concat()).unwrap();
+    assert!(said.contains("the peer uses TLS, and this node does not"), "{said}");
+    agent.wait_for_log("streams are refused: the peer does not use TLS");
+    assert!(agent.ask(&["info"]).contains("give all members the same transport"));
 }
 
 #[test]

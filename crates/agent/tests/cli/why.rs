@@ -49,6 +49,7 @@ fn a_failed_member_has_a_timeline_with_evidence_and_hints() {
     for expected in ["  suspected: ", "  failed: ", "this agent's timers were", "\nHints:\n- "] {
         assert!(text.contains(expected), "{expected:?}: {text}");
     }
+    assert!(text.contains("firewall"), "a refused connection may have this cause: {text}");
     let recorder = a.request("GET /v1/recorder HTTP/1.1\r\nHost: localhost", "");
     let (_, body) = recorder.split_once("\r\n\r\n").unwrap();
     let recorder: Value = serde_json::from_str(body).unwrap();
