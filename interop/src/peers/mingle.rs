@@ -156,6 +156,12 @@ impl MingleAgent {
         self.bind
     }
 
+    /// Returns the address of the HTTP interface.
+    #[must_use]
+    pub fn http(&self) -> SocketAddr {
+        self.http
+    }
+
     /// Returns the agent's process, for signals, exit status and log.
     #[must_use]
     pub fn process(&self) -> &Process {
@@ -248,14 +254,30 @@ impl MingleAgent {
         self.read(path, &self.text(path)?)
     }
 
-    fn text(&self, path: &str) -> Result<String> {
-        let response = self.client.get(self.url(path)).call();
-        self.body(path, response)
+    /// Returns the body of a successful response to `GET`.
+    pub(crate) fn text(&self, path: &str) -> Result<String> {
+        self.call("GET", path, &serde_json::Value::Null)
     }
 
     fn post<T: DeserializeOwned>(&self, path: &str, body: &serde_json::Value) -> Result<T> {
-        let response = self.client.post(self.url(path)).send_json(body);
-        self.read(path, &self.body(path, response)?)
+        self.read(path, &self.call("POST", path, body)?)
+    }
+
+    /// Sends a request, without a body if that is null. Returns the body of a successful response.
+    pub(crate) fn call(
+        &self,
+        method: &str,
+        path: &str,
+        body: &serde_json::Value,
+    ) -> Result<String> {
+        let request = ureq::http::Request::builder().method(method).uri(self.url(path));
+        let response = if body.is_null() {
+            self.client.run(request.body(())?)
+        } else {
+            let request = request.header("Content-Type", "application/json");
+            self.client.run(request.body(body.to_string())?)
+        };
+        self.body(path, response)
     }
 
     fn read<T: DeserializeOwned>(&self, path: &str, text: &str) -> Result<T> {

@@ -32,7 +32,7 @@ pub use node::{Ack, MingleNode, NodeMessage, NodeOptions, UserState, Way};
 pub use ports::{free_address, loopback_v4, loopback_v6};
 pub use process::Process;
 pub(crate) use process::run_to_end;
-pub use released::install_released;
+pub use released::{Release, install_released};
 pub use serf::{SerfAgent, SerfMember, SerfOptions, SerfProtocol};
 pub use transport::Transport;
 
@@ -76,17 +76,17 @@ impl Peers {
         self.gopeer_folder().join("gopeer")
     }
 
-    /// Returns the path of the released mingle agent.
+    /// Returns the path of a released mingle agent.
     #[must_use]
-    pub fn released_agent(&self) -> PathBuf {
-        self.released_folder().join("target/release/mingle")
+    pub fn released_agent(&self, release: Release) -> PathBuf {
+        self.released_folder(release).join("target/release/mingle")
     }
 
-    /// Returns the path of a program with a node of the released mingle library. It accepts the
+    /// Returns the path of a program with a node of a released mingle library. It accepts the
     /// commands of [`Self::gopeer`].
     #[must_use]
-    pub fn released_node(&self) -> PathBuf {
-        self.released_folder().join("target/release/peer")
+    pub fn released_node(&self, release: Release) -> PathBuf {
+        self.released_folder(release).join("target/release/peer")
     }
 
     /// Checks that all peers are installed.
@@ -111,8 +111,8 @@ impl Peers {
         self.root.join(format!("serf-{version}"))
     }
 
-    fn released_folder(&self) -> PathBuf {
-        self.root.join(format!("mingle-{:.7}", released::COMMIT))
+    fn released_folder(&self, release: Release) -> PathBuf {
+        self.root.join(format!("mingle-{:.7}", release.commit()))
     }
 
     fn go_folder(&self) -> PathBuf {

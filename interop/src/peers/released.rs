@@ -1,4 +1,4 @@
-//! The released version of mingle, compiled from this repository's history.
+//! The released versions of mingle, compiled from this repository's history.
 
 use std::env;
 use std::fs;
@@ -12,45 +12,67 @@ use super::Peers;
 use super::install::{installing, remove};
 use super::process::run_to_end;
 
-/// The released commit. Every later version must be able to join its clusters.
-pub(super) const COMMIT: &str = "99f560c0c1adf8509189c4d541d53bc51ea7c668";
+/// A released version. Every later version must be able to join its clusters.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Release {
+    /// 0.1.0, with membership and broadcasts.
+    V0_1,
+    /// 0.2.0, which also has events, stores and locks.
+    V0_2,
+}
 
-/// Compiles the released agent, and a program with a node of the released library. Later calls find
-/// both up to date.
+impl Release {
+    pub(super) fn commit(self) -> &'static str {
+        match self {
+            Self::V0_1 => "99f560c0c1adf8509189c4d541d53bc51ea7c668",
+            Self::V0_2 => "205985bf78b51cdaba673d1bee380061bfe973ee",
+        }
+    }
+}
+
+/// Compiles each released agent, and a program with a node of each released library. Later calls find
+/// them up to date.
 ///
 /// # Errors
 ///
-/// Fails if the repository's history does not contain the release, or if it does not compile.
+/// Fails if the repository's history does not contain a release, or if it does not compile.
 pub fn install_released(peers: &Peers) -> Result<()> {
     installing(peers, |_| {
-        let folder = peers.released_folder();
-        let source = folder.join("source");
-        if !source.is_dir() {
-            unpack(&folder, &source)?;
-        }
-        fs::write(source.join("interop/src/bin/peer.rs"), PEER)?;
-        eprintln!("compiling mingle of commit {COMMIT:.7}; this takes minutes the first time");
-        let mut build = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-        build.args(["build", "--locked", "--release", "--bin", "mingle", "--bin", "peer"]);
-        build.args(["-p", "mingle-agent", "-p", "mingle-interop"]).current_dir(source);
-        build.env("CARGO_TARGET_DIR", folder.join("target"));
-        // Optimize little, to compile faster. Nothing is measured here.
-        build.env("CARGO_PROFILE_RELEASE_OPT_LEVEL", "1").env("CARGO_PROFILE_RELEASE_DEBUG", "0");
-        run_to_end(&mut build, COMPILE_TIMEOUT).map(drop)
+        [Release::V0_1, Release::V0_2].into_iter().try_for_each(|release| compile(peers, release))
     })
 }
 
+fn compile(peers: &Peers, release: Release) -> Result<()> {
+    let (folder, commit) = (peers.released_folder(release), release.commit());
+    let source = folder.join("source");
+    if !source.is_dir() {
+        unpack(commit, &folder, &source)?;
+    }
+    // Later releases contain this program.
+    if release == Release::V0_1 {
+        fs::write(source.join("interop/src/bin/peer.rs"), PEER)?;
+    }
+    eprintln!("compiling mingle of commit {commit:.7}; this takes minutes the first time");
+    let mut build = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    build.args(["build", "--locked", "--release", "--bin", "mingle", "--bin", "peer"]);
+    build.args(["-p", "mingle-agent", "-p", "mingle-interop"]).current_dir(source);
+    build.env("CARGO_TARGET_DIR", folder.join("target"));
+    // Optimize little, to compile faster. Nothing is measured here.
+    build.env("CARGO_PROFILE_RELEASE_OPT_LEVEL", "1").env("CARGO_PROFILE_RELEASE_DEBUG", "0");
+    run_to_end(&mut build, COMPILE_TIMEOUT).map(drop)
+}
+
 /// Unpacks the released source. `source` only exists once it is complete.
-fn unpack(folder: &Path, source: &Path) -> Result<()> {
+fn unpack(commit: &str, folder: &Path, source: &Path) -> Result<()> {
     let partial = folder.join("source.partial");
     remove(&partial)?;
     fs::create_dir_all(partial.join("interop/src/bin"))?;
     let archive = folder.join("source.tar");
     let mut git = Command::new("git");
-    git.args(["archive", "--format=tar", "--output"]).arg(&archive).arg(COMMIT);
+    git.args(["archive", "--format=tar", "--output"]).arg(&archive).arg(commit);
     git.current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join(".."));
     run_to_end(&mut git, UNPACK_TIMEOUT).with_context(|| {
-        format!("the history lacks the released commit {COMMIT}; in a shallow clone run `git fetch --unshallow`")
+        format!("the history lacks the released commit {commit}; in a shallow clone run `git fetch --unshallow`")
     })?;
     let mut tar = Command::new("tar");
     tar.arg("--extract").arg("--file").arg(&archive).arg("--directory").arg(&partial);

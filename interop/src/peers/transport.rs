@@ -1,5 +1,6 @@
 //! The transports of mingle agents.
 
+use std::fmt;
 use std::fs;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -28,8 +29,7 @@ pub enum Transport {
 impl Transport {
     /// Returns the flags of an agent, and creates its certificate in `folder` if it needs one.
     pub(super) fn flags(self, bind: SocketAddr, folder: &Path) -> Result<Vec<String>> {
-        let name = self.to_possible_value().map(|value| value.get_name().to_owned());
-        let mut flags = vec![format!("--transport={}", name.unwrap_or_default())];
+        let mut flags = vec![format!("--transport={self}")];
         match self {
             Self::Udp | Self::Tcp => {}
             Self::Tls | Self::Quic => {
@@ -53,6 +53,12 @@ impl Transport {
             (Self::WebSocket, None) => format!("http://{address}:7946{PATH}"),
             _ => address.to_owned(),
         }
+    }
+}
+
+impl fmt::Display for Transport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.to_possible_value().expect("no variant is hidden").get_name())
     }
 }
 

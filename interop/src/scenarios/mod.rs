@@ -11,11 +11,13 @@ mod record;
 mod refusals;
 mod released;
 mod timeouts;
+mod upgrade;
 
 use anyhow::Result;
 
 use self::cluster::Setting;
 use crate::context::Context;
+use crate::peers::{Release, Transport};
 
 /// One test with live peers.
 #[derive(Debug, Clone, Copy)]
@@ -206,13 +208,33 @@ pub const SCENARIOS: &[Scenario] = &[
 /// Scenarios with released nodes of mingle. They need the repository's history, and no other peers.
 pub const RELEASED: &[Scenario] = &[
     Scenario {
-        name: "released-plain",
-        shows: "released and new nodes of mingle form one cluster",
-        run: |context| released::live(context, Setting::PLAIN),
+        name: "released-0.1-plain",
+        shows: "nodes of mingle 0.1 and new ones form one cluster",
+        run: |context| released::live(context, Setting::PLAIN, Release::V0_1),
     },
     Scenario {
-        name: "released-sealed",
+        name: "released-0.1-sealed",
         shows: "the same with encryption, a label and compression",
-        run: |context| released::live(context, Setting::ALL_AT_ONCE),
+        run: |context| released::live(context, Setting::ALL_AT_ONCE, Release::V0_1),
+    },
+    Scenario {
+        name: "released-0.2-sealed",
+        shows: "the same with nodes of mingle 0.2",
+        run: |context| released::live(context, Setting::ALL_AT_ONCE, Release::V0_2),
+    },
+    Scenario {
+        name: "released-upgrade",
+        shows: "agents of all versions form one cluster; stores, events and locks work during an upgrade",
+        run: upgrade::live,
+    },
+    Scenario {
+        name: "released-upgrade-tls",
+        shows: "the same on TLS, without mingle 0.1",
+        run: |context| upgrade::live(&context.clone().over(Transport::Tls)),
+    },
+    Scenario {
+        name: "released-upgrade-ws",
+        shows: "the same on WebSocket",
+        run: |context| upgrade::live(&context.clone().over(Transport::WebSocket)),
     },
 ];

@@ -12,14 +12,14 @@ use super::record::{
 };
 use super::timeouts;
 use crate::context::Context;
-use crate::peers::{GoPeer, GoPeerOptions, MingleAgent, MingleNode, MingleOptions};
+use crate::peers::{GoPeer, GoPeerOptions, MingleAgent, MingleNode, MingleOptions, Release};
 use crate::poll::{Attempt, wait_until};
 use crate::view::{Expectation, MemberState, View, wait_until_views_agree};
 
 /// Nodes of all kinds join, exchange messages, change their tags, die and leave.
-pub(super) fn live(context: &Context, setting: Setting) -> Result<()> {
+pub(super) fn live(context: &Context, setting: Setting, release: Release) -> Result<()> {
     let kit = Kit { context, peer_kinds: PeerKinds::All, setting };
-    let cluster = context.step("start and join both ways", || Cluster::start(&kit))?;
+    let cluster = context.step("start and join both ways", || Cluster::start(&kit, release))?;
     context.step("all nodes see each other", || cluster.wait_until_together())?;
     context.step("tags change", || cluster.change_tags())?;
     let (node, released) = (&cluster.node, &cluster.released_node);
@@ -45,10 +45,10 @@ struct Cluster {
 
 impl Cluster {
     /// Starts the nodes. Released nodes join new ones, and new nodes join released ones.
-    fn start(kit: &Kit<'_>) -> Result<Self> {
+    fn start(kit: &Kit<'_>, release: Release) -> Result<Self> {
         let peers = kit.context.peers();
         let released_options = |name, join: &[_]| -> Result<_> {
-            let program = Some(peers.released_agent());
+            let program = Some(peers.released_agent(release));
             Ok(MingleOptions { program, ..kit.agent_options(name, join)? })
         };
         let released =
@@ -59,7 +59,7 @@ impl Cluster {
         let new_victim = kit.agent("new-2", &[released_victim.addr()])?;
         let node = kit.node("node")?;
         node.join(steady_released.addr())?;
-        let program = Some(peers.released_node());
+        let program = Some(peers.released_node(release));
         let options = GoPeerOptions { program, ..kit.go_options("released-node")? };
         let released_node = GoPeer::start(kit.context, &options)?;
         released_node.join(node.addr())?;
