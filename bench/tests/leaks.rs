@@ -101,6 +101,8 @@ fn published_and_user_messages_leave_nothing() {
             assert!(receipt.is_complete() && news.next().await.is_some());
             a.broadcast(b"text".to_vec()).await.unwrap();
             assert!(broadcasts.next().await.is_some());
+            // Nodes remember the broadcasts of the last two minutes.
+            sleep(Duration::from_millis(500)).await;
         }
     });
 }

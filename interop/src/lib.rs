@@ -9,6 +9,8 @@
 //! A *chaos case* puts each process into its own network namespace and drops packets between them.
 //! [`run_chaos`] runs these cases.
 //!
+//! A *soak* uses every feature of five agents in a loop, and watches their costs: [`run_soak`].
+//!
 //! [`install`] downloads the peers from Debian's archive and unpacks them into a directory. It
 //! installs nothing on the system.
 
@@ -20,6 +22,7 @@ mod peers;
 mod poll;
 mod runner;
 mod scenarios;
+mod soak;
 mod view;
 
 pub use chaos::{
@@ -30,13 +33,14 @@ pub use context::Context;
 pub use peers::{
     Ack, Compression, Crowd, CrowdProgram, DelegateVersions, GoEvent, GoMember, GoPeer,
     GoPeerOptions, Key, Metrics, MingleAgent, MingleMember, MingleNode, MingleOptions, NodeMessage,
-    NodeOptions, Peers, Process, Profile, SerfAgent, SerfMember, SerfOptions, SerfProtocol,
-    SerfVersion, Transport, UserState, Way, crowds, free_address, install, install_released,
-    loopback_v4, loopback_v6,
+    NodeOptions, Peers, Process, Profile, Release, SerfAgent, SerfMember, SerfOptions,
+    SerfProtocol, SerfVersion, Transport, UserState, Way, crowds, free_address, install,
+    install_released, loopback_v4, loopback_v6,
 };
 pub use poll::{Attempt, wait_until};
 pub use runner::{LogKeeping, RunOptions, Tally, run};
 pub use scenarios::{RELEASED, SCENARIOS, Scenario};
+pub use soak::{CountOptions, SoakOptions, run_count, run_soak};
 pub use view::{
     Attributes, Expectation, Fate, MemberSeen, MemberState, View, wait_until_views_agree,
 };

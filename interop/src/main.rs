@@ -7,9 +7,9 @@ use std::process::ExitCode;
 use anyhow::Result;
 use clap::{Args, Parser, Subcommand};
 use mingle_interop::{
-    ChaosOptions, CouncilOptions, Length, LogKeeping, MemberOptions, Peers, RELEASED, RunOptions,
-    SCENARIOS, Transport, crowds, install, install_released, run, run_chaos, run_councils,
-    run_member, unmet_needs,
+    ChaosOptions, CouncilOptions, CountOptions, Length, LogKeeping, MemberOptions, Peers, RELEASED,
+    RunOptions, SCENARIOS, SoakOptions, Transport, crowds, install, install_released, run,
+    run_chaos, run_councils, run_count, run_member, run_soak, unmet_needs,
 };
 
 /// Live tests against real Serf agents and real memberlist nodes.
@@ -54,6 +54,10 @@ enum Command {
     /// Run one process of such a council.
     #[command(hide = true)]
     CouncilMember(MemberOptions),
+    /// Use every feature of five agents for an hour, and fail if their costs grow.
+    Soak(SoakOptions),
+    /// Fail if agents have more live allocations after 10,000 operations than after 1,000.
+    Count(CountOptions),
 }
 
 #[derive(Debug, Args)]
@@ -121,6 +125,8 @@ fn perform(command: Command) -> Result<ExitCode> {
         Command::Chaos(_) | Command::Council(_) if !is_fit() => return Ok(ExitCode::from(2)),
         Command::Council(options) => run_councils(&options)?,
         Command::CouncilMember(options) => run_member(options)?,
+        Command::Soak(options) => run_soak(&options)?,
+        Command::Count(options) => run_count(&options)?,
         Command::Chaos(arguments) => return chaos(arguments),
     }
     Ok(ExitCode::SUCCESS)

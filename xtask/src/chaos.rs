@@ -53,8 +53,7 @@ pub(crate) fn run(options: &Options) -> Result<ExitCode> {
     Ok(code.map_or(ExitCode::FAILURE, ExitCode::from))
 }
 
-/// Runs the short cases as a step of `cargo xtask ci`. Skips them on a machine without root or
-/// network namespaces.
+/// Runs the short cases as a step of `cargo xtask ci`.
 ///
 /// # Errors
 ///
@@ -65,10 +64,7 @@ pub(crate) fn run_short() -> Result<()> {
         println!("running the cases again, because a busy machine may have caused the failure");
         code = run(&Options::default())?;
     }
-    if code == ExitCode::from(UNFIT) {
-        println!("skipped: this machine cannot run the cases");
-        return Ok(());
-    }
+    ensure!(code != ExitCode::from(UNFIT), "this machine cannot run the cases; add --skip chaos");
     ensure!(code == ExitCode::SUCCESS, "a case failed");
     Ok(())
 }

@@ -6,7 +6,9 @@ use anyhow::{Result, anyhow, bail};
 use clap::Args;
 
 use crate::shell::{cargo, run as shell};
-use crate::{bench, chaos, council, deny, downstream, e2e, interop, mutate, tidy, tools};
+use crate::{
+    bench, chaos, council, deny, downstream, e2e, features, interop, mutate, soak, tidy, tools,
+};
 
 /// Options of `cargo xtask ci`.
 #[derive(Debug, Args)]
@@ -26,7 +28,7 @@ struct Step {
     work: fn() -> Result<()>,
 }
 
-const STEPS: [Step; 13] = [
+const STEPS: [Step; 16] = [
     Step {
         name: "fmt",
         command: "cargo fmt --all --check",
@@ -34,23 +36,24 @@ const STEPS: [Step; 13] = [
     },
     Step {
         name: "clippy",
-        command: "cargo clippy --workspace --all-targets --features mingle-agent/otel,mingle-agent/quic -- -D warnings",
+        command: "cargo clippy --workspace --all-targets --all-features --test docs --test machines --test proxies -- -D warnings",
         work: || {
-            let clippy = |what: &[&str]| {
-                let clippy = &mut cargo(["clippy", "--workspace"]);
-                shell(clippy.args(what).args(["--", "-D", "warnings"]))
-            };
-            clippy(&["--all-targets", "--features", "mingle-agent/otel,mingle-agent/quic"])?;
-            // The agent without its features.
-            clippy(&["--bin", "mingle"])
+            let mut clippy = cargo(["clippy", "--workspace", "--all-targets", "--all-features"]);
+            shell(clippy.args(SYSTEM_TESTS).args(["--", "-D", "warnings"]))
         },
     },
+    Step { name: "features", command: "cargo xtask features", work: features::check },
     Step {
         name: "test",
         command: "MINGLE_TESTS=full cargo test --workspace",
+        work: || shell(cargo(["test", "--workspace"]).env("MINGLE_TESTS", "full")),
+    },
+    Step {
+        name: "system",
+        command: "cargo test --workspace --test docs --test machines --test proxies",
         work: || {
-            tools::install(&FOR_TESTS);
-            shell(cargo(["test", "--workspace"]).env("MINGLE_TESTS", "full"))
+            tools::install(&FOR_SYSTEM_TESTS);
+            shell(cargo(["test", "--workspace"]).args(SYSTEM_TESTS))
         },
     },
     Step {
@@ -72,13 +75,16 @@ const STEPS: [Step; 13] = [
     },
     Step { name: "chaos", command: "cargo xtask chaos", work: chaos::run_short },
     Step { name: "council", command: "cargo xtask council", work: council::run_short },
-    Step { name: "e2e", command: "cargo xtask e2e", work: e2e::run_where_possible },
+    Step { name: "soak", command: "cargo xtask soak --count", work: soak::run_short },
+    Step { name: "e2e", command: "cargo xtask e2e", work: || e2e::run(&e2e::Options::default()) },
     Step { name: "deny", command: "cargo xtask deny", work: deny::run },
 ];
 
-/// The programs that the tests of the documentation use in commands and for their network
-/// namespaces, and the Debian packages that contain them.
-const FOR_TESTS: [(&str, &str); 7] = [
+/// Selects the tests that need more than Rust and a C compiler, which `cargo test` leaves out.
+const SYSTEM_TESTS: [&str; 3] = ["--test=docs", "--test=machines", "--test=proxies"];
+
+/// The programs that those tests use, and the Debian packages that contain them.
+const FOR_SYSTEM_TESTS: [(&str, &str); 7] = [
     ("ip", "iproute2"),
     ("unshare", "util-linux"),
     ("curl", "curl"),

@@ -37,13 +37,10 @@ pub(crate) fn run(options: &Options) -> Result<ExitCode> {
     Ok(code.and_then(|code| u8::try_from(code).ok()).map_or(ExitCode::FAILURE, ExitCode::from))
 }
 
-/// Runs a few councils as a step of `cargo xtask ci`, if this machine has network namespaces.
+/// Runs a few councils as a step of `cargo xtask ci`.
 pub(crate) fn run_short() -> Result<()> {
     let code = run(&Options::default())?;
-    if code == ExitCode::from(UNFIT) {
-        println!("skipped: this machine cannot run the councils");
-        return Ok(());
-    }
+    ensure!(code != ExitCode::from(UNFIT), "this machine cannot run councils; add --skip council");
     ensure!(code == ExitCode::SUCCESS, "a council failed");
     Ok(())
 }

@@ -30,20 +30,6 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     perform(options)
 }
 
-/// Runs the tests as a step of `cargo xtask ci`. Skips them on a machine that
-/// cannot install a browser.
-///
-/// # Errors
-///
-/// Fails if a test fails, and like [`run`].
-pub(crate) fn run_where_possible() -> Result<()> {
-    if let Some(obstacle) = obstacle()? {
-        println!("skipped: {obstacle}");
-        return Ok(());
-    }
-    perform(&Options::default())
-}
-
 /// The required programs, and the Debian packages that contain them.
 const TOOLS: [(&str, &str); 2] = [("chromium", "chromium"), ("npm", "npm")];
 

@@ -11,6 +11,7 @@ mod council;
 mod deny;
 mod downstream;
 mod e2e;
+mod features;
 mod fuzz;
 mod interop;
 mod mutate;
@@ -19,6 +20,7 @@ mod otel;
 mod package;
 mod pgo;
 mod shell;
+mod soak;
 mod tidy;
 mod tools;
 
@@ -48,6 +50,11 @@ enum Command {
     Chaos(chaos::Options),
     /// Check the locks of real processes that are killed, paused and cut off; needs root.
     Council(council::Options),
+    /// Use every feature of five agents in a loop, and fail if their memory, tasks, descriptors or
+    /// files grow.
+    Soak(soak::Options),
+    /// Check that each feature of the library and the agent compiles alone.
+    Features,
     /// Send an agent thousands of valid and invalid requests, and compare the responses with its
     /// OpenAPI document.
     Api(api::Options),
@@ -110,6 +117,8 @@ fn perform(command: Command) -> Result<ExitCode> {
     match command {
         Command::Chaos(options) => return chaos::run(&options),
         Command::Council(options) => return council::run(&options),
+        Command::Soak(options) => soak::run(&options),
+        Command::Features => features::check(),
         Command::Api(options) => api::run(&options),
         Command::Alerts(options) => alerts::run(&options),
         Command::Otel(options) => otel::run(&options),

@@ -1,0 +1,179 @@
+//! The short form: the live allocations after 10,000 operations must be those after 1,000.
+
+use std::fmt;
+use std::ops::Range;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, ensure};
+use clap::{Args, ValueEnum as _};
+
+use super::operations::{self, OPERATIONS, Operation};
+use super::stage::Stage;
+use crate::interrupt;
+use crate::peers::{MingleAgent, Transport};
+use crate::poll::{Attempt, wait_until};
+use crate::view::View as _;
+
+/// The options of the short form.
+#[derive(Debug, Args)]
+pub struct CountOptions {
+    /// Count only this kind of operation, such as `lock`.
+    #[arg(long, value_name = "KIND")]
+    only: Option<String>,
+    /// Count all kinds on this transport. By default they run on udp, and joins, which open a stream
+    /// each, also run on the other transports.
+    #[arg(long, value_enum)]
+    transport: Option<Transport>,
+}
+
+const FEW: usize = 1_000;
+const MANY: usize = 10_000;
+/// The number of clients that work at the same time.
+const CLIENTS: usize = 4;
+/// The noise of timers, connections and buffers. It hides a leak only if that affects less than one
+/// operation in thirty, and takes less than 15 bytes for each operation.
+const NOISE: Heap = Heap { allocations: 300.0, bytes: 131_072.0 };
+
+/// Longer than an agent remembers an operation by design. That is two minutes for broadcasts.
+const SHRINKING: Duration = Duration::from_secs(150);
+
+/// Counts the allocations of each kind of operation.
+///
+/// # Errors
+///
+/// Fails if an operation fails, or if it leaves allocations behind.
+pub fn run_count(options: &CountOptions) -> Result<()> {
+    interrupt::install_handlers()?;
+    let names = OPERATIONS.map(|operation| operation.name);
+    if let Some(only) = &options.only {
+        ensure!(names.contains(&&**only), "there is no kind {only:?}; use {}", names.join(", "));
+    }
+    let is_wanted = |transport, operation: &Operation| {
+        let is_default = transport == Transport::Udp || operation.name == "join";
+        options.transport.map_or(is_default, |chosen| chosen == transport)
+            && options.only.as_ref().is_none_or(|only| only == operation.name)
+    };
+    let mut clusters = Vec::new();
+    for &transport in Transport::value_variants() {
+        // These kinds wait for minutes at their end, so each has a cluster of its own.
+        let (own, shared): (Vec<_>, Vec<_>) = (OPERATIONS.iter())
+            .filter(|operation| is_wanted(transport, operation))
+            .partition(|operation| ["event", "handler"].contains(&operation.name));
+        clusters.extend(own.into_iter().map(|operation| (transport, vec![operation])));
+        clusters.extend((!shared.is_empty()).then_some((transport, shared)));
+    }
+    let failed: usize = thread::scope(|scope| {
+        let mut runs = Vec::new();
+        for (transport, kinds) in &clusters {
+            runs.push(scope.spawn(|| count_all(*transport, kinds)));
+        }
+        let ends: Vec<_> = runs.into_iter().map(|run| run.join().expect("no panic")).collect();
+        ends.into_iter().sum::<Result<_>>()
+    })?;
+    let all: usize = clusters.iter().map(|(_, kinds)| kinds.len()).sum();
+    println!("{} passed, {failed} failed", all - failed);
+    ensure!(failed == 0, "agents keep allocations, or operations have failed");
+    Ok(())
+}
+
+/// Counts these kinds in a new cluster, and returns the number of those that failed.
+fn count_all(transport: Transport, kinds: &[&Operation]) -> Result<usize> {
+    let stage = Stage::start(transport)?;
+    fill_histories(&stage)?;
+    let mut failed = 0;
+    for operation in kinds {
+        let start = Instant::now();
+        let (verdict, text) = match count(&stage, operation) {
+            Ok(most) => ("ok", format!("at most {most}")),
+            Err(error) => {
+                failed += 1;
+                ("FAILED", format!("{error:#}"))
+            }
+        };
+        let (name, seconds) = (operation.name, start.elapsed().as_secs_f32());
+        println!("{verdict:6} {transport:9} {name:8} {seconds:5.1} s  {text}");
+    }
+    stage.ensure_sound()?;
+    Ok(failed)
+}
+
+/// Causes more events than an agent's histories keep, so that those no longer grow.
+fn fill_histories(stage: &Stage) -> Result<()> {
+    let fill = |agent| (0..1_100).try_for_each(|number| operations::tag(agent, number));
+    stage.agents.iter().try_for_each(fill)
+}
+
+/// Returns the largest growth of an agent's heap between few and many operations.
+fn count(stage: &Stage, operation: &Operation) -> Result<Heap> {
+    repeat(stage, operation, 0..FEW)?;
+    let before: Vec<_> = stage.agents.iter().map(Heap::of).collect::<Result<_>>()?;
+    repeat(stage, operation, FEW..MANY)?;
+    let (start, mut done) = (Instant::now(), 0);
+    wait_until("the heaps to shrink", SHRINKING, || {
+        // The duplicate filter of broadcasts only forgets old ones when a new one arrives.
+        if start.elapsed() > Duration::from_secs(2) * (done + 1) {
+            (operation.run)(
+                stage,
+                &stage.agents[[0, 3][done as usize % 2]],
+                MANY + 2 * done as usize,
+            )?;
+            done += 1;
+        }
+        let mut most = Heap { allocations: f64::MIN, bytes: f64::MIN };
+        for (agent, before) in stage.agents.iter().zip(&before) {
+            let now = Heap::of(agent)?;
+            let (allocations, bytes) =
+                (now.allocations - before.allocations, now.bytes - before.bytes);
+            if allocations > NOISE.allocations || bytes > NOISE.bytes {
+                thread::sleep(Duration::from_millis(500));
+                let grown = Heap { allocations, bytes };
+                return Ok(Attempt::NotYet(format!("{} has {grown}", agent.name())));
+            }
+            most = Heap {
+                allocations: most.allocations.max(allocations),
+                bytes: most.bytes.max(bytes),
+            };
+        }
+        Ok(Attempt::Done(most))
+    })
+}
+
+/// Carries out the operations with these numbers, at a voter and at another agent.
+fn repeat(stage: &Stage, operation: &Operation, numbers: Range<usize>) -> Result<()> {
+    let share = numbers.len() / CLIENTS;
+    let client = |client: usize| {
+        let agent = &stage.agents[[0, 3][client % 2]];
+        numbers.clone().skip(client * share).take(share).try_for_each(|number| {
+            interrupt::ensure_not_interrupted()?;
+            (operation.run)(stage, agent, number)
+        })
+    };
+    thread::scope(|scope| {
+        let clients: Vec<_> = (0..CLIENTS).map(|n| scope.spawn(move || client(n))).collect();
+        clients.into_iter().try_for_each(|client| client.join().expect("clients do not panic"))
+    })
+}
+
+/// The live allocations of an agent, or their growth.
+#[derive(Debug, Clone, Copy)]
+struct Heap {
+    allocations: f64,
+    bytes: f64,
+}
+
+impl Heap {
+    fn of(agent: &MingleAgent) -> Result<Self> {
+        let metrics = agent.metrics()?;
+        let allocations = metrics.sum("mingle_heap_allocations");
+        let allocations =
+            allocations.context("build the agent with the feature count-allocations")?;
+        Ok(Self { allocations, bytes: metrics.sum("mingle_heap_bytes")? })
+    }
+}
+
+impl fmt::Display for Heap {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:+} allocations, {:+} bytes", self.allocations, self.bytes)
+    }
+}

@@ -1,0 +1,13 @@
+//! Soak tests: five agents use every feature in a loop, and their costs must not grow.
+//!
+//! The long form runs for a time, and fits a line to what the operating system reports. The short
+//! form counts allocations, so its result does not depend on the speed of the machine.
+
+mod count;
+mod long;
+mod operations;
+mod stage;
+mod trend;
+
+pub use count::{CountOptions, run_count};
+pub use long::{SoakOptions, run_soak};

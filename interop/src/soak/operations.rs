@@ -1,0 +1,129 @@
+//! What the clients of a soak test do.
+
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
+
+use anyhow::{Context as _, Result, ensure};
+use serde_json::{Value, json};
+
+use super::stage::{PATIENCE, RUNNER, Stage};
+use crate::peers::{Key, MingleAgent};
+use crate::view::View as _;
+
+/// One kind of operation. It leaves nothing behind that the agents have to keep.
+pub(super) struct Operation {
+    pub(super) name: &'static str,
+    /// Carries out the operation with this number, and checks its result.
+    pub(super) run: fn(&Stage, &MingleAgent, usize) -> Result<()>,
+}
+
+pub(super) const OPERATIONS: [Operation; 10] = [
+    Operation { name: "read", run: |_, agent, number| read(agent, number) },
+    Operation { name: "tag", run: |_, agent, number| tag(agent, number) },
+    Operation { name: "join", run: |stage, agent, _| agent.join(stage.agents[1].addr()) },
+    Operation { name: "setting", run: |_, agent, number| setting(agent, number) },
+    Operation { name: "event", run: |_, agent, number| event(agent, "note", number) },
+    Operation { name: "query", run: |_, agent, _| query(agent) },
+    Operation { name: "handler", run: |_, agent, number| handler(agent, number) },
+    Operation { name: "write", run: |_, agent, number| write(agent, number) },
+    Operation { name: "lock", run: |_, agent, number| lock(agent, number) },
+    Operation { name: "vanish", run: |_, agent, number| stall(agent, number).map(drop) },
+];
+
+fn read(agent: &MingleAgent, number: usize) -> Result<()> {
+    const PATHS: [&str; 8] = [
+        "/v1/members",
+        "/v1/members/a/why",
+        "/v1/self",
+        "/v1/kv/default",
+        "/v1/council",
+        "/metrics",
+        "/healthz",
+        "/",
+    ];
+    agent.text(PATHS[number % PATHS.len()]).map(drop)
+}
+
+pub(super) fn tag(agent: &MingleAgent, number: usize) -> Result<()> {
+    agent.set_tag("number", &format!("{number:09}"))
+}
+
+fn setting(agent: &MingleAgent, number: usize) -> Result<()> {
+    let key = Key::of_32_bytes(2).to_base64();
+    match number % 10 {
+        0 => agent.call("POST", "/v1/reload", &json!({})),
+        _ => agent.call("POST", "/v1/keys", &json!({ "install": key })),
+    }
+    .map(drop)
+}
+
+fn event(agent: &MingleAgent, name: &str, number: usize) -> Result<()> {
+    // Long events take another way than short ones.
+    let payload = "x".repeat(if number.is_multiple_of(10) { 4000 } else { 10 });
+    let answer = agent.call("POST", "/v1/events", &json!({ "name": name, "payload": payload }))?;
+    ensure!(answer.contains(&format!("\"{RUNNER}\"")), "the event has the receipt {answer}");
+    Ok(())
+}
+
+fn query(agent: &MingleAgent) -> Result<()> {
+    let answers = agent.call("POST", "/v1/queries", &json!({ "name": "unheard" }))?;
+    ensure!(answers.matches("event: answer").count() > 2, "too few members answered: {answers}");
+    Ok(())
+}
+
+fn handler(agent: &MingleAgent, number: usize) -> Result<()> {
+    if number.is_multiple_of(2) {
+        return event(agent, "run", number);
+    }
+    let payload = format!("number {number}");
+    let query = json!({ "name": "echo", "payload": payload, "nodes": ["b"] });
+    let answers = agent.call("POST", "/v1/queries", &query)?;
+    ensure!(answers.contains(&payload), "the handler did not answer: {answers}");
+    Ok(())
+}
+
+fn write(agent: &MingleAgent, number: usize) -> Result<()> {
+    let round = number / 4;
+    let put = |key| agent.call("PUT", &format!("/v1/kv/default/{key}"), &json!("v".repeat(200)));
+    match number % 4 {
+        0 => put(format!("replaced/{}?held_by=2", round % 20)),
+        1 => put(format!("expiring/{round}?ttl=1s")),
+        2 => put(format!("removed/{round}?held_by=2")),
+        _ => agent.call("DELETE", "/v1/kv/default?prefix=removed/", &Value::Null),
+    }
+    .map(drop)
+}
+
+fn lock(agent: &MingleAgent, number: usize) -> Result<()> {
+    let kind = if number.is_multiple_of(2) { "locks" } else { "elections" };
+    let lease = agent.call("POST", &format!("/v1/council/{kind}/job-{number}"), &json!({}))?;
+    let lease: Value = serde_json::from_str(&lease)?;
+    let path = format!("/v1/leases/{}", lease["ticket"].as_str().context("there is no ticket")?);
+    agent.call("PUT", &path, &Value::Null)?;
+    agent.call("DELETE", &path, &Value::Null).map(drop)
+}
+
+/// Opens a stream, and stops reading after its status. The agent gets no goodbye.
+pub(super) fn stall(agent: &MingleAgent, number: usize) -> Result<TcpStream> {
+    const STREAMS: [(&str, &str); 7] = [
+        ("GET /v1/watch", ""),
+        ("GET /v1/logs", ""),
+        ("GET /v1/events?type=user&type=query:ignored", ""),
+        ("GET /v1/watch/kv/default", ""),
+        ("GET /v1/council/locks/watched?watch=true", ""),
+        ("POST /v1/council/locks/abandoned?wait=true&ttl=1s", "{}"),
+        ("POST /v1/queries", r#"{"name": "ignored", "timeout_ms": 1000}"#),
+    ];
+    let (request, body) = STREAMS[number % STREAMS.len()];
+    let mut stream = TcpStream::connect(agent.http())?;
+    stream.set_read_timeout(Some(PATIENCE))?;
+    let headers = "Host: localhost\r\nContent-Type: application/json\r\nContent-Length";
+    stream.write_all(
+        format!("{request} HTTP/1.1\r\n{headers}: {}\r\n\r\n{body}", body.len()).as_bytes(),
+    )?;
+    let mut status = [0; 12];
+    stream.read_exact(&mut status)?;
+    let status = String::from_utf8_lossy(&status);
+    ensure!(status.ends_with("200"), "{} answers {request} with {status}", agent.name());
+    Ok(stream)
+}

@@ -1,0 +1,133 @@
+//! The cluster of a soak test.
+
+use std::fs;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use serde_json::json;
+use tempfile::TempDir;
+
+use crate::context::Context;
+use crate::peers::{Key, MingleAgent, MingleOptions, Peers, Profile, Transport, loopback_v4};
+use crate::poll::{Attempt, wait_until};
+use crate::view::{Expectation, View, wait_until_views_agree};
+
+/// Five agents with state folders, recordings, a key and handlers. The first three are voters.
+pub(super) struct Stage {
+    pub(super) agents: Vec<MingleAgent>,
+    options: Vec<MingleOptions>,
+    context: Context,
+    folder: TempDir,
+}
+
+const NAMES: [&str; 5] = ["a", "b", "c", "d", "e"];
+/// The agent that has a handler for the event `run`.
+pub(super) const RUNNER: &str = NAMES[3];
+/// The voter that [`Stage::restart_voter`] restarts.
+pub(super) const RESTARTED: usize = 2;
+/// The agent that [`Stage::replace_visitor`] replaces.
+pub(super) const VISITOR: usize = 4;
+
+/// Longer than a cluster needs to form, or to recover, on a busy machine.
+pub(super) const PATIENCE: Duration = Duration::from_secs(90);
+
+impl Stage {
+    /// Starts the agents, and founds their council.
+    pub(super) fn start(transport: Transport) -> Result<Self> {
+        let folder = tempfile::Builder::new().prefix("mingle-soak-").tempdir()?;
+        let context = Context::new(Peers::from_env(), folder.path().to_owned()).over(transport);
+        let mut stage = Self { agents: Vec::new(), options: Vec::new(), context, folder };
+        for name in NAMES {
+            let options = stage.options_for(name)?;
+            stage.agents.push(MingleAgent::start(&stage.context, &options)?);
+            stage.options.push(options);
+        }
+        let views: Vec<_> = stage.agents.iter().map(|agent| -> &dyn View { agent }).collect();
+        wait_until_views_agree(&views, &Expectation::alive(NAMES), PATIENCE)?;
+        stage.agents[0].call("POST", "/v1/council", &json!({ "voters": NAMES[..3] }))?;
+        for agent in &stage.agents {
+            wait_until(&format!("{} to find the council", agent.name()), PATIENCE, || {
+                let answer = agent.text("/v1/council/locks/any");
+                Ok(answer.map_or_else(|error| Attempt::NotYet(format!("{error:#}")), Attempt::Done))
+            })?;
+        }
+        Ok(stage)
+    }
+
+    fn options_for(&self, name: &str) -> Result<MingleOptions> {
+        let files = self.files_of(name);
+        let mut extra = vec![
+            format!("--state={}", files.join("state").display()),
+            format!("--record={}", files.join("recording").display()),
+            "--record-size=1MiB".to_owned(),
+            "--on=query:echo=cat".to_owned(),
+        ];
+        extra.extend((name == RUNNER).then(|| "--on=user:run=cat".to_owned()));
+        Ok(MingleOptions {
+            bind: Some(loopback_v4()?),
+            http: Some(loopback_v4()?),
+            key: Some(Key::of_32_bytes(1)),
+            profile: Profile::Lan,
+            join: self.agents.first().map(MingleAgent::addr).into_iter().collect(),
+            extra,
+            ..MingleOptions::named(name)
+        })
+    }
+
+    /// Returns the folder with the state and the recording of an agent.
+    pub(super) fn files_of(&self, name: &str) -> PathBuf {
+        self.folder.path().join(name)
+    }
+
+    /// Restarts a voter with its state.
+    pub(super) fn restart_voter(&mut self, end: End) -> Result<()> {
+        self.stop(RESTARTED, end)?;
+        self.agents[RESTARTED] = MingleAgent::start(&self.context, &self.options[RESTARTED])?;
+        Ok(())
+    }
+
+    /// Replaces an agent by one with a new name, a new address and no state, as a deployment does.
+    pub(super) fn replace_visitor(&mut self, name: &str, end: End) -> Result<()> {
+        self.stop(VISITOR, end)?;
+        fs::remove_dir_all(self.files_of(self.agents[VISITOR].name()))?;
+        self.options[VISITOR] = self.options_for(name)?;
+        self.agents[VISITOR] = MingleAgent::start(&self.context, &self.options[VISITOR])?;
+        Ok(())
+    }
+
+    fn stop(&self, index: usize, end: End) -> Result<()> {
+        let agent = &self.agents[index];
+        agent.process().ensure_running()?;
+        match end {
+            End::Kill => agent.kill()?,
+            End::Terminate => {
+                agent.process().terminate()?;
+                agent.process().wait_for_exit(PATIENCE)?;
+            }
+        }
+        ensure_no_panic(agent)?;
+        // The next start waits for a line that this log already has.
+        Ok(fs::remove_file(agent.process().log_path())?)
+    }
+
+    /// Checks that all agents run, and that none of their tasks has panicked.
+    pub(super) fn ensure_sound(&self) -> Result<()> {
+        self.agents.iter().try_for_each(ensure_no_panic)?;
+        self.agents.iter().try_for_each(|agent| agent.process().ensure_running())
+    }
+}
+
+/// The way in which an agent ends.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum End {
+    Kill,
+    Terminate,
+}
+
+fn ensure_no_panic(agent: &MingleAgent) -> Result<()> {
+    let log = agent.logs()?;
+    let panic = log.lines().find(|line| line.contains("panicked"));
+    ensure!(panic.is_none(), "{} logs {}", agent.name(), panic.unwrap_or_default());
+    Ok(())
+}

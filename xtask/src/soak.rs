@@ -1,0 +1,44 @@
+//! `cargo xtask soak`: uses every feature of five agents in a loop, and fails if their costs grow.
+
+use anyhow::Result;
+use clap::Args;
+
+use crate::agent;
+use crate::interop::interop;
+use crate::shell::{cargo, run as shell, target_folder};
+
+/// Options of `cargo xtask soak`.
+#[derive(Debug, Default, Args)]
+#[command(
+    after_help = "Examples:\n  cargo xtask soak\n  cargo xtask soak --time 10m --transport tls\n  cargo xtask soak --count --only lock"
+)]
+pub(crate) struct Options {
+    /// Run the short form, which counts live allocations after 1,000 and 10,000 operations of each
+    /// kind.
+    #[arg(long)]
+    count: bool,
+    /// Options of `mingle-interop soak`, or of `mingle-interop count`.
+    #[arg(allow_hyphen_values = true)]
+    options: Vec<String>,
+}
+
+/// Compiles the agent and runs the soak.
+///
+/// # Errors
+///
+/// Fails if the agent does not compile, or if one of its costs grows.
+pub(crate) fn run(options: &Options) -> Result<()> {
+    let (command, agent) = if options.count {
+        ("count", agent::for_tests(&["count-allocations", "quic"])?)
+    } else {
+        agent::for_tests(&[])?;
+        shell(&mut cargo(["build", "--release", "-p", "mingle-agent", "--features", "quic"]))?;
+        ("soak", target_folder().join("release/mingle"))
+    };
+    shell(interop().arg(command).args(&options.options).env("MINGLE_AGENT", agent))
+}
+
+/// Runs the short form as a step of `cargo xtask ci`.
+pub(crate) fn run_short() -> Result<()> {
+    run(&Options { count: true, options: Vec::new() })
+}
