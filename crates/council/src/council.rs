@@ -43,6 +43,7 @@ impl Council {
             rosters: Rosters::open(cluster).await?,
             seat: Seat::new(cluster),
             locator: Locator::default(),
+            reservation: founding::Reservation::default(),
             closing: watch::Sender::new(false),
             stopped: watch::Sender::new(false),
         });
@@ -132,7 +133,7 @@ impl Council {
     /// [`Council::join`].
     ///
     /// Do not call this at each start. Voters that are cut off and have lost their disks would
-    /// found a second council.
+    /// found a second council. Of several calls at once in one cluster, only one succeeds.
     ///
     /// # Errors
     ///
@@ -143,6 +144,15 @@ impl Council {
     ) -> Result<(), Error> {
         let voters = voters.into_iter().map(Into::into).collect();
         founding::create(self.node(), voters).await
+    }
+
+    /// Checks the number of voters for [`Council::create`], without any request.
+    ///
+    /// # Errors
+    ///
+    /// Fails unless there are 1, 3 or 5 different names.
+    pub fn check_voters(voters: &[String]) -> Result<(), Error> {
+        founding::sorted(voters.to_vec()).map(drop)
     }
 
     /// Makes a member a voter, or replaces a voter of this name that has lost its disk.
@@ -223,7 +233,10 @@ impl Council {
                 (status.holders, status.waiters) = voter.state.counts();
             }
             Err(Problem::NotAVoter) => {}
-            Err(problem) => status.warnings.push(format!("this member {problem}")),
+            Err(problem) => {
+                status.warnings.push(format!("this member {problem}"));
+                status.problem = Some(problem);
+            }
         }
         status
     }

@@ -1,31 +1,33 @@
 //! The two ways in which a council begins. Both need the command of an operator.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::SystemTime;
 
 use mingle::Target;
 use mingle_leases::Table;
-use tokio::time::{sleep, timeout};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout};
 use tracing::warn;
 
 use crate::client::{DECISION, find_leader};
 use crate::messages::Ask;
-use crate::node::{HELLO, Node, random};
+use crate::node::{HELLO, Node, lock, random};
 use crate::roster::{Roster, Voters, names};
 use crate::voter::Header;
 use crate::{Error, Problem};
 
 /// Founds a council, and waits for its first leader.
-pub(crate) async fn create(node: &Arc<Node>, mut voters: Vec<String>) -> Result<(), Error> {
-    voters.sort();
-    if ![1, 3, 5].contains(&voters.len()) || voters.windows(2).any(|pair| pair[0] == pair[1]) {
-        return Err(Error::Voters { voters });
-    }
+pub(crate) async fn create(node: &Arc<Node>, voters: Vec<String>) -> Result<(), Error> {
+    // All founders reserve voters in the same order, so that they never wait for each other in a circle.
+    let voters = sorted(voters)?;
     check_no_council(node).await?;
     for name in &voters {
         node.order(name, Ask::Inspect).await?;
     }
     let (council, start, mut ids) = (random(), with_new_fences(Table::default()), Voters::new());
+    if let Some(arbiter) = find_arbiter(node).await {
+        node.order(&arbiter, Ask::Reserve(council)).await?;
+    }
     for name in &voters {
         let header = Header::new(council, name, start.clone());
         ids.insert(header.id, name.clone());
@@ -44,10 +46,74 @@ pub(crate) async fn create(node: &Arc<Node>, mut voters: Vec<String>) -> Result<
     }
 }
 
+pub(crate) fn sorted(mut voters: Vec<String>) -> Result<Vec<String>, Error> {
+    voters.sort();
+    if ![1, 3, 5].contains(&voters.len()) || voters.windows(2).any(|pair| pair[0] == pair[1]) {
+        return Err(Error::Voters { voters });
+    }
+    Ok(voters)
+}
+
+/// Returns the member at which founders queue even if they have no voter in common. It is the first
+/// by name that takes part in councils.
+async fn find_arbiter(node: &Arc<Node>) -> Option<String> {
+    const MOST_ASKED: usize = 32;
+    let members = node.cluster.select(&Target::all()).into_iter();
+    let members = members.filter(|member| member.versions().dialect() >= Some(2));
+    let mut names: Vec<String> = members.map(|member| member.name().to_owned()).collect();
+    names.sort();
+    let greet = |name: String| {
+        let node = Arc::clone(node);
+        async move { node.ask(&name, Ask::Hello, 2 * HELLO).await.ok().map(|_| name) }
+    };
+    let greetings: JoinSet<_> = names.into_iter().take(MOST_ASKED).map(greet).collect();
+    greetings.join_all().await.into_iter().flatten().min()
+}
+
+/// The council that is being founded with this node, and the end of its time.
+///
+/// It runs out, because a founder can vanish. A founder that is slower leaves unused files, which the
+/// next one replaces, or a roster, which a recovery replaces.
+#[derive(Default)]
+pub(crate) struct Reservation(Mutex<Option<(u64, Instant)>>);
+
+impl Reservation {
+    /// Waits for the result of another founder, and fails if that is a council.
+    pub(crate) async fn take(&self, node: &Node, council: u64) -> Result<(), Error> {
+        loop {
+            check_no_roster(node)?;
+            if self.try_take(council) {
+                return Ok(());
+            }
+            sleep(HELLO / 50).await;
+        }
+    }
+
+    fn try_take(&self, council: u64) -> bool {
+        let (mut reserved, now) = (lock(&self.0), Instant::now());
+        let is_free = reserved.is_none_or(|(other, until)| other == council || until <= now);
+        if is_free {
+            *reserved = Some((council, now + DECISION));
+        }
+        is_free
+    }
+}
+
+/// Creates the file of a voter, for a founder or for the leader of a council.
+pub(crate) async fn enlist(node: &Arc<Node>, header: Header) -> Result<(), Error> {
+    let is_founding = header.since == 0;
+    if is_founding {
+        node.reservation.take(node, header.council).await?;
+    }
+    node.seat.enlist(node, header).await.map_err(|problem| problem.of(node.cluster.name()))
+}
+
 /// Checks that this node could become a voter of a new council.
 pub(crate) async fn inspect(node: &Arc<Node>) -> Result<(), Error> {
+    let is_free = node.seat.check_free(node, None).await;
+    // This comes second, because the file may belong to a council that was founded just now.
     check_no_council(node).await?;
-    node.seat.check_free(node, None).await.map_err(|problem| problem.of(node.cluster.name()))
+    is_free.map_err(|problem| problem.of(node.cluster.name()))
 }
 
 async fn check_no_council(node: &Node) -> Result<(), Error> {
@@ -55,6 +121,10 @@ async fn check_no_council(node: &Node) -> Result<(), Error> {
     if !node.cluster.select(&Target::others()).is_empty() {
         let _ = timeout(2 * HELLO, node.rosters.0.caught_up()).await;
     }
+    check_no_roster(node)
+}
+
+fn check_no_roster(node: &Node) -> Result<(), Error> {
     match node.rosters.current() {
         Ok(roster) => Err(Error::Exists { voters: names(&roster.voters) }),
         Err(Error::NoCouncil) => Ok(()),

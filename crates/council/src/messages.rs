@@ -21,6 +21,8 @@ pub(crate) enum Ask {
     Found(u64, Voters),
     /// A request for the leader of the council with this id.
     Leader(u64, Order),
+    /// Waits until no founder of a council with another id is at work. Since dialect 2.
+    Reserve(u64),
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

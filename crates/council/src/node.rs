@@ -9,6 +9,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use crate::client::Locator;
+use crate::founding::{self, Reservation};
 use crate::messages::{Answer, Ask, Condition};
 use crate::roster::{Rosters, Voters};
 use crate::voter::{Rpc, Seat};
@@ -19,6 +20,7 @@ pub(crate) struct Node {
     pub(crate) rosters: Rosters,
     pub(crate) seat: Seat,
     pub(crate) locator: Locator,
+    pub(crate) reservation: Reservation,
     /// `true` when the council closes. The task of each lock has a receiver until it has released.
     pub(crate) closing: watch::Sender<bool>,
     /// `true` when all tasks have ended.
@@ -99,10 +101,9 @@ impl Node {
             let own = |problem: Problem| problem.of(node.cluster.name());
             match (ask, node.seat.voter()) {
                 (Ask::Hello, voter) => Answer::Hello(voter.map(|voter| voter.condition())),
-                (Ask::Inspect, _) => crate::founding::inspect(&node).await.into(),
-                (Ask::Enlist(header), _) => {
-                    node.seat.enlist(&node, *header).await.map_err(own).into()
-                }
+                (Ask::Inspect, _) => founding::inspect(&node).await.into(),
+                (Ask::Reserve(council), _) => node.reservation.take(&node, council).await.into(),
+                (Ask::Enlist(header), _) => founding::enlist(&node, *header).await.into(),
                 (Ask::Found(council, voters), Ok(voter)) => {
                     voter.found(council, voters).await.into()
                 }

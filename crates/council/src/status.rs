@@ -45,6 +45,8 @@ pub struct LocalStatus {
     pub voters: Vec<String>,
     /// `true` if this node votes.
     pub votes: bool,
+    /// The reason why this node does not vote, although it is named as a voter or has the file of one.
+    pub problem: Option<Problem>,
     /// `true` if this node is the leader, and a majority follows it.
     pub leads: bool,
     /// The number of locks and elections with a holder; 0 unless this node votes.

@@ -1,4 +1,4 @@
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 
 use serde::{Deserialize, Serialize};
 
@@ -17,7 +17,8 @@ pub struct Table {
     /// The leases of each name. The first is the holder.
     lines: BTreeMap<Name, VecDeque<Ticket>>,
     last_fence: u64,
-    ended: BTreeSet<Ticket>,
+    /// In ascending order. Unlike a tree, a list is one allocation, and is quick to copy for a snapshot.
+    ended: Vec<Ticket>,
     /// The same tickets, the oldest first.
     ended_in_order: VecDeque<Ticket>,
 }
@@ -45,7 +46,7 @@ impl Table {
     }
 
     fn acquire(&mut self, ticket: Ticket, request: &Request) -> Reply {
-        if self.leases.contains_key(&ticket) || self.ended.contains(&ticket) {
+        if self.leases.contains_key(&ticket) || self.ended.binary_search(&ticket).is_ok() {
             return self.renew(ticket);
         }
         let holder = self.holder(&request.name).filter(|_| !request.waits);
@@ -68,14 +69,7 @@ impl Table {
     }
 
     fn end(&mut self, ticket: Ticket) -> Reply {
-        if self.ended.insert(ticket) {
-            self.ended_in_order.push_back(ticket);
-        }
-        if self.ended.len() > MAX_ENDED
-            && let Some(oldest) = self.ended_in_order.pop_front()
-        {
-            self.ended.remove(&oldest);
-        }
+        self.remember_end(ticket);
         if let Some(Lease { request, .. }) = self.leases.remove(&ticket)
             && let Some(line) = self.lines.get_mut(&request.name)
         {
@@ -83,6 +77,20 @@ impl Table {
             self.grant(&request.name);
         }
         Reply::Ended
+    }
+
+    fn remember_end(&mut self, ticket: Ticket) {
+        if self.ended.binary_search(&ticket).is_ok() {
+            return;
+        }
+        if self.ended.len() >= MAX_ENDED
+            && let Some(oldest) = self.ended_in_order.pop_front()
+            && let Ok(place) = self.ended.binary_search(&oldest)
+        {
+            self.ended.remove(place);
+        }
+        self.ended.insert(self.ended.partition_point(|&other| other < ticket), ticket);
+        self.ended_in_order.push_back(ticket);
     }
 
     /// Gives the first lease in a line its fence, or removes the line if it is empty.
@@ -166,5 +174,6 @@ mod tests {
         assert_eq!(replies.position(|reply| reply == Reply::Full), Some(MAX_LEASES));
         tickets.for_each(|ticket| _ = table.apply(&Command::Release(ticket)));
         assert_eq!((table.lines.len(), table.ended_in_order.len()), (0, MAX_ENDED));
+        assert!(table.ended.is_sorted() && table.ended.capacity() == MAX_ENDED);
     }
 }

@@ -1,5 +1,7 @@
 //! `mingle council`.
 
+use mingle_council::Council;
+
 use crate::api::council::{
     CouncilView, HeldView, InitRequest, RECOVERY_RISK, RecoverRequest, VoterView,
 };
@@ -13,8 +15,10 @@ use crate::settings::council::{CouncilArgs, CouncilCommand, VoterArgs};
 pub(crate) fn council(command: CouncilCommand) -> Result<(), Failure> {
     let voter = |name: &str| format!("/v1/council/voters/{}", encode(name));
     match command {
-        CouncilCommand::Init { mut voters, of } => {
-            voters.retain(|name| !name.is_empty());
+        CouncilCommand::Init { voters, of } => {
+            let names = voters.iter().map(|name| name.trim()).filter(|name| !name.is_empty());
+            let voters = Vec::from_iter(names.map(str::to_owned));
+            Council::check_voters(&voters).map_err(|error| Failure::Invalid(error.to_string()))?;
             show(&of, |client| client.post("/v1/council", InitRequest { voters }))
         }
         CouncilCommand::Status(of) => show(&of, |client| client.get("/v1/council")),

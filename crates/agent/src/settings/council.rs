@@ -30,6 +30,7 @@ pub(crate) enum CouncilCommand {
     #[command(after_help = "Example:\n  mingle council add db-4")]
     Add(VoterArgs),
     /// Remove a voter, which need not be alive
+    #[command(visible_aliases = ["rm", "del", "delete"])]
     #[command(after_help = "Example:\n  mingle council remove db-1")]
     Remove(VoterArgs),
     /// Replace a council whose majority is gone for good; this agent becomes the only voter
@@ -60,7 +61,7 @@ pub(crate) struct CouncilArgs {
 #[derive(Args)]
 pub(crate) struct VoterArgs {
     /// Name of the member
-    #[arg(value_parser = NonEmptyStringValueParser::new())]
+    #[arg(allow_hyphen_values = true, value_parser = NonEmptyStringValueParser::new())]
     pub(crate) name: String,
     #[command(flatten)]
     pub(crate) of: CouncilArgs,

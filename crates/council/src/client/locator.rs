@@ -51,8 +51,9 @@ impl Locator {
             tokio::select! {
                 () = wanted => {
                     due = Instant::now() + ROUND;
-                    let voters = node.rosters.current().into_iter().flat_map(|it| it.voters);
-                    for (id, name) in voters.filter(|(_, name)| asked.insert(name.clone())) {
+                    let voters = node.rosters.current().map(|it| it.voters).unwrap_or_default();
+                    lock(&self.answered).retain(|name, _| voters.values().any(|it| it == name));
+                    for (id, name) in voters.into_iter().filter(|(_, name)| asked.insert(name.clone())) {
                         greetings.spawn(Arc::clone(node).hello(id, name));
                     }
                 }

@@ -82,6 +82,8 @@ impl Voter {
         loop {
             sleep(Duration::from_millis(200)).await;
             let _changing = self.changing.lock().await;
+            let membership = self.membership();
+            self.receipts.retain(|id| membership.get_node(&id).is_some());
             if !self.leads() {
                 continue;
             }

@@ -2,25 +2,27 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
-use std::fs::{self, File};
+use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
+use std::time::SystemTime;
 
 use mingle_leases::Table;
-use openraft::{Entry, LogId, StorageError, StorageIOError, Vote};
+use openraft::{Entry, EntryPayload, LogId, StorageError, StorageIOError, Vote};
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::Types;
+use super::mark::{Mark, Promise};
 use super::state::Applied;
 use crate::Problem;
 use crate::node::{lock, random};
 
 /// The log entries by index.
 const LOG: TableDefinition<u64, &[u8]> = TableDefinition::new("log");
-/// The values `version`, `header`, `vote`, `purged` and `snapshot`.
+/// The values `version`, `header`, `vote`, `purged` and `snapshot`, and `trial` for a moment.
 const META: TableDefinition<&str, &[u8]> = TableDefinition::new("meta");
 const VERSION: u8 = 1;
 
@@ -57,17 +59,30 @@ pub(super) struct Entries {
     pub(super) by_index: BTreeMap<u64, Entry<Types>>,
 }
 
-impl Contents {
-    /// Returns `true` if the voter has promised nothing yet, so that its file may be replaced.
-    pub(super) fn is_unused(&self) -> bool {
-        self.log.vote.is_none_or(|vote| vote == Vote::default()) && self.log.by_index.is_empty()
+impl Entries {
+    pub(super) fn last(&self) -> Option<LogId<u64>> {
+        self.by_index.last_key_value().map(|(_, entry)| entry.log_id).or(self.purged)
     }
 
+    /// Returns `true` if no client has used the council yet, so that the file may be replaced. A
+    /// founding that fails leaves such files. Clients only begin when they know the roster.
+    pub(super) fn is_unused(&self) -> bool {
+        let has_commands = |entry: &Entry<Types>| matches!(entry.payload, EntryPayload::Normal(_));
+        self.purged.is_none() && !self.by_index.values().any(has_commands)
+    }
+
+    fn promise(&self) -> Promise {
+        let vote = self.vote.as_ref().map(Promise::of_vote);
+        vote.max(self.last().as_ref().map(Promise::of_entry)).unwrap_or_default()
+    }
+}
+
+impl Contents {
     /// Returns the leases after all entries, including those that may not be committed.
     pub(super) fn into_table(self) -> Table {
         let mut applied = self.snapshot.unwrap_or_else(|| Applied::new(self.header.start));
         for entry in self.log.by_index.values().filter(|it| Some(it.log_id) > applied.last) {
-            if let openraft::EntryPayload::Normal(commands) = &entry.payload {
+            if let EntryPayload::Normal(commands) = &entry.payload {
                 commands.iter().for_each(|command| _ = applied.table.apply(command));
             }
         }
@@ -86,80 +101,234 @@ pub(super) enum Write {
     Purge(LogId<u64>),
     /// An encoded [`Applied`].
     Snapshot(Vec<u8>),
+    /// Sets or removes a value that only takes up room.
+    Trial(Option<Vec<u8>>),
 }
 
-/// An open file. All clones close together.
+impl Write {
+    fn promise(&self) -> Option<Promise> {
+        match self {
+            Self::Vote(vote) => Some(Promise::of_vote(vote)),
+            Self::Append(entries) => entries.last().map(|entry| Promise::of_entry(&entry.log_id)),
+            Self::Purge(last) => Some(Promise::of_entry(last)),
+            Self::Header(_) | Self::Truncate(_) | Self::Snapshot(_) | Self::Trial(_) => None,
+        }
+    }
+}
+
+/// The place of the file, and the last fault that it had.
 #[derive(Clone)]
-pub(super) struct Disk {
-    path: PathBuf,
-    database: Arc<Mutex<Option<Database>>>,
+pub(super) struct Place {
+    pub(super) path: PathBuf,
+    fault: Arc<Mutex<Option<(Problem, Retry)>>>,
 }
 
-impl Disk {
-    /// Reads the file; `None` if it does not exist.
-    pub(super) async fn open(path: &Path) -> Result<Option<(Self, Contents)>, Problem> {
-        let disk = Self { path: path.to_owned(), database: Arc::default() };
-        let opened = blocking(move || {
-            if !disk.path.try_exists()? {
-                return Ok(None);
-            }
-            let mut database = Database::builder().set_cache_size(4 << 20).open(&disk.path)?;
-            database.check_integrity()?;
-            let contents = read(&database)?;
-            *lock(&disk.database) = Some(database);
-            Ok(Some((disk, contents)))
-        });
-        opened.await.map_err(|error| problem(path, &error))
+/// The condition for using a file again after a fault.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Retry {
+    /// The file takes a snapshot of this size, and [`HEADROOM`]. A full disk still allows opening
+    /// it, so without this trial the voter would seem to work after each attempt.
+    WithRoom(usize),
+    /// The file no longer has this length and time of change.
+    IfChanged(Option<(u64, SystemTime)>),
+}
+
+/// More bytes than the log entries of one message have.
+const HEADROOM: usize = 1 << 20;
+/// The log is in memory, so only the paths to the pages that change are worth caching.
+const CACHE: usize = 256 << 10;
+
+impl Place {
+    pub(super) fn new(path: PathBuf) -> Self {
+        Self { path, fault: Arc::default() }
+    }
+
+    /// Verifies and reads the file; `None` if it does not exist.
+    pub(super) async fn open(&self) -> Result<Option<(Disk, Contents)>, Problem> {
+        let room = match self.fault() {
+            Some((problem, retry)) if retry == self.if_changed() => return Err(problem),
+            Some((_, Retry::WithRoom(bytes))) => Some(bytes),
+            Some((_, Retry::IfChanged(_))) | None => None,
+        };
+        let path = self.path.clone();
+        let opened = blocking(move || path.try_exists()?.then(|| open(&path, room)).transpose());
+        let opened = opened.await.map_err(|error| self.fail(&error, room.unwrap_or(0)))?;
+        *lock(&self.fault) = None;
+        let disk = |open| Disk { place: self.clone(), open: Arc::new(Mutex::new(Some(open))) };
+        Ok(opened.map(|(open, contents)| (disk(open), contents)))
     }
 
     /// Creates or replaces the file atomically.
-    pub(super) async fn create(path: &Path, header: Header) -> Result<(), Problem> {
-        let (file, draft) = (path.to_owned(), path.with_extension("tmp"));
+    pub(super) async fn create(&self, header: Header) -> Result<(), Problem> {
+        let (file, draft) = (self.path.clone(), self.path.with_extension("tmp"));
         let created = blocking(move || {
-            let mut options = File::options();
-            #[cfg(unix)]
-            std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-            options.write(true).create(true).truncate(true).open(&draft)?;
+            private().truncate(true).open(&draft)?;
             commit(&Database::create(&draft)?, Write::Header(header))?;
             fs::rename(&draft, &file)?;
             #[cfg(unix)]
             File::open(file.with_file_name("."))?.sync_all()?;
             Ok(())
         });
-        created.await.map_err(|error| problem(path, &error))
-    }
-
-    /// Returns when the change is synced.
-    pub(super) async fn write(&self, write: Write) -> Result<(), StorageError<u64>> {
-        let database = Arc::clone(&self.database);
-        let closed = || io::Error::other("the file is closed");
-        let written = blocking(move || commit(lock(&database).as_ref().ok_or_else(closed)?, write));
-        written.await.map_err(|error| StorageIOError::write(&error).into())
-    }
-
-    pub(super) async fn close(&self) {
-        let database = Arc::clone(&self.database);
-        // Every change is synced already, so an error loses nothing.
-        let _ = tokio::task::spawn_blocking(move || drop(lock(&database).take())).await;
+        created.await.map_err(|error| self.problem(&error))?;
+        *lock(&self.fault) = None;
+        Ok(())
     }
 
     pub(super) fn problem(&self, error: &impl Display) -> Problem {
-        problem(&self.path, error)
+        Problem::Disk(format!("{:?}: {error}", self.path))
+    }
+
+    fn fault(&self) -> Option<(Problem, Retry)> {
+        lock(&self.fault).clone()
+    }
+
+    fn if_changed(&self) -> Retry {
+        let file = fs::metadata(&self.path).ok();
+        Retry::IfChanged(file.and_then(|file| Some((file.len(), file.modified().ok()?))))
+    }
+
+    /// Records a fault, and describes it.
+    fn fail(&self, error: &redb::Error, room: usize) -> Problem {
+        let (problem, retry) = match damage(error) {
+            Some(why) => (self.problem(&format_args!("it is damaged: {why}")), self.if_changed()),
+            None => (self.problem(error), Retry::WithRoom(room)),
+        };
+        *lock(&self.fault) = Some((problem.clone(), retry));
+        problem
     }
 }
 
-fn problem(path: &Path, error: &impl Display) -> Problem {
-    Problem::Disk(format!("{path:?}: {error}"))
+/// Describes an error that the content of the file has caused.
+fn damage(error: &redb::Error) -> Option<String> {
+    use io::ErrorKind::{InvalidData, UnexpectedEof};
+    match error {
+        redb::Error::Corrupted(why) => Some(why.clone()),
+        redb::Error::RepairAborted => Some("its last write is incomplete".to_owned()),
+        redb::Error::TableDoesNotExist(_) => Some(error.to_string()),
+        redb::Error::Io(why) if [InvalidData, UnexpectedEof].contains(&why.kind()) => {
+            Some(why.to_string())
+        }
+        _ => None,
+    }
+}
+
+fn gone_back() -> redb::Error {
+    let why = "its log went back to an earlier state, such as a backup, and lacks what this voter \
+               has confirmed";
+    redb::Error::Corrupted(why.to_owned())
+}
+
+/// An open file. All clones close together.
+#[derive(Clone)]
+pub(super) struct Disk {
+    pub(super) place: Place,
+    open: Arc<Mutex<Option<Open>>>,
+}
+
+struct Open {
+    database: Database,
+    mark: Mark,
+}
+
+impl Disk {
+    /// Returns when the change is synced.
+    pub(super) async fn write(&self, write: Write) -> Result<(), StorageError<u64>> {
+        let room = if let Write::Snapshot(bytes) = &write { bytes.len() } else { 0 };
+        let written = self.change(room, move |Open { database, mark }| {
+            let promise = write.promise();
+            commit(database, write)?;
+            Ok(promise.map_or(Ok(()), |promise| mark.raise(promise))?)
+        });
+        written.await.map_err(|error| StorageIOError::write(&error).into())
+    }
+
+    /// Refuses the file from now on, also after a restart, because its log has gone back.
+    pub(super) async fn condemn(&self) {
+        // The result is always a fault, which the seat notices.
+        let _ = self
+            .change(0, |open| Err(open.mark.condemn().map_or_else(Into::into, |()| gone_back())))
+            .await;
+    }
+
+    async fn change(
+        &self,
+        room: usize,
+        work: impl FnOnce(&mut Open) -> Result<(), redb::Error> + Send + 'static,
+    ) -> Result<(), Problem> {
+        let disk = self.clone();
+        // The thread records the fault itself, because the caller may be cancelled.
+        let changed = tokio::task::spawn_blocking(move || {
+            let mut open = lock(&disk.open);
+            let open = open.as_mut().ok_or_else(|| disk.place.problem(&"it is closed"))?;
+            disk.failure().map_or(Ok(()), Err)?;
+            work(open).map_err(|error| disk.place.fail(&error, room))
+        });
+        changed.await.map_err(|error| self.place.problem(&error))?
+    }
+
+    /// Returns the fault that has ended all writing.
+    pub(super) fn failure(&self) -> Option<Problem> {
+        self.place.fault().map(|(problem, _)| problem)
+    }
+
+    pub(super) async fn close(&self) {
+        let open = Arc::clone(&self.open);
+        // Every change is synced already, so an error loses nothing.
+        let _ = tokio::task::spawn_blocking(move || drop(lock(&open).take())).await;
+    }
+}
+
+/// Returns the options for writing to a file that only its owner can read.
+pub(super) fn private() -> OpenOptions {
+    let mut options = File::options();
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+    options.write(true).create(true).truncate(false);
+    options
 }
 
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, redb::Error> + Send + 'static,
 ) -> Result<T, redb::Error> {
-    tokio::task::spawn_blocking(work).await.map_err(io::Error::from)?
+    match tokio::task::spawn_blocking(work).await {
+        Err(error) if error.is_panic() => Err(redb::Error::Corrupted(error.to_string())),
+        result => result.map_err(io::Error::from)?,
+    }
+}
+
+/// The progress that redb reports only when it is about to drop a last commit that does not verify.
+const ROLLING_BACK: std::ops::Range<f64> = 0.1..0.5;
+
+fn open(path: &Path, room: Option<usize>) -> Result<(Open, Contents), redb::Error> {
+    let database = Database::builder()
+        .set_cache_size(CACHE)
+        // Otherwise redb reads pages before it has verified them, and panics at a damaged one.
+        .set_check_integrity_on_open(true)
+        // mingle 0.2 commits in one phase, so its last commit may have been confirmed.
+        .set_repair_callback(|repair| {
+            if ROLLING_BACK.contains(&repair.progress()) {
+                repair.abort();
+            }
+        })
+        .open(path)?;
+    let contents = read(&database)?;
+    let mut mark = Mark::open(path, contents.header.id)?;
+    if contents.log.promise() < mark.promise() {
+        return Err(gone_back());
+    }
+    mark.raise(contents.log.promise())?;
+    if let Some(bytes) = room {
+        commit(&database, Write::Trial(Some(vec![0xff; bytes + HEADROOM])))?;
+        commit(&database, Write::Trial(None))?;
+    }
+    Ok((Open { database, mark }, contents))
 }
 
 fn commit(database: &Database, write: Write) -> Result<(), redb::Error> {
-    let transaction = database.begin_write()?;
+    let mut transaction = database.begin_write()?;
+    // With one sync, a commit that is damaged later looks like one that a crash has cut short, and
+    // redb would drop it. The voter would then forget what it has confirmed.
+    transaction.set_two_phase_commit(true);
     let (mut log, mut meta) = (transaction.open_table(LOG)?, transaction.open_table(META)?);
     match write {
         Write::Header(header) => {
@@ -178,6 +347,8 @@ fn commit(database: &Database, write: Write) -> Result<(), redb::Error> {
             meta.insert("purged", &*encode(&last))?;
         }
         Write::Snapshot(bytes) => _ = meta.insert("snapshot", &*bytes)?,
+        Write::Trial(Some(bytes)) => _ = meta.insert("trial", &*bytes)?,
+        Write::Trial(None) => _ = meta.remove("trial")?,
     }
     drop((log, meta));
     Ok(transaction.commit()?)
@@ -195,7 +366,8 @@ fn read(database: &Database) -> Result<Contents, redb::Error> {
         by_index.insert(index.value(), decode(bytes.value())?);
     }
     Ok(Contents {
-        header: get(&meta, "header")?.ok_or_else(|| io::Error::other("it has no header"))?,
+        header: get(&meta, "header")?
+            .ok_or_else(|| redb::Error::Corrupted("it has no header".into()))?,
         log: Entries { vote: get(&meta, "vote")?, purged: get(&meta, "purged")?, by_index },
         snapshot: get(&meta, "snapshot")?,
     })
@@ -213,36 +385,8 @@ pub(super) fn encode(value: &impl Serialize) -> Vec<u8> {
 }
 
 pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<T> {
-    postcard::from_bytes(bytes).map_err(io::Error::other)
+    postcard::from_bytes(bytes).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
 }
 
 #[cfg(test)]
-mod tests {
-    use std::time::Duration;
-
-    use mingle::Cluster;
-    use tokio::time::{sleep, timeout};
-
-    use crate::Council;
-    use crate::node::lock;
-
-    #[tokio::test]
-    #[expect(clippy::await_holding_lock, reason = "the lock is what makes the disk hang")]
-    async fn a_leader_whose_disk_hangs_stops_claiming_to_lead() {
-        let folder = tempfile::tempdir().unwrap();
-        let node = Cluster::builder("a").bind("127.0.0.1:0").state(folder.path());
-        let council = Council::join(&node.start().await.unwrap()).await.unwrap();
-        council.create(["a"]).await.unwrap();
-        let voter = council.node().seat.voter().unwrap();
-        let hanging = lock(&voter.disk.database);
-        let request = tokio::spawn(council.lock("x").into_future());
-        let deposed = async {
-            while voter.leads() {
-                sleep(Duration::from_millis(20)).await;
-            }
-        };
-        timeout(Duration::from_secs(60), deposed).await.unwrap();
-        drop(hanging);
-        request.await.unwrap().unwrap().release().await.unwrap();
-    }
-}
+mod tests;

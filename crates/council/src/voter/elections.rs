@@ -25,6 +25,9 @@ impl Voter {
                 (true, false) => info!("this voter no longer leads a majority of the council"),
                 (false, false) | (true, true) => {}
             }
+            if self.stall().is_some() {
+                continue;
+            }
             let is_leader = self.raft.metrics().borrow().state.is_leader();
             unanswered = if is_leader && !leads { unanswered + 1 } else { 0 };
             // The triggers fail only when openraft has stopped, which the seat notices.

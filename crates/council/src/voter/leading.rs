@@ -60,6 +60,8 @@ impl Voter {
     pub(super) async fn expire_leases(&self) {
         loop {
             tokio::time::sleep(EXPIRY_CHECK).await;
+            // A leader that was deposed still has the clients of its time.
+            self.state.forget_gone_clients();
             while self.leads() && !self.write(self.state.due(MAX_BATCH)).await.is_empty() {}
         }
     }

@@ -46,8 +46,11 @@ impl Log {
     }
 
     pub(super) fn last(&self) -> Option<LogId<u64>> {
-        let entries = lock(&self.entries);
-        entries.by_index.last_key_value().map(|(_, entry)| entry.log_id).or(entries.purged)
+        lock(&self.entries).last()
+    }
+
+    pub(super) fn is_unused(&self) -> bool {
+        lock(&self.entries).is_unused()
     }
 }
 

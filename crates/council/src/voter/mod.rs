@@ -5,7 +5,9 @@ mod disk;
 mod elections;
 mod leading;
 mod log;
+mod mark;
 mod network;
+mod receipts;
 mod seat;
 mod state;
 
@@ -24,8 +26,10 @@ use self::disk::{Contents, Disk};
 use self::leading::Proposal;
 use self::log::Log;
 pub(crate) use self::network::Rpc;
+use self::receipts::Receipts;
 pub(crate) use self::seat::Seat;
 use self::state::State;
+use crate::client::DECISION;
 use crate::messages::Condition;
 use crate::node::{Node, lock};
 use crate::roster::Voters;
@@ -43,6 +47,7 @@ pub(crate) struct Voter {
     raft: Raft<Types>,
     log: Log,
     disk: Disk,
+    receipts: Receipts,
     /// The time of the last message from a leader, or of the last vote for a candidate.
     led: Mutex<Instant>,
     /// Locked from a candidate's request until `led` shows the result.
@@ -73,15 +78,34 @@ impl Voter {
             max_in_snapshot_log_to_keep: 100,
             ..Config::default()
         };
-        let Contents { header, log, snapshot } = contents;
+        let Contents { header, mut log, snapshot } = contents;
+        // openraft would lead again without an election. If the log has gone back, it would then
+        // write different entries under ids that the other voters have already.
+        if let Some(vote) = log.vote.as_mut().filter(|vote| vote.leader_id.node_id == header.id) {
+            vote.committed = false;
+        }
         let state = State::new(&node.cluster, &disk, &header, snapshot);
-        let (log, network) = (Log::new(&disk, log, &state), network::Network::new(node, &header));
+        let (log, receipts) = (Log::new(&disk, log, &state), Receipts::default());
+        let network = network::Network::new(node, &header, &receipts);
         let raft = Raft::new(header.id, Arc::new(config), network, log.clone(), state.clone());
-        let raft = Box::pin(raft).await.map_err(|error| disk.problem(&error))?;
+        let failure = |error| disk.failure().unwrap_or_else(|| disk.place.problem(&error));
+        let raft = Box::pin(raft).await.map_err(failure)?;
         let (proposals, queue) = mpsc::channel(leading::MAX_BATCH);
         let (led, changing, task) = (Mutex::new(Instant::now()), ().into(), Mutex::default());
         let ballot = ().into();
-        let voter = Self { header, state, raft, log, disk, led, ballot, proposals, changing, task };
+        let voter = Self {
+            header,
+            state,
+            raft,
+            log,
+            disk,
+            receipts,
+            led,
+            ballot,
+            proposals,
+            changing,
+            task,
+        };
         let voter = Arc::new(voter);
         let (own, node) = (Arc::clone(&voter), Arc::clone(node));
         *lock(&voter.task) = Some(tokio::spawn(async move {
@@ -105,13 +129,20 @@ impl Voter {
         self.disk.close().await;
     }
 
-    /// Returns the error that has stopped openraft.
+    /// Returns the fault that ends this voter.
     fn failure(&self) -> Option<Problem> {
         let metrics = self.raft.metrics();
         let error = metrics.borrow().running_state.clone().err();
         let panicked =
             || metrics.has_changed().is_err().then_some(openraft::error::Fatal::Panicked);
-        error.or_else(panicked).map(|error| self.disk.problem(&error))
+        let stopped = error.or_else(panicked).map(|error| self.disk.place.problem(&error));
+        self.disk.failure().or(stopped)
+    }
+
+    /// Reports a write that hangs. openraft would queue all messages meanwhile, without a limit.
+    fn stall(&self) -> Option<Problem> {
+        let why = format_args!("a write to it has taken more than {DECISION:?}");
+        (self.log.blocked_for() > DECISION).then(|| self.disk.place.problem(&why))
     }
 
     /// Writes the first log entry, with all voters.

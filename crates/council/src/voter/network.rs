@@ -9,10 +9,12 @@ use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, InstallSnapshotRequest, InstallSnapshotResponse,
     VoteRequest, VoteResponse,
 };
-use openraft::{AnyError, BasicNode, RaftNetwork, RaftNetworkFactory};
+use openraft::{AnyError, BasicNode, RaftNetwork, RaftNetworkFactory, Vote};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
+use tracing::warn;
 
+use super::receipts::Receipts;
 use super::{Header, Types, Voter};
 use crate::node::{Node, lock};
 
@@ -51,7 +53,7 @@ impl Voter {
         let _ballot;
         let (is_led, response) = match rpc.body {
             Body::Append(request) => {
-                let response = self.raft.append_entries(request).await.ok()?;
+                let response = self.append(request).await?;
                 (response.is_success() || response.is_conflict(), Response::Append(response))
             }
             Body::Vote(request) => {
@@ -69,17 +71,33 @@ impl Voter {
         }
         Some(response)
     }
+
+    async fn append(
+        &self,
+        request: AppendEntriesRequest<Types>,
+    ) -> Option<AppendEntriesResponse<u64>> {
+        let AppendEntriesRequest { vote, leader_commit, .. } = request;
+        self.receipts.note(vote.leader_id.node_id, vote, leader_commit, leader_commit);
+        let is_heartbeat = request.entries.is_empty();
+        let response = self.raft.append_entries(request).await.ok()?;
+        // A heartbeat, of any version, names an entry that this voter is known to have had.
+        if is_heartbeat && response.is_conflict() {
+            self.disk.condemn().await;
+        }
+        Some(response)
+    }
 }
 
 #[derive(Clone)]
 pub(super) struct Network {
     cluster: Cluster,
     council: u64,
+    receipts: Receipts,
 }
 
 impl Network {
-    pub(super) fn new(node: &Node, header: &Header) -> Self {
-        Self { cluster: node.cluster.clone(), council: header.council }
+    pub(super) fn new(node: &Node, header: &Header, receipts: &Receipts) -> Self {
+        Self { cluster: node.cluster.clone(), council: header.council, receipts: receipts.clone() }
     }
 }
 
@@ -87,7 +105,7 @@ impl RaftNetworkFactory<Types> for Network {
     type Network = Peer;
 
     async fn new_client(&mut self, voter: u64, node: &BasicNode) -> Peer {
-        Peer { network: self.clone(), voter, name: node.addr.clone() }
+        Peer { network: self.clone(), voter, name: node.addr.clone(), audit: Audit::Due }
     }
 }
 
@@ -95,6 +113,15 @@ pub(super) struct Peer {
     network: Network,
     voter: u64,
     name: String,
+    audit: Audit,
+}
+
+/// The state of the check that a voter still has the entries that it has confirmed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Audit {
+    Due,
+    Passed,
+    Failed,
 }
 
 type Failure<E = openraft::error::Infallible> = RPCError<u64, BasicNode, RaftError<u64, E>>;
@@ -103,6 +130,30 @@ impl Peer {
     async fn send(&self, body: Body, option: RPCOption) -> Option<Response> {
         let rpc = Rpc { council: self.network.council, voter: self.voter, body };
         self.network.cluster.request(&self.name, &rpc).within(option.hard_ttl()).await.ok()?
+    }
+
+    /// Sends a heartbeat with the last entry that the voter must have. A voter that lacks it stops
+    /// voting, and gets no other message. openraft assumes that no log goes back, so it must not see that.
+    async fn check_log(&mut self, vote: Vote<u64>, option: &RPCOption) -> Option<()> {
+        let Some(owed) = self.network.receipts.owed(self.voter, vote) else { return Some(()) };
+        let request = AppendEntriesRequest {
+            vote,
+            prev_log_id: Some(owed),
+            entries: vec![],
+            leader_commit: None,
+        };
+        let response = self.send(Body::Append(request), option.clone()).await?;
+        if matches!(response, Response::Append(AppendEntriesResponse::Conflict)) {
+            if std::mem::replace(&mut self.audit, Audit::Failed) != Audit::Failed {
+                warn!(
+                    voter = ?self.name,
+                    "the log of a voter went back, so it no longer counts; move its council.redb \
+                     away, and run \"mingle council add\""
+                );
+            }
+            return None;
+        }
+        Some(())
     }
 }
 
@@ -116,12 +167,24 @@ impl RaftNetwork<Types> for Peer {
         request: AppendEntriesRequest<Types>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<u64>, Failure> {
-        let response = self.send(Body::Append(request), option).await;
-        if let Some(Response::Append(response)) = response {
-            Ok(response)
-        } else {
-            Err(unreachable())
+        let AppendEntriesRequest { vote, prev_log_id, leader_commit, .. } = request;
+        if self.audit != Audit::Passed {
+            self.check_log(vote, &option).await.ok_or_else(unreachable)?;
+            self.audit = Audit::Passed;
         }
+        let last = request.entries.last().map(|entry| entry.log_id).or(prev_log_id);
+        let Some(Response::Append(response)) = self.send(Body::Append(request), option).await
+        else {
+            return Err(unreachable());
+        };
+        let receipts = &self.network.receipts;
+        if response.is_success() {
+            receipts.note(self.voter, vote, last, leader_commit);
+        } else if response.is_conflict() && prev_log_id <= receipts.owed(self.voter, vote) {
+            self.audit = Audit::Due;
+            return Err(unreachable());
+        }
+        Ok(response)
     }
 
     async fn vote(
@@ -142,10 +205,16 @@ impl RaftNetwork<Types> for Peer {
         request: InstallSnapshotRequest<Types>,
         option: RPCOption,
     ) -> Result<InstallSnapshotResponse<u64>, Failure<InstallSnapshotError>> {
+        let (vote, last) = (request.vote, request.meta.last_log_id.filter(|_| request.done));
+        // A snapshot would hide the loss.
+        self.check_log(vote, &option).await.ok_or_else(unreachable)?;
         let Some(Response::Snapshot(result)) = self.send(Body::Snapshot(request), option).await
         else {
             return Err(unreachable());
         };
+        if result.as_ref().is_ok_and(|response| response.vote == vote) {
+            self.network.receipts.note(self.voter, vote, last, last);
+        }
         result.map_err(|error| RemoteError::new(self.voter, RaftError::APIError(error)).into())
     }
 

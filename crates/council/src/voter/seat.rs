@@ -1,6 +1,5 @@
 //! Decides whether this node votes, and starts and stops its voter.
 
-use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -8,7 +7,7 @@ use mingle::Cluster;
 use tokio::time::timeout;
 use tracing::{info, warn};
 
-use super::disk::{Contents, Disk};
+use super::disk::{Contents, Place};
 use super::{Header, Voter};
 use crate::Problem;
 use crate::founding::with_new_fences;
@@ -16,7 +15,7 @@ use crate::node::{Node, lock, random};
 
 pub(crate) struct Seat {
     /// `None` without a state folder.
-    file: Option<PathBuf>,
+    file: Option<Place>,
     voter: Mutex<Result<Arc<Voter>, Problem>>,
     /// Locked while the file is opened, closed or replaced.
     changing: tokio::sync::Mutex<()>,
@@ -28,12 +27,13 @@ const REVIEW: Duration = Duration::from_secs(1);
 impl Seat {
     pub(crate) fn new(cluster: &Cluster) -> Self {
         let file = cluster.state_file().map(|state| state.path.with_file_name("council.redb"));
+        let file = file.map(Place::new);
         Self { file, voter: Mutex::new(Err(Problem::NotAVoter)), changing: ().into() }
     }
 
     pub(crate) fn voter(&self) -> Result<Arc<Voter>, Problem> {
         let voter = lock(&self.voter).clone()?;
-        voter.failure().map_or(Ok(voter), Err)
+        voter.failure().or_else(|| voter.stall()).map_or(Ok(voter), Err)
     }
 
     /// Reviews the seat after each change of the roster. Only voters have a timer too.
@@ -54,10 +54,10 @@ impl Seat {
         let _changing = self.changing.lock().await;
         let running = lock(&self.voter).clone();
         let next = match running {
-            Ok(voter) => match voter.failure().map_or_else(|| self.admit(node, &voter.header), Err)
-            {
-                Ok(()) => return,
-                Err(problem) => Err(problem),
+            Ok(voter) => match (voter.failure(), self.admit(node, &voter.header)) {
+                (None, Ok(())) => return,
+                (None, Err(_)) if voter.log.is_unused() => Err(self.absence(node)),
+                (Some(problem), _) | (None, Err(problem)) => Err(problem),
             },
             Err(_) if *node.closing.borrow() => return,
             Err(_) => Box::pin(self.start(node)).await,
@@ -67,13 +67,13 @@ impl Seat {
 
     async fn start(&self, node: &Arc<Node>) -> Result<Arc<Voter>, Problem> {
         let opened = match &self.file {
-            Some(file) => Disk::open(file).await?,
+            Some(file) => file.open().await?,
             None => None,
         };
         let (disk, contents) = opened.ok_or_else(|| self.absence(node))?;
         if let Err(problem) = self.admit(node, &contents.header) {
             disk.close().await;
-            return Err(if contents.is_unused() { self.absence(node) } else { problem });
+            return Err(if contents.log.is_unused() { self.absence(node) } else { problem });
         }
         Voter::start(node, disk, contents).await
     }
@@ -104,11 +104,12 @@ impl Seat {
     }
 
     fn foreign(&self) -> Problem {
-        self.file().map_or_else(|it| it, |file| Problem::ForeignFile(file.display().to_string()))
+        self.file()
+            .map_or_else(|it| it, |file| Problem::ForeignFile(file.path.display().to_string()))
     }
 
-    fn file(&self) -> Result<&Path, Problem> {
-        self.file.as_deref().ok_or(Problem::NoStateFolder)
+    fn file(&self) -> Result<&Place, Problem> {
+        self.file.as_ref().ok_or(Problem::NoStateFolder)
     }
 
     async fn set(&self, next: Result<Arc<Voter>, Problem>) {
@@ -138,14 +139,16 @@ impl Seat {
         check_name(node)?;
         let running = lock(&self.voter).clone();
         let used_by = match running {
-            Ok(voter) => voter.log.last().map(|_| voter.header.council),
-            Err(_) => self.read().await?.filter(|it| !it.is_unused()).map(|it| it.header.council),
+            Ok(voter) => (!voter.log.is_unused()).then_some(voter.header.council),
+            Err(_) => {
+                self.read().await?.filter(|it| !it.log.is_unused()).map(|it| it.header.council)
+            }
         };
         if used_by.is_none() || used_by == council { Ok(()) } else { Err(self.foreign()) }
     }
 
     async fn read(&self) -> Result<Option<Contents>, Problem> {
-        let Some((disk, contents)) = Disk::open(self.file()?).await? else { return Ok(None) };
+        let Some((disk, contents)) = self.file()?.open().await? else { return Ok(None) };
         disk.close().await;
         Ok(Some(contents))
     }
@@ -155,7 +158,7 @@ impl Seat {
         let changing = self.changing.lock().await;
         self.check_file(node, Some(header.council)).await?;
         self.set(Err(Problem::NotAVoter)).await;
-        Disk::create(self.file()?, header).await?;
+        self.file()?.create(header).await?;
         drop(changing);
         self.review(node).await;
         Ok(())
@@ -168,7 +171,7 @@ impl Seat {
         self.set(Err(Problem::NotAVoter)).await;
         let table = self.read().await?.map(Contents::into_table).unwrap_or_default();
         let header = Header::new(random(), node.cluster.name(), with_new_fences(table));
-        Disk::create(self.file()?, header.clone()).await.map(|()| header)
+        self.file()?.create(header.clone()).await.map(|()| header)
     }
 
     /// Stops voting, because the council closes.

@@ -122,11 +122,13 @@ impl State {
         table.names().filter_map(held).collect()
     }
 
-    /// Returns the commands for leases whose time is over, and forgets clients that no longer wait.
+    /// Returns the commands for leases whose time is over.
     pub(super) fn due(&self, most: usize) -> Vec<Command> {
-        let mut live = lock(&self.live);
-        live.waiting.retain(|_, clients| !clients.is_closed());
-        live.timers.due(self.cluster.uptime()).take(most).collect()
+        lock(&self.live).timers.due(self.cluster.uptime()).take(most).collect()
+    }
+
+    pub(super) fn forget_gone_clients(&self) {
+        lock(&self.live).waiting.retain(|_, clients| !clients.is_closed());
     }
 
     pub(super) async fn await_grant(&self, ticket: Ticket) -> Reply {

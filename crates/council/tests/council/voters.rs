@@ -139,3 +139,54 @@ async fn a_second_node_with_the_name_and_the_file_of_a_voter_does_not_vote() {
     assert!(!council.local().votes);
     assert!(members["d"].lock("x").await.unwrap().is_held());
 }
+
+#[tokio::test]
+async fn of_two_founders_at_once_one_succeeds_and_the_other_learns_the_voters() {
+    for (first, second) in
+        [(&VOTERS[..], &VOTERS[..]), (&VOTERS, &["b", "c", "d"]), (&["b"], &["d"])]
+    {
+        let members = Members::new().await;
+        let (one, other) =
+            (members["b"].create(first.to_vec()), members["d"].create(second.to_vec()));
+        let (winners, refusal) = match tokio::join!(one, other) {
+            (Ok(()), Err(refusal)) => (first, refusal),
+            (Err(refusal), Ok(())) => (second, refusal),
+            both => panic!("{both:?}"),
+        };
+        assert!(matches!(&refusal, Error::Exists { voters } if voters == winners), "{refusal}");
+        members.settle().await;
+        assert!(members.running.values().all(|(_, it)| it.local().warnings.is_empty()));
+    }
+}
+
+#[tokio::test]
+async fn a_founding_that_was_cut_short_can_be_repeated() {
+    let mut members = Members::new().await;
+    // The founder runs until the first voter has its log, and no client ever uses that council.
+    let founder = members["a"].clone();
+    let has_begun = async {
+        while !founder.local().leads {
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::select! {
+        biased;
+        () = has_begun => {}
+        result = founder.create(VOTERS) => panic!("{result:?}"),
+    }
+    for name in ["a", "b", "c", "d"] {
+        members.stop(name).await;
+    }
+    // Only the first voter keeps its file, and no member has received the roster.
+    let file = fs::read(members.file("a")).unwrap();
+    for name in ["a", "b", "c", "d"] {
+        fs::remove_dir_all(members.file(name).parent().unwrap()).unwrap();
+    }
+    fs::create_dir(members.file("a").parent().unwrap()).unwrap();
+    fs::write(members.file("a"), file).unwrap();
+    for name in VOTERS {
+        members.start(name).await;
+    }
+    members["b"].create(VOTERS).await.unwrap();
+    assert!(members["b"].lock("x").await.unwrap().is_held());
+}

@@ -1,0 +1,114 @@
+use std::time::Duration;
+
+use mingle::Cluster;
+use mingle_leases::{Command, Name};
+use openraft::LeaderId;
+use tempfile::TempDir;
+use tokio::time::{sleep, timeout};
+
+use super::*;
+use crate::Council;
+
+const PAGE: usize = 4096;
+const ENTRIES: u64 = 12;
+
+fn entry(index: u64) -> Entry<Types> {
+    let payload = EntryPayload::Normal(vec![Command::Read(Name::lock("x".repeat(1000)))]);
+    Entry { log_id: LogId::new(LeaderId::new(1, 7), index), payload }
+}
+
+/// Returns an open file with a log.
+async fn written() -> (Disk, TempDir) {
+    let folder = tempfile::tempdir().unwrap();
+    let place = Place::new(folder.path().join("council.redb"));
+    place.create(Header::new(1, "a", Table::default())).await.unwrap();
+    let (disk, _) = place.open().await.unwrap().unwrap();
+    for index in 0..ENTRIES {
+        disk.write(Write::Append(vec![entry(index)])).await.unwrap();
+    }
+    (disk, folder)
+}
+
+/// Erases each page in turn. A file without its mark must then be whole, or be refused as damaged.
+async fn check_pages(bytes: &[u8], entries: u64) {
+    let mut refused = 0;
+    for (number, _) in bytes.chunks(PAGE).enumerate().filter(|(_, page)| **page != [0; PAGE]) {
+        let (folder, mut damaged) = (tempfile::tempdir().unwrap(), bytes.to_vec());
+        damaged[number * PAGE..][..PAGE].fill(0);
+        let place = Place::new(folder.path().join("council.redb"));
+        fs::write(&place.path, damaged).unwrap();
+        match place.open().await.map_err(|problem| problem.to_string()) {
+            Ok(opened) => {
+                let indexes = opened.unwrap().1.log.by_index.into_keys();
+                assert!(indexes.eq(0..entries), "page {number} costs entries in silence");
+            }
+            Err(text) => {
+                assert!(text.contains("it is damaged") && !text.contains("panic"), "{text}");
+                assert_eq!(place.open().await.err().unwrap().to_string(), text);
+                refused += 1;
+            }
+        }
+    }
+    assert!(refused >= 5, "only {refused} pages matter");
+}
+
+#[tokio::test]
+async fn a_damaged_page_neither_panics_nor_costs_the_last_write() {
+    let (disk, _folder) = written().await;
+    let after_a_crash = fs::read(&disk.place.path).unwrap();
+    disk.close().await;
+    check_pages(&after_a_crash, ENTRIES).await;
+    check_pages(&fs::read(&disk.place.path).unwrap(), ENTRIES).await;
+}
+
+#[tokio::test]
+async fn a_damaged_last_write_of_version_0_2_is_not_dropped_either() {
+    let (disk, _folder) = written().await;
+    let transaction = lock(&disk.open).as_ref().unwrap().database.begin_write().unwrap();
+    transaction.open_table(LOG).unwrap().insert(ENTRIES, &*encode(&entry(ENTRIES))).unwrap();
+    transaction.commit().unwrap();
+    check_pages(&fs::read(&disk.place.path).unwrap(), ENTRIES + 1).await;
+}
+
+#[tokio::test]
+async fn a_log_that_a_later_leader_has_shortened_has_not_gone_back() {
+    let (disk, _folder) = written().await;
+    disk.write(Write::Vote(Vote::new_committed(2, 8))).await.unwrap();
+    disk.write(Write::Truncate(3)).await.unwrap();
+    disk.close().await;
+    assert_eq!(disk.place.open().await.unwrap().unwrap().1.log.by_index.len(), 3);
+}
+
+#[tokio::test]
+async fn a_file_that_has_forgotten_a_vote_is_refused() {
+    let (disk, _folder) = written().await;
+    let backup = fs::read(&disk.place.path).unwrap();
+    disk.write(Write::Vote(Vote::new(2, 8))).await.unwrap();
+    disk.close().await;
+    fs::write(&disk.place.path, backup).unwrap();
+    assert!(disk.place.open().await.err().unwrap().to_string().contains("went back"));
+}
+
+#[tokio::test]
+#[expect(clippy::await_holding_lock, reason = "the lock is what makes the disk hang")]
+async fn a_leader_whose_disk_hangs_stops_claiming_to_lead_and_then_says_why() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = Cluster::builder("a").bind("127.0.0.1:0").state(folder.path());
+    let council = Council::join(&node.start().await.unwrap()).await.unwrap();
+    council.create(["a"]).await.unwrap();
+    let voter = council.node().seat.voter().unwrap();
+    let hanging = lock(&voter.disk.open);
+    tokio::spawn(council.lock("x").into_future());
+    let until = async |condition: &dyn Fn() -> bool| {
+        let waiting = async {
+            while !condition() {
+                sleep(Duration::from_millis(20)).await;
+            }
+        };
+        timeout(Duration::from_secs(60), waiting).await.unwrap();
+    };
+    until(&|| !voter.leads()).await;
+    until(&|| council.local().warnings.concat().contains("a write to it has taken more")).await;
+    drop(hanging);
+    council.lock("y").await.unwrap().release().await.unwrap();
+}

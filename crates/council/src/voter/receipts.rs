@@ -1,0 +1,69 @@
+//! Remembers which log entries other voters have, so that a leader notices when one loses them.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+
+use openraft::{LogId, Vote};
+
+use crate::node::lock;
+
+#[derive(Clone, Default)]
+pub(super) struct Receipts(Arc<Mutex<BTreeMap<u64, Receipt>>>);
+
+#[derive(Default)]
+struct Receipt {
+    /// The leader to which the voter has confirmed `last`. A later leader may delete that entry.
+    leader: Vote<u64>,
+    last: Option<LogId<u64>>,
+    /// An entry that no leader deletes.
+    committed: Option<LogId<u64>>,
+}
+
+impl Receipts {
+    /// Notes that a voter has the log of a leader up to `last`, when `committed` was committed.
+    pub(super) fn note(
+        &self,
+        voter: u64,
+        leader: Vote<u64>,
+        last: Option<LogId<u64>>,
+        committed: Option<LogId<u64>>,
+    ) {
+        let mut all = lock(&self.0);
+        let receipt = all.entry(voter).or_default();
+        receipt.committed = receipt.committed.max(last.min(committed));
+        if (leader, last) > (receipt.leader, receipt.last) {
+            (receipt.leader, receipt.last) = (leader, last);
+        }
+    }
+
+    /// Returns the last entry that this leader knows to be in the log of a voter.
+    pub(super) fn owed(&self, voter: u64, leader: Vote<u64>) -> Option<LogId<u64>> {
+        let all = lock(&self.0);
+        let receipt = all.get(&voter)?;
+        receipt.committed.max(receipt.last.filter(|_| receipt.leader == leader))
+    }
+
+    /// Forgets voters that were removed.
+    pub(super) fn retain(&self, is_member: impl Fn(u64) -> bool) {
+        lock(&self.0).retain(|&voter, _| is_member(voter));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use openraft::LeaderId;
+
+    use super::*;
+
+    #[test]
+    fn a_later_leader_expects_only_committed_entries() {
+        let entry = |index| Some(LogId::new(LeaderId::new(1, 7), index));
+        let (first, later) = (Vote::new_committed(1, 7), Vote::new_committed(3, 7));
+        let receipts = Receipts::default();
+        receipts.note(8, first, entry(5), entry(4));
+        receipts.note(8, first, entry(2), entry(4));
+        receipts.note(9, first, entry(2), entry(4));
+        assert_eq!([first, later].map(|leader| receipts.owed(8, leader)), [entry(5), entry(4)]);
+        assert_eq!(receipts.owed(9, later), entry(2));
+    }
+}
