@@ -281,7 +281,8 @@ pub enum Verdicts {
 pub enum Goodbyes {
     /// The node has sent it as often as any claim.
     Sent,
-    /// Three live members have acknowledged it, or all if there are fewer.
+    /// Three live members have acknowledged it, or all if there are fewer. Members repeat it in
+    /// their views, for those that a partition has kept it from.
     Receipted,
 }
 

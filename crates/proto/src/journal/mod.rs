@@ -31,14 +31,15 @@ pub use write::Journal;
 /// The first bytes of every segment.
 const MARK: [u8; 4] = *b"mglr";
 /// The version of the format. Raise it when the format changes, or the decisions of nodes do.
-const VERSION: u8 = 5;
+const VERSION: u8 = 6;
 
 /// Returns the node behaviour that replays a recording of this version, or `None` if this program
 /// cannot replay it.
 const fn edition(version: u8) -> Option<Edition> {
     match version {
         4 => Some(Edition::V4),
-        VERSION => Some(Edition::V5),
+        5 => Some(Edition::V5),
+        VERSION => Some(Edition::V6),
         _ => None,
     }
 }

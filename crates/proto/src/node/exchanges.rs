@@ -15,12 +15,15 @@ use super::{Edition, Node};
 use crate::law::{Belief, Judgement, judge};
 use crate::members::{MemberKey, Slot};
 use crate::{
-    Cause, Content, Counter, Done, Event, ExchangeEnd, ExchangeId, Hearsay, Instant, Refutations,
-    RequestError, RequestId, Sought, StreamPing, Via,
+    Cause, Content, Counter, Done, Event, ExchangeEnd, ExchangeId, Goodbyes, Hearsay, Instant,
+    Refutations, RequestError, RequestId, Sought, StreamPing, Via,
 };
 
 /// The maximum number of exchanges that we have open at once.
 pub(super) const MAX_EXCHANGES: usize = 1024;
+
+/// The maximum number of members in a view that it lists only because they have left.
+const MAX_OLD_GOODBYES: usize = 256;
 
 /// The minimum time between refutations on streams. Without it, a peer that keeps accusing us could
 /// make us dial all the time.
@@ -332,15 +335,16 @@ impl Node {
         }
     }
 
-    /// Writes our view: this node, live members, those that died or left recently, and all others
-    /// that the peer's view still lists as alive.
+    /// Writes our view: this node, live members, those that died or left recently, all others that
+    /// the peer's view still lists as alive, and old goodbyes.
     pub(super) fn write_view(
         &self,
         join: bool,
         answered: Option<&PushPull<'_>>,
         out: &mut Vec<u8>,
     ) {
-        let outdated = self.gone_but_alive_in(answered);
+        let mut outdated = self.gone_but_alive_in(answered);
+        outdated.extend(self.old_goodbyes(answered));
         let recent = self.config.gossip_to_the_dead_time;
         let is_included = |(key, slot): &(MemberKey, &Slot)| {
             let is_recent = self.now.since(slot.since()) <= recent;
@@ -356,6 +360,32 @@ impl Node {
             writer.record(&NodeState { state, alive });
         }
         writer.finish();
+    }
+
+    /// Returns members that have left, for a peer that was cut off then and considers them dead.
+    /// Fingerprints cover only live members, so nothing else would reveal that difference.
+    fn old_goodbyes(&self, answered: Option<&PushPull<'_>>) -> Vec<MemberKey> {
+        let left = self.members.gone().saturating_sub(self.members.dead());
+        // A node recognises its own view by the lack of other members.
+        if left == 0
+            || self.config.rules.goodbyes == Goodbyes::Sent
+            || self.edition < Edition::V6
+            || answered.is_some_and(|view| self.others_in(view) != Others::Some)
+        {
+            return Vec::new();
+        }
+        let has_left = |(key, slot): &(MemberKey, &Slot)| {
+            slot.state == State::Left && !self.may_be_back(*key, slot)
+        };
+        let mut keys: Vec<_> = self.members.entries().filter(has_left).map(|it| it.0).collect();
+        if keys.len() > MAX_OLD_GOODBYES {
+            // Each exchange that we open has the next part.
+            let parts = keys.len().div_ceil(MAX_OLD_GOODBYES) as u64;
+            let part = usize::try_from(self.next_exchange % parts).unwrap_or(0);
+            keys.rotate_left(part * MAX_OLD_GOODBYES);
+            keys.truncate(MAX_OLD_GOODBYES);
+        }
+        keys
     }
 
     /// Returns whether a member that left long ago may be alive again without our knowledge. A

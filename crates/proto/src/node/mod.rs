@@ -167,9 +167,11 @@ pub(crate) enum Edition {
     /// Mingle 0.1.0. All known members count towards the cluster size, a goodbye is sent without
     /// the announcement of its member, and large views are merged at once.
     V4,
+    /// Mingle 0.2.0. A view has no old goodbyes.
+    V5,
     /// The current version.
     #[default]
-    V5,
+    V6,
 }
 
 /// Buffers that are reused to save allocations.

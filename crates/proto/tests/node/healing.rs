@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use mingle_proto::{
-    Command, Config, Counter, Event, Input, Instant, Local, Missing, Node, Output, RequestId, Room,
-    SeedKind, Sought,
+    Command, Config, Counter, Event, Goodbyes, Input, Instant, Local, Missing, Node, Output,
+    RequestId, Room, SeedKind, Sought,
 };
-use mingle_wire::State;
+use mingle_wire::{Alive, Dead, Incarnation, Message, State};
 
 use crate::world::{World, address, count, name};
 
@@ -25,6 +25,68 @@ fn a_split_heals_by_itself_within_seconds_however_long_it_was() {
         assert!(world.all_see_all(), "after {split} s");
         assert_eq!(world.nodes[0].missing(), Missing::default());
     }
+}
+
+/// Splits nodes 0 and 1 from the others. Node 4 leaves after `before` seconds, and the split heals
+/// `after` seconds later.
+fn goodbye_in_a_split(nodes: usize, config: &Config, before: u32, after: u32) -> World {
+    let mut world = World::joined(nodes, config);
+    world.set_rule(|from, to, _| (from < 2) == (to < 2));
+    world.run(before * SECOND);
+    world.command(4, Command::Leave { request: RequestId(7) });
+    world.run(3 * SECOND);
+    world.up[4] = false;
+    world.run(after * SECOND);
+    world.heal();
+    world
+}
+
+#[test]
+fn a_goodbye_during_a_split_ends_as_left_on_both_sides() {
+    for (nodes, before) in [(5, 0), (5, 3), (5, 20), (5, 100), (9, 0), (9, 60)] {
+        for after in [0, 2, 5, 10, 20, 30, 35, 40, 50, 600] {
+            let mut world = goodbye_in_a_split(nodes, &Config::lan(), before, after);
+            // If the split is too short to need a reconnection, it takes a periodic exchange.
+            world.run(if before + after < 20 { 300 } else { 25 } * SECOND);
+            for viewer in (0..nodes).filter(|&node| node != 4) {
+                let state = world.state(viewer, 4);
+                assert_eq!(state, Some(State::Left), "{viewer} of {nodes}, {before} s, {after} s");
+            }
+        }
+    }
+}
+
+#[test]
+fn with_the_goodbyes_of_memberlist_the_other_side_keeps_its_verdict() {
+    let mut config = Config::lan();
+    config.rules.goodbyes = Goodbyes::Sent;
+    let mut world = goodbye_in_a_split(5, &config, 20, 50);
+    world.run(300 * SECOND);
+    assert_eq!((world.state(0, 2), world.state(0, 4)), (Some(State::Alive), Some(State::Dead)));
+}
+
+#[test]
+fn more_goodbyes_than_one_view_takes_arrive_in_parts() {
+    let mut world = World::joined(2, &Config::lan());
+    world.set_rule(|_, _, _| false);
+    let (versions, incarnation) = (world.nodes[0].local().versions(), Incarnation::new(1).unwrap());
+    let names = Vec::from_iter((0..700).map(|number| format!("gone-{number}")));
+    for node in &names {
+        let at = address(100).into();
+        for (viewer, from) in [(0, "another"), (1, node.as_str())] {
+            let alive = Alive { incarnation, node, address: at, meta: &[], versions };
+            for claim in [Message::Alive(alive), Message::Dead(Dead { incarnation, node, from })] {
+                let mut packet = Vec::new();
+                claim.encode(&mut packet);
+                world.inject(viewer, address(99), &packet);
+            }
+        }
+    }
+    world.run(600 * SECOND);
+    assert_eq!(world.nodes[0].missing().failed, 701);
+    world.heal();
+    world.run(1800 * SECOND);
+    assert_eq!(world.nodes[0].missing().failed, 0);
 }
 
 #[test]

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use mingle_proto::{Config, Input, Instant, Member};
-use mingle_wire::{NodeState, StreamMessage, memberlist};
+use mingle_proto::{Config, Goodbyes, Input, Instant, Member};
+use mingle_wire::{Capabilities, NodeState, State, StreamMessage, memberlist};
 
 use super::names::{NameId, Names};
 use super::results::{Checker, Results};
@@ -15,7 +15,8 @@ use crate::watch::Turn;
 ///
 /// Each view includes the node itself. Members that died or left more than
 /// `gossip_to_the_dead_time` ago are included only in replies, and only if the received view lists
-/// them as alive.
+/// them as alive. In addition, a view has the goodbyes of mingle nodes, unless it is a reply to a view
+/// without another live member.
 #[derive(Debug, Default)]
 pub(super) struct Shown {
     turn: Option<Turn>,
@@ -69,13 +70,31 @@ impl Shown {
                     || shown.since(member.since) <= recent
                     || turn == Turn::Reply && self.received_live.contains(&id)
             };
-            let expected = |id| believed(id).filter(|member| is_expected(id, member));
-            compare(results, names, view.ids(), turn, &body, expected);
+            let has_goodbyes = config.rules.goodbyes == Goodbyes::Receipted
+                && (turn != Turn::Reply || self.received_live.iter().any(|&id| id != view.me()));
+            let is_goodbye = |member: &Member| {
+                has_goodbyes
+                    && member.state == State::Left
+                    && Capabilities::of(member.versions()).mingle
+            };
+            let expected = |id| believed(id).filter(|it| is_expected(id, it) || is_goodbye(it));
+            let missing = compare(results, names, view.ids(), turn, &body, expected);
+            let goodbyes = view.ids().filter_map(believed).filter(|it| is_goodbye(it)).count();
+            let is_whole = missing.len() <= goodbyes.saturating_sub(MAX_GOODBYES)
+                && missing.iter().all(|&id| believed(id).is_some_and(|it| !is_expected(id, it)));
+            results.check(Checker::Shown, is_whole, || {
+                let missing: Vec<_> = missing.iter().map(|&id| names.name(id)).collect();
+                format!("the view of a {turn:?} lacks {missing:?}")
+            });
         }
     }
 }
 
-/// Checks that a view has one record for each expected member, and that it equals the belief.
+/// The number of goodbyes beyond which a view may have only a part of them.
+const MAX_GOODBYES: usize = 256;
+
+/// Checks that each record of a view is expected once and equals the belief. Returns the expected
+/// members that have no record.
 fn compare<'m>(
     results: &mut Results,
     names: &mut Names,
@@ -83,8 +102,10 @@ fn compare<'m>(
     turn: Turn,
     body: &[u8],
     expected: impl Fn(NameId) -> Option<&'m Member>,
-) {
-    let Ok(StreamMessage::PushPull(shown)) = memberlist::decode_stream(body) else { return };
+) -> BTreeSet<NameId> {
+    let Ok(StreamMessage::PushPull(shown)) = memberlist::decode_stream(body) else {
+        return BTreeSet::new();
+    };
     let mut missing: BTreeSet<NameId> = ids.filter(|&id| expected(id).is_some()).collect();
     for record in shown.records() {
         let holds = record.as_ref().is_ok_and(|record| {
@@ -95,10 +116,7 @@ fn compare<'m>(
             format!("the view of a {turn:?} has {record:?}, which is wrong or a duplicate")
         });
     }
-    results.check(Checker::Shown, missing.is_empty(), || {
-        let missing: Vec<_> = missing.iter().map(|&id| names.name(id)).collect();
-        format!("the view of a {turn:?} lacks {missing:?}")
-    });
+    missing
 }
 
 fn shows(record: &NodeState<'_>, member: &Member) -> bool {
