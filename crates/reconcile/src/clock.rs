@@ -29,6 +29,12 @@ impl Now {
     pub fn new(instant: Instant, wall: u64) -> Self {
         Self { instant, wall: wall.min(MAX_MILLIS) }
     }
+
+    /// Returns the time of an expiry in this many milliseconds. It is a whole millisecond, so that a
+    /// file with such times shows exactly which items had expired.
+    pub(crate) fn after(self, millis: u64) -> Instant {
+        Instant::from_millis(self.instant.as_nanos() / 1_000_000) + Duration::from_millis(millis)
+    }
 }
 
 /// The time of a write: 48 bits of milliseconds since 1970, and 16 bits of a counter.

@@ -3,6 +3,8 @@
 //! A *number* has seven bits in each byte, the lowest first (LEB128). A *word* has eight bytes,
 //! big-endian. Bytes and text have their length in front, as a number.
 
+use bytes::Buf;
+
 /// The bytes are cut off or invalid.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, thiserror::Error)]
 #[error("the bytes are cut off or invalid")]
@@ -30,7 +32,7 @@ pub(crate) fn put_bytes(bytes: &[u8], out: &mut Vec<u8>) {
 
 /// Reads elements from the start of some bytes.
 #[derive(Debug)]
-pub struct Reader<'a>(&'a [u8]);
+pub struct Reader<'a>(pub(crate) &'a [u8]);
 
 impl<'a> Reader<'a> {
     /// Starts at the first byte.
@@ -47,34 +49,33 @@ impl<'a> Reader<'a> {
 
     /// Reads a number.
     pub fn number(&mut self) -> Result<u64, Malformed> {
-        let mut number = 0;
-        for shift in (0..64).step_by(7) {
-            let byte = self.0.split_off_first().ok_or(Malformed)?;
-            number |= u64::from(byte & 0x7f) << shift;
-            if byte & 0x80 == 0 {
-                return Ok(number);
-            }
-        }
-        Err(Malformed)
+        get_number(&mut self.0)
     }
 
     /// Reads a word.
     pub fn word(&mut self) -> Result<u64, Malformed> {
-        let (word, rest) = self.0.split_first_chunk().ok_or(Malformed)?;
-        self.0 = rest;
-        Ok(u64::from_be_bytes(*word))
+        get_word(&mut self.0)
     }
 
     pub(crate) fn index(&mut self) -> Result<usize, Malformed> {
         usize::try_from(self.number()?).map_err(|_| Malformed)
     }
+}
 
-    pub(crate) fn bytes(&mut self) -> Result<&'a [u8], Malformed> {
-        let length = self.index()?;
-        self.0.split_off(..length).ok_or(Malformed)
+/// Reads a number from bytes that may be in pieces.
+pub fn get_number(bytes: &mut (impl Buf + ?Sized)) -> Result<u64, Malformed> {
+    let mut number = 0;
+    for shift in (0..64).step_by(7) {
+        let byte = bytes.try_get_u8().map_err(|_| Malformed)?;
+        number |= u64::from(byte & 0x7f) << shift;
+        if byte & 0x80 == 0 {
+            return Ok(number);
+        }
     }
+    Err(Malformed)
+}
 
-    pub(crate) fn text(&mut self) -> Result<&'a str, Malformed> {
-        str::from_utf8(self.bytes()?).map_err(|_| Malformed)
-    }
+/// Reads a word from bytes that may be in pieces.
+pub fn get_word(bytes: &mut (impl Buf + ?Sized)) -> Result<u64, Malformed> {
+    bytes.try_get_u64().map_err(|_| Malformed)
 }

@@ -1,11 +1,13 @@
 //! The encoding of the writes that a replica lacks.
 //!
-//! A delta has one part for each writer:
+//! A delta begins with [`MARK`] and a version byte, unless it is empty or has version 1. It has one
+//! part for each writer:
 //!
 //! 1. The last write that the receiver has, and the number of further ones.
 //! 2. The node and the topic, if the receiver has no write of this writer.
-//! 3. The items, and a 0. Each has its number, stamp, milliseconds left plus 1 (0 for no expiry),
-//!    key and value. Number and stamp are differences from the item before.
+//! 3. The items, and a 0. Each has its number, stamp, [`Life`], key and value. Number and stamp are
+//!    differences from the item before. Version 1 has the milliseconds left plus 1 instead of the
+//!    life, or 0 for no expiry.
 //! 4. The intervals that these writes removed, and a 0. Each has the difference from the cause before
 //!    plus 1, the index of its writer, its first number, and the count of further numbers. The
 //!    writer itself follows its index the first time.
@@ -14,13 +16,28 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
+use bytes::{Buf, BufMut};
 use mingle_proto::Instant;
 
 use crate::clock::millis;
-use crate::codec::{Malformed, Reader, put_bytes, put_number, put_word};
+use crate::codec::{Malformed, get_number, get_word, put_bytes, put_number, put_word};
+use crate::guess::{Guess, Life};
 use crate::removed::Interval;
-use crate::{Id, Item, MAX_WRITERS, Origin, Replica, Stamp, Writer};
+use crate::{Encoded, Id, Item, MAX_WRITERS, Origin, Replica, Stamp, Writer};
+
+/// Takes the place in which version 1 has its first writer, which is a random number.
+const MARK: &[u8; 7] = b"\0delta\0";
+
+/// A version of the encoding of deltas. A replica reads all of them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Format {
+    /// The encoding of mingle 0.2. It leaves out [hidden](Replica::hidden) items, and passes guessed
+    /// times on as exact ones.
+    V1,
+    /// The encoding since mingle 0.3.
+    V2,
+}
 
 /// The reason why a delta was refused. The replica is unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -38,16 +55,27 @@ pub enum MergeError {
 #[derive(Default)]
 pub(crate) struct Delta {
     pub(crate) heads: Vec<(Id, Arc<Origin>)>,
-    pub(crate) items: Vec<Item>,
+    pub(crate) items: Vec<Arc<Item>>,
+    pub(crate) guesses: Vec<(Id, Guess)>,
     pub(crate) removed: Vec<Interval>,
+    /// The bytes of memory that the items and intervals take.
+    pub(crate) size: usize,
 }
 
 /// Encodes all writes after those in `lacking`. Stops early if they take more than `room` bytes.
-pub(crate) fn encode(replica: &Replica, lacking: &[Id], room: usize) -> Option<Vec<u8>> {
-    let (mut bytes, mut writers) = (Vec::new(), BTreeMap::new());
-    let out = &mut bytes;
-    let fits = |length: usize| (length <= room).then_some(());
+pub(crate) fn encode(
+    replica: &Replica,
+    lacking: &[Id],
+    format: Format,
+    room: usize,
+) -> Option<Encoded> {
+    let (mut delta, mut writers) = (Encoded::default(), BTreeMap::new());
+    let fits = |delta: &Encoded| (delta.size() <= room).then_some(());
+    if format == Format::V2 && !lacking.is_empty() {
+        delta.frame.extend(MARK.iter().chain(&[2]));
+    }
     for &after in lacking {
+        let out = &mut delta.frame;
         after.encode(out);
         put_number(replica.seen().last(after.writer).number - after.number, out);
         if let Some(origin) = replica.origin(after.writer).filter(|_| after.number == 0) {
@@ -55,20 +83,25 @@ pub(crate) fn encode(replica: &Replica, lacking: &[Id], room: usize) -> Option<V
             put_bytes(origin.topic.as_bytes(), out);
         }
         let (mut number, mut stamp) = (after.number, 0);
-        for item in replica.after(after) {
-            fits(out.len() + item.value.len())?;
+        let hidden = replica.hidden.after(after).take_while(|_| format == Format::V2);
+        for item in in_order(replica.after(after), hidden) {
+            let out = &mut delta.frame;
             put_number(item.id.number - number, out);
             put_number(item.stamp.0.wrapping_sub(stamp), out);
-            let left = item.expires.map(|at| millis(at.since(replica.now().instant)));
-            put_number(left.map_or(0, |left| left + 1), out);
-            put_bytes(item.key.as_bytes(), out);
-            put_bytes(&item.value, out);
+            let left = |at: Instant| millis(at.since(replica.now().instant));
+            match format {
+                Format::V1 => put_number(item.expires.map_or(0, |at| left(at) + 1), out),
+                Format::V2 => Life::encode(replica.life(item), out),
+            }
+            delta.put_content(item);
+            fits(&delta)?;
             (number, stamp) = (item.id.number, item.stamp.0);
         }
-        out.push(0);
+        delta.frame.push(0);
         number = after.number;
         for Interval { first, last, cause } in replica.removed.caused_after(after) {
-            fits(out.len())?;
+            fits(&delta)?;
+            let out = &mut delta.frame;
             put_number(cause.number - number + 1, out);
             let next = writers.len() as u64;
             let index = *writers.entry(first.writer).or_insert(next);
@@ -80,29 +113,50 @@ pub(crate) fn encode(replica: &Replica, lacking: &[Id], room: usize) -> Option<V
             put_number(last.number - first.number, out);
             number = cause.number;
         }
-        out.push(0);
-        fits(out.len())?;
+        delta.frame.push(0);
+        fits(&delta)?;
     }
-    Some(bytes)
+    Some(delta)
 }
 
-/// Decodes a delta that was encoded `age` ago. Its contents may take `room` bytes of memory.
+/// Merges two sequences that are ordered by id.
+fn in_order<'a>(
+    one: impl Iterator<Item = &'a Arc<Item>>,
+    other: impl Iterator<Item = &'a Arc<Item>>,
+) -> impl Iterator<Item = &'a Arc<Item>> {
+    let (mut one, mut other) = (one.peekable(), other.peekable());
+    std::iter::from_fn(move || {
+        one.next_if(|item| other.peek().is_none_or(|next| item.id < next.id))
+            .or_else(|| other.next())
+    })
+}
+
+/// The place from which a delta comes.
+#[derive(Clone, Copy)]
+pub(crate) enum Source {
+    Peer,
+    /// The node's own file, which has had the delta for this long.
+    File(Duration),
+}
+
+/// Decodes a delta. It consumes the bytes as it goes, so that their pieces can be freed.
 pub(crate) fn decode(
     replica: &Replica,
-    bytes: &[u8],
-    age: Duration,
-    room: usize,
+    bytes: &mut dyn Buf,
+    source: Source,
 ) -> Result<Delta, MergeError> {
-    let (reader, delta) = (Reader::new(bytes), Delta::default());
-    let mut decoder = Decoder { replica, reader, age, room, writers: Vec::new(), delta };
+    let (format, first) = read_start(bytes)?;
+    let bytes = &mut first.as_slice().chain(bytes);
+    let (writers, delta) = (Vec::new(), Delta::default());
+    let mut decoder = Decoder { replica, bytes, format, source, writers, delta };
     let (mut heads, mut writers) = (BTreeMap::new(), replica.seen().writers());
-    while !decoder.reader.rest().is_empty() {
+    while decoder.bytes.has_remaining() {
         let last = decoder.part()?;
         check(heads.insert(last.writer, last).is_none())?;
         let is_new = replica.origin(last.writer).is_none();
         writers += usize::from(is_new);
         // The node's own file has no limit, and known writers can always continue.
-        if is_new && writers > MAX_WRITERS && room < usize::MAX {
+        if is_new && writers > MAX_WRITERS && matches!(source, Source::Peer) {
             return Err(MergeError::TooLarge);
         }
     }
@@ -111,11 +165,22 @@ pub(crate) fn decode(
     Ok(decoder.delta)
 }
 
+/// Returns the version, and the bytes of the first part that were read to find it.
+fn read_start(bytes: &mut dyn Buf) -> Result<(Format, Vec<u8>), Malformed> {
+    let mut first = Vec::new();
+    first.put(bytes.take(MARK.len() + 1));
+    match first.strip_prefix(MARK) {
+        Some([2]) => Ok((Format::V2, Vec::new())),
+        Some(_) => Err(Malformed),
+        None => Ok((Format::V1, first)),
+    }
+}
+
 struct Decoder<'a> {
     replica: &'a Replica,
-    reader: Reader<'a>,
-    age: Duration,
-    room: usize,
+    bytes: &'a mut dyn Buf,
+    format: Format,
+    source: Source,
     /// The writers of intervals, by index.
     writers: Vec<Writer>,
     delta: Delta,
@@ -124,8 +189,8 @@ struct Decoder<'a> {
 impl Decoder<'_> {
     /// Reads the part of one writer, and returns its last write.
     fn part(&mut self) -> Result<Id, MergeError> {
-        let after = Id::decode(&mut self.reader)?;
-        let last = after.plus(self.reader.number()?)?;
+        let after = Id::get(self.bytes)?;
+        let last = after.plus(self.number()?)?;
         check(after < last && self.replica.seen().contains(after))?;
         let origin = if after.number == 0 {
             Arc::new(Origin { node: self.name()?, topic: self.name()? })
@@ -141,45 +206,60 @@ impl Decoder<'_> {
     }
 
     fn name(&mut self) -> Result<Arc<str>, Malformed> {
-        let name = self.reader.text()?;
-        check(name.len() <= 255).map(|()| name.into())
+        let name = self.text()?;
+        check(name.len() <= 255).map(|()| name)
     }
 
     fn items(&mut self, mut id: Id, last: Id, origin: &Arc<Origin>) -> Result<(), MergeError> {
-        let mut stamp = Stamp::default();
-        while let step @ 1.. = self.reader.number()? {
+        let (mut stamp, now) = (Stamp::default(), self.replica.now().instant);
+        while let step @ 1.. = self.number()? {
             id = id.plus(step)?;
-            stamp = Stamp(stamp.0.wrapping_add(self.reader.number()?));
-            let expires = self.expiry()?;
-            let (key, value) = (self.reader.text()?, self.reader.bytes()?);
+            stamp = Stamp(stamp.0.wrapping_add(self.number()?));
+            let life = self.life()?;
+            let (key, value) = (self.text()?, self.content()?);
             check(id <= last && key.is_empty() != origin.topic.is_empty())?;
             // An item that was seen is either here, or was removed and must not return.
             if self.replica.seen().contains(id) {
                 continue;
             }
-            self.reserve(Item::size_of(key, value))?;
-            let (key, value) = (key.into(), Bytes::copy_from_slice(value));
-            let origin = Arc::clone(origin);
-            self.delta.items.push(Item { id, stamp, origin, key, value, expires });
+            self.reserve(Item::size_of(&key, &value))?;
+            let mut expires = life.map(|life| self.replica.now().after(life.left));
+            if let Some((latest, downtime)) = expires.zip(life.and_then(|life| life.downtime)) {
+                let is_own = matches!((self.source, self.format), (Source::File(_), Format::V2));
+                let guess = Guess { latest, downtime, own: if is_own { downtime } else { 0 } };
+                self.delta.guesses.push((id, guess));
+                expires = Some(guess.expiry(now));
+            }
+            let (origin, value) = (Arc::clone(origin), value.into());
+            self.delta.items.push(Arc::new(Item { id, stamp, origin, key, value, expires }));
         }
         Ok(())
     }
 
-    fn expiry(&mut self) -> Result<Option<Instant>, Malformed> {
-        let left = self.reader.number()?.checked_sub(1).map(Duration::from_millis);
-        Ok(left.map(|left| self.replica.now().instant + left.saturating_sub(self.age)))
+    /// Reads the time that an item has left now.
+    fn life(&mut self) -> Result<Option<Life>, Malformed> {
+        let life = match self.format {
+            Format::V1 => self.number()?.checked_sub(1).map(|left| Life { left, downtime: None }),
+            Format::V2 => Life::decode(self.bytes)?,
+        };
+        let Source::File(age) = self.source else { return Ok(life) };
+        Ok(life.map(|life| match self.format {
+            // The age of an old file includes downtimes, which its wall clock measured.
+            Format::V1 => Life { downtime: Some(millis(age)), ..life },
+            Format::V2 => Life { left: life.left.saturating_sub(millis(age)), ..life },
+        }))
     }
 
     fn intervals(&mut self, mut cause: Id, last_cause: Id) -> Result<(), MergeError> {
-        while let step @ 1.. = self.reader.number()? {
+        while let step @ 1.. = self.number()? {
             cause = cause.plus(step - 1)?;
-            let index = self.reader.index()?;
+            let index = self.index()?;
             if index == self.writers.len() {
-                self.writers.push(Writer(self.reader.word()?));
+                self.writers.push(Writer(get_word(self.bytes)?));
             }
-            let writer = self.writers.get(index).ok_or(Malformed)?;
-            let first = writer.at(0).plus(self.reader.number()?)?;
-            let last = first.plus(self.reader.number()?)?;
+            let writer = *self.writers.get(index).ok_or(Malformed)?;
+            let first = writer.at(0).plus(self.number()?)?;
+            let last = first.plus(self.number()?)?;
             check(cause <= last_cause && first.number > 0)?;
             if !self.replica.seen().contains(cause) {
                 self.reserve(Interval::SIZE)?;
@@ -190,8 +270,33 @@ impl Decoder<'_> {
     }
 
     fn reserve(&mut self, bytes: usize) -> Result<(), MergeError> {
-        self.room = self.room.checked_sub(bytes).ok_or(MergeError::TooLarge)?;
+        self.delta.size += bytes;
+        let is_limited = matches!(self.source, Source::Peer);
+        if is_limited && self.delta.size > self.replica.hard_limit() {
+            return Err(MergeError::TooLarge);
+        }
         Ok(())
+    }
+
+    fn number(&mut self) -> Result<u64, Malformed> {
+        get_number(self.bytes)
+    }
+
+    fn index(&mut self) -> Result<usize, Malformed> {
+        usize::try_from(self.number()?).map_err(|_| Malformed)
+    }
+
+    /// Reads bytes into an allocation of their own, which keeps no larger buffer alive.
+    fn content(&mut self) -> Result<Vec<u8>, Malformed> {
+        let length = self.index()?;
+        check(length <= self.bytes.remaining())?;
+        let mut content = Vec::with_capacity(length);
+        content.put((&mut *self.bytes).take(length));
+        Ok(content)
+    }
+
+    fn text(&mut self) -> Result<Arc<str>, Malformed> {
+        str::from_utf8(&self.content()?).map(Arc::from).map_err(|_| Malformed)
     }
 }
 

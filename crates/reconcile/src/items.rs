@@ -1,7 +1,7 @@
 //! The items of a replica, with indexes by number, key and expiry.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::{Bound, RangeBounds};
+use std::ops::{Bound, Deref, RangeBounds};
 use std::sync::Arc;
 
 use mingle_proto::Instant;
@@ -11,15 +11,42 @@ use crate::{Id, Item};
 #[derive(Debug, Default)]
 pub(crate) struct Items {
     by_id: BTreeMap<Id, Arc<Item>>,
-    /// The values of each key, ordered by stamp. Only concurrent writes leave more than one.
-    by_key: BTreeMap<Arc<str>, Vec<Arc<Item>>>,
+    by_key: BTreeMap<Arc<str>, Values>,
     by_expiry: BTreeSet<(Instant, Id)>,
     bytes: usize,
     touched: Touched,
 }
 
-/// Keys that may have changed, each with the value that it had before.
-type Touched = BTreeMap<Arc<str>, Option<Arc<Item>>>;
+/// Keys that may have changed, each with the values that it had before.
+type Touched = BTreeMap<Arc<str>, Values>;
+
+/// The values of a key, ordered by stamp. Only concurrent writes leave more than one.
+#[derive(Clone, Debug)]
+pub(crate) enum Values {
+    /// The usual case, which needs no allocation.
+    One(Arc<Item>),
+    Other(Box<[Arc<Item>]>),
+}
+
+impl Values {
+    fn new(values: &[Arc<Item>]) -> Self {
+        match values {
+            [one] => Self::One(Arc::clone(one)),
+            other => Self::Other(other.into()),
+        }
+    }
+}
+
+impl Deref for Values {
+    type Target = [Arc<Item>];
+
+    fn deref(&self) -> &[Arc<Item>] {
+        match self {
+            Self::One(one) => std::slice::from_ref(one),
+            Self::Other(other) => other,
+        }
+    }
+}
 
 impl Items {
     pub(crate) fn len(&self) -> usize {
@@ -41,6 +68,10 @@ impl Items {
         self.by_id.range(ids).map(|(_, item)| item)
     }
 
+    pub(crate) fn get(&self, id: Id) -> Option<&Arc<Item>> {
+        self.by_id.get(&id)
+    }
+
     /// Returns the later items of the same writer.
     pub(crate) fn after(&self, id: Id) -> impl Iterator<Item = &Arc<Item>> {
         self.range((Bound::Excluded(id), Bound::Included(id.writer.at(u64::MAX))))
@@ -48,7 +79,7 @@ impl Items {
 
     /// Returns the values of a key. The last one wins.
     pub(crate) fn values(&self, key: &str) -> &[Arc<Item>] {
-        self.by_key.get(key).map_or(&[], Vec::as_slice)
+        self.by_key.get(key).map_or(&[], Deref::deref)
     }
 
     /// Returns the values of each key that has this prefix, and comes after the key `after`.
@@ -66,32 +97,43 @@ impl Items {
         self.by_expiry.first().map(|(_, id)| &*self.by_id[id])
     }
 
-    pub(crate) fn insert(&mut self, item: Item) {
-        let item = Arc::new(item);
+    pub(crate) fn insert(&mut self, item: Arc<Item>) {
         self.bytes += item.size();
         self.by_expiry.extend(item.expires.map(|at| (at, item.id)));
-        if !item.key.is_empty() {
-            let values = self.by_key.entry(Arc::clone(&item.key)).or_default();
-            self.touched.entry(Arc::clone(&item.key)).or_insert_with(|| values.last().cloned());
+        self.change(&item.key, |values| {
             let place = values.partition_point(|it| (it.stamp, it.id) < (item.stamp, item.id));
-            values.reserve_exact(1);
             values.insert(place, Arc::clone(&item));
-        }
+        });
         self.by_id.insert(item.id, item);
     }
 
-    pub(crate) fn remove(&mut self, id: Id) {
-        let Some(item) = self.by_id.remove(&id) else { return };
+    pub(crate) fn remove(&mut self, id: Id) -> Option<Arc<Item>> {
+        let item = self.by_id.remove(&id)?;
         self.bytes -= item.size();
         if let Some(at) = item.expires {
             self.by_expiry.remove(&(at, id));
         }
-        let Some(values) = self.by_key.get_mut(&item.key) else { return };
-        self.touched.entry(Arc::clone(&item.key)).or_insert_with(|| values.last().cloned());
-        values.retain(|other| other.id != id);
-        if values.is_empty() {
-            self.by_key.remove(&item.key);
+        self.change(&item.key, |values| values.retain(|other| other.id != id));
+        Some(item)
+    }
+
+    fn change(&mut self, key: &Arc<str>, change: impl FnOnce(&mut Vec<Arc<Item>>)) {
+        if key.is_empty() {
+            return;
         }
+        let mut values = self.values(key).to_vec();
+        self.touched.entry(Arc::clone(key)).or_insert_with(|| Values::new(&values));
+        change(&mut values);
+        if values.is_empty() {
+            self.by_key.remove(key);
+        } else {
+            self.by_key.insert(Arc::clone(key), Values::new(&values));
+        }
+    }
+
+    /// Returns the keys that [`Items::take_touched`] will return.
+    pub(crate) const fn touched(&self) -> &Touched {
+        &self.touched
     }
 
     /// Returns the keys that were touched since the last call.

@@ -20,11 +20,16 @@
 //! A delta is merged whole or not at all. A replica that has seen a write has therefore seen
 //! everything that its writer knew, and never loses an old value without receiving the new one.
 //!
+//! A replica discards an item only when monotonic clocks have measured its whole time to live. After
+//! a restart, the wall clock can at most hide it: see [`Replica::hidden`].
+//!
 //! The crate reads no clock, and has no randomness or sockets.
 
 mod clock;
 pub mod codec;
 mod delta;
+mod encoded;
+mod guess;
 mod item;
 mod items;
 mod removed;
@@ -32,7 +37,8 @@ mod replica;
 mod seen;
 
 pub use clock::{MAX_DRIFT, Now, Stamp};
-pub use delta::MergeError;
+pub use delta::{Format, MergeError};
+pub use encoded::Encoded;
 pub use item::{Change, Item, Origin};
-pub use replica::{Full, Replica};
+pub use replica::{Full, Learned, Replica};
 pub use seen::{Digest, Id, MAX_WRITERS, Seen, Writer, mix};

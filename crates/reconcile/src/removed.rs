@@ -34,8 +34,12 @@ impl Removed {
         self.by_first.len()
     }
 
-    pub(crate) fn firsts(&self) -> impl Iterator<Item = Id> {
-        self.by_first.keys().copied()
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Interval> {
+        self.by_first.values()
+    }
+
+    pub(crate) fn contains(&self, id: Id) -> bool {
+        self.by_first.range(..=id).next_back().is_some_and(|(_, interval)| interval.last >= id)
     }
 
     /// Adds an interval, and cuts it out of all others.

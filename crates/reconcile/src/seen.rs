@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use crate::codec::{Malformed, Reader, put_number, put_word};
+use bytes::Buf;
+
+use crate::codec::{Malformed, Reader, get_number, get_word, put_number, put_word};
 
 /// The most writers that a replica knows.
 pub const MAX_WRITERS: usize = 1 << 18;
@@ -46,7 +48,12 @@ impl Id {
 
     /// Reads an id.
     pub fn decode(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
-        Writer(reader.word()?).at(0).plus(reader.number()?)
+        Self::get(&mut reader.0)
+    }
+
+    /// Reads an id from bytes that may be in pieces.
+    pub fn get(bytes: &mut (impl Buf + ?Sized)) -> Result<Self, Malformed> {
+        Writer(get_word(bytes)?).at(0).plus(get_number(bytes)?)
     }
 
     /// Returns a later write of the same writer.

@@ -33,8 +33,11 @@ mod journal;
 mod machine;
 mod message;
 mod peers;
+mod pieces;
 mod pulls;
+mod records;
 
 pub use delivery::{Cursor, Delivery};
-pub use journal::{RestoreError, Save};
+pub use journal::{RestoreError, Save, SharedSave};
 pub use machine::{Counters, MAX_REQUEST, Machine, Output};
+pub use pieces::Pieces;

@@ -15,7 +15,20 @@ pub(crate) struct Message<'a> {
     /// The writes that the sender has seen.
     pub(crate) digest: Digest,
     pub(crate) kind: Kind<'a>,
+    /// `None` in a delta, and from or for a node of version 1, which ignores these bytes.
+    pub(crate) extension: Option<Extension<'a>>,
 }
+
+/// The end of a message. It begins with [`VERSION`], and announces that the sender reads such deltas.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Extension<'a> {
+    /// The bytes that the sender stores.
+    pub(crate) size: u64,
+    /// A probe has a question about times to live here, and a reply has the answer.
+    pub(crate) times: &'a [u8],
+}
+
+const VERSION: u64 = 2;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind<'a> {
@@ -43,7 +56,8 @@ pub(crate) enum Kind<'a> {
 pub(crate) const HEAD: usize = 48;
 
 impl<'a> Message<'a> {
-    pub(crate) fn encode(&self) -> Vec<u8> {
+    /// Encodes the start of a message. Only a delta can continue in `more` bytes.
+    pub(crate) fn encode(&self, more: usize) -> Vec<u8> {
         let mut out = Vec::with_capacity(2 * HEAD);
         put_number(self.wall, &mut out);
         put_word(self.token, &mut out);
@@ -65,15 +79,20 @@ impl<'a> Message<'a> {
             Kind::Confirm(id) | Kind::Held(id) => id.encode(&mut out),
             Kind::Delta(delta) => {
                 // A delta that is cut off between two writers would look complete.
-                put_number(delta.len() as u64, &mut out);
+                put_number((delta.len() + more) as u64, &mut out);
                 out.extend_from_slice(delta);
             }
             Kind::News | Kind::Pull | Kind::TooLong | Kind::Ambiguous => {}
         }
+        if let Some(Extension { size, times }) = self.extension {
+            [VERSION, size, times.len() as u64].into_iter().for_each(|it| put_number(it, &mut out));
+            out.extend_from_slice(times);
+        }
         out
     }
 
-    pub(crate) fn decode(bytes: &'a [u8]) -> Result<Self, Malformed> {
+    /// Decodes the start of a message. Only a delta can continue in `more` bytes.
+    pub(crate) fn decode(bytes: &'a [u8], more: usize) -> Result<Self, Malformed> {
         let reader = &mut Reader::new(bytes);
         let (wall, token, echo) = (reader.number()?, reader.word()?, reader.word()?);
         let digest = Digest::decode(reader)?;
@@ -82,13 +101,28 @@ impl<'a> Message<'a> {
             1 => Kind::Probe(reader.number()?),
             2 => Kind::Reply(reader.number()?),
             3 => Kind::Pull,
-            4 if reader.number()? == reader.rest().len() as u64 => Kind::Delta(reader.rest()),
+            4 if reader.number()? == (reader.rest().len() + more) as u64 => {
+                let kind = Kind::Delta(reader.rest());
+                return Ok(Self { wall, token, echo, digest, kind, extension: None });
+            }
             5 => Kind::TooLong,
             6 => Kind::Ambiguous,
             7 => Kind::Confirm(Id::decode(reader)?),
             8 => Kind::Held(Id::decode(reader)?),
             _ => return Err(Malformed::default()),
         };
-        Ok(Self { wall, token, echo, digest, kind })
+        let extension =
+            (!reader.rest().is_empty()).then(|| Extension::decode(reader)).transpose()?;
+        Ok(Self { wall, token, echo, digest, kind, extension })
+    }
+}
+
+impl<'a> Extension<'a> {
+    /// Ignores further bytes, which later versions may add.
+    fn decode(reader: &mut Reader<'a>) -> Result<Self, Malformed> {
+        let (version, size, length) = (reader.number()?, reader.number()?, reader.number()?);
+        let times = usize::try_from(length).ok().and_then(|length| reader.rest().get(..length));
+        let times = times.filter(|_| version >= VERSION).ok_or_else(Malformed::default)?;
+        Ok(Self { size, times })
     }
 }

@@ -80,6 +80,11 @@ impl Peers {
         self.contacts.iter().filter(|it| it.unanswered < SILENT).map(|it| it.writes).max()
     }
 
+    /// Returns the number of writes that a contact has seen.
+    pub(crate) fn writes_of(&self, peer: SocketAddr) -> Option<u64> {
+        self.contacts.iter().find(|it| it.address == peer).map(|it| it.writes)
+    }
+
     pub(crate) const fn has_new(&self) -> bool {
         !self.new.is_empty()
     }

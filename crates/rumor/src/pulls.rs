@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use mingle_proto::Instant;
-use mingle_reconcile::{Digest, Seen};
+use mingle_reconcile::{Digest, Replica};
 
 /// The peers that are ahead. They take turns, so one whose digests lie cannot starve the others.
 #[derive(Debug, Default)]
@@ -15,8 +15,18 @@ pub(crate) struct Pulls {
     running: Option<(Source, Instant)>,
     /// The smoothed round trip time to all peers, and its mean deviation (RFC 6298).
     rtt: Option<(Duration, Duration)>,
-    /// Peers with at least this many writes are not asked before this time.
-    avoided: Option<(u64, Instant)>,
+    refusal: Option<Refusal>,
+}
+
+/// The last delta that was too large.
+#[derive(Clone, Copy, Debug)]
+struct Refusal {
+    /// The number of writes of its sender.
+    writes: u64,
+    /// The bytes that both nodes stored together.
+    size: u64,
+    /// Peers with as many writes are not asked before this time, unless the size has shrunk.
+    until: Instant,
 }
 
 /// A peer that has writes that this node lacks.
@@ -25,6 +35,8 @@ pub(crate) struct Source {
     pub(crate) peer: SocketAddr,
     pub(crate) token: u64,
     pub(crate) digest: Digest,
+    /// The bytes that it stores, if it has announced them.
+    pub(crate) size: Option<u64>,
     pub(crate) via: Via,
     /// `true` if the pull must list all writers.
     pub(crate) needs_whole: bool,
@@ -54,7 +66,7 @@ const AVOIDANCE: Duration = Duration::from_secs(60);
 impl Pulls {
     pub(crate) fn offer(&mut self, source: Source) {
         if let Some(known) = self.waiting.iter_mut().find(|known| known.peer == source.peer) {
-            (known.token, known.digest) = (source.token, source.digest);
+            (known.token, known.digest, known.size) = (source.token, source.digest, source.size);
         } else {
             // Keep the latest offer, because it may be the only one with the last write.
             self.waiting.truncate(MAX_WAITING - 1);
@@ -63,7 +75,8 @@ impl Pulls {
     }
 
     /// Starts the next pull, unless one is running. A packet can list `most` writers.
-    pub(crate) fn start(&mut self, now: Instant, seen: &Seen, most: usize) -> Option<Source> {
+    pub(crate) fn start(&mut self, replica: &Replica, most: usize) -> Option<Source> {
+        let (now, seen) = (replica.now().instant, replica.seen());
         if let Some((source, _)) = self.running.take_if(|(_, deadline)| *deadline <= now) {
             self.retry_later(source);
         }
@@ -71,8 +84,12 @@ impl Pulls {
             return None;
         }
         self.waiting.retain(|source| source.tries < MAX_TRIES && seen.is_behind(&source.digest));
-        if let Some((writes, _)) = self.avoided.filter(|&(_, until)| now < until) {
-            self.waiting.retain(|source| source.digest.count() < writes);
+        if let Some(refusal) = self.refusal.filter(|refusal| now < refusal.until) {
+            let may_fit = |size: u64| {
+                size <= replica.hard_limit() as u64 && together(size, replica) < refusal.size
+            };
+            (self.waiting)
+                .retain(|it| it.digest.count() < refusal.writes || it.size.is_some_and(may_fit));
         }
         let mut source = self.waiting.pop_front()?;
         let is_far_ahead = source.digest.count().saturating_sub(seen.count()) > MANY;
@@ -110,9 +127,20 @@ impl Pulls {
         self.waiting.push_front(source);
     }
 
-    /// Pauses all pulls from peers that have as many writes as one whose delta was too large.
-    pub(crate) fn avoid(&mut self, digest: &Digest, now: Instant) {
-        self.avoided = Some((digest.count(), now + AVOIDANCE));
+    /// Pauses all pulls from peers that have as many `writes` as one whose delta was too large.
+    pub(crate) fn refused(&mut self, writes: u64, size: Option<u64>, replica: &Replica) {
+        let size = together(size.unwrap_or(u64::MAX), replica);
+        self.refusal = Some(Refusal { writes, size, until: replica.now().instant + AVOIDANCE });
+    }
+
+    /// Notes that this node has all writes of a peer that has this many.
+    pub(crate) fn caught_up(&mut self, writes: u64) {
+        self.refusal.take_if(|refusal| refusal.writes <= writes);
+    }
+
+    /// Returns the number of writes of the peer whose delta was too large.
+    pub(crate) fn refused_writes(&self) -> Option<u64> {
+        self.refusal.map(|refusal| refusal.writes)
     }
 
     pub(crate) fn is_idle(&self) -> bool {
@@ -134,4 +162,8 @@ impl Pulls {
     fn timeout(&self) -> Duration {
         self.rtt.map_or(FIRST_TIMEOUT, |(mean, deviation)| mean + (deviation * 2).max(MARGIN))
     }
+}
+
+fn together(size: u64, replica: &Replica) -> u64 {
+    size.saturating_add(replica.stored_bytes() as u64)
 }

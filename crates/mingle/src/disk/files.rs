@@ -44,11 +44,21 @@ pub(crate) fn folder_of(file: &Path) -> &Path {
 
 /// Replaces a file by way of a draft. After a crash, the old or the new file is there and complete.
 pub(crate) fn replace(file: &Path, draft: &Path, bytes: &[u8]) -> io::Result<()> {
+    replace_with(file, draft, |mut draft| draft.write_all(bytes))
+}
+
+/// Replaces a file like [`replace`], with the content that `write` produces.
+pub(crate) fn replace_with(
+    file: &Path,
+    draft: &Path,
+    write: impl FnOnce(&File) -> io::Result<()>,
+) -> io::Result<()> {
     match fs::remove_file(draft) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         Ok(()) | Err(_) => {}
     }
-    let written = write_all(draft, bytes)
+    let written = create_file(draft)
+        .and_then(|draft| write(&draft).and_then(|()| draft.sync_all()))
         .and_then(|()| fs::rename(draft, file))
         .and_then(|()| sync(folder_of(file)));
     if written.is_err() {
@@ -56,12 +66,6 @@ pub(crate) fn replace(file: &Path, draft: &Path, bytes: &[u8]) -> io::Result<()>
         let _ = fs::remove_file(draft);
     }
     written
-}
-
-fn write_all(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let mut file = create_file(path)?;
-    file.write_all(bytes)?;
-    file.sync_all()
 }
 
 /// Waits until the names of the files are on the disk.

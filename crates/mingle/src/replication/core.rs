@@ -17,7 +17,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use tracing::warn;
 
 use super::watchers::Watchers;
-use super::{HoldError, file};
+use super::{HoldError, file, writers};
 use crate::clock::Clock;
 use crate::flag::Flag;
 use crate::history::queue::lock;
@@ -61,6 +61,8 @@ pub(crate) struct State {
     pub(super) lost: u64,
     /// The error of the last write to the file.
     pub(super) disk_error: Option<io::ErrorKind>,
+    /// The number of writes to the file that failed.
+    pub(super) disk_errors: u64,
     pub(super) watchers: Watchers,
 }
 
@@ -82,12 +84,16 @@ impl Core {
         let mut machine = Machine::new(replica, random()?, room);
         let file = folder.map(|folder| folder.join(format!("{name}.replica")));
         let damaged = file.as_ref().map_or(Ok(None), |file| file::load(file, &mut machine))?;
+        if let Some(file) = &file {
+            writers::take_over(file, machine.replica_mut());
+        }
         let state = Mutex::new(State {
             machine,
             is_closed: false,
             refused: 0,
             lost: 0,
             disk_error: None,
+            disk_errors: 0,
             watchers: Watchers::default(),
         });
         let (name, stopped, changed) = (name.to_owned(), Flag::new(), Arc::default());

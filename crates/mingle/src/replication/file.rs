@@ -1,34 +1,43 @@
 //! Reads and writes the file of a replica. `mingle-rumor` defines its content.
 
-use std::fs::{self, OpenOptions};
-use std::io::{self, Write};
+use std::fs::{File, OpenOptions};
+use std::io::{self, BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
 
-use mingle_rumor::{Machine, RestoreError, Save};
-use tracing::warn;
+use mingle_reconcile::Encoded;
+use mingle_rumor::{Machine, Pieces, RestoreError, SharedSave};
+use tracing::{info, warn};
 
+use super::task::BUFFER;
 use crate::StartError;
-use crate::disk::files::{check_file, folder_of, refused, replace, set_aside};
+use crate::disk::files::{check_file, folder_of, refused, replace_with, set_aside};
 
 /// Restores a machine from its file. Returns the new path of the file if it was damaged.
 pub(super) fn load(file: &Path, machine: &mut Machine) -> Result<Option<PathBuf>, StartError> {
     check_file(file)?;
-    let content = match fs::read(file) {
+    let content = match read(file) {
         Ok(content) => Some(content),
         Err(error) if error.kind() == io::ErrorKind::NotFound => None,
         Err(error) => return Err(refused(folder_of(file), &error)),
     };
-    match machine.open_file(content.as_deref()) {
-        Ok(()) if content.is_none() => Ok(None),
-        // A killed process may have written records without syncing them. They count as saved now.
-        Ok(()) => append(file, &[]).map(|()| None).map_err(|it| refused(folder_of(file), &it)),
+    let is_new = content.is_none();
+    match machine.open_file_pieces(content) {
+        Ok(()) if is_new => Ok(None),
+        Ok(()) => {
+            if let bytes @ 1.. = machine.torn_bytes() {
+                info!(?file, bytes, "the file ends with an incomplete write, which is ignored");
+            }
+            // A killed process may have written records without syncing them. They count as saved now.
+            append(file, &Encoded::default()).map_err(|it| refused(folder_of(file), &it))?;
+            Ok(None)
+        }
         Err(RestoreError::Newer { version, known }) => {
             Err(StartError::StateVersion { file: file.to_owned(), version, known })
         }
         Err(_) => {
             let kept_as = set_aside(file)?;
             // The start may still fail, and must not take the readable part along.
-            if let Some(rest) = machine.poll_save() {
+            if let Some(rest) = machine.poll_save_shared() {
                 machine.handle_saved(&save(file, &rest));
             }
             warn!(
@@ -42,18 +51,35 @@ pub(super) fn load(file: &Path, machine: &mut Machine) -> Result<Option<PathBuf>
     }
 }
 
+fn read(file: &Path) -> io::Result<Pieces> {
+    let (mut file, mut pieces) = (File::open(file)?, Pieces::default());
+    loop {
+        let mut piece = Vec::with_capacity(pieces.next_size());
+        if (&mut file).take(pieces.next_size() as u64).read_to_end(&mut piece)? == 0 {
+            return Ok(pieces);
+        }
+        pieces.push(piece);
+    }
+}
+
 /// Writes the bytes, and waits until they are on the disk.
-pub(super) fn save(file: &Path, save: &Save) -> io::Result<()> {
+pub(super) fn save(file: &Path, save: &SharedSave) -> io::Result<()> {
     if save.replaces {
-        replace(file, &file.with_extension("tmp"), &save.bytes)
+        replace_with(file, &file.with_extension("tmp"), |draft| write(draft, &save.bytes))
     } else {
         append(file, &save.bytes)
     }
 }
 
 /// Opens the file each time, so that it fails if the file was deleted.
-fn append(file: &Path, bytes: &[u8]) -> io::Result<()> {
-    let mut file = OpenOptions::new().append(true).open(file)?;
-    file.write_all(bytes)?;
+fn append(file: &Path, bytes: &Encoded) -> io::Result<()> {
+    let file = OpenOptions::new().append(true).open(file)?;
+    write(&file, bytes)?;
     file.sync_data()
+}
+
+fn write(file: &File, bytes: &Encoded) -> io::Result<()> {
+    let mut buffer = BufWriter::with_capacity(bytes.size().min(BUFFER), file);
+    bytes.slices().try_for_each(|slice| buffer.write_all(slice))?;
+    buffer.flush()
 }

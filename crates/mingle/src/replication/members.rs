@@ -5,7 +5,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
-use mingle_rumor::Machine;
+use mingle_rumor::{Machine, Pieces};
 use mingle_wire::Checksum;
 use mingle_wire::messaging::Opening;
 use mingle_wire::native::Replicated;
@@ -74,7 +74,11 @@ impl Members {
             listed.insert(address, member);
         }
         addresses.insert(name, address);
-        machine.add_peer(address);
+        if listed[&address].versions().dialect() >= Some(2) {
+            machine.add_peer(address);
+        } else {
+            machine.add_old_peer(address);
+        }
     }
 }
 
@@ -89,13 +93,13 @@ impl Link for Members {
             shared.traffic.packets.send_body(shared, (to, Checksum::Add), |it| packet.encode(it));
     }
 
-    async fn request(&self, to: SocketAddr, request: &[u8], limit: usize) -> io::Result<Vec<u8>> {
+    async fn request(&self, to: SocketAddr, request: &[u8], limit: usize) -> io::Result<Pieces> {
         let member = lock(&self.listed).get(&to).cloned().ok_or(io::ErrorKind::NotFound)?;
         let name = &self.stream_name();
         let records = messaging::dial(&self.shared, &member, Opening::Bytes { name }).await;
         let records = records.map_err(io::Error::other)?;
         let mut stream = ByteStream::new(records, member.name().into(), &self.shared, None);
-        write_all(&mut stream, request).await?;
+        write_all(&mut stream, &request.to_vec().into()).await?;
         read_all(&mut stream, limit).await
     }
 
@@ -131,6 +135,6 @@ async fn answer(
 ) -> io::Result<()> {
     let request = read_request(&mut stream).await?;
     let _permit = transfers.acquire().await;
-    let response = core.input().machine.handle_request(from, &request);
+    let response = core.input().machine.handle_request_shared(from, &request);
     write_all(&mut stream, &response.ok_or(io::ErrorKind::InvalidData)?).await
 }

@@ -13,6 +13,7 @@ mod replicator;
 mod status;
 mod task;
 mod watchers;
+mod writers;
 
 pub use error::{HoldError, OpenError};
 pub use mingle_reconcile::{Change, Full, Id, Item, Now, Origin, Replica, Stamp};

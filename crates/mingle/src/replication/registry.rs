@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use mingle_wire::native::Replicated;
@@ -43,7 +43,8 @@ pub(crate) struct Registry {
 
 #[derive(Debug)]
 struct Running {
-    core: Arc<Core>,
+    /// Weak, so that a closed replica is freed with its last handle.
+    core: Weak<Core>,
     packets: mpsc::Sender<Packet>,
 }
 
@@ -92,12 +93,12 @@ impl Registry {
     fn start(shared: &Arc<Shared>, core: &Arc<Core>) -> Option<()> {
         let mut running = lock(&shared.replicas.running);
         let running = running.as_mut()?;
-        running.retain(|_, old| !old.core.stopped.is_set());
+        running.retain(|_, old| old.core.upgrade().is_some_and(|core| !core.stopped.is_set()));
         running.entry(core.name.clone()).or_insert_with(|| {
             let (packets, received) = mpsc::channel(MAX_PACKETS);
             core.lock().machine.assume_listed();
             spawn(core, Members::new(shared, &core.name, received));
-            Running { core: Arc::clone(core), packets }
+            Running { core: Arc::downgrade(core), packets }
         });
         Some(())
     }
@@ -119,7 +120,7 @@ impl Registry {
     }
 
     fn cores(&self) -> Vec<Arc<Core>> {
-        lock(&self.running).iter().flatten().map(|(_, it)| Arc::clone(&it.core)).collect()
+        lock(&self.running).iter().flatten().filter_map(|(_, it)| it.core.upgrade()).collect()
     }
 
     /// Returns the condition of all open replicas.
@@ -141,10 +142,11 @@ impl Registry {
     /// Closes all replicas. The future waits until they are saved.
     pub(crate) fn close(&self) -> impl Future<Output = ()> + use<> {
         let running = lock(&self.running).take().unwrap_or_default();
+        let cores = Vec::from_iter(running.values().filter_map(|it| it.core.upgrade()));
         self.kept.close();
-        running.values().for_each(|running| running.core.close());
+        cores.iter().for_each(|core| core.close());
         async move {
-            for Running { core, .. } in running.values() {
+            for core in cores {
                 // A disk that hangs must not keep the node from stopping.
                 let _ = tokio::time::timeout(STOP_TIMEOUT, core.stopped.wait()).await;
             }

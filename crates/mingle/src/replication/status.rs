@@ -19,11 +19,14 @@ pub struct Status {
     pub limit: usize,
     /// The number of writes by all nodes so far. It is equal on nodes that agree.
     pub writes: u64,
-    /// The number of runs of nodes that have ever written, counted once for each name of a kept
-    /// message. Above 262,144, the writes of further ones do not spread.
+    /// The number of ids under which nodes have written. A run needs one, or one for each name of a
+    /// kept message, unless it continues those of a run that ended cleanly. Above 262,144, the
+    /// writes of further ones do not spread.
     pub writers: usize,
     /// The number of peers that have the replica and answer, up to 64.
     pub contacts: usize,
+    /// `true` while this node lacks writes of a peer, because they exceed its limit by far.
+    pub is_behind: bool,
     /// The number of this node's writes that lost to concurrent ones.
     pub lost: u64,
     /// The milliseconds by which the wall clock is ahead of most peers; 0 if it is within a minute.
@@ -38,6 +41,8 @@ pub struct Status {
     pub file: Option<PathBuf>,
     /// The error of the last write to the file.
     pub disk_error: Option<io::ErrorKind>,
+    /// The number of writes to the file that failed.
+    pub disk_errors: u64,
     /// The new path of the file, if it was found damaged at the start.
     pub damaged: Option<PathBuf>,
 }
@@ -54,6 +59,7 @@ impl Status {
             writes: replica.seen().count(),
             writers: replica.seen().writers(),
             contacts: state.machine.contacts().count(),
+            is_behind: state.machine.is_behind_for_size(),
             lost: state.lost,
             clock_error_ms: replica.clock_error(),
             stamps_refused: replica.stamps_refused(),
@@ -61,6 +67,7 @@ impl Status {
             counters: state.machine.counters(),
             file: core.file.clone(),
             disk_error: state.disk_error,
+            disk_errors: state.disk_errors,
             damaged: core.damaged.clone(),
         }
     }
@@ -88,10 +95,10 @@ impl Status {
                 "the file of {name} was damaged, and is now {file:?}: check the disk, and delete it"
             ));
         }
-        if self.counters.too_large > 0 {
+        if self.is_behind {
             warnings.push(format!(
-                "a peer has far more data in {name} than the limit of {} bytes, so this node \
-                 refused it: give all nodes the same limit",
+                "this node is behind in {name} and serves old data, because a peer has far more \
+                 than its limit of {} bytes: give all nodes the same limit, or remove data",
                 self.limit
             ));
         }

@@ -6,14 +6,15 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mingle_rumor::{MAX_REQUEST, Output, Save};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use mingle_reconcile::Encoded;
+use mingle_rumor::{MAX_REQUEST, Output, Pieces, SharedSave};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufWriter};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, warn};
 
-use super::{Core, Status, file};
+use super::{Core, Status, file, writers};
 use crate::builder::PACKET_SIZE;
 
 /// The connection of a replica to its peers.
@@ -27,7 +28,7 @@ pub(crate) trait Link: Send + Sync + 'static {
         to: SocketAddr,
         request: &[u8],
         limit: usize,
-    ) -> impl Future<Output = io::Result<Vec<u8>>> + Send;
+    ) -> impl Future<Output = io::Result<Pieces>> + Send;
 
     /// Passes packets, requests and the list of peers to the machine, until the replica is closed.
     fn listen(self: Arc<Self>, core: &Arc<Core>) -> impl Future<Output = ()> + Send;
@@ -39,7 +40,7 @@ const STALL: Duration = Duration::from_secs(10);
 const STREAM_TIMEOUT: Duration = Duration::from_secs(300);
 /// The most streams that pull at once. They share one link, and often carry the same writes.
 const MAX_PULLS: usize = 2;
-/// The most deltas that are sent at once. Each can be as large as the replica.
+/// The most deltas that are sent at once. Each can refer to all items of the replica.
 const MAX_TRANSFERS: usize = 8;
 /// The most open streams of peers.
 const MAX_SERVED: usize = 64;
@@ -52,6 +53,7 @@ pub(crate) fn spawn(core: &Arc<Core>, link: impl Link) {
     tokio::spawn(async move {
         let (core, link) = (&on_end.0, Arc::new(link));
         tokio::join!(send(core, &link), Arc::clone(&link).listen(core), save_changes(core));
+        writers::leave(core).await;
         drop(link);
         drop(on_end);
     });
@@ -92,7 +94,7 @@ async fn send(core: &Core, link: &Arc<impl Link>) {
             () = sleep(pause) => {}
             Some(Ok((peer, result))) = requests.join_next() => {
                 busy.remove(&peer);
-                on_response(core, peer, &result);
+                on_response(core, peer, result);
             }
         }
     }
@@ -108,14 +110,14 @@ fn take_outputs(core: &Core) -> Option<(Vec<Output>, Duration)> {
     Some((outputs, machine.poll_timeout().map_or(Duration::MAX, |at| core.clock.until(at))))
 }
 
-fn on_response(core: &Core, peer: SocketAddr, result: &io::Result<Vec<u8>>) {
-    if let Err(error) = result {
+fn on_response(core: &Core, peer: SocketAddr, result: io::Result<Pieces>) {
+    if let Err(error) = &result {
         debug!(replica = core.name, %peer, %error, "a pull on a stream failed");
     }
     let machine = &mut core.input().machine;
     match result {
         Err(error) if error.kind() == io::ErrorKind::FileTooLarge => machine.handle_too_large(peer),
-        Ok(_) | Err(_) => machine.handle_response(peer, result.as_deref().ok()),
+        result => machine.handle_response_pieces(peer, result.ok()),
     }
 }
 
@@ -131,26 +133,28 @@ fn log_warnings(core: &Core, logged: &mut Vec<String>) {
 
 /// Saves all changes. Those that arrive during one write share the next one.
 async fn save_changes(core: &Arc<Core>) {
-    while let Some(changes) = core.until(|state| state.machine.poll_save()).await {
+    while let Some(changes) = core.until(|state| state.machine.poll_save_shared()).await {
         if save(core, changes).await.is_err() {
             // A stop ends the pause early.
             let _ = timeout(DISK_RETRY, core.closed()).await;
         }
     }
-    let last = core.lock().machine.poll_save();
-    if let Some(last) = last
-        && let Err(error) = save(core, last).await
-    {
-        warn!(replica = core.name, %error, "the last changes were not saved; check the disk");
+    // The last changes, and then the record that ends the file.
+    for _ in 0..2 {
+        let Some(last) = core.lock().machine.poll_save_shared() else { return };
+        if let Err(error) = save(core, last).await {
+            return warn!(replica = core.name, %error, "the last changes were not saved; check the disk");
+        }
     }
 }
 
-async fn save(core: &Core, save: Save) -> io::Result<()> {
+async fn save(core: &Core, save: SharedSave) -> io::Result<()> {
     let path = core.file.clone().expect("only a machine with a file saves");
     let written = tokio::task::spawn_blocking(move || file::save(&path, &save)).await;
     let result = written.unwrap_or_else(|error| Err(error.into()));
     let mut state = core.input();
     state.machine.handle_saved(&result);
+    state.disk_errors += u64::from(result.is_err());
     state.disk_error = result.as_ref().err().map(io::Error::kind);
     result
 }
@@ -193,33 +197,44 @@ impl Server {
 /// Reads the request of a peer, which must not occupy the server by sending it slowly.
 pub(crate) async fn read_request(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
     // The envelope of a request is shorter than a packet.
-    within(STALL, read_all(stream, MAX_REQUEST + PACKET_SIZE)).await
+    within(STALL, read_all(stream, MAX_REQUEST + PACKET_SIZE)).await.map(Pieces::into_vec)
 }
 
 /// Reads a stream to its end.
 pub(crate) async fn read_all(
     stream: &mut (impl AsyncRead + Unpin),
     limit: usize,
-) -> io::Result<Vec<u8>> {
-    let mut bytes = Vec::with_capacity(1024);
-    while within(STALL, stream.read_buf(&mut bytes)).await? > 0 {
-        if bytes.len() > limit {
+) -> io::Result<Pieces> {
+    let mut pieces = Pieces::default();
+    loop {
+        let size = pieces.next_size();
+        let mut piece = Vec::with_capacity(size);
+        while piece.len() < size && within(STALL, stream.read_buf(&mut piece)).await? > 0 {}
+        let is_last = piece.len() < size;
+        pieces.push(piece);
+        if pieces.size() > limit {
             return Err(io::ErrorKind::FileTooLarge.into());
         }
+        if is_last {
+            return Ok(pieces);
+        }
     }
-    Ok(bytes)
 }
 
 /// Writes all bytes, and ends this direction of the stream.
 pub(crate) async fn write_all(
     stream: &mut (impl AsyncWrite + Unpin),
-    bytes: &[u8],
+    bytes: &Encoded,
 ) -> io::Result<()> {
-    for chunk in bytes.chunks(64 << 10) {
+    let mut stream = BufWriter::with_capacity(bytes.size().min(BUFFER), stream);
+    for chunk in bytes.slices().flat_map(|slice| slice.chunks(BUFFER)) {
         within(STALL, stream.write_all(chunk)).await?;
     }
     within(STALL, stream.shutdown()).await
 }
+
+/// The most bytes that are written to a stream or a file at once.
+pub(super) const BUFFER: usize = 64 << 10;
 
 async fn within<T>(time: Duration, work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
     timeout(time, work).await?

@@ -8,6 +8,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use mingle_rumor::Pieces;
 use mingle_wire::native::Replicated;
 use mingle_wire::{Checksum, Envelope, Scratch};
 use tokio::sync::Semaphore;
@@ -112,7 +113,7 @@ impl Sockets {
         let _permit = transfers.acquire().await;
         let response = core.input().machine.handle_request(from, &request);
         let sealed = self.seal(&response.ok_or(io::ErrorKind::InvalidData)?);
-        write_all(&mut stream, &sealed).await
+        write_all(&mut stream, &sealed.into()).await
     }
 }
 
@@ -122,11 +123,11 @@ impl Link for Sockets {
         let _ = self.transport.try_send_to(&self.seal(packet), to);
     }
 
-    async fn request(&self, to: SocketAddr, request: &[u8], limit: usize) -> io::Result<Vec<u8>> {
+    async fn request(&self, to: SocketAddr, request: &[u8], limit: usize) -> io::Result<Pieces> {
         let mut stream = tokio::time::timeout(DIAL_TIMEOUT, self.transport.dial(to)).await??;
-        write_all(&mut stream, &self.seal(request)).await?;
-        let response = self.open(to, &read_all(&mut stream, limit).await?);
-        Ok(response.ok_or(io::ErrorKind::InvalidData)?.0)
+        write_all(&mut stream, &self.seal(request).into()).await?;
+        let response = self.open(to, &read_all(&mut stream, limit).await?.into_vec());
+        Ok(response.ok_or(io::ErrorKind::InvalidData)?.0.into())
     }
 
     async fn listen(self: Arc<Self>, core: &Arc<Core>) {

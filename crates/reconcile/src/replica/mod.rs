@@ -1,18 +1,20 @@
 mod restart;
+mod times;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use mingle_proto::Instant;
 
-use self::restart::Unsettled;
-use crate::clock::Clock;
-use crate::delta::{self, Delta};
+pub use self::times::Learned;
+use crate::clock::{Clock, millis};
+use crate::delta::{self, Delta, Source};
+use crate::guess::Guess;
 use crate::items::Items;
 use crate::removed::{Interval, Removed};
-use crate::{Change, Id, Item, MergeError, Now, Origin, Seen, Stamp, Writer, mix};
+use crate::{Change, Encoded, Format, Id, Item, MergeError, Now, Origin, Seen, Stamp, Writer, mix};
 
 /// One node's copy of a map, or of a set of messages.
 ///
@@ -27,10 +29,18 @@ pub struct Replica {
     seen: Seen,
     origins: BTreeMap<Writer, Arc<Origin>>,
     items: Items,
-    unsettled: Unsettled,
+    /// The items that have probably expired. Each has the time at which that is certain.
+    pub(crate) hidden: Items,
+    /// The expiry of all hidden items, and of the others that no peer has confirmed since a restart.
+    guesses: BTreeMap<Id, Guess>,
+    /// The reading of the clocks by which the own parts of guesses were last measured.
+    measured: Now,
+    corrections: u64,
     pub(crate) removed: Removed,
     /// The writers of this run, by topic.
     own: BTreeMap<Arc<str>, Writer>,
+    /// The writers of earlier runs that this one may continue, by topic.
+    spare: BTreeMap<Arc<str>, Writer>,
     /// The source of the next writer.
     seed: u64,
     /// The last write of an entry in this run that a peer may have received.
@@ -69,9 +79,13 @@ impl Replica {
             seen: Seen::default(),
             origins: BTreeMap::new(),
             items: Items::default(),
-            unsettled: Unsettled::default(),
+            hidden: Items::default(),
+            guesses: BTreeMap::new(),
+            measured: now,
+            corrections: 0,
             removed: Removed::default(),
             own: BTreeMap::new(),
+            spare: BTreeMap::new(),
             seed,
             shared: None,
             restamped: None,
@@ -130,6 +144,19 @@ impl Replica {
         self.items.bytes()
     }
 
+    /// Returns the bytes that count against [`Replica::hard_limit`]. They include hidden items.
+    #[must_use]
+    pub fn stored_bytes(&self) -> usize {
+        self.bytes() + self.hidden.bytes() + self.removed.len() * Interval::SIZE
+    }
+
+    /// Returns about the number of bytes that [`Replica::save`] needs for all items.
+    #[must_use]
+    pub fn encoded_bytes(&self) -> usize {
+        let items = self.items.len() + self.hidden.len();
+        self.bytes() + self.hidden.bytes() - items * (Item::OVERHEAD - 16)
+    }
+
     /// Returns the number of bytes above which local writes fail.
     #[must_use]
     pub const fn limit(&self) -> usize {
@@ -163,7 +190,7 @@ impl Replica {
         let freed = old.iter().map(|item| item.size()).sum();
         self.check_room(Item::size_of(key, &value).saturating_sub(freed))?;
         let old = self.ids(|items| items.values(key));
-        let id = self.add(ENTRIES, key, value, ttl.map(|ttl| self.now.instant + ttl));
+        let id = self.add(ENTRIES, key, value, ttl.map(|ttl| self.now.after(millis(ttl))));
         self.retire(old, id);
         Ok(id)
     }
@@ -186,18 +213,24 @@ impl Replica {
     pub fn publish(&mut self, topic: &str, message: Bytes, keep: Duration) -> Result<Id, Full> {
         assert!((1..=255).contains(&topic.len()), "a topic has 1 to 255 bytes");
         self.check_room(Item::size_of("", &message))?;
-        Ok(self.add(topic, "", message, Some(self.now.instant + keep)))
+        Ok(self.add(topic, "", message, Some(self.now.after(millis(keep)))))
     }
 
-    const fn check_room(&self, needed: usize) -> Result<(), Full> {
-        let (used, limit) = (self.bytes(), self.limit);
-        if needed > limit.saturating_sub(used) { Err(Full { needed, used, limit }) } else { Ok(()) }
+    fn check_room(&self, needed: usize) -> Result<(), Full> {
+        // Hidden items only count against the hard limit, because they have probably expired.
+        for (used, limit) in [(self.bytes(), self.limit), (self.stored_bytes(), self.hard_limit())]
+        {
+            if needed > limit.saturating_sub(used) {
+                return Err(Full { needed, used, limit });
+            }
+        }
+        Ok(())
     }
 
     fn add(&mut self, topic: &str, key: &str, value: Bytes, expires: Option<Instant>) -> Id {
         let (id, stamp) = (self.next_id(topic), self.clock.stamp(self.now));
         let origin = Arc::clone(&self.origins[&id.writer]);
-        self.items.insert(Item { id, stamp, origin, key: key.into(), value, expires });
+        self.items.insert(Arc::new(Item { id, stamp, origin, key: key.into(), value, expires }));
         id
     }
 
@@ -209,10 +242,16 @@ impl Replica {
     }
 
     fn add_writer(&mut self, topic: Arc<str>) -> Writer {
-        self.seed = mix(self.seed);
-        let writer = Writer(self.seed);
+        let writer = self.spare.remove(&topic).unwrap_or_else(|| {
+            self.seed = mix(self.seed);
+            Writer(self.seed)
+        });
+        if *topic == *ENTRIES {
+            self.shared = Some(self.seen.last(writer));
+        }
         self.own.insert(Arc::clone(&topic), writer);
-        self.origins.insert(writer, Arc::new(Origin { node: Arc::clone(&self.node), topic }));
+        let origin = Origin { node: Arc::clone(&self.node), topic };
+        self.origins.entry(writer).or_insert_with(|| Arc::new(origin));
         writer
     }
 
@@ -226,9 +265,10 @@ impl Replica {
     fn retire(&mut self, mut old: Vec<Id>, cause: Id) {
         self.discard(&old);
         // Expiry and concurrent removals leave intervals without an item between them. Join those.
-        let items = self.items.len() + self.unsettled.items.len();
+        // That is safe because an entry is only missing here if it is gone for all nodes.
+        let items = self.items.len() + self.hidden.len();
         if self.removed.len() > 2 * (items + self.seen.writers()) {
-            old.extend(self.removed.firsts());
+            old.extend(self.removed.iter().map(|interval| interval.first));
         }
         for id in old {
             let writer = id.writer;
@@ -246,22 +286,26 @@ impl Replica {
     where
         I: IntoIterator<Item = &'a Arc<Item>>,
     {
-        [&self.items, &self.unsettled.items].into_iter().flat_map(select).map(|it| it.id).collect()
+        [&self.items, &self.hidden].into_iter().flat_map(select).map(|it| it.id).collect()
     }
 
     fn discard(&mut self, ids: &[Id]) {
         for &id in ids {
             self.items.remove(id);
-            self.unsettled.items.remove(id);
+            self.hidden.remove(id);
+            self.guesses.remove(&id);
         }
     }
 
     /// Notes the changes of all touched keys. `gone` describes a key that no longer has a value.
     fn report(&mut self, gone: fn(Arc<Item>) -> Change) {
-        let mut lost = Vec::new();
+        let mut lost = self.returning_losers();
+        self.discard(&lost);
+        self.hidden.take_touched();
         for (key, before) in self.items.take_touched() {
+            let before = before.last();
             let Some((winner, losers)) = self.items.values(&key).split_last() else {
-                self.changes.extend(before.map(gone));
+                self.changes.extend(before.cloned().map(gone));
                 continue;
             };
             if before.is_none_or(|before| before.id != winner.id) {
@@ -273,41 +317,87 @@ impl Replica {
                 self.changes.push(Change::Lost { ours, winner });
             }
         }
-        // A value that was reported as lost must not appear when the winner expires.
+        // A value that has lost here must not appear on any node.
         if !lost.is_empty() {
             self.remove_all(lost);
         }
+    }
+
+    /// Returns the values that have lost here, but would win now, or could after they were hidden.
+    ///
+    /// Until then they stay, so that their writers see the conflict, report it, and remove them.
+    fn returning_losers(&self) -> Vec<Id> {
+        let mut returning = Vec::new();
+        for (key, before) in self.items.touched() {
+            let Some((_, losers @ [_, ..])) = before.split_last() else { continue };
+            let (winner, losers) = (self.get(key).map(|it| it.id), losers.iter().map(|it| it.id));
+            if losers.clone().any(|id| Some(id) == winner || self.hidden.get(id).is_some()) {
+                returning.extend(losers);
+            }
+        }
+        returning
     }
 }
 
 /// Exchanging deltas.
 impl Replica {
-    /// Encodes the result of [`Seen::lacking`] for a peer; `None` if it exceeds `room` bytes.
+    /// Encodes the result of [`Seen::lacking`] for a peer of any version; `None` if it exceeds `room`
+    /// bytes.
     pub fn share(&mut self, lacking: &[Id], room: usize) -> Option<Vec<u8>> {
-        let delta = delta::encode(self, lacking, room)?;
+        self.share_as(Format::V1, lacking, room).map(Encoded::into_vec)
+    }
+
+    /// Encodes like [`Replica::share`], in a format that the peer reads.
+    pub fn share_as(&mut self, format: Format, lacking: &[Id], room: usize) -> Option<Encoded> {
+        let delta = delta::encode(self, lacking, format, room)?;
         self.shared = self.own.get(ENTRIES).map(|&writer| self.seen.last(writer));
         Some(delta)
     }
 
     /// Merges the delta of a peer. It must answer a digest of this run.
-    pub fn merge(&mut self, delta: &[u8]) -> Result<(), MergeError> {
-        let used = self.bytes() + self.removed.len() * Interval::SIZE;
-        let room = self.hard_limit().saturating_sub(used);
-        self.apply(delta::decode(self, delta, Duration::ZERO, room)?);
+    pub fn merge(&mut self, mut delta: &[u8]) -> Result<(), MergeError> {
+        self.merge_pieces(&mut delta)
+    }
+
+    /// Merges like [`Replica::merge`], and consumes the bytes as it reads them.
+    pub fn merge_pieces(&mut self, delta: &mut dyn Buf) -> Result<(), MergeError> {
+        let delta = delta::decode(self, delta, Source::Peer)?;
+        let room = self.hard_limit().saturating_sub(self.stored_bytes());
+        if delta.size > room && delta.size - room > self.freed_by(&delta.removed) {
+            return Err(MergeError::TooLarge);
+        }
+        self.apply(delta);
         self.report(Change::Removed);
         Ok(())
+    }
+
+    /// Returns the bytes of the items in these intervals, which may overlap.
+    fn freed_by(&self, intervals: &[Interval]) -> usize {
+        let mut disjoint = Removed::default();
+        intervals.iter().for_each(|&interval| disjoint.insert(interval));
+        let within = |it: &Interval| {
+            self.items.range(it.first..=it.last).chain(self.hidden.range(it.first..=it.last))
+        };
+        disjoint.iter().flat_map(within).map(|item| item.size()).sum()
     }
 
     /// Encodes all writes after those in `lacking` for the node's own disk.
     #[must_use]
     pub fn save(&self, lacking: &[Id]) -> Vec<u8> {
-        delta::encode(self, lacking, usize::MAX).expect("there is no limit")
+        self.save_shared(lacking).into_vec()
     }
 
-    fn apply(&mut self, Delta { heads, items, removed }: Delta) {
+    /// Encodes like [`Replica::save`], without copying keys and values.
+    #[must_use]
+    pub fn save_shared(&self, lacking: &[Id]) -> Encoded {
+        delta::encode(self, lacking, Format::V2, usize::MAX).expect("there is no limit")
+    }
+
+    fn apply(&mut self, Delta { heads, items, guesses, removed, .. }: Delta) {
         for (last, origin) in heads {
             // Only a forged delta continues a writer of this run. Its numbers are useless then.
             self.own.retain(|_, writer| *writer != last.writer);
+            self.spare.retain(|_, writer| *writer != last.writer);
             self.origins.entry(last.writer).or_insert(origin);
             self.seen.extend_to(last);
         }
@@ -316,6 +406,7 @@ impl Replica {
             self.stamps_refused += u64::from(!self.clock.observe(item.stamp, time));
             self.items.insert(item);
         }
+        self.guesses.extend(guesses);
         for interval in removed {
             self.discard(&self.ids(|items| items.range(interval.first..=interval.last)));
             self.removed.insert(interval);
@@ -329,19 +420,31 @@ impl Replica {
     /// Sets the time, and drops the items that have expired.
     pub fn advance(&mut self, now: Now) {
         self.now = now;
+        self.settle_downtime();
         self.drop_old();
         self.report(Change::Expired);
     }
 
-    /// Drops expired items. Above the limit it also drops messages early, but never entries.
+    /// Drops expired items, and hides those whose expiry is only a guess. Above the limit it also
+    /// drops messages early, but never entries.
     fn drop_old(&mut self) {
-        self.unsettled.drop_old(self.now.instant);
-        while let Some(item) = self.items.first_to_expire() {
-            let is_evicted = item.key.is_empty() && self.bytes() > self.limit;
-            if item.expires > Some(self.now.instant) && !is_evicted {
-                return;
+        let now = self.now.instant;
+        let is_due = |item: &&Item, bytes: usize, limit: usize| {
+            item.expires <= Some(now) || (item.key.is_empty() && bytes > limit)
+        };
+        while let Some(item) =
+            self.items.first_to_expire().filter(|it| is_due(it, self.bytes(), self.limit))
+        {
+            let item = self.items.remove(item.id).expect("it was just found");
+            if let Some(guess) = self.guesses.get(&item.id) {
+                let expires = Some(guess.latest);
+                self.hidden.insert(Arc::new(Item { expires, ..Arc::unwrap_or_clone(item) }));
             }
-            self.items.remove(item.id);
+        }
+        while let Some(item) = (self.hidden.first_to_expire())
+            .filter(|it| is_due(it, self.bytes() + self.hidden.bytes(), self.limit))
+        {
+            self.discard(&[item.id]);
         }
     }
 
@@ -404,7 +507,7 @@ impl Replica {
         for item in self.items.after(shared).cloned().collect::<Vec<_>>() {
             let Some(stamp) = corrected(item.stamp) else { continue };
             let id = self.next_id(ENTRIES);
-            self.items.insert(Item { id, stamp, ..Item::clone(&item) });
+            self.items.insert(Arc::new(Item { id, stamp, ..Item::clone(&item) }));
             self.retire(vec![item.id], id);
             self.restamped = Some(id);
         }

@@ -18,7 +18,7 @@ fn replicas<const N: usize>() -> [Replica; N] {
 
 fn delta(from: &mut Replica, to: &Replica) -> Vec<u8> {
     let lacking = from.seen().lacking(&to.seen().whole_digest()).unwrap();
-    from.share(&lacking, usize::MAX).unwrap()
+    from.share_as(Format::V2, &lacking, usize::MAX).unwrap().into_vec()
 }
 
 fn pull(to: &mut Replica, from: &mut Replica) {
@@ -32,14 +32,36 @@ fn value<'a>(replica: &'a Replica, key: &str) -> Option<&'a str> {
 /// A map that remembers every write and every tombstone.
 #[derive(Clone, Default)]
 struct Naive {
-    written: BTreeMap<Id, String>,
+    written: BTreeMap<Id, (String, Stamp)>,
+    /// The values that have lost here.
+    beaten: BTreeSet<Id>,
     tombstones: BTreeSet<Id>,
 }
 
 impl Naive {
     fn remove(&mut self, prefix: &str) {
-        let old = self.written.iter().filter(|(_, key)| key.starts_with(prefix));
+        let old = self.written.iter().filter(|(_, (key, _))| key.starts_with(prefix));
         self.tombstones.extend(old.map(|(id, _)| id));
+    }
+
+    /// Returns the values of each key, with the winner first.
+    fn values(&self) -> Vec<Vec<Id>> {
+        let mut keys = BTreeMap::<_, BTreeSet<_>>::new();
+        for (&id, (key, stamp)) in self.written.iter().filter(|it| !self.tombstones.contains(it.0))
+        {
+            keys.entry(key).or_default().insert((*stamp, id));
+        }
+        keys.into_values().map(|it| it.into_iter().rev().map(|(_, id)| id).collect()).collect()
+    }
+
+    /// Removes the losers that would win again, and those that were reported as lost.
+    fn settle(&mut self, changes: &[Change]) {
+        for values in self.values().iter().filter(|values| self.beaten.contains(&values[0])) {
+            self.tombstones.extend(values.iter().filter(|id| self.beaten.contains(id)));
+        }
+        let lost = changes.iter().filter(|change| matches!(change, Change::Lost { .. }));
+        self.tombstones.extend(lost.map(|change| change.item().id));
+        self.beaten = self.values().iter().flat_map(|values| &values[1..]).copied().collect();
     }
 }
 
@@ -56,7 +78,7 @@ proptest! {
                     sent[n].push(delta(from, to));
                     // Old deltas arrive again, which must change nothing.
                     sent[n].iter().rev().try_for_each(|delta| to.merge(delta))?;
-                    let Naive { written, tombstones } = naive[other].clone();
+                    let Naive { written, tombstones, .. } = naive[other].clone();
                     naive[n].written.extend(written);
                     naive[n].tombstones.extend(tombstones);
                 }
@@ -70,13 +92,13 @@ proptest! {
                 }
                 _ => {
                     naive[n].remove(&key);
-                    naive[n].written.insert(real[n].put(&key, Bytes::new(), None)?, key);
+                    let id = real[n].put(&key, Bytes::new(), None)?;
+                    let stamp = real[n].get(&key).unwrap().stamp;
+                    naive[n].written.insert(id, (key, stamp));
                 }
             }
-            let Naive { written, tombstones } = &mut naive[n];
-            let mut lost = real[n].take_changes();
-            lost.retain(|change| matches!(change, Change::Lost { .. }));
-            tombstones.extend(lost.iter().map(|change| change.item().id));
+            naive[n].settle(&real[n].take_changes());
+            let Naive { written, tombstones, .. } = &naive[n];
             let expected = written.keys().copied().filter(|id| !tombstones.contains(id));
             prop_assert_eq!(real[n].ids(|items| items.range(..)), expected.collect::<Vec<_>>());
         }
@@ -190,4 +212,131 @@ fn limits_refuse_local_writes_first_and_deltas_much_later() {
     large.put("c", vec![0; small.hard_limit()].into(), None).unwrap();
     assert_eq!(small.merge(&delta(&mut large, &small)), Err(MergeError::TooLarge));
     assert_eq!(small.count(), 2);
+}
+
+#[test]
+fn a_delta_may_use_the_room_that_it_frees() {
+    let mut small = Replica::new("small", 1, 1000, at(0));
+    let mut large = Replica::new("large", 2, usize::MAX, at(0));
+    for _ in 0..2 {
+        large.put("a", vec![0; small.hard_limit() * 3 / 4].into(), None).unwrap();
+        pull(&mut small, &mut large);
+    }
+}
+
+#[test]
+fn values_of_any_length_arrive_in_both_formats() {
+    let [mut a] = replicas();
+    for length in [0, 1, 127, 128, 16_383, 16_384] {
+        a.put(&"k".repeat(length % 200 + 1), vec![7; length].into(), Some(SECOND)).unwrap();
+    }
+    for format in [Format::V1, Format::V2] {
+        let [_, mut b] = replicas();
+        let lacking = a.seen().lacking(&b.seen().whole_digest()).unwrap();
+        b.merge(&a.share_as(format, &lacking, usize::MAX).unwrap().into_vec()).unwrap();
+        assert!(b.list("").eq(a.list("")), "{format:?}");
+    }
+}
+
+#[test]
+fn a_value_that_has_lost_stays_lost_and_one_that_never_met_the_winner_stays() {
+    for is_removed in [false, true] {
+        let [mut away, mut witness, mut winner] = replicas();
+        away.put("met", "old".into(), None).unwrap();
+        pull(&mut witness, &mut away);
+        away.put("unmet", "old".into(), None).unwrap();
+        winner.advance(at(5));
+        for key in ["met", "unmet"] {
+            winner.put(key, "new".into(), Some(SECOND)).unwrap();
+        }
+        pull(&mut witness, &mut winner);
+        if is_removed {
+            winner.remove_prefix("");
+            pull(&mut witness, &mut winner);
+        } else {
+            witness.advance(at(2000));
+        }
+        assert_eq!(witness.count(), 0);
+        pull(&mut away, &mut witness);
+        pull(&mut witness, &mut away);
+        for replica in [&away, &witness] {
+            assert_eq!([value(replica, "met"), value(replica, "unmet")], [None, Some("old")]);
+        }
+    }
+}
+
+/// Returns the replica after a restart, in which its wall clock has moved to `wall`.
+fn restart(replica: &Replica, wall: u64) -> Replica {
+    let all = replica.seen().lacking(&Seen::default().whole_digest()).unwrap();
+    let now = Now::new(replica.now().instant, wall);
+    let mut next = Replica::new(&replica.node, mix(replica.seed ^ 1), replica.limit, now);
+    next.restore(&replica.save(&all), Duration::ZERO, replica.now().wall).unwrap();
+    next
+}
+
+fn ask(asker: &mut Replica, peer: &Replica) {
+    let answer = peer.answer_times(&asker.ask_times(None, 1000), 1000).unwrap();
+    asker.learn_times(&answer, asker.now().instant).unwrap();
+}
+
+/// Returns two replicas with an entry that has 45 seconds left, between two that have no expiry.
+fn with_route() -> [Replica; 2] {
+    let [mut a, mut b] = replicas();
+    for (key, ttl) in [("before", None), ("route", Some(45 * SECOND)), ("after", None)] {
+        a.put(key, "1".into(), ttl).unwrap();
+    }
+    pull(&mut b, &mut a);
+    [a, b]
+}
+
+#[test]
+fn an_entry_that_a_wrong_clock_hides_is_removed_nowhere_and_returns() {
+    for jump in [50_000, 2 * HOUR] {
+        let [mut a, b] = with_route();
+        let mut b = restart(&restart(&b, jump), jump);
+        let mut copy = Replica::new("copy", 9, 1 << 20, at(0));
+        pull(&mut copy, &mut b);
+        for (replica, key) in [(&mut b, "before"), (&mut copy, "after")] {
+            assert_eq!(value(replica, "route"), None);
+            replica.put(key, "2".into(), None).unwrap();
+            pull(&mut a, replica);
+            ask(replica, &a);
+            assert_eq!((value(&a, "route"), replica.guesses()), (Some("1"), 0));
+            assert_eq!(replica.get("route"), a.get("route"));
+        }
+    }
+}
+
+#[test]
+fn a_hidden_entry_returns_with_the_right_clock_unless_it_was_removed() {
+    let [mut a, b] = with_route();
+    let mut ahead = restart(&b, HOUR);
+    assert_eq!(restart(&ahead, 5000).next_expiry(), Some(Instant::from_millis(40_000)));
+    ahead.advance(Now::new(Instant::ORIGIN, 5000));
+    assert_eq!(ahead.next_expiry(), Some(Instant::from_millis(40_000)));
+
+    let mut ahead = restart(&b, HOUR);
+    ahead.remove("route");
+    ask(&mut ahead, &a);
+    pull(&mut a, &mut ahead);
+    assert_eq!([value(&ahead, "route"), value(&a, "route")], [None, None]);
+}
+
+#[test]
+fn of_two_guesses_the_later_counts_and_a_witness_overrules_both() {
+    let [mut witness, b] = with_route();
+    let (mut early, mut late) = (restart(&b, HOUR), restart(&b, 5000));
+    ask(&mut late, &early);
+    ask(&mut early, &late);
+    assert_eq!([early.next_expiry(), late.next_expiry()], [Some(Instant::from_millis(40_000)); 2]);
+    witness.advance(at(HOUR));
+    ask(&mut late, &witness);
+    assert_eq!((value(&late, "route"), late.hidden().count()), (None, 0));
+}
+
+#[test]
+fn a_hidden_entry_is_dropped_when_its_time_is_over_for_certain() {
+    let mut b = restart(&with_route()[1], HOUR);
+    b.advance(Now::new(Instant::from_millis(45_000), HOUR + 45_000));
+    assert_eq!((b.guesses(), b.stored_bytes()), (0, b.bytes()));
 }

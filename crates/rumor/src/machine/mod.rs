@@ -4,6 +4,7 @@ mod receiving;
 mod storing;
 #[cfg(test)]
 mod tests;
+mod times;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -13,9 +14,10 @@ use std::time::Duration;
 use mingle_proto::Instant;
 use mingle_reconcile::{Digest, Id, MAX_WRITERS, Replica, Writer, mix};
 
+use self::times::Inquiry;
 use crate::delivery::Filter;
 use crate::journal::Journal;
-use crate::message::{HEAD, Kind, Message};
+use crate::message::{Extension, HEAD, Kind, Message};
 use crate::peers::Peers;
 use crate::pulls::{Pulls, Source, Via};
 
@@ -32,7 +34,10 @@ pub struct Machine {
     filter: Filter,
     journal: Option<Journal>,
     peers: Peers,
+    /// The listed peers that get only messages of version 1.
+    old_peers: BTreeSet<SocketAddr>,
     pulls: Pulls,
+    inquiry: Inquiry,
     /// The key for tokens.
     secret: u64,
     /// The longest packet, in bytes.
@@ -132,7 +137,9 @@ impl Machine {
             filter: Filter::default(),
             journal: None,
             peers: Peers::new(mix(secret)),
+            old_peers: BTreeSet::new(),
             pulls: Pulls::default(),
+            inquiry: Inquiry::default(),
             secret,
             room: room.max(128),
             announced: 0,
@@ -175,11 +182,19 @@ impl Machine {
     /// Lists a peer that may have the same replica.
     pub fn add_peer(&mut self, peer: SocketAddr) {
         self.peers.add(peer);
+        self.old_peers.remove(&peer);
+    }
+
+    /// Lists a peer that is known to run mingle 0.2, so that it receives nothing new.
+    pub fn add_old_peer(&mut self, peer: SocketAddr) {
+        self.peers.add(peer);
+        self.old_peers.insert(peer);
     }
 
     /// Removes a peer from the list. It is still answered if it sends something.
     pub fn remove_peer(&mut self, peer: SocketAddr) {
         self.peers.remove(peer);
+        self.old_peers.remove(&peer);
         for holders in self.confirmed.values_mut() {
             holders.remove(&peer);
         }
@@ -195,6 +210,13 @@ impl Machine {
     pub fn is_caught_up(&self) -> bool {
         self.peers.most_writes().is_some_and(|most| most <= self.replica.seen().count())
             && self.pulls.is_idle()
+            && !self.is_behind_for_size()
+    }
+
+    /// Returns `true` while a peer that answers has writes which were refused as too large.
+    #[must_use]
+    pub fn is_behind_for_size(&self) -> bool {
+        self.pulls.refused_writes().is_some_and(|writes| self.peers.most_writes() >= Some(writes))
     }
 
     /// Returns the next message to send.
@@ -241,7 +263,7 @@ impl Machine {
     fn pull(&mut self) {
         let seen = self.replica.seen();
         let most = (self.room - HEAD) / Digest::BYTES_PER_WRITER;
-        let Some(source) = self.pulls.start(self.now(), seen, most) else { return };
+        let Some(source) = self.pulls.start(&self.replica, most) else { return };
         let Source { peer, token, digest, via, needs_whole, .. } = source;
         let digest = if needs_whole { seen.whole_digest() } else { seen.digest_for(&digest, most) };
         self.counters.pulls += 1;
@@ -269,7 +291,7 @@ impl Machine {
         if self.peers.has_new() && self.now() >= self.due.search {
             self.due.search = self.now() + SEARCH_PAUSE;
             for peer in self.peers.take_new() {
-                self.send((peer, 0), 0, self.new_probe());
+                self.send_probe(peer);
             }
         }
     }
@@ -279,6 +301,7 @@ impl Machine {
         if !self.must_probe() || now < self.due.probe {
             return;
         }
+        self.inquiry.begin(&self.replica);
         // Contacts certainly take part, but only the list leads to the other side of a partition.
         let targets = if self.probe_interval < IDLE {
             [self.peers.any_listed(), self.peers.contact_to_probe()]
@@ -288,13 +311,13 @@ impl Machine {
             [self.peers.contact_to_probe().or_else(|| self.peers.any_listed()), None]
         };
         for peer in targets.into_iter().flatten() {
-            self.send((peer, 0), 0, self.new_probe());
+            self.send_probe(peer);
         }
         self.probe_interval = (self.probe_interval * 2).min(IDLE);
         self.due.probe = now + self.probe_interval;
         if let Some(to) = targets[0].filter(|_| now >= self.due.stream_probe) {
             self.due.stream_probe = now + SILENCE;
-            let bytes = self.encode((to, 0), self.replica.seen().digest(LISTED), self.new_probe());
+            let bytes = self.encode_probe(to, Via::Stream);
             self.outputs.push_back(Output::Request { to, bytes });
         }
     }
@@ -309,9 +332,19 @@ impl Machine {
         self.outputs.push_back(Output::Packet { to: to.0, bytes });
     }
 
-    fn encode(&mut self, (peer, echo): Sender, digest: Digest, kind: Kind<'_>) -> Vec<u8> {
+    fn encode(&mut self, to: Sender, digest: Digest, kind: Kind<'_>) -> Vec<u8> {
+        let message = self.message(to, digest, kind);
+        self.count_sent(message.encode(0))
+    }
+
+    fn message<'a>(&self, (peer, echo): Sender, digest: Digest, kind: Kind<'a>) -> Message<'a> {
         let (wall, token) = (self.replica.now().wall, self.token(peer));
-        let bytes = Message { wall, token, echo, digest, kind }.encode();
+        let is_extended = !matches!(kind, Kind::Delta(_)) && !self.old_peers.contains(&peer);
+        let extension = Extension { size: self.replica.stored_bytes() as u64, times: &[] };
+        Message { wall, token, echo, digest, kind, extension: is_extended.then_some(extension) }
+    }
+
+    const fn count_sent(&mut self, bytes: Vec<u8>) -> Vec<u8> {
         self.counters.bytes_sent += bytes.len() as u64;
         bytes
     }

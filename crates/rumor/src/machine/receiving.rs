@@ -2,17 +2,20 @@
 
 use std::net::SocketAddr;
 
+use bytes::Buf;
 use mingle_proto::Instant;
-use mingle_reconcile::{Digest, MergeError};
+use mingle_reconcile::{Digest, Encoded, Format, MergeError};
 
+use super::times::STREAM_ROOM;
 use super::{LISTED, Machine, Output, SILENCE, Sender};
+use crate::Pieces;
 use crate::message::{HEAD, Kind, Message};
 use crate::pulls::{Source, Via};
 
 impl Machine {
     /// Handles a packet. An address that is neither listed nor proven gets one short packet back.
     pub fn handle_packet(&mut self, from: SocketAddr, bytes: &[u8]) {
-        let Some(message) = self.decode(bytes) else { return };
+        let Some(message) = self.decode(bytes, 0) else { return };
         if message.echo != self.token(from) {
             if !matches!(message.kind, Kind::News | Kind::Probe(_) | Kind::Confirm(_)) {
                 self.counters.invalid += 1;
@@ -23,27 +26,39 @@ impl Machine {
             }
         }
         (self.has_packets, self.due.stream_probe) = (true, self.now() + SILENCE);
-        if let Some(bytes) = self.handle(from, Via::Packet, message) {
-            self.outputs.push_back(Output::Packet { to: from, bytes });
+        if let Some(answer) = self.handle(from, Via::Packet, message, Pieces::default()) {
+            self.outputs.push_back(Output::Packet { to: from, bytes: answer.into_vec() });
         }
     }
 
     /// Returns the response to a request on a stream; `None` if the stream should be closed.
     /// `from` is the address at which the peer listens.
     pub fn handle_request(&mut self, from: SocketAddr, bytes: &[u8]) -> Option<Vec<u8>> {
-        let message = self.decode(bytes)?;
+        self.handle_request_shared(from, bytes).map(Encoded::into_vec)
+    }
+
+    /// Answers like [`Machine::handle_request`], without copying keys and values.
+    pub fn handle_request_shared(&mut self, from: SocketAddr, bytes: &[u8]) -> Option<Encoded> {
+        let message = self.decode(bytes, 0)?;
         if !matches!(message.kind, Kind::Probe(_) | Kind::Pull) {
             self.counters.invalid += 1;
             return None;
         }
-        self.handle(from, Via::Stream, message)
+        self.handle(from, Via::Stream, message, Pieces::default())
     }
 
     /// Handles the result of an [`Output::Request`]; `None` if the stream failed.
     pub fn handle_response(&mut self, from: SocketAddr, bytes: Option<&[u8]>) {
-        let message = bytes.and_then(|bytes| self.decode(bytes));
+        self.handle_response_pieces(from, bytes.map(|bytes| bytes.to_vec().into()));
+    }
+
+    /// Handles a result like [`Machine::handle_response`], and frees it while it is read.
+    pub fn handle_response_pieces(&mut self, from: SocketAddr, response: Option<Pieces>) {
+        let mut rest = response.unwrap_or_default();
+        let start = rest.copy_to_bytes(rest.size().min(STREAM_ROOM));
+        let message = if start.is_empty() { None } else { self.decode(&start, rest.size()) };
         if let Some(message) = message.filter(|message| message.echo == self.token(from)) {
-            self.handle(from, Via::Stream, message);
+            self.handle(from, Via::Stream, message, rest);
         } else {
             self.counters.streams_failed += 1;
             self.pulls.finish(from, Via::Stream);
@@ -52,36 +67,56 @@ impl Machine {
 
     /// Handles an [`Output::Request`] whose response exceeded the replica's hard limit.
     pub fn handle_too_large(&mut self, from: SocketAddr) {
+        let source = self.pulls.finish(from, Via::Stream);
+        // A long transfer outlasts the timeout of its pull.
+        let writes = source.as_ref().map(|it| it.digest.count()).or(self.peers.writes_of(from));
         self.counters.too_large += 1;
-        if let Some(source) = self.pulls.finish(from, Via::Stream) {
-            self.pulls.avoid(&source.digest, self.now());
+        if let Some(writes) = writes {
+            self.pulls.refused(writes, source.and_then(|it| it.size), &self.replica);
         }
     }
 
-    fn decode<'a>(&mut self, bytes: &'a [u8]) -> Option<Message<'a>> {
-        Message::decode(bytes).inspect_err(|_| self.counters.invalid += 1).ok()
+    fn decode<'a>(&mut self, bytes: &'a [u8], more: usize) -> Option<Message<'a>> {
+        Message::decode(bytes, more).inspect_err(|_| self.counters.invalid += 1).ok()
     }
 
-    /// Handles a message from a trusted address, and returns the answer.
-    fn handle(&mut self, peer: SocketAddr, via: Via, message: Message<'_>) -> Option<Vec<u8>> {
-        let Message { wall, token, digest, kind, .. } = message;
+    /// Handles a message from a trusted address, and returns the answer. A delta continues in `rest`.
+    fn handle(
+        &mut self,
+        peer: SocketAddr,
+        via: Via,
+        message: Message<'_>,
+        rest: Pieces,
+    ) -> Option<Encoded> {
+        let Message { wall, token, digest, kind, extension, .. } = message;
         let (sender, mut answer) = ((peer, token), None);
+        let times = extension.map_or(&[][..], |extension| extension.times);
         self.peers.received_from(peer, digest.count());
         self.replica.compare_clock(self.token(peer), wall);
-        if self.replica.settle_downtime()
-            && let Some(journal) = &mut self.journal
-        {
-            journal.replace_soon();
+        self.replica.settle_downtime();
+        if self.replica.seen().agrees_with(&digest) {
+            self.pulls.caught_up(digest.count());
         }
         match kind {
-            Kind::Probe(time) => answer = Some(self.on_probe(sender, &digest, time)),
-            Kind::Pull => answer = self.on_pull(sender, via, &digest),
-            Kind::Reply(time) if via == Via::Packet => {
-                let sent = Instant::from_nanos(time.saturating_mul(1000));
-                self.pulls.measured(self.now().since(sent));
+            Kind::Probe(time) => {
+                let seen = self.replica.seen();
+                let ours = seen.digest(if seen.agrees_with(&digest) { 0 } else { LISTED });
+                let reply = self.message(sender, ours, Kind::Reply(time));
+                answer = Some(self.encode_reply(reply, via, times).into());
             }
-            Kind::News | Kind::Reply(_) => {}
-            Kind::Delta(delta) => self.on_delta(sender, via, &digest, delta),
+            Kind::Pull => {
+                let format = if extension.is_some() { Format::V2 } else { Format::V1 };
+                answer = self.on_pull(sender, via, format, &digest);
+            }
+            Kind::Reply(time) => {
+                let sent = Instant::from_nanos(time.saturating_mul(1000));
+                if via == Via::Packet {
+                    self.pulls.measured(self.now().since(sent));
+                }
+                self.on_answer(peer, via, sent, times);
+            }
+            Kind::News => {}
+            Kind::Delta(start) => self.on_delta(sender, via, &digest, &mut start.chain(rest)),
             Kind::TooLong | Kind::Ambiguous => self.on_refusal(peer, via, kind),
             Kind::Confirm(id) => self.on_confirm(sender, id),
             Kind::Held(id) => self.on_held(peer, id),
@@ -90,18 +125,20 @@ impl Machine {
         // would make all members pull from the publisher.
         let is_offer = matches!(kind, Kind::News | Kind::Probe(_) | Kind::Reply(_));
         if is_offer && self.replica.seen().is_behind(&digest) {
-            self.pulls.offer(Source { peer, token, digest, via, needs_whole: false, tries: 0 });
+            let size = extension.map(|extension| extension.size);
+            let source = Source { peer, token, digest, size, via, needs_whole: false, tries: 0 };
+            self.pulls.offer(source);
         }
         answer
     }
 
-    fn on_probe(&mut self, sender: Sender, theirs: &Digest, time: u64) -> Vec<u8> {
-        let seen = self.replica.seen();
-        let digest = seen.digest(if seen.agrees_with(theirs) { 0 } else { LISTED });
-        self.encode(sender, digest, Kind::Reply(time))
-    }
-
-    fn on_pull(&mut self, sender: Sender, via: Via, theirs: &Digest) -> Option<Vec<u8>> {
+    fn on_pull(
+        &mut self,
+        sender: Sender,
+        via: Via,
+        format: Format,
+        theirs: &Digest,
+    ) -> Option<Encoded> {
         // After a crash, the disk would have the old copy of an entry and the peer the new one.
         // Removing the old copy would then leave the new one.
         if self.replica.restamped().is_some_and(|id| !self.is_stored(id)) {
@@ -109,24 +146,30 @@ impl Machine {
         }
         let digest = self.replica.seen().digest(0);
         let Some(lacking) = self.replica.seen().lacking(theirs) else {
-            return Some(self.encode(sender, digest, Kind::Ambiguous));
+            return Some(self.encode(sender, digest, Kind::Ambiguous).into());
         };
         let room = if via == Via::Packet { self.room - HEAD } else { usize::MAX };
-        let delta = self.replica.share(&lacking, room);
-        Some(self.encode(sender, digest, delta.as_deref().map_or(Kind::TooLong, Kind::Delta)))
+        let Some(mut delta) = self.replica.share_as(format, &lacking, room) else {
+            return Some(self.encode(sender, digest, Kind::TooLong).into());
+        };
+        delta.prepend(self.message(sender, digest, Kind::Delta(&[])).encode(delta.size()));
+        self.counters.bytes_sent += delta.size() as u64;
+        Some(delta)
     }
 
-    fn on_delta(&mut self, sender: Sender, via: Via, theirs: &Digest, delta: &[u8]) {
-        self.pulls.finish(sender.0, via);
-        self.counters.deltas += u64::from(!delta.is_empty());
-        match self.replica.merge(delta) {
-            Ok(()) if self.replica.seen().count() > theirs.count() => {
-                self.send(sender, LISTED, Kind::News);
+    fn on_delta(&mut self, sender: Sender, via: Via, theirs: &Digest, delta: &mut dyn Buf) {
+        let source = self.pulls.finish(sender.0, via);
+        self.counters.deltas += u64::from(delta.has_remaining());
+        match self.replica.merge_pieces(delta) {
+            Ok(()) => {
+                self.pulls.caught_up(theirs.count());
+                if self.replica.seen().count() > theirs.count() {
+                    self.send(sender, LISTED, Kind::News);
+                }
             }
-            Ok(()) => {}
             Err(MergeError::TooLarge) => {
                 self.counters.too_large += 1;
-                self.pulls.avoid(theirs, self.now());
+                self.pulls.refused(theirs.count(), source.and_then(|it| it.size), &self.replica);
             }
             Err(_) => self.counters.invalid += 1,
         }

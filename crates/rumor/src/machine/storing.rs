@@ -6,7 +6,7 @@ use mingle_reconcile::Id;
 
 use super::{LISTED, Machine, Sender};
 use crate::message::Kind;
-use crate::{Cursor, Delivery, RestoreError, Save};
+use crate::{Cursor, Delivery, Pieces, RestoreError, Save, SharedSave};
 
 /// The most requests for confirmation that wait. Peers repeat those that are dropped.
 const MAX_OWED: usize = 1024;
@@ -15,8 +15,19 @@ const MAX_OWED: usize = 1024;
 impl Machine {
     /// Makes a new machine use a file, and restores its content if it exists.
     pub fn open_file(&mut self, content: Option<&[u8]>) -> Result<(), RestoreError> {
+        self.open_file_pieces(content.map(|content| content.to_vec().into()))
+    }
+
+    /// Opens a file like [`Machine::open_file`], and frees the content while it is read.
+    pub fn open_file_pieces(&mut self, content: Option<Pieces>) -> Result<(), RestoreError> {
         let journal = self.journal.insert(Default::default());
         content.map_or(Ok(()), |file| journal.restore(file, &mut self.replica, &mut self.filter))
+    }
+
+    /// Returns the number of bytes at the end of the opened file that a crash had left incomplete.
+    #[must_use]
+    pub fn torn_bytes(&self) -> usize {
+        self.journal.as_ref().map_or(0, |journal| journal.torn())
     }
 
     /// Returns `true` if [`Machine::poll_save`] has something to write.
@@ -27,6 +38,12 @@ impl Machine {
 
     /// Returns the next bytes for the file. Pass the result to [`Machine::handle_saved`].
     pub fn poll_save(&mut self) -> Option<Save> {
+        let SharedSave { bytes, replaces } = self.poll_save_shared()?;
+        Some(Save { bytes: bytes.into_vec(), replaces })
+    }
+
+    /// Returns the next bytes like [`Machine::poll_save`], without copying keys and values.
+    pub fn poll_save_shared(&mut self) -> Option<SharedSave> {
         let is_due = self.must_save();
         let journal = self.journal.as_mut().filter(|_| is_due)?;
         Some(journal.begin(&self.replica, &mut self.filter))
@@ -140,8 +157,11 @@ impl Machine {
         self.filter.pending(&self.replica)
     }
 
-    /// Prepares the last [`Save`] of an orderly stop. No delivery may follow.
+    /// Prepares the last [`Save`]s of an orderly stop. No delivery may follow.
     pub fn close(&mut self) {
+        if let Some(journal) = &mut self.journal {
+            journal.close();
+        }
         self.filter.close();
     }
 }

@@ -26,7 +26,8 @@ fn pair() -> [Machine; 2] {
 }
 
 fn wait(machine: &mut Machine, time: Duration) {
-    machine.replica.advance(Now::new(machine.now() + time, 0));
+    let wall = machine.replica.now().wall + u64::try_from(time.as_millis()).unwrap();
+    machine.replica.advance(Now::new(machine.now() + time, wall));
 }
 
 fn outputs(machine: &mut Machine) -> Vec<Output> {
@@ -36,7 +37,7 @@ fn outputs(machine: &mut Machine) -> Vec<Output> {
 /// Passes on all messages until both are quiet, and returns the packets for the second one.
 fn exchange(pair: &mut [Machine; 2]) -> Vec<Vec<u8>> {
     let mut packets = Vec::new();
-    for turn in [0, 1].repeat(8) {
+    for turn in [0, 1].repeat(12) {
         for output in outputs(&mut pair[turn]) {
             match output {
                 Output::Packet { bytes, .. } => {
@@ -98,7 +99,8 @@ fn an_unproven_address_gets_at_most_three_times_what_it_sent() {
     let mut machine = machine(1);
     let id = machine.replica.publish("t", vec![0; 1000].into(), HOUR).unwrap();
     for kind in [Kind::News, Kind::Probe(0), Kind::Pull, Kind::Confirm(id), Kind::TooLong] {
-        let sent = Message { wall: 0, token: 0, echo: 0, digest: Digest::default(), kind }.encode();
+        let digest = Digest::default();
+        let sent = Message { wall: 0, token: 0, echo: 0, digest, kind, extension: None }.encode(0);
         let before = machine.counters.bytes_sent;
         machine.handle_packet(address(9), &sent);
         for _ in 0..20 {
@@ -119,7 +121,10 @@ fn a_peer_that_refuses_a_delta_is_not_caught_up_and_pauses_its_pulls() {
         assert!(!pair[1].is_caught_up());
         pair.iter_mut().for_each(|machine| wait(machine, IDLE));
     }
-    assert_eq!(pair[1].counters.too_large, 2);
+    assert_eq!((pair[1].counters.too_large, pair[1].is_behind_for_size()), (2, true));
+    pair[0].replica.remove("x");
+    exchange(&mut pair);
+    assert!(pair[1].is_caught_up() && !pair[1].is_behind_for_size());
 }
 
 proptest! {
@@ -167,29 +172,93 @@ fn a_file_that_is_cut_off_or_damaged_anywhere_keeps_the_records_before() {
         let mut cut = machine(2);
         assert_eq!(cut.open_file(Some(&file[..place])).is_ok(), whole > 0, "{place}");
         assert_eq!(cut.replica.seen().count(), whole);
-        cut.replica.remove("a");
-        assert_eq!(cut.poll_save().unwrap().replaces, !ends.contains(&place));
 
         let (mut damaged, mut bytes) = (machine(2), file.clone());
-        bytes[place] ^= 1;
-        assert_eq!(damaged.open_file(Some(&bytes)), Err(RestoreError::Damaged), "{place}");
+        bytes[place] ^= 2;
+        let expected = if place < ends[1] { Err(RestoreError::Damaged) } else { Ok(()) };
+        assert_eq!(damaged.open_file(Some(&bytes)), expected, "{place}");
         assert_eq!(damaged.replica.seen().count(), whole);
     }
 }
 
+/// Writes everything that a machine has to save.
+fn save(machine: &mut Machine, file: &mut Vec<u8>) {
+    while let Some(save) = machine.poll_save() {
+        file.truncate(if save.replaces { 0 } else { file.len() });
+        file.extend(save.bytes);
+        machine.handle_saved(&Ok::<(), ()>(()));
+    }
+}
+
+#[test]
+fn only_the_last_append_before_a_crash_can_be_torn() {
+    let (mut first, mut file) = (machine(1), Vec::new());
+    first.open_file(None).unwrap();
+    let [start, end] = ["a", "b"].map(|key| {
+        first.replica.put(key, vec![7; 100].into(), None).unwrap();
+        save(&mut first, &mut file);
+        file.len()
+    });
+    first.close();
+    save(&mut first, &mut file);
+    for hole in [start..start + 20, start + 50..start + 70, end - 20..end] {
+        let mut file = file.clone();
+        file[hole].fill(0);
+        assert_eq!(machine(2).open_file(Some(&file)), Err(RestoreError::Damaged));
+        file.truncate(end);
+        let (mut second, mut third) = (machine(2), machine(3));
+        second.open_file(Some(&file)).unwrap();
+        assert_eq!(second.torn_bytes(), end - start);
+        second.replica.put("c", "".into(), None).unwrap();
+        save(&mut second, &mut file);
+        third.open_file(Some(&file)).unwrap();
+        assert_eq!(keys(&third), ["a", "c"]);
+    }
+}
+
+fn keys(machine: &Machine) -> Vec<&str> {
+    machine.replica.list("").map(|item| &*item.key).collect()
+}
+
+/// The result of [`file`] in mingle 0.2.
+const OLD_FILE: &[u8] = include_bytes!("version-1.replica");
+
 #[test]
 fn the_formats_of_files_and_packets_do_not_change() {
-    let mut pair = pair();
-    pair[0].open_file(Some(&file().0)).unwrap();
-    let without_tokens = |packet: &Vec<u8>| {
-        Message { token: 1, echo: 2, ..Message::decode(packet).unwrap() }.encode()
+    let packets = |add_peer: fn(&mut Machine, SocketAddr)| {
+        let mut pair = [machine(1), machine(2)];
+        add_peer(&mut pair[0], address(1));
+        add_peer(&mut pair[1], address(0));
+        pair[0].open_file(Some(OLD_FILE)).unwrap();
+        let without_tokens = |packet: &Vec<u8>| {
+            Message { token: 1, echo: 2, ..Message::decode(packet, 0).unwrap() }.encode(0)
+        };
+        let packets: BTreeSet<_> = exchange(&mut pair).iter().map(without_tokens).collect();
+        assert_eq!(keys(&pair[1]), ["a", "b"]);
+        Vec::from_iter(packets).concat()
     };
-    let packets: BTreeSet<_> = exchange(&mut pair).iter().map(without_tokens).collect();
-    let packets = Vec::from_iter(packets).concat();
-    assert_eq!(
-        [crc32fast::hash(&file().0), crc32fast::hash(&packets)],
-        [2_351_609_175, 3_130_651_102]
-    );
+    let (old, new) = (packets(Machine::add_old_peer), packets(Machine::add_peer));
+    assert_eq!([OLD_FILE, &old].map(crc32fast::hash), [2_351_609_175, 3_130_651_102]);
+    assert_eq!([&file().0[..], &new].map(crc32fast::hash), [3_128_825_896, 3_350_621_818]);
+}
+
+#[test]
+fn a_file_and_its_draft_stay_within_twice_the_limit() {
+    const LIMIT: usize = 4 << 20;
+    let mut machine = Machine::new(Replica::new("peer", 1, LIMIT, Now::ORIGIN), 1, ROOM);
+    machine.open_file(None).unwrap();
+    let (mut length, mut written) = (0, 0);
+    for n in 0..400 {
+        machine.replica.put(&format!("{}", n % 56), vec![0; 64 << 10].into(), None).unwrap();
+        let save = machine.poll_save_shared().unwrap();
+        assert!(length + save.bytes.size() <= 2 * LIMIT);
+        length = save.bytes.size() + if save.replaces { 0 } else { length };
+        written += save.bytes.size();
+        machine.handle_saved(&Ok::<(), ()>(()));
+    }
+    assert!(written < 10 * 400 * (64 << 10), "{written}");
+    machine.replica.remove_prefix("");
+    assert!(machine.poll_save().unwrap().replaces, "an empty store frees the disk");
 }
 
 #[test]
@@ -209,10 +278,9 @@ fn a_file_does_not_grow_with_overwritten_values() {
 fn an_expired_entry_does_not_return_if_the_wall_clock_is_set_back() {
     let (mut first, mut second, mut file) = (machine(1), machine(2), file().0);
     first.open_file(Some(&file)).unwrap();
-    // The wall clock of these machines stands still.
     wait(&mut first, HOUR);
     first.replica.remove("a");
-    file.extend(first.poll_save().unwrap().bytes);
+    save(&mut first, &mut file);
     second.open_file(Some(&file)).unwrap();
     assert_eq!(second.replica.count(), 0);
 }
@@ -227,27 +295,21 @@ fn with_clock(seed: u64, hours: u64) -> Machine {
 fn most_clocks_decide_whether_entries_expired_during_a_restart() {
     for (clocks, expected) in [([0, 0], &["b"][..]), ([0, 2], &[]), ([2, 0], &[])] {
         let (mut restarted, mut file) = (with_clock(2, 2), file().0);
-        let mut save = |machine: &mut Machine| {
-            let Some(save) = machine.poll_save() else { return file.clone() };
-            file.truncate(if save.replaces { 0 } else { file.len() });
-            file.extend(save.bytes);
-            machine.handle_saved(&Ok::<(), ()>(()));
-            file.clone()
-        };
-        let content = save(&mut restarted);
-        restarted.open_file(Some(&content)).unwrap();
+        restarted.open_file(Some(&file)).unwrap();
         restarted.replica.remove("a");
         for (peer, hours) in clocks.into_iter().enumerate() {
             assert_eq!(restarted.replica.count(), 0);
-            save(&mut restarted);
+            save(&mut restarted, &mut file);
             let probe =
                 with_clock(3, hours).encode((address(9), 0), Digest::default(), Kind::Probe(0));
             restarted.handle_request(address(peer), &probe);
         }
         let mut again = with_clock(4, 2);
-        again.open_file(Some(&save(&mut restarted))).unwrap();
+        restarted.close();
+        save(&mut restarted, &mut file);
+        again.open_file(Some(&file)).unwrap();
         for mut machine in [restarted, again] {
-            assert_eq!(Vec::from_iter(machine.replica.list("").map(|it| &*it.key)), expected);
+            assert_eq!(keys(&machine), expected);
             wait(&mut machine, HOUR);
             assert_eq!((machine.replica.count(), machine.must_save()), (0, false));
         }
@@ -262,7 +324,34 @@ fn a_restart_with_a_clock_that_is_ahead_removes_only_what_it_should_from_a_peer(
     pair.iter_mut().for_each(|machine| machine.open_file(Some(&file().0)).unwrap());
     pair[0].replica.remove("a");
     exchange(&mut pair);
-    assert_eq!(Vec::from_iter(pair[1].replica.list("").map(|it| &*it.key)), ["b"]);
+    assert_eq!([keys(&pair[0]), keys(&pair[1])], [["b"]; 2]);
+}
+
+#[test]
+fn many_entries_return_with_one_probe_after_a_restart_with_a_wrong_clock() {
+    let (mut pair, mut file) = (pair(), Vec::new());
+    pair[0].open_file(None).unwrap();
+    for n in 0..1000 {
+        pair[1].replica.put(&n.to_string(), "".into(), Some(HOUR)).unwrap();
+    }
+    exchange(&mut pair);
+    save(&mut pair[0], &mut file);
+    pair[0] = with_clock(3, 2);
+    pair[0].open_file(Some(&file)).unwrap();
+    assert_eq!(pair[0].replica.count(), 0);
+    pair[0].add_peer(address(1));
+    exchange(&mut pair);
+    assert_eq!((pair[0].replica.count(), pair[0].replica.guesses()), (1000, 0));
+}
+
+#[test]
+fn a_clock_that_is_corrected_during_a_run_does_not_count_as_downtime() {
+    let (mut first, mut second, mut file) = (machine(1), with_clock(2, 2), file().0);
+    first.open_file(Some(&file)).unwrap();
+    first.replica.advance(second.replica.now());
+    save(&mut first, &mut file);
+    second.open_file(Some(&file)).unwrap();
+    assert_eq!(keys(&second), ["a", "b"]);
 }
 
 #[test]

@@ -9,31 +9,29 @@ use mingle_proto::Instant;
 use mingle_reconcile::{Change, Id, Item, Replica, Writer};
 use mingle_rumor::Delivery;
 
+use super::life::{Clocks, Life, ROUNDING};
 use crate::swarm::Trouble;
 
 pub(super) const KEYS: [&str; 4] = ["a/1", "a/2", "b/1", "b/2"];
-/// The longest time that an entry can be in transit, which does not count as its time to live.
-const LONGEST_WAY: std::time::Duration = std::time::Duration::from_secs(8);
 
 #[derive(Default)]
 pub(super) struct Ledger {
     /// The value of each entry is its index here.
     puts: Vec<Put>,
-    /// Each message, with the time until which it must be delivered.
-    messages: BTreeMap<Id, Instant>,
+    messages: BTreeMap<Id, Life>,
     hosts: BTreeMap<usize, Application>,
-    /// `true` once a wall clock was wrong. A restart can then end a time to live early.
-    pub(super) has_wrong_clocks: bool,
+    pub(super) clocks: Clocks,
 }
 
 struct Put {
     id: Id,
     key: &'static str,
     at: Instant,
-    expires: Option<Instant>,
+    life: Life,
     /// The writes that replaced or removed it.
     tombstones: Vec<Id>,
-    is_reported_lost: bool,
+    /// `true` if it has met a concurrent write on some host, and lost.
+    has_lost: bool,
 }
 
 /// Everything that the program on one host has observed.
@@ -41,6 +39,10 @@ struct Put {
 struct Application {
     /// The entries, as the reported changes describe them.
     watched: BTreeMap<Arc<str>, Id>,
+    /// The values that have lost here, each with the write that won.
+    losers: BTreeMap<usize, Id>,
+    /// The values that the replica had at the last check, if some of them were hidden.
+    with_hidden: Vec<Arc<Item>>,
     delivered: BTreeSet<Id>,
     /// The last number that was delivered or reported as a gap, by writer.
     positions: BTreeMap<Writer, u64>,
@@ -56,6 +58,20 @@ fn index_of(item: &Item) -> usize {
     item.value[0].into()
 }
 
+/// Returns the values of all keys, including those that have lost.
+fn values(replica: &Replica) -> impl Iterator<Item = &Arc<Item>> {
+    let items = replica.seen().since(0).flat_map(|(_, last)| replica.after(last.writer.at(0)));
+    items.filter(|item| !item.key.is_empty())
+}
+
+fn lives<'a>(
+    puts: &'a mut [Put],
+    messages: &'a mut BTreeMap<Id, Life>,
+) -> impl Iterator<Item = (Id, &'a mut Life)> {
+    let messages = messages.iter_mut().map(|(&id, life)| (id, life));
+    puts.iter_mut().map(|put| (put.id, &mut put.life)).chain(messages)
+}
+
 impl Ledger {
     pub(super) fn next_value(&self) -> u8 {
         u8::try_from(self.puts.len()).expect("a world has few writes")
@@ -64,79 +80,123 @@ impl Ledger {
     pub(super) fn put(&mut self, replica: &Replica, id: Id, key: &'static str) {
         self.removed(replica, id, key);
         let (at, expires) = (replica.now().instant, replica.get(key).and_then(|it| it.expires));
-        self.puts.push(Put { id, key, at, expires, tombstones: vec![], is_reported_lost: false });
+        let life = Life::until(expires);
+        self.puts.push(Put { id, key, at, life, tombstones: vec![], has_lost: false });
     }
 
     pub(super) fn removed(&mut self, replica: &Replica, id: Id, prefix: &str) {
-        for index in 0..self.puts.len() {
-            let put = &self.puts[index];
+        for put in &mut self.puts {
             // A value that has expired here cannot be removed here. It expires on each other host.
-            let exists = self.is_surely_alive(put, replica.now().instant);
+            let exists = put.life.is_running(replica.now().instant);
             if exists && put.key.starts_with(prefix) && replica.seen().contains(put.id) {
-                self.puts[index].tombstones.push(id);
+                put.tombstones.push(id);
             }
         }
     }
 
-    fn is_surely_alive(&self, put: &Put, now: Instant) -> bool {
-        put.expires.is_none_or(|at| self.is_surely_before(now, at))
-    }
-
     pub(super) fn published(&mut self, id: Id, until: Instant) {
-        self.messages.insert(id, until);
+        self.messages.insert(id, Life::until(Some(until)));
     }
 
     /// Begins a new life of a host that has no disk.
     pub(super) fn forget(&mut self, host: usize) {
         self.hosts.remove(&host);
+        lives(&mut self.puts, &mut self.messages).for_each(|(_, life)| life.forgotten_by(host));
     }
 
     pub(super) fn restarted(&mut self, host: usize, replica: &Replica) {
+        for (id, life) in lives(&mut self.puts, &mut self.messages) {
+            if replica.seen().contains(id) {
+                life.restored_by(host, &self.clocks);
+            } else {
+                life.forgotten_by(host);
+            }
+        }
         let application = self.hosts.entry(host).or_default();
         application.watched = replica.list("").map(|it| (Arc::clone(&it.key), it.id)).collect();
+        application.losers.retain(|&loser, winner| {
+            replica.seen().contains(self.puts[loser].id) && replica.seen().contains(*winner)
+        });
         application.excused += 1;
     }
 
     /// Checks the entries of a host against the writes that it has seen.
     pub(super) fn check(&mut self, host: usize, replica: &mut Replica) -> Result<(), Trouble> {
+        let mut conflicts = Vec::new();
         let watched = &mut self.hosts.entry(host).or_default().watched;
         for change in replica.take_changes() {
             match change {
                 Change::Put(item) => _ = watched.insert(Arc::clone(&item.key), item.id),
-                Change::Lost { ours, .. } => self.puts[index_of(&ours)].is_reported_lost = true,
+                Change::Lost { ours, winner } => conflicts.push((ours, winner)),
                 gone => _ = watched.remove(&gone.item().key),
             }
         }
         let is_same = replica.list("").map(|item| &item.id).eq(watched.values());
         ensure(is_same, "watch", || format!("n{host} did not report a change"))?;
+        let all = lives(&mut self.puts, &mut self.messages);
+        all.filter(|(id, _)| replica.seen().contains(*id)).for_each(|(_, life)| life.seen_by(host));
+        conflicts.extend(values(replica).filter_map(|value| {
+            let winner = replica.get(&value.key).filter(|winner| winner.id != value.id)?;
+            Some((Arc::clone(value), Arc::clone(winner)))
+        }));
+        conflicts.iter().try_for_each(|(loser, winner)| self.lost(host, loser, winner))?;
+        self.note_brief_conflicts(host, replica);
         KEYS.iter().try_for_each(|key| self.check_key(host, replica, key))
     }
 
-    fn check_key(&self, host: usize, replica: &Replica, key: &str) -> Result<(), Trouble> {
-        let seen = |&id: &Id| replica.seen().contains(id);
-        let is_current = |put: &Put| seen(&put.id) && !put.tombstones.iter().any(seen);
-        let shown = replica.get(key).map(|item| &self.puts[index_of(item)]);
-        ensure(shown.is_none_or(is_current), "resurrection", || {
-            format!("n{host} has a value of {key} that was replaced or removed")
-        })?;
-        let now = replica.now().instant;
-        let is_overdue = |at| self.is_surely_before(at + LONGEST_WAY, now);
-        ensure(!shown.and_then(|put| put.expires).is_some_and(is_overdue), "expiry", || {
-            format!("n{host} has a value of {key} that has expired")
-        })?;
-        let must_stay = |put: &&Put| !put.is_reported_lost && self.is_surely_alive(put, now);
-        let current = self.puts.iter().filter(|put| put.key == key && is_current(put));
-        let Some(latest) = current.rev().find(must_stay) else { return Ok(()) };
-        let may_win =
-            |shown: &Put| self.has_wrong_clocks || !self.is_surely_before(shown.at, latest.at);
-        ensure(shown.is_some_and(may_win), "loss", || {
-            format!("n{host} lacks the write {} of {key}", latest.id)
+    fn lost(&mut self, host: usize, loser: &Item, winner: &Item) -> Result<(), Trouble> {
+        self.hosts.entry(host).or_default().losers.insert(index_of(loser), winner.id);
+        self.puts[index_of(loser)].has_lost = true;
+        // Each of both stamps can be as wrong as the clocks.
+        let lead = self.puts[index_of(loser)].at.since(self.puts[index_of(winner)].at);
+        ensure(lead <= 2 * self.clocks.spread() + ROUNDING, "order", || {
+            format!("on n{host}, {} has won against the later write {}", winner.id, loser.id)
         })
     }
 
-    /// Compares two times, allowing for the rounding of wall clocks.
-    fn is_surely_before(&self, one: Instant, other: Instant) -> bool {
-        !self.has_wrong_clocks && other.since(one).as_millis() > 10
+    /// Notes conflicts that can begin and end within one step, in which a hidden value returns.
+    fn note_brief_conflicts(&mut self, host: usize, replica: &Replica) {
+        let with_hidden = &mut self.hosts.entry(host).or_default().with_hidden;
+        let before = std::mem::take(with_hidden);
+        let has_won = |it: &Item, other: &Item| (it.stamp, it.id) > (other.stamp, other.id);
+        for loser in &before {
+            let is_gone = values(replica).chain(replica.hidden()).all(|it| it.id != loser.id);
+            let is_beaten = before.iter().any(|it| it.key == loser.key && has_won(it, loser));
+            self.puts[index_of(loser)].has_lost |= is_gone && is_beaten;
+        }
+        with_hidden.extend(replica.hidden().filter(|it| !it.key.is_empty()).cloned());
+        if !with_hidden.is_empty() {
+            with_hidden.extend(values(replica).cloned());
+        }
+    }
+
+    fn check_key(&self, host: usize, replica: &Replica, key: &str) -> Result<(), Trouble> {
+        let (now, clocks) = (replica.now().instant, &self.clocks);
+        let seen = |&id: &Id| replica.seen().contains(id);
+        let is_current = |put: &Put| seen(&put.id) && !put.tombstones.iter().any(seen);
+        let shown = replica.get(key).map(|item| index_of(item));
+        if let Some(shown) = shown {
+            let put = &self.puts[shown];
+            ensure(is_current(put), "resurrection", || {
+                format!("n{host} has a value of {key} that was replaced or removed")
+            })?;
+            ensure(!self.hosts[&host].losers.contains_key(&shown), "loser", || {
+                format!("n{host} has a value of {key} that had lost there")
+            })?;
+            ensure(!put.life.must_hide(host, now, clocks), "expiry", || {
+                format!("n{host} has a value of {key} that has expired")
+            })?;
+        }
+        for (index, put) in self.puts.iter().enumerate() {
+            if put.key != key || put.has_lost || !put.life.is_running(now) || !is_current(put) {
+                continue;
+            }
+            let is_hidden = || replica.hidden().any(|it| &*it.key == key && index_of(it) == index);
+            let stays =
+                shown == Some(index) || (!put.life.must_show(host, now, clocks) && is_hidden());
+            ensure(stays, "loss", || format!("n{host} lacks the write {} of {key}", put.id))?;
+        }
+        Ok(())
     }
 
     pub(super) fn delivered(
@@ -148,7 +208,7 @@ impl Ledger {
         let before = id.number - message.as_ref().err().unwrap_or(&1);
         let position = self.position(host, id.writer);
         ensure(before <= position, "silence", || format!("n{host} skipped messages before {id}"))?;
-        let is_live = |n: &u64| self.is_surely_before(now, self.messages[&id.writer.at(*n)]);
+        let is_live = |n: &u64| self.messages[&id.writer.at(*n)].must_show(host, now, &self.clocks);
         let live = (position + 1..=id.number).filter(is_live).count();
         let application = self.hosts.entry(host).or_default();
         application.positions.insert(id.writer, id.number.max(position));

@@ -6,6 +6,7 @@
 
 mod costs;
 mod ledger;
+mod life;
 mod trial;
 mod world;
 

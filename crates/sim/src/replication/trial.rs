@@ -4,11 +4,12 @@ use std::fmt::Arguments;
 use std::time::Duration;
 
 use mingle_proto::Instant;
-use mingle_reconcile::Id;
 use mingle_reconcile::codec::{put_number, put_word};
+use mingle_reconcile::{Id, Replica};
 use mingle_rumor::{Cursor, Machine};
 
 use super::ledger::{KEYS, Ledger, ensure};
+use super::life::LONGEST_WAY;
 use super::world::{Event, World, address};
 use crate::network::Latency;
 use crate::rng::{Chance, Rng};
@@ -64,7 +65,7 @@ impl Trial {
     fn run(&mut self) -> Result<(), Trouble> {
         let hosts = self.cursors.len();
         (0..hosts).try_for_each(|host| self.start(host))?;
-        let kinds = 8 + 3 * self.world.rng.below(2);
+        let kinds = 8 + 4 * self.world.rng.below(2);
         for _ in 0..self.world.rng.within(5, 40) {
             let host = self.world.rng.index(hosts);
             match self.world.rng.below(12 + kinds) {
@@ -90,31 +91,32 @@ impl Trial {
     fn write(&mut self, host: usize, kind: u64) {
         let rng = &mut self.world.rng;
         let (key, length) = (KEYS[rng.index(KEYS.len())], [1, 1, 30, 1500][rng.index(4)]);
-        let short = (rng.below(4) == 0).then(|| Duration::from_millis(1 + rng.below(1000)));
+        let longest = [1000, 1000, 45_000, 3_600_000].get(rng.index(8));
+        let ttl = longest.map(|&longest| Duration::from_millis(1 + rng.below(longest)));
         let (peer, now) = (rng.index(2 * self.cursors.len()), self.world.now);
         let value = vec![self.ledger.next_value(); length].into();
         let Some(machine) = self.world.machine(host) else { return };
         let replica = machine.replica_mut();
         let (id, verb, object) = match kind {
-            0..5 => (replica.put(key, value, short).expect("it has room"), "puts", key),
+            0..5 => (replica.put(key, value, ttl).expect("it has room"), "puts", key),
             5..8 => (replica.remove(key), "removes", key),
             8 => (replica.remove_prefix(&key[..2]), "removes", &key[..2]),
             _ => {
-                let published = replica.publish(TOPIC, value, short.unwrap_or(24 * HOUR));
+                let published = replica.publish(TOPIC, value, ttl.unwrap_or(24 * HOUR));
                 (published.expect("it has room"), "publishes", TOPIC)
             }
         };
         match kind {
             0..5 => self.ledger.put(replica, id, key),
             5..=8 => self.ledger.removed(replica, id, object),
-            _ => self.ledger.published(id, now + short.unwrap_or(24 * HOUR)),
+            _ => self.ledger.published(id, now + ttl.unwrap_or(24 * HOUR)),
         }
         if peer != host && peer < self.cursors.len() {
             machine.request_confirmation(address(peer), id);
             self.awaited.push((host, id));
         }
         self.writes += 1;
-        self.note(host, format_args!("{verb} {object} as {id}, time to live {short:?}"));
+        self.note(host, format_args!("{verb} {object} as {id}, time to live {ttl:?}"));
     }
 
     fn disturb(&mut self, host: usize, kind: u64) -> Result<(), Trouble> {
@@ -123,20 +125,38 @@ impl Trial {
             _ if state.machine.is_none() => return self.start(host),
             0..3 => state.side = choice,
             3..6 => {
-                self.note(host, format_args!("crashes"));
-                self.world.crash(host);
+                self.end(host);
                 return if choice == 0 { Ok(()) } else { self.start(host) };
             }
             6 => state.is_disk_full ^= true,
             7 => self.lie_to(host),
+            8..10 => self.set_clock(host),
             _ => {
-                state.skew = (choice.cast_signed() - 1) * 3_600_000;
-                self.ledger.has_wrong_clocks = true;
+                self.end(host);
+                self.set_clock(host);
+                self.start(host)?;
             }
         }
         let super::world::Host { side, skew, is_disk_full, .. } = self.world.hosts[host];
         self.note(host, format_args!("side {side}, clock {skew:+} ms, disk full: {is_disk_full}"));
         Ok(())
+    }
+
+    fn end(&mut self, host: usize) {
+        if self.world.rng.below(3) == 0 {
+            self.note(host, format_args!("stops"));
+            self.world.stop(host);
+        } else {
+            self.note(host, format_args!("crashes"));
+            self.world.crash(host);
+        }
+    }
+
+    /// Sets a wall clock. Its error may be within the drift that peers tolerate, or far beyond it.
+    fn set_clock(&mut self, host: usize) {
+        let skew = [0, 0, -50_000, 50_000, -3_600_000, 3_600_000][self.world.rng.index(6)];
+        self.world.hosts[host].skew = skew;
+        self.ledger.clocks.set(host, skew);
     }
 
     /// Announces writes that do not exist, in the name of another host.
@@ -171,12 +191,15 @@ impl Trial {
     }
 
     fn wait(&mut self, time: Duration) -> Result<(), Trouble> {
-        let (end, mut counts) = (self.world.now + time, [u64::MAX; 5]);
+        let (end, mut states) = (self.world.now + time, [None; 5]);
         while let Some(host) = self.world.step(end) {
-            let Some(machine) = &self.world.hosts[host].machine else { continue };
-            // Entries change only with a new write, or expire, which the next check covers.
-            let count = machine.replica().seen().count();
-            if std::mem::replace(&mut counts[host], count) == count {
+            let Some(replica) = self.world.hosts[host].machine.as_ref().map(Machine::replica)
+            else {
+                continue;
+            };
+            // Entries do not change without one of these.
+            let state = Some((replica.seen().count(), replica.bytes(), replica.hidden().count()));
+            if std::mem::replace(&mut states[host], state) == state {
                 self.deliver(host)?;
             } else {
                 self.observe(host)?;
@@ -229,11 +252,21 @@ impl Trial {
     }
 
     fn is_settled(&self) -> bool {
-        let entries = |it: &Machine| KEYS.map(|key| it.replica().get(key).map(|item| item.id));
-        let first = self.world.machines().next().map(entries);
+        let first = self.world.machines().next().map(Machine::replica);
+        let is_same = |replica: &Replica, key: &str| match (
+            replica.get(key),
+            first.and_then(|first| first.get(key)),
+        ) {
+            (Some(one), Some(other)) => {
+                let distance =
+                    one.expires.zip(other.expires).map(|(a, b)| a.max(b).since(a.min(b)));
+                one.id == other.id && distance <= Some(LONGEST_WAY)
+            }
+            (one, other) => one == other,
+        };
         let is_done = |host: usize| {
             self.world.hosts[host].machine.as_ref().is_none_or(|machine| {
-                Some(entries(machine)) == first
+                KEYS.iter().all(|key| is_same(machine.replica(), key))
                     && self.ledger.has_delivered_all(host, machine.replica())
             })
         };

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use mingle_proto::Instant;
-use mingle_reconcile::{Now, Replica};
+use mingle_reconcile::{Id, Now, Replica};
 use mingle_rumor::{Machine, Output, RestoreError, Save};
 
 use crate::network::{Latency, Sampler};
@@ -40,6 +40,8 @@ pub(super) struct Host {
     pub(super) has_disk: bool,
     pub(super) is_disk_full: bool,
     file: Option<Vec<u8>>,
+    /// The writers that a clean stop has left for the next run.
+    writers: Vec<Id>,
     writing: Option<Save>,
     timer: Option<Instant>,
 }
@@ -85,10 +87,27 @@ impl World {
         if self.hosts[host].has_disk {
             machine.open_file(self.hosts[host].file.as_deref())?;
         }
+        for last in std::mem::take(&mut self.hosts[host].writers) {
+            machine.replica_mut().continue_writer(last);
+        }
         (0..self.hosts.len()).filter(|&it| it != host).for_each(|it| machine.add_peer(address(it)));
         self.hosts[host].machine = Some(machine);
         self.flush(host);
         Ok(())
+    }
+
+    /// Stops the process of a host, which first saves everything unless its disk is full.
+    pub(super) fn stop(&mut self, host: usize) {
+        let state = &mut self.hosts[host];
+        if let Some(mut machine) = state.machine.take_if(|_| !state.is_disk_full) {
+            machine.close();
+            while let Some(save) = state.writing.take().or_else(|| machine.poll_save()) {
+                state.write(save);
+                machine.handle_saved(&Ok::<(), ()>(()));
+            }
+            state.writers = machine.replica().writers_to_continue().collect();
+        }
+        self.crash(host);
     }
 
     /// Cuts the power of a host. Any part of a write in progress may reach the disk.
@@ -101,10 +120,14 @@ impl World {
     fn interrupt_write(&mut self, host: usize) {
         let host = &mut self.hosts[host];
         let Some(mut save) = host.writing.take() else { return };
-        match (self.rng.below(3), save.replaces) {
+        match (self.rng.below(4), save.replaces) {
             (0, _) => {}
             (_, true) => return,
             (1, false) => save.bytes.fill(0),
+            (2, false) => {
+                let [one, other] = [(); 2].map(|()| self.rng.index(save.bytes.len() + 1));
+                save.bytes[one.min(other)..one.max(other)].fill(0);
+            }
             (_, false) => save.bytes.truncate(self.rng.index(save.bytes.len())),
         }
         host.write(save);

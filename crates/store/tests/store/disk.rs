@@ -40,8 +40,8 @@ async fn a_damaged_file_is_set_aside_and_one_from_a_newer_program_is_left_alone(
     assert!(ours.status().warnings()[0].contains("store.test.replica.damaged-1"));
     eventually(|| entries(&ours) == ["a=1"]).await;
     ours.close().await;
-    fs::write(&file, "mingle replica\n\x02").unwrap();
-    let newer = StartError::StateVersion { file, version: 2, known: 1 };
+    fs::write(&file, "mingle replica\n\x03").unwrap();
+    let newer = StartError::StateVersion { file, version: 3, known: 2 };
     assert_eq!(Store::open(&b, "test").await.unwrap_err(), OpenError::Start(newer));
 }
 
@@ -58,7 +58,41 @@ async fn a_full_disk_is_reported_and_the_write_is_saved_later() {
     assert_eq!(store.put("b", "2").held_by(1).await, Err(WriteError::Unconfirmed(full)));
     assert!(store.status().warnings()[0].contains("free disk space"));
     eventually(|| store.status().warnings().is_empty()).await;
+    assert!(store.status().disk_errors > 0);
     store.put("c", "3").await.unwrap();
     a.stop().await;
     assert_eq!(entries(&open(node("a").state(folder.path())).await.1), ["a=1", "b=2", "c=3"]);
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn runs_that_end_cleanly_share_one_writer() {
+    let folder = tempfile::tempdir().unwrap();
+    for run in 0..5 {
+        let (a, store) = open(node("a").state(folder.path())).await;
+        if run != 2 {
+            store.put(run.to_string(), "").await.unwrap();
+        }
+        assert_eq!(store.status().writers, 1);
+        a.stop().await;
+    }
+}
+
+#[tokio::test]
+async fn a_backup_of_a_clean_end_does_not_continue_its_writer() {
+    let folder = tempfile::tempdir().unwrap();
+    let (a, theirs) = open(node("a")).await;
+    let (b, ours) = open(node("b").state(folder.path()).seeds([a.local_addr()])).await;
+    ours.put("1", "").held_by(2).await.unwrap();
+    ours.close().await;
+    let paths = fs::read_dir(folder.path()).unwrap().map(|entry| entry.unwrap().path());
+    let paths = paths.filter(|path| path.to_str().unwrap().contains("store.test"));
+    let backup = Vec::from_iter(paths.map(|path| (fs::read(&path).unwrap(), path)));
+    let ours = Store::open(&b, "test").await.unwrap();
+    ours.put("2", "").held_by(2).await.unwrap();
+    ours.close().await;
+    backup.iter().for_each(|(content, path)| fs::write(path, content).unwrap());
+    let ours = Store::open(&b, "test").await.unwrap();
+    ours.put("3", "").held_by(2).await.unwrap();
+    assert_eq!(entries(&theirs), ["1=", "2=", "3="]);
 }

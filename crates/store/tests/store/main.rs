@@ -5,6 +5,8 @@
 mod disk;
 mod kills;
 mod members;
+#[cfg(target_os = "linux")]
+mod memory;
 mod pages;
 
 use std::time::Duration;
