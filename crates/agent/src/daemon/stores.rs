@@ -27,6 +27,11 @@ impl Stores {
         Ok(Self(stores))
     }
 
+    /// Returns `true` if a store serves old data because of its limit.
+    pub(crate) fn is_behind(&self) -> bool {
+        self.0.values().any(|store| store.status().is_behind)
+    }
+
     pub(crate) fn views(&self) -> Vec<StoreView> {
         let view = |(name, store): (&String, &Store)| {
             let status = store.status();

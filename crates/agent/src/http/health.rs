@@ -62,7 +62,7 @@ pub(super) async fn alive(State(running): Agent) -> Result<&'static str, Refusal
 /// Checks that the agent is in the cluster.
 ///
 /// Succeeds once a node has answered a join, or at once without `--join` and `--retry-join`. Fails
-/// with 503 before that, and when the agent leaves.
+/// with 503 before that, while a store is behind because of its size, and when the agent leaves.
 #[utoipa::path(
     get,
     path = "/readyz",
@@ -78,6 +78,10 @@ pub(super) async fn ready(State(running): Agent) -> Result<&'static str, Refusal
         MemberState::Alive | MemberState::Suspect if has_seeds && !has_joined => {
             unready("no address of --join or --retry-join has answered yet; see the agent's log")
         }
+        MemberState::Alive | MemberState::Suspect if running.stores.is_behind() => unready(
+            "a store is behind, because other agents have far more data than --store-size allows \
+             here; give all agents the same size, or remove entries",
+        ),
         MemberState::Alive | MemberState::Suspect => Ok("ok\n"),
     }
 }
