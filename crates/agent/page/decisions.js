@@ -66,7 +66,7 @@ function optional(evidence) {
   if (evidence.accusers?.length) pairs.push(['accused by', evidence.accusers.map(spell).join(', ')]);
   if (evidence.declared_by !== undefined) pairs.push(['declared by', spell(evidence.declared_by)]);
   if (evidence.ran_ms !== undefined) pairs.push(['suspected for', milliseconds(evidence.ran_ms)]);
-  if (evidence.port_closed) pairs.push(['port', 'closed: the process has ended']);
+  if (evidence.port_closed) pairs.push(['port', 'closed: the process has ended, or a firewall rejects connections']);
   if (evidence.heard !== undefined) pairs.push(['peer reported', evidence.heard]);
   if (evidence.superseded_at !== undefined) pairs.push(['now claims to be at', evidence.superseded_at]);
   return pairs;

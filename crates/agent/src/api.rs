@@ -655,7 +655,8 @@ pub(crate) struct EvidenceView {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<String>)]
     pub(crate) superseded_at: Option<SocketAddr>,
-    /// `true` if the member's machine refused connections, because its process has ended.
+    /// `true` if the member's machine refused connections: its process has ended, or a firewall
+    /// rejects them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) port_closed: bool,
 }

@@ -71,7 +71,8 @@ async fn apply(running: &Arc<Running>) -> Result<ReloadAnswer, Failure> {
     };
     let command_line = source.command_line.clone();
     let reading = tokio::task::spawn_blocking(move || read(&command_line));
-    let (args, plan, texts) = reading.await.expect("reading settings does not panic")?;
+    let read = reading.await.expect("reading settings does not panic");
+    let (args, plan, texts) = read.inspect_err(|_| running.access.await_certificate())?;
     let mut changes = differences(&source.current, &texts);
     let is_new = |setting| changes.iter().any(|change| change.setting == setting);
     // The secrets were checked for the address in the settings, so use them only if it is

@@ -61,7 +61,8 @@ pub(crate) fn of(why: &Why, others: &Others<'_>) -> Vec<String> {
         if change.evidence.last_ack.is_none() && !is_heard {
             hints.push(
                 "The member has never answered a ping of this agent. Check that firewalls let UDP \
-                 through between the two machines, in both directions."
+                 through between the two machines, in both directions. With another transport than \
+                 udp, look for failed connections in the logs of both."
                     .to_owned(),
             );
         }

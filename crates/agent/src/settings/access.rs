@@ -161,7 +161,6 @@ impl Access {
 
     /// Arranges for a certificate to be used later, if a reload has refused it only because it is not
     /// valid yet. The clock of its issuer may be ahead, and nobody would repeat the reload.
-    #[cfg_attr(not(test), expect(dead_code, reason = "a reload will call it"))]
     pub(crate) fn await_certificate(&self) {
         let Some(Identity { files: [cert, key], .. }) = self.identity(SystemTime::now()) else {
             return;

@@ -1,10 +1,11 @@
 //! Access to the HTTP interface: tokens, TLS, host names and Unix sockets.
 
 use std::path::PathBuf;
+use std::time::{Duration, UNIX_EPOCH};
 
 use rcgen::{CertificateParams, KeyPair};
 
-use crate::process::{Agent, run_fine, run_refused, set_mode, wait, write_secret};
+use crate::process::{Agent, run, run_fine, run_refused, set_mode, wait, write_secret};
 
 /// The token and the certificate of an agent that serves other machines.
 struct Files {
@@ -21,8 +22,14 @@ impl Files {
 
     /// Creates a certificate that is valid until the beginning of this year.
     fn certify(&self, year: i32) {
+        self.certify_from(Duration::ZERO, year);
+    }
+
+    /// The same from this time after the beginning of 1970.
+    fn certify_from(&self, from: Duration, year: i32) {
         let names = ["localhost", "127.0.0.1"].map(str::to_owned);
         let mut params = CertificateParams::new(names).unwrap();
+        params.not_before = rcgen::date_time_ymd(1970, 1, 1) + from;
         params.not_after = rcgen::date_time_ymd(year, 1, 1);
         let key = KeyPair::generate().unwrap();
         self.write("cert.pem", &params.self_signed(&key).unwrap().pem());
@@ -117,6 +124,18 @@ fn a_certificate_and_a_token_are_renewed_by_a_reload() {
     run_refused(&as_str(&fresh), 3);
     agent.signal("-HUP");
     assert!(agent.wait_for_log("the settings were not reloaded").contains("has expired"));
+}
+
+#[test]
+fn a_certificate_from_a_fast_clock_is_used_without_a_second_reload() {
+    let files = Files::new();
+    let agent = Agent::start("a", &as_str(&files.flags()));
+    files.certify_from(UNIX_EPOCH.elapsed().unwrap() + Duration::from_secs(3), 2051);
+    agent.signal("-HUP");
+    let (place, token, ca) =
+        (format!("https://{}", agent.http), files.text("token"), files.text("cert.pem"));
+    let members = ["members", "--http", &place, "--http-token-file", &token, "--http-ca", &ca];
+    wait("the new certificate is in use", || run(&members).status.success());
 }
 
 #[test]

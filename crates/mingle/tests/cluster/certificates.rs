@@ -244,6 +244,38 @@ async fn another_transport_is_named_on_both_sides() {
     }
 }
 
+#[tokio::test]
+async fn members_that_come_and_go_leave_no_tasks_behind() {
+    let files = Signer::root("root").issue(|_| {});
+    let tasks = || tokio::runtime::Handle::current().metrics().num_alive_tasks();
+    for kind in ["tcp", "tls", "quic", "websocket"] {
+        let stays = start("a", kind, &files).await;
+        let before = tasks();
+        for n in 0..10 {
+            let guest = start(&format!("guest-{n}"), kind, &files).await;
+            let _streams = guest.connect(&stays).await;
+            guest.node.stop().await;
+        }
+        // The node dials the guests now and then, and QUIC waits some seconds for each of them.
+        tokio::time::pause();
+        soon_by_the_paused_clock(kind, || tasks() <= before).await;
+        stays.node.stop().await;
+        drop(stays);
+        soon_by_the_paused_clock("the node's tasks end", || tasks() == 0).await;
+        tokio::time::resume();
+    }
+}
+
+/// Waits for ten minutes of the paused clock at most.
+async fn soon_by_the_paused_clock(what: &str, condition: impl Fn() -> bool) {
+    let wait = async {
+        while !condition() {
+            sleep(Duration::from_millis(100)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(600), wait).await.expect(what);
+}
+
 #[test]
 fn a_chain_that_peers_would_refuse_is_refused_at_the_start() {
     let (root, now) = (Signer::root("root"), SystemTime::now());

@@ -129,7 +129,10 @@ impl Target {
 
     fn send(&self, message: &impl Message) -> Result<(), Trouble> {
         let url = &self.url;
-        let mut request = self.http.post(url);
+        // A client that is used again resumes its session of TLS, even after the certificate's end.
+        let fresh =
+            url.starts_with("https:").then(|| Agent::new_with_config(self.http.config().clone()));
+        let mut request = fresh.as_ref().unwrap_or(&self.http).post(url);
         request = request.header(header::CONTENT_TYPE, "application/x-protobuf");
         for (name, value) in &self.headers {
             request = request.header(name, value);

@@ -27,6 +27,7 @@ struct Shared {
     /// `None` stands for the system's authorities.
     path: Option<PathBuf>,
     roots: watch::Sender<Arc<Roots>>,
+    #[cfg_attr(not(feature = "websocket"), expect(dead_code, reason = "an identity has its own"))]
     renewal: Renewal,
 }
 
@@ -79,7 +80,8 @@ impl Authority {
     }
 
     /// Lets another thread read the authorities again, if it is time for that.
-    pub(in crate::transport) fn renew(&self) {
+    #[cfg(feature = "websocket")]
+    fn renew(&self) {
         let authority = self.clone();
         self.0.renewal.start_if_due(self.0.path.as_deref(), move || authority.reload());
     }

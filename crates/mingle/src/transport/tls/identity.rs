@@ -224,11 +224,13 @@ impl Identity {
         }
     }
 
-    /// Lets other threads read the files again, if it is time for that.
+    /// Lets another thread read the files again, if it is time for that.
     fn renew(&self) {
-        self.0.authority.renew();
         let identity = self.clone();
-        let reload = move || identity.reload_certificate();
+        let reload = move || {
+            let (authority, own) = (identity.0.authority.reload(), identity.reload_certificate());
+            Ok(authority? | own?)
+        };
         self.0.renewal.start_if_due(Some(&self.0.certificate), reload);
     }
 }
