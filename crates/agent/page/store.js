@@ -31,7 +31,7 @@ export class Store {
     if (kind === 'snapshot') this.#replace(data);
     else if (kind === 'change') return this.#change(data);
     else if (kind === 'decision') this.#decide(data);
-    else if (kind === 'gap') this.mark('gap', `missed ${counted(data.missed, 'event')}`);
+    else if (kind === 'gap') this.mark('gap', data.missed > 0 ? `missed ${counted(data.missed, 'event')}` : 'may have missed events');
     else if (kind === 'status') this.#report(data);
     else if (kind === 'rtts') this.#measure(data);
     return true;

@@ -130,7 +130,7 @@ fn agent(running: &Running) -> Vec<Family> {
         Family::gauge("tasks", "Tasks that are alive in the agent's runtimes.", tasks),
         Family::new(
             "http_connections_refused",
-            "HTTP connections closed because their host had too many.",
+            "HTTP connections closed because too many requests of their kind were in progress.",
             Kind::Counter,
         )
         .with(None, running.access.connections_refused.load(Ordering::Relaxed)),

@@ -1,32 +1,30 @@
 //! Accepts connections over TCP, TLS or a Unix socket, and limits their number.
 
 use std::io;
+use std::net::IpAddr;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, LazyLock};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use axum::serve::Listener;
+use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpListener;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::{Instant, Sleep, sleep};
 
-use super::seats::{Seat, Seats};
+use super::seats::{Eviction, MAX_SEATS, Seat, Seats};
 use super::stream::{Stream, Tls};
-use crate::daemon::feed::MAX_WATCHERS;
 use crate::settings::access::Access;
 use crate::settings::endpoint::ListenAddress;
 
-/// Accepts a limited number of connections. Further ones wait in the system's queue.
+/// Accepts a limited number of connections. Further ones replace idle ones.
 pub(crate) struct Connections {
     listener: Listening,
     place: ListenAddress,
     access: Arc<Access>,
-    slots: Arc<Semaphore>,
     seats: Arc<Seats>,
-    full: watch::Sender<()>,
 }
 
 enum Listening {
@@ -35,8 +33,12 @@ enum Listening {
     Unix(super::socket::Socket),
 }
 
-/// The most connections at the same time: 64 for requests, and one for each client that watches.
-const MAX_CONNECTIONS: usize = 64 + MAX_WATCHERS;
+/// The connections that the system holds until they are accepted. It drops further attempts, which
+/// clients repeat only after a second.
+const BACKLOG: i32 = 1024;
+/// The bytes that the system buffers for a slow reader. By default it takes several megabytes.
+#[cfg(target_os = "linux")]
+const UNSENT: u32 = 128 << 10;
 /// The longest time without traffic during a request. Longer than the longest request.
 const MAX_IDLE: Duration = Duration::from_secs(75);
 
@@ -45,6 +47,10 @@ pub(crate) async fn bind(place: &ListenAddress, access: Arc<Access>) -> io::Resu
     let (listener, place) = match place {
         ListenAddress::Address(address) => {
             let listener = TcpListener::bind(address).await?;
+            SockRef::from(&listener).listen(BACKLOG)?;
+            // Connections inherit this. It only saves memory, so ignore a kernel that lacks it.
+            #[cfg(target_os = "linux")]
+            let _ = SockRef::from(&listener).set_tcp_notsent_lowat(UNSENT);
             let place = ListenAddress::Address(listener.local_addr()?);
             (Listening::Tcp(listener), place)
         }
@@ -55,9 +61,42 @@ pub(crate) async fn bind(place: &ListenAddress, access: Arc<Access>) -> io::Resu
         #[cfg(not(unix))]
         ListenAddress::Socket(_) => return Err(io::ErrorKind::Unsupported.into()),
     };
-    let slots = Arc::new(Semaphore::new(MAX_CONNECTIONS));
-    let (seats, full) = (Arc::default(), watch::Sender::default());
-    Ok(Connections { listener, place, access, slots, seats, full })
+    Ok(Connections { listener, place, access, seats: Arc::clone(&SEATS) })
+}
+
+/// The seats of all listeners, because they share the open files of the process.
+static SEATS: LazyLock<Arc<Seats>> = LazyLock::new(|| Seats::new(number_of_seats()));
+
+/// Returns the number of connections that take at most half of the open files, so that gossip and
+/// the disk keep the other half. It first raises the soft limit, which is often only 1,024.
+#[cfg(unix)]
+fn number_of_seats() -> usize {
+    use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+    let (limit, needed) = (getrlimit(Resource::Nofile), 2 * MAX_SEATS as u64);
+    let [soft, hard] = [limit.current, limit.maximum].map(|it| it.unwrap_or(needed).min(needed));
+    let raised = Rlimit { current: Some(hard), ..limit };
+    let files =
+        if soft < hard && setrlimit(Resource::Nofile, raised).is_ok() { hard } else { soft };
+    let seats = usize::try_from(files / 2).unwrap_or(MAX_SEATS);
+    if seats < MAX_SEATS {
+        tracing::warn!(
+            "the limit of {files} open files allows only {seats} HTTP connections: raise it to \
+             {needed} with LimitNOFILE or ulimit -n"
+        );
+    }
+    seats
+}
+
+#[cfg(not(unix))]
+fn number_of_seats() -> usize {
+    MAX_SEATS
+}
+
+/// A new connection with its seat.
+pub(super) struct Accepted {
+    pub(super) connection: Connection,
+    pub(super) seat: Seat,
+    pub(super) eviction: Eviction,
 }
 
 impl Connections {
@@ -65,40 +104,30 @@ impl Connections {
         &self.place
     }
 
-    /// Returns a signal that changes when all slots are in use. It closes when this value is
-    /// dropped.
-    pub(super) fn full(&self) -> watch::Receiver<()> {
-        self.full.subscribe()
-    }
-
-    /// Waits for a free slot, and then for the next connection.
-    pub(super) async fn accept(&mut self) -> Connection {
-        if self.slots.available_permits() == 0 {
-            self.full.send_replace(());
+    /// Waits for the next connection that gets a seat.
+    pub(super) async fn accept(&mut self) -> Accepted {
+        loop {
+            let (stream, from) = self.next().await;
+            if let Some((seat, eviction)) = self.seats.take(from) {
+                let connection = Connection { stream, idle: Box::pin(sleep(MAX_IDLE)) };
+                return Accepted { connection, seat, eviction };
+            }
+            self.access.connections_refused.fetch_add(1, Ordering::Relaxed);
         }
-        let slots = Arc::clone(&self.slots);
-        let slot = slots.acquire_owned().await.expect("the semaphore is never closed");
-        let (stream, seat) = self.next().await;
-        Connection { stream, idle: Box::pin(sleep(MAX_IDLE)), _slot: slot, _seat: seat }
     }
 
-    async fn next(&mut self) -> (Stream, Seat) {
+    async fn next(&mut self) -> (Stream, Option<IpAddr>) {
         match &mut self.listener {
-            Listening::Tcp(listener) => loop {
+            Listening::Tcp(listener) => {
                 let (stream, from) = Listener::accept(listener).await;
-                // The source already has too many connections, so close this one.
-                let Some(seat) = self.seats.take(from.ip()) else {
-                    self.access.connections_refused.fetch_add(1, Ordering::Relaxed);
-                    continue;
-                };
                 let stream = match self.access.tls() {
                     Some(config) => Stream::Tls(Tls::new(config, stream)),
                     None => Stream::Tcp(stream),
                 };
-                return (stream, seat);
-            },
+                (stream, Some(from.ip()))
+            }
             #[cfg(unix)]
-            Listening::Unix(socket) => (Stream::Unix(socket.accept().await), self.seats.here()),
+            Listening::Unix(socket) => (Stream::Unix(socket.accept().await), None),
         }
     }
 }
@@ -107,8 +136,6 @@ impl Connections {
 pub(crate) struct Connection {
     stream: Stream,
     idle: Pin<Box<Sleep>>,
-    _slot: OwnedSemaphorePermit,
-    _seat: Seat,
 }
 
 impl Connection {

@@ -1,19 +1,30 @@
+//! The responses that stream server-sent events.
+
 use std::convert::Infallible;
 use std::future::ready;
+use std::iter;
 use std::sync::Arc;
 
 use axum::body::{Body, Bytes};
 use axum::extract::State;
-use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
+use axum::http::{HeaderMap, HeaderName, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use futures_util::{Stream, StreamExt, stream};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::timeout;
 
 use super::Agent;
+use super::answer::pieces::{self, Text};
 use super::problem::Refusal;
-use crate::api::StreamEvent;
+use crate::api::{GapEvent, StreamEvent};
 use crate::daemon::messages::KEEP_ALIVE;
+
+/// Without the character set, Python's `requests` and others decode the text as Latin-1.
+const KIND: &str = "text/event-stream; charset=utf-8";
+/// By default, nginx holds a response back until its buffer is full.
+const UNBUFFERED: (HeaderName, &str) = (HeaderName::from_static("x-accel-buffering"), "no");
+/// The header with the id of the last event that a client has received.
+pub(super) const LAST_EVENT_ID: &str = "last-event-id";
 
 /// Returns a response that streams server-sent events. The stream ends when a reload replaces the
 /// token that the client has sent.
@@ -25,8 +36,33 @@ pub(super) fn answer(
     let given = headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
     let given = given.map(str::to_owned);
     let events = events.take_while(move |_| ready(running.access.admits(given.as_deref())));
-    let kind = (header::CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
-    ([kind], Body::from_stream(events.map(Ok::<_, Infallible>))).into_response()
+    let body = Body::from_stream(events.map(Ok::<_, Infallible>));
+    ([(header::CONTENT_TYPE, KIND), UNBUFFERED], body).into_response()
+}
+
+pub(super) fn is_stream(response: &Response) -> bool {
+    response.headers().get(header::CONTENT_TYPE).is_some_and(|kind| kind == KIND)
+}
+
+/// The gap of a client that has reconnected.
+pub(super) const GAP: StreamEvent = StreamEvent::Gap(GapEvent::RECONNECTED);
+
+/// Returns the beginning of a stream that cannot be resumed: `gap` if the client has been here
+/// before, and otherwise `first`. The first event gets an id, so that clients send it back when they
+/// reconnect.
+fn beginning(headers: &HeaderMap, gap: &StreamEvent, first: Option<&StreamEvent>) -> Bytes {
+    let event = if headers.contains_key(LAST_EVENT_ID) { Some(gap) } else { first };
+    format!("id: 0\n{}", event.map(StreamEvent::as_server_sent).unwrap_or_default()).into()
+}
+
+/// Streams the events from now on. It begins with `still`, so that the client has an id at once.
+pub(super) fn from_now_on(
+    running: Agent,
+    headers: &HeaderMap,
+    events: impl Stream<Item = Bytes> + Send + 'static,
+) -> Response {
+    let first = beginning(headers, &GAP, Some(&StreamEvent::Still));
+    answer(running, headers, stream::iter([first]).chain(events))
 }
 
 /// The most clients of [`follow`].
@@ -53,24 +89,42 @@ impl Followers {
     }
 }
 
-/// Streams events to one client, with `still` in pauses, and `end` when they end or the agent stops.
+/// Streams a state and then its changes. Each text has whole events. A client that reconnects gets
+/// `gap` first.
 pub(super) fn follow(
     running: Agent,
     headers: &HeaderMap,
-    events: impl Stream<Item = StreamEvent> + Send + 'static,
+    gap: &StreamEvent,
+    texts: impl Stream<Item = impl Text> + Send + 'static,
 ) -> Result<Response, Refusal> {
     let slot = Arc::clone(&running.followers.slots).try_acquire_owned().map_err(|_| {
         let detail =
             format!("{MAX_FOLLOWERS} clients already have such a stream; close one of them");
         Refusal::new(StatusCode::SERVICE_UNAVAILABLE, detail)
     })?;
+    let texts = texts.inspect(move |_| _ = &slot);
+    let events = stream::iter([beginning(headers, gap, None)]).chain(kept_alive(&running, texts));
+    Ok(answer(running, headers, events))
+}
+
+/// Returns the text of one event.
+pub(super) fn text(event: &StreamEvent) -> impl Text + use<> {
+    iter::once(event.as_server_sent())
+}
+
+/// Adds `still` in the pauses between texts, and `end` when they end or the agent stops.
+pub(super) fn kept_alive<S: Stream<Item: Text> + Send + 'static>(
+    State(running): &Agent,
+    texts: S,
+) -> impl Stream<Item = Bytes> + Send + use<S> {
     let mut has_ended = running.followers.has_ended.subscribe();
-    let events =
-        Box::pin(events.take_until(async move { drop(has_ended.wait_for(|it| *it).await) }));
-    let events = stream::unfold((events, slot), |(mut events, slot)| async {
-        let event = timeout(KEEP_ALIVE, events.next()).await.unwrap_or(Some(StreamEvent::Still))?;
-        Some((event, (events, slot)))
+    let texts = Box::pin(texts.take_until(async move { drop(has_ended.wait_for(|it| *it).await) }));
+    let texts = stream::unfold(texts, |mut texts| async {
+        let next = match timeout(KEEP_ALIVE, texts.next()).await {
+            Ok(next) => pieces::stream(next?).boxed(),
+            Err(_) => pieces::stream(text(&StreamEvent::Still)).boxed(),
+        };
+        Some((next, texts))
     });
-    let events = events.chain(stream::iter([StreamEvent::End]));
-    Ok(answer(running, headers, events.map(|event| event.as_server_sent().into())))
+    texts.flatten().chain(pieces::stream(text(&StreamEvent::End)))
 }

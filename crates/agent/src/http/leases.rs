@@ -1,10 +1,13 @@
 //! Locks and elections. Clients renew their leases themselves, so they do not depend on this agent.
 
+use std::sync::Arc;
+
+use axum::Extension;
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
-use futures_util::stream;
+use futures_util::{FutureExt, stream};
 use mingle_council::{Error, Name, Ticket};
 
 use super::answer::json;
@@ -12,7 +15,8 @@ use super::body::Body;
 use super::council::council;
 use super::openapi::Refusals;
 use super::problem::{Refusal, bad_request};
-use super::{Agent, Pairs, events, named, parameters};
+use super::seats::{Purpose, Seat};
+use super::{Agent, Pairs, events, guard, named, parameters};
 use crate::api::council::{HolderState, LeaseView, TurnEvent};
 use crate::api::{Nothing, StreamEvent};
 use crate::daemon::agent::Running;
@@ -23,7 +27,8 @@ type Place = Result<Path<(String, String)>, PathRejection>;
 /// Returns the holder of a lock, or the leader of an election.
 ///
 /// With `watch=true`, the response is a stream of server-sent events. An event `holder` with a
-/// `HolderState` comes at once and after each change, and `still` after a second without one.
+/// `HolderState` comes at once and after each change, and `still` after a second without one. If the
+/// request has `Last-Event-ID`, `gap` comes first, because holders may have been missed.
 #[utoipa::path(
     get,
     path = "/v1/council/{kind}/{name}",
@@ -59,9 +64,9 @@ pub(super) async fn holder(
             Ok(holder) => HolderState { holder: holder.map(Into::into), error: None },
             Err(error) => HolderState { holder: None, error: Some(error.to_string()) },
         };
-        Some((StreamEvent::Holder(Box::new(state)), holders))
+        Some((events::text(&StreamEvent::Holder(Box::new(state))), holders))
     });
-    events::follow(running, &headers, changes)
+    events::follow(running, &headers, &events::GAP, changes)
 }
 
 /// Acquires a lock, or campaigns in an election.
@@ -70,7 +75,8 @@ pub(super) async fn holder(
 /// renew the lease in time, and must stop its work when `valid_ms` are over.
 ///
 /// With `wait=true`, the client waits in line as long as it stays connected. The response is a stream
-/// of server-sent events: `still` once a second, and then `turn` with a `TurnEvent`.
+/// of server-sent events: `still` once a second, and then `turn` with a `TurnEvent`. If too many
+/// clients wait already, the client gets only a lock that is free, and otherwise 503.
 #[utoipa::path(
     post,
     path = "/v1/council/{kind}/{name}",
@@ -97,6 +103,7 @@ pub(super) async fn acquire(
     place: Place,
     query: Pairs,
     headers: HeaderMap,
+    Extension(seat): Extension<Arc<Seat>>,
     body: Body,
 ) -> Result<Response, Refusal> {
     body.is_empty_for("acquire")?;
@@ -111,13 +118,22 @@ pub(super) async fn acquire(
         // If this fails or the client disconnects, dropping the lock releases it.
         return renewed(&running, lock.ticket()).await.inspect(|_| _ = lock.detach());
     }
-    let turn = stream::once(async {
-        StreamEvent::Turn(Box::new(match request.await {
+    let lock = match seat.use_for(Purpose::Line) {
+        Ok(()) => request.into_future().boxed(),
+        Err(refusal) => match request.no_wait().await {
+            Ok(lock) => std::future::ready(Ok(lock)).boxed(),
+            Err(Error::Busy(_)) => return Ok(guard::crowded(&running.access, refusal)),
+            Err(error) => return Err(error.into()),
+        },
+    };
+    let turn = stream::once(lock.map(|lock| {
+        events::text(&StreamEvent::Turn(Box::new(match lock {
             Ok(lock) => TurnEvent { ticket: Some(lock.detach().to_string()), problem: None },
             Err(error) => TurnEvent { ticket: None, problem: Some(Refusal::from(error).problem()) },
-        }))
-    });
-    events::follow(running, &headers, turn)
+        })))
+    }));
+    let events = events::kept_alive(&running, turn);
+    Ok(events::answer(running, &headers, events))
 }
 
 /// Renews a lease, at any agent of the cluster.

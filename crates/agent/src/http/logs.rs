@@ -19,7 +19,8 @@ use crate::settings::cli::LogLevel;
 /// log; the next one gets 503.
 ///
 /// - `log`: a line (`LogLine`).
-/// - `gap`: the client read too slowly, and `missed` lines were dropped.
+/// - `gap`: the client read too slowly, and `missed` lines were dropped. It also comes first
+///   if the request has `Last-Event-ID`.
 /// - `still`: nothing was logged for a second.
 /// - `end`: the agent stops. If a stream ends without it, connect again: the token may have
 ///   changed.
@@ -55,7 +56,7 @@ pub(super) async fn follow(
     })?;
     let events =
         stream::unfold(follower, async |mut follower| Some((follower.next().await?, follower)));
-    Ok(events::answer(running, &headers, events))
+    Ok(events::from_now_on(running, &headers, events))
 }
 
 fn level(query: Pairs) -> Result<LogLevel, Refusal> {

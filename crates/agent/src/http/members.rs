@@ -1,20 +1,17 @@
-use std::convert::Infallible;
+use std::iter;
 use std::sync::Arc;
 
 use axum::extract::{Query, State};
-use axum::response::{IntoResponse, Response};
-use futures_util::{Stream, StreamExt, stream};
+use axum::response::Response;
 use mingle::{Cluster, Member, Selection};
-use serde::Serialize;
 use tokio::sync::{Semaphore, oneshot};
 
-use super::answer::{JSON, json};
+use super::answer::{json, pieces};
 use super::openapi::Refusals;
 use super::problem::{Refusal, bad_request, unknown};
 use super::{Agent, Name, Pairs, named, views};
 use crate::api::MemberView;
 use crate::daemon::agent::Running;
-use crate::output;
 
 /// Lists the members that the agent knows, itself included, ordered by name.
 ///
@@ -47,12 +44,9 @@ pub(super) async fn list(State(running): Agent, query: Pairs) -> Result<Response
     let Query(pairs) =
         query.map_err(|_| bad_request("the query is not a list of names and values"))?;
     let members = select(&running.cluster, pairs).await?;
-    let are_few = members.len() <= PIECE;
-    let views = members.into_iter().map(|member| views::member(&member));
-    if are_few {
-        return Ok(json(&views.collect::<Vec<_>>()));
-    }
-    Ok(([JSON], axum::body::Body::from_stream(in_pieces(views))).into_response())
+    let list =
+        pieces::list(members.into_iter(), |it, list| iter::once(list.item(&views::member(&it))));
+    Ok(pieces::json(list))
 }
 
 /// Limits the queries that are evaluated at the same time. Others wait.
@@ -83,35 +77,6 @@ pub(super) async fn select(
     selected.map_err(|error| bad_request(error.to_string()))
 }
 
-/// The number of members that are serialized at once. Between two pieces, other requests get their
-/// turn.
-const PIECE: usize = 256;
-
-/// Returns the text of [`output::json`] for a list, in pieces that are made when the client reads
-/// them.
-fn in_pieces<T: Serialize>(
-    mut list: impl Iterator<Item = T>,
-) -> impl Stream<Item = Result<String, Infallible>> {
-    let (empty, end) = ("[]\n", "\n]\n");
-    let mut before = "[";
-    let mut is_done = false;
-    let pieces = std::iter::from_fn(move || {
-        let piece: Vec<_> = list.by_ref().take(PIECE).collect();
-        if piece.is_empty() {
-            let last = if before == "[" { empty } else { end };
-            return (!std::mem::replace(&mut is_done, true)).then(|| last.to_owned());
-        }
-        let text = output::json(&piece);
-        let items = text.strip_prefix('[').and_then(|text| text.strip_suffix(end));
-        let items = items.expect("a non-empty list begins and ends this way");
-        Some(std::mem::replace(&mut before, ",").to_owned() + items)
-    });
-    stream::iter(pieces).then(async |piece| {
-        tokio::task::yield_now().await;
-        Ok(piece)
-    })
-}
-
 /// Returns one member.
 ///
 /// Fails with 404 if the agent does not know the name.
@@ -125,19 +90,4 @@ pub(super) fn one(running: &Running, name: Name) -> Result<Response, Refusal> {
     let name = named(name)?;
     let member = running.cluster.member(&name).ok_or_else(|| unknown(&name))?;
     Ok(json(&views::member(&member)))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[tokio::test]
-    async fn the_pieces_of_a_list_are_equal_to_its_whole_text() {
-        for length in [0, 1, PIECE - 1, PIECE, PIECE + 1, 3 * PIECE] {
-            let list: Vec<_> = (0..length).map(|number| [("number", number)]).collect();
-            let pieces: Vec<_> = in_pieces(list.clone().into_iter()).collect().await;
-            let text: String = pieces.into_iter().map(|Ok(piece)| piece).collect();
-            assert_eq!(text, output::json(&list), "{length}");
-        }
-    }
 }

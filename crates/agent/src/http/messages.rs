@@ -251,6 +251,7 @@ impl From<Answer<QueryAnswer>> for AnswerView {
 /// - `query`: a member asks (`QueryView`). Answer it with `POST /v1/answers` and its `id`. The first
 ///   answer counts.
 /// - `gap`: `missed` events were dropped, because the client read too slowly or they arrived too late.
+///   It also comes first if the request has `Last-Event-ID`.
 /// - `still`: nothing arrived for a second.
 /// - `end`: the agent stops. If a stream ends without it, connect again: the token may have
 ///   changed.
@@ -291,7 +292,7 @@ pub(super) async fn receive(
         Refusal::new(StatusCode::SERVICE_UNAVAILABLE, detail)
     })?;
     let events = stream::unfold(client, async |mut client| Some((client.next().await?, client)));
-    Ok(events::answer(running, &headers, events))
+    Ok(events::from_now_on(running, &headers, events))
 }
 
 fn types(query: Pairs) -> Result<Vec<EventType>, Refusal> {

@@ -1,110 +1,264 @@
-//! Limits the connections from other machines, so that one machine cannot block all others, and all
-//! together cannot block the programs on this machine.
+//! Shares the connections among clients, so that renewals and health checks always get through.
+//!
+//! Each connection has a seat. During a request the seat has a [`Purpose`], and each purpose may
+//! fill only its share of the seats. The shares leave an eighth free. If all seats are taken, a new
+//! connection replaces the one that has been idle for the longest time.
+//!
+//! The same rules hold within the seats of other machines, and within those of each of them.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
 
-/// Counts connections by their source. Those from this machine are not counted.
+use axum::http::StatusCode;
+use tokio::sync::oneshot;
+
+use super::problem::Refusal;
+
+/// The most connections at the same time.
+pub(super) const MAX_SEATS: usize = 2048;
+
+/// The use of a connection during a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Purpose {
+    /// A renewal, a release or a health check.
+    Vital,
+    /// An attempt to acquire a lock, the answer to a query, or the state of the agent.
+    Brief,
+    /// A client that waits for a lock.
+    Line,
+    Read,
+    Write,
+    Query,
+    /// A stream of events without an end.
+    Watch,
+}
+
+impl Purpose {
+    /// Returns the share of the seats in sixteenths, and the words for those that fill it.
+    const fn share(self) -> (usize, &'static str) {
+        match self {
+            Self::Vital => (16, "renewals and health checks are in progress"),
+            Self::Brief => (1, "short requests, such as those for locks, are in progress"),
+            Self::Line => (2, "clients wait for locks"),
+            Self::Read => (2, "clients read responses"),
+            Self::Write => (3, "changes are in progress"),
+            Self::Query => (2, "queries wait for answers"),
+            Self::Watch => (4, "clients follow streams of events"),
+        }
+    }
+}
+
+/// The seats of all connections.
+#[derive(Debug)]
+pub(super) struct Seats {
+    size: usize,
+    table: Mutex<Table>,
+}
+
 #[derive(Debug, Default)]
-pub(super) struct Seats(Mutex<HashMap<IpAddr, usize>>);
+struct Table {
+    taken: BTreeMap<u64, Taken>,
+    last_number: u64,
+}
 
-/// The most connections from one source.
-pub(super) const MAX_PER_SOURCE: usize = 64;
-/// The most connections from all other machines together.
-pub(super) const MAX_FROM_ELSEWHERE: usize = 288;
+#[derive(Debug)]
+struct Taken {
+    /// `None` for this machine.
+    source: Option<IpAddr>,
+    /// `None` between requests, and until the head of a request is complete.
+    purpose: Option<Purpose>,
+    idle_since: Instant,
+    /// Dropping it closes the connection.
+    _open: oneshot::Sender<()>,
+}
 
-/// A connection that is counted until it is dropped.
+/// Completes when a connection has lost its seat, and must close.
+pub(super) type Eviction = oneshot::Receiver<()>;
+
+impl Seats {
+    pub(super) fn new(size: usize) -> Arc<Self> {
+        Arc::new(Self { size, table: Mutex::default() })
+    }
+
+    /// Returns a seat for a connection from this address, or from a Unix socket. Returns `None` if
+    /// all its seats have requests in progress, which takes an eighth of them with vital ones.
+    pub(super) fn take(self: &Arc<Self>, from: Option<IpAddr>) -> Option<(Seat, Eviction)> {
+        let (source, mut table) = (from.and_then(source), self.table());
+        for scope in Scope::all_of(source) {
+            if table.within(scope).count() >= scope.size(self.size) {
+                let idle = table.within(scope).filter(|(_, taken)| taken.purpose.is_none());
+                let (&oldest, _) = idle.min_by_key(|(_, taken)| taken.idle_since)?;
+                table.taken.remove(&oldest);
+            }
+        }
+        table.last_number += 1;
+        let (number, (_open, eviction)) = (table.last_number, oneshot::channel());
+        let taken = Taken { source, purpose: None, idle_since: Instant::now(), _open };
+        table.taken.insert(number, taken);
+        Some((Seat { seats: Arc::clone(self), number, source }, eviction))
+    }
+
+    fn table(&self) -> MutexGuard<'_, Table> {
+        self.table.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Returns the part of an address that a machine cannot choose, or `None` for this machine. An IPv6
+/// machine can use any address in its /64 network.
+fn source(from: IpAddr) -> Option<IpAddr> {
+    match from.to_canonical() {
+        from if from.is_loopback() => None,
+        from @ IpAddr::V4(_) => Some(from),
+        IpAddr::V6(ip) => Some(Ipv6Addr::from_bits(ip.to_bits() >> 64 << 64).into()),
+    }
+}
+
+impl Table {
+    fn within(&self, scope: Scope) -> impl Iterator<Item = (&u64, &Taken)> {
+        self.taken.iter().filter(move |(_, taken)| match scope {
+            Scope::Source(source) => taken.source == Some(source),
+            Scope::Elsewhere => taken.source.is_some(),
+            Scope::All => true,
+        })
+    }
+}
+
+/// Clients that have a limit together.
+#[derive(Clone, Copy, Debug)]
+enum Scope {
+    Source(IpAddr),
+    Elsewhere,
+    All,
+}
+
+impl Scope {
+    /// Returns the scopes of a source, the narrowest first.
+    fn all_of(source: Option<IpAddr>) -> impl Iterator<Item = Self> {
+        source.into_iter().flat_map(|it| [Self::Source(it), Self::Elsewhere]).chain([Self::All])
+    }
+
+    const fn size(self, all: usize) -> usize {
+        match self {
+            Self::Source(_) => all / 4,
+            Self::Elsewhere => all / 4 * 3,
+            Self::All => all,
+        }
+    }
+
+    const fn words(self) -> &'static str {
+        match self {
+            Self::Source(_) => " from this address",
+            Self::Elsewhere => " from other machines",
+            Self::All => "",
+        }
+    }
+}
+
+/// The seat of one connection. It becomes free when it is dropped.
 #[derive(Debug)]
 pub(super) struct Seat {
     seats: Arc<Seats>,
-    /// `None` for this machine.
+    number: u64,
     source: Option<IpAddr>,
 }
 
-impl Seats {
-    /// Returns a seat, or `None` if the source or all other machines together have reached their
-    /// limit.
-    pub(super) fn take(self: &Arc<Self>, from: IpAddr) -> Option<Seat> {
-        let from = from.to_canonical();
-        if from.is_loopback() {
-            return Some(self.here());
+impl Seat {
+    /// Sets the purpose until [`Seat::rest`]. Fails and keeps the old one if its share is full.
+    pub(super) fn use_for(&self, purpose: Purpose) -> Result<(), Refusal> {
+        let (mut table, (sixteenths, what)) = (self.seats.table(), purpose.share());
+        for scope in Scope::all_of(self.source) {
+            let most = scope.size(self.seats.size) * sixteenths / 16;
+            let same = table.within(scope).filter(|(_, taken)| taken.purpose == Some(purpose));
+            if same.count() >= most {
+                let detail = format!(
+                    "{most} {what}{} already; try again later, or use another agent",
+                    scope.words()
+                );
+                return Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, detail));
+            }
         }
-        let source = source(from);
-        let mut taken = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if taken.values().sum::<usize>() >= MAX_FROM_ELSEWHERE {
-            return None;
-        }
-        let count = taken.entry(source).or_default();
-        if *count >= MAX_PER_SOURCE {
-            return None;
-        }
-        *count += 1;
-        Some(Seat { seats: Arc::clone(self), source: Some(source) })
+        // An evicted connection is about to close, so do not start a request on it.
+        let closing = || Refusal::new(StatusCode::SERVICE_UNAVAILABLE, "too many connections");
+        table.taken.get_mut(&self.number).ok_or_else(closing)?.purpose = Some(purpose);
+        Ok(())
     }
 
-    /// Returns a seat for a connection from this machine.
-    pub(super) fn here(self: &Arc<Self>) -> Seat {
-        Seat { seats: Arc::clone(self), source: None }
+    pub(super) fn purpose(&self) -> Option<Purpose> {
+        self.seats.table().taken.get(&self.number)?.purpose
     }
-}
 
-/// Returns the part of an address that a machine cannot choose. An IPv6 machine can use any address
-/// in its /64 network.
-fn source(from: IpAddr) -> IpAddr {
-    match from {
-        IpAddr::V4(_) => from,
-        IpAddr::V6(ip) => Ipv6Addr::from_bits(ip.to_bits() >> 64 << 64).into(),
+    /// Marks the connection as idle.
+    pub(super) fn rest(&self) {
+        if let Some(taken) = self.seats.table().taken.get_mut(&self.number) {
+            (taken.purpose, taken.idle_since) = (None, Instant::now());
+        }
     }
 }
 
 impl Drop for Seat {
     fn drop(&mut self) {
-        let Some(source) = self.source else { return };
-        let mut taken = self.seats.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(count) = taken.get_mut(&source) {
-            *count -= 1;
-            if *count == 0 {
-                taken.remove(&source);
-            }
-        }
+        self.seats.table().taken.remove(&self.number);
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use tokio::sync::oneshot::error::TryRecvError;
+
+    use super::Purpose::{Brief, Line, Query, Read, Vital, Watch, Write};
     use super::*;
 
-    fn ip(text: &str) -> IpAddr {
-        text.parse().unwrap()
+    const SIZE: usize = 256;
+
+    fn take(seats: &Arc<Seats>, from: &str) -> (Seat, Eviction) {
+        seats.take(Some(from.parse().unwrap())).unwrap()
+    }
+
+    fn is_evicted(eviction: &mut Eviction) -> bool {
+        eviction.try_recv() == Err(TryRecvError::Closed)
+    }
+
+    /// Fills the shares of all limited purposes.
+    fn fill(seats: &Arc<Seats>, from: &str) -> Vec<(Seat, Eviction)> {
+        let all = |purpose| {
+            let taken = std::iter::repeat_with(|| take(seats, from));
+            taken.take_while(move |(seat, _)| seat.use_for(purpose).is_ok())
+        };
+        [Brief, Line, Read, Write, Query, Watch].into_iter().flat_map(all).collect()
     }
 
     #[test]
-    fn each_source_has_a_limit_and_is_forgotten_without_connections() {
-        let seats = Arc::new(Seats::default());
+    fn vital_requests_of_every_source_get_through_when_everything_else_is_full() {
+        let seats = Seats::new(SIZE);
+        let sources = ["10.0.0.1", "10.0.0.2", "fd00::1", "10.0.0.4", "127.0.0.1"];
+        let mut busy = Vec::from(sources.map(|from| fill(&seats, from)));
+        assert_eq!(Vec::from_iter(busy.iter().map(Vec::len)), [56, 56, 56, 0, 56]);
+        let idle = sources.map(|from| Vec::from_iter((0..SIZE).map(|_| take(&seats, from))));
+        assert_eq!(seats.table().taken.len(), SIZE);
+        for from in sources.into_iter().chain(["10.0.0.5"]) {
+            let (seat, _) = take(&seats, from);
+            assert!(seat.use_for(Read).is_err() && seat.use_for(Vital).is_ok(), "{from}");
+        }
+        assert!(!busy.iter_mut().flatten().any(|(_, eviction)| is_evicted(eviction)));
+        drop((busy, idle));
+        assert!(seats.table().taken.is_empty());
+    }
+
+    #[test]
+    fn a_source_replaces_only_its_own_connection_that_has_been_idle_longest() {
         for (one, same, other) in
             [("10.0.0.1", "::ffff:10.0.0.1", "10.0.0.2"), ("fd00::1", "fd00::2:1", "fd00:0:0:1::1")]
         {
-            let mut held: Vec<_> =
-                (0..MAX_PER_SOURCE).map(|_| seats.take(ip(one)).unwrap()).collect();
-            assert!(seats.take(ip(same)).is_none(), "{same}");
-            assert!(seats.take(ip(other)).is_some(), "{other}");
-            held.pop();
-            held.push(seats.take(ip(same)).unwrap());
-            drop(held);
-            assert!(seats.0.lock().unwrap().is_empty());
+            let seats = Seats::new(SIZE);
+            let mut all = vec![take(&seats, other)];
+            all.extend((0..SIZE / 4).map(|_| take(&seats, one)));
+            all[1].0.use_for(Watch).unwrap();
+            all.push(take(&seats, same));
+            let evicted = (0..all.len()).filter(|&place| is_evicted(&mut all[place].1));
+            assert_eq!(Vec::from_iter(evicted), [2], "{same}");
+            assert!(all[2].0.use_for(Vital).is_err());
         }
-    }
-
-    #[test]
-    fn other_machines_leave_connections_for_this_one() {
-        let seats = Arc::new(Seats::default());
-        let others = (0..250).cycle().take(MAX_FROM_ELSEWHERE).map(|n| IpAddr::from([10, 0, 1, n]));
-        let held: Vec<_> = others.map(|from| seats.take(from).unwrap()).collect();
-        assert!(seats.take(ip("10.0.0.2")).is_none());
-        let local: Vec<_> = (0..=MAX_PER_SOURCE).map(|_| seats.take(ip("127.0.0.1"))).collect();
-        assert!(local.iter().all(Option::is_some));
-        drop(held);
-        assert!(seats.take(ip("10.0.0.2")).is_some());
     }
 }

@@ -1,23 +1,27 @@
 //! Serves HTTP on connections, and closes idle ones.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
+use hyper::Request;
+use hyper::body::Incoming;
 use hyper::server::conn::http1;
+use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use tokio::sync::{oneshot, watch};
-use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::task::{JoinSet, yield_now};
+use tokio::time::timeout;
 
-use super::connections::{Connection, Connections};
+use super::connections::{Accepted, Connections};
 
 /// The timeout for the head of the next request, TLS handshake included. It also limits how long a
 /// connection may be idle. Longer than the 15 s after which the `mingle` commands close idle
 /// connections themselves.
 const HEAD: Duration = Duration::from_secs(20);
-/// The timeout for the first request of a connection while others wait for a slot.
-const FIRST_HEAD: Duration = Duration::from_secs(1);
+/// The bytes that wait for a slow reader. It also limits the head of a request.
+pub(super) const BUFFER: usize = 128 << 10;
 /// The time that requests in progress get when the agent stops.
 const LAST_ANSWERS: Duration = Duration::from_secs(2);
 
@@ -27,42 +31,41 @@ pub(super) async fn serve(
     router: Router,
     mut stop: oneshot::Receiver<()>,
 ) {
-    let mut http = http1::Builder::new();
-    http.timer(TokioTimer::new()).header_read_timeout(HEAD);
-    let mut tasks = JoinSet::new();
+    let (mut tasks, listening) = (JoinSet::new(), watch::Sender::new(()));
     loop {
-        let connection = tokio::select! {
-            connection = connections.accept() => connection,
+        let accepted = tokio::select! {
+            accepted = connections.accept() => accepted,
             Some(_) = tasks.join_next() => continue,
             _ = &mut stop => break,
         };
-        let service = TowerToHyperService::new(router.clone());
-        let answering = http.serve_connection(TokioIo::new(connection), service);
-        tasks.spawn(answer(answering, connections.full()));
+        tasks.spawn(answer(accepted, router.clone(), listening.subscribe()));
+        // In a burst, let each connection read its request before later ones can replace it.
+        yield_now().await;
     }
     // This closes the listener, and makes every connection end after its present request.
-    drop(connections);
+    drop((connections, listening));
     let ended = async { while tasks.join_next().await.is_some() {} };
     // Requests that take longer are aborted when their tasks are dropped.
     let _ = timeout(LAST_ANSWERS, ended).await;
 }
 
-type Answering = http1::Connection<TokioIo<Connection>, TowerToHyperService<Router>>;
-
-/// Serves one connection. If others wait for a slot, or the agent stops, it closes the connection
-/// after the present request.
-async fn answer(answering: Answering, mut full: watch::Receiver<()>) {
-    let first_head = Instant::now() + FIRST_HEAD;
-    let mut answering = std::pin::pin!(answering);
-    let must_close = async {
-        if full.changed().await.is_ok() {
-            sleep_until(first_head).await;
-        }
-    };
+/// Serves one connection until it loses its seat. If the agent stops, it closes the connection after
+/// the present request.
+async fn answer(accepted: Accepted, router: Router, mut listening: watch::Receiver<()>) {
+    let Accepted { connection, seat, eviction } = accepted;
+    let (seat, router) = (Arc::new(seat), TowerToHyperService::new(router));
+    let service = service_fn(move |mut request: Request<Incoming>| {
+        request.extensions_mut().insert(Arc::clone(&seat));
+        router.call(request)
+    });
+    let mut http = http1::Builder::new();
+    http.timer(TokioTimer::new()).header_read_timeout(HEAD).max_buf_size(BUFFER);
+    let mut answering = std::pin::pin!(http.serve_connection(TokioIo::new(connection), service));
     tokio::select! {
         // Ignore errors: the client has disconnected or was too slow.
         _ = answering.as_mut() => return,
-        () = must_close => {}
+        _ = eviction => return,
+        _ = listening.changed() => {}
     }
     answering.as_mut().graceful_shutdown();
     let _ = answering.await;

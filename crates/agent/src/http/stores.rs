@@ -1,22 +1,26 @@
 //! Reads, changes and follows stores.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::iter;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use axum::body::Bytes;
 use axum::extract::rejection::{BytesRejection, PathRejection};
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use futures_util::{StreamExt, stream};
+use futures_util::StreamExt;
 use mingle_store::{Change, Entry, HoldError, MAX_VALUE, Store, Write, WriteError};
 
 use super::answer::json;
+use super::answer::pieces::{self, Text, Value};
 use super::openapi::Refusals;
 use super::problem::{Refusal, bad_request};
 use super::{Agent, Name, Pairs, events, named, parameters};
-use crate::api::{EntryEvent, EntryView, Payload, StoreView, StreamEvent, WriteAnswer};
+use crate::api::{EntryEvent, EntryView, StoreView, StreamEvent, WriteAnswer};
 use crate::daemon::agent::Running;
-use crate::output::timestamp_millis;
+use crate::output::{self, timestamp_millis};
 
 /// The store and the key in the path of a request.
 type Key = Result<Path<(String, String)>, PathRejection>;
@@ -34,6 +38,9 @@ pub(super) async fn stores(State(running): Agent) -> Response {
 /// Lists the entries of a store.
 ///
 /// The response has an `ETag`. With it in `If-None-Match`, the status is 304 until an entry changes.
+///
+/// A long list is read from the store while it is sent, so it can include changes from that time. A key
+/// that exists throughout appears exactly once.
 #[utoipa::path(
     get,
     path = "/v1/kv/{store}",
@@ -54,13 +61,60 @@ pub(super) async fn entries(
     headers: HeaderMap,
 ) -> Result<Response, Refusal> {
     let (store, [prefix]) = (store(&running, &named(name)?)?, parameters::read(query, ["prefix"])?);
-    let listing = tokio::task::spawn_blocking(move || {
-        let (entries, mut hash) = (store.list(&prefix.unwrap_or_default()), DefaultHasher::new());
-        entries.iter().for_each(|entry| entry.version.to_string().hash(&mut hash));
-        let tag = format!("W/\"{:016x}\"", hash.finish());
-        cached(&headers, tag, || json(&entries.iter().map(view).collect::<Vec<_>>()))
+    let prefix = prefix.unwrap_or_default();
+    let (mut promised, mut sent) = (Fingerprint::default(), Fingerprint::default());
+    for page in pages(store.clone(), prefix.clone()) {
+        page.iter().for_each(|entry| promised.add(entry));
+        tokio::task::yield_now().await;
+    }
+    let promised = promised.finish();
+    let tag = format!("W/\"{:016x}\"", promised.wrapping_add(WRONG_TAGS.load(Ordering::Relaxed)));
+    let mut entries = pages(store, prefix).flatten();
+    let entries = iter::from_fn(move || {
+        let next = entries.next();
+        match &next {
+            Some(entry) => sent.add(entry),
+            None if sent.finish() == promised => {}
+            None => _ = WRONG_TAGS.fetch_add(1, Ordering::Relaxed),
+        }
+        next
     });
-    Ok(listing.await.expect("listing does not panic"))
+    Ok(cached(&headers, tag, || {
+        pieces::json(pieces::list(entries, |entry, list| {
+            let (view, value) = view(entry);
+            pieces::fill(list.item(&view), vec![value])
+        }))
+    }))
+}
+
+/// Counts the lists that changed after their `ETag` was computed. It is part of each tag, because
+/// such a tag would match again after the change has been undone.
+static WRONG_TAGS: AtomicU64 = AtomicU64::new(0);
+
+/// A hash of the versions in a list.
+#[derive(Default)]
+struct Fingerprint(DefaultHasher);
+
+impl Fingerprint {
+    fn add(&mut self, entry: &Entry) {
+        entry.version.to_string().hash(&mut self.0);
+    }
+
+    fn finish(&self) -> u64 {
+        self.0.finish()
+    }
+}
+
+/// The bytes of entries that a listing takes from the store at once.
+const PAGE: usize = 128 << 10;
+
+fn pages(store: Store, prefix: String) -> impl Iterator<Item = Vec<Entry>> + Send {
+    let mut last: Arc<str> = Arc::default();
+    iter::from_fn(move || {
+        let page = store.list_after(&prefix, &last, PAGE);
+        last = Arc::clone(&page.last()?.key);
+        Some(page)
+    })
 }
 
 /// Returns the value of a key.
@@ -100,7 +154,10 @@ pub(super) async fn value(
     match format.as_deref() {
         // Bytes have the type application/octet-stream, so no browser runs a value as a page.
         None => Ok(cached(&headers, tag, || entry.value.into_response())),
-        Some("json") => Ok(cached(&headers, format!("W/{tag}"), || json(&view(&entry)))),
+        Some("json") => Ok(cached(&headers, format!("W/{tag}"), || {
+            let (view, value) = view(entry);
+            pieces::json(pieces::fill(output::json(&view), vec![value]))
+        })),
         Some(other) => Err(bad_request(format!("{other:?} is not a format; use json, or none"))),
     }
 }
@@ -233,11 +290,13 @@ async fn write(
 ///
 /// Each event `entry` has an `EntryEvent`. Its `change` is:
 ///
-/// - `put`: a key has this value. The stream begins with one for each entry.
+/// - `put`: a key has this value. The stream begins with one for each entry. Other changes can come
+///   between them.
 /// - `ready`: the client now has all entries.
 /// - `removed`, `expired`: a key is gone.
 /// - `lost`: a write of this agent lost to a later one that was made without knowing it.
-/// - `gap`: the client read too slowly. It must forget all entries, because the stream begins again.
+/// - `gap`: the client read too slowly, or has reconnected with `Last-Event-ID`. It must forget all
+///   entries, because the stream begins again.
 ///
 /// The event `still` comes after a second without changes, and `end` when the agent stops.
 #[utoipa::path(
@@ -264,41 +323,44 @@ pub(super) async fn watch_store(
     headers: HeaderMap,
 ) -> Result<Response, Refusal> {
     let (store, [prefix]) = (store(&running, &named(name)?)?, parameters::read(query, ["prefix"])?);
-    let changes =
-        store.watch(prefix.unwrap_or_default()).flat_map(|it| stream::iter(events_of(it)));
-    events::follow(running, &headers, changes)
+    let changes = store.follow(prefix.unwrap_or_default()).map(text_of);
+    events::follow(running, &headers, &event("gap", None, None), changes)
 }
 
-/// Returns the events for a change. Those of a snapshot are created as the client reads them.
-fn events_of(change: Change) -> impl Iterator<Item = StreamEvent> {
-    let event = |change: &str, entry: Option<&Entry>, winner: Option<&Entry>| {
-        let (change, entry, winner) = (change.to_owned(), entry.map(view), winner.map(view));
-        StreamEvent::Entry(Box::new(EntryEvent { change, entry, winner }))
-    };
-    let last = match &change {
-        Change::Snapshot(_) => event("ready", None, None),
-        Change::Put(entry) => event("put", Some(entry), None),
-        Change::Removed(entry) => event("removed", Some(entry), None),
-        Change::Expired(entry) => event("expired", Some(entry), None),
-        Change::Lost { ours, winner } => event("lost", Some(ours), Some(winner)),
-        Change::Gap => event("gap", None, None),
-        _ => StreamEvent::Unknown,
-    };
-    let entries = if let Change::Snapshot(entries) = change { entries } else { Vec::new() };
-    entries.into_iter().map(move |entry| event("put", Some(&entry), None)).chain([last])
+fn event(change: &str, entry: Option<EntryView>, winner: Option<EntryView>) -> StreamEvent {
+    StreamEvent::Entry(Box::new(EntryEvent { change: change.to_owned(), entry, winner }))
 }
 
-fn view(entry: &Entry) -> EntryView {
+/// Returns the event for a change.
+fn text_of(change: Change) -> impl Text {
+    let (change, entries) = match change {
+        Change::Ready => ("ready", vec![]),
+        Change::Put(entry) => ("put", vec![entry]),
+        Change::Removed(entry) => ("removed", vec![entry]),
+        Change::Expired(entry) => ("expired", vec![entry]),
+        Change::Lost { ours, winner } => ("lost", vec![ours, winner]),
+        Change::Gap => ("gap", vec![]),
+        _ => return pieces::fill(StreamEvent::Unknown.as_server_sent(), vec![]),
+    };
+    let (views, values): (Vec<_>, _) = entries.into_iter().map(view).unzip();
+    let mut views = views.into_iter();
+    pieces::fill(event(change, views.next(), views.next()).as_server_sent(), values)
+}
+
+/// Returns a view with a blank, and the value for it.
+fn view(entry: Entry) -> (EntryView, Value) {
     // A peer chooses the stamp, and RFC 3339 ends with the year 9999.
     let latest = std::time::UNIX_EPOCH + std::time::Duration::from_secs(253_402_300_799);
-    EntryView {
+    let value = Value::new(entry.value);
+    let view = EntryView {
         key: entry.key.to_string(),
-        value: Payload::new(&entry.value),
+        value: value.blank(),
         version: entry.version.to_string(),
         writer: entry.writer.to_string(),
         written: timestamp_millis(entry.written.min(latest)),
         ttl_ms: entry.ttl.map(|ttl| u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX)),
-    }
+    };
+    (view, value)
 }
 
 fn place(running: &Running, key: Key) -> Result<(Store, String), Refusal> {

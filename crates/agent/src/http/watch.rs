@@ -2,13 +2,11 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use futures_util::stream;
 
+use super::events::LAST_EVENT_ID;
 use super::openapi::Refusals;
 use super::problem::Refusal;
 use super::{Agent, events};
 use crate::daemon::feed::MAX_WATCHERS;
-
-/// The header with the id of the last event that a client has received.
-const LAST_EVENT_ID: &str = "last-event-id";
 
 /// Streams all members, and then every event, as server-sent events.
 ///
@@ -26,8 +24,8 @@ const LAST_EVENT_ID: &str = "last-event-id";
 ///   changed.
 ///
 /// To resume after a lost connection, send the last `id` as `Last-Event-ID`, as browsers do. The
-/// agent then sends the missed events, or a snapshot if it no longer has them (it keeps 1,024
-/// events and 1 MiB). `status`, `rtts` and `end` have no id. At most 256 clients can watch; the
+/// agent then sends the missed events, or `gap` and a snapshot if it no longer has them (it keeps
+/// 1,024 events and 1 MiB). `status`, `rtts` and `end` have no id. At most 256 clients can watch; the
 /// next one gets 503.
 #[utoipa::path(
     get,

@@ -1,5 +1,7 @@
 //! Commands whose agent freezes or restarts.
 
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpListener;
 use std::process::{Child, Stdio};
 use std::sync::mpsc::Receiver;
 
@@ -74,6 +76,20 @@ fn watching_commands_notice_a_frozen_agent() {
     }
 }
 
+#[cfg(unix)]
+#[test]
+fn the_timeout_of_a_query_holds_when_its_agent_freezes() {
+    let agent = Agent::start("a", &[]);
+    let mut listener = crate::watch::Events::of(&agent, "/v1/events?type=query", "");
+    let mut query = Watching::start("query slow --timeout 3s", &["--http", &agent.http]);
+    listener.find(|event| event.kind == "query");
+    agent.pause();
+    assert_ne!(query.exit_code(), Some(0));
+    // The limit on silence would have ended it later, and with other words.
+    let complaint = query.complaint();
+    assert!(complaint.contains("did not answer"), "{complaint}");
+}
+
 #[test]
 fn with_reconnect_commands_outlive_their_agent_and_report_each_gap() {
     let folder = tempfile::tempdir().unwrap();
@@ -118,4 +134,22 @@ fn reconnect_needs_a_watch() {
         Watching::start("members --reconnect", &["--http", &free()[0].to_string()]).exit_code(),
         Some(2)
     );
+}
+
+#[test]
+fn the_error_of_a_proxy_is_an_outage_and_half_an_event_is_none() {
+    let proxy = TcpListener::bind("127.0.0.1:0").unwrap();
+    let http = proxy.local_addr().unwrap().to_string();
+    let command = Watching::start("monitor --reconnect", &["--http", &http]);
+    for (response, warning) in [
+        ("502 Bad Gateway\r\n\r\n<html>", "does not reach an agent (502 Bad Gateway)"),
+        ("200 OK\r\n\r\nevent: gap\ndata: {\"mis", "lost the connection"),
+    ] {
+        let (mut stream, _) = proxy.accept().unwrap();
+        assert!(BufReader::new(&stream).lines().any(|line| line.unwrap().is_empty()));
+        write!(stream, "HTTP/1.0 {response}").unwrap();
+        drop(stream);
+        let complaint = command.complaint();
+        assert!(complaint.contains(warning), "{complaint}");
+    }
 }

@@ -108,6 +108,7 @@ fn invalid_writes_are_refused_and_change_nothing() {
         refused(&a, &head(request), &"v".repeat(length), status);
     }
     refused(&a, &(head("PUT /v1/kv/small/a") + "\r\nIf-Match: \"1\""), "v", 400);
+    refused(&a, &(head("PUT /v1/kv/small/a") + "\r\nContent-Range: bytes 1-1/2"), "v", 400);
     refused(&a, &(head("PUT /v1/kv/small/a") + "\r\nOrigin: http://example.org"), "v", 403);
     assert_eq!(a.ask(&["kv", "list", "--store", "small", "--json"]), "[]\n");
 }

@@ -25,12 +25,15 @@ impl Events {
     pub(crate) fn of(agent: &Agent, path: &str, headers: &str) -> Self {
         let mut stream = TcpStream::connect(&agent.http).unwrap();
         stream.set_read_timeout(Some(DEADLINE)).unwrap();
-        let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\n{headers}\r\n");
+        // HTTP/1.0 has no chunks, which could end in the middle of a line.
+        let request = format!("GET {path} HTTP/1.0\r\nHost: localhost\r\n{headers}\r\n");
         stream.write_all(request.as_bytes()).unwrap();
         let mut events = Self(BufReader::new(stream));
         let head: Vec<_> = std::iter::from_fn(|| events.line().filter(|l| !l.is_empty())).collect();
-        assert_eq!(head[0], "HTTP/1.1 200 OK", "{head:?}");
-        assert!(head.iter().any(|line| line == "content-type: text/event-stream"), "{head:?}");
+        assert_eq!(head[0], "HTTP/1.0 200 OK", "{head:?}");
+        for header in ["content-type: text/event-stream; charset=utf-8", "x-accel-buffering: no"] {
+            assert!(head.iter().any(|line| line == header), "{head:?}");
+        }
         events
     }
 
@@ -43,8 +46,7 @@ impl Events {
     fn next(&mut self) -> Option<Event> {
         let (mut id, mut kind) = (None, String::new());
         loop {
-            // Other lines are the sizes of HTTP chunks. The last chunk has the size 0.
-            let line = self.line().filter(|line| line != "0")?;
+            let line = self.line()?;
             match line.split_once(": ") {
                 Some(("id", text)) => id = Some(text.to_owned()),
                 Some(("event", text)) => text.clone_into(&mut kind),
@@ -184,6 +186,7 @@ fn a_stream_begins_with_all_members_and_can_be_resumed() {
     let left = again.find(|event| event.kind != "decision");
     assert!(is_change(&left, "b", "left"), "{left:?}");
     let mut stranger = Events::open(&a, "Last-Event-ID: 1-1\r\n");
+    assert_eq!(stranger.next().unwrap().kind, "gap");
     let snapshot = stranger.next().unwrap();
     assert_eq!((snapshot.kind.as_str(), &snapshot.id), ("snapshot", &left.id));
     assert_eq!(snapshot.data["members"][1]["state"], "left");
@@ -192,4 +195,18 @@ fn a_stream_begins_with_all_members_and_can_be_resumed() {
     again.find(|event| event.kind == "end");
     assert!(again.next().is_none());
     assert_eq!(a.exit_code(), Some(0));
+}
+
+#[test]
+fn a_client_that_reconnects_gets_a_gap_first() {
+    let a = Agent::start("a", &[]);
+    let is_gap = |event: &Event| event.kind == "gap" || event.data["change"] == "gap";
+    let leader = "/v1/council/elections/e?watch=true";
+    for path in ["/v1/logs", "/v1/events", "/v1/watch/kv/default", leader] {
+        let first = Events::of(&a, path, "").next().unwrap();
+        assert!(!is_gap(&first), "{path}");
+        let last = format!("Last-Event-ID: {}\r\n", first.id.unwrap());
+        let first = Events::of(&a, path, &last).next().unwrap();
+        assert!(is_gap(&first) && first.id.is_some(), "{path}: {first:?}");
+    }
 }

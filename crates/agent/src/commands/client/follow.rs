@@ -44,7 +44,7 @@ impl Client {
 
     /// Follows the events of a path. The first step connects.
     pub(crate) fn follow(&self, path: &str) -> Follow {
-        let (client, path) = (self.until(None), path.to_owned());
+        let (client, path) = (self.clone(), path.to_owned());
         Follow { client, path, state: State::New, has_connected: false }
     }
 

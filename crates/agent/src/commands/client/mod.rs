@@ -240,23 +240,29 @@ impl Client {
 
     /// Returns the body of a successful response. Otherwise returns the agent's error.
     fn success(&self, result: Result<Response<Body>, Error>) -> Result<Vec<u8>, Failure> {
+        self.body(self.accepted(result)?)
+    }
+
+    /// Returns a successful response. Otherwise returns the agent's error.
+    fn accepted(&self, result: Result<Response<Body>, Error>) -> Result<Response<Body>, Failure> {
         let response = result.map_err(|error| self.unreachable(&error))?;
-        let is_success = response.status().is_success();
-        let body = self.body(response)?;
-        if is_success { Ok(body) } else { Err(self.problem(&body)) }
+        let status = response.status();
+        if status.is_success() {
+            return Ok(response);
+        }
+        Err(match serde_json::from_slice::<Problem>(&self.body(response)?) {
+            Ok(problem) => problem.into(),
+            Err(_) if (502..=504).contains(&status.as_u16()) => Failure::Unreachable(format!(
+                "the proxy at {} does not reach an agent ({status}): see the logs of both",
+                self.target
+            )),
+            Err(_) => self.not_an_agent(),
+        })
     }
 
     fn body(&self, mut response: Response<Body>) -> Result<Vec<u8>, Failure> {
         let body = response.body_mut().with_config().limit(MAX_ANSWER).read_to_vec();
         body.map_err(|error| self.unreachable(&error))
-    }
-
-    /// Returns the agent's error.
-    fn problem(&self, body: &[u8]) -> Failure {
-        match serde_json::from_slice::<Problem>(body) {
-            Ok(problem) => problem.into(),
-            Err(_) => self.not_an_agent(),
-        }
     }
 
     fn unreachable(&self, error: &Error) -> Failure {

@@ -71,11 +71,7 @@ impl Client {
     }
 
     fn reader(&self, result: Result<Response<Body>, Error>) -> Result<BufReader<Patient>, Failure> {
-        let response = result.map_err(|error| self.unreachable(&error))?;
-        if !response.status().is_success() {
-            return Err(self.problem(&self.body(response)?));
-        }
-        Ok(BufReader::new(Patient(response.into_body().into_reader())))
+        Ok(BufReader::new(Patient(self.accepted(result)?.into_body().into_reader())))
     }
 
     /// Returns the error for a response that could not be read to its end.

@@ -146,9 +146,10 @@ impl EventLog {
     /// Subscribes a watcher, which resumes after this event if all later ones are still available.
     pub(super) fn subscribe(&mut self, after: Option<(u64, u64)>) -> Subscription {
         let recent = after.and_then(|after| self.since(after));
+        let has_resumed = recent.is_some();
         let mut first = recent.unwrap_or_else(|| self.snapshot());
         first.extend(self.ended.then(|| end_event().bytes));
-        Subscription { first, later: (!self.ended).then(|| self.sender.subscribe()) }
+        Subscription { first, later: (!self.ended).then(|| self.sender.subscribe()), has_resumed }
     }
 
     /// Returns the events after this one, or `None` if some are no longer available.
@@ -222,4 +223,6 @@ fn end_event() -> Event {
 pub(super) struct Subscription {
     pub(super) first: VecDeque<Bytes>,
     pub(super) later: Option<broadcast::Receiver<Message>>,
+    /// `false` if the first event is a snapshot.
+    pub(super) has_resumed: bool,
 }

@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_reconnecting_watcher_resumes_or_gets_a_snapshot() {
+    async fn a_reconnecting_watcher_resumes_or_gets_a_gap_and_a_snapshot() {
         let feed = feed();
         for missed in 0..3 {
             feed.log().gap(missed);
@@ -202,12 +202,14 @@ mod tests {
         assert_eq!(next(&mut back).await, "id: e-3, event: gap");
         for other in ["f-1", "e-4", "e-", "", "-1", "e-1x"] {
             let mut stranger = feed.watch(Some(other)).await.unwrap();
+            assert_eq!(next(&mut stranger).await, "event: gap", "{other:?}");
             assert_eq!(next(&mut stranger).await, "id: e-3, event: snapshot", "{other:?}");
         }
         for missed in 0..1024 {
             feed.log().gap(missed);
         }
         let mut late = feed.watch(Some("e-2")).await.unwrap();
+        assert_eq!(next(&mut late).await, "event: gap");
         assert_eq!(next(&mut late).await, "id: e-1027, event: snapshot");
     }
 

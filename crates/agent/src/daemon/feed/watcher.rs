@@ -50,8 +50,11 @@ impl Pending {
 
 impl Watcher {
     pub(super) async fn new(feed: Arc<Feed>, permit: Permit, after: Option<&str>) -> Self {
-        let Subscription { first, later: events } =
+        let Subscription { mut first, later: events, has_resumed } =
             feed.subscribe(after.and_then(event::parse_id)).await;
+        if after.is_some() && !has_resumed {
+            first.push_front(Event::new(None, &StreamEvent::Gap(GapEvent::RECONNECTED)).bytes);
+        }
         Self { feed, pending: Pending::new(first), events, _permit: permit }
     }
 
@@ -72,7 +75,7 @@ impl Watcher {
             };
             // The new snapshot replaces the events that are still queued.
             let missed = lost + events.len() as u64;
-            let Subscription { first, later } = self.feed.subscribe(None).await;
+            let Subscription { first, later, .. } = self.feed.subscribe(None).await;
             (self.pending, self.events) = (Pending::new(first), later);
             if missed > 0 {
                 return Some(Event::new(None, &StreamEvent::Gap(GapEvent { missed })).bytes);

@@ -1,5 +1,7 @@
 //! Agents whose output is not read, or that receive many requests.
 
+mod crowds;
+
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpStream, UdpSocket};
 use std::process::{Child, Command, Stdio};
@@ -94,23 +96,6 @@ fn an_agent_with_unread_output_can_end() {
         command.stdout(writer).stderr(stderr);
     });
     agent.ends_on_sigterm();
-}
-
-#[test]
-fn idle_connections_are_closed_for_new_ones() {
-    let agent = Agent::start("a", &[]);
-    let ask = || {
-        let mut stream = TcpStream::connect(&agent.http).unwrap();
-        stream.set_read_timeout(Some(DEADLINE)).unwrap();
-        stream.write_all(b"GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n").unwrap();
-        let mut answer = [0; 12];
-        stream.read_exact(&mut answer).unwrap();
-        assert_eq!(&answer, b"HTTP/1.1 200");
-        stream
-    };
-    // The agent serves 320 connections at a time.
-    let open: Vec<_> = (0..=320).map(|_| ask()).collect();
-    drop(open);
 }
 
 #[test]

@@ -1,3 +1,7 @@
+//! Responses with JSON.
+
+pub(super) mod pieces;
+
 use axum::http::header::{self, HeaderName};
 use axum::response::{IntoResponse, Response};
 use serde::Serialize;

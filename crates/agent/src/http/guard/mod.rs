@@ -1,6 +1,9 @@
 //! Checks every request before it reaches a handler: its token, and the site that it comes from.
 
+mod admission;
+
 use std::net::{IpAddr, SocketAddr};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use axum::extract::{MatchedPath, Request, State};
@@ -11,7 +14,7 @@ use tracing::field::Empty;
 use tracing::{Instrument, Span, info_span};
 
 use super::Agent;
-use super::problem::Refusal;
+use super::problem::{Refusal, bad_request};
 use crate::settings::access::{Access, Reach};
 
 /// The longest time until the response begins.
@@ -51,17 +54,17 @@ fn span(request: &Request) -> Span {
 
 async fn answer(access: &Access, request: Request, next: Next) -> Response {
     let mut response = match check(access, &request) {
-        // Close the connection, so that rejected clients do not use up slots.
-        Err(refusal) => ([(header::CONNECTION, "close")], refusal).into_response(),
-        Ok(()) => {
-            let answer = tokio::time::timeout(MAX_TIME, next.run(request)).await;
-            answer.unwrap_or_else(|_| {
+        Err(refusal) => closing(refusal),
+        Ok(()) => match tokio::time::timeout(MAX_TIME, admission::answer(request, next)).await {
+            Ok(Ok(response)) => response,
+            Ok(Err(refusal)) => crowded(access, refusal),
+            Err(_) => {
                 let detail = format!(
                     "the request took longer than {MAX_TIME:?}; split it into smaller ones"
                 );
                 Refusal::new(StatusCode::GATEWAY_TIMEOUT, detail).into_response()
-            })
-        }
+            }
+        },
     };
     let is_challenged = response.status() == StatusCode::UNAUTHORIZED;
     let headers = response.headers_mut();
@@ -71,6 +74,17 @@ async fn answer(access: &Access, request: Request, next: Next) -> Response {
         headers.insert(header::WWW_AUTHENTICATE, HeaderValue::from_static(CHALLENGE));
     }
     response
+}
+
+/// Counts a request whose share of the seats is full, and returns its response.
+pub(super) fn crowded(access: &Access, refusal: Refusal) -> Response {
+    access.connections_refused.fetch_add(1, Ordering::Relaxed);
+    ([(header::RETRY_AFTER, "1")], closing(refusal)).into_response()
+}
+
+/// Closes the connection after the response, so that rejected clients do not use up seats.
+fn closing(refusal: Refusal) -> Response {
+    ([(header::CONNECTION, "close")], refusal).into_response()
 }
 
 /// Makes browsers ask the user for a password, and then send it with every request.
@@ -118,6 +132,12 @@ fn check(access: &Access, request: &Request) -> Result<(), Refusal> {
         return forbid(
             "another web site started this request; open the agent's own page at / instead",
         );
+    }
+    // The part would be taken for the whole (RFC 9110, section 14.5).
+    if headers.contains_key(header::CONTENT_RANGE) {
+        return Err(bad_request(
+            "a body cannot be sent in parts; send all of it, without Content-Range",
+        ));
     }
     Ok(())
 }
