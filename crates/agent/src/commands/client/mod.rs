@@ -10,9 +10,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use mingle::transport::unstable::{explain, provider};
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
-use tokio_rustls::rustls::{self, crypto::ring};
+use tokio_rustls::rustls;
 use ureq::http::{Response, header};
 use ureq::tls::{Certificate, RootCerts, TlsConfig};
 use ureq::{Agent, Body, Error, RequestBuilder};
@@ -46,6 +47,16 @@ fn is_tls_error(error: &Error) -> bool {
     }
 }
 
+/// Returns the cause of a failed handshake, and its remedy.
+fn tls_cause(error: &Error) -> String {
+    let inner = match error {
+        Error::Rustls(inner) => Some(inner),
+        Error::Io(error) => error.get_ref().and_then(|inner| inner.downcast_ref()),
+        _ => None,
+    };
+    inner.map_or_else(|| error.to_string(), |inner| explain(inner).to_string())
+}
+
 /// Returns `true` if the server does not use TLS.
 fn uses_no_tls(error: &Error) -> bool {
     is_tls_error(error) && error.to_string().contains("InvalidContentType")
@@ -69,7 +80,7 @@ pub(crate) fn trust(path: &Path) -> Result<TlsConfig, Failure> {
     let roots: Vec<_> = certificates.collect();
     Ok(TlsConfig::builder()
         .root_certs(RootCerts::from(roots))
-        .unversioned_rustls_crypto_provider(Arc::new(ring::default_provider()))
+        .unversioned_rustls_crypto_provider(Arc::new(provider()))
         .build())
 }
 
@@ -281,8 +292,8 @@ impl Client {
                 format!("the agent at {target} does not use TLS: write http:// instead of https://")
             }
             _ if is_tls_error(error) => format!(
-                "the certificate of the agent at {target} does not match --http-ca: {error}; check \
-                 the file, the certificate and its dates"
+                "the certificate of the agent at {target} does not match --http-ca: {}",
+                tls_cause(error)
             ),
             _ if closed_early(error) => format!(
                 "the server at {target} closed the connection without an HTTP response: the agent \
