@@ -28,7 +28,7 @@ pub(crate) struct Access {
     pub(crate) reach: Reach,
     /// Names that the `Host` header may have, besides `localhost` and addresses.
     pub(crate) hosts: Vec<String>,
-    /// The number of connections that were closed because their source had too many already.
+    /// The number of connections that were closed because too many requests were in progress.
     pub(crate) connections_refused: AtomicU64,
     secrets: RwLock<Secrets>,
 }
