@@ -259,6 +259,17 @@ groups:
             Holders lose their locks, and elections have no leaders. "mingle council status" shows the reason for each voter.
           runbook_url: https://github.com/mingle-rs/mingle/blob/main/docs/troubleshooting.md#the-council-has-no-majority
 
+      - alert: MingleVoterFailing
+        expr: mingle_council_failing == 1
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} should vote in the council, but can't."
+          description: >-
+            Its disk may be full, or its council file may be damaged, outdated or missing. "mingle info" on it shows the reason.
+          runbook_url: https://github.com/mingle-rs/mingle/blob/main/docs/troubleshooting.md#the-council-has-no-majority
+
       # Five minutes are enough for a restart.
       - alert: MingleVoterMissing
         expr: max without (instance) (mingle_council_voters) > sum without (instance) (mingle_council_voting)

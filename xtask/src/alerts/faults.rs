@@ -26,7 +26,7 @@ pub(super) struct Case {
 /// The cluster without a fault, in which no alert may fire.
 pub(super) const HEALTHY: &str = "healthy";
 
-pub(super) const CASES: [Case; 15] = [
+pub(super) const CASES: [Case; 16] = [
     Case {
         cluster: HEALTHY,
         agents: 3,
@@ -57,6 +57,7 @@ pub(super) const CASES: [Case; 15] = [
         fault: no_majority,
         ..one("no_majority", &["MingleCouncilWithoutMajority", "MingleVoterMissing"])
     },
+    Case { fault: damaged_voter, ..one("damaged_voter", &["MingleVoterFailing"]) },
     Case {
         flags: &["--store-size", "260"],
         fault: full_store,
@@ -254,6 +255,14 @@ fn no_majority(ground: &mut Ground) -> Result<()> {
     ground.ask(1, &["council", "init", &voters])?;
     ground.agents.truncate(1);
     Ok(())
+}
+
+/// Founds a council, and starts its voter again with a damaged file.
+fn damaged_voter(ground: &mut Ground) -> Result<()> {
+    ground.ask(1, &["council", "init", &ground.place(1).name()])?;
+    ground.agents.clear();
+    fs::write(ground.state(1).join("council.redb"), "damaged")?;
+    ground.add(1, &[])
 }
 
 /// Writes one entry into a store that has just enough room for it.

@@ -211,11 +211,16 @@ fn replicas(all: &[Status]) -> Vec<Family> {
     ]
 }
 
-fn council(running: &Running) -> [Family; 5] {
+fn council(running: &Running) -> [Family; 6] {
     let status = running.council_status();
     [
         ("council_voters", "Voters of the council; 0 if there is none.", status.voters.len()),
         ("council_voting", "1 if this agent votes.", status.votes.into()),
+        (
+            "council_failing",
+            "1 if this agent should vote in the council, but can't.",
+            status.problem.is_some().into(),
+        ),
         (
             "council_leading",
             "1 if a majority of the voters follows this agent.",

@@ -1,5 +1,7 @@
 //! `mingle council`, `mingle lock`, `mingle elect`, and their routes.
 
+mod voters;
+
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 

@@ -124,14 +124,16 @@ pub(super) struct Place {
 }
 
 /// The condition for using a file again after a fault.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy)]
 enum Retry {
     /// The file takes a snapshot of this size, and [`HEADROOM`]. A full disk still allows opening
     /// it, so without this trial the voter would seem to work after each attempt.
     WithRoom(usize),
     /// The file no longer has this length and time of change.
-    IfChanged(Option<(u64, SystemTime)>),
+    IfChanged(Option<Stamp>),
 }
+
+type Stamp = (u64, SystemTime);
 
 /// More bytes than the log entries of one message have.
 const HEADROOM: usize = 1 << 20;
@@ -146,7 +148,9 @@ impl Place {
     /// Verifies and reads the file; `None` if it does not exist.
     pub(super) async fn open(&self) -> Result<Option<(Disk, Contents)>, Problem> {
         let room = match self.fault() {
-            Some((problem, retry)) if retry == self.if_changed() => return Err(problem),
+            Some((problem, Retry::IfChanged(old @ Some(_)))) if old == self.stamp() => {
+                return Err(problem);
+            }
             Some((_, Retry::WithRoom(bytes))) => Some(bytes),
             Some((_, Retry::IfChanged(_))) | None => None,
         };
@@ -182,15 +186,18 @@ impl Place {
         lock(&self.fault).clone()
     }
 
-    fn if_changed(&self) -> Retry {
-        let file = fs::metadata(&self.path).ok();
-        Retry::IfChanged(file.and_then(|file| Some((file.len(), file.modified().ok()?))))
+    fn stamp(&self) -> Option<Stamp> {
+        let file = fs::metadata(&self.path).ok()?;
+        Some((file.len(), file.modified().ok()?))
     }
 
     /// Records a fault, and describes it.
     fn fail(&self, error: &redb::Error, room: usize) -> Problem {
         let (problem, retry) = match damage(error) {
-            Some(why) => (self.problem(&format_args!("it is damaged: {why}")), self.if_changed()),
+            Some(why) => (
+                self.problem(&format_args!("it is damaged: {why}")),
+                Retry::IfChanged(self.stamp()),
+            ),
             None => (self.problem(error), Retry::WithRoom(room)),
         };
         *lock(&self.fault) = Some((problem.clone(), retry));
