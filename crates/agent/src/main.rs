@@ -7,6 +7,7 @@ mod demo;
 mod exit;
 mod http;
 mod output;
+mod process;
 #[cfg(test)]
 mod reference;
 mod settings;
@@ -24,6 +25,9 @@ use crate::settings::keys;
 
 fn main() -> ExitCode {
     let line: Vec<_> = std::env::args_os().collect();
+    if let Some(code) = process::supervise(&line) {
+        return code;
+    }
     let parsed = match config::parse(&line) {
         Ok(parsed) => parsed,
         Err(Stop::Usage(usage)) => return exit::usage(&usage),

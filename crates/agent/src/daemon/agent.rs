@@ -285,7 +285,7 @@ async fn serve(
                 target: TARGET,
                 signal = second.as_str(), "received a second signal, exiting immediately"
             );
-            running.handlers.stop().await;
+            running.handlers.abort(&running.messages).await;
             Ok(ExitCode::from(second.exit_code()))
         }
     }
@@ -458,11 +458,12 @@ async fn end(
             Err(failure)
         }
     };
+    // Commands in handlers still need HTTP, the stores and the council.
+    running.handlers.finish(&running.messages).await;
     server.stop().await;
     if let Some(council) = &running.council {
         council.close().await;
     }
-    running.handlers.stop().await;
     if let Some(exporting) = exporting {
         exporting.stop().await;
     }

@@ -18,6 +18,8 @@ mod metrics;
 mod openapi;
 mod page;
 mod parameters;
+#[cfg(unix)]
+mod private;
 mod problem;
 mod seats;
 mod serving;
@@ -46,6 +48,8 @@ pub(crate) use self::connections::{Connections, bind};
 pub(crate) use self::events::Followers;
 pub(crate) use self::health::HealthCheck;
 pub(crate) use self::openapi::DOCUMENT;
+#[cfg(unix)]
+pub(crate) use self::private::PrivateSocket;
 use self::problem::{Refusal, bad_request};
 use crate::daemon::agent::Running;
 use crate::daemon::messages::Inbox;

@@ -143,7 +143,6 @@ impl Access {
     }
 
     /// Returns the token, and the file that it came from.
-    #[expect(dead_code, reason = "handlers will use it")]
     pub(crate) fn token(&self) -> Option<(Token, PathBuf)> {
         let secrets = self.secrets.read().unwrap_or_else(PoisonError::into_inner);
         secrets.token.clone().zip(secrets.token_file.clone())

@@ -8,6 +8,7 @@ use clap::{Args, Subcommand};
 use mingle_council::{Error, TTL};
 
 use crate::settings::cli::AgentAddress;
+use crate::settings::reconnect::ReconnectArgs;
 use crate::settings::timing::time;
 
 /// The subcommands of `mingle council`.
@@ -78,7 +79,7 @@ Exit codes, besides that of the command:
   3        no agent answers
   69       the council refused or has no majority; the command did not run
   75       another process is the holder (--no-wait, --timeout); the command did not run
-  76       the lease was lost, and the command was ended
+  76       the lease was lost, and the command was ended with all its descendants
   126/127  the command can't be started, or was not found"
         )
     };
@@ -107,6 +108,7 @@ Examples:
   mingle elect scheduler --value 10.0.0.1:8080 -- ./scheduler
   mingle elect primary --among dc=eu
   mingle elect scheduler --watch"))]
+#[command(mut_arg("reconnect", |it| it.requires("watch")))]
 pub(crate) struct ElectArgs {
     #[command(flatten)]
     pub(crate) lease: LeaseArgs,
@@ -116,6 +118,8 @@ pub(crate) struct ElectArgs {
     /// Print each new leader, instead of campaigning
     #[arg(long, conflicts_with_all = ["command", "value", "no_wait", "timeout"])]
     pub(crate) watch: bool,
+    #[command(flatten)]
+    pub(crate) reconnect: ReconnectArgs,
     /// Program to run while this process leads; without one, it leads until Ctrl-C
     #[arg(last = true, conflicts_with = "json")]
     pub(crate) command: Vec<OsString>,

@@ -25,8 +25,9 @@ pub(crate) struct HandlerArgs {
     pub(crate) on: Vec<Handler>,
     /// Time that a command of --on may take
     ///
-    /// After that, the agent kills the command with all processes that it has started. A command that
-    /// answers a query is killed as soon as the query has timed out.
+    /// After that, the command and all processes that it has started get SIGTERM, and SIGKILL 2
+    /// seconds later. Programs in a session of their own (setsid) are spared. A command that answers
+    /// a query is ended as soon as the query has timed out.
     #[arg(
         long,
         value_name = "TIME",
@@ -53,6 +54,15 @@ fn time_limit(text: &str) -> Result<Duration, String> {
 pub(crate) struct Handler {
     pub(crate) types: Vec<EventType>,
     pub(crate) command: String,
+}
+
+impl Handler {
+    /// Returns `true` if this handler continues the work of an `old` one after a reload: it is the
+    /// same, or it shares events with one that is not among the `current` handlers.
+    pub(crate) fn continues(&self, old: &Self, current: &[Self]) -> bool {
+        let is_shared = |own: &EventType| old.types.iter().any(|other| own.overlaps(other));
+        self == old || (!current.contains(old) && self.types.iter().any(is_shared))
+    }
 }
 
 /// A type of events, or all of them.
@@ -89,6 +99,11 @@ impl EventType {
     pub(crate) fn matches(&self, kind: &str, name: Option<&str>) -> bool {
         let is_kind = self.kind == ALL || self.kind == kind;
         is_kind && self.name.as_deref().is_none_or(|own| name == Some(own))
+    }
+
+    fn overlaps(&self, other: &Self) -> bool {
+        self.matches(other.kind, other.name.as_deref())
+            || other.matches(self.kind, self.name.as_deref())
     }
 
     /// Returns `true` if the type is one of user events or queries.
@@ -184,6 +199,21 @@ mod tests {
         }
         let handler: Handler = "user:a=FOO=1 ./x".parse().unwrap();
         assert_eq!((handler.to_string().as_str(), &*handler.command), ("user:a", "FOO=1 ./x"));
+    }
+
+    #[test]
+    fn a_handler_continues_itself_and_removed_ones_with_the_same_events() {
+        let current = ["user:a=x", "user=kept"].map(|text| text.parse::<Handler>().unwrap());
+        for (old, expected) in [
+            ("user:a=x", true),
+            ("user:a=y", true),
+            ("member-join,user=y", true),
+            ("*=y", true),
+            ("user:b=x", false),
+            ("user=kept", false),
+        ] {
+            assert_eq!(current[0].continues(&old.parse().unwrap(), &current), expected, "{old}");
+        }
     }
 
     #[test]

@@ -11,8 +11,12 @@ mod config;
 #[cfg(unix)]
 mod council;
 mod demo;
+#[cfg(target_os = "linux")]
+mod handlers;
 mod http;
 mod input;
+#[cfg(target_os = "linux")]
+mod jobs;
 mod messages;
 mod otlp;
 #[cfg(target_os = "linux")]

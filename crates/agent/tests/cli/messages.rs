@@ -127,7 +127,7 @@ fn a_query_ends_when_the_last_member_has_answered() {
     let of = |field: &str| answers.iter().map(|answer| &answer[field]).collect::<Vec<_>>();
     assert_eq!(of("member"), ["a", "b", "c", "d"]);
     assert_eq!(of("outcome"), ["answered", "answered", "unheard", "failed"]);
-    assert_eq!(of("payload"), ["it's $(id)\nload\n", "late\n", "", ""]);
+    assert_eq!(of("payload"), ["it's $(id)\nload\n", "late\n", "", "wrong\nbecause\n"]);
     assert_eq!(answers[3]["error"], "its handler failed: exit status: 3");
 
     let web = a.ask(&["query", "load", "--tag", "role=w.b"]);
@@ -445,4 +445,23 @@ fn members_that_count_as_dead_are_named_and_all_makes_that_a_failure() {
     assert_eq!(outcomes(&["--tag", "role=db"]), (Some(1), json!(["skipped"])));
     let stream = a.request(&format!("POST /v1/queries HTTP/1.1\r\n{JSON}"), r#"{"name": "v"}"#);
     assert!(stream.contains("event: skipped\ndata: {\"member\":\"b\""), "{stream}");
+}
+
+#[test]
+fn events_and_failed_handlers_appear_in_the_log_and_the_history() {
+    let [a, b] = cluster([&[], &["--on", "user,query=echo so far; exit 3"]]);
+    a.ask(&["event", "deploy", "hunter2"]);
+    let line = b.wait_for_log("received an event");
+    assert!(line.contains(r#"name="deploy" from="a""#) && !line.contains("hunter2"), "{line}");
+    let failure = "could not handle the event \"deploy\": its handler failed: exit status: 3";
+    wait("the failure is recorded", || b.ask(&["why"]).contains(failure));
+    assert!(b.ask(&["why", "a"]).contains("sent the event \"deploy\""));
+
+    let output = run_with(&a.http, &["query", "load", "--node", "b"], b"");
+    let told = "b: so far\nb: (its handler failed: exit status: 3)\n";
+    assert_eq!((output.status.code(), &*output.stdout), (Some(1), told.as_bytes()));
+    let history = b.request("GET /v1/recorder HTTP/1.1\r\nHost: localhost", "");
+    for kind in ["member", "user_event", "query", "handler_failed"] {
+        assert!(history.contains(&format!("\"kind\": \"{kind}\"")), "{kind}: {history}");
+    }
 }

@@ -3,22 +3,23 @@
 
 use std::io::{IsTerminal, Write};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use tokio::sync::watch;
 
-use super::{BUSY, LOST, UNAVAILABLE};
+use super::{BUSY, LOST, UNAVAILABLE, warn};
 use crate::api::council::{HolderState, LeaseView, TurnEvent};
 use crate::api::{Nothing, StreamEvent};
 use crate::commands::LONG_TIMEOUT;
 use crate::commands::client::{Client, encode};
 use crate::exit::Failure;
+use crate::process::{Deadline, now};
 use crate::settings::cli::AgentAddress;
 use crate::settings::council::LeaseArgs;
 
 pub(super) struct Lease {
     pub(super) view: LeaseView,
-    pub(super) ttl: Duration,
+    ttl: Duration,
     client: Client,
     /// The time at which the lease ends, and the error of the last renewal.
     validity: watch::Receiver<(Duration, Option<String>)>,
@@ -40,7 +41,7 @@ impl Lease {
         let path = format!("{path}ttl={}ms&value={value}", ttl.as_millis());
         let granted = request(&Client::new(agent, LONG_TIMEOUT)?, &path, args);
         let (view, sent) = granted.map_err(|failure| match failure {
-            Failure::Refused(400, why) => Failure::Invalid(why),
+            Failure::Refused(400 | 413 | 414 | 422, why) => Failure::Invalid(why),
             Failure::Refused(status, why) => {
                 let code = if status == 423 { BUSY } else { UNAVAILABLE };
                 Failure::Exit(code, format!("can't acquire {:?}: {why}", args.name))
@@ -54,34 +55,50 @@ impl Lease {
         Ok(Self { view, ttl, client: Client::new(agent, 20 * TICK)?, validity })
     }
 
-    /// Returns the time until only `margin` is left of the lease. Fails if that has passed.
-    pub(super) fn check(&self, margin: Duration) -> Result<Duration, Failure> {
-        let (end, error) = &*self.validity.borrow();
-        end.checked_sub(now() + margin).ok_or_else(|| {
-            let why = error.as_deref().unwrap_or("no renewal was confirmed in time");
-            Failure::Exit(LOST, format!("the lease is lost: {why}"))
-        })
+    /// Returns the time that a command gets to end by itself while the lock is still held.
+    pub(super) fn grace(&self) -> Duration {
+        self.ttl / 5
     }
 
-    /// Waits until only `margin` is left of the lease.
-    pub(super) async fn ends_within(&self, margin: Duration) -> Failure {
-        loop {
-            match self.check(margin) {
-                Ok(left) => tokio::time::sleep(left.min(TICK)).await,
-                Err(failure) => return failure,
-            }
+    pub(super) fn deadline(&self) -> Deadline {
+        let kill = self.validity.borrow().0;
+        Deadline { terminate: kill.saturating_sub(self.grace()), kill }
+    }
+
+    /// Waits for the result of the next renewal.
+    pub(super) async fn next_deadline(&mut self) -> Deadline {
+        if self.validity.changed().await.is_err() {
+            std::future::pending::<()>().await;
         }
+        self.deadline()
+    }
+
+    /// Returns the time until only the grace time is left of the lease.
+    fn left(&self) -> Duration {
+        self.deadline().terminate.saturating_sub(now())
+    }
+
+    /// Waits until only the grace time is left of the lease.
+    pub(super) async fn ending(&self) -> Failure {
+        while !self.left().is_zero() {
+            tokio::time::sleep(self.left().min(TICK)).await;
+        }
+        self.lost()
+    }
+
+    pub(super) fn lost(&self) -> Failure {
+        let (_, error) = &*self.validity.borrow();
+        let why = error.as_deref().unwrap_or("no renewal was confirmed in time");
+        Failure::Exit(LOST, format!("the lease is lost: {why}"))
     }
 
     pub(super) fn release(&self) {
-        let left = self.check(self.ttl / 5).unwrap_or_default();
+        let left = self.left();
         let delete = || self.client.delete::<Nothing>(&path_of(&self.view.ticket));
         if let Err(failure) = retry(left.min(50 * TICK), delete)
             && !left.is_zero()
         {
-            let (ttl, why) = (self.ttl, failure.sentence());
-            let _ =
-                writeln!(std::io::stderr(), "warning: the lease stays for up to {ttl:?}: {why}");
+            warn(&format!("the lease stays for up to {:?}: {}", self.ttl, failure.sentence()));
         }
     }
 }
@@ -103,36 +120,53 @@ fn path_of(ticket: &str) -> String {
     format!("/v1/leases/{}", encode(ticket))
 }
 
+/// The time in which a working agent answers, or sends the next event of a stream.
+const RESPONSE: Duration = Duration::from_secs(2);
+
 /// Returns the lease, and the time from which it counts.
 fn request(
     client: &Client,
     path: &str,
     args: &LeaseArgs,
 ) -> Result<(LeaseView, Duration), Failure> {
+    // Even a free lock needs a moment.
+    let end = args.timeout.and_then(|timeout| Instant::now().checked_add(timeout.max(RESPONSE)));
     let ticket = if args.no_wait {
         client.post::<LeaseView>(path, Nothing {})?.ticket
     } else {
-        wait(client, path, args)?
+        wait(client, path, args, end)?
     };
-    retry(args.ttl.min(RESTART), || {
+    let end = end.map(|end| end.max(Instant::now() + RESPONSE));
+    let client = client.until(end);
+    retry(time_until(end).min(args.ttl), || {
         let sent = now();
         Ok((client.put(&path_of(&ticket), &[])?, sent))
     })
 }
 
+/// Returns the time for which a waiter repeats a call.
+fn time_until(end: Option<Instant>) -> Duration {
+    end.map_or(RESTART, |end| end.saturating_duration_since(Instant::now()).min(RESTART))
+}
+
 /// Waits for the ticket. If the agent restarts, it joins the line again, at its end.
-fn wait(client: &Client, path: &str, args: &LeaseArgs) -> Result<String, Failure> {
-    let (began, closed) = (now(), mingle_council::Error::Closed.to_string());
+fn wait(
+    client: &Client,
+    path: &str,
+    args: &LeaseArgs,
+    end: Option<Instant>,
+) -> Result<String, Failure> {
+    let (began, closed, client) =
+        (now(), mingle_council::Error::Closed.to_string(), client.until(end));
     loop {
         let events = client.post_for_events(&format!("{path}&wait=true"), Nothing {})?;
-        match await_turn(client, events, began, args) {
-            Err(Failure::Unreachable(_)) => {}
+        match await_turn(&client, events, began, args) {
+            Err(Failure::Unreachable(_)) if !time_until(end).is_zero() => {}
             Err(Failure::Refused(503, why)) if why == closed => {}
             result => return result,
         }
         thread::sleep(TICK);
-        let left = args.timeout.map_or(RESTART, |timeout| timeout.saturating_sub(now() - began));
-        retry(left.min(RESTART), || client.get::<HolderState>("/v1/council/locks/-"))?;
+        retry(time_until(end), || client.get::<HolderState>("/v1/council/locks/-"))?;
     }
 }
 
@@ -142,14 +176,19 @@ fn await_turn(
     began: Duration,
     args: &LeaseArgs,
 ) -> Result<String, Failure> {
+    let mut last_event = now();
     for (seconds, event) in events.enumerate() {
-        if let StreamEvent::Turn(turn) = event? {
+        if let Ok(StreamEvent::Turn(turn)) = event {
             let TurnEvent { ticket, problem } = *turn;
             return ticket.ok_or_else(|| problem.map_or_else(|| client.not_an_agent(), Into::into));
         }
-        if let Some(timeout) = args.timeout.filter(|&timeout| now() - began >= timeout) {
+        // The client ends the stream at the timeout, which is no fault of an agent that responds.
+        let responds = event.is_ok() || now() - last_event < RESPONSE;
+        if let Some(timeout) = args.timeout.filter(|&it| responds && now() - began + TICK >= it) {
             return Err(Failure::Refused(423, format!("it is still held after {timeout:?}")));
         }
+        event?;
+        last_event = now();
         if seconds == 0 && std::io::stderr().is_terminal() {
             let hint = "\"mingle council status\" shows its holder";
             let _ = writeln!(std::io::stderr(), "waiting for {:?}; {hint}", args.name);
@@ -179,19 +218,4 @@ fn renew(
             }
         });
     }
-}
-
-/// Reads a monotonic clock that continues while the machine is suspended.
-#[cfg(target_os = "linux")]
-fn now() -> Duration {
-    let time = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
-    time.try_into().expect("the time since the boot is not negative")
-}
-
-/// Reads a monotonic clock.
-#[cfg(not(target_os = "linux"))]
-fn now() -> Duration {
-    static START: std::sync::LazyLock<std::time::Instant> =
-        std::sync::LazyLock::new(std::time::Instant::now);
-    START.elapsed()
 }

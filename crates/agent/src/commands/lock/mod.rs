@@ -1,22 +1,21 @@
 //! `mingle lock` and `mingle elect`.
 
-mod job;
 mod lease;
 
 use std::ffi::OsString;
+use std::io::Write;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use self::job::Job;
 use self::lease::Lease;
 use crate::api::StreamEvent;
 use crate::api::council::{HolderState, HolderView};
 use crate::commands::TIMEOUT;
-use crate::commands::client::{Client, encode};
-use crate::daemon::signals::Signals;
+use crate::commands::client::{Client, encode, gap_json, gap_line};
 use crate::exit::Failure;
 use crate::output::{self, cell, printable};
-use crate::settings::council::{ElectArgs, LockArgs};
+use crate::process::{End, Event, Job, Mode, Signals, Spec, script};
+use crate::settings::council::{ElectArgs, LeaseArgs, LockArgs};
 
 // The exit codes are from sysexits.h, which programs rarely use for themselves.
 const UNAVAILABLE: u8 = 69;
@@ -25,30 +24,47 @@ const LOST: u8 = 76;
 
 /// Runs `mingle lock`.
 pub(crate) fn lock(LockArgs { lease, command, agent }: &LockArgs) -> Result<ExitCode, Failure> {
+    check_lengths(lease, None)?;
     let path = format!("/v1/council/locks/{}?", encode(&lease.name));
-    hold(&Lease::acquire(agent, &path, lease)?, command, "")
+    hold(&mut Lease::acquire(agent, &path, lease)?, command, "")
 }
 
 /// Runs `mingle elect`.
 pub(crate) fn elect(args: &ElectArgs) -> Result<ExitCode, Failure> {
-    let ElectArgs { lease, among, watch, command, of } = args;
+    let ElectArgs { lease, among, watch, reconnect, command, of } = args;
+    check_lengths(lease, among.as_deref())?;
     let among = among.as_ref().map(|tag| format!("among={}&", encode(tag))).unwrap_or_default();
     let path = format!("/v1/council/elections/{}?{among}", encode(&lease.name));
     if *watch {
-        let text = |event| {
-            let StreamEvent::Holder(state) = event else { return None };
-            Some(if of.json { output::json_line(&state) } else { leader(*state) })
+        let text = |event| match event {
+            StreamEvent::Holder(state) if of.json => Some(output::json_line(&state)),
+            StreamEvent::Holder(state) => Some(leader(*state)),
+            StreamEvent::Gap(gap) => Some(if of.json { gap_json(gap) } else { gap_line(gap) }),
+            _ => None,
         };
-        Client::new(&of.agent, TIMEOUT)?.print_events(&format!("{path}watch=true"), text)?;
+        let client = Client::new(&of.agent, TIMEOUT)?.reconnecting(reconnect);
+        client.print_events(&format!("{path}watch=true"), text)?;
         return Ok(ExitCode::SUCCESS);
     }
-    let lease = Lease::acquire(&of.agent, &path, lease)?;
+    let mut lease = Lease::acquire(&of.agent, &path, lease)?;
     let news = match command[..] {
         [] if of.json => output::json_line(&lease.view),
         [] => format!("leading, term {}\n", lease.view.fence),
         _ => String::new(),
     };
-    hold(&lease, command, &news)
+    hold(&mut lease, command, &news)
+}
+
+/// The most bytes of text in a request. The agent has lower limits, but could not read a longer
+/// request at all.
+const MAX_TEXT: usize = 8 << 10;
+
+fn check_lengths(lease: &LeaseArgs, among: Option<&str>) -> Result<(), Failure> {
+    let texts = [Some(lease.name.as_str()), lease.value.as_deref(), among];
+    if texts.into_iter().flatten().map(str::len).sum::<usize>() > MAX_TEXT {
+        return Err(Failure::Invalid(mingle_council::Error::Length.to_string()));
+    }
+    Ok(())
 }
 
 fn leader(state: HolderState) -> String {
@@ -63,18 +79,23 @@ fn leader(state: HolderState) -> String {
 }
 
 /// Prints `news`, and runs the command while the lease lasts. Releases it when no process is left.
-fn hold(lease: &Lease, command: &[OsString], news: &str) -> Result<ExitCode, Failure> {
+fn hold(lease: &mut Lease, command: &[OsString], news: &str) -> Result<ExitCode, Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime =
         runtime.map_err(|it| Failure::Failed(format!("can't start the runtime: {it}")))?;
     let result = runtime.block_on(async {
-        let mut signals = Signals::listen()?;
+        let mut signals = Signals::listen()
+            .map_err(|error| Failure::Failed(format!("can't listen for signals: {error}")))?;
         output::print(news)?;
         match command {
-            [program, arguments @ ..] => supervise(lease, program, arguments, &mut signals).await,
-            [] => tokio::select! {
-                _ = signals.next() => Ok(ExitCode::SUCCESS),
-                failure = lease.ends_within(lease.ttl / 5) => Err(failure),
+            [program, arguments @ ..] => run(lease, program, arguments, &mut signals).await,
+            [] => loop {
+                tokio::select! {
+                    signal = signals.next() => if signal.is_stop() {
+                        return Ok(ExitCode::SUCCESS);
+                    },
+                    failure = lease.ending() => return Err(failure),
+                }
             },
         }
     });
@@ -82,27 +103,52 @@ fn hold(lease: &Lease, command: &[OsString], news: &str) -> Result<ExitCode, Fai
     result
 }
 
-async fn supervise(
-    lease: &Lease,
+/// The shortest time between SIGTERM and SIGKILL while the lease is renewed.
+const MIN_GRACE: Duration = Duration::from_secs(5);
+
+async fn run(
+    lease: &mut Lease,
     program: &OsString,
     arguments: &[OsString],
     signals: &mut Signals,
 ) -> Result<ExitCode, Failure> {
-    lease.check(lease.ttl / 5)?;
-    let (mut job, mut lost) = (Job::start(program, arguments, lease.view.fence)?, None);
-    let result = loop {
-        tokio::select! {
-            biased;
-            failure = lease.ends_within(Duration::ZERO) => break Err(failure),
-            code = job.ended() => break lost.map_or(Ok(code), Err),
-            // The command gets time to end by itself while the lock is still held.
-            failure = lease.ends_within(lease.ttl / 5), if lost.is_none() => {
-                job.terminate();
-                lost = Some(failure);
-            }
-            _ = signals.next() => job.terminate(),
-        }
+    let spec = Spec {
+        program: program.clone(),
+        arguments: arguments.to_vec(),
+        variables: vec![("MINGLE_FENCE".to_owned(), Some(lease.view.fence.to_string().into()))],
+        mode: Mode::Foreground,
+        deadline: lease.deadline(),
+        grace: lease.grace().max(MIN_GRACE),
     };
-    job.kill().await;
-    result
+    let end = match Job::start(spec).await {
+        Err(end) => end,
+        Ok(mut job) => loop {
+            tokio::select! {
+                biased;
+                deadline = lease.next_deadline() => job.limit(deadline).await,
+                signal = signals.next() => job.pass(signal).await,
+                event = job.next() => match event {
+                    Event::Warning(text) => warn(&text),
+                    Event::Ended(end) => break end,
+                },
+            }
+        },
+    };
+    match end {
+        End::Exited(status) => {
+            script::hint(program, status.code()).inspect(|hint| warn(hint));
+            Ok(status.code().into())
+        }
+        End::Late => Err(lease.lost()),
+        End::Unsupervised => {
+            let why = "the command was ended, because its supervisor process was killed";
+            Err(Failure::Exit(LOST, why.to_owned()))
+        }
+        End::NotStarted { code, why } => Err(Failure::Exit(code, why)),
+    }
+}
+
+fn warn(text: &str) {
+    // If stderr is closed, there is nowhere to report that.
+    let _ = writeln!(std::io::stderr(), "warning: {text}");
 }

@@ -3,22 +3,21 @@
 //! Each handler has a queue for events, which it handles in order, and one for queries. A handler
 //! that hangs therefore delays only itself, and queries do not wait for events.
 
-mod command;
+mod contact;
 mod input;
+mod runner;
 
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, Instant};
+use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
-use futures_util::{StreamExt, stream};
-use mingle::Cluster;
-use tokio::task::JoinSet;
-use tracing::{debug, warn};
+use tokio::sync::watch;
+use tokio::time::timeout;
 
-use self::command::{Finished, Output};
+use self::contact::Contact;
+use self::runner::Runner;
 use crate::daemon::agent::Running;
-use crate::daemon::messages::notice::Notice;
-use crate::daemon::messages::{Listener, Step, Takes, Waiting};
+use crate::daemon::messages::{Listener, Messages, Takes};
 use crate::settings::handlers::{Handler, HandlerArgs};
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.
@@ -26,12 +25,35 @@ const TARGET: &str = "mingle::handlers";
 
 /// The most queries that one handler answers at the same time.
 const MAX_QUERIES: usize = 8;
+/// The time between SIGTERM and SIGKILL.
+const GRACE: Duration = Duration::from_secs(2);
+/// The time in which handlers can finish their queues when the agent stops.
+const LAST_EVENTS: Duration = Duration::from_secs(5);
 
 /// The running handlers.
 #[derive(Default)]
 pub(crate) struct Handlers {
-    tasks: Mutex<JoinSet<()>>,
-    pub(crate) counters: Arc<Counters>,
+    state: Mutex<State>,
+    /// `true` when commands must end, and no further one may start.
+    cut: watch::Sender<bool>,
+    contact: Contact,
+    pub(crate) counters: Counters,
+}
+
+#[derive(Default)]
+struct State {
+    /// The tasks of the current handlers, and of replaced ones that may still work.
+    workers: Vec<Worker>,
+    is_stopping: bool,
+}
+
+/// The task that serves one queue of a handler.
+#[derive(Clone)]
+struct Worker {
+    handler: Handler,
+    takes: Takes,
+    /// A channel that closes when the task ends.
+    alive: watch::Receiver<()>,
 }
 
 /// The numbers of commands by their result, and of what was dropped.
@@ -48,132 +70,87 @@ pub(crate) struct Counters {
 
 impl Handlers {
     /// Replaces all handlers. The old ones first finish what waits for them.
-    pub(crate) fn set(&self, running: &Running, settings: &HandlerArgs) {
-        let mut tasks = self.tasks.lock().unwrap_or_else(PoisonError::into_inner);
-        while tasks.try_join_next().is_some() {}
-        let has_tls = running.access.tls().is_some();
-        let mut listeners = Vec::new();
+    pub(crate) fn set(&self, running: &Arc<Running>, settings: &HandlerArgs) {
+        let mut state = self.state();
+        if state.is_stopping {
+            return;
+        }
+        state.workers.retain(|worker| worker.alive.has_changed().is_ok());
+        let (old, mut listeners) = (state.workers.clone(), Vec::new());
         for handler in &settings.on {
-            let runner = Arc::new(Runner {
-                handler: handler.clone(),
-                time_limit: settings.on_timeout,
-                cluster: running.cluster.clone(),
-                http: (!has_tls).then(|| running.http.to_string()),
-                counters: Arc::clone(&self.counters),
-            });
+            let (time_limit, running) = (settings.on_timeout, Arc::clone(running));
+            let runner = Arc::new(Runner { handler: handler.clone(), time_limit, running });
             for (takes, at_once) in [(Takes::Events, 1), (Takes::Queries, MAX_QUERIES)] {
                 let (listener, waiting) = Listener::new(handler.types.clone(), takes);
+                let is_before = |old: &&Worker| {
+                    [takes, old.takes] == [Takes::Events; 2]
+                        && handler.continues(&old.handler, &settings.on)
+                };
+                let before = old.iter().filter(is_before).cloned().collect();
+                let ((life, alive), runner) = (watch::channel(()), Arc::clone(&runner));
+                tokio::spawn(async move {
+                    tokio::select! {
+                        () = finished(before) => {}
+                        () = runner.running.handlers.cut_off() => {}
+                    }
+                    runner.serve(waiting, at_once).await;
+                    drop(life);
+                });
+                state.workers.push(Worker { handler: handler.clone(), takes, alive });
                 listeners.push(listener);
-                tasks.spawn(serve(Arc::clone(&runner), waiting, at_once));
             }
         }
         running.messages.set_handlers(listeners);
     }
 
-    /// Kills all commands.
-    pub(crate) async fn stop(&self) {
-        let mut tasks =
-            std::mem::take(&mut *self.tasks.lock().unwrap_or_else(PoisonError::into_inner));
-        tasks.shutdown().await;
-    }
-}
-
-async fn serve(runner: Arc<Runner>, waiting: Waiting, at_once: usize) {
-    let steps = stream::unfold(waiting, async |mut waiting| Some((waiting.next().await?, waiting)));
-    steps.for_each_concurrent(at_once, |step| runner.take(step)).await;
-}
-
-/// Runs the command of one handler.
-struct Runner {
-    handler: Handler,
-    time_limit: Duration,
-    cluster: Cluster,
-    /// The HTTP address of the agent, for `mingle` commands in the handler.
-    http: Option<String>,
-    counters: Arc<Counters>,
-}
-
-impl Runner {
-    async fn take(&self, step: Step) {
-        match step {
-            Step::Notice(notice) => self.handle(&notice).await,
-            Step::Missed(events) => {
-                self.counters.missed.fetch_add(events, Ordering::Relaxed);
-                warn!(
-                    target: TARGET,
-                    handler = %self.handler, events, "events were dropped because the handler is too slow"
-                );
-            }
-        }
-    }
-
-    async fn handle(&self, notice: &Notice) {
-        let Notice::Query(question) = notice else {
-            // The log has the reason for a failure.
-            let _ = self.run(notice, self.time_limit).await;
-            return;
+    /// Lets the handlers finish all that the node has received, and ends those that take too long.
+    pub(crate) async fn finish(&self, messages: &Messages) {
+        let finishing = async {
+            messages.flush().await;
+            finished(self.close(messages)).await;
         };
-        if question.is_over() {
-            return;
-        }
-        let limit = self.time_limit.min(question.call.time_left());
-        match self.run(notice, limit).await {
-            // It fails if another listener was faster.
-            Ok(Output { bytes, dropped }) => drop(question.answer(bytes, dropped)),
-            Err(reason) => question.fail(reason),
-        }
+        let _ = timeout(LAST_EVENTS, finishing).await;
+        self.cut(messages, GRACE + Duration::from_secs(1)).await;
     }
 
-    /// Runs the command and returns its output, or the reason for a failure.
-    async fn run(&self, notice: &Notice, limit: Duration) -> Result<Output, String> {
-        let started = Instant::now();
-        let finished = command::run(self.command(notice), &input::stdin(notice), limit).await;
-        let handler = &self.handler;
-        let Finished { status, output, errors } = finished.map_err(|error| {
-            self.counters.failed.fetch_add(1, Ordering::Relaxed);
-            warn!(target: TARGET, %handler, %error, "the handler can't be started");
-            format!("its handler can't be started: {}", error.kind())
-        })?;
-        let bytes = output.dropped + errors.dropped;
-        if bytes > 0 {
-            self.counters.output_dropped.fetch_add(bytes, Ordering::Relaxed);
-            warn!(target: TARGET, %handler, bytes, "dropped the end of the handler's output");
-        }
-        let (took, errors) = (started.elapsed(), end(&errors.bytes));
-        let (counter, reason) = match status {
-            Some(status) if status.success() => {
-                self.counters.succeeded.fetch_add(1, Ordering::Relaxed);
-                debug!(target: TARGET, %handler, ?took, errors, "the handler has finished");
-                return Ok(output);
-            }
-            Some(status) => (&self.counters.failed, format!("its handler failed: {status}")),
-            None => (&self.counters.killed, format!("its handler was killed after {limit:.1?}")),
-        };
-        counter.fetch_add(1, Ordering::Relaxed);
-        warn!(target: TARGET, %handler, ?took, reason, errors, "the handler has failed");
-        Err(reason)
+    /// Ends all commands, and only waits until the log has what was dropped. Their supervisors end
+    /// the commands even if the agent is gone by then.
+    pub(crate) async fn abort(&self, messages: &Messages) {
+        self.cut(messages, Duration::from_millis(500)).await;
     }
 
-    /// Returns the command for an event. Text from members is only in variables and in the input.
-    fn command(&self, notice: &Notice) -> tokio::process::Command {
-        let mut command = command::shell(&self.handler.command);
-        // The key is a secret of the agent.
-        command.env_remove("MINGLE_ENCRYPT");
-        if let Some(http) = &self.http {
-            command.env("MINGLE_HTTP", http);
+    async fn cut(&self, messages: &Messages, patience: Duration) {
+        let workers = self.close(messages);
+        self.cut.send_replace(true);
+        if timeout(patience, finished(workers)).await.is_err() {
+            tracing::warn!(target: TARGET, "stopping while a handler is still being ended");
         }
-        for (name, value) in input::variables(notice, &self.cluster.local()) {
-            command.env(format!("SERF_{name}"), &value).env(format!("MINGLE_{name}"), value);
-        }
-        command
+        self.contact.close().await;
+    }
+
+    /// Closes the queues, and returns their tasks.
+    fn close(&self, messages: &Messages) -> Vec<Worker> {
+        let mut state = self.state();
+        state.is_stopping = true;
+        messages.end();
+        state.workers.clone()
+    }
+
+    async fn cut_off(&self) {
+        let _ = self.cut.subscribe().wait_for(|&is_cut| is_cut).await;
+    }
+
+    fn is_cut_off(&self) -> bool {
+        *self.cut.borrow()
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// The most bytes of error messages in the log.
-const MAX_LOGGED: usize = 1000;
-
-/// Returns the end of a command's error messages.
-fn end(errors: &[u8]) -> String {
-    let end = &errors[errors.len().saturating_sub(MAX_LOGGED)..];
-    String::from_utf8_lossy(end).trim().to_owned()
+async fn finished(workers: Vec<Worker>) {
+    for mut worker in workers {
+        let _ = worker.alive.changed().await;
+    }
 }

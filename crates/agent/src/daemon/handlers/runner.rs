@@ -1,0 +1,192 @@
+//! Runs the command of one handler for each event or query in its queue.
+
+use std::ffi::OsString;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use tokio::task::JoinSet;
+use tracing::{debug, warn};
+
+use super::{GRACE, Handlers, TARGET, input};
+use crate::daemon::agent::Running;
+use crate::daemon::messages::notice::Notice;
+use crate::daemon::messages::wire::MAX_PAYLOAD;
+use crate::daemon::messages::{Journal, Step, Waiting};
+use crate::process::{Captured, Deadline, End, Mode, Output, Spec, Status, capture, script};
+use crate::settings::handlers::Handler;
+
+pub(super) struct Runner {
+    pub(super) handler: Handler,
+    pub(super) time_limit: Duration,
+    pub(super) running: Arc<Running>,
+}
+
+impl Runner {
+    /// Handles a queue until it is closed and empty, or until the agent cuts it off.
+    pub(super) async fn serve(self: Arc<Self>, mut waiting: Waiting, at_once: usize) {
+        let mut runs = JoinSet::new();
+        loop {
+            tokio::select! {
+                biased;
+                () = self.handlers().cut_off() => break,
+                Some(_) = runs.join_next() => {}
+                step = waiting.next(), if runs.len() < at_once => match step {
+                    Some(Step::Notice(notice)) => _ = runs.spawn(Arc::clone(&self).handle(notice)),
+                    Some(Step::Missed(events)) => self.missed(events),
+                    None => break,
+                },
+            }
+        }
+        self.drop_rest(waiting).await;
+        while runs.join_next().await.is_some() {}
+    }
+
+    fn handlers(&self) -> &Handlers {
+        &self.running.handlers
+    }
+
+    fn missed(&self, events: u64) {
+        self.handlers().counters.missed.fetch_add(events, Ordering::Relaxed);
+        warn!(
+            target: TARGET,
+            handler = %self.handler, events, "events were dropped because the handler is too slow"
+        );
+    }
+
+    /// Empties a closed queue, and logs what it had.
+    async fn drop_rest(&self, mut waiting: Waiting) {
+        let (mut events, mut first) = (0, Vec::new());
+        while let Some(step) = waiting.next().await {
+            match step {
+                Step::Missed(events) => self.missed(events),
+                Step::Notice(notice) => {
+                    events += 1;
+                    if first.len() < MAX_NAMED {
+                        first.push(describe(&notice));
+                    }
+                    if let Notice::Query(question) = notice {
+                        question.fail("its agent has stopped".to_owned());
+                    }
+                }
+            }
+        }
+        if events > 0 {
+            self.handlers().counters.missed.fetch_add(events, Ordering::Relaxed);
+            warn!(
+                target: TARGET,
+                handler = %self.handler, events, first = first.join(", "),
+                "events were dropped because the agent stops before the handler is done"
+            );
+        }
+    }
+
+    async fn handle(self: Arc<Self>, notice: Notice) {
+        let Notice::Query(question) = &notice else {
+            self.run(&notice, self.time_limit).await;
+            return;
+        };
+        if question.is_over() {
+            return;
+        }
+        let limit = self.time_limit.min(question.call.time_left());
+        let (Output { bytes, dropped }, failure) = self.run(&notice, limit).await;
+        match failure {
+            // It fails if another listener was faster.
+            None => drop(question.answer(bytes, dropped)),
+            Some(reason) => question.fail_with(reason, bytes, dropped),
+        }
+    }
+
+    /// Runs the command. Returns its output, and the reason if it has failed. The output then ends
+    /// with its error messages.
+    async fn run(&self, notice: &Notice, limit: Duration) -> (Output, Option<String>) {
+        let (handler, counters, started) =
+            (&self.handler, &self.handlers().counters, Instant::now());
+        let (spec, input) = (self.spec(notice, limit).await, input::stdin(notice));
+        let Captured { end, warnings, mut output, errors } =
+            capture(spec, &input, MAX_PAYLOAD, self.handlers().cut_off()).await;
+        let (took, last_errors, event) = (started.elapsed(), tail(&errors.bytes), describe(notice));
+        for what in warnings {
+            warn!(target: TARGET, %handler, event, what, "processes of the handler did not end");
+        }
+        let bytes = output.dropped + errors.dropped;
+        if bytes > 0 {
+            counters.output_dropped.fetch_add(bytes, Ordering::Relaxed);
+            warn!(target: TARGET, %handler, bytes, "dropped the end of the handler's output");
+        }
+        let (counter, how) = match end {
+            End::Exited(Status::Code(0)) => {
+                counters.succeeded.fetch_add(1, Ordering::Relaxed);
+                debug!(target: TARGET, %handler, ?took, errors = last_errors, "the handler has finished");
+                return (output, None);
+            }
+            End::Exited(status) => {
+                (&counters.failed, format!("failed: {status}{}", self.hint(status)))
+            }
+            End::NotStarted { why, .. } => (&counters.failed, format!("can't be started: {why}")),
+            End::Late if took < limit && self.handlers().is_cut_off() => {
+                (&counters.killed, "was killed because the agent stops".to_owned())
+            }
+            End::Late => (&counters.killed, format!("was killed after {limit:.1?}")),
+            End::Unsupervised => {
+                (&counters.killed, "was ended because its supervisor process was killed".to_owned())
+            }
+        };
+        counter.fetch_add(1, Ordering::Relaxed);
+        let reason = format!("its handler {how}");
+        warn!(target: TARGET, %handler, event, ?took, reason, errors = last_errors, "the handler has failed");
+        Journal::of(&self.running).handler_failed(&handler.to_string(), notice, &reason);
+        output.push(&errors.bytes, MAX_PAYLOAD);
+        output.dropped += errors.dropped;
+        (output, Some(reason))
+    }
+
+    /// Returns the command for an event. Text from members is only in variables and in the input.
+    async fn spec(&self, notice: &Notice, limit: Duration) -> Spec {
+        let mut variables = self.handlers().contact.variables(&self.running).await;
+        // The key is a secret of the agent.
+        variables.push(("MINGLE_ENCRYPT".to_owned(), None));
+        for (name, value) in input::variables(notice, &self.running.cluster.local()) {
+            let value = Some(OsString::from(value));
+            variables.extend(["SERF", "MINGLE"].map(|of| (format!("{of}_{name}"), value.clone())));
+        }
+        let (shell, flag) = if cfg!(unix) { ("/bin/sh", "-c") } else { ("cmd", "/C") };
+        Spec {
+            program: shell.into(),
+            arguments: vec![flag.into(), self.handler.command.clone().into()],
+            variables,
+            mode: Mode::Background,
+            deadline: Deadline::after(limit, GRACE),
+            grace: GRACE,
+        }
+    }
+
+    /// Returns an addition to the reason, if the command begins with a script that cannot run.
+    fn hint(&self, status: Status) -> String {
+        let first = self.handler.command.split_whitespace().next().unwrap_or_default();
+        let hint = script::hint(first.trim_matches(['"', '\'']).as_ref(), status.code());
+        hint.map(|hint| format!("; {hint}")).unwrap_or_default()
+    }
+}
+
+/// The most dropped events that the log names.
+const MAX_NAMED: usize = 10;
+
+/// Names an event for the log.
+fn describe(notice: &Notice) -> String {
+    let name = match notice {
+        Notice::Member(_, member) => member.name(),
+        Notice::User(_) | Notice::Query(_) => notice.name().unwrap_or_default(),
+    };
+    format!("{}:{name}", notice.kind())
+}
+
+/// The most bytes of error messages in the log.
+const MAX_LOGGED: usize = 1000;
+
+/// Returns the end of a command's error messages.
+fn tail(errors: &[u8]) -> String {
+    let end = &errors[errors.len().saturating_sub(MAX_LOGGED)..];
+    String::from_utf8_lossy(end).trim().to_owned()
+}

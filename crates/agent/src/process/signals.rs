@@ -1,0 +1,84 @@
+//! Receives the signals that are meant for a command.
+
+use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, LazyLock};
+
+use rustix::process::Signal;
+use serde::{Deserialize, Serialize};
+use signal_hook_info::iterator::SignalsInfo;
+use signal_hook_info::iterator::exfiltrator::WithRawSiginfo;
+use tokio::sync::mpsc::{Receiver, channel};
+
+/// Receives signals from its creation on, instead of their default effect.
+pub(crate) struct Signals(Receiver<Received>);
+
+/// A signal that this process has received.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Received {
+    number: i32,
+    /// `true` if a key such as Ctrl-C sent it, and thus to the whole process group.
+    pub(super) is_typed: bool,
+}
+
+impl Signals {
+    pub(crate) fn listen() -> io::Result<Self> {
+        let mut signals = SignalsInfo::<WithRawSiginfo>::new(caught().map(Signal::as_raw))?;
+        for signal in caught().filter(|signal| STOPS.contains(signal)) {
+            signal_hook_info::flag::register(signal.as_raw(), Arc::clone(&WAS_STOPPED))?;
+        }
+        let (sender, receiver) = channel(16);
+        std::thread::Builder::new().spawn(move || {
+            signals.forever().try_for_each(|info| {
+                // The kernel also sends SIGHUP, but at first only to the leader of the session.
+                let is_typed = info.si_code == SI_KERNEL && info.si_signo != Signal::HUP.as_raw();
+                sender.blocking_send(Received { number: info.si_signo, is_typed })
+            })
+        })?;
+        Ok(Self(receiver))
+    }
+
+    pub(crate) async fn next(&mut self) -> Received {
+        self.0.recv().await.expect("the thread runs as long as its receiver")
+    }
+}
+
+/// The signals that ask a program to end.
+const STOPS: [Signal; 4] = [Signal::TERM, Signal::INT, Signal::HUP, Signal::QUIT];
+
+static WAS_STOPPED: LazyLock<Arc<AtomicBool>> = LazyLock::new(Arc::default);
+
+/// Returns `true` if this process was asked to end, even if [`Signals::next`] has not returned that
+/// signal yet.
+pub(super) fn was_stopped() -> bool {
+    WAS_STOPPED.load(Ordering::Relaxed)
+}
+
+/// The origin of signals from a terminal on Linux.
+const SI_KERNEL: i32 = 0x80;
+
+impl Received {
+    /// Returns `true` if the signal asks a program to end.
+    pub(crate) fn is_stop(self) -> bool {
+        STOPS.contains(&self.signal())
+    }
+
+    pub(super) fn signal(self) -> Signal {
+        Signal::from_named_raw(self.number).expect("only signals with a name are caught")
+    }
+}
+
+/// Returns the signals that must not end or pause the caller or the supervisor.
+pub(super) fn caught() -> impl Iterator<Item = Signal> {
+    let always =
+        [Signal::TERM, Signal::INT, Signal::QUIT, Signal::USR1, Signal::USR2, Signal::TSTP];
+    // A command inherits an ignored signal but no handler, so a handler would undo nohup.
+    always.into_iter().chain(Some(Signal::HUP).filter(|&signal| !is_ignored(signal)))
+}
+
+fn is_ignored(signal: Signal) -> bool {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    let mask = mask.and_then(|mask| u128::from_str_radix(mask.trim(), 16).ok());
+    mask.is_some_and(|mask| mask >> (signal.as_raw() - 1) & 1 == 1)
+}
