@@ -17,13 +17,24 @@ use crate::settings::cli::{EventArgs, QueryArgs};
 pub(crate) fn event(args: EventArgs) -> Result<(), Failure> {
     let payload = payload(args.payload.as_deref())?;
     let client = Client::new(&args.agent, LONG_TIMEOUT)?;
-    let answer: EventAnswer =
-        client.post("/v1/events", EventRequest { name: args.name, payload, all: args.all })?;
+    let answer: EventAnswer = client
+        .post("/v1/events", EventRequest { name: args.name, payload, all: args.all })
+        .map_err(without_all)?;
     output::print(&if args.json { output::json(&answer) } else { event_text(&answer) })?;
     match answer.missing.len() {
         0 => Ok(()),
         1 => Err(Failure::Failed("1 member did not confirm the event".to_owned())),
         more => Err(Failure::Failed(format!("{more} members did not confirm the event"))),
+    }
+}
+
+/// Explains why an agent does not understand a request. `all` is the only field that one can lack.
+fn without_all(failure: Failure) -> Failure {
+    match failure {
+        Failure::Refused(400, why) if why.starts_with("the body is not") => Failure::Invalid(
+            "the agent is too old for --all; restart it with mingle 0.3 or newer".to_owned(),
+        ),
+        other => other,
     }
 }
 
@@ -67,7 +78,7 @@ pub(crate) fn query(args: QueryArgs) -> Result<(), Failure> {
     let deadline = Instant::now() + args.timeout + LAST_ANSWER;
     let client = Client::new(&args.agent, LONG_TIMEOUT)?.until(Some(deadline));
     let (mut answered, mut unheard, mut failed) = (0_usize, 0_usize, 0_usize);
-    for event in read_ahead(client.post_for_events("/v1/queries", request)?) {
+    for event in read_ahead(client.post_for_events("/v1/queries", request).map_err(without_all)?) {
         // The agent sends at least one event a second, so this soon notices a closed pipe.
         if output::reader() == Reader::Gone {
             return Ok(());

@@ -208,6 +208,14 @@ pub(crate) fn reload(args: &ReloadArgs) -> Result<(), Failure> {
 pub(crate) fn tags(args: &TagsArgs) -> Result<(), Failure> {
     let set = plan::tags("--set", &args.set)?;
     let client = Client::new(&args.agent, TIMEOUT)?;
+    // Only a client of the HTTP interface can set a tag with such a key.
+    if let Some(key) = args.delete.iter().find(|key| key.is_empty() || key.contains('='))
+        && !client.get::<SelfView>("/v1/self")?.tags.contains_key(key)
+    {
+        return Err(Failure::Invalid(format!(
+            "{key:?} is not the key of a tag; write it as --delete role"
+        )));
+    }
     let tags = if set.is_empty() && args.delete.is_empty() {
         client.get::<SelfView>("/v1/self")?.tags
     } else {

@@ -218,7 +218,7 @@ pub(crate) struct QueryArgs {
     #[arg(allow_hyphen_values = true)]
     pub(crate) payload: Option<String>,
     /// Ask only this member (repeatable)
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     pub(crate) node: Vec<String>,
     /// Ask only members whose tag KEY matches the regular expression (repeatable: all must match)
     ///

@@ -217,8 +217,9 @@ fn a_name_in_use_is_reported_and_stays_with_its_owner() {
 #[test]
 fn wrong_usage_exits_with_2() {
     let key = "AAAAAAAAAAAAAAAAAAAAAA==";
-    let table: [&[&str]; 6] = [
+    let table: [&[&str]; 7] = [
         &[],
+        &["query", "load", "--node", ""],
         &["nothing"],
         &["agent", "--profile", "moon"],
         &["agent", "--encrypt", key, "--keyring-file", "keys.json"],
@@ -238,7 +239,9 @@ fn wrong_usage_exits_with_2() {
 fn input_that_the_agent_refuses_exits_with_2() {
     let agent = Agent::start("a", &["--encrypt", KEY]);
     let (long, tag) = ("n".repeat(300), format!("t={}", "x".repeat(600)));
-    let table: [&[&str]; 12] = [
+    let table: [&[&str]; 14] = [
+        &["tags", "--delete", "role=web"],
+        &["tags", "--delete", ""],
         &["keys", "install", "garbage"],
         &["keys", "use", "garbage"],
         &["keys", "remove", ""],
