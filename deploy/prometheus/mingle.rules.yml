@@ -294,6 +294,31 @@ groups:
             Writes fail at the limit. Remove entries with "mingle kv rm", or raise --store-size on all agents.
           runbook_url: https://github.com/mingle-rs/mingle/blob/main/docs/troubleshooting.md#a-store-refuses-writes-or-differs-between-agents
 
+      # Another agent may remove entries at any moment, so only a lasting state needs an operator.
+      - alert: MingleReplicaBehind
+        expr: mingle_replica_behind == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} serves old data of a store."
+          description: >-
+            Other agents have far more data than its limit allows. Give all agents the same --store-size, or remove entries on another agent.
+          runbook_url: https://github.com/mingle-rs/mingle/blob/main/docs/troubleshooting.md#a-store-refuses-writes-or-differs-between-agents
+
+      # An agent retries every second, so a problem of five minutes is not temporary.
+      - alert: MingleReplicaFileFailing
+        expr: mingle_replica_file_failing == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} cannot save a store or kept messages."
+          description: >-
+            It confirms no writes meanwhile. "mingle info" on its machine shows the reason. Free disk space, or give the agent write
+            access to the folder of --state.
+          runbook_url: https://github.com/mingle-rs/mingle/blob/main/docs/troubleshooting.md#a-store-refuses-writes-or-differs-between-agents
+
       # These limits are far above the needs of a cluster, so a single refusal is enough. The window
       # of 15 minutes keeps the alert active between refusals.
       - alert: MingleBoundReached

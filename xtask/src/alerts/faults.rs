@@ -26,7 +26,7 @@ pub(super) struct Case {
 /// The cluster without a fault, in which no alert may fire.
 pub(super) const HEALTHY: &str = "healthy";
 
-pub(super) const CASES: [Case; 16] = [
+pub(super) const CASES: [Case; 17] = [
     Case {
         cluster: HEALTHY,
         agents: 3,
@@ -49,7 +49,10 @@ pub(super) const CASES: [Case; 16] = [
         ..one("other_key", &["MingleRefusing", "MingleAlone", "MingleSeedMissing"])
     },
     Case { agents: 2, fault: walled, ..one("walled", &["MingleDropping"]) },
-    Case { fault: no_folder, ..one("no_folder", &["MingleStateFileFailing"]) },
+    Case {
+        fault: no_folder,
+        ..one("no_folder", &["MingleStateFileFailing", "MingleReplicaFileFailing"])
+    },
     Case { agents: 0, late: 1, fault: open, ..one("open", &["MingleInsecure"]) },
     Case { agents: 2, late: 1, fault: namesake, ..one("namesake", &["MingleNameConflict"]) },
     Case {
@@ -63,6 +66,7 @@ pub(super) const CASES: [Case; 16] = [
         fault: full_store,
         ..one("full_store", &["MingleStoreNearlyFull"])
     },
+    Case { late: 1, fault: small_store, ..one("small_store", &["MingleReplicaBehind"]) },
 ];
 
 const fn one(cluster: &'static str, fires: &'static [&'static str]) -> Case {
@@ -234,6 +238,10 @@ fn walled(ground: &mut Ground) -> Result<()> {
 /// Removes the folder of the state file, and changes a tag so that the agent has to write the file.
 fn no_folder(ground: &mut Ground) -> Result<()> {
     fs::remove_dir_all(ground.state(1))?;
+    anyhow::ensure!(
+        ground.ask(1, &["kv", "put", "a", "1"]).is_err(),
+        "a write was confirmed without a disk"
+    );
     ground.tag(1, "role=web")
 }
 
@@ -268,4 +276,12 @@ fn damaged_voter(ground: &mut Ground) -> Result<()> {
 /// Writes one entry into a store that has just enough room for it.
 fn full_store(ground: &mut Ground) -> Result<()> {
     ground.ask(1, &["kv", "put", "a", "1"])
+}
+
+/// Adds an agent whose store is far too small for the entries of the first one.
+fn small_store(ground: &mut Ground) -> Result<()> {
+    let value = "v".repeat(100_000);
+    (0..170).try_for_each(|key| ground.ask(1, &["kv", "put", &key.to_string(), &value]))?;
+    let first = ground.place(1).gossip().to_string();
+    ground.add(2, &["--store-size", "1MiB", "--join", &first])
 }

@@ -198,8 +198,15 @@ fn replicas(all: &[Status]) -> Vec<Family> {
         gauge("bytes", "Size of the items.", |it| it.bytes as u64),
         gauge("limit_bytes", "Size at which writes fail.", |it| it.limit as u64),
         gauge("version", "Writes by all members; equal on members that agree.", |it| it.writes),
-        gauge("writers", "Runs of members that have written.", |it| it.writers as u64),
+        gauge("writers", "Ids under which members have written.", |it| it.writers as u64),
         gauge("contacts", "Other holders that answer, up to 64.", |it| it.contacts as u64),
+        gauge("behind", "1 while the writes of others exceed the limit by far.", |it| {
+            it.is_behind.into()
+        }),
+        gauge("file_failing", "1 while the file cannot be written.", |it| {
+            it.disk_error.is_some().into()
+        }),
+        counter("file_errors", "Writes to the file that failed.", |it| it.disk_errors),
         counter("writes_lost", "Own writes that lost to concurrent ones.", |it| it.lost),
         counter("stamps_refused", "Writes received from the future.", |it| it.stamps_refused),
         counter("sent_bytes", "Bytes sent, without headers.", |it| it.counters.bytes_sent),

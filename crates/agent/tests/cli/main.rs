@@ -24,6 +24,7 @@ mod pressure;
 mod process;
 mod reconnect;
 mod recording;
+mod replicas;
 mod state;
 mod stores;
 #[cfg(unix)]
