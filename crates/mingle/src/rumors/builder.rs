@@ -113,7 +113,8 @@ impl RumorsBuilder {
     }
 
     /// Sets the most bytes of kept messages, with 256 more for each. Default: 64 MiB. At the limit,
-    /// publishing fails, and messages from peers replace those that expire next.
+    /// publishing fails, and messages from peers replace those that expire next. A peer that lacks
+    /// those gets ten seconds to find them elsewhere, before this one gives it the rest with a gap.
     pub const fn limit(mut self, bytes: usize) -> Self {
         self.limit = bytes;
         self

@@ -36,6 +36,8 @@ pub struct Replica {
     /// The reading of the clocks by which the own parts of guesses were last measured.
     measured: Now,
     corrections: u64,
+    /// For each writer, the last message that was dropped for the limit, and when all those expire.
+    evicted: BTreeMap<Writer, (Id, Option<Instant>)>,
     pub(crate) removed: Removed,
     /// The writers of this run, by topic.
     own: BTreeMap<Arc<str>, Writer>,
@@ -83,6 +85,7 @@ impl Replica {
             guesses: BTreeMap::new(),
             measured: now,
             corrections: 0,
+            evicted: BTreeMap::new(),
             removed: Removed::default(),
             own: BTreeMap::new(),
             spare: BTreeMap::new(),
@@ -354,6 +357,16 @@ impl Replica {
         Some(delta)
     }
 
+    /// Returns `true` if a delta for `lacking` may have gaps that other replicas can still fill,
+    /// because this one has dropped messages for its limit.
+    #[must_use]
+    pub fn has_evicted(&self, lacking: &[Id]) -> bool {
+        lacking.iter().any(|after| {
+            let evicted = self.evicted.get(&after.writer);
+            evicted.is_some_and(|(last, until)| last > after && *until > Some(self.now.instant))
+        })
+    }
+
     /// Merges the delta of a peer. It must answer a digest of this run.
     pub fn merge(&mut self, mut delta: &[u8]) -> Result<(), MergeError> {
         self.merge_pieces(&mut delta)
@@ -436,6 +449,10 @@ impl Replica {
             self.items.first_to_expire().filter(|it| is_due(it, self.bytes(), self.limit))
         {
             let item = self.items.remove(item.id).expect("it was just found");
+            if item.expires > Some(now) {
+                let (last, until) = self.evicted.entry(item.id.writer).or_insert((item.id, None));
+                (*last, *until) = (item.id.max(*last), item.expires.max(*until));
+            }
             if let Some(guess) = self.guesses.get(&item.id) {
                 let expires = Some(guess.latest);
                 self.hidden.insert(Arc::new(Item { expires, ..Arc::unwrap_or_clone(item) }));

@@ -38,6 +38,8 @@ pub struct Machine {
     old_peers: BTreeSet<SocketAddr>,
     pulls: Pulls,
     inquiry: Inquiry,
+    /// The peers that were left to pull from others, each with the time of its first attempt.
+    put_off: BTreeMap<SocketAddr, Instant>,
     /// The key for tokens.
     secret: u64,
     /// The longest packet, in bytes.
@@ -140,6 +142,7 @@ impl Machine {
             old_peers: BTreeSet::new(),
             pulls: Pulls::default(),
             inquiry: Inquiry::default(),
+            put_off: BTreeMap::new(),
             secret,
             room: room.max(128),
             announced: 0,

@@ -1,6 +1,7 @@
 //! Handles the messages of peers.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use bytes::Buf;
 use mingle_proto::Instant;
@@ -11,6 +12,11 @@ use super::{LISTED, Machine, Output, SILENCE, Sender};
 use crate::Pieces;
 use crate::message::{HEAD, Kind, Message};
 use crate::pulls::{Source, Via};
+
+/// The time that a peer gets to find messages elsewhere that this node has dropped for its limit.
+const ELSEWHERE: Duration = Duration::from_secs(10);
+/// The most peers that get this time at once.
+const MAX_PUT_OFF: usize = 1024;
 
 impl Machine {
     /// Handles a packet. An address that is neither listed nor proven gets one short packet back.
@@ -148,6 +154,9 @@ impl Machine {
         let Some(lacking) = self.replica.seen().lacking(theirs) else {
             return Some(self.encode(sender, digest, Kind::Ambiguous).into());
         };
+        if self.replica.has_evicted(&lacking) && self.puts_off(sender.0) {
+            return None;
+        }
         let room = if via == Via::Packet { self.room - HEAD } else { usize::MAX };
         let Some(mut delta) = self.replica.share_as(format, &lacking, room) else {
             return Some(self.encode(sender, digest, Kind::TooLong).into());
@@ -155,6 +164,17 @@ impl Machine {
         delta.prepend(self.message(sender, digest, Kind::Delta(&[])).encode(delta.size()));
         self.counters.bytes_sent += delta.size() as u64;
         Some(delta)
+    }
+
+    /// Returns `true` while a peer should try others. A gap is final, but waiting for messages that
+    /// no node has would also hold back all later ones.
+    fn puts_off(&mut self, peer: SocketAddr) -> bool {
+        let now = self.now();
+        self.put_off.retain(|_, since| now.since(*since) < 6 * ELSEWHERE);
+        if self.put_off.len() < MAX_PUT_OFF {
+            self.put_off.entry(peer).or_insert(now);
+        }
+        self.put_off.get(&peer).is_some_and(|&since| now.since(since) < ELSEWHERE)
     }
 
     fn on_delta(&mut self, sender: Sender, via: Via, theirs: &Digest, delta: &mut dyn Buf) {

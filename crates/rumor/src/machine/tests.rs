@@ -405,3 +405,30 @@ fn a_request_for_confirmation_or_an_announcement_is_due_at_once() {
     pair[1].announce_to(address(0));
     assert_eq!(pair.map(|machine| machine.poll_timeout()), [Some(Instant::ORIGIN); 2]);
 }
+
+#[test]
+fn messages_that_a_small_peer_has_dropped_become_a_gap_only_if_no_other_peer_answers() {
+    for finds_publisher in [true, false] {
+        let mut peers = pair();
+        peers[1].replica = Replica::new("small", 3, 3000, Now::ORIGIN);
+        for _ in 0..5 {
+            peers[0].replica.publish("t", vec![0; 1000].into(), HOUR).unwrap();
+        }
+        exchange(&mut peers);
+        let publisher = std::mem::replace(&mut peers[0], machine(4));
+        peers[0].add_peer(address(1));
+        for round in 0..8 {
+            exchange(&mut peers);
+            peers.iter_mut().for_each(|machine| wait(machine, IDLE));
+            if finds_publisher && round == 2 {
+                peers[1] = publisher;
+                break;
+            }
+        }
+        for _ in 0..3 {
+            exchange(&mut peers);
+            peers.iter_mut().for_each(|machine| wait(machine, IDLE));
+        }
+        assert_eq!(peers[0].replica.count(), if finds_publisher { 5 } else { 2 });
+    }
+}
