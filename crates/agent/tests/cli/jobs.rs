@@ -162,8 +162,8 @@ fn no_descendant_is_left_when_a_lost_lock_is_reported() {
 #[test]
 fn every_descendant_can_clean_up_before_a_stopped_command_releases_the_lock() {
     let stage = Stage::new();
-    let worker =
-        "trap \"sleep .3; echo >> cleaned; exit\" TERM; echo $$; while :; do sleep .1; done";
+    let worker = "trap \"sleep .3; echo >> cleaned; exit\" TERM; echo $$
+        for _ in $(seq 1000); do sleep .1; done";
     let script = format!("sh -c '{worker}' & setsid sh -c '{worker}' & wait");
     let mut holder = stage.lock("1m", &script);
     let ids = [holder.line(), holder.line()];
