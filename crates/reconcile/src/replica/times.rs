@@ -1,6 +1,6 @@
 //! Asks peers how much time is left for the items whose expiry is a guess.
 //!
-//! A question is a list of ids. An answer repeats each with a [`Life`], which is none if the peer
+//! A question is a list of ids. An answer repeats each with a [`Life`], or with a 0 if the peer
 //! does not know. An id is its difference from the one before, or a 0 and the whole id.
 
 use std::ops::Bound;
