@@ -56,7 +56,8 @@ pub(crate) struct Changing {
 /// everything unchanged. The reload finishes even if its caller stops waiting.
 pub(crate) async fn reload(running: &Arc<Running>) -> Result<ReloadAnswer, Failure> {
     let running = Arc::clone(running);
-    let work = async move { apply(&running).await };
+    let work =
+        async move { apply(&running).await.inspect_err(|_| running.access.await_certificate()) };
     tokio::spawn(work.instrument(info_span!(target: TARGET, "reload")))
         .await
         .expect("a reload does not panic")
@@ -71,8 +72,7 @@ async fn apply(running: &Arc<Running>) -> Result<ReloadAnswer, Failure> {
     };
     let command_line = source.command_line.clone();
     let reading = tokio::task::spawn_blocking(move || read(&command_line));
-    let read = reading.await.expect("reading settings does not panic");
-    let (args, plan, texts) = read.inspect_err(|_| running.access.await_certificate())?;
+    let (args, plan, texts) = reading.await.expect("reading settings does not panic")?;
     let mut changes = differences(&source.current, &texts);
     let is_new = |setting| changes.iter().any(|change| change.setting == setting);
     // The secrets were checked for the address in the settings, so use them only if it is

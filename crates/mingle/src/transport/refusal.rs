@@ -12,6 +12,7 @@ use crate::packets::refusals::{Refusals, TARGET};
 
 /// The cause of a failed connection, and what to change.
 #[derive(Clone, Debug)]
+#[cfg_attr(not(feature = "tls"), expect(unreachable_pub, reason = "only TLS exports it"))]
 pub struct Explained {
     /// The words that are the same for all peers. The log is limited for each of them.
     remedy: &'static str,
