@@ -104,6 +104,11 @@ impl Connections {
         &self.place
     }
 
+    /// Returns how many connections can be accepted in a row without replacing each other.
+    pub(super) fn burst(&self) -> usize {
+        self.seats.half_reserve()
+    }
+
     /// Waits for the next connection that gets a seat.
     pub(super) async fn accept(&mut self) -> Accepted {
         loop {

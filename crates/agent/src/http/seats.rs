@@ -100,6 +100,11 @@ impl Seats {
         Some((Seat { seats: Arc::clone(self), number, source }, eviction))
     }
 
+    /// Returns half of the seats that the shares leave free for one source.
+    pub(super) const fn half_reserve(&self) -> usize {
+        self.size.div_ceil(4 * 8 * 2)
+    }
+
     fn table(&self) -> MutexGuard<'_, Table> {
         self.table.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -32,6 +32,7 @@ pub(super) async fn serve(
     mut stop: oneshot::Receiver<()>,
 ) {
     let (mut tasks, listening) = (JoinSet::new(), watch::Sender::new(()));
+    let mut turns = (0..connections.burst()).rev().cycle();
     loop {
         let accepted = tokio::select! {
             accepted = connections.accept() => accepted,
@@ -39,8 +40,11 @@ pub(super) async fn serve(
             _ = &mut stop => break,
         };
         tasks.spawn(answer(accepted, router.clone(), listening.subscribe()));
-        // In a burst, let each connection read its request before later ones can replace it.
-        yield_now().await;
+        // Let new connections read their requests before later ones can replace them. A pause after
+        // each one would let the system's queue overflow while many tasks are busy.
+        if turns.next() == Some(0) {
+            yield_now().await;
+        }
     }
     // This closes the listener, and makes every connection end after its present request.
     drop((connections, listening));
