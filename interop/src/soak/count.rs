@@ -31,6 +31,8 @@ const FEW: usize = 1_000;
 const MANY: usize = 10_000;
 /// The number of clients that work at the same time.
 const CLIENTS: usize = 4;
+/// The agents that the clients use: a voter, and another agent.
+const ASKED: [usize; 2] = [0, 3];
 /// The noise of timers, connections and buffers. It hides a leak only if that affects less than one
 /// operation in thirty, and takes less than 15 bytes for each operation.
 const NOISE: Heap = Heap { allocations: 300.0, bytes: 131_072.0 };
@@ -109,24 +111,19 @@ fn count(stage: &Stage, operation: &Operation) -> Result<Heap> {
     repeat(stage, operation, 0..FEW)?;
     let before: Vec<_> = stage.agents.iter().map(Heap::of).collect::<Result<_>>()?;
     repeat(stage, operation, FEW..MANY)?;
-    let (start, mut done) = (Instant::now(), 0);
+    let mut number = MANY;
     wait_until("the heaps to shrink", SHRINKING, || {
-        // The duplicate filter of broadcasts only forgets old ones when a new one arrives.
-        if start.elapsed() > Duration::from_secs(2) * (done + 1) {
-            (operation.run)(
-                stage,
-                &stage.agents[[0, 3][done as usize % 2]],
-                MANY + 2 * done as usize,
-            )?;
-            done += 1;
-        }
+        // Go on slowly, because a voter only shortens its log after some hundred entries, and the
+        // duplicate filter of broadcasts only forgets old ones when a new one arrives.
+        (operation.run)(stage, &stage.agents[ASKED[number / 2 % 2]], number)?;
+        number += 1;
         let mut most = Heap { allocations: f64::MIN, bytes: f64::MIN };
         for (agent, before) in stage.agents.iter().zip(&before) {
             let now = Heap::of(agent)?;
             let (allocations, bytes) =
                 (now.allocations - before.allocations, now.bytes - before.bytes);
             if allocations > NOISE.allocations || bytes > NOISE.bytes {
-                thread::sleep(Duration::from_millis(500));
+                thread::sleep(Duration::from_millis(50));
                 let grown = Heap { allocations, bytes };
                 return Ok(Attempt::NotYet(format!("{} has {grown}", agent.name())));
             }
@@ -139,11 +136,11 @@ fn count(stage: &Stage, operation: &Operation) -> Result<Heap> {
     })
 }
 
-/// Carries out the operations with these numbers, at a voter and at another agent.
+/// Carries out the operations with these numbers.
 fn repeat(stage: &Stage, operation: &Operation, numbers: Range<usize>) -> Result<()> {
     let share = numbers.len() / CLIENTS;
     let client = |client: usize| {
-        let agent = &stage.agents[[0, 3][client % 2]];
+        let agent = &stage.agents[ASKED[client % 2]];
         numbers.clone().skip(client * share).take(share).try_for_each(|number| {
             interrupt::ensure_not_interrupted()?;
             (operation.run)(stage, agent, number)
