@@ -1,6 +1,6 @@
 //! Nodes of the library have the same live allocations after 10,000 operations as after 1,000.
 //!
-//! All nodes run on the test's thread, with a network in memory and a paused clock.
+//! All nodes run on the test's thread, with a network in memory. Its timers do not wait.
 
 #![expect(clippy::unwrap_used, reason = "a test that panics has failed, as it should")]
 
@@ -95,14 +95,12 @@ fn subscribers_that_end_before_anything_arrives_leave_nothing() {
 #[test]
 fn published_and_user_messages_leave_nothing() {
     check(|a, b| {
-        let (mut news, mut broadcasts) = (b.raw("news").subscribe(), b.broadcasts());
+        let (mut news, mut messages) = (b.raw("news").subscribe(), b.messages());
         async move || {
             let receipt = a.raw("news").publish(b.name(), "text").await.unwrap();
             assert!(receipt.is_complete() && news.next().await.is_some());
-            a.broadcast(b"text".to_vec()).await.unwrap();
-            assert!(broadcasts.next().await.is_some());
-            // Nodes remember the broadcasts of the last two minutes.
-            sleep(Duration::from_millis(500)).await;
+            a.send_reliable(b.name(), b"text".to_vec()).await.unwrap();
+            assert!(messages.next().await.is_some());
         }
     });
 }

@@ -12,7 +12,7 @@ fn every_listed_scenario_has_a_unique_name() {
     let output = interop().arg("list").output().unwrap();
     let list = String::from_utf8(output.stdout).unwrap();
     let names: Vec<_> = list.lines().filter_map(|line| line.split_whitespace().next()).collect();
-    assert!(names.contains(&"everybody-plain") && names.contains(&"released-plain"), "{list}");
+    assert!(names.contains(&"everybody-plain") && names.contains(&"released-upgrade"), "{list}");
     assert_eq!(names.iter().collect::<BTreeSet<_>>().len(), names.len(), "{list}");
 }
 

@@ -36,7 +36,7 @@ const STEPS: [Step; 16] = [
     },
     Step {
         name: "clippy",
-        command: "cargo clippy --workspace --all-targets --all-features --test docs --test machines --test proxies -- -D warnings",
+        command: "cargo clippy --workspace --all-targets --all-features --test docs --test namespaces --test proxies -- -D warnings",
         work: || {
             let mut clippy = cargo(["clippy", "--workspace", "--all-targets", "--all-features"]);
             shell(clippy.args(SYSTEM_TESTS).args(["--", "-D", "warnings"]))
@@ -50,7 +50,7 @@ const STEPS: [Step; 16] = [
     },
     Step {
         name: "system",
-        command: "cargo test --workspace --test docs --test machines --test proxies",
+        command: "cargo test --workspace --test docs --test namespaces --test proxies",
         work: || {
             tools::install(&FOR_SYSTEM_TESTS);
             shell(cargo(["test", "--workspace"]).args(SYSTEM_TESTS))
@@ -81,7 +81,7 @@ const STEPS: [Step; 16] = [
 ];
 
 /// Selects the tests that need more than Rust and a C compiler, which `cargo test` leaves out.
-const SYSTEM_TESTS: [&str; 3] = ["--test=docs", "--test=machines", "--test=proxies"];
+const SYSTEM_TESTS: [&str; 3] = ["--test=docs", "--test=namespaces", "--test=proxies"];
 
 /// The programs that those tests use, and the Debian packages that contain them.
 const FOR_SYSTEM_TESTS: [(&str, &str); 7] = [

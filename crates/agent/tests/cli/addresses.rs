@@ -48,7 +48,7 @@ fn every_flag_refuses_an_invalid_address_with_a_remedy() {
 fn a_request_to_join_an_invalid_address_dials_nothing() {
     let a = Agent::start("a", &[]);
     let output = run(&["join", "10.77.0.0/28", "fe80::1", "--http", &a.http]);
-    assert_eq!(output.status.code(), Some(1));
+    assert_eq!(output.status.code(), Some(2));
     let told = String::from_utf8(output.stdout).unwrap();
     assert!(told.contains("is a network") && told.contains("is a link-local address"), "{told}");
 }

@@ -106,7 +106,8 @@ async fn a_wrong_token_and_a_wrong_address_are_refused_with_the_remedy() {
         assert!(!report.succeeded());
         assert!(report.to_string().contains(remedy), "{report}");
     }
-    assert_eq!(refused(&a.node).await, Some(1));
+    // The node tries its seed again by itself, which may have happened by now.
+    assert!(refused(&a.node).await >= Some(1));
 }
 
 /// Answers every connection with these bytes.
