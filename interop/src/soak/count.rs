@@ -1,14 +1,13 @@
 //! The short form: the live allocations after 10,000 operations must be those after 1,000.
 
 use std::fmt;
-use std::ops::Range;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use clap::{Args, ValueEnum as _};
 
-use super::operations::{self, OPERATIONS, Operation};
+use super::operations::{ASKED, OPERATIONS, Operation, fill_histories, repeat};
 use super::stage::Stage;
 use crate::interrupt;
 use crate::peers::{MingleAgent, Transport};
@@ -29,10 +28,6 @@ pub struct CountOptions {
 
 const FEW: usize = 1_000;
 const MANY: usize = 10_000;
-/// The number of clients that work at the same time.
-const CLIENTS: usize = 4;
-/// The agents that the clients use: a voter, and another agent.
-const ASKED: [usize; 2] = [0, 3];
 /// The noise of timers, connections and buffers. It hides a leak only if that affects less than one
 /// operation in thirty, and takes less than 15 bytes for each operation.
 const NOISE: Heap = Heap { allocations: 300.0, bytes: 131_072.0 };
@@ -100,12 +95,6 @@ fn count_all(transport: Transport, kinds: &[&Operation]) -> Result<usize> {
     Ok(failed)
 }
 
-/// Causes more events than an agent's histories keep, so that those no longer grow.
-fn fill_histories(stage: &Stage) -> Result<()> {
-    let fill = |agent| (0..1_100).try_for_each(|number| operations::tag(agent, number));
-    stage.agents.iter().try_for_each(fill)
-}
-
 /// Returns the largest growth of an agent's heap between few and many operations.
 fn count(stage: &Stage, operation: &Operation) -> Result<Heap> {
     repeat(stage, operation, 0..FEW)?;
@@ -133,22 +122,6 @@ fn count(stage: &Stage, operation: &Operation) -> Result<Heap> {
             };
         }
         Ok(Attempt::Done(most))
-    })
-}
-
-/// Carries out the operations with these numbers.
-fn repeat(stage: &Stage, operation: &Operation, numbers: Range<usize>) -> Result<()> {
-    let share = numbers.len() / CLIENTS;
-    let client = |client: usize| {
-        let agent = &stage.agents[ASKED[client % 2]];
-        numbers.clone().skip(client * share).take(share).try_for_each(|number| {
-            interrupt::ensure_not_interrupted()?;
-            (operation.run)(stage, agent, number)
-        })
-    };
-    thread::scope(|scope| {
-        let clients: Vec<_> = (0..CLIENTS).map(|n| scope.spawn(move || client(n))).collect();
-        clients.into_iter().try_for_each(|client| client.join().expect("clients do not panic"))
     })
 }
 

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 use clap::{Args, ValueEnum as _};
 
-use super::operations::{OPERATIONS, stall};
+use super::operations::{OPERATIONS, fill_histories, repeat, stall};
 use super::stage::{End, RESTARTED, Stage, VISITOR};
 use super::trend::Trend;
 use crate::interrupt;
@@ -53,8 +53,8 @@ const COSTS: [Cost; 4] = [
     },
 ];
 
-/// The pause after each operation, which leaves two cores time for five clusters.
-const PAUSE: Duration = Duration::from_millis(20);
+/// The pause after each operation, with which five clusters need about half a core.
+const PAUSE: Duration = Duration::from_millis(50);
 /// The time between two restarts of agents.
 const ROUND: Duration = Duration::from_secs(15);
 /// The number of clients that stay connected without reading.
@@ -93,6 +93,11 @@ pub fn run_soak(options: &SoakOptions) -> Result<()> {
 
 fn soak(transport: Transport, time: Duration) -> Result<Record> {
     let mut stage = Stage::start(transport)?;
+    fill_histories(&stage)?;
+    // Files and the table of ended leases reach their limits only after thousands of operations.
+    for operation in OPERATIONS.iter().filter(|it| ["write", "lock"].contains(&it.name)) {
+        repeat(&stage, operation, 0..10_000)?;
+    }
     let (mut record, mut stalled) = (Record::default(), VecDeque::new());
     let (start, mut number) = (Instant::now(), 0);
     for round in (0_usize..).take_while(|_| start.elapsed() < time) {

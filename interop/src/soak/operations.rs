@@ -2,11 +2,14 @@
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
+use std::ops::Range;
+use std::thread;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
 
 use super::stage::{PATIENCE, RUNNER, Stage};
+use crate::interrupt;
 use crate::peers::{Key, MingleAgent};
 use crate::view::View as _;
 
@@ -20,7 +23,7 @@ pub(super) struct Operation {
 pub(super) const OPERATIONS: [Operation; 10] = [
     Operation { name: "read", run: |_, agent, number| read(agent, number) },
     Operation { name: "tag", run: |_, agent, number| tag(agent, number) },
-    Operation { name: "join", run: |stage, agent, _| agent.join(stage.agents[1].addr()) },
+    Operation { name: "join", run: |stage, agent, _| join(stage, agent) },
     Operation { name: "setting", run: |_, agent, number| setting(agent, number) },
     Operation { name: "event", run: |_, agent, number| event(agent, "note", number) },
     Operation { name: "query", run: |_, agent, _| query(agent) },
@@ -29,6 +32,33 @@ pub(super) const OPERATIONS: [Operation; 10] = [
     Operation { name: "lock", run: |_, agent, number| lock(agent, number) },
     Operation { name: "vanish", run: |_, agent, number| stall(agent, number).map(drop) },
 ];
+
+/// The number of clients that work at the same time.
+const CLIENTS: usize = 4;
+/// The agents that the clients use: a voter, and another agent.
+pub(super) const ASKED: [usize; 2] = [0, 3];
+
+/// Carries out the operations with these numbers.
+pub(super) fn repeat(stage: &Stage, operation: &Operation, numbers: Range<usize>) -> Result<()> {
+    let share = numbers.len() / CLIENTS;
+    let client = |client: usize| {
+        let agent = &stage.agents[ASKED[client % 2]];
+        numbers.clone().skip(client * share).take(share).try_for_each(|number| {
+            interrupt::ensure_not_interrupted()?;
+            (operation.run)(stage, agent, number)
+        })
+    };
+    thread::scope(|scope| {
+        let clients: Vec<_> = (0..CLIENTS).map(|n| scope.spawn(move || client(n))).collect();
+        clients.into_iter().try_for_each(|client| client.join().expect("clients do not panic"))
+    })
+}
+
+/// Causes more events than an agent's histories keep, so that those no longer grow.
+pub(super) fn fill_histories(stage: &Stage) -> Result<()> {
+    let fill = |agent| (0..1_100).try_for_each(|number| tag(agent, number));
+    stage.agents.iter().try_for_each(fill)
+}
 
 fn read(agent: &MingleAgent, number: usize) -> Result<()> {
     const PATHS: [&str; 8] = [
@@ -44,8 +74,13 @@ fn read(agent: &MingleAgent, number: usize) -> Result<()> {
     agent.text(PATHS[number % PATHS.len()]).map(drop)
 }
 
-pub(super) fn tag(agent: &MingleAgent, number: usize) -> Result<()> {
+fn tag(agent: &MingleAgent, number: usize) -> Result<()> {
     agent.set_tag("number", &format!("{number:09}"))
+}
+
+fn join(stage: &Stage, agent: &MingleAgent) -> Result<()> {
+    let other = stage.agents.iter().find(|other| other.name() != agent.name());
+    agent.join(other.context("the agent is alone")?.addr())
 }
 
 fn setting(agent: &MingleAgent, number: usize) -> Result<()> {
