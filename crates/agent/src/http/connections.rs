@@ -125,6 +125,9 @@ impl Connections {
         match &mut self.listener {
             Listening::Tcp(listener) => {
                 let (stream, from) = Listener::accept(listener).await;
+                // Otherwise the second event of a stream waits 40 ms for the client's delayed
+                // acknowledgement. It only fails if the client is gone already.
+                let _ = stream.set_nodelay(true);
                 let stream = match self.access.tls() {
                     Some(config) => Stream::Tls(Tls::new(config, stream)),
                     None => Stream::Tcp(stream),
@@ -189,5 +192,20 @@ impl AsyncWrite for Connection {
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         let shut = Pin::new(&mut self.stream).poll_shutdown(context);
         self.unless_idle(context, shut)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn small_writes_do_not_wait_for_acknowledgements() {
+        let place = ListenAddress::Address(([127, 0, 0, 1], 0).into());
+        let mut connections = bind(&place, Arc::new(Access::loopback())).await.unwrap();
+        let ListenAddress::Address(address) = connections.place() else { panic!("not TCP") };
+        let _client = tokio::net::TcpStream::connect(address).await.unwrap();
+        let (Stream::Tcp(stream), _) = connections.next().await else { panic!("not TCP") };
+        assert!(stream.nodelay().unwrap());
     }
 }
