@@ -5,7 +5,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
-use clap::{Args, ValueEnum as _};
+use clap::Args;
 
 use super::operations::{ASKED, OPERATIONS, Operation, fill_histories, repeat};
 use super::stage::Stage;
@@ -20,10 +20,9 @@ pub struct CountOptions {
     /// Count only this kind of operation, such as `lock`.
     #[arg(long, value_name = "KIND")]
     only: Option<String>,
-    /// Count all kinds on this transport. By default they run on udp, and joins, which open a stream
-    /// each, also run on the other transports.
-    #[arg(long, value_enum)]
-    transport: Option<Transport>,
+    /// The transport of the agents.
+    #[arg(long, value_enum, default_value_t)]
+    transport: Transport,
 }
 
 const FEW: usize = 1_000;
@@ -46,29 +45,20 @@ pub fn run_count(options: &CountOptions) -> Result<()> {
     if let Some(only) = &options.only {
         ensure!(names.contains(&&**only), "there is no kind {only:?}; use {}", names.join(", "));
     }
-    let is_wanted = |transport, operation: &Operation| {
-        let is_default = transport == Transport::Udp || operation.name == "join";
-        options.transport.map_or(is_default, |chosen| chosen == transport)
-            && options.only.as_ref().is_none_or(|only| only == operation.name)
-    };
-    let mut clusters = Vec::new();
-    for &transport in Transport::value_variants() {
-        // These kinds wait for minutes at their end, so each has a cluster of its own.
-        let (own, shared): (Vec<_>, Vec<_>) = (OPERATIONS.iter())
-            .filter(|operation| is_wanted(transport, operation))
-            .partition(|operation| ["event", "handler"].contains(&operation.name));
-        clusters.extend(own.into_iter().map(|operation| (transport, vec![operation])));
-        clusters.extend((!shared.is_empty()).then_some((transport, shared)));
-    }
+    let is_wanted = |it: &&Operation| options.only.as_ref().is_none_or(|only| only == it.name);
+    // Events wait for minutes at their end, so they have a cluster of their own.
+    let (events, others): (Vec<_>, Vec<_>) =
+        OPERATIONS.iter().filter(is_wanted).partition(|operation| operation.name == "event");
+    let clusters = [events, others];
     let failed: usize = thread::scope(|scope| {
         let mut runs = Vec::new();
-        for (transport, kinds) in &clusters {
-            runs.push(scope.spawn(|| count_all(*transport, kinds)));
+        for kinds in clusters.iter().filter(|kinds| !kinds.is_empty()) {
+            runs.push(scope.spawn(|| count_all(options.transport, kinds)));
         }
         let ends: Vec<_> = runs.into_iter().map(|run| run.join().expect("no panic")).collect();
         ends.into_iter().sum::<Result<_>>()
     })?;
-    let all: usize = clusters.iter().map(|(_, kinds)| kinds.len()).sum();
+    let all: usize = clusters.iter().map(Vec::len).sum();
     println!("{} passed, {failed} failed", all - failed);
     ensure!(failed == 0, "agents keep allocations, or operations have failed");
     Ok(())
@@ -89,7 +79,7 @@ fn count_all(transport: Transport, kinds: &[&Operation]) -> Result<usize> {
             }
         };
         let (name, seconds) = (operation.name, start.elapsed().as_secs_f32());
-        println!("{verdict:6} {transport:9} {name:8} {seconds:5.1} s  {text}");
+        println!("{verdict:6} {name:8} {seconds:5.1} s  {text}");
     }
     stage.ensure_sound()?;
     Ok(failed)

@@ -107,7 +107,7 @@ fn query(agent: &MingleAgent) -> Result<()> {
 }
 
 fn handler(agent: &MingleAgent, number: usize) -> Result<()> {
-    if number.is_multiple_of(2) {
+    if number.is_multiple_of(50) {
         return event(agent, "run", number);
     }
     let payload = format!("number {number}");
