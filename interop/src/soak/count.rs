@@ -1,6 +1,7 @@
 //! The short form: the live allocations after 10,000 operations must be those after 1,000.
 
 use std::fmt;
+use std::ops::Sub as _;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -12,7 +13,6 @@ use super::stage::Stage;
 use crate::interrupt;
 use crate::peers::{MingleAgent, Transport};
 use crate::poll::{Attempt, wait_until};
-use crate::view::View as _;
 
 /// The options of the short form.
 #[derive(Debug, Args)]
@@ -27,6 +27,8 @@ pub struct CountOptions {
 
 const FEW: usize = 1_000;
 const MANY: usize = 10_000;
+/// The number of operations in which a voter shortens its log at least once.
+const WATCHED: usize = 300;
 /// The noise of timers, connections and buffers. It hides a leak only if that affects less than one
 /// operation in thirty, and takes less than 15 bytes for each operation.
 const NOISE: Heap = Heap { allocations: 300.0, bytes: 131_072.0 };
@@ -86,32 +88,41 @@ fn count_all(transport: Transport, kinds: &[&Operation]) -> Result<usize> {
 }
 
 /// Returns the largest growth of an agent's heap between few and many operations.
+///
+/// It compares the lowest values while one client goes on working, because a voter only shortens
+/// its log after some hundred entries. Also, the duplicate filter of broadcasts only forgets old
+/// ones when a new one arrives.
 fn count(stage: &Stage, operation: &Operation) -> Result<Heap> {
-    repeat(stage, operation, 0..FEW)?;
-    let before: Vec<_> = stage.agents.iter().map(Heap::of).collect::<Result<_>>()?;
-    repeat(stage, operation, FEW..MANY)?;
-    let mut number = MANY;
-    wait_until("the heaps to shrink", SHRINKING, || {
-        // Go on slowly, because a voter only shortens its log after some hundred entries, and the
-        // duplicate filter of broadcasts only forgets old ones when a new one arrives.
-        (operation.run)(stage, &stage.agents[ASKED[number / 2 % 2]], number)?;
-        number += 1;
-        let mut most = Heap { allocations: f64::MIN, bytes: f64::MIN };
-        for (agent, before) in stage.agents.iter().zip(&before) {
-            let now = Heap::of(agent)?;
-            let (allocations, bytes) =
-                (now.allocations - before.allocations, now.bytes - before.bytes);
-            if allocations > NOISE.allocations || bytes > NOISE.bytes {
-                thread::sleep(Duration::from_millis(50));
-                let grown = Heap { allocations, bytes };
-                return Ok(Attempt::NotYet(format!("{} has {grown}", agent.name())));
-            }
-            most = Heap {
-                allocations: most.allocations.max(allocations),
-                bytes: most.bytes.max(bytes),
-            };
+    let run = |number: usize| (operation.run)(stage, &stage.agents[ASKED[number / 2 % 2]], number);
+    let lower = |lowest: &mut Vec<Heap>| -> Result<()> {
+        for (lowest, agent) in lowest.iter_mut().zip(&stage.agents) {
+            *lowest = lowest.with(Heap::of(agent)?, f64::min);
         }
-        Ok(Attempt::Done(most))
+        Ok(())
+    };
+    let unknown = Heap { allocations: f64::INFINITY, bytes: f64::INFINITY };
+    let (mut before, mut after) =
+        (vec![unknown; stage.agents.len()], vec![unknown; stage.agents.len()]);
+    if operation.name == "lock" {
+        // Voters remember the last 8,192 leases that have ended.
+        repeat(stage, operation, 0..8_200)?;
+    }
+    repeat(stage, operation, 0..FEW)?;
+    for number in FEW..FEW + WATCHED {
+        run(number)?;
+        if number.is_multiple_of(10) {
+            lower(&mut before)?;
+        }
+    }
+    repeat(stage, operation, FEW + WATCHED..MANY)?;
+    let mut numbers = MANY..;
+    wait_until("the heaps to shrink", SHRINKING, || {
+        numbers.by_ref().take(1).try_for_each(run)?;
+        lower(&mut after)?;
+        let grown = after.iter().zip(&before).map(|(after, &before)| after.with(before, f64::sub));
+        let most = grown.reduce(|a, b| a.with(b, f64::max)).context("there are no agents")?;
+        let is_flat = most.allocations <= NOISE.allocations && most.bytes <= NOISE.bytes;
+        Ok(if is_flat { Attempt::Done(most) } else { Attempt::NotYet(most.to_string()) })
     })
 }
 
@@ -123,6 +134,11 @@ struct Heap {
 }
 
 impl Heap {
+    fn with(self, other: Self, combine: fn(f64, f64) -> f64) -> Self {
+        let allocations = combine(self.allocations, other.allocations);
+        Self { allocations, bytes: combine(self.bytes, other.bytes) }
+    }
+
     fn of(agent: &MingleAgent) -> Result<Self> {
         let metrics = agent.metrics()?;
         let allocations = metrics.sum("mingle_heap_allocations");

@@ -33,14 +33,14 @@ pub(super) const OPERATIONS: [Operation; 10] = [
     Operation { name: "vanish", run: |_, agent, number| stall(agent, number).map(drop) },
 ];
 
-/// The number of clients that work at the same time.
-const CLIENTS: usize = 4;
 /// The agents that the clients use: a voter, and another agent.
 pub(super) const ASKED: [usize; 2] = [0, 3];
 
 /// Carries out the operations with these numbers.
 pub(super) fn repeat(stage: &Stage, operation: &Operation, numbers: Range<usize>) -> Result<()> {
-    let share = numbers.len() / CLIENTS;
+    // A council saves the commands of all waiting clients at once.
+    let clients = if operation.name == "lock" { 20 } else { 4 };
+    let share = numbers.len() / clients;
     let client = |client: usize| {
         let agent = &stage.agents[ASKED[client % 2]];
         numbers.clone().skip(client * share).take(share).try_for_each(|number| {
@@ -49,7 +49,7 @@ pub(super) fn repeat(stage: &Stage, operation: &Operation, numbers: Range<usize>
         })
     };
     thread::scope(|scope| {
-        let clients: Vec<_> = (0..CLIENTS).map(|n| scope.spawn(move || client(n))).collect();
+        let clients: Vec<_> = (0..clients).map(|n| scope.spawn(move || client(n))).collect();
         clients.into_iter().try_for_each(|client| client.join().expect("clients do not panic"))
     })
 }
