@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 
-use super::operations::{ASKED, OPERATIONS, Operation, fill_histories, repeat};
+use super::operations::{ASKED, OPERATIONS, Operation, fill_histories, lock, repeat};
 use super::stage::Stage;
 use crate::interrupt;
 use crate::peers::{MingleAgent, Transport};
@@ -33,7 +33,7 @@ const WATCHED: usize = 300;
 /// operation in thirty, and takes less than 15 bytes for each operation.
 const NOISE: Heap = Heap { allocations: 300.0, bytes: 131_072.0 };
 
-/// Longer than an agent remembers an operation by design. That is two minutes for broadcasts.
+/// Longer than an agent remembers an operation by design: two minutes for a broadcast.
 const SHRINKING: Duration = Duration::from_secs(150);
 
 /// Counts the allocations of each kind of operation.
@@ -93,7 +93,14 @@ fn count_all(transport: Transport, kinds: &[&Operation]) -> Result<usize> {
 /// its log after some hundred entries. Also, the duplicate filter of broadcasts only forgets old
 /// ones when a new one arrives.
 fn count(stage: &Stage, operation: &Operation) -> Result<Heap> {
-    let run = |number: usize| (operation.run)(stage, &stage.agents[ASKED[number / 2 % 2]], number);
+    let run = |number: usize| {
+        let agent = &stage.agents[ASKED[number / 2 % 2]];
+        // Only a few of these clients ask the council, so its log would take minutes to fill.
+        if operation.name == "vanish" {
+            lock(agent, number)?;
+        }
+        (operation.run)(stage, agent, number)
+    };
     let lower = |lowest: &mut Vec<Heap>| -> Result<()> {
         for (lowest, agent) in lowest.iter_mut().zip(&stage.agents) {
             *lowest = lowest.with(Heap::of(agent)?, f64::min);

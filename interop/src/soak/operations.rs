@@ -1,4 +1,4 @@
-//! What the clients of a soak test do.
+//! The operations of the clients in a soak test.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
@@ -129,7 +129,7 @@ fn write(agent: &MingleAgent, number: usize) -> Result<()> {
     .map(drop)
 }
 
-fn lock(agent: &MingleAgent, number: usize) -> Result<()> {
+pub(super) fn lock(agent: &MingleAgent, number: usize) -> Result<()> {
     let kind = if number.is_multiple_of(2) { "locks" } else { "elections" };
     let lease = agent.call("POST", &format!("/v1/council/{kind}/job-{number}"), &json!({}))?;
     let lease: Value = serde_json::from_str(&lease)?;
