@@ -133,7 +133,7 @@ impl Council {
     /// [`Council::join`].
     ///
     /// Do not call this at each start. Voters that are cut off and have lost their disks would
-    /// found a second council. Of several calls at once in one cluster, only one succeeds.
+    /// found a second council. If one cluster gets several calls at once, only one succeeds.
     ///
     /// # Errors
     ///

@@ -1,4 +1,4 @@
-//! What a replica knows about the time that an item has left.
+//! A replica's knowledge of the time that an item has left.
 
 use std::time::Duration;
 

@@ -113,7 +113,7 @@ impl Replica {
             self.set_expiry(id, latest);
             return Some(());
         }
-        // Of two guesses the later one counts, because an entry should rather stay too long. Without
+        // The later of two guesses counts, because an entry should rather stay too long. Without
         // the delay, two nodes would keep extending each other's guess.
         let later = (theirs.probable() - i128::from(delay)).min(left.into());
         let is_later = later > ours.probable() + i128::from(TOLERANCE);

@@ -1,4 +1,4 @@
-//! What the hosts can know about the time to live of an entry or a message.
+//! The hosts' possible knowledge of the time to live of an entry or a message.
 //!
 //! Only a wall clock measures the time while a host is down. A host that has restarted cannot tell a
 //! changed clock from a long or a short downtime, until it reaches one that knows better.

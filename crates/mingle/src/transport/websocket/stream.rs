@@ -129,7 +129,7 @@ async fn keep_open(
 }
 
 impl State {
-    /// Receives the next message, and returns `false` if no more will come. The socket answers a
+    /// Receives the next message, and returns `false` at the end. The socket answers a
     /// ping by itself.
     fn poll_receive(&mut self, cx: &mut Context<'_>) -> Poll<bool> {
         match ready!(Pin::new(&mut self.socket).poll_next(cx)) {
