@@ -31,7 +31,11 @@ pub(crate) use self::capture::{Captured, Output, capture};
 #[cfg(not(unix))]
 pub(crate) use self::plain::{Job, Signals, supervise};
 #[cfg(unix)]
-pub(crate) use self::{job::Job, signals::Signals, supervisor::supervise};
+pub(crate) use self::{
+    job::Job,
+    signals::{Signals, end_if_interrupted},
+    supervisor::supervise,
+};
 
 /// A command, and the rules for ending it.
 #[derive(Debug, Serialize, Deserialize)]

@@ -1,6 +1,7 @@
 //! Receives the signals that are meant for a command.
 
 use std::io;
+use std::process::ExitCode;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock};
 
@@ -9,6 +10,8 @@ use serde::{Deserialize, Serialize};
 use signal_hook_info::iterator::SignalsInfo;
 use signal_hook_info::iterator::exfiltrator::WithRawSiginfo;
 use tokio::sync::mpsc::{Receiver, channel};
+
+use super::Status;
 
 /// Receives signals from its creation on, instead of their default effect.
 pub(crate) struct Signals(Receiver<Received>);
@@ -52,6 +55,16 @@ static WAS_STOPPED: LazyLock<Arc<AtomicBool>> = LazyLock::new(Arc::default);
 /// signal yet.
 pub(super) fn was_stopped() -> bool {
     WAS_STOPPED.load(Ordering::Relaxed)
+}
+
+/// Ends this process by SIGINT if its command has ended by the one that both have received. A shell
+/// only stops its script if the program has died of Ctrl-C, and not if it exits with the same code.
+pub(crate) fn end_if_interrupted(code: ExitCode) {
+    let signal = Signal::INT.as_raw();
+    if was_stopped() && code == ExitCode::from(Status::Signal(signal).code()) {
+        // If this fails, the exit code still reports the signal.
+        let _ = signal_hook_info::low_level::emulate_default_handler(signal);
+    }
 }
 
 /// The origin of signals from a terminal on Linux.

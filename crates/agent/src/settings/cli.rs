@@ -121,7 +121,8 @@ pub(crate) enum Command {
     /// SIGTERM and then SIGKILL, before another process can get the lock. No lock can stop a paused
     /// machine, so pass the number in MINGLE_FENCE to storage that refuses lower ones.
     ///
-    /// The command can't read from a terminal, and its background processes end with it.
+    /// The command has the terminal. Its background processes end with it, except for daemons that it
+    /// has started in a session of their own before a normal end.
     Lock(LockArgs),
     /// Campaign in an election, or watch its leader
     ///

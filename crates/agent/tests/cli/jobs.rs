@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io::Write;
-use std::os::unix::process::CommandExt;
+use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::process::{Child, Command, Stdio};
 use std::sync::LazyLock;
 use std::sync::mpsc::Receiver;
@@ -281,6 +281,25 @@ fn signals_are_passed_on_as_they_are() {
     candidate.signal(Signal::QUIT);
     assert_eq!(candidate.code(), Some(0));
     assert!(!stage.agent.ask(&["council", "status"]).contains("job"));
+}
+
+#[test]
+fn the_holder_dies_of_the_interrupt_that_ends_its_command() {
+    let stage = Stage::new();
+    let mut holder = stage.lock("1m", "echo ready; exec sleep 100");
+    holder.line();
+    holder.signal(Signal::INT);
+    assert_eq!(holder.code(), None);
+    assert_eq!(holder.child.wait().unwrap().signal(), Some(Signal::INT.as_raw()));
+    assert!(stage.is_free());
+}
+
+#[test]
+fn a_command_that_must_not_wait_gives_up_on_a_frozen_agent() {
+    let stage = Stage::new();
+    stage.agent.pause();
+    let mut holder = Holder::start(&mut stage.command("lock job --no-wait -- true"));
+    assert_eq!(holder.code(), Some(3));
 }
 
 #[test]

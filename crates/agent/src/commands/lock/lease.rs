@@ -123,6 +123,9 @@ fn path_of(ticket: &str) -> String {
 /// The time in which a working agent answers, or sends the next event of a stream.
 const RESPONSE: Duration = Duration::from_secs(2);
 
+/// The time for a lock that does not wait in line. A working agent gives up after 10 s.
+const DECISION: Duration = Duration::from_secs(15);
+
 /// Returns the lease, and the time from which it counts.
 fn request(
     client: &Client,
@@ -130,9 +133,10 @@ fn request(
     args: &LeaseArgs,
 ) -> Result<(LeaseView, Duration), Failure> {
     // Even a free lock needs a moment.
-    let end = args.timeout.and_then(|timeout| Instant::now().checked_add(timeout.max(RESPONSE)));
+    let timeout = args.timeout.or(args.no_wait.then_some(DECISION));
+    let end = timeout.and_then(|timeout| Instant::now().checked_add(timeout.max(RESPONSE)));
     let ticket = if args.no_wait {
-        client.post::<LeaseView>(path, Nothing {})?.ticket
+        client.until(end).post::<LeaseView>(path, Nothing {})?.ticket
     } else {
         wait(client, path, args, end)?
     };

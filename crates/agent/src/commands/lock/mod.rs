@@ -100,6 +100,10 @@ fn hold(lease: &mut Lease, command: &[OsString], news: &str) -> Result<ExitCode,
         }
     });
     lease.release();
+    #[cfg(unix)]
+    if let Ok(code) = result {
+        crate::process::end_if_interrupted(code);
+    }
     result
 }
 
