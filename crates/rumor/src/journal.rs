@@ -68,6 +68,8 @@ pub(crate) struct Journal {
     overhead: usize,
     /// The value of [`Replica::corrections`] at the snapshot.
     corrections: u64,
+    /// The value of [`Replica::returns`] at the last record.
+    returns: u64,
     /// The wall clock minus the monotonic clock, at the start or at the last record. It wraps.
     wall_offset: u64,
     /// The age of the file minus the monotonic clock of this run, in milliseconds. It wraps.
@@ -91,7 +93,9 @@ impl Journal {
     }
 
     pub(crate) fn is_due(&self, replica: &Replica, filter: &Filter) -> bool {
-        let has_news = self.saved.count() < replica.seen().count() || filter.has_unsaved();
+        let has_news = self.saved.count() < replica.seen().count()
+            || self.returns < replica.returns()
+            || filter.has_unsaved();
         // The next start measures its downtime from the wall clock of the last record.
         let jump = wall_offset(replica).wrapping_sub(self.wall_offset).cast_signed();
         let has_times = replica.next_expiry().is_some() || replica.guesses() > 0;
@@ -127,6 +131,7 @@ impl Journal {
         }
         self.length = Some(bytes.size() + length.filter(|_| !replaces).unwrap_or(0));
         (self.wall_offset, self.is_outdated) = (wall_offset(replica), false);
+        self.returns = replica.returns();
         self.writing = Some((heads, marks));
         SharedSave { bytes, replaces }
     }

@@ -36,6 +36,7 @@ pub struct Replica {
     /// The reading of the clocks by which the own parts of guesses were last measured.
     measured: Now,
     corrections: u64,
+    returns: u64,
     /// For each writer, the last message that was dropped for the limit, and when all those expire.
     evicted: BTreeMap<Writer, (Id, Option<Instant>)>,
     pub(crate) removed: Removed,
@@ -85,6 +86,7 @@ impl Replica {
             guesses: BTreeMap::new(),
             measured: now,
             corrections: 0,
+            returns: 0,
             evicted: BTreeMap::new(),
             removed: Removed::default(),
             own: BTreeMap::new(),
@@ -268,7 +270,7 @@ impl Replica {
     fn retire(&mut self, mut old: Vec<Id>, cause: Id) {
         self.discard(&old);
         // Expiry and concurrent removals leave intervals without an item between them. Join those.
-        // That is safe because an entry is only missing here if it is gone for all nodes.
+        // An entry is missing here only if all nodes must drop it, so none is removed by mistake.
         let items = self.items.len() + self.hidden.len();
         if self.removed.len() > 2 * (items + self.seen.writers()) {
             old.extend(self.removed.iter().map(|interval| interval.first));

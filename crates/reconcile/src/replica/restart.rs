@@ -16,8 +16,8 @@ use crate::guess::Guess;
 use crate::{Change, Id, Item, MergeError, Now};
 
 impl Replica {
-    /// Merges a delta that an earlier run saved. It reports no changes. The delta had this `age` when
-    /// the wall clock showed `stopped`.
+    /// Merges a delta that an earlier run saved, like [`Replica::replay`] and [`Replica::resume`]. The
+    /// delta had this `age` when the wall clock showed `stopped`.
     pub fn restore(
         &mut self,
         mut delta: &[u8],
@@ -39,8 +39,8 @@ impl Replica {
         Ok(())
     }
 
-    /// Counts the time since the wall clock showed `stopped` against all replayed items. It reports
-    /// no changes.
+    /// Counts the time since the wall clock showed `stopped` against all replayed items. The only
+    /// change that it reports is [`Change::Lost`], if a hidden value returns and loses.
     pub fn resume(&mut self, stopped: u64) {
         self.count_downtime(stopped, |_| true);
     }
@@ -50,7 +50,6 @@ impl Replica {
             (self.now.wall.saturating_sub(stopped), stopped.saturating_sub(self.now.wall));
         let expiring = self.items.range(..).chain(self.hidden()).filter(|it| is_new(it.id));
         let expiring = Vec::from_iter(expiring.filter_map(|it| Some((it.id, it.expires?))));
-        let reported = self.changes.len();
         for (id, latest) in expiring {
             let exact = Guess { latest, downtime: 0, own: 0 };
             let Guess { downtime, own, latest } = self.guesses.get(&id).copied().unwrap_or(exact);
@@ -58,8 +57,10 @@ impl Replica {
             self.set_guess(id, take_back(Guess { latest, downtime, own }, back));
             // One item at a time, so that the replica is never in memory twice.
             self.drop_old();
+            let reported = self.changes.len();
             self.report(Change::Expired);
-            self.changes.truncate(reported);
+            let changes = self.changes.split_off(reported).into_iter();
+            self.changes.extend(changes.filter(|it| matches!(it, Change::Lost { .. })));
         }
         self.measured = self.now;
     }

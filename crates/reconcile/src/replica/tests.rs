@@ -323,6 +323,18 @@ fn a_hidden_entry_returns_with_the_right_clock_unless_it_was_removed() {
 }
 
 #[test]
+fn a_hidden_value_that_returns_and_loses_during_a_restart_is_reported() {
+    let [mut ours, mut theirs] = replicas();
+    ours.put("k", "ours".into(), Some(45 * SECOND)).unwrap();
+    theirs.advance(at(5));
+    theirs.put("k", "theirs".into(), None).unwrap();
+    let mut ahead = restart(&ours, HOUR);
+    pull(&mut ahead, &mut theirs);
+    let changes = restart(&ahead, 0).take_changes();
+    assert!(matches!(&changes[..], [Change::Lost { ours, .. }] if ours.value == "ours"));
+}
+
+#[test]
 fn of_two_guesses_the_later_counts_and_a_witness_overrules_both() {
     let [mut witness, b] = with_route();
     let (mut early, mut late) = (restart(&b, HOUR), restart(&b, 5000));

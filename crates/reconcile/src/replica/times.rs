@@ -43,6 +43,13 @@ impl Replica {
         self.corrections
     }
 
+    /// Returns the number of times that a correction has shown a hidden item again. Other values of
+    /// its key may lose to it, so the file must not wait for the next write to keep that correction.
+    #[must_use]
+    pub const fn returns(&self) -> u64 {
+        self.returns
+    }
+
     /// Encodes a question of up to `room` bytes about guesses. It begins after the item `after`.
     #[must_use]
     pub fn ask_times(&self, after: Option<Id>, room: usize) -> Vec<u8> {
@@ -135,6 +142,7 @@ impl Replica {
 
     /// Shows an item until this time. Returns `false` if the replica does not have it.
     fn set_expiry(&mut self, id: Id, at: Instant) -> bool {
+        self.returns += u64::from(at > self.now.instant && self.hidden.get(id).is_some());
         let Some(item) = self.items.remove(id).or_else(|| self.hidden.remove(id)) else {
             return false;
         };

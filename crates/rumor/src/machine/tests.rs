@@ -345,6 +345,29 @@ fn many_entries_return_with_one_probe_after_a_restart_with_a_wrong_clock() {
 }
 
 #[test]
+fn a_value_that_lost_to_a_returning_one_stays_lost_after_a_crash() {
+    let (mut first, mut file) = (machine(1), Vec::new());
+    first.open_file(None).unwrap();
+    wait(&mut first, Duration::from_secs(1));
+    first.replica.put("k", "winner".into(), Some(HOUR)).unwrap();
+    save(&mut first, &mut file);
+    let mut ahead = with_clock(2, 2);
+    ahead.open_file(Some(&file)).unwrap();
+    let mut other = Replica::new("other", 3, 1 << 20, Now::ORIGIN);
+    let loser = other.put("k", "loser".into(), None).unwrap();
+    ahead.replica.merge(&other.save(&[loser.writer.at(0)])).unwrap();
+    save(&mut ahead, &mut file);
+    assert_eq!(ahead.replica.get("k").unwrap().value, "loser");
+
+    let answer = first.replica.answer_times(&ahead.replica.ask_times(None, ROOM), ROOM).unwrap();
+    ahead.replica.learn_times(&answer, ahead.now()).unwrap();
+    save(&mut ahead, &mut file);
+    let mut after_crash = with_clock(4, 2);
+    after_crash.open_file(Some(&file)).unwrap();
+    assert_eq!(after_crash.replica.get("k").unwrap().value, "winner");
+}
+
+#[test]
 fn a_clock_that_is_corrected_during_a_run_does_not_count_as_downtime() {
     let (mut first, mut second, mut file) = (machine(1), with_clock(2, 2), file().0);
     first.open_file(Some(&file)).unwrap();

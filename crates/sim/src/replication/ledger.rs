@@ -39,8 +39,8 @@ struct Put {
 struct Application {
     /// The entries, as the reported changes describe them.
     watched: BTreeMap<Arc<str>, Id>,
-    /// The values that have lost here, each with the write that won.
-    losers: BTreeMap<usize, Id>,
+    /// The values that have lost here, each with `true` once the host has had nothing left to save.
+    losers: BTreeMap<usize, bool>,
     /// The values that the replica had at the last check, if some of them were hidden.
     with_hidden: Vec<Arc<Item>>,
     delivered: BTreeSet<Id>,
@@ -114,10 +114,14 @@ impl Ledger {
         }
         let application = self.hosts.entry(host).or_default();
         application.watched = replica.list("").map(|it| (Arc::clone(&it.key), it.id)).collect();
-        application.losers.retain(|&loser, winner| {
-            replica.seen().contains(self.puts[loser].id) && replica.seen().contains(*winner)
-        });
+        application.losers.retain(|_, is_saved| *is_saved);
+        application.with_hidden.clear();
         application.excused += 1;
+    }
+
+    /// Notes that a host has nothing left to save, so that no crash lets it forget a conflict.
+    pub(super) fn saved(&mut self, host: usize) {
+        self.hosts.entry(host).or_default().losers.values_mut().for_each(|it| *it = true);
     }
 
     /// Checks the entries of a host against the writes that it has seen.
@@ -145,7 +149,7 @@ impl Ledger {
     }
 
     fn lost(&mut self, host: usize, loser: &Item, winner: &Item) -> Result<(), Trouble> {
-        self.hosts.entry(host).or_default().losers.insert(index_of(loser), winner.id);
+        self.hosts.entry(host).or_default().losers.entry(index_of(loser)).or_default();
         self.puts[index_of(loser)].has_lost = true;
         // Each of both stamps can be as wrong as the clocks.
         let lead = self.puts[index_of(loser)].at.since(self.puts[index_of(winner)].at);

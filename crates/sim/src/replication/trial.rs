@@ -228,6 +228,9 @@ impl Trial {
         if self.world.hosts[host].machine.as_ref().is_some_and(Machine::must_save) {
             self.world.flush(host);
         }
+        if self.world.hosts[host].has_saved_all() {
+            self.ledger.saved(host);
+        }
         Ok(())
     }
 

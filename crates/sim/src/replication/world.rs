@@ -257,6 +257,10 @@ impl World {
 }
 
 impl Host {
+    pub(super) fn has_saved_all(&self) -> bool {
+        self.writing.is_none() && self.machine.as_ref().is_some_and(|it| !it.must_save())
+    }
+
     fn write(&mut self, save: Save) {
         match &mut self.file {
             Some(file) if !save.replaces => file.extend(save.bytes),
