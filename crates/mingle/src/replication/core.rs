@@ -35,6 +35,8 @@ pub(crate) struct Core {
     pub(super) stopped: Flag,
     /// Notified after each change that a waiting task may need to see.
     pub(super) changed: Arc<Notify>,
+    /// Notified when there are outputs, but nothing that other tasks need to see.
+    pub(super) outputs: Notify,
     state: Mutex<State>,
 }
 
@@ -97,7 +99,7 @@ impl Core {
             watchers: Watchers::default(),
         });
         let (name, stopped, changed) = (name.to_owned(), Flag::new(), Arc::default());
-        Ok(Self { name, file, damaged, clock, stopped, changed, state })
+        Ok(Self { name, file, damaged, clock, stopped, changed, outputs: Notify::new(), state })
     }
 
     /// Locks the state, and sets its time.
@@ -161,7 +163,8 @@ impl Core {
         let mut pause = FIRST_RETRY;
         for round in 0.. {
             {
-                let machine = &mut self.input().machine;
+                // As an input, each retry of a waiting write would wake all others.
+                let machine = &mut self.lock().machine;
                 let peers = missing(machine).unwrap_or_default();
                 let start = (round * MAX_ASKED).checked_rem(peers.len()).unwrap_or(0);
                 for &peer in peers.iter().cycle().skip(start).take(peers.len().min(MAX_ASKED)) {
@@ -170,6 +173,7 @@ impl Core {
                         machine.announce_to(peer);
                     }
                     machine.request_confirmation(peer, id);
+                    self.outputs.notify_one();
                 }
             }
             let done = self.until(|state| missing(&state.machine).is_none().then_some(()));

@@ -91,6 +91,7 @@ async fn send(core: &Core, link: &Arc<impl Link>) {
         log_warnings(core, &mut logged);
         tokio::select! {
             () = changed => {}
+            () = core.outputs.notified() => {}
             () = sleep(pause) => {}
             Some(Ok((peer, result))) = requests.join_next() => {
                 busy.remove(&peer);
