@@ -7,13 +7,13 @@ use mingle_leases::{Command, Holder, Name, Ticket};
 use tokio::sync::watch;
 
 use crate::client::{self, Locator};
-use crate::messages::{Answer, Ask, Order};
+use crate::messages::{Ask, Order};
 use crate::node::Node;
 use crate::roster::{Rosters, names};
 use crate::voter::Seat;
 use crate::{
-    Election, Error, Leaders, LocalStatus, Lock, Locking, Problem, Renewal, Status, VoterStatus,
-    founding,
+    Election, Error, Leaders, LocalStatus, Lock, Locking, NextPage, Problem, Renewal, Status,
+    VoterStatus, founding,
 };
 
 /// A member's handle of the council. It is cheap to clone, and works from any thread.
@@ -203,20 +203,51 @@ impl Council {
     ///
     /// Fails if there is no council.
     pub async fn status(&self) -> Result<Status, Error> {
+        let (mut status, mut next) = self.status_in_pages().await?;
+        while let Some(page) = next {
+            let Ok((held, rest)) = page.fetch().await else {
+                return Ok(Status { leader: None, held: vec![], ..status });
+            };
+            status.held.extend(held);
+            next = rest;
+        }
+        Ok(status)
+    }
+
+    /// Returns the [status](Council::status) with about 64 KiB of holders, and a way to the others.
+    ///
+    /// Each page shows its own moment. A lock that is held all the time appears exactly once.
+    ///
+    /// ```no_run
+    /// # async fn example(council: mingle_council::Council) -> Result<(), mingle_council::Error> {
+    /// let (status, mut next) = council.status_in_pages().await?;
+    /// println!("{:?}", status.held);
+    /// while let Some(page) = next {
+    ///     let (held, rest) = page.fetch().await?;
+    ///     println!("{held:?}");
+    ///     next = rest;
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// Fails if there is no council.
+    pub async fn status_in_pages(&self) -> Result<(Status, Option<NextPage>), Error> {
         let (node, mut status) =
             (self.node(), Status { voters: vec![], leader: None, held: vec![] });
-        let roster = node.rosters.current()?;
+        let (roster, mut next) = (node.rosters.current()?, None);
         for (name, condition) in node.hello_all(roster.voters).join_all().await {
-            let list = Ask::Leader(roster.council, Order::List);
             if condition.as_ref().is_ok_and(|condition| condition.leads)
-                && let Ok(Answer::List(held)) = node.ask(&name, list, client::DECISION).await
+                && let Ok((held, rest)) = NextPage::first(node, roster.council, &name).fetch().await
             {
-                (status.leader, status.held) = (Some(name.clone()), held);
+                (status.leader, status.held, next) = (Some(name.clone()), held, rest);
             }
             status.voters.push(VoterStatus { name, problem: condition.err() });
         }
         status.voters.sort_by(|one, other| one.name.cmp(&other.name));
-        Ok(status)
+        Ok((status, next))
     }
 
     /// Returns this node's part in the council, without any request.

@@ -11,7 +11,10 @@ pub enum Error {
     #[error("it is held by {:?}", .0.member)]
     Busy(Holder),
     /// The lease was not renewed in time.
-    #[error("the lease has ended, because it was released or no majority renewed it in time")]
+    #[error(
+        "the lease has ended, because it was released or no majority renewed it in time; \
+         \"mingle council status\" shows the voters"
+    )]
     Lost,
     /// This node does not have the tag of the election's group.
     #[error("this member lacks the tag {tag:?} with the value {value:?}, which candidates need")]

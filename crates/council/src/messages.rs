@@ -35,6 +35,8 @@ pub(crate) enum Order {
     List,
     Add(String),
     Remove(String),
+    /// Asks for a part of [`Order::List`], which begins after this name. Since dialect 2.
+    Page(Option<Name>),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -46,6 +48,8 @@ pub(crate) enum Answer {
     Hello(Result<Condition, Problem>),
     Reply(Reply),
     List(Vec<Held>),
+    /// A part of the list, and `true` if more follows.
+    Page(Vec<Held>, bool),
 }
 
 impl Request for Ask {

@@ -37,6 +37,15 @@ pub struct Held {
     pub waiters: Vec<String>,
 }
 
+impl Held {
+    /// Returns about the bytes of memory that it takes.
+    pub(crate) fn size(&self) -> usize {
+        let group = self.name.group.iter().flat_map(|(tag, value)| [tag, value]);
+        let texts = [&self.name.text, &self.holder.member, &self.holder.value].into_iter();
+        texts.chain(group).chain(&self.waiters).map(|text| size_of::<String>() + text.len()).sum()
+    }
+}
+
 /// The part of the status that needs no request: [`Council::local`](crate::Council::local).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]

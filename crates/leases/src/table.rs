@@ -1,4 +1,5 @@
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Bound;
 
 use serde::{Deserialize, Serialize};
 
@@ -143,6 +144,12 @@ impl Table {
     /// Returns the locks and elections that have a holder.
     pub fn names(&self) -> impl ExactSizeIterator<Item = &Name> {
         self.lines.keys()
+    }
+
+    /// Returns the part of [`Table::names`] that comes after a name.
+    pub fn names_after(&self, after: Option<&Name>) -> impl Iterator<Item = &Name> {
+        let start = after.map_or(Bound::Unbounded, Bound::Excluded);
+        self.lines.range((start, Bound::Unbounded)).map(|(name, _)| name)
     }
 
     /// Returns all leases.

@@ -2,10 +2,11 @@
 
 use axum::extract::State;
 use axum::http::StatusCode;
-use axum::response::Response;
-use mingle_council::{Council, Error, Held, Holder, Status, VoterStatus};
+use axum::response::{IntoResponse, Response};
+use futures_util::{StreamExt, stream};
+use mingle_council::{Council, Error, Held, Holder, NextPage, Status, VoterStatus};
 
-use super::answer::json;
+use super::answer::{JSON, json};
 use super::body::Body;
 use super::openapi::Refusals;
 use super::problem::{Refusal, bad_request};
@@ -14,6 +15,7 @@ use crate::api::council::{
     CouncilView, HeldView, HolderView, InitRequest, RECOVERY_RISK, RecoverRequest, VoterView,
 };
 use crate::daemon::agent::Running;
+use crate::output;
 
 /// Shows the voters, their leader, and all holders and waiters.
 ///
@@ -24,21 +26,30 @@ use crate::daemon::agent::Running;
     responses((status = 200, description = "The council", body = CouncilView), Refusals)
 )]
 pub(super) async fn status(State(running): Agent) -> Result<Response, Refusal> {
-    let Status { voters, leader, held, .. } = council(&running)?.status().await?;
+    let (Status { voters, leader, held, .. }, next) = council(&running)?.status_in_pages().await?;
     let voter =
         |it: VoterStatus| VoterView { name: it.name, problem: it.problem.map(|it| it.to_string()) };
-    let held = held.into_iter().map(|Held { name, holder, waiters, .. }| HeldView {
-        kind: if name.is_election { "election" } else { "lock" }.to_owned(),
-        name: name.text,
-        among: name.group.map(|(tag, value)| format!("{tag}={value}")),
-        holder: holder.into(),
-        waiters,
+    let (voters, held) = (voters.into_iter().map(voter), held.into_iter().map(HeldView::from));
+    let view = CouncilView { voters: voters.collect(), leader, held: held.collect() };
+    Ok(if next.is_some() { in_pages(&view, next) } else { json(&view) })
+}
+
+/// Continues the holders of a view while the client reads. If the leader fails, the response breaks
+/// off, so that it cannot pass as complete.
+fn in_pages(view: &CouncilView, next: Option<NextPage>) -> Response {
+    const INDENT: &str = "\n    ";
+    let mut first = output::json(view);
+    let end = first.split_off(first.rfind("\n  ]").expect("the holders are the last field"));
+    let item = |held: Held| {
+        format!(",{INDENT}{}", output::json(&HeldView::from(held)).trim_end().replace('\n', INDENT))
+    };
+    let pages = stream::try_unfold(next, move |next| async move {
+        let Some(page) = next else { return Ok::<_, Error>(None) };
+        let (held, next) = page.fetch().await?;
+        Ok(Some((held.into_iter().map(item).collect::<String>(), next)))
     });
-    Ok(json(&CouncilView {
-        voters: voters.into_iter().map(voter).collect(),
-        leader,
-        held: held.collect(),
-    }))
+    let text = stream::iter([Ok(first)]).chain(pages).chain(stream::iter([Ok(end)]));
+    ([JSON], axum::body::Body::from_stream(text)).into_response()
 }
 
 /// Founds the council.
@@ -110,6 +121,18 @@ where
 pub(super) fn council(running: &Running) -> Result<&Council, Refusal> {
     let detail = "the agents of the demo have no council; start one with \"mingle agent\"";
     running.council.as_ref().ok_or_else(|| Refusal::new(StatusCode::SERVICE_UNAVAILABLE, detail))
+}
+
+impl From<Held> for HeldView {
+    fn from(Held { name, holder, waiters, .. }: Held) -> Self {
+        Self {
+            kind: if name.is_election { "election" } else { "lock" }.to_owned(),
+            name: name.text,
+            among: name.group.map(|(tag, value)| format!("{tag}={value}")),
+            holder: holder.into(),
+            waiters,
+        }
+    }
 }
 
 impl From<Holder> for HolderView {

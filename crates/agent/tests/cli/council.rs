@@ -81,7 +81,7 @@ fn a_lock_passes_on_when_its_holder_is_killed_and_takes_the_command_along() {
     let fence: u64 = first.line().parse().unwrap();
     wait("b knows the council", || b.ask(&["info"]).contains("council     a\n"));
     assert!(fails(&b, "lock job --no-wait -- true", 75).ends_with("it is held by \"a\""));
-    assert!(fails(&b, "lock job --timeout 1s -- true", 75).contains("still held"));
+    assert!(fails(&b, "lock job --timeout 1s -- true", 75).ends_with("1s, by \"a\""));
     let status = || b.ask(&["council", "status"]);
     wait("the waiter that gave up is gone", || status().ends_with(&format!("{fence}  -\n")));
     let mut second = Running::start(&b, "lock job", "sleep 100 & echo $MINGLE_FENCE; exit 9");
@@ -95,6 +95,42 @@ fn a_lock_passes_on_when_its_holder_is_killed_and_takes_the_command_along() {
     assert_eq!((second.line(), second.end()), ((fence + 1).to_string(), Some(9)));
     assert!(fails(&a, "lock job --no-wait -- /no/such/program", 127).starts_with("can't run"));
     assert!(!status().contains("job"));
+}
+
+#[test]
+fn a_wait_that_times_out_without_a_majority_does_not_blame_a_holder() {
+    let (mut a, _folder) = founded(&[]);
+    let b = Agent::start("b", &["--join", &a.gossip()]);
+    a.request(&format!("POST /v1/council/locks/job?ttl=1h HTTP/1.1\r\n{JSON}"), "");
+    wait("b knows the council", || b.ask(&["info"]).contains("council     a\n"));
+    let words = "lock job --ttl 1m --timeout 5s -- true";
+    let waiter = command(&b, words, "").stderr(Stdio::piped()).spawn().unwrap();
+    wait("it waits", || b.ask(&["council", "status"]).ends_with("  b\n"));
+    a.kill();
+    let error = sentence(&[words], &waiter.wait_with_output().unwrap(), 69);
+    assert!(error.contains("no majority"), "{error}");
+}
+
+#[test]
+fn many_holders_are_listed_in_pages() {
+    let (a, _folder) = founded(&[]);
+    let b = Agent::start("b", &["--join", &a.gossip()]);
+    let (names, value) = (Vec::from_iter((100..300).map(|n| n.to_string())), "v".repeat(1000));
+    for name in &names {
+        let path = format!("/v1/council/locks/{name}?ttl=1h&value={value}");
+        a.request(&format!("POST {path} HTTP/1.1\r\n{JSON}"), "");
+    }
+    wait("b knows the council", || b.ask(&["info"]).contains("council     a\n"));
+    for agent in [&a, &b] {
+        let mut response = ureq::get(format!("http://{}/v1/council", agent.http)).call().unwrap();
+        assert_eq!(response.headers()["transfer-encoding"], "chunked");
+        let text = response.body_mut().read_to_string().unwrap();
+        // The command reads the whole text, and formats it again.
+        assert!(text == agent.ask(&["council", "status", "--json"]));
+        let view: Value = serde_json::from_str(&text).unwrap();
+        let listed = view["held"].as_array().unwrap().iter().map(|it| it["name"].as_str().unwrap());
+        assert!(listed.eq(&names));
+    }
 }
 
 #[test]

@@ -13,6 +13,8 @@ use crate::node::Node;
 
 /// The most commands in one log entry.
 pub(super) const MAX_BATCH: usize = 256;
+/// The bytes of memory from which a page of holders is full.
+const PAGE: usize = 64 << 10;
 /// The pause between checks for leases whose time is over.
 const EXPIRY_CHECK: Duration = Duration::from_millis(50);
 
@@ -32,7 +34,11 @@ impl Voter {
             Order::AwaitChange(name, fence) => {
                 Answer::Reply(self.state.await_change(name, fence).await)
             }
-            Order::List => Answer::List(self.state.list()),
+            Order::List => Answer::List(self.state.list(None, usize::MAX).0),
+            Order::Page(after) => {
+                let (held, has_more) = self.state.list(after.as_ref(), PAGE);
+                Answer::Page(held, has_more)
+            }
             Order::Add(name) => Box::pin(self.add(node, &name)).await.into(),
             Order::Remove(name) => Box::pin(self.remove(node, &name)).await.into(),
         }

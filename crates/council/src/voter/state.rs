@@ -113,13 +113,21 @@ impl State {
         (table.names().len(), table.tickets().len() - table.names().len())
     }
 
-    pub(super) fn list(&self) -> Vec<Held> {
+    /// Returns about `room` bytes of the holders after a name, and `true` if more follow.
+    pub(super) fn list(&self, after: Option<&Name>, mut room: usize) -> (Vec<Held>, bool) {
         let table = &lock(&self.live).applied.table;
         let held = |name: &Name| {
             let waiters = table.waiters(name).map(str::to_owned).collect();
             Some(Held { name: name.clone(), holder: table.holder(name)?, waiters })
         };
-        table.names().filter_map(held).collect()
+        let (mut all, mut page) = (table.names_after(after).filter_map(held), Vec::new());
+        while room > 0
+            && let Some(held) = all.next()
+        {
+            room = room.saturating_sub(held.size());
+            page.push(held);
+        }
+        (page, all.next().is_some())
     }
 
     /// Returns the commands for leases whose time is over.

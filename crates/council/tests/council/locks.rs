@@ -48,6 +48,22 @@ async fn a_lock_renews_itself_while_an_abandoned_one_expires() {
 }
 
 #[tokio::test]
+async fn a_long_status_comes_in_pages_and_a_page_without_its_leader_is_an_error() {
+    let mut members = Members::founded().await;
+    let (council, names) =
+        (members["d"].clone(), Vec::from_iter((100..200).map(|n| n.to_string())));
+    for name in &names {
+        _ = council.lock(name).ttl(HOUR).value("v".repeat(1000)).await.unwrap().detach();
+    }
+    let whole = council.status().await.unwrap();
+    assert!(whole.held.iter().map(|held| &held.name.text).eq(&names));
+    let (first, next) = council.status_in_pages().await.unwrap();
+    assert!(first.held.len() < names.len() && whole.held.starts_with(&first.held));
+    members.stop(&first.leader.unwrap()).await;
+    assert!(matches!(next.unwrap().fetch().await, Err(Error::Member { .. })));
+}
+
+#[tokio::test]
 async fn holders_waiters_and_candidates_all_end_when_their_leases_are_lost() {
     let mut members = Members::founded().await;
     let (council, election) = (members["d"].clone(), members["d"].election("x"));

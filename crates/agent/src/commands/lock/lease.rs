@@ -38,8 +38,13 @@ impl Lease {
         args: &LeaseArgs,
     ) -> Result<Self, Failure> {
         let (ttl, value) = (args.ttl, encode(args.value.as_deref().unwrap_or_default()));
-        let path = format!("{path}ttl={}ms&value={value}", ttl.as_millis());
-        let granted = request(&Client::new(agent, LONG_TIMEOUT)?, &path, args);
+        let client = Client::new(agent, LONG_TIMEOUT)?;
+        let granted =
+            request(&client, &format!("{path}ttl={}ms&value={value}", ttl.as_millis()), args);
+        let granted = granted.map_err(|failure| match failure {
+            Failure::Refused(423, why) if !args.no_wait => explain_timeout(&client, path, why),
+            other => other,
+        });
         let (view, sent) = granted.map_err(|failure| match failure {
             Failure::Refused(400 | 413 | 414 | 422, why) => Failure::Invalid(why),
             Failure::Refused(status, why) => {
@@ -146,6 +151,18 @@ fn request(
         let sent = now();
         Ok((client.put(&path_of(&ticket), &[])?, sent))
     })
+}
+
+/// Finds out why a wait took too long. A waiter keeps its place through a loss of the majority, so
+/// that looks like a holder.
+fn explain_timeout(client: &Client, path: &str, why: String) -> Failure {
+    match client.until(Some(Instant::now() + RESPONSE)).get(path) {
+        Ok(HolderState { holder: Some(holder), .. }) => {
+            Failure::Refused(423, format!("{why}, by {:?}", holder.member))
+        }
+        Err(failure @ Failure::Refused(503, _)) => failure,
+        Ok(_) | Err(_) => Failure::Refused(423, why),
+    }
 }
 
 /// Returns the time for which a waiter repeats a call.
