@@ -32,7 +32,8 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         ("count", agent::for_tests(&["count-allocations", "quic"])?)
     } else {
         agent::for_tests(&[])?;
-        shell(&mut cargo(["build", "--release", "-p", "mingle-agent", "--features", "quic"]))?;
+        let build = ["build", "--release", "-p", "mingle-agent", "--features"];
+        shell(cargo(build).arg("count-allocations,quic"))?;
         ("soak", target_folder().join("release/mingle"))
     };
     shell(interop().arg(command).args(&options.options).env("MINGLE_AGENT", agent))

@@ -1,6 +1,5 @@
 //! The short form: the live allocations after 10,000 operations must be those after 1,000.
 
-use std::fmt;
 use std::ops::Sub as _;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -8,10 +7,11 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 
-use super::operations::{ASKED, OPERATIONS, Operation, fill_histories, lock, repeat};
+use super::heap::Heap;
+use super::operations::{ASKED, OPERATIONS, Operation, fill_histories, repeat};
 use super::stage::Stage;
 use crate::interrupt;
-use crate::peers::{MingleAgent, Transport};
+use crate::peers::Transport;
 use crate::poll::{Attempt, wait_until};
 
 /// The options of the short form.
@@ -48,10 +48,10 @@ pub fn run_count(options: &CountOptions) -> Result<()> {
         ensure!(names.contains(&&**only), "there is no kind {only:?}; use {}", names.join(", "));
     }
     let is_wanted = |it: &&Operation| options.only.as_ref().is_none_or(|only| only == it.name);
-    // Events wait for minutes at their end, so they have a cluster of their own.
-    let (events, others): (Vec<_>, Vec<_>) =
-        OPERATIONS.iter().filter(is_wanted).partition(|operation| operation.name == "event");
-    let clusters = [events, others];
+    // Those that linger wait for minutes at their end, so they have a cluster of their own.
+    let (lingering, others): (Vec<_>, Vec<_>) =
+        OPERATIONS.iter().filter(is_wanted).partition(|operation| operation.lingers);
+    let clusters = [lingering, others];
     let failed: usize = thread::scope(|scope| {
         let mut runs = Vec::new();
         for kinds in clusters.iter().filter(|kinds| !kinds.is_empty()) {
@@ -95,11 +95,11 @@ fn count_all(transport: Transport, kinds: &[&Operation]) -> Result<usize> {
 fn count(stage: &Stage, operation: &Operation) -> Result<Heap> {
     let run = |number: usize| {
         let agent = &stage.agents[ASKED[number / 2 % 2]];
-        // Only a few of these clients ask the council, so its log would take minutes to fill.
-        if operation.name == "vanish" {
-            lock(agent, number)?;
-        }
-        (operation.run)(stage, agent, number)
+        operation
+            .beside
+            .iter()
+            .chain([&operation.run])
+            .try_for_each(|run| run(stage, agent, number))
     };
     let lower = |lowest: &mut Vec<Heap>| -> Result<()> {
         for (lowest, agent) in lowest.iter_mut().zip(&stage.agents) {
@@ -110,10 +110,7 @@ fn count(stage: &Stage, operation: &Operation) -> Result<Heap> {
     let unknown = Heap { allocations: f64::INFINITY, bytes: f64::INFINITY };
     let (mut before, mut after) =
         (vec![unknown; stage.agents.len()], vec![unknown; stage.agents.len()]);
-    if operation.name == "lock" {
-        // Voters remember the last 8,192 leases that have ended.
-        repeat(stage, operation, 0..8_200)?;
-    }
+    repeat(stage, operation, 0..operation.remembered)?;
     repeat(stage, operation, 0..FEW)?;
     for number in FEW..FEW + WATCHED {
         run(number)?;
@@ -131,32 +128,4 @@ fn count(stage: &Stage, operation: &Operation) -> Result<Heap> {
         let is_flat = most.allocations <= NOISE.allocations && most.bytes <= NOISE.bytes;
         Ok(if is_flat { Attempt::Done(most) } else { Attempt::NotYet(most.to_string()) })
     })
-}
-
-/// The live allocations of an agent, or their growth.
-#[derive(Debug, Clone, Copy)]
-struct Heap {
-    allocations: f64,
-    bytes: f64,
-}
-
-impl Heap {
-    fn with(self, other: Self, combine: fn(f64, f64) -> f64) -> Self {
-        let allocations = combine(self.allocations, other.allocations);
-        Self { allocations, bytes: combine(self.bytes, other.bytes) }
-    }
-
-    fn of(agent: &MingleAgent) -> Result<Self> {
-        let metrics = agent.metrics()?;
-        let allocations = metrics.sum("mingle_heap_allocations");
-        let allocations =
-            allocations.context("build the agent with the feature count-allocations")?;
-        Ok(Self { allocations, bytes: metrics.sum("mingle_heap_bytes")? })
-    }
-}
-
-impl fmt::Display for Heap {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:+} allocations, {:+} bytes", self.allocations, self.bytes)
-    }
 }

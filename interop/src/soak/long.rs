@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 use clap::{Args, ValueEnum as _};
 
+use super::heap::Heap;
 use super::operations::{OPERATIONS, fill_histories, repeat, stall};
 use super::stage::{End, RESTARTED, Stage, VISITOR};
 use super::trend::Trend;
@@ -36,8 +37,14 @@ struct Cost {
     measure: fn(&Stage, &MingleAgent) -> Result<f64>,
 }
 
-const COSTS: [Cost; 4] = [
-    Cost { name: "data, kB", noise: 500.0, measure: |_, agent| data(agent) },
+const COSTS: [Cost; 5] = [
+    Cost {
+        name: "heap, kB",
+        noise: 100.0,
+        measure: |_, agent| Ok(Heap::of(agent)?.bytes / 1000.0),
+    },
+    // The allocator returns memory in steps, so this moves by a megabyte while the heap is flat.
+    Cost { name: "data, kB", noise: 1500.0, measure: |_, agent| data(agent) },
     Cost { name: "tasks", noise: 3.0, measure: |_, agent| agent.metrics()?.sum("mingle_tasks") },
     Cost {
         name: "descriptors",
@@ -94,10 +101,7 @@ pub fn run_soak(options: &SoakOptions) -> Result<()> {
 fn soak(transport: Transport, time: Duration) -> Result<Record> {
     let mut stage = Stage::start(transport)?;
     fill_histories(&stage)?;
-    // Files and the table of ended leases reach their limits only after thousands of operations.
-    for operation in OPERATIONS.iter().filter(|it| ["write", "lock"].contains(&it.name)) {
-        repeat(&stage, operation, 0..10_000)?;
-    }
+    OPERATIONS.iter().try_for_each(|it| repeat(&stage, it, 0..it.remembered))?;
     let (mut record, mut stalled) = (Record::default(), VecDeque::new());
     let (start, mut number) = (Instant::now(), 0);
     for round in (0_usize..).take_while(|_| start.elapsed() < time) {

@@ -1,9 +1,10 @@
 //! Soak tests: five agents use every feature in a loop, and their costs must not grow.
 //!
-//! The long form runs for a time, and fits a line to what the operating system reports. The short
+//! The long form runs for a time, and fits a line to the costs of each agent. The short
 //! form counts allocations, so its result does not depend on the speed of the machine.
 
 mod count;
+mod heap;
 mod long;
 mod operations;
 mod stage;

@@ -16,21 +16,45 @@ use crate::view::View as _;
 /// One kind of operation. It leaves nothing behind that the agents have to keep.
 pub(super) struct Operation {
     pub(super) name: &'static str,
-    /// Carries out the operation with this number, and checks its result.
-    pub(super) run: fn(&Stage, &MingleAgent, usize) -> Result<()>,
+    pub(super) run: Run,
+    /// The number of clients that work at once.
+    clients: usize,
+    /// The number of operations that the agents remember by design.
+    pub(super) remembered: usize,
+    /// `true` if the agents remember each operation for minutes.
+    pub(super) lingers: bool,
+    /// Runs beside the operation while a heap is watched, to make the agents tidy up.
+    pub(super) beside: Option<Run>,
+}
+
+/// Carries out the operation with this number, and checks its result.
+type Run = fn(&Stage, &MingleAgent, usize) -> Result<()>;
+
+impl Operation {
+    const fn new(name: &'static str, run: Run) -> Self {
+        Self { name, run, clients: 4, remembered: 0, lingers: false, beside: None }
+    }
 }
 
 pub(super) const OPERATIONS: [Operation; 10] = [
-    Operation { name: "read", run: |_, agent, number| read(agent, number) },
-    Operation { name: "tag", run: |_, agent, number| tag(agent, number) },
-    Operation { name: "join", run: |stage, agent, _| join(stage, agent) },
-    Operation { name: "setting", run: |_, agent, number| setting(agent, number) },
-    Operation { name: "event", run: |_, agent, number| event(agent, "note", number) },
-    Operation { name: "query", run: |_, agent, _| query(agent) },
-    Operation { name: "handler", run: |_, agent, number| handler(agent, number) },
-    Operation { name: "write", run: |_, agent, number| write(agent, number) },
-    Operation { name: "lock", run: |_, agent, number| lock(agent, number) },
-    Operation { name: "vanish", run: |_, agent, number| stall(agent, number).map(drop) },
+    Operation::new("read", |_, agent, number| read(agent, number)),
+    Operation::new("tag", |_, agent, number| tag(agent, number)),
+    Operation::new("join", |stage, agent, _| join(stage, agent)),
+    Operation::new("setting", |_, agent, number| setting(agent, number)),
+    Operation {
+        lingers: true,
+        ..Operation::new("event", |_, agent, number| event(agent, "note", number))
+    },
+    Operation::new("query", |_, agent, _| query(agent)),
+    Operation::new("handler", |_, agent, number| handler(agent, number)),
+    Operation::new("write", |_, agent, number| write(agent, number)),
+    // A council saves the commands of all waiting clients at once, and remembers 8,192 ended leases.
+    Operation { clients: 20, remembered: 8_200, ..Operation::new("lock", lock) },
+    // Only a few of these clients ask the council, so its log would take minutes to fill.
+    Operation {
+        beside: Some(lock),
+        ..Operation::new("vanish", |_, agent, number| stall(agent, number).map(drop))
+    },
 ];
 
 /// The agents that the clients use: a voter, and another agent.
@@ -38,8 +62,7 @@ pub(super) const ASKED: [usize; 2] = [0, 3];
 
 /// Carries out the operations with these numbers.
 pub(super) fn repeat(stage: &Stage, operation: &Operation, numbers: Range<usize>) -> Result<()> {
-    // A council saves the commands of all waiting clients at once.
-    let clients = if operation.name == "lock" { 20 } else { 4 };
+    let clients = operation.clients;
     let share = numbers.len() / clients;
     let client = |client: usize| {
         let agent = &stage.agents[ASKED[client % 2]];
@@ -119,17 +142,20 @@ fn handler(agent: &MingleAgent, number: usize) -> Result<()> {
 
 fn write(agent: &MingleAgent, number: usize) -> Result<()> {
     let round = number / 4;
-    let put = |key| agent.call("PUT", &format!("/v1/kv/default/{key}"), &json!("v".repeat(200)));
+    let put = |key: String, length: usize| {
+        agent.call("PUT", &format!("/v1/kv/default/{key}"), &json!("v".repeat(length)))
+    };
     match number % 4 {
-        0 => put(format!("replaced/{}?held_by=2", round % 20)),
-        1 => put(format!("expiring/{round}?ttl=1s")),
-        2 => put(format!("removed/{round}?held_by=2")),
+        // Long values travel on streams, and make the store compact its file every few minutes.
+        0 => put(format!("replaced/{}?held_by=2", round % 5), 16_000),
+        1 => put(format!("expiring/{round}?ttl=1s"), 200),
+        2 => put(format!("removed/{round}?held_by=2"), 200),
         _ => agent.call("DELETE", "/v1/kv/default?prefix=removed/", &Value::Null),
     }
     .map(drop)
 }
 
-pub(super) fn lock(agent: &MingleAgent, number: usize) -> Result<()> {
+fn lock(_: &Stage, agent: &MingleAgent, number: usize) -> Result<()> {
     let kind = if number.is_multiple_of(2) { "locks" } else { "elections" };
     let lease = agent.call("POST", &format!("/v1/council/{kind}/job-{number}"), &json!({}))?;
     let lease: Value = serde_json::from_str(&lease)?;
