@@ -172,3 +172,21 @@ fn a_seed_name_may_have_several_addresses_or_be_the_agent_itself() {
         ));
     }
 }
+
+#[test]
+fn a_command_that_proc_hides_does_not_outlive_its_lock() {
+    // `hidepid` hides a program that its user cannot read, unless the observer has capabilities.
+    let out = in_own_network(&format!(
+        r#"{UNTIL}
+        folder=$(mktemp -d); mount -t tmpfs -o mode=700 none $folder; cd $folder
+        cp $(command -v sleep) sleep; chmod 111 sleep
+        mount -t proc -o hidepid=ptraceable proc /proc
+        mingle agent --name a --state a >/dev/null 2>&1 & agent=$!
+        until_it 'mingle council init a' leads
+        setpriv --securebits +noroot --inh-caps -all mingle lock x --ttl 4s -- sh -c "
+          ./sleep 100 & echo \$! \$\$ >ids; kill -STOP $agent; exec ./sleep 100" || echo $?
+        for id in $(cat ids); do kill -0 $id && echo runs || echo ended; done
+        umount --lazy $folder; rmdir $folder"#
+    ));
+    assert_eq!(out, "76\nended\nended\n");
+}

@@ -1,5 +1,6 @@
 //! Finds the processes of a command, and sends them signals.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::fs;
 
@@ -88,7 +89,19 @@ impl Process {
     }
 
     pub(super) fn read(id: i32) -> Option<Self> {
+        Self::visible(id).or_else(|| children().contains(&id).then(|| Self::hidden_child(id)))
+    }
+
+    fn visible(id: i32) -> Option<Self> {
         Self::parse(&fs::read(format!("/proc/{id}/stat")).ok()?)
+    }
+
+    /// Describes a child that the mount option `hidepid` hides, such as one with file capabilities.
+    /// It needs no time of its start, because it keeps its id until this process has reaped it.
+    fn hidden_child(id: i32) -> Self {
+        // rustix's `getpgid` and `getsid` cannot return the 0 of a leader in an outer namespace.
+        let (name, unknown) = ("hidden".to_owned(), -1);
+        Self { id, parent: own_id(), group: unknown, session: unknown, name, ..Self::default() }
     }
 
     fn parse(line: &[u8]) -> Option<Self> {
@@ -142,10 +155,26 @@ pub(super) fn adopt_orphans() {
     let _ = rustix::process::set_child_subreaper(Some(rustix::process::getpid()));
 }
 
-/// Returns all visible processes.
+/// Returns all visible processes, and the hidden children of this one. Other hidden descendants
+/// become such children when their parents end.
 fn table() -> Vec<Process> {
     let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
-    entries.filter_map(|entry| Process::read(entry.file_name().to_str()?.parse().ok()?)).collect()
+    let ids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
+    let mut table: Vec<_> = ids.filter_map(Process::visible).collect();
+    let mut hidden = children();
+    for process in &table {
+        hidden.remove(&process.id);
+    }
+    table.extend(hidden.into_iter().filter_map(Process::read));
+    table
+}
+
+/// Returns the ids of the children of this process.
+fn children() -> BTreeSet<i32> {
+    let threads = fs::read_dir("/proc/self/task").into_iter().flatten().flatten();
+    let lists =
+        threads.filter_map(|thread| fs::read_to_string(thread.path().join("children")).ok());
+    lists.collect::<String>().split_whitespace().filter_map(|id| id.parse().ok()).collect()
 }
 
 /// Returns the descendants of this process, each after its parent.

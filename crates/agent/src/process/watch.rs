@@ -102,6 +102,9 @@ impl Watch {
 
     fn pass(&mut self, received: Received) {
         let signal = received.signal();
+        if self.command.is_none() && received.is_stop() {
+            self.kill_by(now() + self.grace);
+        }
         if signal == Signal::TERM {
             // Each one is passed on, because some programs hurry after the second.
             self.terminated.clear();

@@ -250,6 +250,19 @@ fn after_a_normal_end_filters_finish_and_only_daemons_stay() {
     holder.wait_for_error(&format!("\"sleep\" ({leftover}), which the command has left behind"));
 }
 
+#[test]
+fn a_stop_after_a_normal_end_still_leads_to_sigkill() {
+    let stage = Stage::new();
+    for signal in [Signal::TERM, Signal::HUP] {
+        let mut holder = stage.lock("10s", "trap '' TERM HUP; sleep 1000 & echo $! $$");
+        let line = holder.line();
+        let (leftover, command) = line.split_once(' ').unwrap();
+        wait("the command is reaped", || fields(command).is_empty());
+        holder.signal(signal);
+        assert_eq!((holder.code(), runs(leftover)), (Some(0), false));
+    }
+}
+
 /// Prints the name of each signal that it gets.
 const ECHO: &str = "for s in INT HUP QUIT USR1 USR2; do trap \"echo $s\" $s; done; echo $$
     while :; do sleep 100 & wait; done";

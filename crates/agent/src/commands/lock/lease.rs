@@ -48,6 +48,8 @@ impl Lease {
         let (view, sent) = granted.map_err(|failure| match failure {
             Failure::Refused(400 | 413 | 414 | 422, why) => Failure::Invalid(why),
             Failure::Refused(status, why) => {
+                let why =
+                    if status == 410 { format!("its place in line is lost: {why}") } else { why };
                 let code = if status == 423 { BUSY } else { UNAVAILABLE };
                 Failure::Exit(code, format!("can't acquire {:?}: {why}", args.name))
             }
