@@ -317,6 +317,10 @@ fn a_chain_that_peers_would_refuse_is_refused_at_the_start() {
     let only_dials = root.issue(|it| it.extended_key_usages = vec![ClientAuth]).read().unwrap();
     assert!(only_dials.check_serves().unwrap_err().to_string().contains("lacks serverAuth"));
     with("cert", &|it| format!("\u{feff}  {}", it.replace('\n', " \r\n  "))).read().unwrap();
+    let other = Signer::root("other").pem;
+    for glue in ["", "\u{feff}"] {
+        with("authority", &|it| format!("{}{glue}{it}", other.trim_end())).read().unwrap();
+    }
 }
 
 #[test]

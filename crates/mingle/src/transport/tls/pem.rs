@@ -64,7 +64,7 @@ fn sections<T: PemObject>(
     // Comments between the sections may have any encoding, and YAML leaves lines indented.
     let text = String::from_utf8_lossy(content);
     let lines = text.lines().map(|line| line.trim_start_matches('\u{feff}').trim());
-    let text = lines.collect::<Vec<_>>().join("\n");
+    let text = lines.flat_map(unglue).collect::<Vec<_>>().join("\n");
     let found: Result<Vec<T>, pem::Error> = T::pem_slice_iter(text.as_bytes()).collect();
     let is_damaged = match found {
         Ok(found) if !found.is_empty() => return Ok(found),
@@ -82,6 +82,14 @@ fn sections<T: PemObject>(
         return Err(IdentityError::Missing { path: path.to_owned(), what });
     };
     Err(IdentityError::unfit(path, why))
+}
+
+/// Splits the line in which `cat` has joined two files, the first of them without a last line end.
+/// The parser would skip the second one in silence.
+fn unglue(line: &str) -> impl Iterator<Item = &str> {
+    let next = line.find("-----BEGIN ").filter(|_| line.starts_with("-----END "));
+    let (end, begin) = line.split_at(next.unwrap_or(line.len()));
+    [end].into_iter().chain(next.map(|_| begin))
 }
 
 /// The first byte of everything in DER.
