@@ -169,12 +169,12 @@ fn about_probe(report: &ProbeReport, witnesses: usize, hints: &mut Vec<String>) 
     hints.extend(
         match report.stream {
             StreamPing::Failed => Some(
-                "This agent could not connect to the member over TCP. Check that the member's \
-                 process runs, and that no firewall blocks its port.",
+                "This agent could not connect to the member. Check that its process runs, that no \
+                 firewall blocks its port, and that the timeline shows no failed handshake.",
             ),
             StreamPing::Silent => Some(
-                "The member did not answer over TCP either. Check whether its machine is off or \
-                 cut off from the network, or whether its process hangs.",
+                "The member did not answer on a connection either. Check whether its machine is \
+                 off or cut off from the network, or whether its process hangs.",
             ),
             // An answer on the stream ends the probe, so it cannot be part of a failed one.
             StreamPing::NotTried | StreamPing::Answered => None,

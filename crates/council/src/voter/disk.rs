@@ -210,7 +210,11 @@ fn damage(error: &redb::Error) -> Option<String> {
     use io::ErrorKind::{InvalidData, UnexpectedEof};
     match error {
         redb::Error::Corrupted(why) => Some(why.clone()),
-        redb::Error::RepairAborted => Some("its last write is incomplete".to_owned()),
+        redb::Error::RepairAborted => Some(
+            "its last write is incomplete (if mingle 0.2 crashed or had a full disk, start and stop \
+             that version once)"
+                .to_owned(),
+        ),
         redb::Error::TableDoesNotExist(_) => Some(error.to_string()),
         redb::Error::Io(why) if [InvalidData, UnexpectedEof].contains(&why.kind()) => {
             Some(why.to_string())

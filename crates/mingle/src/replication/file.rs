@@ -27,6 +27,14 @@ pub(super) fn load(file: &Path, machine: &mut Machine) -> Result<Option<PathBuf>
             if let bytes @ 1.. = machine.torn_bytes() {
                 info!(?file, bytes, "the file ends with an incomplete write, which is ignored");
             }
+            if let count @ 1.. = machine.replica().hidden().count() {
+                info!(
+                    ?file,
+                    count,
+                    "by the wall clock, entries or messages have expired while this node was \
+                     stopped; they return if a peer knows better"
+                );
+            }
             // A killed process may have written records without syncing them. They count as saved now.
             append(file, &Encoded::default()).map_err(|it| refused(folder_of(file), &it))?;
             Ok(None)
