@@ -214,7 +214,8 @@ fn flapping(ground: &mut Ground) -> Result<()> {
 /// Repeatedly pauses an agent for longer than a probe interval, and lets it run
 /// until it has been scraped.
 fn paused(ground: &mut Ground) -> Result<()> {
-    ground.stutter(Duration::from_millis(1300), Duration::from_millis(1700));
+    // With a cycle of whole seconds, every pause could begin just after a probe, and delay none enough.
+    ground.stutter(Duration::from_millis(1500), Duration::from_millis(1800));
     Ok(())
 }
 
