@@ -70,6 +70,8 @@ pub(crate) struct Journal {
     corrections: u64,
     /// The value of [`Replica::returns`] at the last record.
     returns: u64,
+    /// The value of [`Replica::expiries`] at the last record.
+    expiries: u64,
     /// The wall clock minus the monotonic clock, at the start or at the last record. It wraps.
     wall_offset: u64,
     /// The age of the file minus the monotonic clock of this run, in milliseconds. It wraps.
@@ -95,6 +97,7 @@ impl Journal {
     pub(crate) fn is_due(&self, replica: &Replica, filter: &Filter) -> bool {
         let has_news = self.saved.count() < replica.seen().count()
             || self.returns < replica.returns()
+            || self.expiries < replica.expiries()
             || filter.has_unsaved();
         // The next start measures its downtime from the wall clock of the last record.
         let jump = wall_offset(replica).wrapping_sub(self.wall_offset).cast_signed();
@@ -131,7 +134,7 @@ impl Journal {
         }
         self.length = Some(bytes.size() + length.filter(|_| !replaces).unwrap_or(0));
         (self.wall_offset, self.is_outdated) = (wall_offset(replica), false);
-        self.returns = replica.returns();
+        (self.returns, self.expiries) = (replica.returns(), replica.expiries());
         self.writing = Some((heads, marks));
         SharedSave { bytes, replaces }
     }
@@ -217,6 +220,7 @@ impl Journal {
         let is_current = is_whole && rest == 0 && version == VERSION && !self.needs_end;
         self.length = is_current.then_some(length);
         replica.resume(stopped);
+        self.expiries = replica.expiries();
         if is_whole { Ok(()) } else { Err(RestoreError::Damaged) }
     }
 

@@ -37,6 +37,7 @@ pub struct Replica {
     measured: Now,
     corrections: u64,
     returns: u64,
+    expiries: u64,
     /// For each writer, the last message that was dropped for the limit, and when all those expire.
     evicted: BTreeMap<Writer, (Id, Option<Instant>)>,
     pub(crate) removed: Removed,
@@ -87,6 +88,7 @@ impl Replica {
             measured: now,
             corrections: 0,
             returns: 0,
+            expiries: 0,
             evicted: BTreeMap::new(),
             removed: Removed::default(),
             own: BTreeMap::new(),
@@ -458,11 +460,14 @@ impl Replica {
             if let Some(guess) = self.guesses.get(&item.id) {
                 let expires = Some(guess.latest);
                 self.hidden.insert(Arc::new(Item { expires, ..Arc::unwrap_or_clone(item) }));
+            } else {
+                self.expiries += u64::from(item.expires <= Some(now));
             }
         }
         while let Some(item) = (self.hidden.first_to_expire())
             .filter(|it| is_due(it, self.bytes() + self.hidden.bytes(), self.limit))
         {
+            self.expiries += u64::from(item.expires <= Some(now));
             self.discard(&[item.id]);
         }
     }
@@ -477,6 +482,13 @@ impl Replica {
     #[must_use]
     pub fn next_expiry(&self) -> Option<Instant> {
         self.items.first_to_expire()?.expires
+    }
+
+    /// Returns the number of items whose time has ended for certain. A file must note that, or they
+    /// return if the wall clock is set back after a crash.
+    #[must_use]
+    pub const fn expiries(&self) -> u64 {
+        self.expiries
     }
 
     /// Notes the wall clock of a peer. `peer` is any number that distinguishes it from others.

@@ -279,7 +279,6 @@ fn an_expired_entry_does_not_return_if_the_wall_clock_is_set_back() {
     let (mut first, mut second, mut file) = (machine(1), machine(2), file().0);
     first.open_file(Some(&file)).unwrap();
     wait(&mut first, HOUR);
-    first.replica.remove("a");
     save(&mut first, &mut file);
     second.open_file(Some(&file)).unwrap();
     assert_eq!(second.replica.count(), 0);
@@ -311,7 +310,7 @@ fn most_clocks_decide_whether_entries_expired_during_a_restart() {
         for mut machine in [restarted, again] {
             assert_eq!(keys(&machine), expected);
             wait(&mut machine, HOUR);
-            assert_eq!((machine.replica.count(), machine.must_save()), (0, false));
+            assert_eq!(machine.replica.count() + machine.replica.hidden().count(), 0);
         }
     }
 }

@@ -119,8 +119,10 @@ impl Ledger {
         application.excused += 1;
     }
 
-    /// Notes that a host has nothing left to save, so that no crash lets it forget a conflict.
-    pub(super) fn saved(&mut self, host: usize) {
+    /// Notes that a host has nothing left to save, so that no crash lets it forget a conflict or an
+    /// expiry.
+    pub(super) fn saved(&mut self, host: usize, now: Instant) {
+        self.puts.iter_mut().for_each(|put| put.life.saved_by(host, now));
         self.hosts.entry(host).or_default().losers.values_mut().for_each(|it| *it = true);
     }
 

@@ -13,6 +13,7 @@ pub(super) const LONGEST_WAY: Duration = Duration::from_secs(8);
 /// Allows for the rounding of wall clocks.
 pub(super) const ROUNDING: Duration = Duration::from_millis(10);
 
+#[derive(Default)]
 pub(super) struct Life {
     end: Option<Instant>,
     /// `true` once a host has restarted with the item.
@@ -21,6 +22,8 @@ pub(super) struct Life {
     witnesses: BTreeSet<usize>,
     /// The hosts that received it before that, and still have it with the same clock.
     keepers: BTreeSet<usize>,
+    /// The witnesses that saw its time end, and then had nothing left to save.
+    ended_on: BTreeSet<usize>,
 }
 
 /// The errors that the wall clocks have had so far.
@@ -46,13 +49,19 @@ impl Clocks {
 
 impl Life {
     pub(super) fn until(end: Option<Instant>) -> Self {
-        Self { end, is_guessed: false, witnesses: BTreeSet::new(), keepers: BTreeSet::new() }
+        Self { end, ..Self::default() }
     }
 
     pub(super) fn seen_by(&mut self, host: usize) {
         if !self.is_guessed {
             self.witnesses.insert(host);
             self.keepers.insert(host);
+        }
+    }
+
+    pub(super) fn saved_by(&mut self, host: usize, now: Instant) {
+        if self.is_over(now) && self.witnesses.contains(&host) {
+            self.ended_on.insert(host);
         }
     }
 
@@ -65,6 +74,7 @@ impl Life {
     pub(super) fn forgotten_by(&mut self, host: usize) {
         self.witnesses.remove(&host);
         self.keepers.remove(&host);
+        self.ended_on.remove(&host);
     }
 
     pub(super) fn is_running(&self, now: Instant) -> bool {
@@ -79,7 +89,11 @@ impl Life {
 
     /// Returns `true` if the host can know that the time is over.
     pub(super) fn must_hide(&self, host: usize, now: Instant, clocks: &Clocks) -> bool {
-        self.end.is_some_and(|end| now.since(end) > LONGEST_WAY) && self.is_known(host, clocks)
+        self.is_over(now) && (self.is_known(host, clocks) || self.ended_on.contains(&host))
+    }
+
+    fn is_over(&self, now: Instant) -> bool {
+        self.end.is_some_and(|end| now.since(end) > LONGEST_WAY)
     }
 
     fn is_known(&self, host: usize, clocks: &Clocks) -> bool {

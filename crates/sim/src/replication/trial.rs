@@ -229,7 +229,7 @@ impl Trial {
             self.world.flush(host);
         }
         if self.world.hosts[host].has_saved_all() {
-            self.ledger.saved(host);
+            self.ledger.saved(host, self.world.now);
         }
         Ok(())
     }
