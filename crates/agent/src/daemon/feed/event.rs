@@ -17,7 +17,8 @@ impl Event {
     pub(super) fn new(id: Option<(u64, u64)>, event: &StreamEvent) -> Self {
         let id_line =
             id.map(|(epoch, number)| format!("id: {epoch:x}-{number}\n")).unwrap_or_default();
-        let bytes = format!("{id_line}{}", event.as_server_sent()).into();
+        // Unlike `format!`, this leaves no spare capacity, which the log would keep but not count.
+        let bytes = [id_line, event.as_server_sent()].concat().into();
         Self { number: id.map(|(_, number)| number), bytes }
     }
 }
