@@ -12,7 +12,7 @@ use mingle::{ByteStream, Cluster};
 use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::common::{eventually, soon};
 use crate::sidecar::receive;
@@ -273,7 +273,7 @@ async fn soon_by_the_paused_clock(what: &str, condition: impl Fn() -> bool) {
             sleep(Duration::from_millis(100)).await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(600), wait).await.expect(what);
+    timeout(Duration::from_secs(600), wait).await.expect(what);
 }
 
 #[test]
@@ -370,6 +370,20 @@ async fn quic_delivers_all_packets_that_wait_for_a_connection_or_reports_them() 
     }
     received.sort_unstable();
     assert_eq!(received, sent);
+}
+
+#[tokio::test]
+async fn quic_allows_a_thousand_streams_at_once() {
+    let (a, b, to) = quic_pair().await;
+    let mut open = Vec::new();
+    for number in 0..1000 {
+        let dialled = timeout(Duration::from_secs(30), a.dial(to)).await;
+        let mut dialled = dialled.unwrap_or_else(|_| panic!("stream {number} waits")).unwrap();
+        dialled.write_u16(number).await.unwrap();
+        let (mut accepted, _) = b.accept().await.unwrap();
+        assert_eq!(accepted.read_u16().await.unwrap(), number);
+        open.push((dialled, accepted));
+    }
 }
 
 #[tokio::test]

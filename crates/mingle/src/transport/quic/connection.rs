@@ -184,8 +184,12 @@ impl Link {
         Arc::clone(&self.streams)
     }
 
+    pub(super) fn open_streams(&self) -> usize {
+        Arc::strong_count(&self.streams) - 1
+    }
+
     fn has_streams(&self) -> bool {
-        Arc::strong_count(&self.streams) > 1
+        self.open_streams() > 0
     }
 
     /// Keeps the connection from timing out while it has streams. quinn's own setting for that would

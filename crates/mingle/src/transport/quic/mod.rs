@@ -71,11 +71,13 @@ const MAX_ACCEPTED: usize = 64;
 const MAX_OPENING: usize = 1024;
 /// The time for a handshake.
 const OPEN_WITHIN: Duration = Duration::from_secs(5);
-/// The time after which a connection without traffic and streams ends. It is short, because each
-/// takes 100 kB.
+/// The time after which a connection without traffic and streams ends, which frees its memory.
 const IDLE: Duration = Duration::from_secs(20);
 /// The most streams that a peer may have open at once.
 const MAX_STREAMS: u32 = 1024;
+/// The streams of each direction that a new connection allows. quinn keeps memory for each allowed
+/// stream, so the limit only rises with the use.
+const FEW_STREAMS: u32 = 32;
 /// The most bytes of packets that wait for the network. The oldest are dropped first. It has room
 /// for all that have waited for the connection.
 const SEND_BUFFER: usize = 96 << 10;
@@ -357,9 +359,15 @@ impl Inner {
     }
 
     async fn receive_streams(&self, link: &Arc<Link>, peer: SocketAddr) {
+        let mut allowed = FEW_STREAMS;
         while let Ok(halves) = link.connection.accept_bi().await {
+            let stream = Stream::new(link, halves);
+            if allowed < MAX_STREAMS && 2 * link.open_streams() > allowed as usize {
+                allowed *= 2;
+                link.connection.set_max_concurrent_bi_streams(allowed.into());
+            }
             // It only fails if the node has stopped.
-            let _ = self.streams.send((Stream::new(link, halves), peer)).await;
+            let _ = self.streams.send((stream, peer)).await;
         }
     }
 }
@@ -408,8 +416,8 @@ pub(super) fn configs(
     transport
         .max_idle_timeout(Some(IDLE.try_into()?))
         .mtu_discovery_config(None)
-        .max_concurrent_bidi_streams(MAX_STREAMS.into())
-        .max_concurrent_uni_streams(MAX_STREAMS.into())
+        .max_concurrent_bidi_streams(FEW_STREAMS.into())
+        .max_concurrent_uni_streams(FEW_STREAMS.into())
         .datagram_send_buffer_size(SEND_BUFFER);
     let transport = Arc::new(transport);
     let (mut server, mut client) = (server.clone(), client.clone());
