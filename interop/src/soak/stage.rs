@@ -62,6 +62,8 @@ impl Stage {
             format!("--record={}", files.join("recording").display()),
             "--record-size=1MiB".to_owned(),
             "--on=query:echo=cat".to_owned(),
+            // With the default of a day, no run would see a member forgotten.
+            "--reap-time=5m".to_owned(),
         ];
         extra.extend((name == RUNNER).then(|| "--on=user:run=cat".to_owned()));
         Ok(MingleOptions {

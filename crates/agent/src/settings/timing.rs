@@ -92,6 +92,19 @@ pub(crate) struct Timing {
         help_heading = heading::TIMING
     )]
     pub(crate) restart_grace: Option<Duration>,
+    /// Time for which dead and left members stay in the list [default: 1day]
+    ///
+    /// The agent tries to reach dead members for as long. Lower it if members come and go under new
+    /// names. A partition that lasts longer heals only through seeds, such as those of --retry-join.
+    #[arg(
+        long,
+        value_name = "TIME",
+        env = "MINGLE_REAP_TIME",
+        value_parser = time,
+        hide_short_help = true,
+        help_heading = heading::TIMING
+    )]
+    pub(crate) reap_time: Option<Duration>,
 }
 
 /// Parses a duration such as `250ms` or `1m 30s`.
@@ -109,6 +122,7 @@ impl Timing {
             suspicion_mult: self.suspicion_mult.unwrap_or(profile.suspicion_mult),
             pause_tolerance: self.pause_tolerance.or(profile.pause_tolerance),
             restart_grace: self.restart_grace.unwrap_or(profile.restart_grace),
+            reap_time: self.reap_time.unwrap_or(profile.reap_time),
             ..profile
         }
     }
@@ -122,6 +136,7 @@ impl Timing {
             ("gossip-interval", self.gossip_interval),
             ("pause-tolerance", self.pause_tolerance),
             ("restart-grace", self.restart_grace),
+            ("reap-time", self.reap_time),
         ];
         for (flag, time) in times {
             if let Some(time) = time {

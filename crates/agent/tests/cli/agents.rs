@@ -41,6 +41,15 @@ fn leave_ends_the_agent_and_others_see_it_as_left() {
     run_refused(&["leave", "--http", &http], 3);
 }
 
+#[test]
+fn a_member_that_left_is_forgotten_after_the_reap_time() {
+    let a = Agent::start("a", &["--reap-time", "1s"]);
+    let b = Agent::start("b", &["--join", &a.gossip()]);
+    a.wait_for_state("b", "alive");
+    b.ask(&["leave"]);
+    wait("a forgets b", || !a.ask(&["members", "--json"]).contains("\"b\""));
+}
+
 #[cfg(unix)]
 #[test]
 fn sigint_and_sigterm_make_an_agent_leave() {
