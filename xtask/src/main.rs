@@ -18,7 +18,6 @@ mod mutate;
 mod notices;
 mod otel;
 mod package;
-mod pgo;
 mod shell;
 mod soak;
 mod tidy;
@@ -83,8 +82,6 @@ enum Command {
     /// Build the Debian package, the static binary and the contents of the container image, and
     /// test each in its target environment; check the Kubernetes manifests. Needs root.
     Package(package::Options),
-    /// Compile the simulator with profile-guided optimisation, for long experiments.
-    Pgo,
     /// Run each fuzz target for some minutes. Needs a nightly toolchain and cargo-fuzz.
     Fuzz(fuzz::Options),
     /// Run each fuzz target for twenty seconds.
@@ -133,7 +130,6 @@ fn perform(command: Command) -> Result<ExitCode> {
         Command::Package(options) => package::run(&options),
         Command::Deny => deny::run(),
         Command::Downstream => downstream::run(),
-        Command::Pgo => pgo::run(),
         Command::Fuzz(options) => fuzz::run(&options),
         Command::FuzzSmoke => fuzz::smoke(),
     }?;
