@@ -7,6 +7,8 @@ mod alerts;
 mod deps;
 mod examples;
 mod finding;
+mod floors;
+mod imports;
 mod length;
 mod links;
 mod manifests;
@@ -14,6 +16,7 @@ mod packages;
 mod prose;
 mod rust;
 mod source;
+mod tokens;
 mod tree;
 mod vectors;
 
@@ -69,6 +72,7 @@ fn findings(tree: &Tree, workspace: &Workspace) -> Vec<Finding> {
         deps::pure_and_few(&workspace.packages),
         deps::errors_are_typed(&workspace.packages),
         deps::purity(&workspace.reached),
+        floors::hold(tree),
         manifests::inherits(tree, &workspace.packages),
         manifests::can_be_published(tree, &workspace.packages),
         manifests::reasons(tree),
