@@ -5,9 +5,11 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, anyhow, bail};
 use clap::Args;
 
+use crate::meanwhile::Meanwhile;
 use crate::shell::{cargo, run as shell};
 use crate::{
-    bench, chaos, council, deny, downstream, e2e, features, interop, mutate, soak, tidy, tools,
+    bench, chaos, council, deny, downstream, e2e, features, interop, mutate, separate, soak, tidy,
+    tools,
 };
 
 /// Options of `cargo xtask ci`.
@@ -28,7 +30,7 @@ struct Step {
     work: fn() -> Result<()>,
 }
 
-const STEPS: [Step; 16] = [
+const STEPS: [Step; 17] = [
     Step {
         name: "fmt",
         command: "cargo fmt --all --check",
@@ -64,9 +66,7 @@ const STEPS: [Step; 16] = [
             shell(doc.env("RUSTDOCFLAGS", "-D warnings"))
         },
     },
-    Step { name: "downstream", command: "cargo xtask downstream", work: downstream::run },
     Step { name: "tidy", command: "cargo xtask tidy", work: tidy::check },
-    Step { name: "guard", command: "cargo xtask bench guard", work: bench::guard::check },
     Step { name: "mutate", command: "cargo xtask mutate --some 1", work: mutate::run_some },
     Step {
         name: "interop",
@@ -77,8 +77,16 @@ const STEPS: [Step; 16] = [
     Step { name: "council", command: "cargo xtask council", work: council::run_short },
     Step { name: "soak", command: "cargo xtask soak --count", work: soak::run_short },
     Step { name: "e2e", command: "cargo xtask e2e", work: || e2e::run(&e2e::Options::default()) },
+    Step { name: "guard", command: "cargo xtask bench guard", work: bench::guard::check },
+    Step { name: "downstream", command: "cargo xtask downstream", work: downstream::run },
+    Step { name: "separate", command: "cargo xtask separate", work: separate::lint },
     Step { name: "deny", command: "cargo xtask deny", work: deny::run },
 ];
+
+/// The first of the live tests. They mostly wait, which leaves time to compile.
+const FIRST_LIVE: &str = "interop";
+/// The steps that run beside those. They measure no time, and have target folders of their own.
+const MEANWHILE: [&str; 4] = ["guard", "downstream", "separate", "deny"];
 
 /// Selects the tests that need more than Rust and a C compiler, which `cargo test` leaves out.
 const SYSTEM_TESTS: [&str; 3] = ["--test=docs", "--test=namespaces", "--test=proxies"];
@@ -119,15 +127,20 @@ fn wanted<'a>(steps: &'a [Step], skip: &[String]) -> Result<Vec<&'a Step>> {
 
 fn perform(steps: &[&Step]) -> Result<()> {
     let mut report = Report::default();
-    let mut failure = None;
+    let (mut failure, mut meanwhile) = (None, None);
     for step in steps {
-        println!("== {}: {}", step.name, step.command);
-        // The live tests mostly wait, which leaves time to compile.
-        if step.name == "interop" && steps.iter().any(|step| step.name == "deny") {
-            deny::install_meanwhile();
+        if step.name == FIRST_LIVE {
+            // apt refuses to run twice at once.
+            tools::install(&[bench::guard::VALGRIND, separate::PROTOC]);
+            let beside = steps.iter().filter(|step| MEANWHILE.contains(&step.name));
+            meanwhile = Some(Meanwhile::start(beside.map(|step| step.command).collect()));
         }
+        println!("== {}: {}", step.name, step.command);
         let began = Instant::now();
-        let result = (step.work)();
+        let result = match &meanwhile {
+            Some(meanwhile) if MEANWHILE.contains(&step.name) => meanwhile.next(),
+            _ => (step.work)(),
+        };
         report.note(step.name, began.elapsed(), result.is_ok());
         if let Err(error) = result {
             failure =

@@ -2,8 +2,6 @@
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::sync::{Mutex, PoisonError};
-use std::thread::{self, JoinHandle};
 
 use anyhow::{Context as _, Result};
 
@@ -16,26 +14,11 @@ use crate::tools;
 ///
 /// Fails if cargo-deny reports an error or cannot be installed.
 pub(crate) fn run() -> Result<()> {
-    let begun = INSTALLATION.lock().unwrap_or_else(PoisonError::into_inner).take();
-    let program = match begun {
-        Some(installation) => installation.join().expect("an installation does not panic")?,
-        None => program()?,
-    };
+    let tools = target_folder().join("tools");
+    let program = installed(&tools).map_or_else(|| install(&tools), Ok)?;
     let mut check = Command::new(program);
     check.args(["check", "--hide-inclusion-graph", "bans", "licenses", "sources"]);
     shell(check.current_dir(root()))
-}
-
-static INSTALLATION: Mutex<Option<JoinHandle<Result<PathBuf>>>> = Mutex::new(None);
-
-/// Begins to install cargo-deny if it is missing, and returns at once. [`run`] waits for the end.
-pub(crate) fn install_meanwhile() {
-    *INSTALLATION.lock().unwrap_or_else(PoisonError::into_inner) = Some(thread::spawn(program));
-}
-
-fn program() -> Result<PathBuf> {
-    let tools = target_folder().join("tools");
-    installed(&tools).map_or_else(|| install(&tools), Ok)
 }
 
 /// Finds an installed cargo-deny. The one in our folder comes first, because its version is known.

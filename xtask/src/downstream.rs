@@ -19,14 +19,8 @@ use crate::shell::{cargo, output, root, run as shell, target_folder};
 ///
 /// # Errors
 ///
-/// Returns the error of the first program that does not build or run, or the name of a lock file that
-/// is out of date.
+/// Returns the error of the first program that does not build or run.
 pub(crate) fn run() -> Result<()> {
-    for package in SEPARATE {
-        let manifest = format!("--manifest-path={package}/Cargo.toml");
-        let mut update = cargo(["update", "--quiet", "--workspace", "--locked", &manifest]);
-        shell(&mut update).with_context(|| format!("{package}/Cargo.lock is out of date"))?;
-    }
     let oldest = oldest_versions()?;
     let programs = [readme()?, embedding()?];
     for (which, versions) in [("newest", ""), ("oldest", oldest.as_str())] {
@@ -39,9 +33,6 @@ pub(crate) fn run() -> Result<()> {
     }
     Ok(())
 }
-
-/// The packages that are not part of the workspace. They have lock files of their own.
-const SEPARATE: [&str; 4] = ["bench/data", "bench/nats", "bench/peers/rust", "fuzz"];
 
 struct Program {
     /// The page that shows the dependencies.

@@ -14,10 +14,12 @@ mod e2e;
 mod features;
 mod fuzz;
 mod interop;
+mod meanwhile;
 mod mutate;
 mod notices;
 mod otel;
 mod package;
+mod separate;
 mod shell;
 mod soak;
 mod tidy;
@@ -76,6 +78,8 @@ enum Command {
     /// Build and run the programs from the documentation outside of this workspace, with the newest
     /// and the oldest dependencies.
     Downstream,
+    /// Lint the benchmarks that have a workspace of their own, and check all separate lock files.
+    Separate,
     /// Write the licences of all third-party code that is linked into the agent. Installs
     /// cargo-about if it is missing.
     Notices(notices::Options),
@@ -130,6 +134,7 @@ fn perform(command: Command) -> Result<ExitCode> {
         Command::Package(options) => package::run(&options),
         Command::Deny => deny::run(),
         Command::Downstream => downstream::run(),
+        Command::Separate => separate::lint(),
         Command::Fuzz(options) => fuzz::run(&options),
         Command::FuzzSmoke => fuzz::smoke(),
     }?;
