@@ -1,8 +1,7 @@
 use serde::{Deserialize, Serialize};
 
-/// Lifeguard's health score (Dadgar, Phillips and Currey, 2018, section IV-A; spec 8.4). A node
-/// with a high score doubts itself, because its own slowness may look like failures of others. 0 is
-/// healthy.
+/// Lifeguard's health score (Dadgar, Phillips and Currey, 2018, section IV-A). A node with a high
+/// score doubts itself, because its own slowness may look like failures of others. 0 is healthy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Awareness {
     score: u32,

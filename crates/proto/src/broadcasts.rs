@@ -6,8 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::members::MemberKey;
 
-/// The transmit-limited queue of claims (spec 9.1), with at most one claim about each member. The
-/// one that was sent least often goes first; among equals the longest that fits, then the newest.
+/// The queue of claims to gossip (memberlist's `TransmitLimitedQueue`), with at most one claim
+/// about each member. The one that was sent least often goes first; among equals the longest that
+/// fits, then the newest.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Broadcasts {
     /// In the order of sending.

@@ -1,9 +1,9 @@
 use crate::Counter;
 use crate::members::MemberKey;
 
-/// The hashes of recent claims that changed nothing. Gossip delivers most claims many times (spec
-/// 9.1), so a repeated claim is recognised by its hash, and neither decoded nor applied. It stays a
-/// duplicate until the belief about its subject changes.
+/// The hashes of recent claims that changed nothing. Gossip delivers most claims many times, so a
+/// repeated claim is recognised by its hash, and neither decoded nor applied. It stays a duplicate
+/// until the belief about its subject changes.
 ///
 /// A missing entry only costs time.
 #[derive(Clone, Debug, Default)]

@@ -3,13 +3,14 @@
 
 use std::time::Duration;
 
-/// Returns the number of packets that carry a claim (spec 9.1).
+/// Returns the number of packets that carry a claim (memberlist's `retransmitLimit`).
 pub(crate) fn retransmit_limit(mult: u32, n: usize) -> u32 {
     // The base-10 logarithm of n + 1, rounded up, equals the number of decimal digits of n.
     mult.saturating_mul(n.checked_ilog10().map_or(0, |log| log + 1))
 }
 
-/// Returns the shortest suspicion (spec 8.5). The scale has three decimals, as in Go memberlist.
+/// Returns the shortest suspicion. The scale has three decimals, as in memberlist's
+/// `suspicionTimeout`.
 pub(crate) fn suspicion_min(mult: u32, n: usize, interval: Duration) -> Duration {
     let scale = libm::log10(to_f64(n.max(1))).max(1.0);
     let thousandths = u128::from(floor(scale * 1000.0));
@@ -18,13 +19,13 @@ pub(crate) fn suspicion_min(mult: u32, n: usize, interval: Duration) -> Duration
 }
 
 /// Returns `wanted`, or 0 if the cluster has too few other members to confirm a suspicion that
-/// often (spec 8.5).
+/// often (memberlist's `suspectNode`). This node and the suspect do not count.
 pub(crate) fn confirmations_wanted(wanted: u32, n: usize) -> u32 {
     if n.saturating_sub(2) < wanted as usize { 0 } else { wanted }
 }
 
 /// Returns the total length of a suspicion after `confirmed` of `wanted` confirmations (Lifeguard,
-/// section IV-B; spec 8.5).
+/// section IV-B; memberlist's `remainingSuspicionTime`).
 pub(crate) fn suspicion_total(
     confirmed: u32,
     wanted: u32,
@@ -44,7 +45,8 @@ pub(crate) fn suspicion_total(
     Duration::from_secs_f64(millis.max(0.0) / 1000.0).max(min)
 }
 
-/// Returns the time between push/pulls, which grows with the cluster (spec section 10).
+/// Returns the time between push/pulls, which grows with the cluster (memberlist's
+/// `pushPullScale`).
 pub(crate) fn push_pull_interval(interval: Duration, n: usize) -> Duration {
     const THRESHOLD: usize = 32;
     if n <= THRESHOLD {

@@ -41,7 +41,7 @@ fn by_rank(held: Belief, claim: Belief) -> Judgement {
     }
 }
 
-/// Go memberlist's rules (spec 7.1 to 7.3).
+/// The rules of memberlist's `aliveNode`, `suspectNode` and `deadNode`. Order of arrival matters.
 fn as_go(held: Belief, claim: Belief) -> Judgement {
     if claim.incarnation < held.incarnation {
         return Judgement::Stale;

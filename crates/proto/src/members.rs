@@ -309,7 +309,7 @@ impl Members {
         self.ring.iter().copied().find(is_there)
     }
 
-    /// Adds a new live member, at a random position of the probing order (spec 7.1).
+    /// Adds a new live member, at a random position of the probing order (SWIM, section 4.3).
     pub(crate) fn insert(
         &mut self,
         profile: Profile,
@@ -574,7 +574,7 @@ impl Members {
         self.pick_among(candidates, rng, count, pass, chosen);
     }
 
-    /// Picks like Go memberlist (spec 9.2): from a shuffled copy if there are few candidates,
+    /// Picks like memberlist's `kRandomNodes`: from a shuffled copy if there are few candidates,
     /// otherwise with a limited number of random draws.
     fn pick_among(
         &self,

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use crate::members::MemberKey;
 use crate::{Instant, ProbeReport, StreamPing};
 
-/// A running check of one member (spec 8.2).
+/// A running probe of one member: a direct ping, then indirect pings and a ping on a stream.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Probe {
     pub(crate) target: MemberKey,
@@ -60,8 +60,8 @@ impl Probe {
     }
 
     /// Returns how much a failure of this probe raises the health score: by the number of missing
-    /// nacks, or by 1 if none were expected (spec 8.2). Missing nacks suggest that this node is the
-    /// one with a problem.
+    /// nacks, or by 1 if none were expected (memberlist's `probeNode`). Missing nacks suggest that
+    /// this node is the one with a problem.
     pub(crate) fn penalty(&self) -> u32 {
         match self.nacks_expected {
             0 => 1,

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Instant, formulas};
 
-/// A running suspicion of a member (spec 8.5). Every new accuser makes it shorter.
+/// A running suspicion of a member. Every new accuser makes it shorter (Lifeguard, section IV-B).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Suspicion {
     /// The accused incarnation.

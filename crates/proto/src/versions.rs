@@ -1,4 +1,4 @@
-//! The protocol versions that members use, and those that all of them understand (spec section 6).
+//! The protocol versions that members use, and those that all of them understand.
 
 use std::collections::BTreeMap;
 

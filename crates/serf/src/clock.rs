@@ -1,5 +1,4 @@
-/// A Lamport clock (spec 13.5). It orders the messages about a member, so that the latest one
-/// counts.
+/// A Lamport clock. It orders the messages about a member, so that the latest one counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Clock(u64);
 

@@ -12,7 +12,7 @@
 //! [`Serf::advance`] after each input of the node and at [`Serf::poll_timeout`], and then sends
 //! what [`Serf::poll_output`] returns.
 //!
-//! Section numbers refer to the specification of Serf's protocol, versions 2 to 5.
+//! The messages are those of Serf's protocol versions 2 to 5.
 
 mod clock;
 mod machine;

@@ -9,7 +9,8 @@ use crate::clock::Clock;
 use crate::message::{Answer, Intent, IntentKind, Message, Query, time_in_state};
 use crate::recent::Recent;
 
-/// The lowest delegate version that current Serf agents are compatible with (spec 13.2).
+/// The lowest delegate version that current Serf agents are compatible with (Serf's
+/// `ProtocolVersionMin`).
 const MIN_VERSION: u8 = 2;
 /// Maximum number of Serf agents that an intent is sent to. They forward it to the others.
 const MAX_RECIPIENTS: usize = 256;
@@ -19,7 +20,7 @@ const LEAVE_INTENTS: u32 = 2;
 const MIN_JOIN_INTERVAL: Duration = Duration::from_secs(1);
 /// Number of agents that another node's leave intent is forwarded to. They forward it in turn.
 const FORWARD_COUNT: usize = 3;
-/// The query that agents send if two nodes claim the same name (spec 13.12).
+/// The query that agents send if two nodes claim the same name (Serf's `resolveNodeConflict`).
 const CONFLICT: &str = "_serf_conflict";
 
 /// A user message that the driver must send.
@@ -128,7 +129,8 @@ impl Serf {
         }
     }
 
-    /// Handles an intent. If it claims that this node leaves, a join intent refutes it (spec 13.7).
+    /// Handles an intent. If it claims that this node leaves, a join intent refutes it, as in
+    /// Serf's `handleNodeLeaveIntent`.
     fn on_intent(&mut self, now: Instant, node: &Node, intent: Intent<'_>, payload: &[u8]) {
         self.clock.witness(intent.time);
         if intent.kind != IntentKind::Leave {

@@ -1,4 +1,4 @@
-//! Serf's messages. Each is a type byte followed by a MessagePack map (spec 13.1).
+//! Serf's messages. Each is a type byte followed by a MessagePack map.
 
 use mingle_proto::Member;
 use mingle_wire::memberlist::tags;
@@ -126,8 +126,8 @@ const QUERY_FIELDS: [&str; 11] = [
     "Timeout",
 ];
 
-/// Returns the Lamport time of members from the state that Serf adds to a push/pull (spec 13.6), or
-/// `None` if the state belongs to another application.
+/// Returns the Lamport time of members from the state that Serf adds to a push/pull
+/// (`messagePushPull`), or `None` if the state belongs to another application.
 pub(crate) fn time_in_state(state: &[u8]) -> Option<u64> {
     let body = state.strip_prefix(&[kind::STATE])?;
     let mut time = None;
@@ -159,7 +159,8 @@ impl Intent<'_> {
     }
 }
 
-/// The answer to a query about a name, which describes the member with that name (spec 13.12).
+/// The response to a query about a name, which describes the member with that name (Serf's
+/// `handleConflict`).
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Answer<'a> {
     /// The query.
@@ -170,7 +171,7 @@ pub(crate) struct Answer<'a> {
     pub(crate) member: &'a Member,
 }
 
-/// Maximum length of an answer that Serf accepts, in bytes (spec 13.11).
+/// Maximum length of a response in bytes: the default of Serf's `QueryResponseSizeLimit`.
 const MAX_ANSWER: usize = 1024;
 
 impl Answer<'_> {
@@ -197,7 +198,7 @@ const NO_TAGS: [u8; 2] = [0xff, 0x80];
 fn encode_member(member: &Member, meta: &[u8]) -> Vec<u8> {
     let (address, [pmin, pmax, pcur, dmin, dmax, dcur]) =
         (member.address(), member.versions().0.map(u64::from));
-    // Serf's status numbers (spec 13.1).
+    // The numbers of Serf's `MemberStatus`.
     let status = match member.state {
         State::Alive | State::Suspect => 1,
         State::Left => 3,

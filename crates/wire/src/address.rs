@@ -5,8 +5,8 @@ use serde::{Deserialize, Serialize};
 
 /// The bytes of an IP address, exactly as a peer encoded them.
 ///
-/// An IPv4 address can be encoded in 4 bytes or, IPv4-mapped, in 16. Go nodes compare addresses
-/// byte by byte, so an address must be forwarded in its original encoding (spec section 3).
+/// An IPv4 address can be encoded in 4 bytes or, IPv4-mapped, in 16. memberlist's `aliveNode`
+/// compares addresses byte by byte, so an address must be forwarded in its original encoding.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Ip {
     /// Four bytes.
@@ -61,7 +61,7 @@ impl From<IpAddr> for Ip {
 pub struct Address {
     /// The IP address in its original encoding.
     pub ip: Ip,
-    /// The port for both packets and streams. 0 means the receiver's own port (spec 2.7).
+    /// The port for both packets and streams. 0 means the receiver's own port.
     pub port: u16,
 }
 

@@ -135,7 +135,7 @@ impl fmt::Debug for Key {
 }
 
 /// The keys of a cluster. The first one is the primary key, which encrypts. Decryption tries them
-/// all, in order (spec 4.2).
+/// all, in order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Keyring {
     keys: Vec<Key>,

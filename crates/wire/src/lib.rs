@@ -60,9 +60,9 @@ pub use versions::{Capabilities, Delegate, Mark, Versions};
 
 /// Maximum length of a node name, in bytes. Go has no limit, but honest names are shorter.
 pub const MAX_NAME: usize = 255;
-/// Maximum length of a node's meta, in bytes (spec 2.8).
+/// Maximum length of a node's meta, in bytes (memberlist's `MetaMaxSize`).
 pub const MAX_META: usize = 512;
-/// Maximum length of a label, in bytes (spec 2.2).
+/// Maximum length of a label, in bytes (memberlist's `LabelMaxSize`).
 pub const MAX_LABEL: usize = 255;
 /// First byte of a plaintext packet or stream message in the second dialect, which only mingle
 /// nodes use among themselves ([`native`], [`Parties::encode_strict`]). Go nodes log it as an

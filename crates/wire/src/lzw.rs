@@ -1,5 +1,5 @@
 //! LZW as memberlist uses it: the GIF variant with 8-bit literals, and codes packed from the lowest
-//! bit (spec 2.4).
+//! bit (Go's `compress/lzw` with `lzw.LSB`).
 
 use thiserror::Error;
 

@@ -9,7 +9,8 @@ use crate::{Address, DecodeError, Versions, memberlist};
 pub struct Incarnation(u32);
 
 impl Incarnation {
-    /// The lowest valid incarnation (spec section 7).
+    /// The lowest valid incarnation. memberlist starts an unknown member at 0, and ignores an alive
+    /// claim that is not higher.
     pub const FIRST: Self = Self(1);
     /// The highest accepted incarnation, which no honest node reaches. It is below 2^32 - 1 because
     /// a Go node that reaches that number wraps to 0 and then stays dead forever.
@@ -95,7 +96,7 @@ impl fmt::Display for State {
     }
 }
 
-/// The sender of a ping and the address for the answer. Each part may be missing (spec 2.7).
+/// The sender of a ping and the address for the answer. Each part may be missing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Source<'a> {
     /// The destination of the answer. `None` unless the message had both an IP address and a port
@@ -105,7 +106,7 @@ pub struct Source<'a> {
     pub node: &'a str,
 }
 
-/// Asks a node whether it is alive (spec 2.7, type 0).
+/// Asks a node whether it is alive (type 0).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ping<'a> {
     /// Sequence number, which the ack repeats.
@@ -205,7 +206,7 @@ pub enum Message<'a> {
     Nack(Nack),
 }
 
-/// One record of a push/pull (spec 2.7).
+/// One record of a push/pull (memberlist's `pushNodeState`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NodeState<'a> {
     /// The sender's belief about the member.
@@ -214,7 +215,7 @@ pub struct NodeState<'a> {
     pub alive: Alive<'a>,
 }
 
-/// A node's complete view and the state of its application (type 6, spec 5.4).
+/// A node's complete view and the state of its application (type 6).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PushPull<'a> {
     /// `true` if the exchange is part of a join.

@@ -4,9 +4,10 @@ use crate::envelope::{Aad, decompress};
 use crate::memberlist::{Progress, Scan, decode_stream, kind};
 use crate::{DecodeError, Envelope, OpenError, Side, StreamMessage};
 
-/// Maximum length of an encrypted frame, in bytes (spec 2.8).
+/// Maximum length of an encrypted frame, in bytes (memberlist's `maxPushStateBytes`).
 pub const MAX_FRAME: usize = 20 * 1024 * 1024;
-/// Maximum length of a message in bytes, after decompression if it was compressed (spec 2.8).
+/// Maximum length of a message in bytes, after decompression if it was compressed (memberlist's
+/// `maxDecompressedBytes`).
 pub const MAX_DECOMPRESSED: usize = 40 * 1024 * 1024;
 
 /// Why a stream was closed. Either the peer is at fault, or its settings differ from ours.
@@ -51,7 +52,7 @@ impl StreamError {
     }
 
     /// Returns the text that a listener sends back as [`crate::StreamMessage::Error`] if the
-    /// settings of the two sides differ. It uses Go's wording (spec 5.2).
+    /// settings of the two sides differ. It uses the wording of memberlist's `readStream`.
     #[must_use]
     pub const fn reply(self) -> Option<&'static str> {
         match self {
@@ -82,7 +83,7 @@ pub enum Polled {
     Larger,
 }
 
-/// Splits the bytes of a stream into messages (spec section 5), without doing any I/O.
+/// Splits the bytes of a stream into messages, without doing any I/O.
 ///
 /// [`StreamDecoder::push`] bytes as they arrive, [`StreamDecoder::poll`] until it returns `None`,
 /// and call [`StreamDecoder::finish`] at the end of the stream. Drop the stream after an error. The
@@ -244,7 +245,7 @@ fn label_length(envelope: &Envelope, buffer: &[u8]) -> Result<Option<usize>, Str
     Ok(Some(buffer.len() - rest.len()))
 }
 
-/// Detects the kind of the next message once enough bytes have arrived (spec 5.2).
+/// Detects the kind of the next message once enough bytes have arrived.
 fn start(envelope: &Envelope, buffer: &[u8]) -> Result<Option<Step>, StreamError> {
     match buffer {
         [] => Ok(None),

@@ -2,7 +2,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// The six version bytes of a node: `[pmin, pmax, pcur, dmin, dmax, dcur]` (spec section 6).
+/// The six version bytes of a node: `[pmin, pmax, pcur, dmin, dmax, dcur]`.
 ///
 /// They are stored and forwarded unchanged. [`Capabilities::of`] derives what a peer supports.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -55,7 +55,7 @@ impl Versions {
     }
 
     /// Returns `true` if an honest node could advertise this memberlist range: neither end is 0,
-    /// and they are in order (spec section 6).
+    /// and they are in order.
     #[must_use]
     pub const fn is_sane(&self) -> bool {
         let [pmin, pmax, ..] = self.0;
@@ -105,7 +105,7 @@ pub enum Mark {
 }
 
 /// The features that a peer supports, derived only from its version bytes. Like Go, it goes by pmax
-/// and not by pcur (spec section 6).
+/// and not by pcur.
 ///
 /// For features of particular mingle releases, see [`Versions::dialect`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

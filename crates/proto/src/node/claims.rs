@@ -26,7 +26,7 @@ impl Node {
         self.on_alive(alive, Via::Packet(from));
     }
 
-    /// Handles an alive claim (spec 7.1).
+    /// Handles an alive claim (memberlist's `aliveNode`).
     pub(super) fn on_alive(&mut self, alive: &Alive<'_>, via: Via) {
         if !alive.versions.is_sane() {
             self.counters.count(Counter::VersionsRefused);
@@ -120,8 +120,8 @@ impl Node {
     }
 
     /// Judges a claim that a known member is at another address; `None` means a conflict.
-    /// memberlist accepts this from members that left, and from dead ones after a configured time
-    /// (spec 7.1). Our own rules accept both, if the incarnation is higher.
+    /// memberlist accepts this from members that left, and from dead ones after a configured time.
+    /// Our own rules accept both, if the incarnation is higher.
     fn judge_new_address(&self, key: MemberKey, judgement: Judgement) -> Option<Judgement> {
         let slot = self.members.get(key);
         match (self.config.rules.beliefs, slot.state) {
@@ -251,7 +251,7 @@ impl Node {
         }
     }
 
-    /// Handles an accusation (spec 7.2).
+    /// Handles an accusation (memberlist's `suspectNode`).
     pub(super) fn on_suspect(&mut self, suspect: &Suspect<'_>, via: Via) {
         let Suspect { incarnation, node, from } = *suspect;
         match self.members.find(node) {
@@ -354,7 +354,8 @@ impl Node {
         Bounds { wanted: formulas::confirmations_wanted(wanted, n), min, max }
     }
 
-    /// Counts another accuser, and gossips the accusation if it shortens the suspicion (spec 8.5).
+    /// Counts another accuser, and gossips the accusation if it shortens the suspicion (Lifeguard,
+    /// section IV-B).
     fn confirm(&mut self, key: MemberKey, incarnation: Incarnation, from: &str) {
         let Some(running) = self.suspicions.get_mut(&key).filter(|running| running.wants(from))
         else {
@@ -511,7 +512,7 @@ impl Node {
         }
     }
 
-    /// Handles a claim that a member is dead or has left (spec 7.3).
+    /// Handles a claim that a member is dead or has left (memberlist's `deadNode`).
     pub(super) fn on_dead(&mut self, dead: &Dead<'_>, via: Via) {
         self.on_dead_at(dead, via, false);
     }
@@ -608,7 +609,7 @@ impl Node {
         }
     }
 
-    /// Answers with an incarnation above the claimed one (spec 7.4).
+    /// Answers with an incarnation above the claimed one (SWIM, section 4.2).
     fn refute(&mut self, claimed: Incarnation, cause: Cause, via: Via) {
         // An old announcement by an earlier process of this node does not mean that we are slow.
         let is_accusation =

@@ -148,7 +148,7 @@ fn check_length(payload: &[u8], limit: usize, remedy: &'static str) -> Result<()
     if length > limit { Err(RequestError::TooLong { length, limit, remedy }) } else { Ok(()) }
 }
 
-/// Adds a checksum if the member understands it, as Go does for members in its table (spec 2.3).
+/// Adds a checksum if the member understands it, like memberlist's `rawSendMsgPacket`.
 pub(super) fn checksum_for(versions: mingle_wire::Versions) -> Checksum {
     if Capabilities::of(versions).checksum { Checksum::Add } else { Checksum::Omit }
 }

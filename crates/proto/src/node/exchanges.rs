@@ -120,7 +120,7 @@ impl Node {
             && memberlist::parties(body).is_ok_and(|parties| self.is_for_another(parties.recipient))
     }
 
-    /// Answers a ping, unless it is for another name (spec 5.3).
+    /// Answers a ping, unless it is for another name.
     fn answer_ping(&mut self, exchange: ExchangeId, ping: &Ping<'_>) {
         self.counters.count(Counter::StreamPingsReceived);
         if self.is_for_another(ping.node) {
@@ -132,7 +132,7 @@ impl Node {
         self.intents.push_back(Intent::Reply { exchange, message, content: Content::Whole });
     }
 
-    /// Answers with our view as it was before merging the peer's (spec 5.4).
+    /// Answers with our view as it was before merging the peer's, like memberlist's `handleConn`.
     fn answer_view(&mut self, exchange: ExchangeId, from: SocketAddr, view: &PushPull<'_>) {
         self.counters.count(Counter::PushPullsReceived);
         let mut message = Vec::new();
@@ -309,7 +309,8 @@ impl Node {
         }
     }
 
-    /// Returns a node whose versions some live member does not understand (spec section 6).
+    /// Returns a node whose versions some live member does not understand (memberlist's
+    /// `verifyProtocol`).
     pub(super) fn incompatible(&self, view: &PushPull<'_>) -> Option<std::sync::Arc<str>> {
         let mut understood = self.members.stated().understood();
         let mut stated = BTreeSet::new();

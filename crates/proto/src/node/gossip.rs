@@ -17,7 +17,7 @@ const BACKLOG_TIME: Duration = Duration::from_secs(2);
 const USUAL_PACKET: u128 = 1300;
 
 impl Node {
-    /// Sends queued claims to random members (spec 9.2). Each member counts as one transmission.
+    /// Sends queued claims to random members. Each member counts as one transmission.
     pub(super) fn on_gossip_tick(&mut self) {
         self.next_gossip = self.now + self.config.gossip_interval;
         if self.broadcasts.is_empty() {
@@ -55,9 +55,9 @@ impl Node {
         self.config.rules.gossip == Gossip::Adaptive && self.broadcasts.bytes() as u128 > usual
     }
 
-    /// Returns how many times each claim is sent (spec 9.1). If the rules adapt gossip, this is
-    /// halved under load, and halved again for each member in a row that has reported our view
-    /// since the newest claim was queued.
+    /// Returns how many times each claim is sent. If the rules adapt gossip, this is halved under
+    /// load, and halved again for each member in a row that has reported our view since the newest
+    /// claim was queued.
     #[must_use]
     pub fn transmits(&self) -> u32 {
         let limit = self.retransmit_limit();
@@ -84,7 +84,7 @@ impl Node {
         formulas::push_pull_interval(self.config.push_pull_interval, self.members.size())
     }
 
-    /// Starts a push/pull with a random member, unless it would change nothing (spec section 10).
+    /// Starts a push/pull with a random member, unless it would change nothing.
     pub(super) fn on_push_pull_tick(&mut self) {
         self.timers.set(Timer::PushPull, self.now + self.push_pull_interval());
         if self.skip_exchange() {

@@ -1,4 +1,4 @@
-//! Leaves the cluster, and has the goodbye confirmed (spec section 11).
+//! Leaves the cluster, and has the goodbye confirmed.
 //!
 //! Gossip alone does not show whether a goodbye was received, and in a large cluster it may stay in
 //! the queue until the timeout. So it is also sent to a few members together with a ping, and their

@@ -282,7 +282,8 @@ impl Node {
         Ok(node)
     }
 
-    /// Announces the node and starts its periodic work, each part after a random delay (spec 8.1).
+    /// Announces the node and starts its periodic work, each part after a random delay, so that
+    /// nodes that start together do not send at the same moments.
     fn start(&mut self) {
         self.queue_alive(MemberKey::LOCAL);
         let probe_at = self.after_random_part(self.config.probe_interval);

@@ -17,7 +17,7 @@ use crate::{Counter, Event, Instant, Nacks, Via};
 /// The maximum number of open pings for other nodes.
 pub(super) const MAX_RELAYS: usize = 1024;
 
-/// A ping for another node (spec 8.3).
+/// A ping that this node sends as the helper of an indirect ping.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Relay {
     requester: SocketAddr,
@@ -144,7 +144,7 @@ impl Node {
         self.intents.push_back(Intent::RelayPing { to, seq, node: ping.node.into() });
     }
 
-    /// Replaces port 0 in a peer's message by our own bind port (spec 2.7).
+    /// Replaces port 0 in a peer's message by our own bind port, as memberlist does.
     pub(super) fn port_or_own(&self, port: u16) -> u16 {
         if port == 0 { self.bind_port } else { port }
     }
@@ -180,7 +180,7 @@ impl Node {
     }
 }
 
-/// Returns the address for an ack: the one in the ping, or else its source (spec 2.7).
+/// Returns the address for an ack: the one in the ping, or else its source.
 fn answer_address(source: &Source<'_>, from: SocketAddr) -> SocketAddr {
     source.address.map_or(from, |address| address.socket_addr())
 }

@@ -1,4 +1,5 @@
-//! Probes members in turn, and accuses those that do not answer (spec 8.1 and 8.2).
+//! Probes members in turn, and accuses those that do not answer (SWIM, sections 3.1 and 4.3;
+//! memberlist's `probeNode`).
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -71,7 +71,7 @@ impl Node {
         self.merge_view(with, view, Some(answer));
     }
 
-    /// Merges the view of a peer, or queues it if it is large (spec section 10).
+    /// Merges the view of a peer (memberlist's `mergeState`), or queues it if it is large.
     pub(super) fn merge_view(
         &mut self,
         from: SocketAddr,

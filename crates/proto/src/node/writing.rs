@@ -16,7 +16,7 @@ use crate::{
     RequestId, Room,
 };
 
-/// The maximum number of parts in a compound message (spec 2.5).
+/// The maximum number of parts in a compound message, whose count is one byte.
 const MAX_PARTS: usize = 255;
 
 /// The largest payload that every IPv4 path delivers: 576 bytes less the longest headers.
@@ -264,7 +264,8 @@ impl Node {
     }
 
     /// Writes a ping. If the target is suspected, here or in a peer's view, the packet includes the
-    /// accusation, so that the target can refute it at once (the buddy system, spec 8.2).
+    /// accusation, so that the target can refute it at once (Lifeguard's buddy system, section
+    /// IV-C).
     fn write_ping(
         &mut self,
         target: MemberKey,
@@ -372,7 +373,7 @@ impl Node {
         output
     }
 
-    /// Writes one message, and fills the packet with queued claims (spec 9.2).
+    /// Writes one message, and fills the packet with queued claims.
     fn write_piggybacked(
         &mut self,
         to: SocketAddr,

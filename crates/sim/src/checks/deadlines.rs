@@ -72,7 +72,8 @@ struct Suspicion {
     ends: Instant,
 }
 
-/// Suspicion timeouts are rounded to milliseconds (spec 8.5).
+/// Suspicion timeouts are rounded down to milliseconds, as in memberlist's
+/// `remainingSuspicionTime`.
 const ROUNDING: Duration = Duration::from_millis(1);
 
 impl Deadlines {

@@ -1,11 +1,11 @@
-//! The protocol's formulas, written from the spec a second time. Checkers must not share the node's
-//! code, because they would share its mistakes too.
+//! A second implementation of memberlist's formulas. Checkers must not share the node's code,
+//! because they would share its mistakes too.
 
 use std::time::Duration;
 
 use mingle_proto::Config;
 
-/// The limits of a suspicion that began when the cluster had `n` members (spec 8.5).
+/// The limits of a suspicion that began when the cluster had `n` members (Lifeguard, section IV-B).
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Bounds {
     /// The number of confirmations that shorten the suspicion to its minimum.
@@ -40,7 +40,7 @@ impl Bounds {
     }
 }
 
-/// Returns how many packets of a node carry a claim when the cluster has `n` members (spec 9.1).
+/// Returns how many packets of a node carry a claim when the cluster has `n` members.
 pub(super) fn transmits(config: &Config, n: usize) -> u32 {
     // ceil(log10(n + 1)) is the number of decimal digits of n.
     let digits = n.checked_ilog10().map_or(0, |log| log + 1);
@@ -58,7 +58,7 @@ mod tests {
     }
 
     #[test]
-    fn suspicion_timeouts_match_the_examples_in_the_spec() {
+    fn suspicions_grow_with_the_cluster_and_shrink_with_confirmations() {
         check(10, 0, 24_000);
         check(10, 1, 11_381);
         check(10, 2, 4000);

@@ -1,5 +1,5 @@
-//! The packets of one gossip tick go to different members, and to no more than configured (spec
-//! 9.2). A second packet to the same member does not spread the claims any further.
+//! The packets of one gossip tick go to different members, and to no more than configured. A second
+//! packet to the same member does not spread the claims any further.
 
 use std::net::SocketAddr;
 

@@ -1,5 +1,6 @@
-//! The health score follows from answers, nacks, refutations and the node's own delays (spec 8.4).
-//! It scales the probe interval, so a wrong score makes a node accuse others too early or too late.
+//! The health score follows from answers, nacks, refutations and the node's own delays (Lifeguard,
+//! section IV-A). It scales the probe interval, so a wrong score makes a node accuse others too
+//! early or too late.
 
 use mingle_proto::{Config, Node};
 

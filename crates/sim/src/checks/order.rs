@@ -134,8 +134,7 @@ fn check_values(
 ) {
     let (was, is) = (before.incarnation, after.incarnation);
     let raised = match change {
-        // With memberlist's rules, a new address may take over a name at any incarnation (spec
-        // 7.1).
+        // With memberlist's rules, a new address may take over a name at any incarnation.
         Change::Joined => is > was || beliefs == Beliefs::Memberlist,
         Change::Recovered | Change::Renewed => is > was,
         Change::Suspected | Change::Updated | Change::Left => is >= was,

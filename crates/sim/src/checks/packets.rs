@@ -7,7 +7,7 @@ use mingle_wire::{Message, StreamMessage, Suspect, memberlist};
 use super::results::{Checker, Results};
 use crate::watch::Sent;
 
-/// The maximum length of a message that a node writes to a stream (spec 2.8).
+/// The maximum length of a message that a node writes to a stream.
 const MAX_STREAM_MESSAGE: usize = mingle_wire::MAX_FRAME;
 
 /// Checks the size of a packet.

@@ -1,5 +1,6 @@
 //! A node acks each ping at once. A helper pings the target of an indirect ping, and reports the
-//! result once and in time (spec 8.1 to 8.3). Live members would fail their probes otherwise.
+//! result once and in time (SWIM, section 3.1; Lifeguard, section IV-A). Live members would fail
+//! their probes otherwise.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -261,8 +262,7 @@ fn relay_timeout(config: &Config) -> Duration {
     }
 }
 
-/// Returns the address for an answer: the one in the message, or else the packet's source (spec
-/// 2.7).
+/// Returns the address for an answer: the one in the message, or else the packet's source.
 fn answer_address(source: &Source<'_>, from: SocketAddr) -> SocketAddr {
     source.address.map_or(from, |address| address.socket_addr())
 }

@@ -1,5 +1,5 @@
-//! Each live member is pinged within two rounds (spec 8.1). A member that is never pinged could
-//! crash without being noticed.
+//! Each live member is pinged within two rounds (SWIM, section 4.3). A member that is never pinged
+//! could crash without being noticed.
 
 use std::collections::VecDeque;
 

@@ -1,5 +1,5 @@
 //! A node does not wake forever at the same instant, and one with queued claims wakes within a
-//! gossip interval (spec 9.2). A node that breaks this spins, or falls silent.
+//! gossip interval. A node that breaks this spins, or falls silent.
 
 use mingle_proto::{Instant, Node};
 

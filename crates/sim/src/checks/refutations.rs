@@ -1,5 +1,5 @@
 //! A node that receives a false claim about itself raises its incarnation above the claim's, in the
-//! same step (spec 7.4). Without a refutation, the other members declare it dead.
+//! same step (SWIM, section 4.2). Without a refutation, the other members declare it dead.
 
 use mingle_proto::Member;
 use mingle_wire::{Alive, Incarnation, Message, State};

@@ -117,7 +117,7 @@ impl Down {
 
     /// Returns whether another address took over the name. With memberlist's rules, this is allowed
     /// at any incarnation: at once after a leave, and after `dead_node_reclaim_time` if the member
-    /// died (spec 7.1).
+    /// died.
     fn is_taken_over(&self, config: &Config, member: &Member, shown: Instant) -> bool {
         let Some(last_belief) = &self.last_belief else { return false };
         let moved = last_belief.address() != member.address();

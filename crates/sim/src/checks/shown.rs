@@ -1,5 +1,5 @@
-//! A view on a stream is complete, and a reply shows the view before the merge (spec 5.4). A peer
-//! can only learn what the view contains, so a missing record leaves the two nodes in disagreement.
+//! A view on a stream is complete, and a reply shows the view before the merge. A peer can only
+//! learn what the view contains, so a missing record leaves the two nodes in disagreement.
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,5 @@
-//! A claim is sent as often as the retransmit limit says (spec 9.1), and at most once in a packet.
-//! Claims that are sent less often may not reach all members; more often, they waste bandwidth.
+//! A claim is sent as often as the retransmit limit says, and at most once in a packet. Claims that
+//! are sent less often may not reach all members; more often, they waste bandwidth.
 
 use mingle_proto::{Beliefs, Cause, Change, Config, Evidence, Member, Node};
 use mingle_wire::{Incarnation, Message, State, memberlist};
@@ -248,7 +248,7 @@ impl Host {
 impl Claim {
     /// Returns whether the node may send `claim` while `self` is its latest one: the same claim, or
     /// the confirmation of a suspicion by another accuser. With memberlist's rules, the
-    /// confirmation may have any incarnation that is not below the suspicion's (spec 7.2).
+    /// confirmation may have any incarnation that is not below the suspicion's.
     fn may_become(self, claim: Self, beliefs: Beliefs) -> bool {
         match (self, claim) {
             (Self::Suspect(at, _), Self::Suspect(confirmed, _)) => match beliefs {
@@ -288,7 +288,7 @@ fn is_goodbye(body: &[u8]) -> bool {
 }
 
 /// Returns whether a claim is for one member only and does not count as a transmission. This
-/// applies to an accusation next to a ping of the accused (spec 8.2), and to corrections.
+/// applies to an accusation next to a ping of the accused, and to corrections.
 fn bypasses_queue(
     message: &Message<'_>,
     first: &Message<'_>,

@@ -53,7 +53,8 @@ pub(super) struct Case<'a> {
     pub(super) known: usize,
 }
 
-/// Suspicion timeouts are rounded to milliseconds (spec 8.5).
+/// Suspicion timeouts are rounded down to milliseconds, as in memberlist's
+/// `remainingSuspicionTime`.
 const ROUNDING: Duration = Duration::from_millis(1);
 
 impl Verdicts {

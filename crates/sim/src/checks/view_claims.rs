@@ -1,5 +1,5 @@
-//! Converts a received view into claims (spec section 10), so that checkers treat views and packets
-//! alike.
+//! Converts a received view into claims (memberlist's `mergeState`), so that checkers treat views
+//! and packets alike.
 
 use mingle_proto::{ExchangeId, Input};
 use mingle_wire::{Dead, Message, NodeState, PushPull, State, StreamMessage, Suspect, memberlist};

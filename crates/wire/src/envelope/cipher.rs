@@ -1,4 +1,4 @@
-//! The encrypted payload: version, nonce, ciphertext and tag (spec 4.1).
+//! The encrypted payload: version, nonce, ciphertext and tag (memberlist's `encryptPayload`).
 
 use super::{EncryptionVersion, Envelope, OpenError};
 use crate::{Key, MAX_LABEL};

@@ -1,5 +1,5 @@
-//! The wrapping around a body: label, encryption, checksum and compression (spec sections 2.1 to
-//! 2.4, 4.1, 5.1 and 5.2).
+//! The wrapping around a body: label, encryption, checksum and compression, from the outside in.
+//! Streams have no checksum.
 
 mod cipher;
 mod error;
@@ -53,8 +53,8 @@ impl Default for Envelope {
 }
 
 impl Envelope {
-    /// Returns how many bytes the label and the encryption add to a packet. Checksum and
-    /// compression do not count against the size limit of a packet (spec 2.8).
+    /// Returns how many bytes the label and the encryption add to a packet. As in memberlist,
+    /// checksum and compression do not count against the size limit of a packet.
     #[must_use]
     pub fn overhead(&self) -> usize {
         let label =
@@ -111,7 +111,7 @@ impl fmt::Debug for Label {
     }
 }
 
-/// The format of encrypted messages (spec 4.1).
+/// The format of encrypted messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum EncryptionVersion {
     /// Pads messages to whole blocks. Only for peers that speak protocol 1.

@@ -24,7 +24,8 @@ pub struct Opened {
 }
 
 impl Envelope {
-    /// Unwraps a datagram in the order of spec 2.1 and passes every body in it to `deliver`.
+    /// Removes the label, encryption, checksum and compression of a datagram, in that order, and
+    /// passes every body in it to `deliver`.
     ///
     /// Most packets have a single body. Only a compound that contains compressed messages or
     /// compounds is split: each of its parts is then delivered separately, up to [`MAX_DEPTH`] and

@@ -28,8 +28,8 @@ impl Envelope {
     }
 
     /// Appends a message as it is sent on a stream: compressed and encrypted if the settings say
-    /// so, and with the label in front if `side` is the dialer (spec 5.1, 5.2). The nonce must be
-    /// unique, as for [`Envelope::seal_packet`].
+    /// so, and with the label in front if `side` is the dialer. The nonce must be unique, as for
+    /// [`Envelope::seal_packet`].
     ///
     /// # Panics
     ///

@@ -7,9 +7,9 @@ use crate::{DecodeError, Message};
 pub const COMPOUND_OVERHEAD: usize = 2;
 /// Bytes that a compound adds for each part: its length.
 pub const PART_OVERHEAD: usize = 2;
-/// Maximum number of parts in a compound (spec 2.5).
+/// Maximum number of parts in a compound, whose count is one byte.
 pub const MAX_PARTS: usize = 255;
-/// Maximum length of a part in bytes (spec 2.5).
+/// Maximum length of a part in bytes. The field for the length has 16 bits.
 pub const MAX_PART: usize = 65_535;
 
 /// Decodes the messages of a body, which is a bare message or a compound of bare messages.
@@ -65,7 +65,8 @@ pub(crate) enum Part<'a> {
     },
 }
 
-/// Splits a compound into parts (spec 2.5). `compound` is the body without its type byte.
+/// Splits a compound into parts (memberlist's `decodeCompoundMessage`). `compound` is the body
+/// without its type byte.
 pub(crate) fn parts(compound: &[u8]) -> Parts<'_> {
     let cut = || {
         let (&count, rest) = compound.split_first()?;

@@ -138,7 +138,7 @@ fn indirect_ping(mut reader: Reader<'_>) -> Result<IndirectPing<'_>, DecodeError
     Ok(IndirectPing { seq, target, node, nack, source: source.finish()? })
 }
 
-/// The three fields that describe the sender of a ping (spec 2.7). Each may be missing.
+/// The three fields that describe the sender of a ping. Each may be missing.
 #[derive(Default)]
 struct SourceFields<'a> {
     address: Short,
@@ -392,7 +392,8 @@ fn push_pull(mut reader: Reader<'_>) -> Result<PushPull<'_>, DecodeError> {
     Ok(PushPull { join: head.join, nodes: head.nodes, records, user_state })
 }
 
-/// The head of a push/pull (spec 2.7), within the limits of spec 2.8.
+/// The head of a push/pull (memberlist's `pushPullHeader`), within `MAX_NODES` and
+/// `MAX_USER_STATE`.
 pub(super) struct PushPullHead {
     pub(super) join: bool,
     pub(super) nodes: u32,
@@ -481,7 +482,7 @@ fn error(mut reader: Reader<'_>) -> Result<&str, DecodeError> {
     Ok(text)
 }
 
-/// The wrapper of compressed data (spec 2.4).
+/// The wrapper of compressed data (memberlist's `compress`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Compressed<'a> {
     /// 0 is LZW, the only known algorithm.

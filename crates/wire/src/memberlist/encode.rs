@@ -7,7 +7,7 @@ use crate::{
 
 impl Message<'_> {
     /// Appends the message in an encoding that all Go nodes accept: sorted keys, raw strings, the
-    /// shortest unsigned integers, and nil for absent bytes (recommended in spec 1.2).
+    /// shortest unsigned integers, and nil for absent bytes.
     pub fn encode(&self, out: &mut Vec<u8>) {
         match self {
             Self::Ping(ping) => ping.encode(out),
@@ -200,7 +200,7 @@ fn user_message(
     writer.str("UserMsgLen").u64(bytes.len() as u64).raw(bytes);
 }
 
-/// Appends the wrapper of compressed data (spec 2.4), up to where the data begins.
+/// Appends the wrapper of compressed data, up to where the data begins.
 pub(crate) fn write_compressed_head(length: usize, out: &mut Vec<u8>) {
     start(out, kind::COMPRESS).map(2).str("Algo").u64(0).str("Buf").bytes_head(length);
 }

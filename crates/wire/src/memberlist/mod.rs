@@ -1,4 +1,4 @@
-//! Memberlist's encoding of bodies (spec sections 2.5 to 2.7, 5.3 to 5.5, 13.3).
+//! Memberlist's encoding of bodies.
 //!
 //! A packet's body is one message or a compound of several. A stream message is one message
 //! including its payload. Only this module knows how messages are encoded.
@@ -26,14 +26,15 @@ pub(crate) use push_pull::records;
 pub use push_pull::{PushPullWriter, Records, append_user_state};
 pub(crate) use scan::{Progress, Scan};
 
-/// Maximum number of records in a push/pull (spec 2.8).
+/// Maximum number of records in a push/pull (memberlist's `maxPushStateNodes`).
 pub const MAX_NODES: u32 = 1_048_576;
-/// Maximum length of the application's state in a push/pull, in bytes (spec 2.8).
+/// Maximum length of the application's state in a push/pull, in bytes (memberlist's
+/// `maxPushStateBytes`).
 pub const MAX_USER_STATE: usize = 20 * 1024 * 1024;
-/// Maximum length of an application message on a stream, in bytes (spec 2.8).
+/// Maximum length of an application message on a stream, in bytes (memberlist's `maxUserMsgBytes`).
 pub const MAX_USER_MESSAGE: usize = 20 * 1024 * 1024;
 
-/// The type of a message, which is its first byte (spec 2.6).
+/// The type of a message, which is its first byte (memberlist's `messageType`).
 pub(crate) mod kind {
     pub(crate) const PING: u8 = 0;
     pub(crate) const INDIRECT_PING: u8 = 1;

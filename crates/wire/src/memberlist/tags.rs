@@ -1,4 +1,4 @@
-//! Serf's encoding of tags in a node's meta (spec 13.3).
+//! Tags in a node's meta: the byte `ff`, then a MessagePack map (Serf's `encodeTags`).
 
 use std::collections::BTreeMap;
 

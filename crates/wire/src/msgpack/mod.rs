@@ -1,4 +1,4 @@
-//! MessagePack as Go nodes use it (spec section 1).
+//! MessagePack as Go nodes use it.
 //!
 //! [`Writer`] produces what every Go decoder accepts: the shortest integers, unsigned unless
 //! negative. It writes strings and bytes in the old "raw" format, or in the newer str/bin format

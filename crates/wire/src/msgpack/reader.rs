@@ -23,7 +23,7 @@ pub enum ReadError {
 /// Reads values one after another from a slice, without copying.
 ///
 /// A failed call leaves the reader before the value, except for [`Reader::structure`]. As in Go,
-/// nil reads as the zero value of any type (spec 1.2).
+/// nil reads as the zero value of any type.
 #[derive(Clone, Copy, Debug)]
 pub struct Reader<'a> {
     rest: &'a [u8],

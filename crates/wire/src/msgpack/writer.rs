@@ -1,4 +1,4 @@
-/// The encoding of strings and bytes (spec 1.1 and 1.3).
+/// The encoding of strings and bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Dialect {
     /// The old format, for gossip. Strings and bytes look the same, and str8 and bin are not used.
