@@ -97,6 +97,8 @@ impl Node {
         match alive.incarnation.cmp(&local.incarnation) {
             Ordering::Less => self.counters.count(Counter::ClaimsStale),
             Ordering::Equal if same => self.counters.count(Counter::ClaimsKnown),
+            // An earlier process of this node announced this. Other members keep its profile until
+            // they receive a higher incarnation.
             Ordering::Equal | Ordering::Greater => {
                 self.refute(alive.incarnation, Cause::Announced, via);
             }
@@ -520,6 +522,7 @@ impl Node {
     /// The same with the evidence that the member's machine refused connections.
     pub(super) fn on_dead_at(&mut self, dead: &Dead<'_>, via: Via, port_closed: bool) {
         let Dead { incarnation, node, from } = *dead;
+        // memberlist has no message for a goodbye: it is a dead claim from the member itself.
         let state = if from == node { State::Left } else { State::Dead };
         let cause = || match state {
             State::Left => Cause::Goodbye,
@@ -528,6 +531,7 @@ impl Node {
         let claim = Belief { incarnation, state };
         let Some(key) = self.members.find(node) else {
             self.counters.count(Counter::ClaimsAboutStrangers);
+            // An older alive claim may still arrive, and must not add the member as alive.
             self.add_tombstone(node, claim);
             return;
         };
@@ -601,6 +605,7 @@ impl Node {
     /// Handles a claim against this node.
     pub(super) fn on_accused(&mut self, incarnation: Incarnation, cause: Cause, via: Via) {
         if self.leaving != Leaving::No {
+            // A refutation would beat the goodbye, and bring this node back.
             self.counters.count(Counter::NewsOfLeaver);
         } else if incarnation < self.local_incarnation() {
             self.counters.count(Counter::ClaimsStale);

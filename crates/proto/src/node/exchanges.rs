@@ -263,8 +263,9 @@ impl Node {
         }
     }
 
-    /// Applies one record of a peer's view. A member that is dead there is only suspected here,
-    /// while one that has left counts as left.
+    /// Applies one record of a peer's view. A member that is dead there is only suspected here, so
+    /// that it can refute a verdict from the other side of a partition. One that has left counts as
+    /// left.
     pub(super) fn apply_record(&mut self, record: &NodeState<'_>, via: Via) {
         let NodeState { state, alive } = record;
         let incarnation = alive.incarnation;

@@ -129,6 +129,7 @@ impl Node {
             self.counters.count(Counter::RelaysRefused);
             return;
         }
+        // Acks are matched by number alone, and the requester's number may be in use here.
         let seq = self.next_seq();
         let timeout = match self.config.rules.nacks {
             Nacks::AtTimeout => self.config.probe_timeout,

@@ -45,6 +45,8 @@ impl Node {
         let incarnation = self.members.get(target).incarnation;
         let score = self.awareness.score();
         self.probe = Some(Probe::new(target, incarnation, seq, score, self.now));
+        // A node with a bad health score may be the slow one, so it waits longer before it accuses
+        // a member (Lifeguard, section IV-A).
         let total = self.config.probe_interval.saturating_mul(score + 1);
         if let Some(timeout) = self.helper_delay(target, total) {
             self.timers.set(Timer::ProbeTimeout, self.now + timeout);
@@ -203,6 +205,7 @@ impl Node {
 
     pub(super) fn on_probe_deadline(&mut self) {
         let Some(probe) = self.probe.take() else { return };
+        // The member is alive and only packets are lost. memberlist counts this as a success too.
         if probe.stream == StreamPing::Answered {
             self.counters.count(Counter::ProbesAnsweredOnStream);
             self.on_indirect_answer(probe.target, LinkKind::StreamsOnly);
