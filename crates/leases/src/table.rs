@@ -1,5 +1,4 @@
 use std::collections::{BTreeMap, VecDeque};
-use std::ops::Bound;
 
 use serde::{Deserialize, Serialize};
 
@@ -141,15 +140,9 @@ impl Table {
         waiting.filter_map(|&ticket| Some(self.lease(ticket)?.request.member.as_str()))
     }
 
-    /// Returns the locks and elections that have a holder.
+    /// Returns the locks and elections that have a holder, in ascending order.
     pub fn names(&self) -> impl ExactSizeIterator<Item = &Name> {
         self.lines.keys()
-    }
-
-    /// Returns the part of [`Table::names`] that comes after a name.
-    pub fn names_after(&self, after: Option<&Name>) -> impl Iterator<Item = &Name> {
-        let start = after.map_or(Bound::Unbounded, Bound::Excluded);
-        self.lines.range((start, Bound::Unbounded)).map(|(name, _)| name)
     }
 
     /// Returns all leases.

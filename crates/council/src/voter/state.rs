@@ -120,7 +120,8 @@ impl State {
             let waiters = table.waiters(name).map(str::to_owned).collect();
             Some(Held { name: name.clone(), holder: table.holder(name)?, waiters })
         };
-        let (mut all, mut page) = (table.names_after(after).filter_map(held), Vec::new());
+        let names = table.names().skip_while(|&name| after.is_some_and(|after| name <= after));
+        let (mut all, mut page) = (names.filter_map(held), Vec::new());
         while room > 0
             && let Some(held) = all.next()
         {
