@@ -12,13 +12,13 @@ use crate::client::Locator;
 use crate::founding::{self, Reservation};
 use crate::messages::{Answer, Ask, Condition};
 use crate::roster::{Rosters, Voters};
-use crate::voter::{Rpc, Seat};
+use crate::voter::{Rpc, Supervisor};
 use crate::{Error, Problem};
 
 pub(crate) struct Node {
     pub(crate) cluster: Cluster,
     pub(crate) rosters: Rosters,
-    pub(crate) seat: Seat,
+    pub(crate) supervisor: Supervisor,
     pub(crate) locator: Locator,
     pub(crate) reservation: Reservation,
     /// `true` when the council closes. The task of each lock has a receiver until it has released.
@@ -45,7 +45,7 @@ impl Node {
         let work = async {
             tokio::join!(
                 self.serve(asks, rpcs),
-                self.seat.supervise(&self),
+                self.supervisor.run(&self),
                 self.locator.run(&self)
             )
         };
@@ -53,7 +53,7 @@ impl Node {
             () = closed => {}
             _ = work => {}
         }
-        self.seat.vacate().await;
+        self.supervisor.stop().await;
         self.rosters.0.close().await;
         self.stopped.send_replace(true);
     }
@@ -69,7 +69,7 @@ impl Node {
             tokio::select! {
                 Some(_) = calls.join_next() => {}
                 Some(call) = rpcs.next() => {
-                    let Ok(voter) = self.seat.voter() else { continue };
+                    let Ok(voter) = self.supervisor.voter() else { continue };
                     calls.spawn(async move {
                         tokio::select! {
                             result = voter.handle_rpc(Rpc::clone(&call)) => drop(call.respond(&result)),
@@ -99,7 +99,7 @@ impl Node {
         let node = Arc::clone(self);
         Box::pin(async move {
             let own = |problem: Problem| problem.of(node.cluster.name());
-            match (ask, node.seat.voter()) {
+            match (ask, node.supervisor.voter()) {
                 (Ask::Hello, voter) => Answer::Hello(voter.map(|voter| voter.condition())),
                 (Ask::Inspect, _) => founding::inspect(&node).await.into(),
                 (Ask::Reserve(council), _) => node.reservation.take(&node, council).await.into(),

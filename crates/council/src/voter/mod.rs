@@ -28,7 +28,7 @@ use self::log::Log;
 pub(crate) use self::network::Rpc;
 use self::receipts::Receipts;
 use self::state::State;
-pub(crate) use self::supervisor::Seat;
+pub(crate) use self::supervisor::Supervisor;
 use crate::client::DECISION;
 use crate::messages::Condition;
 use crate::node::{Node, lock};
