@@ -7,7 +7,7 @@ use mingle_leases::{Command, Holder, Name, Ticket};
 use tokio::sync::watch;
 
 use crate::client::{self, Locator};
-use crate::messages::{Ask, Order};
+use crate::messages::{Order, Request};
 use crate::node::Node;
 use crate::roster::{Rosters, names};
 use crate::voter::Supervisor;
@@ -177,7 +177,7 @@ impl Council {
         let node = self.node();
         let (roster, leader) = client::find_leader(node).await?;
         let mut rosters = node.rosters.0.lock().watch("");
-        node.order(&leader, Ask::Leader(roster.council, order)).await?;
+        node.order(&leader, Request::Leader(roster.council, order)).await?;
         // The change is done, but the next call needs the new roster and perhaps a new leader.
         let _ = tokio::time::timeout(client::DECISION, rosters.next()).await;
         let _ = client::find_leader(node).await;

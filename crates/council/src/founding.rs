@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::warn;
 
 use crate::client::{DECISION, find_leader};
-use crate::messages::Ask;
+use crate::messages::Request;
 use crate::node::{HELLO, Node, lock, random};
 use crate::roster::{Roster, Voters, names};
 use crate::voter::Header;
@@ -22,18 +22,18 @@ pub(crate) async fn create(node: &Arc<Node>, voters: Vec<String>) -> Result<(), 
     let voters = sorted(voters)?;
     check_no_council(node).await?;
     for name in &voters {
-        node.order(name, Ask::Inspect).await?;
+        node.order(name, Request::Inspect).await?;
     }
     let (council, start, mut ids) = (random(), with_new_fences(Table::default()), Voters::new());
     if let Some(arbiter) = find_arbiter(node).await {
-        node.order(&arbiter, Ask::Reserve(council)).await?;
+        node.order(&arbiter, Request::Reserve(council)).await?;
     }
     for name in &voters {
         let header = Header::new(council, name, start.clone());
         ids.insert(header.id, name.clone());
-        node.order(name, Ask::Enlist(Box::new(header))).await?;
+        node.order(name, Request::Enlist(Box::new(header))).await?;
     }
-    node.order(&voters[0], Ask::Found(council, ids)).await?;
+    node.order(&voters[0], Request::Found(council, ids)).await?;
     let published = async {
         while node.rosters.all().is_empty() {
             sleep(HELLO / 50).await;
@@ -64,7 +64,7 @@ async fn find_arbiter(node: &Arc<Node>) -> Option<String> {
     names.sort();
     let greet = |name: String| {
         let node = Arc::clone(node);
-        async move { node.ask(&name, Ask::Hello, 2 * HELLO).await.ok().map(|_| name) }
+        async move { node.request(&name, Request::Hello, 2 * HELLO).await.ok().map(|_| name) }
     };
     let greetings: JoinSet<_> = names.into_iter().take(MOST_ASKED).map(greet).collect();
     greetings.join_all().await.into_iter().flatten().min()
@@ -151,7 +151,7 @@ pub(crate) async fn recover(node: &Arc<Node>) -> Result<(), Error> {
         voters: voters.clone(),
     });
     node.supervisor.review(node).await;
-    node.order(name, Ask::Found(header.council, voters)).await?;
+    node.order(name, Request::Found(header.council, voters)).await?;
     find_leader(node).await.map(drop)
 }
 

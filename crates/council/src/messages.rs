@@ -1,6 +1,5 @@
 //! The requests of clients and operators. New variants go to the end.
 
-use mingle::Request;
 use mingle_leases::{Command, Name, Reply, Ticket};
 use openraft::LogId;
 use serde::{Deserialize, Serialize};
@@ -10,7 +9,7 @@ use crate::voter::Header;
 use crate::{Error, Held, Problem};
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) enum Ask {
+pub(crate) enum Request {
     /// Asks for the member's condition.
     Hello,
     /// Asks whether the member could become a voter of a new council.
@@ -40,7 +39,7 @@ pub(crate) enum Order {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum Answer {
+pub(crate) enum Response {
     Done,
     Failed(Error),
     /// The member does not lead that council, or has no majority.
@@ -52,12 +51,12 @@ pub(crate) enum Answer {
     Page(Vec<Held>, bool),
 }
 
-impl Request for Ask {
+impl mingle::Request for Request {
     const NAME: &'static str = "mingle.council";
-    type Response = Answer;
+    type Response = Response;
 }
 
-impl From<Result<(), Error>> for Answer {
+impl From<Result<(), Error>> for Response {
     fn from(result: Result<(), Error>) -> Self {
         result.map_or_else(Self::Failed, |()| Self::Done)
     }

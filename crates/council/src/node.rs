@@ -10,7 +10,7 @@ use tokio::time::timeout;
 
 use crate::client::Locator;
 use crate::founding::{self, Reservation};
-use crate::messages::{Answer, Ask, Condition};
+use crate::messages::{Condition, Request, Response};
 use crate::roster::{Rosters, Voters};
 use crate::voter::{Rpc, Supervisor};
 use crate::{Error, Problem};
@@ -36,7 +36,7 @@ pub(crate) const HELLO: Duration = Duration::from_millis(500);
 
 impl Node {
     /// Runs until the council closes, or the node leaves or stops.
-    pub(crate) async fn run(self: Arc<Self>, asks: Requests<Ask>, rpcs: Requests<Rpc>) {
+    pub(crate) async fn run(self: Arc<Self>, requests: Requests<Request>, rpcs: Requests<Rpc>) {
         let closed = async {
             self.closed().await;
             // A lease that is not released expires.
@@ -44,7 +44,7 @@ impl Node {
         };
         let work = async {
             tokio::join!(
-                self.serve(asks, rpcs),
+                self.serve(requests, rpcs),
                 self.supervisor.run(&self),
                 self.locator.run(&self)
             )
@@ -62,7 +62,7 @@ impl Node {
         drop(self.closing.subscribe().wait_for(|is_closing| *is_closing).await);
     }
 
-    async fn serve(self: &Arc<Self>, mut asks: Requests<Ask>, mut rpcs: Requests<Rpc>) {
+    async fn serve(self: &Arc<Self>, mut requests: Requests<Request>, mut rpcs: Requests<Rpc>) {
         let mut calls = JoinSet::new();
         loop {
             let node = Arc::clone(self);
@@ -77,11 +77,13 @@ impl Node {
                         }
                     });
                 }
-                call = asks.next(), if calls.len() < MAX_CALLS => {
+                call = requests.next(), if calls.len() < MAX_CALLS => {
                     let Some(call) = call else { break };
                     calls.spawn(async move {
                         tokio::select! {
-                            answer = node.answer(Ask::clone(&call)) => drop(call.respond(&answer)),
+                            answer = node.answer(Request::clone(&call)) => {
+                                drop(call.respond(&answer));
+                            }
                             () = call.cancelled() => {}
                         }
                     });
@@ -94,40 +96,43 @@ impl Node {
     /// Returns a boxed future, because answering can involve asking.
     fn answer(
         self: &Arc<Self>,
-        ask: Ask,
-    ) -> std::pin::Pin<Box<dyn Future<Output = Answer> + Send>> {
+        request: Request,
+    ) -> std::pin::Pin<Box<dyn Future<Output = Response> + Send>> {
         let node = Arc::clone(self);
         Box::pin(async move {
             let own = |problem: Problem| problem.of(node.cluster.name());
-            match (ask, node.supervisor.voter()) {
-                (Ask::Hello, voter) => Answer::Hello(voter.map(|voter| voter.condition())),
-                (Ask::Inspect, _) => founding::inspect(&node).await.into(),
-                (Ask::Reserve(council), _) => node.reservation.take(&node, council).await.into(),
-                (Ask::Enlist(header), _) => founding::enlist(&node, *header).await.into(),
-                (Ask::Found(council, voters), Ok(voter)) => {
+            match (request, node.supervisor.voter()) {
+                (Request::Hello, voter) => Response::Hello(voter.map(|voter| voter.condition())),
+                (Request::Inspect, _) => founding::inspect(&node).await.into(),
+                (Request::Reserve(council), _) => {
+                    node.reservation.take(&node, council).await.into()
+                }
+                (Request::Enlist(header), _) => founding::enlist(&node, *header).await.into(),
+                (Request::Found(council, voters), Ok(voter)) => {
                     voter.found(council, voters).await.into()
                 }
-                (Ask::Found(..), Err(problem)) => Answer::Failed(own(problem)),
-                (Ask::Leader(council, order), Ok(voter)) if voter.header.council == council => {
+                (Request::Found(..), Err(problem)) => Response::Failed(own(problem)),
+                (Request::Leader(council, order), Ok(voter)) if voter.header.council == council => {
                     voter.lead(&node, order).await
                 }
-                (Ask::Leader(..), _) => Answer::NotLeader,
+                (Request::Leader(..), _) => Response::NotLeader,
             }
         })
     }
 
     /// Sends a request to a member, which may be this node.
-    pub(crate) async fn ask(
+    pub(crate) async fn request(
         self: &Arc<Self>,
         member: &str,
-        ask: Ask,
+        request: Request,
         within: Duration,
-    ) -> Result<Answer, Problem> {
+    ) -> Result<Response, Problem> {
         // A node that is leaving accepts no requests, but it still releases its own locks.
         let answer = if member == self.cluster.name() {
-            timeout(within, self.answer(ask)).await.map_err(|error| error.to_string())
+            timeout(within, self.answer(request)).await.map_err(|error| error.to_string())
         } else {
-            self.cluster.request(member, &ask).within(within).await.map_err(|error| match error {
+            let call = self.cluster.request(member, &request).within(within);
+            call.await.map_err(|error| match error {
                 mingle::CallError::NotSent { why, .. } => why.to_string(),
                 mingle::CallError::Unclear { why, .. } => why.to_string(),
                 error => error.to_string(),
@@ -137,19 +142,24 @@ impl Node {
     }
 
     /// Sends a request that a member carries out once.
-    pub(crate) async fn order(self: &Arc<Self>, member: &str, ask: Ask) -> Result<(), Error> {
-        match self.ask(member, ask, Duration::from_secs(45)).await.map_err(|it| it.of(member))? {
-            Answer::Done => Ok(()),
-            Answer::Failed(error) => Err(error),
+    pub(crate) async fn order(
+        self: &Arc<Self>,
+        member: &str,
+        request: Request,
+    ) -> Result<(), Error> {
+        let response = self.request(member, request, Duration::from_secs(45)).await;
+        match response.map_err(|it| it.of(member))? {
+            Response::Done => Ok(()),
+            Response::Failed(error) => Err(error),
             _ => Err(Error::Unfinished("the leader has changed".to_owned())),
         }
     }
 
     /// Asks the voter with this id and name for its condition.
     pub(crate) async fn hello(self: Arc<Self>, id: u64, name: String) -> Greeting {
-        let condition = match self.ask(&name, Ask::Hello, HELLO).await {
-            Ok(Answer::Hello(Ok(condition))) if condition.id == id => Ok(condition),
-            Ok(Answer::Hello(Err(problem))) | Err(problem) => Err(problem),
+        let condition = match self.request(&name, Request::Hello, HELLO).await {
+            Ok(Response::Hello(Ok(condition))) if condition.id == id => Ok(condition),
+            Ok(Response::Hello(Err(problem))) | Err(problem) => Err(problem),
             Ok(_) => Err(Problem::LostDisk),
         };
         (name, condition)

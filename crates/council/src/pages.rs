@@ -7,7 +7,7 @@ use mingle::Target;
 use mingle_leases::Name;
 
 use crate::client::DECISION;
-use crate::messages::{Answer, Ask, Order};
+use crate::messages::{Order, Request, Response};
 use crate::node::Node;
 use crate::{Error, Held, Problem};
 
@@ -34,9 +34,10 @@ impl NextPage {
         let has_pages = leaders.iter().all(|leader| leader.versions().dialect() >= Some(2));
         let is_whole = !has_pages && self.after.is_none();
         let order = if is_whole { Order::List } else { Order::Page(self.after.clone()) };
-        match self.node.ask(&self.leader, Ask::Leader(self.council, order), DECISION).await {
-            Ok(Answer::List(held) | Answer::Page(held, false)) => Ok((held, None)),
-            Ok(Answer::Page(held, true)) => {
+        match self.node.request(&self.leader, Request::Leader(self.council, order), DECISION).await
+        {
+            Ok(Response::List(held) | Response::Page(held, false)) => Ok((held, None)),
+            Ok(Response::Page(held, true)) => {
                 let next = held.last().map(|last| Self { after: Some(last.name.clone()), ..self });
                 Ok((held, next))
             }

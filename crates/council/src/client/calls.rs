@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep};
 
 use super::locator::ROUND;
 use crate::Error;
-use crate::messages::{Answer, Ask, Order};
+use crate::messages::{Order, Request, Response};
 use crate::node::{HELLO, Node};
 use crate::roster::Roster;
 
@@ -73,10 +73,10 @@ pub(super) async fn poll(node: &Arc<Node>, order: Order) -> Option<Reply> {
 async fn attempt(node: &Arc<Node>, order: Order, within: Duration) -> Option<(String, Reply)> {
     let mut leaders = node.locator.leader.subscribe();
     let leader = leaders.borrow_and_update().clone();
-    let ask = async {
+    let request = async {
         if let (Ok(roster), Some(leader)) = (node.rosters.current(), leader) {
-            match node.ask(&leader, Ask::Leader(roster.council, order), within).await {
-                Ok(Answer::Reply(reply)) => return Some((leader, reply)),
+            match node.request(&leader, Request::Leader(roster.council, order), within).await {
+                Ok(Response::Reply(reply)) => return Some((leader, reply)),
                 Ok(_) | Err(_) => node.locator.forget(&leader),
             }
         }
@@ -86,7 +86,7 @@ async fn attempt(node: &Arc<Node>, order: Order, within: Duration) -> Option<(St
     };
     tokio::select! {
         biased;
-        decided = ask => decided,
+        decided = request => decided,
         _ = leaders.changed() => None,
     }
 }

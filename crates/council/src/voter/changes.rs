@@ -11,7 +11,7 @@ use tracing::{debug, info};
 
 use super::{Header, Voter, voters_of};
 use crate::client::DECISION;
-use crate::messages::Ask;
+use crate::messages::Request;
 use crate::node::Node;
 use crate::roster::{Roster, Voters, names};
 use crate::{Error, Problem};
@@ -40,7 +40,7 @@ impl Voter {
         if voters.len() > MAX_VOTERS {
             return Err(Error::Voters { voters: names(&voters) });
         }
-        node.order(name, Ask::Enlist(Box::new(header))).await?;
+        node.order(name, Request::Enlist(Box::new(header))).await?;
         let added = step(self.raft.add_learner(id, BasicNode::new(name), false)).await?.log_id;
         // A voter counts for the majority at once, so it must have the log before.
         let wait = self.raft.wait(Some(DECISION));

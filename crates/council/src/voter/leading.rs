@@ -8,7 +8,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::Voter;
 use crate::client::check;
-use crate::messages::{Answer, Order};
+use crate::messages::{Order, Response};
 use crate::node::Node;
 
 /// The most commands in one log entry.
@@ -21,23 +21,23 @@ const EXPIRY_CHECK: Duration = Duration::from_millis(50);
 pub(super) type Proposal = (Command, oneshot::Sender<Reply>);
 
 impl Voter {
-    pub(crate) async fn lead(&self, node: &Arc<Node>, order: Order) -> Answer {
+    pub(crate) async fn lead(&self, node: &Arc<Node>, order: Order) -> Response {
         match order {
-            _ if !self.leads() => Answer::NotLeader,
+            _ if !self.leads() => Response::NotLeader,
             // Only a leader's own timers may end a lease.
-            Order::Apply(Command::Expire(..)) => Answer::NotLeader,
+            Order::Apply(Command::Expire(..)) => Response::NotLeader,
             Order::Apply(command) => match check(&command) {
-                Ok(()) => self.propose(command).await.map_or(Answer::NotLeader, Answer::Reply),
-                Err(error) => Answer::Failed(error),
+                Ok(()) => self.propose(command).await.map_or(Response::NotLeader, Response::Reply),
+                Err(error) => Response::Failed(error),
             },
-            Order::AwaitGrant(ticket) => Answer::Reply(self.state.await_grant(ticket).await),
+            Order::AwaitGrant(ticket) => Response::Reply(self.state.await_grant(ticket).await),
             Order::AwaitChange(name, fence) => {
-                Answer::Reply(self.state.await_change(name, fence).await)
+                Response::Reply(self.state.await_change(name, fence).await)
             }
-            Order::List => Answer::List(self.state.list(None, usize::MAX).0),
+            Order::List => Response::List(self.state.list(None, usize::MAX).0),
             Order::Page(after) => {
                 let (held, has_more) = self.state.list(after.as_ref(), PAGE);
-                Answer::Page(held, has_more)
+                Response::Page(held, has_more)
             }
             Order::Add(name) => Box::pin(self.add(node, &name)).await.into(),
             Order::Remove(name) => Box::pin(self.remove(node, &name)).await.into(),

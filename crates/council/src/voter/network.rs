@@ -34,7 +34,7 @@ enum Body {
 }
 
 #[derive(Serialize, Deserialize)]
-pub(crate) enum Response {
+pub(crate) enum RpcResponse {
     Append(AppendEntriesResponse<u64>),
     Vote(VoteResponse<u64>),
     Snapshot(Result<InstallSnapshotResponse<u64>, InstallSnapshotError>),
@@ -42,11 +42,11 @@ pub(crate) enum Response {
 
 impl Request for Rpc {
     const NAME: &'static str = "mingle.council.raft";
-    type Response = Option<Response>;
+    type Response = Option<RpcResponse>;
 }
 
 impl Voter {
-    pub(crate) async fn handle_rpc(&self, rpc: Rpc) -> Option<Response> {
+    pub(crate) async fn handle_rpc(&self, rpc: Rpc) -> Option<RpcResponse> {
         if (rpc.council, rpc.voter) != (self.header.council, self.header.id) {
             return None;
         }
@@ -54,16 +54,16 @@ impl Voter {
         let (is_led, response) = match rpc.body {
             Body::Append(request) => {
                 let response = self.append(request).await?;
-                (response.is_success() || response.is_conflict(), Response::Append(response))
+                (response.is_success() || response.is_conflict(), RpcResponse::Append(response))
             }
             Body::Vote(request) => {
                 _ballot = self.ballot.lock().await;
                 let response = self.raft.vote(request).await.ok()?;
-                (response.vote_granted, Response::Vote(response))
+                (response.vote_granted, RpcResponse::Vote(response))
             }
             Body::Snapshot(request) => match Box::pin(self.raft.install_snapshot(request)).await {
-                Ok(response) => (true, Response::Snapshot(Ok(response))),
-                Err(error) => (false, Response::Snapshot(Err(error.into_api_error()?))),
+                Ok(response) => (true, RpcResponse::Snapshot(Ok(response))),
+                Err(error) => (false, RpcResponse::Snapshot(Err(error.into_api_error()?))),
             },
         };
         if is_led {
@@ -127,7 +127,7 @@ enum Audit {
 type Failure<E = openraft::error::Infallible> = RPCError<u64, BasicNode, RaftError<u64, E>>;
 
 impl Peer {
-    async fn send(&self, body: Body, option: RPCOption) -> Option<Response> {
+    async fn send(&self, body: Body, option: RPCOption) -> Option<RpcResponse> {
         let rpc = Rpc { council: self.network.council, voter: self.voter, body };
         self.network.cluster.request(&self.name, &rpc).within(option.hard_ttl()).await.ok()?
     }
@@ -143,7 +143,7 @@ impl Peer {
             leader_commit: None,
         };
         let response = self.send(Body::Append(request), option.clone()).await?;
-        if matches!(response, Response::Append(AppendEntriesResponse::Conflict)) {
+        if matches!(response, RpcResponse::Append(AppendEntriesResponse::Conflict)) {
             if std::mem::replace(&mut self.audit, Audit::Failed) != Audit::Failed {
                 warn!(
                     voter = ?self.name,
@@ -173,7 +173,7 @@ impl RaftNetwork<Types> for Peer {
             self.audit = Audit::Passed;
         }
         let last = request.entries.last().map(|entry| entry.log_id).or(prev_log_id);
-        let Some(Response::Append(response)) = self.send(Body::Append(request), option).await
+        let Some(RpcResponse::Append(response)) = self.send(Body::Append(request), option).await
         else {
             return Err(unreachable());
         };
@@ -193,7 +193,7 @@ impl RaftNetwork<Types> for Peer {
         option: RPCOption,
     ) -> Result<VoteResponse<u64>, Failure> {
         let response = self.send(Body::Vote(request), option).await;
-        if let Some(Response::Vote(response)) = response {
+        if let Some(RpcResponse::Vote(response)) = response {
             Ok(response)
         } else {
             Err(unreachable())
@@ -208,7 +208,7 @@ impl RaftNetwork<Types> for Peer {
         let (vote, last) = (request.vote, request.meta.last_log_id.filter(|_| request.done));
         // A snapshot would hide the loss.
         self.check_log(vote, &option).await.ok_or_else(unreachable)?;
-        let Some(Response::Snapshot(result)) = self.send(Body::Snapshot(request), option).await
+        let Some(RpcResponse::Snapshot(result)) = self.send(Body::Snapshot(request), option).await
         else {
             return Err(unreachable());
         };
