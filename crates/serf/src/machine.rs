@@ -6,7 +6,7 @@ use mingle_proto::{Instant, Node};
 use mingle_wire::{Capabilities, State, Versions};
 
 use crate::clock::Clock;
-use crate::message::{Answer, Intent, IntentKind, Message, Query, time_in_state};
+use crate::message::{ConflictResponse, Intent, IntentKind, Message, Query, time_in_state};
 use crate::recent::Recent;
 
 /// The lowest delegate version that current Serf agents are compatible with (Serf's
@@ -177,8 +177,8 @@ impl Serf {
         if !self.answered.admit(now, (query.time, query.id)) {
             return;
         }
-        let payload = Answer { query, from: local.name(), member: &member }.encode();
-        self.outputs.push_back(Packets { to: vec![query.answer_to.socket_addr()], payload });
+        let payload = ConflictResponse { query, from: local.name(), member: &member }.encode();
+        self.outputs.push_back(Packets { to: vec![query.respond_to.socket_addr()], payload });
     }
 
     /// Informs Serf agents that the node leaves on purpose. Send memberlist's leave message only

@@ -55,8 +55,8 @@ pub(crate) struct Query<'a> {
     pub(crate) name: &'a str,
     /// The payload of the query.
     pub(crate) payload: &'a [u8],
-    /// The address for answers.
-    pub(crate) answer_to: Address,
+    /// The address for responses.
+    pub(crate) respond_to: Address,
     /// Number of filters that restrict which members should answer.
     pub(crate) filters: u32,
 }
@@ -108,8 +108,8 @@ fn query(mut reader: Reader<'_>) -> Option<Query<'_>> {
         }
         Ok(())
     });
-    let answer_to = Address { ip: ip.filter(|_| read.is_ok() && port > 0)?, port };
-    Some(Query { time, id, name, payload, answer_to, filters })
+    let respond_to = Address { ip: ip.filter(|_| read.is_ok() && port > 0)?, port };
+    Some(Query { time, id, name, payload, respond_to, filters })
 }
 
 const QUERY_FIELDS: [&str; 11] = [
@@ -162,7 +162,7 @@ impl Intent<'_> {
 /// The response to a query about a name, which describes the member with that name (Serf's
 /// `handleConflict`).
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Answer<'a> {
+pub(crate) struct ConflictResponse<'a> {
     /// The query.
     pub(crate) query: Query<'a>,
     /// The name of the node that answers.
@@ -172,14 +172,14 @@ pub(crate) struct Answer<'a> {
 }
 
 /// Maximum length of a response in bytes: the default of Serf's `QueryResponseSizeLimit`.
-const MAX_ANSWER: usize = 1024;
+const MAX_RESPONSE: usize = 1024;
 
-impl Answer<'_> {
-    /// Encodes the answer as a user message. Leaves out the tags if it would be too long with them.
+impl ConflictResponse<'_> {
+    /// Encodes the response as a user message, without the tags if they would make it too long.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let profile = &self.member.profile;
         let whole = self.with_tags(profile.meta());
-        if whole.len() <= MAX_ANSWER { whole } else { self.with_tags(&NO_TAGS) }
+        if whole.len() <= MAX_RESPONSE { whole } else { self.with_tags(&NO_TAGS) }
     }
 
     fn with_tags(&self, meta: &[u8]) -> Vec<u8> {
@@ -279,7 +279,7 @@ mod tests {
         let payload = captured("crc-query-filters-relay.bin");
         let Some(Message::Query(query)) = Message::decode(&payload) else { panic!() };
         assert_eq!((query.name, query.filters, query.time), ("uptime", 2, 2));
-        assert_eq!(query.answer_to.to_string(), "127.0.0.1:17946");
+        assert_eq!(query.respond_to.to_string(), "127.0.0.1:17946");
     }
 
     /// Creates a member as other nodes see it.
@@ -298,18 +298,18 @@ mod tests {
         );
         let meta = tags::encode(&tags).unwrap();
         let member = member("node-b", 17947, &meta, [1, 5, 2, 2, 5, 5]);
-        let answer_to = member.address();
+        let respond_to = member.address();
         let query =
-            Query { time: 9, id: 1_412_858_337, name: "", payload: &[], answer_to, filters: 0 };
-        let answer = Answer { query, from: "node-a", member: &member }.encode();
+            Query { time: 9, id: 1_412_858_337, name: "", payload: &[], respond_to, filters: 0 };
+        let response = ConflictResponse { query, from: "node-a", member: &member }.encode();
         // Go writes tags in random order.
         let split = |bytes: &[u8]| {
             let at = bytes.windows(4).position(|four| four == b"Tags").unwrap() + 4;
             let meta = [&[0xff], &bytes[at..]].concat();
             (bytes[..at].to_vec(), tags::decode(&meta))
         };
-        assert_eq!(split(&answer), split(&expected));
-        assert_eq!(answer.len(), expected.len());
+        assert_eq!(split(&response), split(&expected));
+        assert_eq!(response.len(), expected.len());
     }
 
     #[test]
@@ -317,10 +317,14 @@ mod tests {
         let name = "n".repeat(255);
         let tags = BTreeMap::from([("t".to_owned(), "x".repeat(500))]);
         let long = member(&name, 1, &tags::encode(&tags).unwrap(), [1, 5, 2, 2, 5, 5]);
-        let answer_to = long.address();
-        let query = Query { time: 1, id: 1, name: "", payload: &[], answer_to, filters: 0 };
-        let answer = Answer { query, from: &name, member: &long }.encode();
-        assert!(answer.len() <= MAX_ANSWER && answer.ends_with(b"Tags\x80"), "{}", answer.len());
+        let respond_to = long.address();
+        let query = Query { time: 1, id: 1, name: "", payload: &[], respond_to, filters: 0 };
+        let response = ConflictResponse { query, from: &name, member: &long }.encode();
+        assert!(
+            response.len() <= MAX_RESPONSE && response.ends_with(b"Tags\x80"),
+            "{}",
+            response.len()
+        );
     }
 
     #[test]
