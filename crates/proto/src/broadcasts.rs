@@ -30,7 +30,7 @@ pub(crate) struct Broadcasts {
 
 const SHORT: &str = "a claim is far shorter than 64 KiB";
 /// The number of unused claims that stay allocated when the queue is empty.
-const KEPT: usize = 16;
+const SPARE_CLAIMS: usize = 16;
 
 /// Claims of equal length that were sent equally often: a linked list of indices, newest first.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -108,7 +108,7 @@ impl Broadcasts {
     }
 
     /// Returns whether a claim about the member is queued.
-    pub(crate) fn holds(&self, about: MemberKey) -> bool {
+    pub(crate) fn contains(&self, about: MemberKey) -> bool {
         self.by_member.contains_key(&about)
     }
 
@@ -249,7 +249,7 @@ impl Broadcasts {
 
     /// Frees the memory once the queue is empty, because it can grow large for a short time.
     fn shrink(&mut self) {
-        if self.by_member.is_empty() && self.claims.len() > KEPT {
+        if self.by_member.is_empty() && self.claims.len() > SPARE_CLAIMS {
             (self.claims, self.free) = (Vec::new(), Vec::new());
         }
     }
@@ -350,7 +350,7 @@ mod tests {
             assert_eq!(take(&mut queue, 100, 3).len(), 1);
         }
         assert!(take(&mut queue, 100, 3).is_empty());
-        assert!(!queue.holds(key) && queue.is_empty());
+        assert!(!queue.contains(key) && queue.is_empty());
     }
 
     #[test]

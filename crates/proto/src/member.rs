@@ -32,7 +32,7 @@ impl Profile {
     }
 
     /// Returns whether the alive message has the same content.
-    pub(crate) fn says(&self, alive: &Alive<'_>, port: u16) -> bool {
+    pub(crate) fn matches(&self, alive: &Alive<'_>, port: u16) -> bool {
         self.versions() == alive.versions
             && self.address() == (Address { ip: alive.address.ip, port })
             && self.meta() == alive.meta
@@ -161,8 +161,8 @@ mod tests {
             versions: Versions([1, 5, 2, 2, 5, 5]),
         };
         let profile = Profile::of(&alive, 7946);
-        assert!(profile.says(&alive, 7946));
-        assert!(!profile.says(&alive, 7947));
+        assert!(profile.matches(&alive, 7946));
+        assert!(!profile.matches(&alive, 7947));
         let expected = Alive { address: Address { port: 7946, ..alive.address }, ..alive };
         assert_eq!(profile.alive(Incarnation::FIRST), expected);
     }

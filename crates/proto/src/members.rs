@@ -269,7 +269,7 @@ impl Members {
     }
 
     /// Returns whether the key belongs to a member.
-    pub(crate) fn holds(&self, key: MemberKey) -> bool {
+    pub(crate) fn contains(&self, key: MemberKey) -> bool {
         self.find_slot(key).is_some()
     }
 

@@ -64,7 +64,7 @@ impl Seeds {
         self.0.remove(&address);
     }
 
-    pub(crate) fn holds(&self, address: SocketAddr) -> bool {
+    pub(crate) fn contains(&self, address: SocketAddr) -> bool {
         self.0.contains_key(&address)
     }
 

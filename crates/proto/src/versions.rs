@@ -71,7 +71,7 @@ impl Understood {
     }
 
     /// Returns whether the group understands a node with these versions.
-    pub(crate) fn holds(&self, Versions([_, _, pcur, _, _, dcur]): Versions) -> bool {
+    pub(crate) fn includes(&self, Versions([_, _, pcur, _, _, dcur]): Versions) -> bool {
         (self.protocol.0..=self.protocol.1).contains(&pcur)
             && (self.delegate.0..=self.delegate.1).contains(&dcur)
     }
@@ -90,6 +90,6 @@ mod tests {
         let go = Versions([1, 5, 2, 2, 5, 5]);
         let mut understood = Understood::default();
         [ours, released, go].into_iter().for_each(|versions| understood.narrow(versions));
-        assert!([ours, released, go].into_iter().all(|versions| understood.holds(versions)));
+        assert!([ours, released, go].into_iter().all(|versions| understood.includes(versions)));
     }
 }

@@ -203,7 +203,7 @@ impl Node {
 
     /// Updates the profile of a member, and returns whether it has changed.
     fn update_profile(&mut self, key: MemberKey, alive: &Alive<'_>, port: u16) -> bool {
-        if self.members.get(key).profile.says(alive, port) {
+        if self.members.get(key).profile.matches(alive, port) {
             self.members.confirm_profile(key, alive.incarnation);
             return false;
         }
@@ -230,7 +230,7 @@ impl Node {
     fn on_old_alive(&mut self, key: MemberKey, alive: &Alive<'_>, port: u16, via: Via) {
         let slot = self.members.get(key);
         let (state, held) = (slot.state, slot.incarnation);
-        let says = slot.profile.says(alive, port);
+        let is_same = slot.profile.matches(alive, port);
         let profile_from = slot.profile_incarnation;
         let law = self.config.rules.beliefs == Beliefs::Law;
         if law && alive.incarnation > profile_from {
@@ -238,11 +238,11 @@ impl Node {
             if self.update_profile(key, alive, port) {
                 self.emit_change(Change::Updated, key, evidence);
             }
-        } else if alive.incarnation == profile_from && !says && self.is_at(key, alive, port) {
+        } else if alive.incarnation == profile_from && !is_same && self.is_at(key, alive, port) {
             self.counters.count(Counter::ClaimsContradicting);
         } else if alive.incarnation < held {
             self.counters.count(Counter::ClaimsStale);
-        } else if state.is_live() && says {
+        } else if state.is_live() && is_same {
             self.note_duplicate(key, Counter::ClaimsKnown);
         } else {
             self.counters.count(Counter::ClaimsKnown);
@@ -538,7 +538,7 @@ impl Node {
         if key == MemberKey::LOCAL {
             if state == State::Left {
                 // This is not our goodbye, so the other node with our name has left.
-                self.namesake = None;
+                self.name_conflict = None;
             }
             self.on_declared_dead(incarnation, cause(), via);
             return;

@@ -109,10 +109,10 @@ impl Node {
         }
     }
 
-    /// Returns the address of a live member that keeps streams open for application messages, as
-    /// mingle nodes do for each other.
+    /// Returns the address of a live member that accepts persistent streams for application
+    /// messages. Only mingle nodes do, and only from each other.
     #[must_use]
-    pub fn keeps_streams(&self, to: Recipient<'_>) -> Option<SocketAddr> {
+    pub fn persistent_stream_address(&self, to: Recipient<'_>) -> Option<SocketAddr> {
         let key = match to {
             Recipient::Member(name) => self.members.find(name)?,
             Recipient::Address(address) => self.members.find_live_at(address)?,
@@ -122,6 +122,13 @@ impl Node {
         let theirs = slot.profile.versions();
         let both = Capabilities::of(ours).mingle && Capabilities::of(theirs).mingle;
         (slot.state.is_live() && both).then(|| slot.profile.address().socket_addr())
+    }
+
+    /// The released name of [`Node::persistent_stream_address`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn keeps_streams(&self, to: Recipient<'_>) -> Option<SocketAddr> {
+        self.persistent_stream_address(to)
     }
 
     fn send_stream(&mut self, request: RequestId, to: Recipient<'_>, payload: &[u8]) {

@@ -76,7 +76,7 @@ pub(super) enum Others {
     /// None, but there are dead or left members: this may be the view of a node that is leaving.
     Gone,
     /// Only another node with our name.
-    Namesake,
+    SameName,
     Some,
 }
 
@@ -243,7 +243,7 @@ impl Node {
             }
             let port = self.port_or_own(record.alive.address.port);
             if !self.is_at(MemberKey::LOCAL, &record.alive, port) {
-                others = Others::Namesake;
+                others = Others::SameName;
             }
         }
         others
@@ -326,7 +326,7 @@ impl Node {
             }
         }
         let mut all = stated.into_iter().chain(self.members.stated().all());
-        let wrong = all.find(|&versions| !understood.holds(versions))?;
+        let wrong = all.find(|&versions| !understood.includes(versions))?;
         let theirs = view.records().flatten().find(|record| record.alive.versions == wrong);
         match theirs {
             Some(record) => Some(record.alive.node.into()),

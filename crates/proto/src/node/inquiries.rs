@@ -23,11 +23,11 @@ const CONFLICT_PAUSE: Duration = Duration::from_secs(30);
 
 /// The minimum time for which a node that answered to our name counts as alive. The next claim
 /// about it, which comes with a push/pull at the latest, causes a new ping.
-const NAMESAKE_TTL: Duration = Duration::from_secs(120);
+const NAME_CONFLICT_TTL: Duration = Duration::from_secs(120);
 
 /// Another node that answers to our name.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(super) struct Namesake {
+pub(super) struct NameConflict {
     pub(super) at: SocketAddr,
     answered: Instant,
 }
@@ -185,17 +185,17 @@ impl Node {
     }
 
     /// Returns the other node with our name, unless it last answered too long ago.
-    pub(super) fn current_namesake(&self) -> Option<Namesake> {
-        // This runs for each packet, so it computes nothing unless there is a namesake.
-        self.namesake.filter(|namesake| {
-            let lasting = NAMESAKE_TTL.max(self.push_pull_interval().saturating_mul(4));
-            self.now.since(namesake.answered) < lasting
+    pub(super) fn current_name_conflict(&self) -> Option<NameConflict> {
+        // This runs for each packet, so it computes nothing unless there is a conflict.
+        self.name_conflict.filter(|conflict| {
+            let lasting = NAME_CONFLICT_TTL.max(self.push_pull_interval().saturating_mul(4));
+            self.now.since(conflict.answered) < lasting
         })
     }
 
-    /// Forgets the namesake at an address that no longer answers.
-    fn forget_namesake(&mut self, at: SocketAddr) {
-        self.namesake = self.namesake.filter(|namesake| namesake.at != at);
+    /// Forgets the conflict with an address that no longer answers.
+    fn forget_name_conflict(&mut self, at: SocketAddr) {
+        self.name_conflict = self.name_conflict.filter(|conflict| conflict.at != at);
     }
 
     /// Pings a member that a peer's view lists as suspect or dead while we consider it alive. The
@@ -256,7 +256,7 @@ impl Node {
             }
             Question::OurName { at, .. } => {
                 self.contested.insert(MemberKey::LOCAL, self.now);
-                self.namesake = Some(Namesake { at, answered: self.now });
+                self.name_conflict = Some(NameConflict { at, answered: self.now });
                 self.conflict_with(MemberKey::LOCAL, at.into());
             }
         }
@@ -280,7 +280,7 @@ impl Node {
             // The comparison of views has a timer of its own.
             Question::View => {}
             Question::OurName { at, incarnation, via } => {
-                self.forget_namesake(at);
+                self.forget_name_conflict(at);
                 // No node answers there, so the claim is about an earlier process of this node.
                 self.on_accused(incarnation, Cause::Announced, via);
             }

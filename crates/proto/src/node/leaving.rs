@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Node;
 use super::exchanges::Purpose;
-use super::inquiries::Namesake;
+use super::inquiries::NameConflict;
 use super::writing::Intent;
 use crate::law::Belief;
 use crate::members::{MemberKey, Slot};
@@ -53,8 +53,8 @@ impl Node {
         }
         let incarnation = self.local_incarnation();
         // Other members know another node by our name, and would take this for its goodbye.
-        if let Some(Namesake { at, .. }) =
-            self.current_namesake().filter(|_| !self.is_known_to_others)
+        if let Some(NameConflict { at, .. }) =
+            self.current_name_conflict().filter(|_| !self.is_known_to_others)
         {
             self.leaving = Leaving::Finished;
             self.forget_all_inquiries();
@@ -136,7 +136,7 @@ impl Node {
     }
 
     pub(super) fn on_goodbye_confirmed(&mut self, from: MemberKey) {
-        let is_known = self.members.holds(from);
+        let is_known = self.members.contains(from);
         let Leaving::InProgress(goodbye) = &mut self.leaving else { return };
         goodbye.pending = goodbye.pending.saturating_sub(1);
         if is_known {
@@ -198,7 +198,7 @@ impl Node {
 
     /// Finishes after the last transmission of the goodbye, if the rules need no confirmation.
     pub(super) fn finish_if_sent(&mut self) {
-        let is_sent = !self.broadcasts.holds(MemberKey::LOCAL);
+        let is_sent = !self.broadcasts.contains(MemberKey::LOCAL);
         if is_sent
             && self.config.rules.goodbyes == Goodbyes::Sent
             && matches!(self.leaving, Leaving::InProgress(_))

@@ -47,7 +47,7 @@ use crate::{
 use closed_ports::ClosedPorts;
 use corrections::Corrections;
 use exchanges::Purpose;
-use inquiries::{Inquiry, Namesake};
+use inquiries::{Inquiry, NameConflict};
 use joining::Comparison;
 use leaving::Leaving;
 use links::Link;
@@ -111,7 +111,7 @@ pub struct Node {
     inquiry_seq: u32,
     /// Members whose name two nodes answer to, and the time when this was found.
     contested: BTreeMap<MemberKey, Instant>,
-    namesake: Option<Namesake>,
+    name_conflict: Option<NameConflict>,
     /// `true` once a node has announced us at our own address. Until then, others may know another
     /// node by our name.
     is_known_to_others: bool,
@@ -220,7 +220,7 @@ impl Node {
             last_pings: BTreeMap::new(),
             inquiry_seq: 0,
             contested: BTreeMap::new(),
-            namesake: None,
+            name_conflict: None,
             is_known_to_others: false,
             seq: SeqNo(0),
             leaving: Leaving::No,
@@ -444,7 +444,7 @@ impl Node {
     pub fn poll_output(&mut self, room: Room, buffer: &mut Vec<u8>) -> Option<Output> {
         loop {
             let Some(intent) = self.intents.pop_front() else {
-                if self.intents.capacity() > MAX_KEPT_INTENTS {
+                if self.intents.capacity() > MAX_SPARE_INTENTS {
                     self.intents = VecDeque::new();
                 }
                 return None;
@@ -504,8 +504,15 @@ impl Node {
 
     /// Returns the address of another node that recently answered to our name.
     #[must_use]
+    pub fn name_conflict(&self) -> Option<SocketAddr> {
+        self.current_name_conflict().map(|conflict| conflict.at)
+    }
+
+    /// The released name of [`Node::name_conflict`].
+    #[doc(hidden)]
+    #[must_use]
     pub fn namesake(&self) -> Option<SocketAddr> {
-        self.current_namesake().map(|namesake| namesake.at)
+        self.name_conflict()
     }
 
     /// Returns the number of known members in any state, including the local node.
@@ -653,7 +660,7 @@ impl Node {
 #[cfg(debug_assertions)]
 const MAX_CHECKED_MEMBERS: usize = 300;
 /// A merged view creates about one intent per member, so a larger queue is freed when it is empty.
-const MAX_KEPT_INTENTS: usize = 16;
+const MAX_SPARE_INTENTS: usize = 16;
 /// The shortest delay of a timer that is recorded.
 const MIN_LAG: Duration = Duration::from_millis(20);
 /// Limits the work of one call after a long pause. The other due timers fire in the next calls.

@@ -23,9 +23,15 @@ pub(super) struct Origin {
 impl Node {
     /// Returns the members that do not answer at their advertised address, with the IP address that
     /// their packets come from.
-    pub fn translated(&self) -> impl Iterator<Item = (Member, IpAddr)> + '_ {
+    pub fn behind_nat(&self) -> impl Iterator<Item = (Member, IpAddr)> + '_ {
         let unreachable = self.origins.iter().filter(|(_, origin)| origin.is_unreachable);
         unreachable.map(|(&key, origin)| (self.members.member(key), origin.ip))
+    }
+
+    /// The released name of [`Node::behind_nat`].
+    #[doc(hidden)]
+    pub fn translated(&self) -> impl Iterator<Item = (Member, IpAddr)> + '_ {
+        self.behind_nat()
     }
 
     /// Returns whether any ping came from an unadvertised address, which is rare.

@@ -91,7 +91,7 @@ impl Node {
     }
 
     pub(super) fn is_live(&self, key: MemberKey) -> bool {
-        self.members.holds(key) && self.members.get(key).state.is_live()
+        self.members.contains(key) && self.members.get(key).state.is_live()
     }
 
     pub(super) fn on_probe_ack(&mut self, from: SocketAddr, ack: &Ack<'_>, received: Instant) {

@@ -38,7 +38,7 @@ impl Node {
     }
 
     fn is_live_at(&self, key: MemberKey, address: SocketAddr) -> bool {
-        self.members.holds(key) && {
+        self.members.contains(key) && {
             let slot = self.members.get(key);
             slot.state.is_live() && slot.profile.address().socket_addr() == address
         }
@@ -46,7 +46,7 @@ impl Node {
 
     pub(super) fn add_seed(&mut self, address: SocketAddr, kind: SeedKind) {
         let address = SocketAddr::new(address.ip().to_canonical(), address.port());
-        let is_new = kind == SeedKind::Configured && !self.seeds.holds(address);
+        let is_new = kind == SeedKind::Configured && !self.seeds.contains(address);
         if !self.seeds.add(address, kind) {
             self.counters.count(Counter::SeedsRefused);
             return;

@@ -29,12 +29,12 @@ pub(crate) struct PendingView {
     user_state: Vec<u8>,
     /// The number of live members so far.
     live: u32,
-    answer: Option<Answer>,
+    own: Option<OwnExchange>,
 }
 
-/// The state before an exchange of ours, which is needed when the answer has been merged.
+/// An exchange that we dialled, with our state before its answer was merged.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(super) struct Answer {
+pub(super) struct OwnExchange {
     exchange: ExchangeId,
     purpose: Purpose,
     others: Others,
@@ -64,11 +64,11 @@ impl Node {
             | Purpose::User { .. } => return,
         };
         let (known, incarnation) = (self.members.live_others(), self.local_incarnation());
-        let answer = Answer { exchange, purpose, others, known, incarnation };
+        let own = OwnExchange { exchange, purpose, others, known, incarnation };
         if others == Others::Nobody {
-            return self.on_answer(answer, Err(RequestError::Ourselves { to: with }));
+            return self.finish_exchange(own, Err(RequestError::Ourselves { to: with }));
         }
-        self.merge_view(with, view, Some(answer));
+        self.merge_view(with, view, Some(own));
     }
 
     /// Merges the view of a peer (memberlist's `mergeState`), or queues it if it is large.
@@ -76,12 +76,12 @@ impl Node {
         &mut self,
         from: SocketAddr,
         view: &PushPull<'_>,
-        answer: Option<Answer>,
+        own: Option<OwnExchange>,
     ) {
         if let Some(node) = self.incompatible(view) {
             self.counters.count(Counter::PushPullsIncompatible);
-            if let Some(answer) = answer {
-                self.on_answer(answer, Err(RequestError::Versions { node }));
+            if let Some(own) = own {
+                self.finish_exchange(own, Err(RequestError::Versions { node }));
             }
             return;
         }
@@ -89,7 +89,7 @@ impl Node {
         if in_pieces && self.views.len() < MAX_VIEWS {
             let (records, user_state) = (view.to_records(), view.user_state.to_vec());
             let join = view.join;
-            self.views.push_back(PendingView { from, join, records, user_state, live: 0, answer });
+            self.views.push_back(PendingView { from, join, records, user_state, live: 0, own });
             self.timers.set(Timer::View, self.now + PAUSE);
             return;
         }
@@ -98,7 +98,7 @@ impl Node {
             live += self.merge_record(from, record);
         }
         self.emit_user_state(from, view.join, view.user_state.to_vec());
-        self.on_view_merged(from, live, answer);
+        self.on_view_merged(from, live, own);
     }
 
     /// Merges the next piece of the first queued view.
@@ -114,7 +114,7 @@ impl Node {
         }
         if is_over {
             self.emit_user_state(view.from, view.join, view.user_state);
-            self.on_view_merged(view.from, view.live, view.answer);
+            self.on_view_merged(view.from, view.live, view.own);
         } else {
             self.views.push_front(view);
         }
@@ -151,16 +151,16 @@ impl Node {
 
     /// Completes a merged view. If we asked for it and had to refute something in it, the peer gets
     /// the refutation directly.
-    fn on_view_merged(&mut self, from: SocketAddr, live: u32, answer: Option<Answer>) {
-        let Some(answer) = answer else { return };
-        if self.local_incarnation() > answer.incarnation {
+    fn on_view_merged(&mut self, from: SocketAddr, live: u32, own: Option<OwnExchange>) {
+        let Some(own) = own else { return };
+        if self.local_incarnation() > own.incarnation {
             self.send_refutation(from);
         }
-        self.on_answer(answer, Ok(live));
+        self.finish_exchange(own, Ok(live));
     }
 
-    fn on_answer(&mut self, answer: Answer, taken: Result<u32, RequestError>) {
-        let Answer { exchange, purpose, others, known, .. } = answer;
+    fn finish_exchange(&mut self, own: OwnExchange, taken: Result<u32, RequestError>) {
+        let OwnExchange { exchange, purpose, others, known, .. } = own;
         match purpose {
             Purpose::Join { request, to } => {
                 let result = self.on_joined(to, others, known, taken);
@@ -189,7 +189,7 @@ impl Node {
         taken: Result<u32, RequestError>,
     ) -> Result<Done, RequestError> {
         let members = taken?;
-        if others == Others::Namesake {
+        if others == Others::SameName {
             let name = self.members.local().profile.name().into();
             return Err(RequestError::Namesake { to, name });
         }

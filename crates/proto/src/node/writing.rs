@@ -146,7 +146,7 @@ impl Node {
         room: Room,
         buffer: &mut Vec<u8>,
     ) -> Option<Output> {
-        if intent.members().into_iter().flatten().any(|key| !self.members.holds(key)) {
+        if intent.members().into_iter().flatten().any(|key| !self.members.contains(key)) {
             self.drop_intent(&intent);
             return None;
         }

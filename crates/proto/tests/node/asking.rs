@@ -111,21 +111,21 @@ fn the_first_of_two_live_nodes_with_one_name_keeps_it() {
     assert!(conflicts(&world, 0) > 0 && conflicts(&world, twin) > 0);
     assert_eq!(count(&world, 0, Counter::Superseded), 0);
     // If the second node leaves, the others must not mistake it for the first.
-    assert_eq!(world.nodes[twin].namesake(), Some(address(1)));
-    assert_eq!(world.nodes[1].namesake(), Some(address(9)));
+    assert_eq!(world.nodes[twin].name_conflict(), Some(address(1)));
+    assert_eq!(world.nodes[1].name_conflict(), Some(address(9)));
     world.command(twin, Command::Leave { request: RequestId(7) });
     world.run(20 * SECOND);
     assert_eq!(results(&world, twin).last(), Some(&Err(RequestError::NameHeld { at: address(1) })));
     assert!([0, 2].iter().all(|&viewer| world.changes(viewer, 1).is_empty()));
     // If the first node leaves, all others record that it left.
     world.run(120 * SECOND);
-    assert_eq!(world.nodes[1].namesake(), None);
+    assert_eq!(world.nodes[1].name_conflict(), None);
     world.command(1, Command::Leave { request: RequestId(7) });
     world.run(5 * SECOND);
     assert!([0, 2].iter().all(|&viewer| world.state(viewer, 1) == Some(State::Left)));
 }
 
-/// Gives node 1 a namesake at address 9, which then stops. Returns whether node 1 still knows of it
+/// Starts a second node 1 at address 9, which then stops. Returns whether node 1 still knows of it
 /// after receiving `message` 40 s later.
 fn knows_its_twin_after(message: Message<'_>) -> bool {
     let config = Config::lan();
@@ -134,16 +134,16 @@ fn knows_its_twin_after(message: Message<'_>) -> bool {
     let twin = world.add(&config, local);
     world.join(twin, 0);
     world.run(10 * SECOND);
-    assert_eq!(world.nodes[1].namesake(), Some(address(9)));
+    assert_eq!(world.nodes[1].name_conflict(), Some(address(9)));
     world.up[twin] = false;
     world.run(40 * SECOND);
     world.inject(1, address(0), &encoded(message));
     world.run(2 * SECOND);
-    world.nodes[1].namesake().is_some()
+    world.nodes[1].name_conflict().is_some()
 }
 
 #[test]
-fn a_namesake_that_is_silent_or_leaves_is_forgotten() {
+fn a_name_conflict_ends_when_the_other_node_is_silent_or_leaves() {
     let of_twin = Alive {
         incarnation: incarnation(9),
         node: "n1",
@@ -158,7 +158,7 @@ fn a_namesake_that_is_silent_or_leaves_is_forgotten() {
 }
 
 #[test]
-fn joining_a_lone_namesake_fails() {
+fn joining_a_lone_node_with_the_same_name_fails() {
     let config = Config::lan();
     let mut world = World::new(1, &config);
     let local = Local { incarnation: incarnation(9), ..Local::new("n0", address(9).into()) };
@@ -324,7 +324,7 @@ fn a_reported_death_of_a_responsive_member_is_refuted() {
 }
 
 #[test]
-fn a_node_raises_its_incarnation_above_that_of_a_silent_namesake() {
+fn a_node_raises_its_incarnation_above_that_of_a_silent_node_with_its_name() {
     let mut world = World::joined(2, &Config::lan());
     let held = world.nodes[0].local();
     let former = Alive {

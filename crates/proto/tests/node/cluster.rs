@@ -548,7 +548,7 @@ fn a_stream_message_for_another_node_is_rejected() {
 }
 
 #[test]
-fn streams_are_kept_open_only_to_live_mingle_nodes() {
+fn streams_are_persistent_only_to_live_mingle_nodes() {
     let ours = Versions::current(Delegate::NONE, Mark::Mingle);
     let plain = Versions::ours(Delegate::NONE, Mark::Plain);
     for (here, there) in [(ours, ours), (ours, plain), (plain, ours)] {
@@ -559,15 +559,15 @@ fn streams_are_kept_open_only_to_live_mingle_nodes() {
         }
         world.join(1, 0);
         world.run(SECOND);
-        let is_kept = [here, there] == [ours; 2];
-        let kept = |to| world.nodes[0].keeps_streams(to);
-        assert_eq!(kept(Recipient::Member("n1")), is_kept.then_some(address(1)));
-        assert_eq!(kept(Recipient::Address(address(1))), is_kept.then_some(address(1)));
-        assert_eq!(kept(Recipient::Member("nobody")), None);
-        assert_eq!(kept(Recipient::Address(address(7))), None);
+        let is_persistent = [here, there] == [ours; 2];
+        let persistent = |to| world.nodes[0].persistent_stream_address(to);
+        assert_eq!(persistent(Recipient::Member("n1")), is_persistent.then_some(address(1)));
+        assert_eq!(persistent(Recipient::Address(address(1))), is_persistent.then_some(address(1)));
+        assert_eq!(persistent(Recipient::Member("nobody")), None);
+        assert_eq!(persistent(Recipient::Address(address(7))), None);
         world.command(1, Command::Leave { request: RequestId(9) });
         world.run(5 * SECOND);
-        assert_eq!(world.nodes[0].keeps_streams(Recipient::Member("n1")), None);
+        assert_eq!(world.nodes[0].persistent_stream_address(Recipient::Member("n1")), None);
     }
 }
 
