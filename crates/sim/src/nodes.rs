@@ -183,7 +183,7 @@ impl NodeSet {
         Self { all: false, bits }
     }
 
-    pub(crate) fn holds(&self, node: u32) -> bool {
+    pub(crate) fn contains(&self, node: u32) -> bool {
         let word = self.bits.get((node / 64) as usize);
         self.all || word.is_some_and(|word| word & (1 << (node % 64)) != 0)
     }
@@ -214,7 +214,7 @@ mod tests {
         assert_eq!(tenth.len(), 10);
         assert!(!tenth.contains(&0));
         let set = NodeSet::of(&[1, 64, 200]);
-        assert_eq!((0..300).filter(|&n| set.holds(n)).collect::<Vec<_>>(), [1, 64, 200]);
-        assert!(NodeSet::ALL.holds(5));
+        assert_eq!((0..300).filter(|&n| set.contains(n)).collect::<Vec<_>>(), [1, 64, 200]);
+        assert!(NodeSet::ALL.contains(5));
     }
 }

@@ -10,9 +10,9 @@ use plotters::style::text_anchor::{HPos, Pos, VPos};
 
 use crate::experiments::to_f64;
 
-/// A line in a chart.
+/// A data series, drawn as a line or as points.
 #[derive(Clone, Debug)]
-pub(crate) struct Line {
+pub(crate) struct Series {
     pub(crate) name: String,
     pub(crate) points: Vec<(f64, f64)>,
     /// `true` if the line is dashed, to distinguish it from a solid line of the same colour.
@@ -31,10 +31,10 @@ pub(crate) struct Chart<'a> {
     pub(crate) y: &'a str,
     pub(crate) x_scale: Scale,
     pub(crate) y_scale: Scale,
-    pub(crate) lines: Vec<Line>,
+    pub(crate) lines: Vec<Series>,
 }
 
-impl Line {
+impl Series {
     pub(crate) fn new(name: impl Into<String>, points: Vec<(f64, f64)>, colour: usize) -> Self {
         Self { name: name.into(), points, is_dashed: false, colour }
     }
@@ -126,7 +126,7 @@ impl Page {
         self.show(
             chart.title,
             &svg,
-            &chart.lines.iter().map(Line::key).collect::<String>(),
+            &chart.lines.iter().map(Series::key).collect::<String>(),
             chart.caption,
         );
     }
@@ -184,7 +184,7 @@ fn escape(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
 }
 
-impl Line {
+impl Series {
     /// Returns the line's entry in the legend, which is below the chart so that it hides no points.
     fn key(&self) -> String {
         let RGBColor(red, green, blue) = COLOURS[self.colour % COLOURS.len()];
@@ -360,7 +360,7 @@ fn thinned(points: &[(f64, f64)], x: &Range<f64>, y: &Range<f64>) -> Vec<(f64, f
 const MOST_DOTS: usize = 20;
 
 /// Returns the points of a line in chart coordinates, without those that the scale cannot show.
-fn placed(chart: &Chart<'_>, line: &Line) -> Vec<(f64, f64)> {
+fn placed(chart: &Chart<'_>, line: &Series) -> Vec<(f64, f64)> {
     let place = |&(x, y): &(f64, f64)| Some((chart.x_scale.place(x)?, chart.y_scale.place(y)?));
     line.points.iter().filter_map(place).collect()
 }
@@ -409,7 +409,7 @@ mod tests {
     use super::*;
 
     fn chart(points: Vec<(f64, f64)>, y_scale: Scale) -> Chart<'static> {
-        let line = Line { name: "a <b>".to_owned(), points, is_dashed: false, colour: 9 };
+        let line = Series { name: "a <b>".to_owned(), points, is_dashed: false, colour: 9 };
         Chart {
             title: "T",
             caption: "what",

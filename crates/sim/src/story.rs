@@ -8,7 +8,7 @@ use mingle_proto::{Change, Event, Instant, Node};
 use mingle_wire::State;
 
 use crate::experiments::to_f64;
-use crate::page::{Chart, Lanes, Line, Page, Paint, Scale, Span};
+use crate::page::{Chart, Lanes, Page, Paint, Scale, Series, Span};
 use crate::tape::{label, labelled};
 use crate::watch::{Observer, Sent, Stop};
 
@@ -173,7 +173,7 @@ impl Story {
                 let per_second = to_f64(bytes) / to_f64(seconds.len() as u64);
                 (to_f64((index * step) as u64), per_second / to_f64(self.hosts()))
             };
-            Line::new(name, self.sent.chunks(step).enumerate().map(point).collect(), 2 * way)
+            Series::new(name, self.sent.chunks(step).enumerate().map(point).collect(), 2 * way)
         };
         Chart {
             title: "Traffic",
@@ -213,7 +213,7 @@ fn opinions(subject: u32, views: &Views, range: &Range<f64>) -> Chart<'static> {
         // All views end together with the world. That is no change of state, so leave it out.
         points.retain(|&(at, _)| at < range.end);
         points.extend(points.last().map(|&(_, count)| (range.end, count)));
-        Line::new(format!("{} n{subject}", state.as_str()), points, paint(state).colour)
+        Series::new(format!("{} n{subject}", state.as_str()), points, paint(state).colour)
     };
     let lines = STATES.into_iter().map(line).filter(|line| !line.points.is_empty());
     Chart {

@@ -78,7 +78,7 @@ impl Record {
     pub(super) fn add(&mut self, observer: &str, log: &str) -> Result<()> {
         for line in log.lines().filter(|line| line.starts_with("{\"timestamp\"")) {
             // A killed agent may leave an incomplete last line.
-            let Ok(line) = serde_json::from_str::<Line>(line) else { continue };
+            let Ok(line) = serde_json::from_str::<LogRecord>(line) else { continue };
             match line.fields.message.as_str() {
                 "refuted" => self.refutations += 1,
                 "membership" => self.beliefs.extend(line.belief(observer)?),
@@ -113,7 +113,7 @@ impl Record {
 }
 
 #[derive(Deserialize)]
-struct Line {
+struct LogRecord {
     timestamp: String,
     fields: Fields,
 }
@@ -132,7 +132,7 @@ struct Fields {
     via: String,
 }
 
-impl Line {
+impl LogRecord {
     fn belief(self, observer: &str) -> Result<Option<Belief>> {
         let change = match self.fields.change.as_str() {
             "suspected" => Change::Suspected,

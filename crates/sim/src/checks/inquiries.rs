@@ -37,7 +37,7 @@ struct Inquiry {
 }
 
 /// The time for which an unanswered inquiry is remembered.
-const KEPT: Duration = Duration::from_secs(600);
+const RETENTION: Duration = Duration::from_secs(600);
 
 /// Returns whether a sequence number belongs to an inquiry.
 pub(super) fn is_inquiry(seq: SeqNo) -> bool {
@@ -102,7 +102,7 @@ impl Inquiries {
     /// Ends the step, and returns the members that the node asked whether they are alive.
     pub(super) fn handled(&mut self, host: u32, shown: Instant) -> Vec<NameId> {
         if !self.sent.is_empty() {
-            self.open.retain(|&(of, _), inquiry| of != host || shown.since(inquiry.at) < KEPT);
+            self.open.retain(|&(of, _), inquiry| of != host || shown.since(inquiry.at) < RETENTION);
         }
         let members = self.sent.drain(..).filter_map(|Sent { seq, about, is_goodbye }| {
             self.open.insert((host, seq), Inquiry { about, at: shown });

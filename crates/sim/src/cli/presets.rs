@@ -20,7 +20,7 @@ pub(super) struct Options {
 
 /// The results of one scenario with one set of rules.
 #[derive(serde::Serialize)]
-struct Line<'a> {
+struct ScenarioResults<'a> {
     scenario: &'a str,
     rules: Rules,
     nodes: u32,
@@ -46,7 +46,8 @@ pub(super) fn run(options: &Options) -> Result<(), Failure> {
             is_good &= !counts || !matches!(verdict, Verdict::Failed { .. });
             if options.json {
                 let (name, nodes, verdict) = (&scenario.name, scenario.nodes, verdict.to_string());
-                let line = Line { scenario: name, rules, nodes, verdict, worlds: &outcomes };
+                let line =
+                    ScenarioResults { scenario: name, rules, nodes, verdict, worlds: &outcomes };
                 println!("{}", serde_json::to_string(&line).expect("it is plain data"));
             } else {
                 println!("{}", beside::row(&scenario, &outcomes));

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::{Duration, UNIX_EPOCH};
 
 use mingle_proto::{End, Ending, Output, Step};
-use mingle_sim::replay::{Direction, Line, Link, Moment, RecordedFile, Recordings, Summary};
+use mingle_sim::replay::{Description, Direction, Link, Moment, RecordedFile, Recordings, Summary};
 use serde::Serialize;
 
 use super::Failure;
@@ -109,7 +109,7 @@ struct Entry<'a> {
     time: String,
     node: &'a str,
     #[serde(flatten)]
-    line: &'a Line,
+    line: &'a Description,
 }
 
 impl<'a> Show<'a> {
@@ -178,11 +178,11 @@ impl<'a> Show<'a> {
         if unix_nanos < from || unix_nanos > until {
             return;
         }
-        let input = Line::of_input(&step.input);
+        let input = Description::of_input(&step.input);
         self.count(unix_nanos, &input);
         let mut outputs = Vec::new();
         for (output, body) in &step.outputs {
-            let line = Line::of_output(output, body);
+            let line = Description::of_output(output, body);
             self.count(unix_nanos, &line);
             if self.wants(output, &line) {
                 outputs.push(line);
@@ -197,7 +197,7 @@ impl<'a> Show<'a> {
         }
     }
 
-    fn count(&mut self, unix_nanos: u64, line: &Line) {
+    fn count(&mut self, unix_nanos: u64, line: &Description) {
         if let Some(summary) = &mut self.summary {
             summary.add(unix_nanos, line);
         }
@@ -205,7 +205,7 @@ impl<'a> Show<'a> {
 
     /// Returns `true` if the output should be shown. By default only decisions are shown. Pongs are
     /// frequent events, but not decisions.
-    fn wants(&self, output: &Output, line: &Line) -> bool {
+    fn wants(&self, output: &Output, line: &Description) -> bool {
         let decided = match output {
             Output::Event(mingle_proto::Event::Pong { .. }) => false,
             Output::Event(_) => true,
@@ -217,17 +217,17 @@ impl<'a> Show<'a> {
         (decided || self.options.all) && self.is_about(line)
     }
 
-    fn is_about(&self, line: &Line) -> bool {
+    fn is_about(&self, line: &Description) -> bool {
         self.options.about.as_ref().is_none_or(|name| line.names.contains(name))
     }
 
-    fn line(&mut self, unix_nanos: u64, line: &Line) {
+    fn line(&mut self, unix_nanos: u64, line: &Description) {
         let time = spell(unix_nanos);
         if self.options.json {
             let node = self.summary.as_ref().map_or("", |summary| &summary.node).to_owned();
             return self.json(&Entry { time, node: &node, line });
         }
-        let Line { direction, kind, peer, text, names: _ } = line;
+        let Description { direction, kind, peer, text, names: _ } = line;
         let indent = if *direction == Direction::In { "" } else { "  " };
         let peer = peer.map_or_else(String::new, |peer| peer.to_string());
         let direction = format!("{indent}{}", direction.as_str());

@@ -10,7 +10,7 @@ use super::lifeguard::System;
 use super::text::{aligned, rate, row, shown};
 use super::{Contestant, Verdict, lossy, quantile, to_f64};
 use crate::network::Carrier;
-use crate::page::{Chart, Line, Page, Scale};
+use crate::page::{Chart, Page, Scale, Series};
 use crate::repeat::{Progress, side_by_side};
 use crate::rng::Rng;
 use crate::units::all_seconds;
@@ -283,7 +283,7 @@ pub fn page(experiment: &Experiment, rows: &[Row], command: &str) -> String {
             let of = rows.iter().filter(|row| row.system == name);
             let points = of.filter_map(|row| Some((percent(row.loss), (measure.of)(row)?)));
             let points = points.collect();
-            Line::new(name, points, colour)
+            Series::new(name, points, colour)
         };
         page.draw(&Chart {
             title: measure.name,

@@ -14,7 +14,7 @@ use super::text::{aligned, row, shown};
 use super::{Interval, converged, mean_with_interval, to_f64};
 use crate::network::{Carrier, Effect, Rule, RuleId};
 use crate::nodes::NodeSet;
-use crate::page::{Chart, Line, Page, Scale};
+use crate::page::{Chart, Page, Scale, Series};
 use crate::repeat::{Progress, side_by_side};
 use crate::rng::{Chance, Rng};
 use crate::scenario::Standing;
@@ -347,9 +347,9 @@ impl<'a> Samples<'a> {
             ledger
                 .verdicts
                 .iter()
-                .filter(|verdict| healthy.holds(verdict.observer) && verdict.at >= begin)
+                .filter(|verdict| healthy.contains(verdict.observer) && verdict.at >= begin)
         };
-        let first = seen().find(|verdict| faulty.holds(verdict.subject));
+        let first = seen().find(|verdict| faulty.contains(verdict.subject));
         let changes: u64 =
             self.healthy.iter().filter_map(|&host| ledger.changes.get(host as usize)).sum();
         Course {
@@ -357,7 +357,7 @@ impl<'a> Samples<'a> {
             exact: self.exact,
             exact_for: self.exact_for,
             differing_for: self.differing_for,
-            benign: seen().filter(|verdict| healthy.holds(verdict.subject)).count() as u64,
+            benign: seen().filter(|verdict| healthy.contains(verdict.subject)).count() as u64,
             changes: to_f64(changes) / to_f64(self.healthy.len() as u64),
             sizes: self.sizes.len(),
             least: self.least,
@@ -498,7 +498,7 @@ pub fn page(experiment: &Experiment, results: &Results, command: &str) -> String
     page.html()
 }
 
-fn sizes_over_time(results: &Results, trouble: Trouble) -> Vec<Line> {
+fn sizes_over_time(results: &Results, trouble: Trouble) -> Vec<Series> {
     let mut lines = Vec::new();
     let of = results.troubles.iter().filter(|found| found.trouble == trouble);
     for (colour, found) in of.enumerate() {
@@ -509,7 +509,7 @@ fn sizes_over_time(results: &Results, trouble: Trouble) -> Vec<Line> {
             let points =
                 (1_u32..).zip(sizes).map(|(second, &size)| (f64::from(second), f64::from(size)));
             let name = format!("{}, {what}", found.system);
-            lines.push(Line { name, points: points.collect(), is_dashed, colour });
+            lines.push(Series { name, points: points.collect(), is_dashed, colour });
         }
     }
     lines

@@ -8,7 +8,7 @@ use serde::Serialize;
 use super::lifeguard::System;
 use super::text::{aligned, row};
 use super::{Contestant, mean_with_interval, to_f64};
-use crate::page::{Chart, Line, Page, Scale};
+use crate::page::{Chart, Page, Scale, Series};
 use crate::repeat::{Progress, side_by_side};
 use crate::rng::Rng;
 use crate::run::SEEDS;
@@ -359,7 +359,7 @@ pub fn page(experiment: &Experiment, rows: &[Row], command: &str) -> String {
             let of = rows.iter().filter(|row| row.system == name);
             let points = of.filter_map(|row| Some((f64::from(row.nodes), measure.mean(row)?)));
             let points = points.collect();
-            Line::new(name, points, colour)
+            Series::new(name, points, colour)
         };
         page.draw(&Chart {
             title: measure.name,

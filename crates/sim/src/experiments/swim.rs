@@ -11,7 +11,7 @@ use serde::Serialize;
 use super::text::{aligned, row, shown};
 use super::{Interval, converged, lossy, mean_with_interval};
 use crate::network::Carrier;
-use crate::page::{Chart, Line, Page, Scale};
+use crate::page::{Chart, Page, Scale, Series};
 use crate::repeat::{Progress, side_by_side};
 use crate::rng::Rng;
 use crate::scenario::Standing;
@@ -346,9 +346,9 @@ pub fn page(results: &Results, command: &str) -> String {
             |found: &Probes| (found.loss, found.failed as f64 / (found.probes as f64).max(1.0));
         let (points, formula) =
             (of().map(rate).collect(), of().map(|found| (found.loss, found.expected)));
-        lines.push(Line::new(format!("{helpers} helpers"), points, colour));
+        lines.push(Series::new(format!("{helpers} helpers"), points, colour));
         let name = format!("{helpers} helpers, the formula");
-        lines.push(Line { name, points: formula.collect(), is_dashed: true, colour });
+        lines.push(Series { name, points: formula.collect(), is_dashed: true, colour });
     }
     page.draw(&Chart {
         title: "Failed probes of healthy members",

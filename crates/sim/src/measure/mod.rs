@@ -114,7 +114,7 @@ pub(crate) enum Impairment {
 }
 
 impl Concern {
-    fn holds(&self, now: Instant) -> bool {
+    fn applies(&self, now: Instant) -> bool {
         self.faults > 0 || self.until.is_some_and(|until| now < until)
     }
 }
@@ -128,7 +128,7 @@ impl Subject {
     }
 
     fn is_concerned(&self, now: Instant) -> bool {
-        self.ill.holds(now) || self.cut.holds(now)
+        self.ill.applies(now) || self.cut.applies(now)
     }
 
     /// Returns `true` if the incarnation belongs to an earlier process.
@@ -312,7 +312,7 @@ impl Measures {
         if is.up_since.is_none() || is.leaving.is_some() || is.is_news_of_before(incarnation) {
             return;
         }
-        if is.is_concerned(now) || self.subjects[observer].cut.holds(now) {
+        if is.is_concerned(now) || self.subjects[observer].cut.applies(now) {
             self.so_far.suspicions_of_concerned += 1;
         } else {
             self.so_far.suspicions += 1;
@@ -354,11 +354,11 @@ impl Measures {
         }
         let concerned = self.subjects[subject].is_concerned(now);
         let by = &self.subjects[observer];
-        if concerned || by.cut.holds(now) {
+        if concerned || by.cut.applies(now) {
             self.so_far.failures_of_concerned += 1;
         } else {
             self.so_far.false_failures += 1;
-            self.so_far.false_failures_at_concerned += u64::from(by.ill.holds(now));
+            self.so_far.false_failures_at_concerned += u64::from(by.ill.applies(now));
         }
     }
 

@@ -140,7 +140,7 @@ impl World {
             return;
         }
         let is_silent = self.rng.below(2) == 0;
-        self.tell(|_| {
+        self.narrate(|_| {
             format!("n{host}: {} crashes", if is_silent { "the machine" } else { "the process" })
         });
         self.ledger.crash(host);
@@ -167,7 +167,7 @@ impl World {
     }
 
     fn start(&mut self, host: HostId) {
-        self.tell(|_| format!("n{host}: starts"));
+        self.narrate(|_| format!("n{host}: starts"));
         let subscribers = NAMES.map(|_| Subscriber::draw(&self.plan, &mut self.rng));
         let now = self.now;
         let state = &mut self.hosts[host];
@@ -183,7 +183,7 @@ impl World {
 
     /// Breaks a stream. What is on its way may be lost, and both sides notice at different times.
     fn cut(&mut self, stream: usize) {
-        self.tell(|_| format!("stream {stream} is cut"));
+        self.narrate(|_| format!("stream {stream} is cut"));
         for end in [End::dialer(stream), End::listener(stream)] {
             let lost: Instant =
                 self.now + self.rng.time_within(Duration::ZERO, Duration::from_millis(2));
@@ -196,7 +196,7 @@ impl World {
     fn block(&mut self) {
         let a = self.rng.index(self.hosts.len());
         let b = self.draw_other(a);
-        self.tell(|_| format!("n{a} and n{b} cannot reach each other"));
+        self.narrate(|_| format!("n{a} and n{b} cannot reach each other"));
         self.blocked.insert([a.min(b), a.max(b)]);
         let ends = self.streams.open_ends(|hosts| hosts == [a, b] || hosts == [b, a]);
         for end in ends {
@@ -210,7 +210,7 @@ impl World {
             subscriber.is_stalled = true;
             let pause = self.rng.time_within(Duration::ZERO, PAUSE);
             self.schedule(pause, Event::Deed(Deed::Resume(host, name)));
-            self.tell(|_| format!("n{host}: the subscriber of {:?} stalls", NAMES[name]));
+            self.narrate(|_| format!("n{host}: the subscriber of {:?} stalls", NAMES[name]));
         }
     }
 
@@ -222,14 +222,14 @@ impl World {
     }
 
     fn calm(&mut self) {
-        self.tell(|_| "all faults end".to_owned());
+        self.narrate(|_| "all faults end".to_owned());
         self.are_faults_over = true;
     }
 
     /// Sends requests that must succeed. One is so long that it must be alone, and follows one that
     /// takes long. It therefore arrives only if its caller has all its credit back in time.
     fn probe(&mut self) {
-        self.tell(|_| "the last requests begin".to_owned());
+        self.narrate(|_| "the last requests begin".to_owned());
         let alone = self.rng.index(NAMES.len());
         for from in 0..self.hosts.len().min(5) {
             for name in 0..NAMES.len() {

@@ -114,7 +114,7 @@ impl World {
         let receivers: Vec<HostId> = (0..self.hosts.len()).filter(is_receiver).collect();
         let names = receivers.iter().map(|host| Arc::clone(&self.hosts[*host].name)).collect();
         let id = self.ledger.publications.len();
-        self.tell(|_| {
+        self.narrate(|_| {
             format!("n{from}: publication {id}, {length} bytes to {} members", receivers.len())
         });
         self.ledger.publications.push(Publication::new(
@@ -169,7 +169,7 @@ impl World {
     pub(super) fn begin_attempt(&mut self, passing: PassingId, attempt: Attempt) {
         let Some(&Passing { host, publication, .. }) = self.passing.get(&passing) else { return };
         let stream = self.dial(host, host_of(&attempt.to));
-        self.tell(|_| {
+        self.narrate(|_| {
             let Attempt { to, rest, tries, .. } = &attempt;
             let rest = rest.len();
             format!("n{host}: publication {publication} to {to} and {rest} others, try {tries}, stream {stream}")
@@ -283,7 +283,7 @@ impl World {
     fn receive(&mut self, host: HostId, id: PublicationId) {
         let publisher = self.publisher(id);
         if self.hosts[host].seen.insert(&publisher, number(id)) {
-            self.tell(|_| format!("n{host}: has publication {id}"));
+            self.narrate(|_| format!("n{host}: has publication {id}"));
             self.ledger.deliver(id, (host, self.hosts[host].run), self.now);
         }
     }
@@ -306,7 +306,7 @@ impl World {
     }
 
     fn on_receipt(&mut self, id: PublicationId, missing: &[Arc<str>]) {
-        self.tell(|_| format!("publication {id} is complete; missing: {missing:?}"));
+        self.narrate(|_| format!("publication {id} is complete; missing: {missing:?}"));
         let publication = &self.ledger.publications[id];
         let (publisher, at) = (publication.publisher, publication.at);
         let must_have = |&host: &HostId| {

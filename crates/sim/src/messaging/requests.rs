@@ -61,7 +61,7 @@ impl World {
         let Some(to) = self.requests[id].to.pop() else { return self.finish_request(id, false) };
         let Request { from, name, purpose, length, deadline, .. } = self.requests[id];
         let call = self.ledger.begin(id, from, deadline);
-        self.tell(|world| {
+        self.narrate(|world| {
             let left = deadline.since(world.now);
             let name = NAMES[name];
             format!("n{from}: call {call} to n{to}, {length} bytes {name:?}, request {id}, {left:?} left")
@@ -84,7 +84,7 @@ impl World {
             Ending::Answered { .. } => Fate::NotSent,
         };
         let is_done = matches!(ending, Ending::Answered { outcome: Outcome::Done, .. });
-        self.tell(|world| {
+        self.narrate(|world| {
             let result = match &ending {
                 Ending::Answered { outcome, payload, .. } => {
                     format!("{outcome:?}, {} bytes", payload.len())
@@ -128,7 +128,9 @@ impl World {
         }
         record.fate = Fate::Unknown;
         let ((stream, number), request) = (record.place, record.request);
-        self.tell(|world| format!("n{}: call {call} is abandoned", world.ledger.calls[call].from));
+        self.narrate(|world| {
+            format!("n{}: call {call} is abandoned", world.ledger.calls[call].from)
+        });
         if let Some(session) = self.sessions.get_mut(&stream) {
             session.caller.abandon(number);
             self.schedule_at(self.now, Event::Woken(End::dialer(stream)));

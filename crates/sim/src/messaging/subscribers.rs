@@ -91,7 +91,7 @@ impl World {
                 continue;
             }
             self.ledger.execute(arrival.call);
-            self.tell(|_| format!("n{host}: takes call {}", arrival.call));
+            self.narrate(|_| format!("n{host}: takes call {}", arrival.call));
             if arrival.purpose == Purpose::Message {
                 self.answer(&arrival, Answer::empty(Outcome::Done));
                 continue;

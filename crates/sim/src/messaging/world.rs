@@ -167,7 +167,7 @@ impl World {
     }
 
     /// Adds a line to the story if there is one.
-    pub(super) fn tell(&mut self, line: impl FnOnce(&Self) -> String) {
+    pub(super) fn narrate(&mut self, line: impl FnOnce(&Self) -> String) {
         if self.story.is_none() {
             return;
         }
@@ -185,7 +185,7 @@ impl World {
             }
         }
         if let Some(trouble) = self.ledger.trouble.clone() {
-            self.tell(|_| format!("FAILED ({}): {}", trouble.checker, trouble.what));
+            self.narrate(|_| format!("FAILED ({}): {}", trouble.checker, trouble.what));
         }
     }
 
@@ -286,7 +286,7 @@ impl World {
         if !self.streams.is_open(end) {
             return;
         }
-        self.tell(|world| {
+        self.narrate(|world| {
             let [here, there] =
                 [end, end.peer()].map(|end| &world.hosts[world.streams.host(end)].name);
             format!("{here}: stream {} with {there} is broken", end.stream)

@@ -84,24 +84,30 @@ pub(crate) struct Network {
     geography: Geography,
     rules: Vec<(RuleId, Rule, LinkStates)>,
     next: u32,
-    kept: Option<Kept>,
+    persistent: Option<LastArrivals>,
     pub(crate) traffic: Traffic,
 }
 
-/// The time at which the last packet arrives on each kept stream.
-type Kept = HashMap<Link, Instant, foldhash::quality::FixedState>;
+/// The time at which the last packet arrives on each persistent stream.
+type LastArrivals = HashMap<Link, Instant, foldhash::quality::FixedState>;
 
-/// The time after which a kept stream without a sign of life is given up, with all that is on it.
+/// The time after which a silent persistent stream fails, with all packets that are on it.
 const SILENCE: Duration = Duration::from_secs(2);
 
 impl Network {
     pub(crate) fn new(geography: Geography) -> Self {
-        Self { geography, rules: Vec::new(), next: 0, kept: None, traffic: Traffic::default() }
+        Self {
+            geography,
+            rules: Vec::new(),
+            next: 0,
+            persistent: None,
+            traffic: Traffic::default(),
+        }
     }
 
-    /// Sends packets on kept streams from now on.
-    pub(crate) fn keep_streams(&mut self) {
-        self.kept = Some(Kept::default());
+    /// Sends packets on persistent streams from now on.
+    pub(crate) fn use_persistent_streams(&mut self) {
+        self.persistent = Some(LastArrivals::default());
     }
 
     /// Adds a rule, and returns the id to remove it with.
@@ -129,7 +135,7 @@ impl Network {
         now: Instant,
         rng: &mut Rng,
     ) -> Option<Passage> {
-        let passage = if self.kept.is_some() {
+        let passage = if self.persistent.is_some() {
             self.pass(link, Carrier::Streams, bytes, now, rng)
                 .and_then(|passage| self.in_order(link, now, passage))
         } else {
@@ -145,7 +151,7 @@ impl Network {
 
     /// Delays a packet until those before it have arrived. Returns `None` if the stream fails first.
     fn in_order(&mut self, link: Link, now: Instant, passage: Passage) -> Option<Passage> {
-        let last = self.kept.as_mut()?.entry(link).or_insert(now);
+        let last = self.persistent.as_mut()?.entry(link).or_insert(now);
         let arrives = (now + passage.after).max(*last);
         if arrives.since(now) > SILENCE {
             return None;
@@ -206,10 +212,10 @@ mod tests {
     use crate::rng::Chance;
 
     #[test]
-    fn packets_on_kept_streams_arrive_in_order_or_the_stream_fails() {
+    fn packets_on_persistent_streams_arrive_in_order_or_the_stream_fails() {
         let latency = Latency::Uniform { low: Duration::ZERO, high: Duration::from_millis(10) };
         let mut network = Network::new(Geography::uniform(latency));
-        network.keep_streams();
+        network.use_persistent_streams();
         network.add(Rule::everywhere(Effect::Loss(Chance::of(0.2))));
         let (link, mut rng) = (Link { from: 0, to: 1 }, Rng::new(1));
         let mut last = Instant::from_millis(0);

@@ -101,8 +101,8 @@ const MAX_RETRANSMISSIONS: u32 = 8;
 impl Rule {
     pub(super) fn sees(&self, link: Link, carrier: Carrier) -> bool {
         (self.carrier == Carrier::Both || self.carrier == carrier)
-            && self.from.holds(link.from)
-            && self.to.holds(link.to)
+            && self.from.contains(link.from)
+            && self.to.contains(link.to)
     }
 }
 

@@ -1,7 +1,7 @@
 //! Replays recordings of real nodes.
 //!
 //! A node that records ([`mingle_proto::Journal`]) writes files. [`Recordings`] finds these files,
-//! sorts them and replays them. [`Line`] describes the inputs, events and outputs in words.
+//! sorts them and replays them. A [`Description`] puts an input, event or output into words.
 
 mod summary;
 mod words;
@@ -16,7 +16,9 @@ use mingle_proto::{
 };
 
 pub use summary::Summary;
-pub use words::{Direction, Line};
+#[doc(hidden)]
+pub use words::Description as Line;
+pub use words::{Description, Direction};
 
 /// Recorded files, in the order in which they were written.
 #[derive(Debug)]

@@ -4,7 +4,7 @@ use mingle_proto::Node;
 use mingle_wire::{Incarnation, State};
 use serde::Serialize;
 
-use super::{Direction, Line};
+use super::{Description, Direction};
 
 /// The summary of a replay.
 #[derive(Clone, Debug, Default, Serialize)]
@@ -42,7 +42,7 @@ impl Summary {
     }
 
     /// Counts a line that was recorded at this time.
-    pub fn add(&mut self, unix_nanos: u64, line: &Line) {
+    pub fn add(&mut self, unix_nanos: u64, line: &Description) {
         self.first.get_or_insert(unix_nanos);
         self.last = self.last.max(Some(unix_nanos));
         let counts = match line.direction {

@@ -36,7 +36,7 @@ impl Direction {
 
 /// The description of one input, event or output.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Line {
+pub struct Description {
     /// The direction.
     pub direction: Direction,
     /// The kind of input, event or output, such as `packet`.
@@ -50,7 +50,7 @@ pub struct Line {
     pub names: Vec<String>,
 }
 
-impl Line {
+impl Description {
     fn new(direction: Direction, kind: &'static str, peer: Option<SocketAddr>) -> Self {
         Self { direction, kind, peer, text: String::new(), names: Vec::new() }
     }

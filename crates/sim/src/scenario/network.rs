@@ -20,7 +20,8 @@ pub struct Standing {
     /// Maximum length of a packet's body in bytes: the usual MTU of Ethernet without headers and
     /// checksum.
     pub packet_room: u32,
-    /// Sends packets on kept streams, as over TCP or WebSocket: in order, and late instead of lost.
+    /// Sends packets on persistent streams, as over TCP or WebSocket: in order, and late instead of
+    /// lost.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub streams: bool,
 }
@@ -120,7 +121,7 @@ impl Standing {
             Geography::regions(&self.regions, nodes)
         });
         if self.streams {
-            network.keep_streams();
+            network.use_persistent_streams();
         }
         for everywhere in &self.disturbances {
             let effect = everywhere.disturbance.effect();

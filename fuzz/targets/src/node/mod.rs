@@ -22,8 +22,8 @@ pub fn node(data: &[u8]) {
     let mut bytes = Bytes::new(data);
     let settings = bytes.byte();
     if settings & TWICE == TWICE {
-        let once = run(settings, bytes, Transcript::Kept, Restarts::Never);
-        let again = run(settings, bytes, Transcript::Kept, Restarts::Often);
+        let once = run(settings, bytes, Transcript::Hashed, Restarts::Never);
+        let again = run(settings, bytes, Transcript::Hashed, Restarts::Often);
         assert_eq!(once, again, "checkpoints changed the output");
     } else {
         run(settings, bytes, Transcript::Dropped, Restarts::Never);

@@ -31,7 +31,7 @@ pub(super) struct Oracle {
 /// Selects whether the output is hashed.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Transcript {
-    Kept,
+    Hashed,
     Dropped,
 }
 
@@ -50,7 +50,7 @@ impl Oracle {
             answered: 0,
             last_ping: 0,
             dials: 0,
-            recording: transcript == Transcript::Kept,
+            recording: transcript == Transcript::Hashed,
             hash: 0xcbf2_9ce4_8422_2325,
         }
     }

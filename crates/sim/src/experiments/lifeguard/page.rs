@@ -1,6 +1,6 @@
 use super::{Experiment, Kind, Trial, paper, tables};
 use crate::experiments::to_f64;
-use crate::page::{Chart, Line, Page, Scale};
+use crate::page::{Chart, Page, Scale, Series};
 
 /// Renders the tables and a chart as an HTML page. `command` reproduces it.
 #[must_use]
@@ -36,20 +36,20 @@ pub fn page(experiment: &Experiment, all: &[(String, Vec<Trial>)], command: &str
     page.html()
 }
 
-fn survival(all: &[(String, Vec<Trial>)]) -> Vec<Line> {
+fn survival(all: &[(String, Vec<Trial>)]) -> Vec<Series> {
     let line = |(colour, (name, trials)): (usize, &(String, Vec<Trial>))| {
         let mut times: Vec<f64> =
             trials.iter().flat_map(|trial| &trial.first).map(|time| time.as_secs_f64()).collect();
         times.sort_by(f64::total_cmp);
         let left = |index: usize| 1.0 - to_f64(index as u64 + 1) / to_f64(times.len() as u64);
         let points = times.iter().enumerate().map(|(index, &time)| (time, left(index))).collect();
-        Line::new(name, points, colour)
+        Series::new(name, points, colour)
     };
     all.iter().enumerate().map(line).collect()
 }
 
 /// Returns our results, and as dashed lines the paper's figures of the same systems.
-fn false_positives(all: &[(String, Vec<Trial>)]) -> Vec<Line> {
+fn false_positives(all: &[(String, Vec<Trial>)]) -> Vec<Series> {
     let mut lines = Vec::new();
     for (colour, (name, trials)) in all.iter().enumerate() {
         let mut concurrent: Vec<u32> = trials.iter().map(|trial| trial.concurrent).collect();
@@ -62,10 +62,10 @@ fn false_positives(all: &[(String, Vec<Trial>)]) -> Vec<Line> {
             (f64::from(many), if hours > 0.0 { to_f64(events) / hours } else { 0.0 })
         };
         let points = concurrent.iter().map(rate).collect();
-        lines.push(Line::new(name, points, colour));
+        lines.push(Series::new(name, points, colour));
         if let Some(points) = name.parse().ok().and_then(paper::by_concurrency) {
             let name = format!("{name}, the paper");
-            lines.push(Line { name, points, is_dashed: true, colour });
+            lines.push(Series { name, points, is_dashed: true, colour });
         }
     }
     lines

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::{Kind, Results, Trial};
 use crate::experiments::text::{aligned, rate, row, shown};
 use crate::experiments::{Interval, quantile, to_f64};
-use crate::page::{Chart, Line, Page, Scale};
+use crate::page::{Chart, Page, Scale, Series};
 
 /// The detection time and the accuracy of a system.
 #[derive(Clone, Debug)]
@@ -92,7 +92,7 @@ pub fn plane_page(places: &[Place], command: &str) -> String {
         let events = if is_none { 3.0 } else { to_f64(place.false_positives) };
         let name = if is_none { format!("{}: none", place.name) } else { place.name.clone() };
         let point = (place.first.value, events / place.node_hours);
-        Line { is_dashed: is_none, ..Line::new(name, vec![point], colour) }
+        Series { is_dashed: is_none, ..Series::new(name, vec![point], colour) }
     };
     let mut page = Page::made_by("Detection time and false positives", command);
     page.draw_named(&Chart {
