@@ -10,7 +10,7 @@ use crate::client::{self, Locator};
 use crate::messages::{Order, Request};
 use crate::node::Node;
 use crate::roster::{Rosters, names};
-use crate::voter::Supervisor;
+use crate::voter::Seat;
 use crate::{
     Election, Error, Leaders, LocalStatus, Lock, Locking, NextPage, Problem, Renewal, Status,
     VoterStatus, founding,
@@ -41,7 +41,7 @@ impl Council {
         let node = Arc::new(Node {
             cluster: cluster.clone(),
             rosters: Rosters::open(cluster).await?,
-            supervisor: Supervisor::new(cluster),
+            seat: Seat::new(cluster),
             locator: Locator::default(),
             reservation: founding::Reservation::default(),
             closing: watch::Sender::new(false),
@@ -49,7 +49,7 @@ impl Council {
         });
         tokio::spawn(Arc::clone(&node).run(cluster.requests(), cluster.requests()));
         let council = Self(Arc::new(CloseOnDrop(node)));
-        council.node().supervisor.review(council.node()).await;
+        council.node().seat.review(council.node()).await;
         Ok(council)
     }
 
@@ -258,7 +258,7 @@ impl Council {
         if let Err(error @ Error::SeveralCouncils { .. }) = node.rosters.current() {
             status.warnings.push(error.to_string());
         }
-        match node.supervisor.voter() {
+        match node.seat.voter() {
             Ok(voter) => {
                 (status.votes, status.leads) = (true, voter.leads());
                 (status.holders, status.waiters) = voter.state.counts();

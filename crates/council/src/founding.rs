@@ -105,12 +105,12 @@ pub(crate) async fn enlist(node: &Arc<Node>, header: Header) -> Result<(), Error
     if is_founding {
         node.reservation.take(node, header.council).await?;
     }
-    node.supervisor.enlist(node, header).await.map_err(|problem| problem.of(node.cluster.name()))
+    node.seat.enlist(node, header).await.map_err(|problem| problem.of(node.cluster.name()))
 }
 
 /// Checks that this node could become a voter of a new council.
 pub(crate) async fn inspect(node: &Arc<Node>) -> Result<(), Error> {
-    let is_free = node.supervisor.check_free(node, None).await;
+    let is_free = node.seat.check_free(node, None).await;
     // This comes second, because the file may belong to a council that was founded just now.
     check_no_council(node).await?;
     is_free.map_err(|problem| problem.of(node.cluster.name()))
@@ -142,7 +142,7 @@ pub(crate) async fn recover(node: &Arc<Node>) -> Result<(), Error> {
     }
     let name = node.cluster.name();
     let own = |problem: Problem| problem.of(name);
-    let header = node.supervisor.refound(node).await.map_err(own)?;
+    let header = node.seat.refound(node).await.map_err(own)?;
     warn!("this node has replaced the council, and is its only voter; add two more");
     let voters = Voters::from([(header.id, name.to_owned())]);
     node.rosters.replace_all(&Roster {
@@ -150,7 +150,7 @@ pub(crate) async fn recover(node: &Arc<Node>) -> Result<(), Error> {
         version: 0,
         voters: voters.clone(),
     });
-    node.supervisor.review(node).await;
+    node.seat.review(node).await;
     node.order(name, Request::Found(header.council, voters)).await?;
     find_leader(node).await.map(drop)
 }

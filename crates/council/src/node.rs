@@ -12,13 +12,13 @@ use crate::client::Locator;
 use crate::founding::{self, Reservation};
 use crate::messages::{Condition, Request, Response};
 use crate::roster::{Rosters, Voters};
-use crate::voter::{Rpc, Supervisor};
+use crate::voter::{Rpc, Seat};
 use crate::{Error, Problem};
 
 pub(crate) struct Node {
     pub(crate) cluster: Cluster,
     pub(crate) rosters: Rosters,
-    pub(crate) supervisor: Supervisor,
+    pub(crate) seat: Seat,
     pub(crate) locator: Locator,
     pub(crate) reservation: Reservation,
     /// `true` when the council closes. The task of each lock has a receiver until it has released.
@@ -45,7 +45,7 @@ impl Node {
         let work = async {
             tokio::join!(
                 self.serve(requests, rpcs),
-                self.supervisor.run(&self),
+                self.seat.supervise(&self),
                 self.locator.run(&self)
             )
         };
@@ -53,7 +53,7 @@ impl Node {
             () = closed => {}
             _ = work => {}
         }
-        self.supervisor.stop().await;
+        self.seat.vacate().await;
         self.rosters.0.close().await;
         self.stopped.send_replace(true);
     }
@@ -69,7 +69,7 @@ impl Node {
             tokio::select! {
                 Some(_) = calls.join_next() => {}
                 Some(call) = rpcs.next() => {
-                    let Ok(voter) = self.supervisor.voter() else { continue };
+                    let Ok(voter) = self.seat.voter() else { continue };
                     calls.spawn(async move {
                         tokio::select! {
                             result = voter.handle_rpc(Rpc::clone(&call)) => drop(call.respond(&result)),
@@ -101,7 +101,7 @@ impl Node {
         let node = Arc::clone(self);
         Box::pin(async move {
             let own = |problem: Problem| problem.of(node.cluster.name());
-            match (request, node.supervisor.voter()) {
+            match (request, node.seat.voter()) {
                 (Request::Hello, voter) => Response::Hello(voter.map(|voter| voter.condition())),
                 (Request::Inspect, _) => founding::inspect(&node).await.into(),
                 (Request::Reserve(council), _) => {

@@ -255,7 +255,7 @@ impl Disk {
 
     /// Refuses the file from now on, also after a restart, because its log has gone back.
     pub(super) async fn condemn(&self) {
-        // The result is always a fault, which the supervisor notices.
+        // The result is always a fault, which the seat notices.
         let _ = self
             .change(0, |open| Err(open.mark.condemn().map_or_else(Into::into, |()| gone_back())))
             .await;

@@ -30,7 +30,7 @@ impl Voter {
             }
             let is_leader = self.raft.metrics().borrow().state.is_leader();
             unanswered = if is_leader && !leads { unanswered + 1 } else { 0 };
-            // The triggers fail only when openraft has stopped, which the supervisor notices.
+            // The triggers fail only when openraft has stopped, which the seat notices.
             if is_leader {
                 // Without a majority, long pauses let the remaining followers elect another voter.
                 if unanswered % 16 < 6 {

@@ -96,7 +96,7 @@ async fn a_leader_whose_disk_hangs_stops_claiming_to_lead_and_then_says_why() {
     let node = Cluster::builder("a").bind("127.0.0.1:0").state(folder.path());
     let council = Council::join(&node.start().await.unwrap()).await.unwrap();
     council.create(["a"]).await.unwrap();
-    let voter = council.node().supervisor.voter().unwrap();
+    let voter = council.node().seat.voter().unwrap();
     let hanging = lock(&voter.disk.open);
     tokio::spawn(council.lock("x").into_future());
     let until = async |condition: &dyn Fn() -> bool| {

@@ -13,7 +13,7 @@ use crate::Problem;
 use crate::founding::with_new_fences;
 use crate::node::{Node, lock, random};
 
-pub(crate) struct Supervisor {
+pub(crate) struct Seat {
     /// `None` without a state folder.
     file: Option<Place>,
     voter: Mutex<Result<Arc<Voter>, Problem>>,
@@ -24,7 +24,7 @@ pub(crate) struct Supervisor {
 /// The pause between checks of a voter, and between attempts to use a file that has failed.
 const REVIEW: Duration = Duration::from_secs(1);
 
-impl Supervisor {
+impl Seat {
     pub(crate) fn new(cluster: &Cluster) -> Self {
         let file = cluster.state_file().map(|state| state.path.with_file_name("council.redb"));
         let file = file.map(Place::new);
@@ -36,8 +36,8 @@ impl Supervisor {
         voter.failure().or_else(|| voter.stall()).map_or(Ok(voter), Err)
     }
 
-    /// Reviews the voter after each change of the roster. Only voters have a timer too.
-    pub(crate) async fn run(&self, node: &Arc<Node>) {
+    /// Reviews the seat after each change of the roster. Only voters have a timer too.
+    pub(crate) async fn supervise(&self, node: &Arc<Node>) {
         let mut rosters = node.rosters.0.lock().watch("");
         loop {
             self.review(node).await;
@@ -175,7 +175,7 @@ impl Supervisor {
     }
 
     /// Stops voting, because the council closes.
-    pub(crate) async fn stop(&self) {
+    pub(crate) async fn vacate(&self) {
         let _changing = self.changing.lock().await;
         self.set(Err(Problem::NotAVoter)).await;
     }
