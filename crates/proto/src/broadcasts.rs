@@ -6,8 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::members::MemberKey;
 
-/// The transmit-limited queue of claims (spec 9.1), with at most one claim about each member. The
-/// one that was sent least often goes first; among equals the longest that fits, then the newest.
+/// The queue of claims to gossip (memberlist's `TransmitLimitedQueue`), with at most one claim
+/// about each member. The one that was sent least often goes first; among equals the longest that
+/// fits, then the newest.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Broadcasts {
     /// In the order of sending.
@@ -29,7 +30,7 @@ pub(crate) struct Broadcasts {
 
 const SHORT: &str = "a claim is far shorter than 64 KiB";
 /// The number of unused claims that stay allocated when the queue is empty.
-const KEPT: usize = 16;
+const SPARE_CLAIMS: usize = 16;
 
 /// Claims of equal length that were sent equally often: a linked list of indices, newest first.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -107,7 +108,7 @@ impl Broadcasts {
     }
 
     /// Returns whether a claim about the member is queued.
-    pub(crate) fn holds(&self, about: MemberKey) -> bool {
+    pub(crate) fn contains(&self, about: MemberKey) -> bool {
         self.by_member.contains_key(&about)
     }
 
@@ -248,7 +249,7 @@ impl Broadcasts {
 
     /// Frees the memory once the queue is empty, because it can grow large for a short time.
     fn shrink(&mut self) {
-        if self.by_member.is_empty() && self.claims.len() > KEPT {
+        if self.by_member.is_empty() && self.claims.len() > SPARE_CLAIMS {
             (self.claims, self.free) = (Vec::new(), Vec::new());
         }
     }
@@ -349,7 +350,7 @@ mod tests {
             assert_eq!(take(&mut queue, 100, 3).len(), 1);
         }
         assert!(take(&mut queue, 100, 3).is_empty());
-        assert!(!queue.holds(key) && queue.is_empty());
+        assert!(!queue.contains(key) && queue.is_empty());
     }
 
     #[test]

@@ -26,7 +26,7 @@ impl Node {
         self.on_alive(alive, Via::Packet(from));
     }
 
-    /// Handles an alive claim (spec 7.1).
+    /// Handles an alive claim (memberlist's `aliveNode`).
     pub(super) fn on_alive(&mut self, alive: &Alive<'_>, via: Via) {
         if !alive.versions.is_sane() {
             self.counters.count(Counter::VersionsRefused);
@@ -97,6 +97,8 @@ impl Node {
         match alive.incarnation.cmp(&local.incarnation) {
             Ordering::Less => self.counters.count(Counter::ClaimsStale),
             Ordering::Equal if same => self.counters.count(Counter::ClaimsKnown),
+            // An earlier process of this node announced this. Other members keep its profile until
+            // they receive a higher incarnation.
             Ordering::Equal | Ordering::Greater => {
                 self.refute(alive.incarnation, Cause::Announced, via);
             }
@@ -120,8 +122,8 @@ impl Node {
     }
 
     /// Judges a claim that a known member is at another address; `None` means a conflict.
-    /// memberlist accepts this from members that left, and from dead ones after a configured time
-    /// (spec 7.1). Our own rules accept both, if the incarnation is higher.
+    /// memberlist accepts this from members that left, and from dead ones after a configured time.
+    /// Our own rules accept both, if the incarnation is higher.
     fn judge_new_address(&self, key: MemberKey, judgement: Judgement) -> Option<Judgement> {
         let slot = self.members.get(key);
         match (self.config.rules.beliefs, slot.state) {
@@ -201,7 +203,7 @@ impl Node {
 
     /// Updates the profile of a member, and returns whether it has changed.
     fn update_profile(&mut self, key: MemberKey, alive: &Alive<'_>, port: u16) -> bool {
-        if self.members.get(key).profile.says(alive, port) {
+        if self.members.get(key).profile.matches(alive, port) {
             self.members.confirm_profile(key, alive.incarnation);
             return false;
         }
@@ -228,7 +230,7 @@ impl Node {
     fn on_old_alive(&mut self, key: MemberKey, alive: &Alive<'_>, port: u16, via: Via) {
         let slot = self.members.get(key);
         let (state, held) = (slot.state, slot.incarnation);
-        let says = slot.profile.says(alive, port);
+        let is_same = slot.profile.matches(alive, port);
         let profile_from = slot.profile_incarnation;
         let law = self.config.rules.beliefs == Beliefs::Law;
         if law && alive.incarnation > profile_from {
@@ -236,11 +238,11 @@ impl Node {
             if self.update_profile(key, alive, port) {
                 self.emit_change(Change::Updated, key, evidence);
             }
-        } else if alive.incarnation == profile_from && !says && self.is_at(key, alive, port) {
+        } else if alive.incarnation == profile_from && !is_same && self.is_at(key, alive, port) {
             self.counters.count(Counter::ClaimsContradicting);
         } else if alive.incarnation < held {
             self.counters.count(Counter::ClaimsStale);
-        } else if state.is_live() && says {
+        } else if state.is_live() && is_same {
             self.note_duplicate(key, Counter::ClaimsKnown);
         } else {
             self.counters.count(Counter::ClaimsKnown);
@@ -251,7 +253,7 @@ impl Node {
         }
     }
 
-    /// Handles an accusation (spec 7.2).
+    /// Handles an accusation (memberlist's `suspectNode`).
     pub(super) fn on_suspect(&mut self, suspect: &Suspect<'_>, via: Via) {
         let Suspect { incarnation, node, from } = *suspect;
         match self.members.find(node) {
@@ -354,7 +356,8 @@ impl Node {
         Bounds { wanted: formulas::confirmations_wanted(wanted, n), min, max }
     }
 
-    /// Counts another accuser, and gossips the accusation if it shortens the suspicion (spec 8.5).
+    /// Counts another accuser, and gossips the accusation if it shortens the suspicion (Lifeguard,
+    /// section IV-B).
     fn confirm(&mut self, key: MemberKey, incarnation: Incarnation, from: &str) {
         let Some(running) = self.suspicions.get_mut(&key).filter(|running| running.wants(from))
         else {
@@ -511,7 +514,7 @@ impl Node {
         }
     }
 
-    /// Handles a claim that a member is dead or has left (spec 7.3).
+    /// Handles a claim that a member is dead or has left (memberlist's `deadNode`).
     pub(super) fn on_dead(&mut self, dead: &Dead<'_>, via: Via) {
         self.on_dead_at(dead, via, false);
     }
@@ -519,6 +522,7 @@ impl Node {
     /// The same with the evidence that the member's machine refused connections.
     pub(super) fn on_dead_at(&mut self, dead: &Dead<'_>, via: Via, port_closed: bool) {
         let Dead { incarnation, node, from } = *dead;
+        // memberlist has no message for a goodbye: it is a dead claim from the member itself.
         let state = if from == node { State::Left } else { State::Dead };
         let cause = || match state {
             State::Left => Cause::Goodbye,
@@ -527,13 +531,14 @@ impl Node {
         let claim = Belief { incarnation, state };
         let Some(key) = self.members.find(node) else {
             self.counters.count(Counter::ClaimsAboutStrangers);
+            // An older alive claim may still arrive, and must not add the member as alive.
             self.add_tombstone(node, claim);
             return;
         };
         if key == MemberKey::LOCAL {
             if state == State::Left {
                 // This is not our goodbye, so the other node with our name has left.
-                self.namesake = None;
+                self.name_conflict = None;
             }
             self.on_declared_dead(incarnation, cause(), via);
             return;
@@ -600,6 +605,7 @@ impl Node {
     /// Handles a claim against this node.
     pub(super) fn on_accused(&mut self, incarnation: Incarnation, cause: Cause, via: Via) {
         if self.leaving != Leaving::No {
+            // A refutation would beat the goodbye, and bring this node back.
             self.counters.count(Counter::NewsOfLeaver);
         } else if incarnation < self.local_incarnation() {
             self.counters.count(Counter::ClaimsStale);
@@ -608,7 +614,7 @@ impl Node {
         }
     }
 
-    /// Answers with an incarnation above the claimed one (spec 7.4).
+    /// Answers with an incarnation above the claimed one (SWIM, section 4.2).
     fn refute(&mut self, claimed: Incarnation, cause: Cause, via: Via) {
         // An old announcement by an earlier process of this node does not mean that we are slow.
         let is_accusation =

@@ -76,7 +76,7 @@ pub(super) enum Others {
     /// None, but there are dead or left members: this may be the view of a node that is leaving.
     Gone,
     /// Only another node with our name.
-    Namesake,
+    SameName,
     Some,
 }
 
@@ -120,7 +120,7 @@ impl Node {
             && memberlist::parties(body).is_ok_and(|parties| self.is_for_another(parties.recipient))
     }
 
-    /// Answers a ping, unless it is for another name (spec 5.3).
+    /// Answers a ping, unless it is for another name.
     fn answer_ping(&mut self, exchange: ExchangeId, ping: &Ping<'_>) {
         self.counters.count(Counter::StreamPingsReceived);
         if self.is_for_another(ping.node) {
@@ -132,7 +132,7 @@ impl Node {
         self.intents.push_back(Intent::Reply { exchange, message, content: Content::Whole });
     }
 
-    /// Answers with our view as it was before merging the peer's (spec 5.4).
+    /// Answers with our view as it was before merging the peer's, like memberlist's `handleConn`.
     fn answer_view(&mut self, exchange: ExchangeId, from: SocketAddr, view: &PushPull<'_>) {
         self.counters.count(Counter::PushPullsReceived);
         let mut message = Vec::new();
@@ -243,7 +243,7 @@ impl Node {
             }
             let port = self.port_or_own(record.alive.address.port);
             if !self.is_at(MemberKey::LOCAL, &record.alive, port) {
-                others = Others::Namesake;
+                others = Others::SameName;
             }
         }
         others
@@ -263,8 +263,9 @@ impl Node {
         }
     }
 
-    /// Applies one record of a peer's view. A member that is dead there is only suspected here,
-    /// while one that has left counts as left.
+    /// Applies one record of a peer's view. A member that is dead there is only suspected here, so
+    /// that it can refute a verdict from the other side of a partition. One that has left counts as
+    /// left.
     pub(super) fn apply_record(&mut self, record: &NodeState<'_>, via: Via) {
         let NodeState { state, alive } = record;
         let incarnation = alive.incarnation;
@@ -309,7 +310,8 @@ impl Node {
         }
     }
 
-    /// Returns a node whose versions some live member does not understand (spec section 6).
+    /// Returns a node whose versions some live member does not understand (memberlist's
+    /// `verifyProtocol`).
     pub(super) fn incompatible(&self, view: &PushPull<'_>) -> Option<std::sync::Arc<str>> {
         let mut understood = self.members.stated().understood();
         let mut stated = BTreeSet::new();
@@ -324,7 +326,7 @@ impl Node {
             }
         }
         let mut all = stated.into_iter().chain(self.members.stated().all());
-        let wrong = all.find(|&versions| !understood.holds(versions))?;
+        let wrong = all.find(|&versions| !understood.includes(versions))?;
         let theirs = view.records().flatten().find(|record| record.alive.versions == wrong);
         match theirs {
             Some(record) => Some(record.alive.node.into()),
