@@ -1,4 +1,4 @@
-# A cluster of agents in its own namespace. docs/deploying.md explains how to start it.
+# A cluster of agents in its own namespace. docs/operating/kubernetes.md explains how to start it.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: mingle

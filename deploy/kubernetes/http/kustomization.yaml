@@ -1,5 +1,5 @@
-# The agents of ../agents, with HTTP open to other pods. docs/deploying.md explains when this is
-# needed and how to use it.
+# The agents of ../agents, with HTTP open to other pods. docs/operating/kubernetes.md explains
+# when this is needed and how to use it.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: mingle

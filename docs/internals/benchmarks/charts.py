@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""Renews the tables and the charts of docs/benchmarks.md.
+"""Renews the tables and the charts of the pages in this folder.
 
-usage: python3 docs/benchmarks/charts.py [FOLDER]
+usage: python3 docs/internals/benchmarks/charts.py [FOLDER]
 
 The script looks in FOLDER (default: target) for the output of these commands, and takes the figures of the
 files that it finds. All other figures stay as they are in figures.json.
@@ -28,7 +28,6 @@ from statistics import mean, median
 from typing import Any
 
 HERE = Path(__file__).resolve().parent
-PAGE = HERE.parent / "benchmarks.md"
 
 Cell = str | float | None
 Table = list[list[Cell]]
@@ -368,21 +367,26 @@ TABLES: dict[str, tuple[list[str], Callable[..., Table], Callable[[Table], None]
 }
 
 
+def write_table(name: str, table: Table) -> None:
+    """Replaces the table below the chart, in the page that shows the chart."""
+    chart = f"({name}.svg)\n\n"
+    [page] = (page for page in HERE.glob("*.md") if chart in page.read_text())
+    before, after = page.read_text().split(chart)
+    rest = re.sub(r"\A(\|.*\n)*\n*", "", after)
+    page.write_text(f"{before}{chart}{markdown(table)}\n{rest}")
+
+
 def main() -> None:
-    folder = Path(sys.argv[1]) if len(sys.argv) > 1 else HERE.parents[1] / "target"
+    folder = Path(sys.argv[1]) if len(sys.argv) > 1 else HERE.parents[2] / "target"
     store = HERE / "figures.json"
     figures: dict[str, Table] = json.loads(store.read_text()) if store.exists() else {}
-    page = PAGE.read_text()
     for name, (files, collect, draw) in TABLES.items():
         paths = [folder / file for file in files]
         if all(path.exists() for path in paths):
             figures[name] = [[rounded(cell, 4) for cell in row] for row in collect(*paths)]
             print(f"{name}: new figures from {', '.join(files)}")
         draw(figures[name])
-        before, after = page.split(f"(benchmarks/{name}.svg)\n\n")
-        rest = re.sub(r"\A(\|.*\n)*\n*", "", after)
-        page = f"{before}(benchmarks/{name}.svg)\n\n{markdown(figures[name])}\n{rest}"
-    PAGE.write_text(page)
+        write_table(name, figures[name])
     rows = {name: ",\n".join(f"  {json.dumps(row)}" for row in figures[name]) for name in TABLES}
     store.write_text("{\n" + ",\n".join(f' "{name}": [\n{text}\n ]' for name, text in rows.items()) + "\n}\n")
 

@@ -27,37 +27,37 @@ use page::{Page, pages};
 const BY_HAND: &[(&str, &str, &str)] = &[
     ("README.md", "cargo test --workspace", "would run this test again"),
     (
-        "docs/benchmarks.md",
+        "docs/internals/benchmarks/method.md",
         "cargo build --release -p mingle-sim",
         "takes more than an hour, and builds the other systems",
     ),
     (
-        "docs/deploying.md",
+        "docs/operating/systemd.md",
         "apt install ./mingle_0.3.0-1_amd64.deb",
         "changes the machine; `cargo xtask package` installs the package in a separate root folder",
     ),
     (
-        "docs/deploying.md",
+        "docs/operating/containers.md",
         "podman build -f deploy/container/Containerfile -t mingle .",
         "needs a container engine; `cargo xtask package` tests the file without one",
     ),
-    ("docs/deploying.md", "cd deploy/kubernetes/agents", "needs a Kubernetes cluster"),
+    ("docs/operating/kubernetes.md", "cd deploy/kubernetes/agents", "needs a Kubernetes cluster"),
     (
-        "docs/deploying.md",
+        "docs/operating/kubernetes.md",
         "cd deploy/kubernetes/http",
         "needs a Kubernetes cluster; `cargo xtask package` starts an agent with its variables",
     ),
     (
-        "docs/deploying.md",
+        "docs/operating/opentelemetry.md",
         "cargo build --release -p mingle-agent --features otel",
         "builds another agent; `cargo xtask otel` tests it with a collector",
     ),
     (
-        "docs/troubleshooting.md",
+        "docs/operating/troubleshooting.md",
         "mingle info         # this agent: its health, and warnings that say what to fix",
         "needs an agent with a problem",
     ),
-    ("docs/troubleshooting.md", "mingle why c", "the agent that suspects first is random"),
+    ("docs/operating/why.md", "mingle why c", "the agent that suspects first is random"),
 ];
 
 #[test]

@@ -33,17 +33,28 @@ pub(crate) fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").canonicalize().unwrap()
 }
 
-/// Reads the README and all pages of the book.
+/// Reads the README and all pages in `docs`, except those that are generated from the program.
 pub(crate) fn pages() -> Vec<Page> {
-    let root = root();
-    let folder = fs::read_dir(root.join("docs")).unwrap();
-    let names = folder.map(|entry| entry.unwrap().file_name().into_string().unwrap());
-    let mut paths: Vec<_> =
-        names.filter(|name| name.ends_with(".md")).map(|name| format!("docs/{name}")).collect();
+    let mut paths = markdown_files("docs");
     paths.push("README.md".to_owned());
     paths.sort();
-    let read = |path: String| Page { text: fs::read_to_string(root.join(&path)).unwrap(), path };
-    paths.into_iter().map(read).collect()
+    let read = |path: String| Page { text: fs::read_to_string(root().join(&path)).unwrap(), path };
+    paths.into_iter().map(read).filter(|page| !page.text.contains("<!-- Generated.")).collect()
+}
+
+/// Returns the paths of the pages in a folder and in the folders below it.
+fn markdown_files(folder: &str) -> Vec<String> {
+    let mut paths = Vec::new();
+    for entry in fs::read_dir(root().join(folder)).unwrap() {
+        let entry = entry.unwrap();
+        let path = format!("{folder}/{}", entry.file_name().into_string().unwrap());
+        if entry.file_type().unwrap().is_dir() {
+            paths.extend(markdown_files(&path));
+        } else if path.ends_with(".md") {
+            paths.push(path);
+        }
+    }
+    paths
 }
 
 impl Page {

@@ -86,13 +86,11 @@ curl() {
 }
 
 # Cargo has already built the programs for this test. `cargo build` only checks that the package
-# exists, and `cargo run` starts the built program.
+# exists, and `cargo install` that it has the program `mingle`.
 cargo() {
     case "$*" in
-        "build --release") ;;
         "build --release -p "*) grep -qx "name = \"$4\"" crates/*/Cargo.toml ;;
-        "run --release -- "*) mingle "${@:4}" ;;
-        "run --release -p mingle-sim -- "*) mingle-sim "${@:6}" ;;
+        "install --locked --path "*) grep -qx 'name = "mingle"' "$4/Cargo.toml" ;;
         *)
             echo "no test runs 'cargo $*': mark its block as by-hand" >&2
             return 1
