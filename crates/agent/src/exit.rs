@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::api::Problem;
 use crate::output;
-use crate::settings::secrets;
+use crate::secrets;
 
 /// The reason why a command failed, in a sentence for the user. Each kind has an exit code.
 #[derive(Debug, PartialEq, Eq)]

@@ -1,5 +1,6 @@
 //! `mingle`: an agent that makes a machine a member of a cluster, and the commands that control it.
 
+mod agent;
 mod api;
 mod commands;
 mod daemon;
@@ -10,14 +11,15 @@ mod output;
 mod process;
 #[cfg(test)]
 mod reference;
+mod secrets;
 mod settings;
 
 use std::ffi::OsString;
 use std::process::ExitCode;
 
+use crate::agent::reload::Source;
 use crate::commands::{about, council, lock, members, messages, monitor, stores, top, why};
-use crate::daemon::agent;
-use crate::daemon::reload::Source;
+use crate::daemon::lifecycle;
 use crate::exit::Failure;
 use crate::settings::cli::Command;
 use crate::settings::config::{self, Parsed, Stop};
@@ -41,7 +43,7 @@ fn main() -> ExitCode {
 
 fn run(Parsed { cli, settings }: Parsed, line: Vec<OsString>) -> Result<ExitCode, Failure> {
     match cli.command {
-        Command::Agent(args) => return agent::run(&args, Source::new(line, settings)),
+        Command::Agent(args) => return lifecycle::run(&args, Source::new(line, settings)),
         Command::Config(command) => config::run(&command, settings.as_ref())?,
         Command::Demo(args) => return demo::run(&args),
         Command::Members(args) => return members::members(&args),

@@ -3,12 +3,12 @@
 use std::fmt::Write;
 use std::time::{Duration, Instant};
 
+use crate::agent::messages::wire::MAX_PAYLOAD;
 use crate::api::{
     AnswerView, EventAnswer, EventRequest, Payload, QueryRequest, SKIPPED, StreamEvent,
 };
 use crate::commands::client::{Client, read_ahead};
 use crate::commands::{LONG_TIMEOUT, content};
-use crate::daemon::messages::wire::MAX_PAYLOAD;
 use crate::exit::Failure;
 use crate::output::{self, Reader, escape, printable};
 use crate::settings::cli::{EventArgs, QueryArgs};

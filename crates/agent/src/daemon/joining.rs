@@ -9,7 +9,7 @@ use tracing::{info, warn};
 
 use crate::api::Attempt;
 use crate::exit::Failure;
-use crate::settings::secrets;
+use crate::secrets;
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.
 const TARGET: &str = "mingle::joining";

@@ -12,8 +12,8 @@ use tracing_subscriber::filter::{FilterFn, filter_fn};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 
+use crate::agent::logs::Logs;
 use crate::daemon::logfmt::Logfmt;
-use crate::daemon::logs::Logs;
 use crate::daemon::otel::Export;
 use crate::settings::cli::{LogFormat, LogLevel};
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tracing_subscriber::layer::Identity;
 
 use crate::commands::client;
-use crate::daemon::agent::Running;
+use crate::daemon::lifecycle::Running;
 use crate::exit::Failure;
 
 /// Never created in this build.

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 
-use crate::daemon::agent::{Running, Security};
+use crate::daemon::lifecycle::{Running, Security};
 use crate::output::{escape, json_line};
 use crate::settings::access::Reach;
 use crate::settings::cli::Profile;

@@ -7,7 +7,7 @@ use mingle::{Change, Cluster, Config, EventKind, State, Stats};
 use tokio::sync::mpsc;
 
 use super::link::{Cuts, Link};
-use crate::daemon::agent::{Running, Security};
+use crate::daemon::lifecycle::{Running, Security};
 use crate::exit::Failure;
 use crate::http::{self, Server};
 use crate::settings::access::Access;

@@ -14,7 +14,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpListener;
 use tokio::time::{Instant, Sleep, sleep};
 
-use super::seats::{Eviction, MAX_SEATS, Seat, Seats};
+use super::slots::{Eviction, MAX_SEATS, Seat, Seats};
 use super::stream::{Stream, Tls};
 use crate::settings::access::Access;
 use crate::settings::endpoint::ListenAddress;

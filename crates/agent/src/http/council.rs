@@ -6,15 +6,15 @@ use axum::response::{IntoResponse, Response};
 use futures_util::{StreamExt, stream};
 use mingle_council::{Council, Error, Held, Holder, NextPage, Status, VoterStatus};
 
-use super::answer::{JSON, json};
 use super::body::Body;
 use super::openapi::Refusals;
 use super::problem::{Refusal, bad_request};
+use super::response::{JSON, json};
 use super::{Agent, Name, named};
 use crate::api::council::{
     CouncilView, HeldView, HolderView, InitRequest, RECOVERY_RISK, RecoverRequest, VoterView,
 };
-use crate::daemon::agent::Running;
+use crate::daemon::lifecycle::Running;
 use crate::output;
 
 /// Shows the voters, their leader, and all holders and waiters.

@@ -14,10 +14,10 @@ use tokio::sync::{Semaphore, watch};
 use tokio::time::timeout;
 
 use super::Agent;
-use super::answer::pieces::{self, Text};
 use super::problem::Refusal;
+use super::response::pieces::{self, Text};
+use crate::agent::messages::KEEP_ALIVE;
 use crate::api::{GapEvent, StreamEvent};
-use crate::daemon::messages::KEEP_ALIVE;
 
 /// Without the character set, Python's `requests` and others decode the text as Latin-1.
 const KIND: &str = "text/event-stream; charset=utf-8";

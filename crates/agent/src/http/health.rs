@@ -91,7 +91,7 @@ mod tests {
     use std::sync::{Arc, mpsc};
 
     use super::*;
-    use crate::daemon::agent::{Running, Security};
+    use crate::daemon::lifecycle::{Running, Security};
     use crate::settings::cli::Profile;
 
     #[test]

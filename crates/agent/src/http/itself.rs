@@ -5,11 +5,12 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use mingle::MetaError;
 
-use super::answer::json;
+use super::Agent;
 use super::body::Body;
 use super::openapi::Refusals;
 use super::problem::{Refusal, bad_request};
-use super::{Agent, views};
+use super::response::json;
+use crate::agent::views;
 use crate::api::{Listening, SelfView, StatView, TagsAnswer, TagsRequest};
 use crate::daemon::ready;
 

@@ -7,10 +7,10 @@ use mingle::SendError;
 use tokio::sync::oneshot;
 
 use super::Agent;
-use super::answer::json;
 use super::body::Body;
 use super::openapi::Refusals;
 use super::problem::{Refusal, bad_request, unknown};
+use super::response::json;
 use crate::api::{
     ForceLeaveAnswer, ForceLeaveRequest, JoinAnswer, JoinRequest, LeaveAnswer, MAX_JOIN, Nothing,
 };

@@ -10,16 +10,16 @@ use axum::response::Response;
 use futures_util::{FutureExt, stream};
 use mingle_council::{Error, Name, Ticket};
 
-use super::answer::json;
 use super::body::Body;
 use super::council::council;
 use super::openapi::Refusals;
 use super::problem::{Refusal, bad_request};
-use super::seats::{Purpose, Seat};
+use super::response::json;
+use super::slots::{Purpose, Seat};
 use super::{Agent, Pairs, events, guard, named, parameters};
 use crate::api::council::{HolderState, LeaseView, TurnEvent};
 use crate::api::{Nothing, StreamEvent};
-use crate::daemon::agent::Running;
+use crate::daemon::lifecycle::Running;
 
 /// The kind and the name in the path of a request.
 type Place = Result<Path<(String, String)>, PathRejection>;

@@ -8,8 +8,8 @@ use super::openapi::Refusals;
 use super::problem::Refusal;
 use super::problem::bad_request;
 use super::{Agent, Pairs, events};
+use crate::agent::logs::MAX_FOLLOWERS;
 use crate::daemon::logging::filter;
-use crate::daemon::logs::MAX_FOLLOWERS;
 use crate::settings::cli::LogLevel;
 
 /// Streams the agent's log as server-sent events.

@@ -6,12 +6,13 @@ use axum::response::Response;
 use mingle::{Cluster, Member, Selection};
 use tokio::sync::{Semaphore, oneshot};
 
-use super::answer::{json, pieces};
 use super::openapi::Refusals;
 use super::problem::{Refusal, bad_request, unknown};
-use super::{Agent, Name, Pairs, named, views};
+use super::response::{json, pieces};
+use super::{Agent, Name, Pairs, named};
+use crate::agent::views;
 use crate::api::MemberView;
-use crate::daemon::agent::Running;
+use crate::daemon::lifecycle::Running;
 
 /// Lists the members that the agent knows, itself included, ordered by name.
 ///

@@ -12,17 +12,17 @@ use futures_util::stream;
 use mingle::{Answer, Answers, CallError, Member, NotSent, Receipt, Target};
 use tokio::time::timeout;
 
-use super::answer::json;
 use super::body::Body;
 use super::openapi::Refusals;
 use super::problem::{Refusal, bad_request};
+use super::response::json;
 use super::{Agent, Pairs, events, members};
+use crate::agent::messages::wire::{self, Query, QueryAnswer};
+use crate::agent::messages::{KEEP_ALIVE, MAX_CLIENTS};
 use crate::api::{
     AnswerRequest, AnswerView, EventAnswer, EventRequest, MissingMember, Nothing, Payload,
     QueryRequest, SKIPPED, StreamEvent,
 };
-use crate::daemon::messages::wire::{self, Query, QueryAnswer};
-use crate::daemon::messages::{KEEP_ALIVE, MAX_CLIENTS};
 use crate::settings::handlers::{EventType, USER};
 
 /// The longest request body with a payload, in bytes. JSON can need six bytes for each byte of a

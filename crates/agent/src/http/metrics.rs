@@ -7,7 +7,7 @@ use mingle::Histogram;
 
 use super::Agent;
 use super::openapi::Refusals;
-use crate::daemon::metrics::{Family, Sample, Values, families};
+use crate::agent::metrics::{Family, Sample, Values, families};
 
 /// Returns all counters, gauges and histograms in the text format of Prometheus.
 ///
@@ -84,7 +84,7 @@ impl Page {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::daemon::metrics::Label;
+    use crate::agent::metrics::Label;
 
     #[test]
     fn a_family_is_described_once_before_its_samples() {

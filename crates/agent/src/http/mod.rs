@@ -1,13 +1,11 @@
 //! The HTTP interface of the agent.
 
-mod answer;
 mod body;
 mod connections;
 mod council;
 mod events;
 mod guard;
 mod health;
-pub(crate) mod hints;
 mod itself;
 mod joining;
 mod leases;
@@ -21,14 +19,14 @@ mod parameters;
 #[cfg(unix)]
 mod private;
 mod problem;
-mod seats;
+mod response;
 mod serving;
 mod settings;
+mod slots;
 #[cfg(unix)]
 mod socket;
 mod stores;
 mod stream;
-pub(crate) mod views;
 mod watch;
 mod why;
 
@@ -51,9 +49,9 @@ pub(crate) use self::openapi::DOCUMENT;
 #[cfg(unix)]
 pub(crate) use self::private::PrivateSocket;
 use self::problem::{Refusal, bad_request};
-use crate::daemon::agent::Running;
-use crate::daemon::messages::Inbox;
-use crate::daemon::{self, feed};
+use crate::agent::messages::Inbox;
+use crate::agent::{self, feed};
+use crate::daemon::lifecycle::Running;
 
 /// The agent, as handlers receive it.
 type Agent = State<Arc<Running>>;
@@ -149,7 +147,7 @@ impl Server {
         // These tasks end when the node stops.
         tokio::spawn(feed::run(Arc::clone(&running)));
         let inbox = Inbox::new(&running.cluster);
-        tokio::spawn(daemon::messages::run(Arc::clone(&running), inbox));
+        tokio::spawn(agent::messages::run(Arc::clone(&running), inbox));
         let router = router(Arc::clone(&running));
         let task = tokio::spawn(serving::serve(connections, router, stopped));
         Self { task, stop, running }

@@ -12,7 +12,7 @@ use utoipa::openapi::{self, InfoBuilder, RefOr};
 use utoipa::{IntoResponses, Modify, OpenApi};
 
 use super::{
-    answer, council, health, itself, joining, leases, logs, members, messages, metrics, settings,
+    council, health, itself, joining, leases, logs, members, messages, metrics, response, settings,
     stores, watch, why,
 };
 use crate::api::council::TurnEvent;
@@ -155,7 +155,7 @@ pub(crate) static DOCUMENT: LazyLock<openapi::OpenApi> = LazyLock::new(Document:
     responses((status = 200, description = "The OpenAPI document", body = Object), Refusals)
 )]
 pub(super) fn document() -> Response {
-    answer::json(&*DOCUMENT)
+    response::json(&*DOCUMENT)
 }
 
 #[cfg(test)]

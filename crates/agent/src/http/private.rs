@@ -13,7 +13,7 @@ use tempfile::TempDir;
 use tokio::sync::oneshot;
 
 use super::{bind, router, serving};
-use crate::daemon::agent::Running;
+use crate::daemon::lifecycle::Running;
 use crate::settings::endpoint::ListenAddress;
 
 /// A Unix socket that needs neither TLS nor the token, because only the agent's user and root can

@@ -3,7 +3,7 @@ use axum::response::{IntoResponse, Response};
 
 use crate::api::Problem;
 use crate::output;
-use crate::settings::secrets;
+use crate::secrets;
 
 /// An error response in the format of RFC 9457.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -5,12 +5,12 @@ use axum::http::StatusCode;
 use axum::response::Response;
 
 use super::Agent;
-use super::answer::json;
 use super::body::Body;
 use super::openapi::Refusals;
 use super::problem::Refusal;
+use super::response::json;
+use crate::agent::reload;
 use crate::api::{KeysRequest, KeysView, Nothing, ReloadAnswer};
-use crate::daemon::reload;
 use crate::exit::Failure;
 use crate::settings::keys;
 

@@ -13,13 +13,13 @@ use axum::response::{IntoResponse, Response};
 use futures_util::StreamExt;
 use mingle_store::{Change, Entry, HoldError, MAX_VALUE, Store, Write, WriteError};
 
-use super::answer::json;
-use super::answer::pieces::{self, Text, Value};
 use super::openapi::Refusals;
 use super::problem::{Refusal, bad_request};
+use super::response::json;
+use super::response::pieces::{self, Text, Value};
 use super::{Agent, Name, Pairs, events, named, parameters};
 use crate::api::{EntryEvent, EntryView, StoreView, StreamEvent, WriteAnswer};
-use crate::daemon::agent::Running;
+use crate::daemon::lifecycle::Running;
 use crate::output::{self, timestamp_millis};
 
 /// The store and the key in the path of a request.

@@ -6,7 +6,7 @@ use super::events::LAST_EVENT_ID;
 use super::openapi::Refusals;
 use super::problem::Refusal;
 use super::{Agent, events};
-use crate::daemon::feed::MAX_WATCHERS;
+use crate::agent::feed::MAX_WATCHERS;
 
 /// Streams all members, and then every event, as server-sent events.
 ///

@@ -4,13 +4,14 @@ use std::time::SystemTime;
 use axum::response::Response;
 use mingle::{Capabilities, Cluster, Dropped, Event, History, Member, State as MemberState};
 
-use super::answer::json;
 use super::openapi::Refusals;
 use super::problem::{Refusal, unknown};
-use super::{Name, named, views};
+use super::response::json;
+use super::{Name, named};
+use crate::agent::hints::{self, Others};
+use crate::agent::views;
 use crate::api::{DecisionView, Details, DroppedView, RecorderView, WhyView};
-use crate::daemon::agent::Running;
-use crate::http::hints::{self, Others};
+use crate::daemon::lifecycle::Running;
 use crate::output::timestamp_millis;
 
 /// Explains why a member is in its state, with the evidence and hints about what to check.

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use mingle::{Cluster, Key, Keyring};
 
 use super::{cell, check, prose};
-use crate::daemon::agent::{Running, Security};
-use crate::daemon::metrics::{Family, Values, families};
+use crate::agent::metrics::{Family, Values, families};
+use crate::daemon::lifecycle::{Running, Security};
 use crate::settings::cli::Profile;
 use crate::settings::endpoint::ListenAddress;
 

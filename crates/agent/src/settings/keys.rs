@@ -12,7 +12,7 @@ use tempfile::NamedTempFile;
 use tracing::info;
 
 use crate::api::{KeyView, KeysRequest, KeysView};
-use crate::daemon::agent::Running;
+use crate::daemon::lifecycle::Running;
 use crate::exit::Failure;
 use crate::output;
 use crate::settings::access;

@@ -14,7 +14,6 @@ pub(crate) mod http;
 pub(crate) mod keys;
 pub(crate) mod plan;
 pub(crate) mod reconnect;
-pub(crate) mod secrets;
 pub(crate) mod size;
 pub(crate) mod stores;
 pub(crate) mod timing;

@@ -8,8 +8,8 @@ use super::streams::Events;
 use crate::api::{GapEvent, StreamEvent};
 use crate::exit::Failure;
 use crate::output::{self, Reader};
+use crate::secrets;
 use crate::settings::reconnect::ReconnectArgs;
-use crate::settings::secrets;
 
 /// The events of a path, until the agent stops. A client that reconnects never reaches their end.
 pub(crate) struct Follow {

@@ -11,7 +11,7 @@ use opentelemetry_proto::tonic::metrics::v1::{
 use opentelemetry_proto::tonic::resource::v1::Resource;
 use opentelemetry_proto::transform::common::tonic::ResourceAttributesWithSchema;
 
-use crate::daemon::metrics::{Family, Label, Sample, Values};
+use crate::agent::metrics::{Family, Label, Sample, Values};
 
 /// Puts all metrics into one message, under their Prometheus names.
 pub(super) fn request(

@@ -32,8 +32,8 @@ pub(crate) use self::collector::Collector;
 use self::collector::Trouble;
 use self::spans::Spans;
 use self::variables::{Signal, Variables};
-use crate::daemon::agent::Running;
-use crate::daemon::metrics::families;
+use crate::agent::metrics::families;
+use crate::daemon::lifecycle::Running;
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.
 const TARGET: &str = "mingle::otel";

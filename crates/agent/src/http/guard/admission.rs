@@ -1,4 +1,4 @@
-//! Gives each request its share of the [seats](crate::http::seats), until its response has been sent.
+//! Gives each request its share of the [seats](crate::http::slots), until its response has been sent.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -13,8 +13,8 @@ use hyper::body::{Frame, SizeHint};
 
 use crate::http::events;
 use crate::http::problem::Refusal;
-use crate::http::seats::{Purpose, Seat};
 use crate::http::serving::BUFFER;
+use crate::http::slots::{Purpose, Seat};
 
 /// Answers a request, or fails if the share of its purpose is full.
 pub(super) async fn answer(request: Request, next: Next) -> Result<Response, Refusal> {

@@ -8,8 +8,8 @@ use super::file::Values;
 use super::settings;
 use crate::commands::client;
 use crate::output::{self, escape};
+use crate::secrets;
 use crate::settings::plan;
-use crate::settings::secrets;
 
 /// Formats every setting with its value and source as a table.
 pub(super) fn in_force(matches: &ArgMatches, values: &Values) -> String {

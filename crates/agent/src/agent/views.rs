@@ -13,7 +13,7 @@ use crate::api::{
     LinkView, MemberCounts, MemberView, MissingView, ProbeView, ReceiveBufferView, ReconnectView,
     RefutedView, StatView, StateFileView, StatusEvent, TrafficView, ViewSummary,
 };
-use crate::daemon::agent::Running;
+use crate::daemon::lifecycle::Running;
 use crate::output::{self, timestamp_millis};
 
 pub(crate) fn member(member: &Member) -> MemberView {

@@ -12,7 +12,7 @@ use super::notice::{Notice, Question, Sent};
 use super::order::Order;
 use super::wire::{self, Batch, Query, QueryAnswer, Stamp, UserEvent};
 use super::{Flushes, Journal, Work, lock};
-use crate::daemon::agent::Running;
+use crate::daemon::lifecycle::Running;
 
 /// The subscriptions to everything that listeners can get.
 pub(crate) struct Inbox {

@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::daemon::agent::Running;
+use crate::daemon::lifecycle::Running;
 #[cfg(unix)]
 use crate::http::PrivateSocket;
 use crate::process::Variables;

@@ -5,8 +5,8 @@ use axum::body::Bytes;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout;
 
-use super::line::{Step, Waiting};
 use super::notice::{Notice, Question};
+use super::queue::{Step, Waiting};
 use crate::api::{GapEvent, StreamEvent};
 
 /// The most HTTP clients that receive events and queries.

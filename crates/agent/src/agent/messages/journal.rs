@@ -10,9 +10,9 @@ use tracing::{debug, info, warn};
 use super::lock;
 use super::notice::{Notice, Question, Sent};
 use super::wire::{Query, UserEvent};
+use crate::agent::feed::Feed;
 use crate::api::{DecisionView, Details, DroppedView, GapEvent, HandlerFailedView, ReceivedView};
-use crate::daemon::agent::Running;
-use crate::daemon::feed::Feed;
+use crate::daemon::lifecycle::Running;
 use crate::output;
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.

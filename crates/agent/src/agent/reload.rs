@@ -10,7 +10,7 @@ use mingle::{Keyring, MetaError};
 use tracing::{Instrument, info, info_span, warn};
 
 use crate::api::{ReloadAnswer, SettingChange};
-use crate::daemon::agent::{Running, Security};
+use crate::daemon::lifecycle::{Running, Security};
 use crate::daemon::logging::SetLevel;
 use crate::exit::Failure;
 use crate::output;

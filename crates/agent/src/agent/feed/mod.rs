@@ -20,9 +20,9 @@ use tokio::time::{Interval, MissedTickBehavior};
 
 use self::event_log::{EventLog, Subscription};
 pub(crate) use self::watcher::Watcher;
+use crate::agent::views;
 use crate::api::DecisionView;
-use crate::daemon::agent::Running;
-use crate::http::views;
+use crate::daemon::lifecycle::Running;
 
 /// The maximum number of watchers.
 pub(crate) const MAX_WATCHERS: usize = 256;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use axum::body::Bytes;
 use mingle::Member;
 
-use crate::http::views;
+use crate::agent::views;
 use crate::output;
 
 /// The maximum number of members in a chunk.

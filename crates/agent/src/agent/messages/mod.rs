@@ -3,10 +3,10 @@
 
 mod client;
 mod journal;
-mod line;
 mod members;
 pub(crate) mod notice;
 mod order;
+mod queue;
 mod receiving;
 mod sending;
 #[cfg(test)]
@@ -24,9 +24,9 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 pub(crate) use self::client::{Client, KEEP_ALIVE, MAX_CLIENTS};
 use self::journal::Entries;
 pub(crate) use self::journal::Journal;
-use self::line::{Line, line};
-pub(crate) use self::line::{Step, Waiting};
 use self::notice::{Notice, Question};
+use self::queue::{Line, line};
+pub(crate) use self::queue::{Step, Waiting};
 pub(crate) use self::receiving::{Inbox, run};
 use self::sending::{Outbox, Queued};
 use self::wire::Query;

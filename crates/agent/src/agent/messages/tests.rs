@@ -7,7 +7,7 @@ use mingle::{Config, Incarnation, Item, Subscriber};
 
 use super::wire::{Batch, UserEvent};
 use super::*;
-use crate::daemon::agent::{Running, Security};
+use crate::daemon::lifecycle::{Running, Security};
 use crate::settings::cli::Profile;
 use crate::settings::endpoint::ListenAddress;
 use crate::settings::handlers::USER;

@@ -72,8 +72,8 @@ impl Waiting {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::daemon::messages::notice::Sent;
-    use crate::daemon::messages::wire::{MAX_PAYLOAD, UserEvent};
+    use crate::agent::messages::notice::Sent;
+    use crate::agent::messages::wire::{MAX_PAYLOAD, UserEvent};
 
     #[tokio::test]
     async fn a_full_queue_drops_notices_and_reports_their_number() {

@@ -16,8 +16,8 @@ use tokio::time::timeout;
 
 use self::contact::Contact;
 use self::runner::Runner;
-use crate::daemon::agent::Running;
-use crate::daemon::messages::{Listener, Messages, Takes};
+use crate::agent::messages::{Listener, Messages, Takes};
+use crate::daemon::lifecycle::Running;
 use crate::settings::handlers::{Handler, HandlerArgs};
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.

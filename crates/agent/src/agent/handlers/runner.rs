@@ -9,10 +9,10 @@ use tokio::task::JoinSet;
 use tracing::{debug, warn};
 
 use super::{GRACE, Handlers, TARGET, input};
-use crate::daemon::agent::Running;
-use crate::daemon::messages::notice::Notice;
-use crate::daemon::messages::wire::MAX_PAYLOAD;
-use crate::daemon::messages::{Journal, Step, Waiting};
+use crate::agent::messages::notice::Notice;
+use crate::agent::messages::wire::MAX_PAYLOAD;
+use crate::agent::messages::{Journal, Step, Waiting};
+use crate::daemon::lifecycle::Running;
 use crate::process::{Captured, Deadline, End, Mode, Output, Spec, Status, capture, script};
 use crate::settings::handlers::Handler;
 

@@ -7,9 +7,9 @@ use mingle::{Histogram, Kind, Stat, Stats};
 use mingle_store::Status;
 use tokio::runtime::Handle;
 
+use crate::agent::views;
 use crate::api::MemberCounts;
-use crate::daemon::agent::{Running, Security};
-use crate::http::views;
+use crate::daemon::lifecycle::{Running, Security};
 use crate::settings::keys;
 
 /// A metric with one sample, or with several that have different labels.

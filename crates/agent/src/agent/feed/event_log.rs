@@ -8,8 +8,8 @@ use tokio::sync::broadcast;
 
 use super::event::{self, Event};
 use super::member_texts::{MemberTexts, StaleChunk};
+use crate::agent::views;
 use crate::api::{ChangeEvent, DecisionView, GapEvent, SnapshotEvent, StatusEvent, StreamEvent};
-use crate::http::views;
 use crate::output::timestamp_millis;
 
 /// The maximum number of events that wait for a slow watcher before some are dropped.

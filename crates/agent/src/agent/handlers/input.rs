@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use mingle::Member;
 
-use crate::daemon::messages::notice::Notice;
+use crate::agent::messages::notice::Notice;
 
 /// Returns the variables that describe an event, without their prefix.
 pub(super) fn variables(notice: &Notice, local: &Member) -> Vec<(String, String)> {
@@ -69,8 +69,8 @@ mod tests {
     use mingle::transport::MemoryNetwork;
 
     use super::*;
-    use crate::daemon::messages::notice::Sent;
-    use crate::daemon::messages::wire::UserEvent;
+    use crate::agent::messages::notice::Sent;
+    use crate::agent::messages::wire::UserEvent;
 
     fn user(payload: &[u8]) -> Notice {
         let event = UserEvent { name: "a\0b".to_owned(), ltime: 7, payload: payload.to_vec() };
