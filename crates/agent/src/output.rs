@@ -213,7 +213,7 @@ fn serialize(value: &impl Serialize, formatter: impl Formatter) -> String {
 struct Printable<F>(F);
 
 /// Forwards the methods that decide about the layout to the inner formatter.
-macro_rules! hand_on {
+macro_rules! forward {
     ($($method:ident($($argument:ident: $type:ty),*);)+) => {
         $(fn $method<W>(&mut self, writer: &mut W $(, $argument: $type)*) -> io::Result<()>
         where
@@ -225,7 +225,7 @@ macro_rules! hand_on {
 }
 
 impl<F: Formatter> Formatter for Printable<F> {
-    hand_on! {
+    forward! {
         begin_array();
         end_array();
         begin_array_value(first: bool);

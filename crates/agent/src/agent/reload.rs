@@ -108,7 +108,7 @@ async fn apply(running: &Arc<Running>) -> Result<ReloadAnswer, Failure> {
         running.cluster.set_keyring(ring).map_err(|error| Failure::Failed(error.to_string()))?;
         changes.push(change);
     }
-    changes.extend(running.carrier.reload()?.into_iter().map(new_secret));
+    changes.extend(running.transport.reload()?.into_iter().map(new_secret));
     if running.security == Security::Encrypted && plan.keyring.is_some() {
         changing.keyring_file = args.keyring_file;
     }

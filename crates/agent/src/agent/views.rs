@@ -34,7 +34,7 @@ fn degraded(link: DegradedLink) -> DegradedView {
     DegradedView { kind: kind.as_str().to_owned(), since: output::timestamp(since) }
 }
 
-pub(super) fn stat(stat: &Stat) -> StatView {
+pub(crate) fn stat(stat: &Stat) -> StatView {
     let kind = match stat.kind {
         Kind::Counter => "counter",
         Kind::Gauge => "gauge",
@@ -53,13 +53,13 @@ pub(crate) fn rtt_ms(member: &Member) -> Option<f64> {
     member.rtt().map(milliseconds)
 }
 
-pub(super) fn receive_buffer(buffer: ReceiveBuffer) -> ReceiveBufferView {
+pub(crate) fn receive_buffer(buffer: ReceiveBuffer) -> ReceiveBufferView {
     let bytes = |size| u64::try_from(size).unwrap_or(u64::MAX);
     let (asked_bytes, granted_bytes) = (bytes(buffer.asked), bytes(buffer.granted));
     ReceiveBufferView { asked_bytes, granted_bytes }
 }
 
-pub(super) fn state_file(file: &StateFile) -> StateFileView {
+pub(crate) fn state_file(file: &StateFile) -> StateFileView {
     StateFileView {
         path: file.path.to_string_lossy().into_owned(),
         bytes: file.bytes,
@@ -109,7 +109,7 @@ pub(crate) async fn status(running: &Running) -> StatusEvent {
     }
 }
 
-pub(super) fn view_summary(stats: &Stats) -> ViewSummary {
+pub(crate) fn view_summary(stats: &Stats) -> ViewSummary {
     let number = |name| stats.get(name).unwrap_or_default();
     ViewSummary {
         version: number("view_version"),
@@ -119,7 +119,7 @@ pub(super) fn view_summary(stats: &Stats) -> ViewSummary {
     }
 }
 
-pub(super) fn missing(stats: &Stats) -> MissingView {
+pub(crate) fn missing(stats: &Stats) -> MissingView {
     let number = |name| stats.get(name).unwrap_or_default();
     MissingView {
         failed: number("missing_failed"),

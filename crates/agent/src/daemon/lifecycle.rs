@@ -33,11 +33,11 @@ use crate::http::{self, Connections, Followers, HealthCheck, Server};
 use crate::output;
 use crate::secrets;
 use crate::settings::access::Access;
-use crate::settings::carrier::Carrier;
 use crate::settings::cli::{AgentArgs, Profile};
 use crate::settings::endpoint::{self, ListenAddress};
 use crate::settings::plan::{Advertised, LeaveOnSignal, Plan, Recording};
 use crate::settings::timing::Timing;
+use crate::settings::transport::Transport;
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.
 const TARGET: &str = "mingle::agent";
@@ -84,7 +84,7 @@ pub(crate) struct Running {
     pub(crate) health_check: HealthCheck,
     pub(crate) http: ListenAddress,
     pub(crate) access: Arc<Access>,
-    pub(crate) carrier: Carrier,
+    pub(crate) transport: Transport,
     pub(crate) profile: Profile,
     pub(crate) timing: Timing,
     pub(crate) label: String,
@@ -149,7 +149,7 @@ impl Running {
             health_check: HealthCheck::default(),
             http,
             access: Arc::new(Access::loopback()),
-            carrier: Carrier::default(),
+            transport: Transport::default(),
             profile,
             timing: Timing::default(),
             label: String::new(),
@@ -211,7 +211,7 @@ impl Running {
         });
         let moved = self.own_ip.filter(|&ip| moved::is_gone(ip)).map(moved::warning);
         let now = SystemTime::now();
-        let certificates = self.access.warning(now).into_iter().chain(self.carrier.warning(now));
+        let certificates = self.access.warning(now).into_iter().chain(self.transport.warning(now));
         let namesake = self.cluster.namesake().map(|at| {
             format!(
                 "the node at {at} has the name of this agent, so other members see only one of the \
@@ -235,7 +235,7 @@ async fn serve(
 ) -> Result<ExitCode, Failure> {
     let mut signals = Signals::listen()?;
     let mut hangups = Hangups::listen()?;
-    let directory = plan.carrier.directory();
+    let directory = plan.transport.directory();
     let found = joining::resolve(&plan.join, directory.as_ref());
     tokio::select! {
         found = supervisor::starting(found) => found?,
@@ -251,7 +251,7 @@ async fn serve(
     let has_own_ip = plan.advertise.is_none() && directory.is_none();
     let running = Arc::new(Running {
         label: plan.label.clone(),
-        carrier: plan.carrier.clone(),
+        transport: plan.transport.clone(),
         timing: plan.timing,
         has_seeds: AtomicBool::new(plan.has_seeds()),
         recording: plan.recording.clone(),
@@ -339,7 +339,7 @@ async fn listen(plan: &Plan) -> Result<Connections, Failure> {
 
 /// Starts the node on its own runtime, which also runs the node's tasks.
 async fn start(plan: &Plan, gossip: &Handle) -> Result<Cluster, Failure> {
-    let started = gossip.spawn(plan.carrier.clone().start(plan.builder())).await;
+    let started = gossip.spawn(plan.transport.clone().start(plan.builder())).await;
     started.expect("starting a node does not panic").map_err(|error| match error {
         StartError::AddressInUse { address } => in_use(plan, "--bind", address),
         error if error.is_transient() => Failure::Failed(error.to_string()),
@@ -369,7 +369,7 @@ fn in_use(plan: &Plan, flag: &str, address: SocketAddr) -> Failure {
 fn security(plan: &Plan, bound: SocketAddr) -> Security {
     match &plan.keyring {
         Some(_) => Security::Encrypted,
-        None if plan.carrier.is_encrypted() => Security::Certified,
+        None if plan.transport.is_encrypted() => Security::Certified,
         None if bound.ip().to_canonical().is_loopback() => Security::Loopback,
         None => Security::Open,
     }

@@ -15,19 +15,19 @@ pub(crate) struct Logfmt;
 
 impl<'writer> FormatFields<'writer> for Logfmt {
     fn format_fields<R: RecordFields>(&self, writer: Writer<'writer>, fields: R) -> fmt::Result {
-        let mut line = Line { writer, is_empty: true, result: Ok(()) };
+        let mut line = FieldWriter { writer, is_empty: true, result: Ok(()) };
         fields.record(&mut line);
         line.result
     }
 }
 
-struct Line<'writer> {
+struct FieldWriter<'writer> {
     writer: Writer<'writer>,
     is_empty: bool,
     result: fmt::Result,
 }
 
-impl Line<'_> {
+impl FieldWriter<'_> {
     fn add(&mut self, field: &Field, value: &str) {
         let space = if std::mem::take(&mut self.is_empty) { "" } else { " " };
         let (name, writer) = (field.name(), &mut self.writer);
@@ -44,7 +44,7 @@ impl Line<'_> {
     }
 }
 
-impl Visit for Line<'_> {
+impl Visit for FieldWriter<'_> {
     fn record_str(&mut self, field: &Field, value: &str) {
         if field.name() == "message" {
             return self.record_debug(field, &format_args!("{value}"));

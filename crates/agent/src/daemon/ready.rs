@@ -53,9 +53,9 @@ pub(crate) fn text(running: &Running) -> String {
         Security::Open => "NOT ENCRYPTED",
     };
     let mut text = format!("mingle {}: {name} is ready\n", env!("CARGO_PKG_VERSION"));
-    let protocols = running.carrier.protocols();
+    let protocols = running.transport.protocols();
     let _ = writeln!(text, "  gossip  {gossip} ({protocols}, {reach})");
-    if let Some(url) = running.carrier.url() {
+    if let Some(url) = running.transport.url() {
         let _ = writeln!(text, "  URL     {}", escape(&url));
     }
     let _ = writeln!(text, "  HTTP    {}", http(running));
@@ -125,7 +125,7 @@ pub(crate) fn join_command(running: &Running) -> String {
         return local_join_command(running);
     }
     let address = running.cluster.local().address();
-    let join = running.carrier.url().unwrap_or_else(|| address.to_string());
+    let join = running.transport.url().unwrap_or_else(|| address.to_string());
     let (bind, join) = (every_address(address, gossip.port()), quoted(&join));
     format!("mingle agent --bind {bind} --join {join}{}", shared_flags(running))
 }
@@ -144,7 +144,7 @@ fn local_join_command(running: &Running) -> String {
         }
         ListenAddress::Socket(_) => (next_port(gossip, &[]), "127.0.0.1:0".to_owned()),
     };
-    let join = running.carrier.url().unwrap_or_else(|| gossip.to_string());
+    let join = running.transport.url().unwrap_or_else(|| gossip.to_string());
     let [bind, http, join] = [bind.to_string(), http, join].map(|text| quoted(&text));
     format!(
         "mingle agent --name {name} --bind {bind} --http {http} --join {join}{}",
@@ -177,7 +177,7 @@ fn shared_flags(running: &Running) -> String {
     if !running.label.is_empty() {
         let _ = write!(flags, " --label {}", quoted(&running.label));
     }
-    flags.push_str(&running.carrier.flags());
+    flags.push_str(&running.transport.flags());
     if running.profile != Profile::Lan {
         let _ = write!(flags, " --profile {}", running.profile.as_str());
     }

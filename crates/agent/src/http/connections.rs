@@ -14,20 +14,20 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpListener;
 use tokio::time::{Instant, Sleep, sleep};
 
-use super::slots::{Eviction, MAX_SEATS, Seat, Seats};
+use super::slots::{Eviction, MAX_SLOTS, Slot, Slots};
 use super::stream::{Stream, Tls};
 use crate::settings::access::Access;
 use crate::settings::endpoint::ListenAddress;
 
 /// Accepts a limited number of connections. Further ones replace idle ones.
 pub(crate) struct Connections {
-    listener: Listening,
+    listener: Bound,
     place: ListenAddress,
     access: Arc<Access>,
-    seats: Arc<Seats>,
+    slots: Arc<Slots>,
 }
 
-enum Listening {
+enum Bound {
     Tcp(TcpListener),
     #[cfg(unix)]
     Unix(super::socket::Socket),
@@ -52,50 +52,50 @@ pub(crate) async fn bind(place: &ListenAddress, access: Arc<Access>) -> io::Resu
             #[cfg(target_os = "linux")]
             let _ = SockRef::from(&listener).set_tcp_notsent_lowat(UNSENT);
             let place = ListenAddress::Address(listener.local_addr()?);
-            (Listening::Tcp(listener), place)
+            (Bound::Tcp(listener), place)
         }
         #[cfg(unix)]
         ListenAddress::Socket(path) => {
-            (Listening::Unix(super::socket::Socket::bind(path).await?), place.clone())
+            (Bound::Unix(super::socket::Socket::bind(path).await?), place.clone())
         }
         #[cfg(not(unix))]
         ListenAddress::Socket(_) => return Err(io::ErrorKind::Unsupported.into()),
     };
-    Ok(Connections { listener, place, access, seats: Arc::clone(&SEATS) })
+    Ok(Connections { listener, place, access, slots: Arc::clone(&SLOTS) })
 }
 
-/// The seats of all listeners, because they share the open files of the process.
-static SEATS: LazyLock<Arc<Seats>> = LazyLock::new(|| Seats::new(number_of_seats()));
+/// The slots of all listeners, because they share the open files of the process.
+static SLOTS: LazyLock<Arc<Slots>> = LazyLock::new(|| Slots::new(number_of_slots()));
 
 /// Returns the number of connections that take at most half of the open files, so that gossip and
 /// the disk keep the other half. It first raises the soft limit, which is often only 1,024.
 #[cfg(unix)]
-fn number_of_seats() -> usize {
+fn number_of_slots() -> usize {
     use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-    let (limit, needed) = (getrlimit(Resource::Nofile), 2 * MAX_SEATS as u64);
+    let (limit, needed) = (getrlimit(Resource::Nofile), 2 * MAX_SLOTS as u64);
     let [soft, hard] = [limit.current, limit.maximum].map(|it| it.unwrap_or(needed).min(needed));
     let raised = Rlimit { current: Some(hard), ..limit };
     let files =
         if soft < hard && setrlimit(Resource::Nofile, raised).is_ok() { hard } else { soft };
-    let seats = usize::try_from(files / 2).unwrap_or(MAX_SEATS);
-    if seats < MAX_SEATS {
+    let slots = usize::try_from(files / 2).unwrap_or(MAX_SLOTS);
+    if slots < MAX_SLOTS {
         tracing::warn!(
-            "the limit of {files} open files allows only {seats} HTTP connections: raise it to \
+            "the limit of {files} open files allows only {slots} HTTP connections: raise it to \
              {needed} with LimitNOFILE or ulimit -n"
         );
     }
-    seats
+    slots
 }
 
 #[cfg(not(unix))]
-fn number_of_seats() -> usize {
-    MAX_SEATS
+fn number_of_slots() -> usize {
+    MAX_SLOTS
 }
 
-/// A new connection with its seat.
+/// A new connection with its slot.
 pub(super) struct Accepted {
     pub(super) connection: Connection,
-    pub(super) seat: Seat,
+    pub(super) slot: Slot,
     pub(super) eviction: Eviction,
 }
 
@@ -106,16 +106,16 @@ impl Connections {
 
     /// Returns how many connections can be accepted in a row without replacing each other.
     pub(super) fn burst(&self) -> usize {
-        self.seats.half_reserve()
+        self.slots.half_reserve()
     }
 
-    /// Waits for the next connection that gets a seat.
+    /// Waits for the next connection that gets a slot.
     pub(super) async fn accept(&mut self) -> Accepted {
         loop {
             let (stream, from) = self.next().await;
-            if let Some((seat, eviction)) = self.seats.take(from) {
+            if let Some((slot, eviction)) = self.slots.take(from) {
                 let connection = Connection { stream, idle: Box::pin(sleep(MAX_IDLE)) };
-                return Accepted { connection, seat, eviction };
+                return Accepted { connection, slot, eviction };
             }
             self.access.connections_refused.fetch_add(1, Ordering::Relaxed);
         }
@@ -123,7 +123,7 @@ impl Connections {
 
     async fn next(&mut self) -> (Stream, Option<IpAddr>) {
         match &mut self.listener {
-            Listening::Tcp(listener) => {
+            Bound::Tcp(listener) => {
                 let (stream, from) = Listener::accept(listener).await;
                 // Otherwise the second event of a stream waits 40 ms for the client's delayed
                 // acknowledgement. It only fails if the client is gone already.
@@ -135,7 +135,7 @@ impl Connections {
                 (stream, Some(from.ip()))
             }
             #[cfg(unix)]
-            Listening::Unix(socket) => (Stream::Unix(socket.accept().await), None),
+            Bound::Unix(socket) => (Stream::Unix(socket.accept().await), None),
         }
     }
 }

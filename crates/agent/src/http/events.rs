@@ -103,7 +103,8 @@ pub(super) fn follow(
         Refusal::new(StatusCode::SERVICE_UNAVAILABLE, detail)
     })?;
     let texts = texts.inspect(move |_| _ = &slot);
-    let events = stream::iter([beginning(headers, gap, None)]).chain(kept_alive(&running, texts));
+    let events =
+        stream::iter([beginning(headers, gap, None)]).chain(with_keep_alive(&running, texts));
     Ok(answer(running, headers, events))
 }
 
@@ -113,7 +114,7 @@ pub(super) fn text(event: &StreamEvent) -> impl Text + use<> {
 }
 
 /// Adds `still` in the pauses between texts, and `end` when they end or the agent stops.
-pub(super) fn kept_alive<S: Stream<Item: Text> + Send + 'static>(
+pub(super) fn with_keep_alive<S: Stream<Item: Text> + Send + 'static>(
     State(running): &Agent,
     texts: S,
 ) -> impl Stream<Item = Bytes> + Send + use<S> {

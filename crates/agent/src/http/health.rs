@@ -25,7 +25,7 @@ pub(crate) struct HealthCheck(Mutex<Option<Instant>>);
 
 impl HealthCheck {
     /// Returns `true` if the node runs and answers within [`TIMEOUT`].
-    async fn is_felt(&self, cluster: &Cluster) -> bool {
+    async fn responds(&self, cluster: &Cluster) -> bool {
         let asking = async {
             let mut last = self.0.lock().await;
             if last.is_none_or(|at| at.elapsed() >= FRESH) {
@@ -49,7 +49,7 @@ impl HealthCheck {
     responses((status = 200, description = "The agent works", body = String), Refusals)
 )]
 pub(super) async fn alive(State(running): Agent) -> Result<&'static str, Refusal> {
-    if running.health_check.is_felt(&running.cluster).await {
+    if running.health_check.responds(&running.cluster).await {
         return Ok("ok\n");
     }
     let detail = format!(

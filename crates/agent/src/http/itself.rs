@@ -40,7 +40,7 @@ pub(crate) async fn itself(State(running): Agent) -> Response {
         profile: running.profile.as_str().to_owned(),
         listening: Listening {
             gossip: running.cluster.local_addr(),
-            transport: running.carrier.as_str().to_owned(),
+            transport: running.transport.as_str().to_owned(),
             http: running.http.to_string(),
             tls: running.access.tls().is_some(),
         },

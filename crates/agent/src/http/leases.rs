@@ -15,7 +15,7 @@ use super::council::council;
 use super::openapi::Refusals;
 use super::problem::{Refusal, bad_request};
 use super::response::json;
-use super::slots::{Purpose, Seat};
+use super::slots::{Purpose, Slot};
 use super::{Agent, Pairs, events, guard, named, parameters};
 use crate::api::council::{HolderState, LeaseView, TurnEvent};
 use crate::api::{Nothing, StreamEvent};
@@ -103,7 +103,7 @@ pub(super) async fn acquire(
     place: Place,
     query: Pairs,
     headers: HeaderMap,
-    Extension(seat): Extension<Arc<Seat>>,
+    Extension(slot): Extension<Arc<Slot>>,
     body: Body,
 ) -> Result<Response, Refusal> {
     body.is_empty_for("acquire")?;
@@ -118,7 +118,7 @@ pub(super) async fn acquire(
         // If this fails or the client disconnects, dropping the lock releases it.
         return renewed(&running, lock.ticket()).await.inspect(|_| _ = lock.detach());
     }
-    let lock = match seat.use_for(Purpose::Line) {
+    let lock = match slot.use_for(Purpose::LockWait) {
         Ok(()) => request.into_future().boxed(),
         Err(refusal) => match request.no_wait().await {
             Ok(lock) => std::future::ready(Ok(lock)).boxed(),
@@ -132,7 +132,7 @@ pub(super) async fn acquire(
             Err(error) => TurnEvent { ticket: None, problem: Some(Refusal::from(error).problem()) },
         })))
     }));
-    let events = events::kept_alive(&running, turn);
+    let events = events::with_keep_alive(&running, turn);
     Ok(events::answer(running, &headers, events))
 }
 

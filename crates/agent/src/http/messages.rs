@@ -138,7 +138,7 @@ pub(super) async fn ask(
         first.iter_mut().for_each(|answer| "failed".clone_into(&mut answer.outcome));
     }
     let answers = running.messages.ask(&running.cluster, target, (name, payload), within);
-    let asked = Asked { first: first.into(), answers: Some(answers) };
+    let asked = PendingQuery { first: first.into(), answers: Some(answers) };
     let answers = stream::unfold(asked, async |mut asked| Some((asked.next().await?, asked)));
     Ok(events::answer(running, &headers, answers))
 }
@@ -190,13 +190,13 @@ fn view(member: String, outcome: &str, error: String) -> AnswerView {
 }
 
 /// A query that waits for answers.
-struct Asked {
+struct PendingQuery {
     first: VecDeque<AnswerView>,
     /// `None` after the last answer.
     answers: Option<Answers<Query>>,
 }
 
-impl Asked {
+impl PendingQuery {
     /// Waits for the next event of the stream. Returns `None` after the end.
     async fn next(&mut self) -> Option<Bytes> {
         let event = match (self.first.pop_front(), &mut self.answers) {
@@ -327,8 +327,8 @@ pub(super) async fn answer(State(running): Agent, body: Body) -> Result<Response
         body.read("the body is not an answer; send {\"id\": 1, \"payload\": \"0.5\"}")?;
     let payload = bytes(&payload)?;
     wire::check_payload(&payload).map_err(bad_request)?;
-    let question = running.messages.open(id);
-    let sent = question.is_some_and(|question| question.answer(payload, 0).is_ok());
+    let query = running.messages.open(id);
+    let sent = query.is_some_and(|query| query.answer(payload, 0).is_ok());
     if !sent {
         let detail = format!(
             "the query {id} has an answer already, or its time is over; answer within left_ms"

@@ -53,13 +53,13 @@ pub(super) async fn serve(
     let _ = timeout(LAST_ANSWERS, ended).await;
 }
 
-/// Serves one connection until it loses its seat. If the agent stops, it closes the connection after
+/// Serves one connection until it loses its slot. If the agent stops, it closes the connection after
 /// the present request.
 async fn answer(accepted: Accepted, router: Router, mut listening: watch::Receiver<()>) {
-    let Accepted { connection, seat, eviction } = accepted;
-    let (seat, router) = (Arc::new(seat), TowerToHyperService::new(router));
+    let Accepted { connection, slot, eviction } = accepted;
+    let (slot, router) = (Arc::new(slot), TowerToHyperService::new(router));
     let service = service_fn(move |mut request: Request<Incoming>| {
-        request.extensions_mut().insert(Arc::clone(&seat));
+        request.extensions_mut().insert(Arc::clone(&slot));
         router.call(request)
     });
     let mut http = http1::Builder::new();

@@ -1,10 +1,10 @@
 //! Shares the connections among clients, so that renewals and health checks always get through.
 //!
-//! Each connection has a seat. During a request the seat has a [`Purpose`], and each purpose may
-//! fill only its share of the seats. The shares leave an eighth free. If all seats are taken, a new
+//! Each connection has a slot. During a request the slot has a [`Purpose`], and each purpose may
+//! fill only its share of the slots. The shares leave an eighth free. If all slots are taken, a new
 //! connection replaces the one that has been idle for the longest time.
 //!
-//! The same rules hold within the seats of other machines, and within those of each of them.
+//! The same rules hold within the slots of other machines, and within those of each of them.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
@@ -17,7 +17,7 @@ use tokio::sync::oneshot;
 use super::problem::Refusal;
 
 /// The most connections at the same time.
-pub(super) const MAX_SEATS: usize = 2048;
+pub(super) const MAX_SLOTS: usize = 2048;
 
 /// The use of a connection during a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,7 +27,7 @@ pub(super) enum Purpose {
     /// An attempt to acquire a lock, the answer to a query, or the state of the agent.
     Brief,
     /// A client that waits for a lock.
-    Line,
+    LockWait,
     Read,
     Write,
     Query,
@@ -36,12 +36,12 @@ pub(super) enum Purpose {
 }
 
 impl Purpose {
-    /// Returns the share of the seats in sixteenths, and the words for those that fill it.
+    /// Returns the share of the slots in sixteenths, and the words for those that fill it.
     const fn share(self) -> (usize, &'static str) {
         match self {
             Self::Vital => (16, "renewals and health checks are in progress"),
             Self::Brief => (1, "short requests, such as those for locks, are in progress"),
-            Self::Line => (2, "clients wait for locks"),
+            Self::LockWait => (2, "clients wait for locks"),
             Self::Read => (2, "clients read responses"),
             Self::Write => (3, "changes are in progress"),
             Self::Query => (2, "queries wait for answers"),
@@ -50,21 +50,21 @@ impl Purpose {
     }
 }
 
-/// The seats of all connections.
+/// The slots of all connections.
 #[derive(Debug)]
-pub(super) struct Seats {
+pub(super) struct Slots {
     size: usize,
     table: Mutex<Table>,
 }
 
 #[derive(Debug, Default)]
 struct Table {
-    taken: BTreeMap<u64, Taken>,
+    taken: BTreeMap<u64, Occupant>,
     last_number: u64,
 }
 
 #[derive(Debug)]
-struct Taken {
+struct Occupant {
     /// `None` for this machine.
     source: Option<IpAddr>,
     /// `None` between requests, and until the head of a request is complete.
@@ -74,17 +74,17 @@ struct Taken {
     _open: oneshot::Sender<()>,
 }
 
-/// Completes when a connection has lost its seat, and must close.
+/// Completes when a connection has lost its slot, and must close.
 pub(super) type Eviction = oneshot::Receiver<()>;
 
-impl Seats {
+impl Slots {
     pub(super) fn new(size: usize) -> Arc<Self> {
         Arc::new(Self { size, table: Mutex::default() })
     }
 
-    /// Returns a seat for a connection from this address, or from a Unix socket. Returns `None` if
-    /// all its seats have requests in progress, which takes an eighth of them with vital ones.
-    pub(super) fn take(self: &Arc<Self>, from: Option<IpAddr>) -> Option<(Seat, Eviction)> {
+    /// Returns a slot for a connection from this address, or from a Unix socket. Returns `None` if
+    /// all its slots have requests in progress, which takes an eighth of them with vital ones.
+    pub(super) fn take(self: &Arc<Self>, from: Option<IpAddr>) -> Option<(Slot, Eviction)> {
         let (source, mut table) = (from.and_then(source), self.table());
         for scope in Scope::all_of(source) {
             if table.within(scope).count() >= scope.size(self.size) {
@@ -95,12 +95,12 @@ impl Seats {
         }
         table.last_number += 1;
         let (number, (_open, eviction)) = (table.last_number, oneshot::channel());
-        let taken = Taken { source, purpose: None, idle_since: Instant::now(), _open };
+        let taken = Occupant { source, purpose: None, idle_since: Instant::now(), _open };
         table.taken.insert(number, taken);
-        Some((Seat { seats: Arc::clone(self), number, source }, eviction))
+        Some((Slot { slots: Arc::clone(self), number, source }, eviction))
     }
 
-    /// Returns half of the seats that the shares leave free for one source.
+    /// Returns half of the slots that the shares leave free for one source.
     pub(super) const fn half_reserve(&self) -> usize {
         self.size.div_ceil(4 * 8 * 2)
     }
@@ -121,7 +121,7 @@ fn source(from: IpAddr) -> Option<IpAddr> {
 }
 
 impl Table {
-    fn within(&self, scope: Scope) -> impl Iterator<Item = (&u64, &Taken)> {
+    fn within(&self, scope: Scope) -> impl Iterator<Item = (&u64, &Occupant)> {
         self.taken.iter().filter(move |(_, taken)| match scope {
             Scope::Source(source) => taken.source == Some(source),
             Scope::Elsewhere => taken.source.is_some(),
@@ -161,20 +161,20 @@ impl Scope {
     }
 }
 
-/// The seat of one connection. It becomes free when it is dropped.
+/// The slot of one connection. It becomes free when it is dropped.
 #[derive(Debug)]
-pub(super) struct Seat {
-    seats: Arc<Seats>,
+pub(super) struct Slot {
+    slots: Arc<Slots>,
     number: u64,
     source: Option<IpAddr>,
 }
 
-impl Seat {
-    /// Sets the purpose until [`Seat::rest`]. Fails and keeps the old one if its share is full.
+impl Slot {
+    /// Sets the purpose until [`Slot::set_idle`]. Fails and keeps the old one if its share is full.
     pub(super) fn use_for(&self, purpose: Purpose) -> Result<(), Refusal> {
-        let (mut table, (sixteenths, what)) = (self.seats.table(), purpose.share());
+        let (mut table, (sixteenths, what)) = (self.slots.table(), purpose.share());
         for scope in Scope::all_of(self.source) {
-            let most = scope.size(self.seats.size) * sixteenths / 16;
+            let most = scope.size(self.slots.size) * sixteenths / 16;
             let same = table.within(scope).filter(|(_, taken)| taken.purpose == Some(purpose));
             if same.count() >= most {
                 let detail = format!(
@@ -191,20 +191,20 @@ impl Seat {
     }
 
     pub(super) fn purpose(&self) -> Option<Purpose> {
-        self.seats.table().taken.get(&self.number)?.purpose
+        self.slots.table().taken.get(&self.number)?.purpose
     }
 
     /// Marks the connection as idle.
-    pub(super) fn rest(&self) {
-        if let Some(taken) = self.seats.table().taken.get_mut(&self.number) {
+    pub(super) fn set_idle(&self) {
+        if let Some(taken) = self.slots.table().taken.get_mut(&self.number) {
             (taken.purpose, taken.idle_since) = (None, Instant::now());
         }
     }
 }
 
-impl Drop for Seat {
+impl Drop for Slot {
     fn drop(&mut self) {
-        self.seats.table().taken.remove(&self.number);
+        self.slots.table().taken.remove(&self.number);
     }
 }
 
@@ -212,13 +212,13 @@ impl Drop for Seat {
 mod tests {
     use tokio::sync::oneshot::error::TryRecvError;
 
-    use super::Purpose::{Brief, Line, Query, Read, Vital, Watch, Write};
+    use super::Purpose::{Brief, LockWait, Query, Read, Vital, Watch, Write};
     use super::*;
 
     const SIZE: usize = 256;
 
-    fn take(seats: &Arc<Seats>, from: &str) -> (Seat, Eviction) {
-        seats.take(Some(from.parse().unwrap())).unwrap()
+    fn take(slots: &Arc<Slots>, from: &str) -> (Slot, Eviction) {
+        slots.take(Some(from.parse().unwrap())).unwrap()
     }
 
     fn is_evicted(eviction: &mut Eviction) -> bool {
@@ -226,29 +226,29 @@ mod tests {
     }
 
     /// Fills the shares of all limited purposes.
-    fn fill(seats: &Arc<Seats>, from: &str) -> Vec<(Seat, Eviction)> {
+    fn fill(slots: &Arc<Slots>, from: &str) -> Vec<(Slot, Eviction)> {
         let all = |purpose| {
-            let taken = std::iter::repeat_with(|| take(seats, from));
-            taken.take_while(move |(seat, _)| seat.use_for(purpose).is_ok())
+            let taken = std::iter::repeat_with(|| take(slots, from));
+            taken.take_while(move |(slot, _)| slot.use_for(purpose).is_ok())
         };
-        [Brief, Line, Read, Write, Query, Watch].into_iter().flat_map(all).collect()
+        [Brief, LockWait, Read, Write, Query, Watch].into_iter().flat_map(all).collect()
     }
 
     #[test]
     fn vital_requests_of_every_source_get_through_when_everything_else_is_full() {
-        let seats = Seats::new(SIZE);
+        let slots = Slots::new(SIZE);
         let sources = ["10.0.0.1", "10.0.0.2", "fd00::1", "10.0.0.4", "127.0.0.1"];
-        let mut busy = Vec::from(sources.map(|from| fill(&seats, from)));
+        let mut busy = Vec::from(sources.map(|from| fill(&slots, from)));
         assert_eq!(Vec::from_iter(busy.iter().map(Vec::len)), [56, 56, 56, 0, 56]);
-        let idle = sources.map(|from| Vec::from_iter((0..SIZE).map(|_| take(&seats, from))));
-        assert_eq!(seats.table().taken.len(), SIZE);
+        let idle = sources.map(|from| Vec::from_iter((0..SIZE).map(|_| take(&slots, from))));
+        assert_eq!(slots.table().taken.len(), SIZE);
         for from in sources.into_iter().chain(["10.0.0.5"]) {
-            let (seat, _) = take(&seats, from);
-            assert!(seat.use_for(Read).is_err() && seat.use_for(Vital).is_ok(), "{from}");
+            let (slot, _) = take(&slots, from);
+            assert!(slot.use_for(Read).is_err() && slot.use_for(Vital).is_ok(), "{from}");
         }
         assert!(!busy.iter_mut().flatten().any(|(_, eviction)| is_evicted(eviction)));
         drop((busy, idle));
-        assert!(seats.table().taken.is_empty());
+        assert!(slots.table().taken.is_empty());
     }
 
     #[test]
@@ -256,11 +256,11 @@ mod tests {
         for (one, same, other) in
             [("10.0.0.1", "::ffff:10.0.0.1", "10.0.0.2"), ("fd00::1", "fd00::2:1", "fd00:0:0:1::1")]
         {
-            let seats = Seats::new(SIZE);
-            let mut all = vec![take(&seats, other)];
-            all.extend((0..SIZE / 4).map(|_| take(&seats, one)));
+            let slots = Slots::new(SIZE);
+            let mut all = vec![take(&slots, other)];
+            all.extend((0..SIZE / 4).map(|_| take(&slots, one)));
             all[1].0.use_for(Watch).unwrap();
-            all.push(take(&seats, same));
+            all.push(take(&slots, same));
             let evicted = (0..all.len()).filter(|&place| is_evicted(&mut all[place].1));
             assert_eq!(Vec::from_iter(evicted), [2], "{same}");
             assert!(all[2].0.use_for(Vital).is_err());

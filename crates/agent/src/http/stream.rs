@@ -25,7 +25,7 @@ pub(super) enum Stream {
 /// A TLS connection. The handshake is part of the first read, so that a slow one does not delay
 /// other clients.
 pub(super) enum Tls {
-    Shaking(Box<Accept<TcpStream>>),
+    Handshaking(Box<Accept<TcpStream>>),
     Open(Box<TlsStream<TcpStream>>),
     /// The handshake has failed.
     Broken,
@@ -33,15 +33,15 @@ pub(super) enum Tls {
 
 impl Tls {
     pub(super) fn new(config: Arc<ServerConfig>, stream: TcpStream) -> Self {
-        Self::Shaking(Box::new(TlsAcceptor::from(config).accept(stream)))
+        Self::Handshaking(Box::new(TlsAcceptor::from(config).accept(stream)))
     }
 
     fn poll_open(
         &mut self,
         context: &mut Context<'_>,
     ) -> Poll<io::Result<Pin<&mut TlsStream<TcpStream>>>> {
-        if let Self::Shaking(shaking) = self {
-            match ready!(Pin::new(shaking).poll(context)) {
+        if let Self::Handshaking(handshake) = self {
+            match ready!(Pin::new(handshake).poll(context)) {
                 Ok(open) => *self = Self::Open(Box::new(open)),
                 Err(error) => {
                     log_handshake(&error);
@@ -52,7 +52,9 @@ impl Tls {
         }
         match self {
             Self::Open(open) => Poll::Ready(Ok(Pin::new(open))),
-            Self::Shaking(_) | Self::Broken => Poll::Ready(Err(io::ErrorKind::NotConnected.into())),
+            Self::Handshaking(_) | Self::Broken => {
+                Poll::Ready(Err(io::ErrorKind::NotConnected.into()))
+            }
         }
     }
 }
@@ -114,7 +116,7 @@ impl AsyncWrite for Stream {
             Self::Tcp(stream) => Pin::new(stream).poll_shutdown(context),
             Self::Tls(Tls::Open(stream)) => Pin::new(stream).poll_shutdown(context),
             // Without a handshake there is no TLS session to close.
-            Self::Tls(Tls::Shaking(_) | Tls::Broken) => Poll::Ready(Ok(())),
+            Self::Tls(Tls::Handshaking(_) | Tls::Broken) => Poll::Ready(Ok(())),
             #[cfg(unix)]
             Self::Unix(stream) => Pin::new(stream).poll_shutdown(context),
         }

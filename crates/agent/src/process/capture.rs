@@ -90,8 +90,8 @@ impl Output {
 
     /// Appends as many bytes as fit into `most`.
     pub(crate) fn push(&mut self, bytes: &[u8], most: usize) {
-        let kept = bytes.len().min(most.saturating_sub(self.bytes.len()));
-        self.bytes.extend_from_slice(&bytes[..kept]);
-        self.dropped += (bytes.len() - kept) as u64;
+        let taken = bytes.len().min(most.saturating_sub(self.bytes.len()));
+        self.bytes.extend_from_slice(&bytes[..taken]);
+        self.dropped += (bytes.len() - taken) as u64;
     }
 }

@@ -10,9 +10,9 @@ use tokio::process::{Child, Command};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::sleep;
 
-use super::family::{Family, Process, adopt_orphans};
-use super::link::{Link, Listener, Order, Report};
+use super::link::{Instruction, Link, Listener, Report};
 use super::signals::{Received, was_stopped};
+use super::tree::{Process, ProcessTree, adopt_orphans};
 use super::watch::Watch;
 use super::{Deadline, End, Event, Mode, Spec, now, supervisor};
 
@@ -23,7 +23,7 @@ pub(crate) struct Job {
     pub(super) child: Child,
     link: Link,
     children: tokio::signal::unix::Signal,
-    family: Family,
+    tree: ProcessTree,
     state: State,
     /// The last SIGTSTP, and the time until which processes may still stop because of it.
     suspension: Option<(Received, Duration)>,
@@ -53,17 +53,17 @@ impl Job {
         let has_proc = Process::own().is_some();
         let mut command = Command::new(own_program());
         command.arg0(supervisor::NAME).arg(supervisor::FLAG).arg(&listener.address);
-        let mut family = Family::Group(None);
+        let mut tree = ProcessTree::Group(None);
         if spec.mode == Mode::Background {
             command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         } else if has_proc {
             adopt_orphans();
-            family = Family::future_descendants();
+            tree = ProcessTree::future_descendants();
         }
         let mut child = command.spawn()?;
         let id = child.id().expect("nothing has waited for the child");
         if has_proc && spec.mode == Mode::Background {
-            family = Family::Session(id.cast_signed());
+            tree = ProcessTree::Session(id.cast_signed());
         }
         // Waiting for a child closes its input.
         let input = child.stdin.take();
@@ -76,13 +76,13 @@ impl Job {
         };
         child.stdin = input;
         link.send(&spec).await;
-        Ok(Self { spec, child, link, children, family, state: State::Supervised, suspension: None })
+        Ok(Self { spec, child, link, children, tree, state: State::Supervised, suspension: None })
     }
 
     /// Replaces the deadline. A later one does not save a command that has already got SIGTERM.
     pub(crate) async fn limit(&mut self, deadline: Deadline) {
         self.spec.deadline = deadline;
-        self.order(Order::Limit(deadline)).await;
+        self.instruct(Instruction::Limit(deadline)).await;
     }
 
     /// Passes a signal on to the command, or undoes the effect of SIGTSTP.
@@ -90,15 +90,15 @@ impl Job {
         if received.signal() == Signal::TSTP {
             self.suspension = Some((received, now() + SUSPENSION));
         } else {
-            self.order(Order::Pass(received)).await;
+            self.instruct(Instruction::Pass(received)).await;
         }
     }
 
-    async fn order(&mut self, order: Order) {
+    async fn instruct(&mut self, instruction: Instruction) {
         match &mut self.state {
-            State::Supervised => _ = self.link.send(&order).await,
+            State::Supervised => _ = self.link.send(&instruction).await,
             State::Closed(_) => {}
-            State::TakenOver(watch) => watch.obey(order),
+            State::TakenOver(watch) => watch.obey(instruction),
         }
     }
 
@@ -133,7 +133,7 @@ impl Job {
                         Some(end) => return Event::Ended(end),
                         None => End::Unsupervised,
                     };
-                    let watch = Watch::take_over(&self.spec, self.family.clone(), end);
+                    let watch = Watch::take_over(&self.spec, self.tree.clone(), end);
                     self.state = State::TakenOver(Box::new(watch));
                 }
                 State::TakenOver(watch) => match watch.step() {
@@ -145,7 +145,7 @@ impl Job {
     }
 
     fn started(&mut self, id: i32) {
-        if let Family::Group(leader) = &mut self.family {
+        if let ProcessTree::Group(leader) = &mut self.tree {
             *leader = Pid::from_raw(id);
         }
     }
@@ -156,8 +156,8 @@ impl Job {
             // The key has also stopped the rest of a pipeline, which would block the command.
             let _ = kill_current_process_group(Signal::CONT);
         }
-        for member in self.family.members().iter().filter(|member| member.is_stopped()) {
-            let _ = self.family.signal(member, Signal::CONT);
+        for member in self.tree.members().iter().filter(|member| member.is_stopped()) {
+            let _ = self.tree.signal(member, Signal::CONT);
         }
         self.suspension = self.suspension.filter(|_| now() < until);
     }

@@ -17,7 +17,7 @@ use super::{Deadline, Event};
 
 /// A message to the supervisor, after the [`super::Spec`].
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(super) enum Order {
+pub(super) enum Instruction {
     Limit(Deadline),
     Pass(Received),
 }

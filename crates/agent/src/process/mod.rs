@@ -6,8 +6,6 @@
 
 mod capture;
 #[cfg(unix)]
-mod family;
-#[cfg(unix)]
 mod job;
 #[cfg(unix)]
 mod link;
@@ -18,6 +16,8 @@ pub(crate) mod script;
 mod signals;
 #[cfg(unix)]
 mod supervisor;
+#[cfg(unix)]
+mod tree;
 #[cfg(unix)]
 mod watch;
 

@@ -11,8 +11,8 @@ use rustix::io::Errno;
 use rustix::process::{Pid, setsid};
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::family::{Family, Process, adopt_orphans, own_id};
 use super::link::{Link, Report};
+use super::tree::{Process, ProcessTree, adopt_orphans, own_id};
 use super::watch::Watch;
 use super::{End, Event, Mode, Spec, now, script, signals};
 
@@ -55,18 +55,18 @@ async fn serve(address: &OsStr) -> io::Result<()> {
     link.send(&Report::Started(command.as_raw_pid())).await;
     let mut has_caller = true;
     loop {
-        let mut order = tokio::select! {
+        let mut instruction = tokio::select! {
             biased;
-            order = link.receive(), if has_caller => Some(order),
+            instruction = link.receive(), if has_caller => Some(instruction),
             _ = children.recv() => None,
             () = tokio::time::sleep(watch.pause()) => None,
         };
         // Read all orders first, because the last one may extend the deadline.
-        while let Some(Some(next)) = order {
+        while let Some(Some(next)) = instruction {
             watch.obey(next);
-            order = link.receive().now_or_never();
+            instruction = link.receive().now_or_never();
         }
-        if order.is_some() {
+        if instruction.is_some() {
             has_caller = false;
             watch.abandon();
         }
@@ -110,16 +110,16 @@ fn start(spec: &Spec) -> Result<(Pid, Watch), End> {
         }
     });
     let command = command.map_err(|error| End::not_started(&spec.program, &error))?;
-    let family = match spec.mode {
-        _ if !has_proc => Family::Group(Some(command)),
-        Mode::Background => Family::Session(own_id()),
+    let tree = match spec.mode {
+        _ if !has_proc => ProcessTree::Group(Some(command)),
+        Mode::Background => ProcessTree::Session(own_id()),
         Mode::Foreground => {
             // A signal for the caller's whole group must not kill or pause the supervisor.
             let _ = setsid();
-            Family::Descendants { strangers: Vec::new(), session: None }
+            ProcessTree::Descendants { strangers: Vec::new(), session: None }
         }
     };
-    Ok((command, Watch::new(spec, family, command, caller)))
+    Ok((command, Watch::new(spec, tree, command, caller)))
 }
 
 fn spawn(spec: &Spec, prepare: impl Fn(&mut Command)) -> io::Result<Pid> {

@@ -5,15 +5,15 @@ use std::time::Duration;
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, wait};
 
-use super::family::{Family, Process, own_id};
-use super::link::Order;
+use super::link::Instruction;
 use super::signals::Received;
+use super::tree::{Process, ProcessTree, own_id};
 use super::{Deadline, End, Event, Mode, Spec, Status, now};
 
 /// The state of a running command. Its owner calls [`Self::step`] after each [`Self::pause`], each
 /// order, and each end of a child.
 pub(super) struct Watch {
-    family: Family,
+    tree: ProcessTree,
     mode: Mode,
     deadline: Deadline,
     grace: Duration,
@@ -21,7 +21,7 @@ pub(super) struct Watch {
     command: Option<Pid>,
     /// The caller, if the command has started in its process group.
     caller: Option<Process>,
-    /// `true` if this process waits for the orphans of the family.
+    /// `true` if this process waits for the orphans of the tree.
     is_reaper: bool,
     /// `true` if the command got a signal that asks it to end.
     is_interrupted: bool,
@@ -58,20 +58,25 @@ const TICK: Duration = Duration::from_millis(100);
 
 impl Watch {
     /// Watches a child of this process.
-    pub(super) fn new(spec: &Spec, family: Family, command: Pid, caller: Option<Process>) -> Self {
-        Self { command: Some(command), caller, is_reaper: true, ..Self::of(spec, family) }
+    pub(super) fn new(
+        spec: &Spec,
+        tree: ProcessTree,
+        command: Pid,
+        caller: Option<Process>,
+    ) -> Self {
+        Self { command: Some(command), caller, is_reaper: true, ..Self::of(spec, tree) }
     }
 
     /// Ends the processes that a supervisor has left behind.
-    pub(super) fn take_over(spec: &Spec, family: Family, end: End) -> Self {
-        let mut watch = Self { end: Some(end), ..Self::of(spec, family) };
+    pub(super) fn take_over(spec: &Spec, tree: ProcessTree, end: End) -> Self {
+        let mut watch = Self { end: Some(end), ..Self::of(spec, tree) };
         watch.abandon();
         watch
     }
 
-    fn of(spec: &Spec, family: Family) -> Self {
+    fn of(spec: &Spec, tree: ProcessTree) -> Self {
         Self {
-            family,
+            tree,
             mode: spec.mode,
             deadline: spec.deadline,
             grace: spec.grace,
@@ -87,10 +92,10 @@ impl Watch {
         }
     }
 
-    pub(super) fn obey(&mut self, order: Order) {
-        match order {
-            Order::Limit(deadline) => self.deadline = deadline,
-            Order::Pass(received) => self.pass(received),
+    pub(super) fn obey(&mut self, instruction: Instruction) {
+        match instruction {
+            Instruction::Limit(deadline) => self.deadline = deadline,
+            Instruction::Pass(received) => self.pass(received),
         }
     }
 
@@ -109,7 +114,7 @@ impl Watch {
             // Each one is passed on, because some programs hurry after the second.
             self.terminated.clear();
             self.terminate();
-            return self.send_term(self.family.members());
+            return self.send_term(self.tree.members());
         }
         let Some(command) = self.command else {
             if received.is_stop() {
@@ -128,8 +133,8 @@ impl Watch {
         if received.is_typed && self.caller.as_ref().is_some_and(|it| Some(it.group) == group) {
             return;
         }
-        let is_whole = matches!(self.family, Family::Group(_));
-        for member in self.family.members() {
+        let is_whole = matches!(self.tree, ProcessTree::Group(_));
+        for member in self.tree.members() {
             if is_whole || Some(member.group) == group {
                 self.deliver(&member, signal);
             }
@@ -150,10 +155,10 @@ impl Watch {
         }
         // Unlike a scan, the absence of children misses no process that forks or is hidden.
         let is_childless = self.is_reaper && !has_children;
-        let is_group = matches!(self.family, Family::Group(_));
-        let members = if is_childless && !is_group { Vec::new() } else { self.family.members() };
+        let is_group = matches!(self.tree, ProcessTree::Group(_));
+        let members = if is_childless && !is_group { Vec::new() } else { self.tree.members() };
         let are_all_ours = matches!(
-            &self.family, Family::Descendants { strangers, session: None } if strangers.is_empty()
+            &self.tree, ProcessTree::Descendants { strangers, session: None } if strangers.is_empty()
         );
         if members.is_empty() && self.command.is_none() && (is_childless || !are_all_ours) {
             return self.end.clone().map(Event::Ended);
@@ -206,8 +211,8 @@ impl Watch {
         if self.phase != Phase::Running || !is_normal {
             return self.abandon();
         }
-        if let (Family::Descendants { session, .. }, Some(caller)) =
-            (&mut self.family, &self.caller)
+        if let (ProcessTree::Descendants { session, .. }, Some(caller)) =
+            (&mut self.tree, &self.caller)
         {
             *session = Some(caller.session);
         }
@@ -235,7 +240,7 @@ impl Watch {
     fn terminate(&mut self) {
         if matches!(self.phase, Phase::Running | Phase::Lingering) {
             self.enter(Phase::Terminating);
-            self.send_term(self.family.members());
+            self.send_term(self.tree.members());
         }
     }
 
@@ -251,8 +256,8 @@ impl Watch {
     /// Sends a signal, and lets the process continue, because a stopped one cannot handle it.
     fn deliver(&self, member: &Process, signal: Signal) {
         // A process that refuses signals is reported when it has also refused SIGKILL.
-        let _ = self.family.signal(member, signal);
-        let _ = self.family.signal(member, Signal::CONT);
+        let _ = self.tree.signal(member, signal);
+        let _ = self.tree.signal(member, Signal::CONT);
     }
 
     fn kill_by(&mut self, time: Duration) {
@@ -261,7 +266,7 @@ impl Watch {
 
     fn kill(&mut self, now: Duration, members: &[Process]) -> Option<Event> {
         // The youngest comes first, because it is the most likely to fork next.
-        let results = members.iter().rev().map(|it| self.family.signal(it, Signal::KILL));
+        let results = members.iter().rev().map(|it| self.tree.signal(it, Signal::KILL));
         let is_dying = results.filter(Result::is_ok).count() > 0;
         let waited = now.saturating_sub(self.since);
         match self.phase {

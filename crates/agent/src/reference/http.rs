@@ -40,8 +40,8 @@ fn object(value: &Value) -> impl Iterator<Item = (&String, &Value)> {
 
 /// Returns the anchor that GitHub gives to a heading.
 fn anchor(heading: &str) -> String {
-    let kept = heading.to_lowercase().replace(' ', "-");
-    kept.chars().filter(|c| c.is_alphanumeric() || "-_".contains(*c)).collect()
+    let dashed = heading.to_lowercase().replace(' ', "-");
+    dashed.chars().filter(|c| c.is_alphanumeric() || "-_".contains(*c)).collect()
 }
 
 fn add_operation(text: &mut String, request: &str, summary: &str, operation: &Value) {

@@ -2,13 +2,13 @@ use std::path::PathBuf;
 
 use clap::{ArgAction, Args};
 
-use crate::settings::carrier::CarrierArgs;
 use crate::settings::cli::{Application, LogFormat, LogLevel, Profile, heading};
 use crate::settings::handlers::HandlerArgs;
 use crate::settings::http::HttpArgs;
 use crate::settings::size;
 use crate::settings::stores::StoreArgs;
 use crate::settings::timing::Timing;
+use crate::settings::transport::TransportArgs;
 
 /// Arguments of `mingle agent`.
 #[derive(Args)]
@@ -76,7 +76,7 @@ pub(crate) struct AgentArgs {
     #[arg(long, value_name = "ADDR", env = "MINGLE_BIND", help_heading = heading::GOSSIP)]
     pub(crate) bind: Option<String>,
     #[command(flatten)]
-    pub(crate) carrier: CarrierArgs,
+    pub(crate) transport: TransportArgs,
     /// Address that other members use to reach this agent [default: the bound address]
     ///
     /// An IP, or an IP and a port. Set it if others cannot reach the bound address, for example

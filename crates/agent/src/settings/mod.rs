@@ -3,7 +3,6 @@
 pub(crate) mod access;
 pub(crate) mod agent;
 pub(crate) mod arguments;
-pub(crate) mod carrier;
 pub(crate) mod cli;
 pub(crate) mod config;
 pub(crate) mod council;
@@ -17,4 +16,5 @@ pub(crate) mod reconnect;
 pub(crate) mod size;
 pub(crate) mod stores;
 pub(crate) mod timing;
+pub(crate) mod transport;
 pub(crate) mod websocket;

@@ -10,13 +10,13 @@ use crate::daemon::joining;
 use crate::daemon::otel::Collector;
 use crate::exit::Failure;
 use crate::settings::access::Access;
-use crate::settings::carrier::Carrier;
 use crate::settings::cli::{AgentArgs, Application, Profile};
 use crate::settings::endpoint::{self, ListenAddress};
 use crate::settings::handlers::HandlerArgs;
 use crate::settings::keys;
 use crate::settings::stores::StoreArgs;
 use crate::settings::timing::Timing;
+use crate::settings::transport::Transport;
 
 /// The settings of an agent after parsing. Everything that can be checked before the start is
 /// checked.
@@ -38,7 +38,7 @@ pub(crate) struct Plan {
     pub(crate) label: String,
     pub(crate) profile: Profile,
     pub(crate) timing: Timing,
-    pub(crate) carrier: Carrier,
+    pub(crate) transport: Transport,
     pub(crate) resolver: Resolver,
     pub(crate) compress: bool,
     pub(crate) recording: Option<Recording>,
@@ -105,8 +105,8 @@ impl Plan {
         let port = bind.map(|bind| bind.port).filter(|port| *port != 0);
         let port = port.unwrap_or(DEFAULT_PORT);
         let name = args.name.clone().map_or_else(host_name, Ok)?;
-        let carrier = Carrier::new(&args.carrier, &name)?;
-        let directory = carrier.directory();
+        let transport = Transport::new(&args.transport, &name)?;
+        let directory = transport.directory();
         for (flag, addresses) in [("--join", &args.join), ("--retry-join", &args.retry_join)] {
             for address in addresses {
                 joining::check(address, port, directory.as_ref()).map_err(of(flag))?;
@@ -120,8 +120,8 @@ impl Plan {
             http,
             name,
             bind,
-            carrier,
-            resolver: args.carrier.resolver(),
+            transport,
+            resolver: args.transport.resolver(),
             advertise: advertise.transpose().map_err(of("--advertise"))?,
             join: args.join.clone(),
             retry_join: args.retry_join.clone(),

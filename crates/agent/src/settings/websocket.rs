@@ -54,7 +54,7 @@ pub(crate) struct WebSocketArgs {
 
 /// A WebSocket transport that is ready to start.
 #[derive(Clone, Debug)]
-pub(crate) struct OverHttp {
+pub(crate) struct WebSocketSettings {
     url: Url,
     tokens: Tokens,
     token_file: Option<PathBuf>,
@@ -78,7 +78,7 @@ impl WebSocketArgs {
     }
 }
 
-impl OverHttp {
+impl WebSocketSettings {
     pub(crate) fn new(
         args: &WebSocketArgs,
         identity: Option<Identity>,

@@ -22,10 +22,10 @@ pub(super) fn variables(notice: &Notice, local: &Member) -> Vec<(String, String)
             ("USER_LTIME", sent.event.ltime.to_string()),
             ("FROM", sent.from.to_string()),
         ]),
-        Notice::Query(question) => variables.extend([
-            ("QUERY_NAME", question.call.name.clone()),
-            ("QUERY_LTIME", question.call.ltime.to_string()),
-            ("FROM", question.call.from().to_owned()),
+        Notice::Query(query) => variables.extend([
+            ("QUERY_NAME", query.call.name.clone()),
+            ("QUERY_LTIME", query.call.ltime.to_string()),
+            ("FROM", query.call.from().to_owned()),
         ]),
     }
     let variables = variables.into_iter().map(|(name, value)| (name.to_owned(), value));
@@ -69,12 +69,12 @@ mod tests {
     use mingle::transport::MemoryNetwork;
 
     use super::*;
-    use crate::agent::messages::notice::Sent;
+    use crate::agent::messages::notice::ReceivedEvent;
     use crate::agent::messages::wire::UserEvent;
 
     fn user(payload: &[u8]) -> Notice {
         let event = UserEvent { name: "a\0b".to_owned(), ltime: 7, payload: payload.to_vec() };
-        Notice::User(Arc::new(Sent { event, from: "b".into() }))
+        Notice::User(Arc::new(ReceivedEvent { event, from: "b".into() }))
     }
 
     #[tokio::test]

@@ -11,7 +11,7 @@ use tracing::{debug, warn};
 use super::{GRACE, Handlers, TARGET, input};
 use crate::agent::messages::notice::Notice;
 use crate::agent::messages::wire::MAX_PAYLOAD;
-use crate::agent::messages::{Journal, Step, Waiting};
+use crate::agent::messages::{Delivery, Journal, QueueReceiver};
 use crate::daemon::lifecycle::Running;
 use crate::process::{Captured, Deadline, End, Mode, Output, Spec, Status, capture, script};
 use crate::settings::handlers::Handler;
@@ -24,16 +24,16 @@ pub(super) struct Runner {
 
 impl Runner {
     /// Handles a queue until it is closed and empty, or until the agent cuts it off.
-    pub(super) async fn serve(self: Arc<Self>, mut waiting: Waiting, at_once: usize) {
+    pub(super) async fn serve(self: Arc<Self>, mut waiting: QueueReceiver, at_once: usize) {
         let mut runs = JoinSet::new();
         loop {
             tokio::select! {
                 biased;
                 () = self.handlers().cut_off() => break,
                 Some(_) = runs.join_next() => {}
-                step = waiting.next(), if runs.len() < at_once => match step {
-                    Some(Step::Notice(notice)) => _ = runs.spawn(Arc::clone(&self).handle(notice)),
-                    Some(Step::Missed(events)) => self.missed(events),
+                delivery = waiting.next(), if runs.len() < at_once => match delivery {
+                    Some(Delivery::Notice(notice)) => _ = runs.spawn(Arc::clone(&self).handle(notice)),
+                    Some(Delivery::Missed(events)) => self.missed(events),
                     None => break,
                 },
             }
@@ -55,18 +55,18 @@ impl Runner {
     }
 
     /// Empties a closed queue, and logs what it had.
-    async fn drop_rest(&self, mut waiting: Waiting) {
+    async fn drop_rest(&self, mut waiting: QueueReceiver) {
         let (mut events, mut first) = (0, Vec::new());
-        while let Some(step) = waiting.next().await {
-            match step {
-                Step::Missed(events) => self.missed(events),
-                Step::Notice(notice) => {
+        while let Some(delivery) = waiting.next().await {
+            match delivery {
+                Delivery::Missed(events) => self.missed(events),
+                Delivery::Notice(notice) => {
                     events += 1;
                     if first.len() < MAX_NAMED {
                         first.push(describe(&notice));
                     }
-                    if let Notice::Query(question) = notice {
-                        question.fail("its agent has stopped".to_owned());
+                    if let Notice::Query(query) = notice {
+                        query.fail("its agent has stopped".to_owned());
                     }
                 }
             }
@@ -82,19 +82,19 @@ impl Runner {
     }
 
     async fn handle(self: Arc<Self>, notice: Notice) {
-        let Notice::Query(question) = &notice else {
+        let Notice::Query(query) = &notice else {
             self.run(&notice, self.time_limit).await;
             return;
         };
-        if question.is_over() {
+        if query.is_over() {
             return;
         }
-        let limit = self.time_limit.min(question.call.time_left());
+        let limit = self.time_limit.min(query.call.time_left());
         let (Output { bytes, dropped }, failure) = self.run(&notice, limit).await;
         match failure {
             // It fails if another listener was faster.
-            None => drop(question.answer(bytes, dropped)),
-            Some(reason) => question.fail_with(reason, bytes, dropped),
+            None => drop(query.answer(bytes, dropped)),
+            Some(reason) => query.fail_with(reason, bytes, dropped),
         }
     }
 

@@ -5,8 +5,8 @@ use axum::body::Bytes;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout;
 
-use super::notice::{Notice, Question};
-use super::queue::{Step, Waiting};
+use super::notice::{Notice, ReceivedQuery};
+use super::queue::{Delivery, QueueReceiver};
 use crate::api::{GapEvent, StreamEvent};
 
 /// The most HTTP clients that receive events and queries.
@@ -19,45 +19,45 @@ pub(crate) const KEEP_ALIVE: Duration = Duration::from_secs(1);
 /// An HTTP client that receives events and queries.
 pub(crate) struct Client {
     /// `None` after the end of the stream.
-    waiting: Option<Waiting>,
+    waiting: Option<QueueReceiver>,
     /// The queries that the client may still answer. When it disconnects, the asking members learn
     /// that there is no answer.
-    open: Vec<Arc<Question>>,
+    open: Vec<Arc<ReceivedQuery>>,
     _permit: OwnedSemaphorePermit,
 }
 
 impl Client {
-    pub(super) fn new(waiting: Waiting, permit: OwnedSemaphorePermit) -> Self {
+    pub(super) fn new(waiting: QueueReceiver, permit: OwnedSemaphorePermit) -> Self {
         Self { waiting: Some(waiting), open: Vec::new(), _permit: permit }
     }
 
     /// Waits for the next event of the stream. Returns `None` after the end.
     pub(crate) async fn next(&mut self) -> Option<Bytes> {
         let next = timeout(KEEP_ALIVE, self.waiting.as_mut()?.next()).await;
-        self.open.retain(|question| !question.is_over());
+        self.open.retain(|query| !query.is_over());
         let event = match next {
-            Ok(Some(Step::Notice(Notice::User(sent)))) => {
+            Ok(Some(Delivery::Notice(Notice::User(sent)))) => {
                 StreamEvent::UserEvent(Box::new((&*sent).into()))
             }
-            Ok(Some(Step::Notice(Notice::Query(question)))) => self.ask(question),
-            Ok(Some(Step::Missed(missed))) => StreamEvent::Gap(GapEvent { missed }),
+            Ok(Some(Delivery::Notice(Notice::Query(query)))) => self.ask(query),
+            Ok(Some(Delivery::Missed(missed))) => StreamEvent::Gap(GapEvent { missed }),
             Ok(None) => {
                 self.waiting = None;
                 StreamEvent::End
             }
             // Clients do not subscribe to members here.
-            Ok(Some(Step::Notice(Notice::Member(..)))) | Err(_) => StreamEvent::Still,
+            Ok(Some(Delivery::Notice(Notice::Member(..)))) | Err(_) => StreamEvent::Still,
         };
         Some(event.as_server_sent().into())
     }
 
-    fn ask(&mut self, question: Arc<Question>) -> StreamEvent {
+    fn ask(&mut self, query: Arc<ReceivedQuery>) -> StreamEvent {
         if self.open.len() >= MAX_OPEN {
             let oldest = self.open.remove(0);
             oldest.fail("its listener has too many unanswered queries".to_owned());
         }
-        let view = question.view();
-        self.open.push(question);
+        let view = query.view();
+        self.open.push(query);
         StreamEvent::Query(Box::new(view))
     }
 }

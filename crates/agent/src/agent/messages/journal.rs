@@ -8,7 +8,7 @@ use std::time::{Duration, Instant, SystemTime};
 use tracing::{debug, info, warn};
 
 use super::lock;
-use super::notice::{Notice, Question, Sent};
+use super::notice::{Notice, ReceivedEvent, ReceivedQuery};
 use super::wire::{Query, UserEvent};
 use crate::agent::feed::Feed;
 use crate::api::{DecisionView, Details, DroppedView, GapEvent, HandlerFailedView, ReceivedView};
@@ -41,22 +41,22 @@ impl Journal {
         self.add("handler_failed", text, details);
     }
 
-    pub(super) fn event(&self, sent: &Sent) {
+    pub(super) fn event(&self, sent: &ReceivedEvent) {
         let (UserEvent { name, ltime, payload }, from) = (&sent.event, &*sent.from);
         info!(target: TARGET, name, from, ltime, bytes = payload.len(), "received an event");
         let text = format!("sent the event {name:?}{}", preview(payload));
         self.add("user_event", text, Details::UserEvent(received(name, from, *ltime)));
     }
 
-    pub(super) fn query(&self, question: &Question) {
-        let (Query { name, ltime, payload }, from) = (&*question.call, question.call.from());
+    pub(super) fn query(&self, query: &ReceivedQuery) {
+        let (Query { name, ltime, payload }, from) = (&*query.call, query.call.from());
         debug!(target: TARGET, name, from, ltime, bytes = payload.len(), "received a query");
         let text = format!("sent the query {name:?}{}", preview(payload));
         self.add("query", text, Details::Query(received(name, from, *ltime)));
     }
 
     /// Records an event that no listener gets.
-    pub(super) fn dropped(&self, sent: &Sent, why: &str) {
+    pub(super) fn dropped(&self, sent: &ReceivedEvent, why: &str) {
         let (name, from, ltime) = (beginning(&sent.event.name), &*sent.from, sent.event.ltime);
         warn!(target: TARGET, name, from, ltime, why, "dropped an event");
         let text = format!("sent the event {name:?}, which was dropped: {why}");
@@ -109,9 +109,9 @@ fn preview(payload: &[u8]) -> String {
 /// The recent entries, the oldest first.
 #[derive(Default)]
 pub(super) struct Entries {
-    kept: VecDeque<DecisionView>,
+    recent: VecDeque<DecisionView>,
     dropped: Option<DroppedView>,
-    shown: Shown,
+    shown: RateLimit,
 }
 
 /// The most entries of one kind, so that many events do not push out a failure.
@@ -119,24 +119,24 @@ const MAX_OF_KIND: usize = 32;
 
 impl Entries {
     fn push(&mut self, entry: DecisionView) {
-        let mut same = self.kept.iter().enumerate().rev().filter(|(_, it)| it.kind == entry.kind);
+        let mut same = self.recent.iter().enumerate().rev().filter(|(_, it)| it.kind == entry.kind);
         let oldest = same.nth(MAX_OF_KIND - 1).map(|(index, _)| index);
-        if let Some(oldest) = oldest.and_then(|index| self.kept.remove(index)) {
+        if let Some(oldest) = oldest.and_then(|index| self.recent.remove(index)) {
             let one = DroppedView { count: 1, until: oldest.at };
             self.dropped = DroppedView::sum(self.dropped.take(), Some(one));
         }
-        self.kept.push_back(entry);
+        self.recent.push_back(entry);
     }
 
     pub(super) fn read(&self) -> (Vec<DecisionView>, Option<DroppedView>) {
-        (self.kept.iter().cloned().collect(), self.dropped.clone())
+        (self.recent.iter().cloned().collect(), self.dropped.clone())
     }
 }
 
 /// Limits how many entries are shown to those who watch the agent. Each one costs every watcher
 /// time.
 #[derive(Default)]
-struct Shown {
+struct RateLimit {
     since: Option<Instant>,
     count: u32,
 }
@@ -144,7 +144,7 @@ struct Shown {
 /// The most entries that are shown in a second.
 const MAX_SHOWN: u32 = 50;
 
-impl Shown {
+impl RateLimit {
     fn has_room(&mut self, now: Instant) -> bool {
         if self.since.is_none_or(|since| now.duration_since(since) >= Duration::from_secs(1)) {
             *self = Self { since: Some(now), count: 0 };
@@ -160,7 +160,7 @@ mod tests {
 
     #[test]
     fn only_some_events_of_a_second_are_shown() {
-        let (mut shown, start) = (Shown::default(), Instant::now());
+        let (mut shown, start) = (RateLimit::default(), Instant::now());
         let mut count = |milliseconds| {
             let now = start + Duration::from_millis(milliseconds);
             (0..80).filter(|_| shown.has_room(now)).count()
@@ -176,8 +176,8 @@ mod tests {
             let (at, kind) = (format!("{at:03}"), kind.to_owned());
             entries.push(DecisionView { at, kind, ..DecisionView::default() });
         }
-        let (kept, dropped) = entries.read();
-        assert_eq!((kept.len(), &*kept[0].kind, &*kept[1].at), (33, "handler_failed", "069"));
+        let (recent, dropped) = entries.read();
+        assert_eq!((recent.len(), &*recent[0].kind, &*recent[1].at), (33, "handler_failed", "069"));
         assert_eq!(dropped, Some(DroppedView { count: 68, until: "068".to_owned() }));
     }
 }

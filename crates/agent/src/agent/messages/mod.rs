@@ -24,9 +24,9 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 pub(crate) use self::client::{Client, KEEP_ALIVE, MAX_CLIENTS};
 use self::journal::Entries;
 pub(crate) use self::journal::Journal;
-use self::notice::{Notice, Question};
-use self::queue::{Line, line};
-pub(crate) use self::queue::{Step, Waiting};
+use self::notice::{Notice, ReceivedQuery};
+pub(crate) use self::queue::{Delivery, QueueReceiver};
+use self::queue::{QueueSender, queue};
 pub(crate) use self::receiving::{Inbox, run};
 use self::sending::{Outbox, Queued};
 use self::wire::Query;
@@ -44,7 +44,7 @@ pub(crate) struct Messages {
     /// query after a restart.
     last_query: AtomicU64,
     /// The queries that HTTP clients may answer.
-    open: Mutex<BTreeMap<u64, Weak<Question>>>,
+    open: Mutex<BTreeMap<u64, Weak<ReceivedQuery>>>,
     entries: Arc<Mutex<Entries>>,
     outbox: Outbox,
     /// The queues of [`Messages::flush`]: for events, and for changes of members.
@@ -84,7 +84,7 @@ impl LamportClock {
 pub(crate) struct Listener {
     types: Vec<EventType>,
     takes: Takes,
-    line: Line,
+    queue: QueueSender,
 }
 
 /// The part of the matching events that a listener takes.
@@ -96,9 +96,9 @@ pub(crate) enum Takes {
 }
 
 impl Listener {
-    pub(crate) fn new(types: Vec<EventType>, takes: Takes) -> (Self, Waiting) {
-        let (line, waiting) = line();
-        (Self { types, takes, line }, waiting)
+    pub(crate) fn new(types: Vec<EventType>, takes: Takes) -> (Self, QueueReceiver) {
+        let (queue, waiting) = queue();
+        (Self { types, takes, queue }, waiting)
     }
 
     fn wants(&self, notice: &Notice) -> bool {
@@ -173,7 +173,7 @@ impl Messages {
     }
 
     /// Returns the query with this number, if a client may still answer it.
-    pub(crate) fn open(&self, id: u64) -> Option<Arc<Question>> {
+    pub(crate) fn open(&self, id: u64) -> Option<Arc<ReceivedQuery>> {
         lock(&self.open).get(&id)?.upgrade()
     }
 
@@ -207,13 +207,13 @@ impl Messages {
     /// Passes a notice on to all listeners that want it, and returns their number.
     fn pass_on(&self, notice: &Notice) -> usize {
         let (handlers, mut clients) = (lock(&self.handlers), lock(&self.clients));
-        clients.retain(|client| !client.line.is_closed());
+        clients.retain(|client| !client.queue.is_closed());
         let listeners = handlers.iter().chain(&*clients).filter(|listener| listener.wants(notice));
         let push = |listener: &Listener| {
-            if !listener.line.push(notice.clone())
-                && let Notice::Query(question) = notice
+            if !listener.queue.push(notice.clone())
+                && let Notice::Query(query) = notice
             {
-                question.fail("too many queries wait for its listener".to_owned());
+                query.fail("too many queries wait for its listener".to_owned());
             }
         };
         listeners.map(push).count()

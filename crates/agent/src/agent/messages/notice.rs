@@ -12,13 +12,13 @@ use crate::settings::handlers::{QUERY, USER};
 pub(crate) enum Notice {
     /// A change of a member. The text is its type, such as `member-join`.
     Member(&'static str, Arc<Member>),
-    User(Arc<Sent>),
-    Query(Arc<Question>),
+    User(Arc<ReceivedEvent>),
+    Query(Arc<ReceivedQuery>),
 }
 
 /// A user event, with the name of the member that sent it.
 #[derive(Debug)]
-pub(crate) struct Sent {
+pub(crate) struct ReceivedEvent {
     pub(crate) event: UserEvent,
     pub(crate) from: Arc<str>,
 }
@@ -38,7 +38,7 @@ impl Notice {
         match self {
             Self::Member(..) => None,
             Self::User(sent) => Some(&sent.event.name),
-            Self::Query(question) => Some(&question.call.name),
+            Self::Query(query) => Some(&query.call.name),
         }
     }
 
@@ -46,13 +46,13 @@ impl Notice {
         match self {
             Self::Member(..) => &[],
             Self::User(sent) => &sent.event.payload,
-            Self::Query(question) => &question.call.payload,
+            Self::Query(query) => &query.call.payload,
         }
     }
 }
 
-impl From<&Sent> for UserEventView {
-    fn from(Sent { event, from }: &Sent) -> Self {
+impl From<&ReceivedEvent> for UserEventView {
+    fn from(ReceivedEvent { event, from }: &ReceivedEvent) -> Self {
         let UserEvent { name, ltime, payload } = event;
         let (name, from) = (name.clone(), from.to_string());
         Self { name, payload: Payload::new(payload), from, ltime: *ltime }
@@ -64,7 +64,7 @@ impl From<&Sent> for UserEventView {
 /// All listeners share it. When the last one drops it without an answer, the asking member gets the
 /// reason, so that it does not have to wait until its timeout.
 #[derive(Debug)]
-pub(crate) struct Question {
+pub(crate) struct ReceivedQuery {
     /// The number by which HTTP clients answer it.
     pub(crate) id: u64,
     pub(crate) call: Call<Query>,
@@ -75,7 +75,7 @@ pub(crate) struct Question {
     failure: Mutex<Option<QueryAnswer>>,
 }
 
-impl Question {
+impl ReceivedQuery {
     pub(super) fn new(id: u64, call: Call<Query>, dialect: Option<u8>) -> Self {
         Self { id, call, dialect, is_answered: AtomicBool::new(false), failure: Mutex::default() }
     }
@@ -126,7 +126,7 @@ impl Question {
     }
 }
 
-impl Drop for Question {
+impl Drop for ReceivedQuery {
     fn drop(&mut self) {
         let failure = self.failure.get_mut().unwrap_or_else(PoisonError::into_inner).take();
         let reason = "its listener ended without an answer".to_owned();

@@ -10,34 +10,34 @@ use super::notice::Notice;
 const MAX_WAITING: usize = 2048;
 
 /// The sender of a bounded queue of notices.
-pub(super) struct Line {
+pub(super) struct QueueSender {
     sender: UnboundedSender<(Notice, OwnedSemaphorePermit)>,
     room: Arc<Semaphore>,
     missed: Arc<AtomicU64>,
 }
 
 /// The receiver of a bounded queue of notices.
-pub(crate) struct Waiting {
+pub(crate) struct QueueReceiver {
     receiver: UnboundedReceiver<(Notice, OwnedSemaphorePermit)>,
     missed: Arc<AtomicU64>,
 }
 
-/// One step of a queue.
+/// An item of a queue.
 #[derive(Debug)]
-pub(crate) enum Step {
+pub(crate) enum Delivery {
     Notice(Notice),
     /// The listener was too slow, so this number of notices was dropped.
     Missed(u64),
 }
 
 /// Creates a queue.
-pub(super) fn line() -> (Line, Waiting) {
+pub(super) fn queue() -> (QueueSender, QueueReceiver) {
     let (sender, receiver) = unbounded_channel();
     let (room, missed) = (Arc::new(Semaphore::new(MAX_WAITING)), Arc::<AtomicU64>::default());
-    (Line { sender, room, missed: Arc::clone(&missed) }, Waiting { receiver, missed })
+    (QueueSender { sender, room, missed: Arc::clone(&missed) }, QueueReceiver { receiver, missed })
 }
 
-impl Line {
+impl QueueSender {
     /// Appends a notice. Returns `false` if there is no room.
     pub(super) fn push(&self, notice: Notice) -> bool {
         let size = u32::try_from(1 + notice.payload().len() / 1024).unwrap_or(u32::MAX);
@@ -59,12 +59,12 @@ impl Line {
     }
 }
 
-impl Waiting {
-    /// Waits for the next step. Returns `None` at the end. Dropping the future loses nothing.
-    pub(crate) async fn next(&mut self) -> Option<Step> {
+impl QueueReceiver {
+    /// Waits for the next item. Returns `None` at the end. Dropping the future loses nothing.
+    pub(crate) async fn next(&mut self) -> Option<Delivery> {
         match self.missed.swap(0, Ordering::Relaxed) {
-            0 => self.receiver.recv().await.map(|(notice, _)| Step::Notice(notice)),
-            missed => Some(Step::Missed(missed)),
+            0 => self.receiver.recv().await.map(|(notice, _)| Delivery::Notice(notice)),
+            missed => Some(Delivery::Missed(missed)),
         }
     }
 }
@@ -72,7 +72,7 @@ impl Waiting {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::agent::messages::notice::Sent;
+    use crate::agent::messages::notice::ReceivedEvent;
     use crate::agent::messages::wire::{MAX_PAYLOAD, UserEvent};
 
     #[tokio::test]
@@ -80,18 +80,18 @@ mod tests {
         let event = |length| {
             let payload = vec![0; length];
             let event = UserEvent { name: "a".to_owned(), ltime: 1, payload };
-            Notice::User(Arc::new(Sent { event, from: "b".into() }))
+            Notice::User(Arc::new(ReceivedEvent { event, from: "b".into() }))
         };
         for (length, fit) in [(0, 2048), (1023, 2048), (1024, 1024), (MAX_PAYLOAD, 31)] {
-            let (line, mut waiting) = line();
-            let pushed = (0..fit + 5).filter(|_| line.push(event(length))).count();
+            let (queue, mut waiting) = queue();
+            let pushed = (0..fit + 5).filter(|_| queue.push(event(length))).count();
             assert_eq!(pushed, fit, "{length}");
-            assert!(matches!(waiting.next().await, Some(Step::Missed(5))));
-            assert!(matches!(waiting.next().await, Some(Step::Notice(_))));
-            assert!(line.push(event(length)), "there is room again");
-            drop(line);
+            assert!(matches!(waiting.next().await, Some(Delivery::Missed(5))));
+            assert!(matches!(waiting.next().await, Some(Delivery::Notice(_))));
+            assert!(queue.push(event(length)), "there is room again");
+            drop(queue);
             for _ in 0..fit {
-                assert!(matches!(waiting.next().await, Some(Step::Notice(_))));
+                assert!(matches!(waiting.next().await, Some(Delivery::Notice(_))));
             }
             assert!(waiting.next().await.is_none());
         }

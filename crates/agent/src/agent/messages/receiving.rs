@@ -8,7 +8,7 @@ use mingle::{Call, Cluster, Events, Item, Received, Requests, Subscriber};
 use tokio::task::coop::consume_budget;
 
 use super::members::Members;
-use super::notice::{Notice, Question, Sent};
+use super::notice::{Notice, ReceivedEvent, ReceivedQuery};
 use super::order::Order;
 use super::wire::{self, Batch, Query, QueryAnswer, Stamp, UserEvent};
 use super::{Flushes, Journal, Work, lock};
@@ -79,7 +79,7 @@ impl Receiver<'_> {
                 Some(item) = unstamped.next() => {
                     let Some(Received { message, from, .. }) = self.unless_gap(item) else { continue };
                     let is_next = order.admits_unstamped(cluster, &from);
-                    let sent = Sent { event: message, from };
+                    let sent = ReceivedEvent { event: message, from };
                     if is_next { self.take_event(sent) } else { self.drop_late(sent) }
                 }
                 item = batches.next() => {
@@ -87,7 +87,7 @@ impl Receiver<'_> {
                     let Some(Received { message, from, .. }) = self.unless_gap(item) else { continue };
                     let is_next = order.admit(cluster, &from, message.stamp).await;
                     for event in message.events {
-                        let sent = Sent { event, from: Arc::clone(&from) };
+                        let sent = ReceivedEvent { event, from: Arc::clone(&from) };
                         if is_next { self.take_event(sent) } else { self.drop_late(sent) }
                     }
                 }
@@ -101,13 +101,13 @@ impl Receiver<'_> {
             Item::Item(item) => Some(item),
             Item::Gap { missed } => {
                 self.journal.missed(missed);
-                lock(&self.running.messages.clients).iter().for_each(|it| it.line.miss(missed));
+                lock(&self.running.messages.clients).iter().for_each(|it| it.queue.miss(missed));
                 None
             }
         }
     }
 
-    fn take_event(&self, sent: Sent) {
+    fn take_event(&self, sent: ReceivedEvent) {
         let messages = &self.running.messages;
         messages.event_clock.witness(sent.event.ltime);
         if wire::check(&sent.event.name, &sent.event.payload).is_err() {
@@ -121,14 +121,14 @@ impl Receiver<'_> {
         messages.pass_on(&Notice::User(Arc::new(sent)));
     }
 
-    fn drop_late(&self, sent: Sent) {
+    fn drop_late(&self, sent: ReceivedEvent) {
         let messages = &self.running.messages;
         messages.late.fetch_add(1, Ordering::Relaxed);
         self.journal
             .dropped(&sent, "it arrived too late, and could undo later events of its sender");
         let notice = Notice::User(Arc::new(sent));
         let clients = lock(&messages.clients);
-        clients.iter().filter(|client| client.wants(&notice)).for_each(|it| it.line.miss(1));
+        clients.iter().filter(|client| client.wants(&notice)).for_each(|it| it.queue.miss(1));
     }
 
     async fn stamps(&self, mut stamps: Requests<Stamp>) {
@@ -157,14 +157,14 @@ impl Receiver<'_> {
         }
         let id = messages.last_query.fetch_add(1, Ordering::Relaxed) + 1;
         let dialect = cluster.member(call.from()).and_then(|member| member.versions().dialect());
-        let question = Arc::new(Question::new(id, call, dialect));
-        self.journal.query(&question);
+        let query = Arc::new(ReceivedQuery::new(id, call, dialect));
+        self.journal.query(&query);
         let mut open = lock(&messages.open);
-        open.retain(|_, question| question.strong_count() > 0);
-        open.insert(id, Arc::downgrade(&question));
+        open.retain(|_, query| query.strong_count() > 0);
+        open.insert(id, Arc::downgrade(&query));
         drop(open);
-        if messages.pass_on(&Notice::Query(Arc::clone(&question))) == 0 {
-            let _ = question.call.respond(&QueryAnswer::Unheard);
+        if messages.pass_on(&Notice::Query(Arc::clone(&query))) == 0 {
+            let _ = query.call.respond(&QueryAnswer::Unheard);
         }
     }
 

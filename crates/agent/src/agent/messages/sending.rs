@@ -76,7 +76,7 @@ impl Outbox {
             let batch = Batch { stamp: Stamp { run: self.run, incarnation, number }, events };
             let newer = cluster.publish(Target::all().except(older(cluster)), &batch).await;
             self.note_end(number);
-            let mut older = Older::new(cluster);
+            let mut older = Unbatched::new(cluster);
             for (event, reply) in batch.events.iter().zip(replies) {
                 let receipt = match newer.clone() {
                     Ok(receipt) => older.send(cluster, event, receipt).await,
@@ -105,14 +105,14 @@ fn older(cluster: &Cluster) -> Vec<Arc<str>> {
 }
 
 /// The members that get the events of a batch one by one.
-struct Older {
+struct Unbatched {
     /// All of them, ordered by name.
     names: Vec<Arc<str>>,
     /// Those that did not confirm an event. Later ones could overtake it, so they are not sent.
     failed: Vec<CallError>,
 }
 
-impl Older {
+impl Unbatched {
     fn new(cluster: &Cluster) -> Self {
         Self { names: older(cluster), failed: Vec::new() }
     }

@@ -16,7 +16,7 @@ const DEADLINE: Duration = Duration::from_secs(40);
 
 struct Agent {
     running: Arc<Running>,
-    handled: Waiting,
+    handled: QueueReceiver,
     batches: Subscriber<Batch>,
 }
 
@@ -66,7 +66,7 @@ impl Agent {
 
     async fn expect(&mut self, name: &str) {
         match tokio::time::timeout(DEADLINE, self.handled.next()).await.unwrap() {
-            Some(Step::Notice(notice)) => assert_eq!(notice.name(), Some(name)),
+            Some(Delivery::Notice(notice)) => assert_eq!(notice.name(), Some(name)),
             other => panic!("{other:?}"),
         }
     }

@@ -65,13 +65,16 @@ impl Client {
         config.timeout_per_write(pause).timeout_per_read(pause).build()
     }
 
-    /// Returns the timeout for one step of a stream. [`Patient`] allows two of them.
+    /// Returns the timeout for one step of a stream. [`RetryingReader`] allows two of them.
     pub(super) fn pause(&self) -> Duration {
         self.timeout.min(SILENCE) / 2
     }
 
-    fn reader(&self, result: Result<Response<Body>, Error>) -> Result<BufReader<Patient>, Failure> {
-        Ok(BufReader::new(Patient(self.accepted(result)?.into_body().into_reader())))
+    fn reader(
+        &self,
+        result: Result<Response<Body>, Error>,
+    ) -> Result<BufReader<RetryingReader>, Failure> {
+        Ok(BufReader::new(RetryingReader(self.accepted(result)?.into_body().into_reader())))
     }
 
     /// Returns the error for a response that could not be read to its end.
@@ -94,9 +97,9 @@ fn timeout_of(error: &io::Error) -> Option<&Error> {
 
 /// Reads once more after a timeout. The first one may be the fault of this process: after Ctrl-Z,
 /// the time is over although data is waiting.
-struct Patient(BodyReader<'static>);
+struct RetryingReader(BodyReader<'static>);
 
-impl Read for Patient {
+impl Read for RetryingReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         match self.0.read(buffer) {
             Err(error) if timeout_of(&error).is_some() => self.0.read(buffer),
@@ -107,7 +110,7 @@ impl Read for Patient {
 
 /// Parses server-sent events in the form that agents send: with one line of data each.
 pub(crate) struct Events {
-    lines: BufReader<Patient>,
+    lines: BufReader<RetryingReader>,
     client: Client,
 }
 

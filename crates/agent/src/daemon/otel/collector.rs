@@ -31,7 +31,7 @@ struct Target {
 
 /// The reason why the collector did not accept a message.
 #[derive(Debug)]
-pub(super) enum Trouble {
+pub(super) enum ExportError {
     /// It may accept the same message later.
     Unavailable(String),
     /// It would reject the same message again.
@@ -86,7 +86,7 @@ impl Collector {
     }
 
     /// Sends a message and waits for the response. Succeeds if the signal has no endpoint.
-    pub(super) fn send(&self, signal: Signal, message: &impl Message) -> Result<(), Trouble> {
+    pub(super) fn send(&self, signal: Signal, message: &impl Message) -> Result<(), ExportError> {
         let target = match signal {
             Signal::Metrics => &self.metrics,
             Signal::Traces => &self.traces,
@@ -127,7 +127,7 @@ impl Target {
         Ok(Some(Self { http: config.build().into(), url, headers }))
     }
 
-    fn send(&self, message: &impl Message) -> Result<(), Trouble> {
+    fn send(&self, message: &impl Message) -> Result<(), ExportError> {
         let url = &self.url;
         // A client that is used again resumes its session of TLS, even after the certificate's end.
         let fresh =
@@ -137,14 +137,16 @@ impl Target {
         for (name, value) in &self.headers {
             request = request.header(name, value);
         }
-        let unavailable = |error: ureq::Error| Trouble::Unavailable(error.to_string());
+        let unavailable = |error: ureq::Error| ExportError::Unavailable(error.to_string());
         let mut response = request.send(&message.encode_to_vec()).map_err(unavailable)?;
         let status = response.status();
         let body = response.body_mut().with_config().limit(MAX_ANSWER).read_to_vec();
         match status.as_u16() {
             200..=299 => check_response(&body.map_err(unavailable)?),
-            429 | 502..=504 => Err(Trouble::Unavailable(format!("{url} answers with {status}"))),
-            _ => Err(Trouble::Refused(format!("{url} answers with {status}"))),
+            429 | 502..=504 => {
+                Err(ExportError::Unavailable(format!("{url} answers with {status}")))
+            }
+            _ => Err(ExportError::Refused(format!("{url} answers with {status}"))),
         }
     }
 }
@@ -158,7 +160,7 @@ impl fmt::Display for Collector {
     }
 }
 
-impl fmt::Display for Trouble {
+impl fmt::Display for ExportError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (Self::Unavailable(reason) | Self::Refused(reason)) = self;
         f.write_str(reason)
@@ -167,10 +169,10 @@ impl fmt::Display for Trouble {
 
 /// Checks whether the collector rejected a part of a message. Its responses to metrics and to spans
 /// have the same format.
-fn check_response(body: &[u8]) -> Result<(), Trouble> {
+fn check_response(body: &[u8]) -> Result<(), ExportError> {
     let answer = ExportTraceServiceResponse::decode(body).unwrap_or_default();
     match answer.partial_success {
-        Some(part) if part.rejected_spans > 0 => Err(Trouble::Refused(format!(
+        Some(part) if part.rejected_spans > 0 => Err(ExportError::Refused(format!(
             "the collector rejected {} items: {:?}",
             part.rejected_spans, part.error_message
         ))),

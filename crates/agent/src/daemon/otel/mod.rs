@@ -29,7 +29,7 @@ use tracing_subscriber::filter::Targets;
 use tracing_subscriber::registry::LookupSpan;
 
 pub(crate) use self::collector::Collector;
-use self::collector::Trouble;
+use self::collector::ExportError;
 use self::spans::Spans;
 use self::variables::{Signal, Variables};
 use crate::agent::metrics::families;
@@ -45,7 +45,7 @@ pub(crate) struct Export {
     provider: SdkTracerProvider,
     resource: Arc<ResourceAttributesWithSchema>,
     /// The problem that the log reported last, until the export works again.
-    trouble: Option<Trouble>,
+    failure: Option<ExportError>,
 }
 
 /// Describes this agent to the collector. Variables can change the service name and add attributes.
@@ -76,7 +76,7 @@ impl Export {
             .with_max_events_per_span(MAX_EVENTS)
             .build();
         let collector = Arc::new(collector);
-        Self { collector, spans, provider, resource: Arc::new(attributes), trouble: None }
+        Self { collector, spans, provider, resource: Arc::new(attributes), failure: None }
     }
 
     /// Returns the layer that exports this agent's spans and the events in them.
@@ -114,7 +114,7 @@ impl Export {
                 _ = turns.tick() => false,
                 _ = &mut stopped => true,
             };
-            if is_last && matches!(self.trouble, Some(Trouble::Unavailable(_))) {
+            if is_last && matches!(self.failure, Some(ExportError::Unavailable(_))) {
                 return;
             }
             let result = self.send(&running, started).await;
@@ -125,13 +125,13 @@ impl Export {
         }
     }
 
-    async fn send(&self, running: &Running, started: SystemTime) -> Result<(), Trouble> {
+    async fn send(&self, running: &Running, started: SystemTime) -> Result<(), ExportError> {
         let metrics = metrics::request(&families(running).await, started, &self.resource);
         let (collector, spans) = (Arc::clone(&self.collector), self.spans.clone());
         let resource = Arc::clone(&self.resource);
         let sending = tokio::task::spawn_blocking(move || {
             let metrics = collector.send(Signal::Metrics, &metrics);
-            if matches!(metrics, Err(Trouble::Unavailable(_))) {
+            if matches!(metrics, Err(ExportError::Unavailable(_))) {
                 return metrics;
             }
             // A collector that rejects metrics may still accept spans.
@@ -143,8 +143,8 @@ impl Export {
     }
 
     /// Logs when the export fails, when it works again, and when spans were dropped.
-    fn log(&mut self, result: Result<(), Trouble>) {
-        let Self { collector, trouble: reported, .. } = self;
+    fn log(&mut self, result: Result<(), ExportError>) {
+        let Self { collector, failure: reported, .. } = self;
         let spans_lost = if result.is_ok() { self.spans.take_lost() } else { 0 };
         match (&*reported, result) {
             (None, Ok(())) if spans_lost == 0 => {}

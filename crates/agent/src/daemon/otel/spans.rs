@@ -11,7 +11,7 @@ use opentelemetry_proto::transform::trace::tonic::group_spans_by_resource_and_sc
 use opentelemetry_sdk::error::OTelSdkResult;
 use opentelemetry_sdk::trace::{SdkTracer, SpanData, SpanProcessor};
 
-use super::collector::{Collector, Trouble};
+use super::collector::{Collector, ExportError};
 use super::variables::Signal;
 
 /// Ended spans that wait for the next export. If there are too many, the oldest are dropped.
@@ -59,7 +59,7 @@ impl Spans {
         &self,
         collector: &Collector,
         resource: &ResourceAttributesWithSchema,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), ExportError> {
         for _ in 0..MAX_QUEUED / MAX_BATCH {
             let batch = self.take();
             if batch.is_empty() {
@@ -70,8 +70,8 @@ impl Spans {
             let result = collector.send(Signal::Traces, &request);
             match &result {
                 Ok(()) => {}
-                Err(Trouble::Unavailable(_)) => self.put_back(batch),
-                Err(Trouble::Refused(_)) => self.queue().lost += count(&batch),
+                Err(ExportError::Unavailable(_)) => self.put_back(batch),
+                Err(ExportError::Refused(_)) => self.queue().lost += count(&batch),
             }
             result?;
         }

@@ -1,4 +1,4 @@
-//! Gives each request its share of the [seats](crate::http::slots), until its response has been sent.
+//! Gives each request its share of the [slots](crate::http::slots), until its response has been sent.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -14,19 +14,21 @@ use hyper::body::{Frame, SizeHint};
 use crate::http::events;
 use crate::http::problem::Refusal;
 use crate::http::serving::BUFFER;
-use crate::http::slots::{Purpose, Seat};
+use crate::http::slots::{Purpose, Slot};
 
 /// Answers a request, or fails if the share of its purpose is full.
 pub(super) async fn answer(request: Request, next: Next) -> Result<Response, Refusal> {
-    let seat: &Arc<Seat> = request.extensions().get().expect("each connection has a seat");
-    let busy = Busy(Arc::clone(seat));
+    let slot: &Arc<Slot> = request.extensions().get().expect("each connection has a slot");
+    let busy = Busy(Arc::clone(slot));
     busy.0.use_for(purpose(&request))?;
     let response = next.run(request).await;
     match busy.0.purpose() {
         // These responses are short. A client that does not read them must not keep the share.
         Some(Purpose::Vital | Purpose::Brief) | None => return Ok(response),
         Some(Purpose::Read) if events::is_stream(&response) => busy.0.use_for(Purpose::Watch)?,
-        Some(Purpose::Line | Purpose::Read | Purpose::Write | Purpose::Query | Purpose::Watch) => {}
+        Some(
+            Purpose::LockWait | Purpose::Read | Purpose::Write | Purpose::Query | Purpose::Watch,
+        ) => {}
     }
     Ok(response.map(|body| Body::new(Sending { body, rest: Bytes::new(), _busy: busy })))
 }
@@ -45,16 +47,16 @@ fn purpose(request: &Request) -> Purpose {
     }
 }
 
-/// Marks a seat as idle when it is dropped.
-struct Busy(Arc<Seat>);
+/// Marks a slot as idle when it is dropped.
+struct Busy(Arc<Slot>);
 
 impl Drop for Busy {
     fn drop(&mut self) {
-        self.0.rest();
+        self.0.set_idle();
     }
 }
 
-/// A body that keeps its seat busy. It is handed on in pieces, because the connection copies each
+/// A body that keeps its slot busy. It is handed on in pieces, because the connection copies each
 /// piece, and takes the next one only when the client has read enough.
 struct Sending {
     body: Body,

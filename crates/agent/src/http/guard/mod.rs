@@ -76,13 +76,13 @@ async fn answer(access: &Access, request: Request, next: Next) -> Response {
     response
 }
 
-/// Counts a request whose share of the seats is full, and returns its response.
+/// Counts a request whose share of the slots is full, and returns its response.
 pub(super) fn crowded(access: &Access, refusal: Refusal) -> Response {
     access.connections_refused.fetch_add(1, Ordering::Relaxed);
     ([(header::RETRY_AFTER, "1")], closing(refusal)).into_response()
 }
 
-/// Closes the connection after the response, so that rejected clients do not use up seats.
+/// Closes the connection after the response, so that rejected clients do not use up slots.
 fn closing(refusal: Refusal) -> Response {
     ([(header::CONNECTION, "close")], refusal).into_response()
 }

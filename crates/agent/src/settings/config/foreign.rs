@@ -6,7 +6,7 @@ use crate::output;
 
 /// The way to convert the value of a setting.
 #[derive(Clone, Copy)]
-enum Worth {
+enum Conversion {
     /// The same value.
     Same,
     /// The opposite value, for booleans.
@@ -15,10 +15,10 @@ enum Worth {
     This(&'static str),
 }
 
-use Worth::{Opposite, Same, This};
+use Conversion::{Opposite, Same, This};
 
 /// The name in Serf or Consul, the name in mingle, and the value to suggest.
-const EQUAL: [(&str, &str, Worth); 19] = [
+const EQUAL: [(&str, &str, Conversion); 19] = [
     ("node_name", "name", Same),
     ("bind_addr", "bind", Same),
     ("advertise_addr", "advertise", Same),
@@ -66,8 +66,8 @@ pub(super) fn instead_of(key: &str, value: &Value) -> Option<String> {
             "this setting of Serf or Consul has no equivalent in mingle; remove it".to_owned(),
         );
     }
-    let (_, ours, worth) = EQUAL.iter().find(|(theirs, ..)| *theirs == key)?;
-    let value = match (worth, value) {
+    let (_, ours, conversion) = EQUAL.iter().find(|(theirs, ..)| *theirs == key)?;
+    let value = match (conversion, value) {
         (This(value), _) => (*value).to_owned(),
         (Opposite, Value::Boolean(truth)) => (!truth).to_string(),
         (Same | Opposite, value) => output::printable(&value.to_string()),

@@ -282,9 +282,9 @@ fn print(settings: &Settings) -> Result<(), Failure> {
     warn(&settings.warnings());
     let Settings { matches, values } = settings;
     if matches.get_flag("json") {
-        return output::print(&output::json(&show::all_in_force(matches, values)));
+        return output::print(&output::json(&show::all_effective(matches, values)));
     }
-    output::print(&show::in_force(matches, values))
+    output::print(&show::effective(matches, values))
 }
 
 fn init(file: Option<&Path>) -> Result<(), Failure> {
@@ -385,13 +385,13 @@ mod tests {
         let empty = file(&template);
         assert!(agent_of(&format!("mingle agent --config {}", empty.path().display())).is_ok());
         let is_setting = |line: &&str| line.starts_with("#") && line.contains(" = ");
-        let in_force: String = template
+        let effective: String = template
             .lines()
             .filter(is_setting)
             .map(|line| format!("{}\n", line.trim_start_matches('#')))
             .collect();
-        assert_eq!(in_force.lines().count(), settings().len(), "{in_force}");
-        let full = file(&in_force);
+        assert_eq!(effective.lines().count(), settings().len(), "{effective}");
+        let full = file(&effective);
         let args = agent_of(&format!("mingle agent --config {}", full.path().display())).unwrap();
         assert_eq!(args.name.as_deref(), Some("web-1"));
     }

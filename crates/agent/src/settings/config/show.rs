@@ -12,24 +12,24 @@ use crate::secrets;
 use crate::settings::plan;
 
 /// Formats every setting with its value and source as a table.
-pub(super) fn in_force(matches: &ArgMatches, values: &Values) -> String {
+pub(super) fn effective(matches: &ArgMatches, values: &Values) -> String {
     let header = ["SETTING", "VALUE", "FROM"].map(str::to_owned);
-    let rows = all_in_force(matches, values)
+    let rows = all_effective(matches, values)
         .into_iter()
-        .map(|InForce { setting, value, from }| vec![setting, value, from]);
+        .map(|Effective { setting, value, from }| vec![setting, value, from]);
     output::table(&header, &rows.collect::<Vec<_>>())
 }
 
 /// A setting with the value that an agent would use.
 #[derive(Serialize)]
-pub(super) struct InForce {
+pub(super) struct Effective {
     setting: String,
     value: String,
     from: String,
 }
 
 /// Returns every setting, in the order of the help.
-pub(super) fn all_in_force(matches: &ArgMatches, values: &Values) -> Vec<InForce> {
+pub(super) fn all_effective(matches: &ArgMatches, values: &Values) -> Vec<Effective> {
     settings().iter().map(|arg| row(arg, matches, values)).collect()
 }
 
@@ -50,7 +50,7 @@ pub(crate) fn value(id: &str, texts: &[String]) -> String {
     }
 }
 
-fn row(arg: &Arg, matches: &ArgMatches, values: &Values) -> InForce {
+fn row(arg: &Arg, matches: &ArgMatches, values: &Values) -> Effective {
     let id = arg.get_id().as_str();
     let mut texts = texts(arg, matches);
     if texts.is_empty() {
@@ -62,7 +62,7 @@ fn row(arg: &Arg, matches: &ArgMatches, values: &Values) -> InForce {
         Some(_) | None => values.from(id).unwrap_or("default"),
     };
     let from = from.to_owned();
-    InForce { setting: id.to_owned(), value, from }
+    Effective { setting: id.to_owned(), value, from }
 }
 
 /// Returns a configuration file with every setting, explained and commented out.

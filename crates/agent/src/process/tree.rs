@@ -9,12 +9,12 @@ use rustix::process::{Pid, Signal, kill_process, kill_process_group, test_kill_p
 
 /// The processes that belong to a command.
 #[derive(Clone, Debug)]
-pub(super) enum Family {
+pub(super) enum ProcessTree {
     /// All descendants of this process, which adopts their orphans.
     Descendants {
         /// Those that this process had before the command. Their descendants do not count either.
         strangers: Vec<Process>,
-        /// The session to which the family is limited.
+        /// The session to which the tree is limited.
         session: Option<i32>,
     },
     /// The members of a session, except for its leader.
@@ -37,8 +37,8 @@ pub(super) struct Process {
     started: u64,
 }
 
-impl Family {
-    /// Returns the family of all future descendants of this process.
+impl ProcessTree {
+    /// Returns the tree of all future descendants of this process.
     pub(super) fn future_descendants() -> Self {
         Self::Descendants { strangers: descendants(table(), &[]), session: None }
     }
@@ -59,7 +59,7 @@ impl Family {
                 leader.filter(exists).map(Pid::as_raw_pid).map(process).into_iter().collect()
             }
         };
-        // A zombie counts while the family can still reap it, because it may have forked during the
+        // A zombie counts while the tree can still reap it, because it may have forked during the
         // scan, or may have threads that still run.
         let is_ours = |id| id == own_id() || found.iter().any(|it| it.id == id);
         found.iter().filter(|it| !it.is_zombie() || is_ours(it.parent)).cloned().collect()
@@ -211,9 +211,9 @@ mod tests {
         let mut child = std::process::Command::new("sleep").arg("100").spawn().unwrap();
         let found = Process::read(Pid::from_child(&child).as_raw_pid()).unwrap();
         let earlier = Process { started: found.started - 1, ..found.clone() };
-        let family = Family::Session(found.session);
-        family.signal(&earlier, Signal::KILL).unwrap();
-        family.signal(&found, Signal::TERM).unwrap();
+        let tree = ProcessTree::Session(found.session);
+        tree.signal(&earlier, Signal::KILL).unwrap();
+        tree.signal(&found, Signal::TERM).unwrap();
         assert_eq!(child.wait().unwrap().signal(), Some(Signal::TERM.as_raw()));
     }
 }

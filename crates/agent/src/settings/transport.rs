@@ -14,11 +14,11 @@ use mingle::{BindAddress, Builder, Cluster, IpVersion, Resolver, StartError};
 use crate::exit::Failure;
 use crate::settings::access;
 use crate::settings::cli::heading;
-use crate::settings::websocket::{OverHttp, WebSocketArgs};
+use crate::settings::websocket::{WebSocketArgs, WebSocketSettings};
 
 /// The transport of gossip, and its files.
 #[derive(Clone, Debug, Args)]
-pub(crate) struct CarrierArgs {
+pub(crate) struct TransportArgs {
     /// Protocols that carry gossip
     ///
     /// All members need the same. Use tcp or tls if a firewall or a service mesh does not let UDP
@@ -129,13 +129,13 @@ enum Protocol {
 
 /// A transport that is ready to start.
 #[derive(Clone, Debug, Default)]
-pub(crate) enum Carrier {
+pub(crate) enum Transport {
     #[default]
     Udp,
     Tcp,
     Tls(Certified),
     Quic(Certified),
-    WebSocket(OverHttp),
+    WebSocket(WebSocketSettings),
 }
 
 /// The certificate of a member.
@@ -146,7 +146,7 @@ pub(crate) struct Certified {
     by_name: bool,
 }
 
-impl CarrierArgs {
+impl TransportArgs {
     /// Returns the resolver for the names of other members.
     pub(crate) fn resolver(&self) -> Resolver {
         match self.prefer_ip {
@@ -190,9 +190,9 @@ impl CarrierArgs {
     }
 }
 
-impl Carrier {
+impl Transport {
     /// Reads the files of the transport.
-    pub(crate) fn new(args: &CarrierArgs, name: &str) -> Result<Self, Failure> {
+    pub(crate) fn new(args: &TransportArgs, name: &str) -> Result<Self, Failure> {
         let only_for = |flag: &str, transport: &str| {
             Err(Failure::Invalid(format!("{flag} needs --transport {transport}")))
         };
@@ -224,7 +224,7 @@ impl Carrier {
                 let serves = args.tls_cert.is_some() || args.tls_key.is_some();
                 let identity = serves.then(|| args.identity("HTTPS")).transpose()?;
                 let authority = args.tls_authority.as_deref();
-                OverHttp::new(&args.websocket, identity, authority, args.resolver())
+                WebSocketSettings::new(&args.websocket, identity, authority, args.resolver())
                     .map(Self::WebSocket)
             }
         }
@@ -245,23 +245,23 @@ impl Carrier {
                 AnyTransport::new(Framed::new(if by_name { tls.check_names() } else { tls }))
             }
             #[cfg(not(feature = "quic"))]
-            Self::Quic(_) => unreachable!("`Carrier::new` refuses it"),
+            Self::Quic(_) => unreachable!("`Transport::new` refuses it"),
             #[cfg(feature = "quic")]
             Self::Quic(Certified { identity, by_name }) => AnyTransport::new(if by_name {
                 mingle::transport::Quic::bind_with_names(at, identity).await?
             } else {
                 mingle::transport::Quic::bind(at, identity).await?
             }),
-            Self::WebSocket(over_http) => {
-                AnyTransport::new(Framed::new(over_http.listen(Tcp::bind(at).await?)))
+            Self::WebSocket(websocket) => {
+                AnyTransport::new(Framed::new(websocket.listen(Tcp::bind(at).await?)))
             }
         })
     }
 
     /// Returns the directory that parses the addresses of members, if they are no IPs or hosts.
     pub(crate) fn directory(&self) -> Option<Arc<dyn Directory>> {
-        let Self::WebSocket(over_http) = self else { return None };
-        over_http.transport().directory()
+        let Self::WebSocket(websocket) = self else { return None };
+        websocket.transport().directory()
     }
 
     /// Returns the name of the transport in settings and on HTTP.
@@ -300,8 +300,8 @@ impl Carrier {
             Self::Tcp | Self::Tls(_) | Self::Quic(_) => {
                 format!(" --transport {}{files}", self.as_str())
             }
-            Self::WebSocket(over_http) => {
-                let token = if over_http.has_token() { " --websocket-token-file FILE" } else { "" };
+            Self::WebSocket(websocket) => {
+                let token = if websocket.has_token() { " --websocket-token-file FILE" } else { "" };
                 format!(" --transport websocket --websocket-url URL{token}{files}")
             }
         }
@@ -311,7 +311,7 @@ impl Carrier {
         match self {
             Self::Udp | Self::Tcp => false,
             Self::Tls(_) | Self::Quic(_) => true,
-            Self::WebSocket(over_http) => over_http.transport().is_encrypted(),
+            Self::WebSocket(websocket) => websocket.transport().is_encrypted(),
         }
     }
 
@@ -319,12 +319,12 @@ impl Carrier {
         match self {
             Self::Udp | Self::Tcp => None,
             Self::Tls(certified) | Self::Quic(certified) => Some(&certified.identity),
-            Self::WebSocket(over_http) => over_http.identity.as_ref(),
+            Self::WebSocket(websocket) => websocket.identity.as_ref(),
         }
     }
 
     fn authority(&self) -> Option<&Authority> {
-        let Self::WebSocket(OverHttp { authority: Some(authority), .. }) = self else {
+        let Self::WebSocket(WebSocketSettings { authority: Some(authority), .. }) = self else {
             return self.identity().map(Identity::authority);
         };
         Some(authority)
@@ -341,8 +341,8 @@ impl Carrier {
             let is_new = identity.reload_certificate().map_err(failure)?;
             changed.extend(is_new.then_some("gossip certificate"));
         }
-        if let Self::WebSocket(over_http) = self {
-            changed.extend(over_http.reload()?.then_some("gossip token"));
+        if let Self::WebSocket(websocket) = self {
+            changed.extend(websocket.reload()?.then_some("gossip token"));
         }
         Ok(changed)
     }
