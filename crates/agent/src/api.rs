@@ -18,8 +18,8 @@ pub(crate) use self::events::{
     ChangeEvent, GapEvent, LogLine, SnapshotEvent, StatusEvent, StreamEvent, TrafficView,
 };
 pub(crate) use self::messages::{
-    AnswerRequest, AnswerView, EventAnswer, EventRequest, HandlerFailedView, MissingMember,
-    Payload, QueryRequest, QueryView, ReceivedView, SKIPPED, UserEventView,
+    AnswerRequest, AnswerView, EventAnswer, EventRequest, HandlerFailedView, MAX_PAYLOAD,
+    MissingMember, Payload, QueryRequest, QueryView, ReceivedView, SKIPPED, UserEventView,
 };
 pub(crate) use self::stores::{EntryEvent, EntryView, StoreView, WriteAnswer};
 use crate::output::{escape, printable};

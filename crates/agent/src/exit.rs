@@ -1,4 +1,4 @@
-use std::io::Write;
+use std::io::{self, Write};
 use std::process::ExitCode;
 use std::sync::mpsc::channel;
 use std::thread;
@@ -33,7 +33,7 @@ impl Failure {
     /// Prints the error on stderr, and returns the exit code.
     pub(crate) fn report(&self) -> ExitCode {
         // If stderr is closed, there is nowhere to report that.
-        let _ = writeln!(std::io::stderr(), "error: {}", secrets::hide(self.sentence()));
+        let _ = writeln!(io::stderr(), "error: {}", secrets::hide(self.sentence()));
         ExitCode::from(self.code())
     }
 
@@ -87,12 +87,17 @@ pub(crate) fn usage(error: &clap::Error) -> ExitCode {
         let _ = if shown == text {
             error.print()
         } else {
-            std::io::stderr().write_all(shown.as_bytes())
+            io::stderr().write_all(shown.as_bytes())
         };
         return ExitCode::from(2);
     }
     match error.print() {
-        Err(error) if !output::is_closed(&error) => ExitCode::from(1),
+        Err(error) if !is_closed(&error) => ExitCode::from(1),
         Ok(()) | Err(_) => ExitCode::SUCCESS,
     }
+}
+
+/// Returns `true` if an error means that the reader of a pipe is gone.
+pub(crate) fn is_closed(error: &io::Error) -> bool {
+    error.kind() == io::ErrorKind::BrokenPipe
 }

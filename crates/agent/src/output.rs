@@ -5,7 +5,7 @@ use serde::Serialize;
 use serde_json::ser::{Formatter, PrettyFormatter};
 use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 
-use crate::exit::Failure;
+use crate::exit::{Failure, is_closed};
 
 /// Writes to stdout. A closed pipe is not an error, because readers such as `head` stop early.
 pub(crate) fn print(text: &str) -> Result<(), Failure> {
@@ -43,11 +43,6 @@ pub(crate) fn reader() -> Reader {
 #[cfg(not(unix))]
 pub(crate) fn reader() -> Reader {
     Reader::There
-}
-
-/// Returns `true` if an error means that the reader of a pipe is gone.
-pub(crate) fn is_closed(error: &io::Error) -> bool {
-    error.kind() == io::ErrorKind::BrokenPipe
 }
 
 /// Describes an error of the operating system.

@@ -1,4 +1,4 @@
-//! Hides keys in messages, because users sometimes paste a key in the wrong place.
+//! Hides secrets in messages, because users sometimes paste one in the wrong place.
 
 use std::borrow::Cow;
 
@@ -50,6 +50,11 @@ fn is_key(word: &str) -> bool {
         has(u8::is_ascii_uppercase) && has(u8::is_ascii_lowercase) && has(u8::is_ascii_digit);
     let is_part = digits.len() >= 20 && is_random && !digits.starts_with('/');
     is_base64 && (is_padded_key || is_part)
+}
+
+/// Returns a URL for messages, or a placeholder if it may contain a password or token.
+pub(crate) fn hide_url(url: &str) -> &str {
+    if url.contains(['@', '?']) { "(a URL with secrets)" } else { url }
 }
 
 #[cfg(test)]

@@ -5,6 +5,9 @@ use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+/// The most bytes in the payload of an event, a query or an answer.
+pub(crate) const MAX_PAYLOAD: usize = 64 << 10;
+
 /// The reason why an event or a query is not sent to a dead member.
 pub(crate) const SKIPPED: &str = "skipped, because it counts as dead";
 

@@ -3,9 +3,8 @@
 use std::fmt::Write;
 use std::time::{Duration, Instant};
 
-use crate::agent::messages::wire::MAX_PAYLOAD;
 use crate::api::{
-    AnswerView, EventAnswer, EventRequest, Payload, QueryRequest, SKIPPED, StreamEvent,
+    AnswerView, EventAnswer, EventRequest, MAX_PAYLOAD, Payload, QueryRequest, SKIPPED, StreamEvent,
 };
 use crate::commands::client::{Client, read_ahead};
 use crate::commands::{LONG_TIMEOUT, content};

@@ -14,19 +14,6 @@ use crate::secrets;
 /// The target of log lines. It stays when the module moves, because operators filter by it.
 const TARGET: &str = "mingle::joining";
 
-/// Checks an address to join, for an agent bound to `port`, without a DNS lookup. See
-/// [`JoinAddress`] and [`Directory`].
-pub(crate) fn check(
-    text: &str,
-    port: u16,
-    directory: Option<&Arc<dyn Directory>>,
-) -> Result<(), ResolveError> {
-    match directory.and_then(|directory| directory.find(text)) {
-        Some(found) => Ok(found.map(drop)?),
-        None => text.parse::<JoinAddress>()?.check(port),
-    }
-}
-
 /// Looks up the addresses until one is found, so that an agent does not start if all are
 /// misspelled.
 pub(crate) async fn resolve(

@@ -33,7 +33,8 @@ use crate::http::{self, Connections, Followers, HealthCheck, Server};
 use crate::output;
 use crate::secrets;
 use crate::settings::access::Access;
-use crate::settings::cli::{AgentArgs, Profile};
+use crate::settings::choices::Profile;
+use crate::settings::cli::AgentArgs;
 use crate::settings::endpoint::{self, ListenAddress};
 use crate::settings::plan::{Advertised, LeaveOnSignal, Plan, Recording};
 use crate::settings::timing::Timing;
@@ -45,7 +46,7 @@ const TARGET: &str = "mingle::agent";
 /// Runs an agent until a signal, a client or a failure ends it.
 pub(crate) fn run(args: &AgentArgs, source: Source) -> Result<ExitCode, Failure> {
     let plan = Plan::new(args)?;
-    let export = plan.collector.as_ref().map(|collector| collector.export(&plan.name));
+    let export = plan.collector.as_ref().map(|collector| Export::new(collector, &plan.name));
     let logs = Arc::default();
     let (set_level, log) = logging::start(args.log_level, args.log_format, export.as_ref(), &logs);
     for message in plan.warnings.iter().chain(&source.warnings) {

@@ -15,7 +15,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 use crate::agent::logs::Logs;
 use crate::daemon::logfmt::Logfmt;
 use crate::daemon::otel::Export;
-use crate::settings::cli::{LogFormat, LogLevel};
+use crate::settings::choices::{LogFormat, LogLevel};
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.
 const TARGET: &str = "mingle::logging";

@@ -7,7 +7,7 @@ use serde::Serialize;
 use crate::daemon::lifecycle::{Running, Security};
 use crate::output::{escape, json_line};
 use crate::settings::access::Reach;
-use crate::settings::cli::Profile;
+use crate::settings::choices::Profile;
 use crate::settings::endpoint::{ListenAddress, next_port};
 use crate::settings::size;
 

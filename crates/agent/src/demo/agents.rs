@@ -11,7 +11,7 @@ use crate::daemon::lifecycle::{Running, Security};
 use crate::exit::Failure;
 use crate::http::{self, Server};
 use crate::settings::access::Access;
-use crate::settings::cli::Profile;
+use crate::settings::choices::Profile;
 use crate::settings::endpoint::ListenAddress;
 
 /// The agents of the demo.

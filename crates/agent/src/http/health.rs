@@ -92,7 +92,7 @@ mod tests {
 
     use super::*;
     use crate::daemon::lifecycle::{Running, Security};
-    use crate::settings::cli::Profile;
+    use crate::settings::choices::Profile;
 
     #[test]
     fn an_agent_is_healthy_only_while_its_node_responds() {

@@ -10,7 +10,7 @@ use super::problem::bad_request;
 use super::{Agent, Pairs, events};
 use crate::agent::logs::MAX_FOLLOWERS;
 use crate::daemon::logging::filter;
-use crate::settings::cli::LogLevel;
+use crate::settings::choices::LogLevel;
 
 /// Streams the agent's log as server-sent events.
 ///

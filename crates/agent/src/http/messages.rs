@@ -20,14 +20,14 @@ use super::{Agent, Pairs, events, members};
 use crate::agent::messages::wire::{self, Query, QueryAnswer};
 use crate::agent::messages::{KEEP_ALIVE, MAX_CLIENTS};
 use crate::api::{
-    AnswerRequest, AnswerView, EventAnswer, EventRequest, MissingMember, Nothing, Payload,
-    QueryRequest, SKIPPED, StreamEvent,
+    AnswerRequest, AnswerView, EventAnswer, EventRequest, MAX_PAYLOAD, MissingMember, Nothing,
+    Payload, QueryRequest, SKIPPED, StreamEvent,
 };
 use crate::settings::handlers::{EventType, USER};
 
 /// The longest request body with a payload, in bytes. JSON can need six bytes for each byte of a
 /// payload.
-pub(super) const MAX_BODY: usize = 6 * wire::MAX_PAYLOAD + super::MAX_BODY;
+pub(super) const MAX_BODY: usize = 6 * MAX_PAYLOAD + super::MAX_BODY;
 
 /// Sends a user event to all members, this agent included.
 ///

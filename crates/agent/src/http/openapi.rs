@@ -20,7 +20,7 @@ use crate::api::{
     AnswerView, ChangeEvent, Details, EntryEvent, GapEvent, LogLine, Problem, QueryView,
     SnapshotEvent, StatusEvent, UserEventView,
 };
-use crate::settings::cli::LogLevel;
+use crate::settings::choices::LogLevel;
 
 /// The errors that every request may get.
 #[derive(IntoResponses)]

@@ -6,7 +6,7 @@ use mingle::{Cluster, Key, Keyring};
 use super::{cell, check, prose};
 use crate::agent::metrics::{Family, Values, families};
 use crate::daemon::lifecycle::{Running, Security};
-use crate::settings::cli::Profile;
+use crate::settings::choices::Profile;
 use crate::settings::endpoint::ListenAddress;
 
 const INTRODUCTION: &str = "\

@@ -15,12 +15,13 @@ use mingle::{DEFAULT_PORT, Host, HostPort, decode_text};
 use subtle::ConstantTimeEq;
 use tokio_rustls::rustls::ServerConfig;
 use tokio_rustls::rustls::pki_types::CertificateDer;
+use ureq::tls::{Certificate, RootCerts, TlsConfig};
 
 use crate::exit::Failure;
 use crate::output;
-use crate::settings::cli::HttpArgs;
 use crate::settings::endpoint::ListenAddress;
 use crate::settings::files;
+use crate::settings::http::HttpArgs;
 
 /// The rules by which an agent accepts HTTP requests.
 #[derive(Debug)]
@@ -348,8 +349,20 @@ const fn is_open_to_all(_metadata: &std::fs::Metadata) -> bool {
 }
 
 /// Reads the certificates in a PEM file.
-pub(crate) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Failure> {
+fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Failure> {
     unstable::certificates(path, &public(path)?).map_err(refusal)
+}
+
+/// Returns the configuration of an HTTPS client that trusts only the certificates in this file.
+pub(crate) fn trust(path: &Path) -> Result<TlsConfig, Failure> {
+    let certificates = certificates(path)?;
+    let certificates =
+        certificates.iter().map(|certificate| Certificate::from_der(certificate).to_owned());
+    let roots: Vec<_> = certificates.collect();
+    Ok(TlsConfig::builder()
+        .root_certs(RootCerts::from(roots))
+        .unversioned_rustls_crypto_provider(Arc::new(unstable::provider()))
+        .build())
 }
 
 /// Reads a file of certificates.

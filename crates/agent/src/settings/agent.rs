@@ -2,8 +2,9 @@ use std::path::PathBuf;
 
 use clap::{ArgAction, Args};
 
-use crate::settings::cli::{Application, LogFormat, LogLevel, Profile, heading};
+use crate::settings::choices::{Application, LogFormat, LogLevel, Profile};
 use crate::settings::handlers::HandlerArgs;
+use crate::settings::heading;
 use crate::settings::http::HttpArgs;
 use crate::settings::size;
 use crate::settings::stores::StoreArgs;

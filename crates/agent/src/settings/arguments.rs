@@ -7,8 +7,9 @@ use clap::builder::NonEmptyStringValueParser;
 use clap::{ArgAction, Args, Subcommand, ValueEnum};
 use mingle::Selection;
 
-use crate::settings::cli::{LogLevel, heading};
+use crate::settings::choices::LogLevel;
 use crate::settings::endpoint;
+use crate::settings::heading;
 use crate::settings::reconnect::ReconnectArgs;
 use crate::settings::timing::time;
 

@@ -1,7 +1,6 @@
 use std::path::PathBuf;
 
-use clap::{Parser, Subcommand, ValueEnum};
-use utoipa::ToSchema;
+use clap::{Parser, Subcommand};
 
 pub(crate) use crate::settings::agent::AgentArgs;
 pub(crate) use crate::settings::arguments::{
@@ -10,7 +9,6 @@ pub(crate) use crate::settings::arguments::{
     ReloadArgs, SortBy, TagsArgs, TopArgs, VersionArgs, WhyArgs,
 };
 use crate::settings::council::{CouncilCommand, ElectArgs, LockArgs};
-pub(crate) use crate::settings::http::HttpArgs;
 use crate::settings::stores::KvCommand;
 
 macro_rules! exit_codes {
@@ -190,21 +188,6 @@ pub(crate) enum Command {
     Version(VersionArgs),
 }
 
-/// Headings for groups of flags in the help.
-pub(crate) mod heading {
-    pub(crate) const MEMBER: &str = "Member (what others see)";
-    pub(crate) const GOSSIP: &str = "Gossip (between members)";
-    pub(crate) const SECURITY: &str = "Security (who may take part)";
-    pub(crate) const HTTP: &str = "HTTP (page, API, commands)";
-    pub(crate) const TIMING: &str = "Timing (the same on all members)";
-    pub(crate) const HANDLERS: &str = "Event handlers (commands that react)";
-    pub(crate) const DATA: &str = "Data (shared by members)";
-    pub(crate) const FILES: &str = "Files (state, recordings)";
-    pub(crate) const LOGS: &str = "Logs (and telemetry)";
-    pub(crate) const SIGNALS: &str = "Signals (how the agent stops)";
-    pub(crate) const ASKED: &str = "Agent (which one to contact)";
-}
-
 /// The subcommands of `mingle config`.
 #[derive(Subcommand)]
 #[command(after_help = "\
@@ -232,63 +215,6 @@ pub(crate) enum ConfigCommand {
         /// Path of the new file; an existing file is not replaced [default: stdout]
         file: Option<PathBuf>,
     },
-}
-
-/// Timing presets, from memberlist.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Profile {
-    /// One data centre
-    Lan,
-    /// Several data centres
-    Wan,
-    /// One machine
-    Local,
-}
-
-impl Profile {
-    pub(crate) const fn as_str(self) -> &'static str {
-        match self {
-            Self::Lan => "lan",
-            Self::Wan => "wan",
-            Self::Local => "local",
-        }
-    }
-}
-
-/// The application protocol that the agent advertises.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Application {
-    /// No versions, for plain memberlist applications
-    None,
-    /// Serf's versions and tags
-    Serf,
-}
-
-/// The lowest level of events to log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, ToSchema)]
-#[schema(rename_all = "lowercase")]
-pub(crate) enum LogLevel {
-    /// Errors that stop the agent
-    #[value(alias = "err")]
-    Error,
-    /// Also problems that an operator can solve
-    #[value(alias = "warning")]
-    Warn,
-    /// Also changes of membership
-    Info,
-    /// Also each decision of the agent
-    Debug,
-    /// Also each packet
-    Trace,
-}
-
-/// Formats of log lines.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(crate) enum LogFormat {
-    /// Readable text, with fields as key=value
-    Text,
-    /// One JSON object per line
-    Json,
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use mingle_council::{Error, TTL};
 
-use crate::settings::cli::AgentAddress;
+use crate::settings::arguments::AgentAddress;
 use crate::settings::reconnect::ReconnectArgs;
 use crate::settings::timing::time;
 

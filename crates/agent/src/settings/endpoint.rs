@@ -7,8 +7,8 @@ use std::str::FromStr;
 
 use mingle::{AddressError, AddressFault, Host, HostPort};
 
-use crate::commands::client;
 use crate::exit::Failure;
+use crate::secrets;
 
 /// The environment variable for the address, for all commands without `--http`.
 pub(crate) const VARIABLE: &str = "MINGLE_HTTP";
@@ -65,7 +65,7 @@ impl FromStr for ListenAddress {
         let text = given.strip_prefix("http://").unwrap_or(given);
         address(text.strip_suffix('/').unwrap_or(text)).map(Self::Address).map_err(|error| {
             let AddressError { fault, remedy, .. } = error;
-            let given = client::without_secrets(given);
+            let given = secrets::hide_url(given);
             let remedy = match fault {
                 AddressFault::Empty
                 | AddressFault::Url
@@ -136,7 +136,7 @@ impl Target {
 }
 
 fn secure(given: &str, authority: &str) -> Result<Target, Failure> {
-    let given = client::without_secrets(given);
+    let given = secrets::hide_url(given);
     // Ignore a user and password in the URL, because the token comes from --http-token-file.
     let authority = authority.rsplit_once('@').map_or(authority, |(_, address)| address);
     let refuse = |fault: AddressFault| {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clap::Args;
 
-use crate::settings::cli::heading;
+use crate::settings::heading;
 use crate::settings::timing::time;
 
 /// The event handlers of an agent.

@@ -2,8 +2,8 @@ use std::path::PathBuf;
 
 use clap::{ArgAction, Args};
 
-use crate::settings::cli::heading;
 use crate::settings::endpoint;
+use crate::settings::heading;
 
 /// HTTP interface of an agent.
 #[derive(Args)]

@@ -3,14 +3,21 @@
 pub(crate) mod access;
 pub(crate) mod agent;
 pub(crate) mod arguments;
+pub(crate) mod choices;
 pub(crate) mod cli;
 pub(crate) mod config;
 pub(crate) mod council;
 pub(crate) mod endpoint;
 pub(crate) mod files;
 pub(crate) mod handlers;
+mod heading;
 pub(crate) mod http;
 pub(crate) mod keys;
+#[cfg(feature = "otel")]
+pub(crate) mod otel;
+#[cfg(not(feature = "otel"))]
+#[path = "no_otel.rs"]
+pub(crate) mod otel;
 pub(crate) mod plan;
 pub(crate) mod reconnect;
 pub(crate) mod size;

@@ -2,18 +2,20 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use mingle::transport::Directory;
 use mingle::{
-    Advertise, BindAddress, Builder, Cluster, Config, DEFAULT_PORT, Delegate, Keyring, Resolver,
+    Advertise, BindAddress, Builder, Cluster, Config, DEFAULT_PORT, Delegate, JoinAddress, Keyring,
+    ResolveError, Resolver,
 };
 
-use crate::daemon::joining;
-use crate::daemon::otel::Collector;
 use crate::exit::Failure;
 use crate::settings::access::Access;
-use crate::settings::cli::{AgentArgs, Application, Profile};
+use crate::settings::agent::AgentArgs;
+use crate::settings::choices::{Application, Profile};
 use crate::settings::endpoint::{self, ListenAddress};
 use crate::settings::handlers::HandlerArgs;
 use crate::settings::keys;
+use crate::settings::otel::Collector;
 use crate::settings::stores::StoreArgs;
 use crate::settings::timing::Timing;
 use crate::settings::transport::Transport;
@@ -109,7 +111,7 @@ impl Plan {
         let directory = transport.directory();
         for (flag, addresses) in [("--join", &args.join), ("--retry-join", &args.retry_join)] {
             for address in addresses {
-                joining::check(address, port, directory.as_ref()).map_err(of(flag))?;
+                check_seed(address, port, directory.as_ref()).map_err(of(flag))?;
             }
         }
         let advertise = args.advertise.as_deref().map(|text| Advertise::parse(text, port));
@@ -214,6 +216,19 @@ fn default_http() -> ListenAddress {
 /// Adds the flag to an error about its value.
 fn of<E: std::error::Error>(flag: &str) -> impl Fn(E) -> Failure {
     move |error| Failure::Invalid(format!("{flag} {error}"))
+}
+
+/// Checks an address to join, for an agent bound to `port`, without a DNS lookup. See
+/// [`JoinAddress`] and [`Directory`].
+fn check_seed(
+    text: &str,
+    port: u16,
+    directory: Option<&Arc<dyn Directory>>,
+) -> Result<(), ResolveError> {
+    match directory.and_then(|directory| directory.find(text)) {
+        Some(found) => Ok(found.map(drop)?),
+        None => text.parse::<JoinAddress>()?.check(port),
+    }
 }
 
 fn keyring(args: &AgentArgs) -> Result<Option<Keyring>, Failure> {

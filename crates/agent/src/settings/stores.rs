@@ -6,7 +6,8 @@ use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use mingle_store::MAX_KEY;
 
-use crate::settings::cli::{AgentAddress, heading};
+use crate::settings::arguments::AgentAddress;
+use crate::settings::heading;
 use crate::settings::reconnect::ReconnectArgs;
 use crate::settings::size;
 use crate::settings::timing::time;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use mingle::Config;
 
-use crate::settings::cli::heading;
+use crate::settings::heading;
 
 /// Timing that replaces the profile's. `mingle-sim plan` proposes values for a cluster.
 #[derive(Clone, Copy, Debug, Default, clap::Args)]

@@ -13,7 +13,7 @@ use mingle::{BindAddress, Builder, Cluster, IpVersion, Resolver, StartError};
 
 use crate::exit::Failure;
 use crate::settings::access;
-use crate::settings::cli::heading;
+use crate::settings::heading;
 use crate::settings::websocket::{WebSocketArgs, WebSocketSettings};
 
 /// The transport of gossip, and its files.

@@ -9,7 +9,7 @@ use mingle::transport::{Identity, Tcp, Tls, Tokens, Url, WebSocket};
 
 use crate::exit::Failure;
 use crate::settings::access::{self, Token};
-use crate::settings::cli::heading;
+use crate::settings::heading;
 
 /// The URL of a member, and what is needed to dial others.
 #[derive(Clone, Debug, Args)]

@@ -10,8 +10,8 @@ use tracing::{debug, warn};
 
 use super::{GRACE, Handlers, TARGET, input};
 use crate::agent::messages::notice::Notice;
-use crate::agent::messages::wire::MAX_PAYLOAD;
 use crate::agent::messages::{Delivery, Journal, QueueReceiver};
+use crate::api::MAX_PAYLOAD;
 use crate::daemon::lifecycle::Running;
 use crate::process::{Captured, Deadline, End, Mode, Output, Spec, Status, capture, script};
 use crate::settings::handlers::Handler;

@@ -73,7 +73,8 @@ impl QueueReceiver {
 mod tests {
     use super::*;
     use crate::agent::messages::notice::ReceivedEvent;
-    use crate::agent::messages::wire::{MAX_PAYLOAD, UserEvent};
+    use crate::agent::messages::wire::UserEvent;
+    use crate::api::MAX_PAYLOAD;
 
     #[tokio::test]
     async fn a_full_queue_drops_notices_and_reports_their_number() {

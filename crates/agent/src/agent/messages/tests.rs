@@ -8,7 +8,7 @@ use mingle::{Config, Incarnation, Item, Subscriber};
 use super::wire::{Batch, UserEvent};
 use super::*;
 use crate::daemon::lifecycle::{Running, Security};
-use crate::settings::cli::Profile;
+use crate::settings::choices::Profile;
 use crate::settings::endpoint::ListenAddress;
 use crate::settings::handlers::USER;
 

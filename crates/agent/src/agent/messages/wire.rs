@@ -7,8 +7,8 @@ use std::time::Duration;
 use mingle::{Request, TypedMessage};
 use serde::{Deserialize, Serialize};
 
-/// The most bytes in the payload of an event, a query or an answer.
-pub(crate) const MAX_PAYLOAD: usize = 64 << 10;
+use crate::api::MAX_PAYLOAD;
+
 /// The most bytes in the name of an event or a query.
 pub(super) const MAX_NAME: usize = 255;
 

@@ -7,15 +7,13 @@ mod streams;
 
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use mingle::transport::unstable::{explain, provider};
+use mingle::transport::unstable::explain;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
 use tokio_rustls::rustls;
 use ureq::http::{Response, header};
-use ureq::tls::{Certificate, RootCerts, TlsConfig};
 use ureq::{Agent, Body, Error, RequestBuilder};
 
 pub(crate) use self::follow::{Step, gap_json, gap_line};
@@ -72,23 +70,6 @@ fn closed_early(error: &Error) -> bool {
     }
 }
 
-/// Returns a configuration that trusts only the certificates in this file.
-pub(crate) fn trust(path: &Path) -> Result<TlsConfig, Failure> {
-    let certificates = access::certificates(path)?;
-    let certificates =
-        certificates.iter().map(|certificate| Certificate::from_der(certificate).to_owned());
-    let roots: Vec<_> = certificates.collect();
-    Ok(TlsConfig::builder()
-        .root_certs(RootCerts::from(roots))
-        .unversioned_rustls_crypto_provider(Arc::new(provider()))
-        .build())
-}
-
-/// Returns a URL for messages, or a placeholder if it may contain a password or token.
-pub(crate) fn without_secrets(url: &str) -> &str {
-    if url.contains(['@', '?']) { "(a URL with secrets)" } else { url }
-}
-
 /// Encodes a text as one segment of a path, or as the value of a parameter.
 pub(crate) fn encode(name: &str) -> String {
     let mut segment = String::with_capacity(name.len());
@@ -131,7 +112,7 @@ impl Client {
         let authorization = authorization(token_file.as_deref())?;
         let config =
             Agent::config_builder().http_status_as_error(false).max_redirects(0).proxy(None);
-        let trust = agent.http_ca.as_deref().map(trust).transpose()?;
+        let trust = agent.http_ca.as_deref().map(access::trust).transpose()?;
         let config = match trust {
             Some(trust) => config.tls_config(trust).build(),
             None if matches!(&target, Target::Url(url) if url.starts_with("https:")) => {

@@ -7,7 +7,6 @@
 mod collector;
 mod metrics;
 mod spans;
-mod variables;
 
 use std::mem::discriminant;
 use std::sync::Arc;
@@ -28,12 +27,11 @@ use tracing_subscriber::Layer;
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::registry::LookupSpan;
 
-pub(crate) use self::collector::Collector;
 use self::collector::ExportError;
 use self::spans::Spans;
-use self::variables::{Signal, Variables};
 use crate::agent::metrics::families;
 use crate::daemon::lifecycle::Running;
+use crate::settings::otel::{Collector, ENVIRONMENT, Signal, Variables};
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.
 const TARGET: &str = "mingle::otel";
@@ -66,16 +64,16 @@ fn resource(node: &str, variables: Variables<'_>) -> Resource {
 const MAX_EVENTS: u32 = 128;
 
 impl Export {
-    fn new(collector: Collector, node: &str) -> Self {
+    pub(crate) fn new(collector: &Collector, node: &str) -> Self {
         let spans = Spans::default();
-        let resource = resource(node, collector::ENVIRONMENT);
+        let resource = resource(node, ENVIRONMENT);
         let attributes = ResourceAttributesWithSchema::from(&resource);
         let provider = SdkTracerProvider::builder()
             .with_span_processor(spans.clone())
             .with_resource(resource)
             .with_max_events_per_span(MAX_EVENTS)
             .build();
-        let collector = Arc::new(collector);
+        let collector = Arc::new(collector.clone());
         Self { collector, spans, provider, resource: Arc::new(attributes), failure: None }
     }
 
@@ -130,7 +128,7 @@ impl Export {
         let (collector, spans) = (Arc::clone(&self.collector), self.spans.clone());
         let resource = Arc::clone(&self.resource);
         let sending = tokio::task::spawn_blocking(move || {
-            let metrics = collector.send(Signal::Metrics, &metrics);
+            let metrics = collector::send(&collector, Signal::Metrics, &metrics);
             if matches!(metrics, Err(ExportError::Unavailable(_))) {
                 return metrics;
             }

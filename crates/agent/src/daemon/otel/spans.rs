@@ -11,8 +11,8 @@ use opentelemetry_proto::transform::trace::tonic::group_spans_by_resource_and_sc
 use opentelemetry_sdk::error::OTelSdkResult;
 use opentelemetry_sdk::trace::{SdkTracer, SpanData, SpanProcessor};
 
-use super::collector::{Collector, ExportError};
-use super::variables::Signal;
+use super::collector::{self, ExportError};
+use crate::settings::otel::{Collector, Signal};
 
 /// Ended spans that wait for the next export. If there are too many, the oldest are dropped.
 #[derive(Clone, Debug, Default)]
@@ -67,7 +67,7 @@ impl Spans {
             }
             let resource_spans = group_spans_by_resource_and_scope(batch.clone(), resource);
             let request = ExportTraceServiceRequest { resource_spans };
-            let result = collector.send(Signal::Traces, &request);
+            let result = collector::send(collector, Signal::Traces, &request);
             match &result {
                 Ok(()) => {}
                 Err(ExportError::Unavailable(_)) => self.put_back(batch),

@@ -22,7 +22,8 @@ use self::file::Values;
 pub(crate) use self::show::value;
 use crate::exit::Failure;
 use crate::output;
-use crate::settings::cli::{AgentArgs, Cli, ConfigCommand};
+use crate::settings::agent::AgentArgs;
+use crate::settings::cli::{Cli, ConfigCommand};
 use crate::settings::endpoint::{ListenAddress, Plaintext, Target};
 use crate::settings::plan::Plan;
 

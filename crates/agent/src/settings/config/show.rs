@@ -6,7 +6,6 @@ use serde::Serialize;
 
 use super::file::Values;
 use super::settings;
-use crate::commands::client;
 use crate::output::{self, escape};
 use crate::secrets;
 use crate::settings::plan;
@@ -45,7 +44,7 @@ pub(crate) fn value(id: &str, texts: &[String]) -> String {
         [] => "-".to_owned(),
         [text] if text.is_empty() => "-".to_owned(),
         _ if id == "encrypt" => "(a key)".to_owned(),
-        [url] if id == "otlp_endpoint" => escape(client::without_secrets(url)),
+        [url] if id == "otlp_endpoint" => escape(secrets::hide_url(url)),
         texts => escape(&secrets::hide(&texts.join(" "))),
     }
 }

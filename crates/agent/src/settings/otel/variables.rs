@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use ureq::http::{HeaderName, HeaderValue, Uri};
 
-use crate::commands::client;
 use crate::exit::Failure;
+use crate::secrets;
 
 /// A kind of exported data. Each kind can have its own settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Signal {
+pub(crate) enum Signal {
     Metrics,
     Traces,
 }
@@ -34,7 +34,7 @@ impl Signal {
 
 /// Reads variables. An empty variable counts as unset.
 #[derive(Clone, Copy)]
-pub(super) struct Variables<'v>(pub(super) &'v dyn Fn(&str) -> Option<String>);
+pub(crate) struct Variables<'v>(pub(super) &'v dyn Fn(&str) -> Option<String>);
 
 const INTERVAL: &str = "OTEL_METRIC_EXPORT_INTERVAL";
 const DISABLED: &str = "OTEL_SDK_DISABLED";
@@ -59,7 +59,7 @@ impl Variables<'_> {
     }
 
     /// Returns the service name, if a variable sets it. All agents of a cluster share this name.
-    pub(super) fn service_name(self) -> Option<String> {
+    pub(crate) fn service_name(self) -> Option<String> {
         self.get("OTEL_SERVICE_NAME")
     }
 
@@ -76,7 +76,7 @@ impl Variables<'_> {
             (None, None) => return Ok(None),
         };
         if !is_url(&given) {
-            let given = client::without_secrets(&given);
+            let given = secrets::hide_url(&given);
             return Err(Failure::Invalid(format!(
                 "{name} {given:?} is not the URL of a collector; write scheme, host and port, \
                  such as http://127.0.0.1:4318, and put secrets into OTEL_EXPORTER_OTLP_HEADERS"

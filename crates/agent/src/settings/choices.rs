@@ -1,0 +1,61 @@
+//! The settings whose value is one of a few words.
+
+use clap::ValueEnum;
+use utoipa::ToSchema;
+
+/// Timing presets, from memberlist.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Profile {
+    /// One data centre
+    Lan,
+    /// Several data centres
+    Wan,
+    /// One machine
+    Local,
+}
+
+impl Profile {
+    pub(crate) const fn as_str(self) -> &'static str {
+        match self {
+            Self::Lan => "lan",
+            Self::Wan => "wan",
+            Self::Local => "local",
+        }
+    }
+}
+
+/// The application protocol that the agent advertises.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Application {
+    /// No versions, for plain memberlist applications
+    None,
+    /// Serf's versions and tags
+    Serf,
+}
+
+/// The lowest level of events to log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, ToSchema)]
+#[schema(rename_all = "lowercase")]
+pub(crate) enum LogLevel {
+    /// Errors that stop the agent
+    #[value(alias = "err")]
+    Error,
+    /// Also problems that an operator can solve
+    #[value(alias = "warning")]
+    Warn,
+    /// Also changes of membership
+    Info,
+    /// Also each decision of the agent
+    Debug,
+    /// Also each packet
+    Trace,
+}
+
+/// Formats of log lines.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum LogFormat {
+    /// Readable text, with fields as key=value
+    Text,
+    /// One JSON object per line
+    Json,
+}
