@@ -6,6 +6,7 @@
 pub(crate) mod council;
 mod events;
 mod messages;
+mod problem;
 mod stores;
 
 use std::collections::BTreeMap;
@@ -21,6 +22,7 @@ pub(crate) use self::messages::{
     AnswerRequest, AnswerView, EventAnswer, EventRequest, HandlerFailedView, MAX_PAYLOAD,
     MissingMember, Payload, QueryRequest, QueryView, ReceivedView, SKIPPED, UserEventView,
 };
+pub(crate) use self::problem::Problem;
 pub(crate) use self::stores::{EntryEvent, EntryView, StoreView, WriteAnswer};
 use crate::output::{escape, printable};
 
@@ -677,18 +679,4 @@ pub(crate) struct ProbeView {
     pub(crate) stream: String,
     /// The agent's health score when the probe began.
     pub(crate) health: u32,
-}
-
-/// An error, in the format of RFC 9457.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
-pub(crate) struct Problem {
-    /// Always `about:blank`.
-    #[serde(rename = "type")]
-    pub(crate) kind: String,
-    /// The name of the HTTP status.
-    pub(crate) title: String,
-    /// The HTTP status.
-    pub(crate) status: u16,
-    /// One sentence that says what is wrong and what to change. It is for people and may change.
-    pub(crate) detail: String,
 }

@@ -4,8 +4,7 @@ use std::sync::mpsc::channel;
 use std::thread;
 use std::time::Duration;
 
-use crate::api::Problem;
-use crate::output;
+use crate::error::{Code, Error};
 use crate::secrets;
 
 /// The reason why a command failed, in a sentence for the user. Each kind has an exit code.
@@ -17,16 +16,16 @@ pub(crate) enum Failure {
     Invalid(String),
     /// No agent answers.
     Unreachable(String),
-    /// The agent refused a request with this HTTP status.
-    Refused(u16, String),
+    /// The agent refused a request.
+    Refused {
+        /// The HTTP status.
+        status: u16,
+        /// `None` from agents before mingle 0.3.
+        code: Option<Code>,
+        why: String,
+    },
     /// A failure of `mingle lock` or `mingle elect`, with an exit code of its own.
     Exit(u8, String),
-}
-
-impl From<Problem> for Failure {
-    fn from(problem: Problem) -> Self {
-        Self::Refused(problem.status, output::escape(&problem.detail))
-    }
 }
 
 impl Failure {
@@ -41,19 +40,32 @@ impl Failure {
         let (Self::Failed(sentence)
         | Self::Invalid(sentence)
         | Self::Unreachable(sentence)
-        | Self::Refused(_, sentence)
+        | Self::Refused { why: sentence, .. }
         | Self::Exit(_, sentence)) = self;
         sentence
     }
 
+    /// Returns `true` if the input itself is wrong, so that a retry fails again.
+    pub(crate) const fn is_invalid(&self) -> bool {
+        matches!(self, Self::Invalid(_) | Self::Refused { status: 400 | 413 | 414 | 422, .. })
+    }
+
     const fn code(&self) -> u8 {
         match self {
-            // With these statuses the agent refuses the input itself, so a retry fails again.
-            Self::Invalid(_) | Self::Refused(400 | 413 | 414 | 422, _) => 2,
-            Self::Failed(_) | Self::Refused(..) => 1,
+            Self::Refused { .. } if self.is_invalid() => 2,
+            Self::Invalid(_) => 2,
+            Self::Failed(_) | Self::Refused { .. } => 1,
             Self::Unreachable(_) => 3,
             Self::Exit(code, _) => *code,
         }
+    }
+}
+
+/// A running agent reads settings and keys with the same code as a starting one.
+impl From<Failure> for Error {
+    fn from(failure: Failure) -> Self {
+        let code = if failure.is_invalid() { Code::InvalidSetting } else { Code::Conflict };
+        Self::new(code, failure.sentence())
     }
 }
 
@@ -84,11 +96,8 @@ pub(crate) fn usage(error: &clap::Error) -> ExitCode {
         let text = error.render().to_string();
         let shown = secrets::hide(&text);
         // Only clap's own output has colours, so use it unless a secret was hidden.
-        let _ = if shown == text {
-            error.print()
-        } else {
-            io::stderr().write_all(shown.as_bytes())
-        };
+        let _ =
+            if shown == text { error.print() } else { io::stderr().write_all(shown.as_bytes()) };
         return ExitCode::from(2);
     }
     match error.print() {

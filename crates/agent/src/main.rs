@@ -5,6 +5,7 @@ mod api;
 mod commands;
 mod daemon;
 mod demo;
+mod error;
 mod exit;
 mod http;
 mod output;
@@ -19,7 +20,6 @@ use std::process::ExitCode;
 
 use crate::agent::reload::Source;
 use crate::commands::{about, council, lock, members, messages, monitor, stores, top, why};
-use crate::daemon::lifecycle;
 use crate::exit::Failure;
 use crate::settings::cli::Command;
 use crate::settings::config::{self, Parsed, Stop};
@@ -43,7 +43,7 @@ fn main() -> ExitCode {
 
 fn run(Parsed { cli, settings }: Parsed, line: Vec<OsString>) -> Result<ExitCode, Failure> {
     match cli.command {
-        Command::Agent(args) => return lifecycle::run(&args, Source::new(line, settings)),
+        Command::Agent(args) => return daemon::run(&args, Source::new(line, settings)),
         Command::Config(command) => config::run(&command, settings.as_ref())?,
         Command::Demo(args) => return demo::run(&args),
         Command::Members(args) => return members::members(&args),

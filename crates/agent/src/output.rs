@@ -174,10 +174,19 @@ pub(crate) fn json_line(value: &impl Serialize) -> String {
 #[derive(Default)]
 pub(crate) struct JsonList {
     has_items: bool,
+    /// The text before the list that was not returned yet, if the list is a field of an object.
+    object: Option<String>,
 }
 
 impl JsonList {
     const END: &str = "\n]\n";
+
+    /// Formats an object whose last field is an empty list, with the items in that list.
+    pub(crate) fn last_field_of(object: &impl Serialize) -> Self {
+        let text = json(object);
+        let start = text.strip_suffix("[]\n}\n").expect("the last field is an empty list");
+        Self { has_items: false, object: Some(start.to_owned()) }
+    }
 
     /// Returns the text from the end of the last item to the end of this one.
     pub(crate) fn item(&mut self, item: &impl Serialize) -> String {
@@ -186,12 +195,20 @@ impl JsonList {
         if std::mem::replace(&mut self.has_items, true) {
             text.replace_range(..1, ",");
         }
-        text
+        self.nested(text)
     }
 
     /// Returns the text after the last item.
-    pub(crate) const fn end(&self) -> &'static str {
-        if self.has_items { Self::END } else { "[]\n" }
+    pub(crate) fn end(&mut self) -> String {
+        let end = if self.has_items { Self::END.trim_end() } else { "[]" };
+        self.nested(end.to_owned()) + if self.object.is_some() { "\n}\n" } else { "\n" }
+    }
+
+    fn nested(&mut self, text: String) -> String {
+        match &mut self.object {
+            Some(start) => std::mem::take(start) + &text.replace('\n', "\n  "),
+            None => text,
+        }
     }
 }
 
@@ -402,6 +419,19 @@ mod tests {
             assert_eq!(serde_json::from_str::<[String; 1]>(&json).unwrap(), [text]);
         }
         assert_eq!(json_line(&text).lines().count(), 1);
+    }
+
+    #[test]
+    fn a_list_that_is_formatted_item_by_item_equals_the_whole() {
+        let object = |list: &[&[&str]]| serde_json::json!({ "a": ["x"], "list": list });
+        let items: [&[&str]; 3] = [&["a\n", "b"], &[], &["c"]];
+        for items in [&items[..0], &items[..1], &items] {
+            let text = |mut list: JsonList| {
+                items.iter().map(|item| list.item(item)).collect::<String>() + &list.end()
+            };
+            assert_eq!(text(JsonList::default()), json(&items));
+            assert_eq!(text(JsonList::last_field_of(&object(&[]))), json(&object(items)));
+        }
     }
 
     #[test]

@@ -1,10 +1,10 @@
-//! Streams the agent's log to HTTP clients. Lines are formatted only while a client follows them.
+//! Streams the agent's log to clients. Lines are formatted only while a client follows them.
 
 use std::fmt::Debug;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, SystemTime};
 
-use axum::body::Bytes;
+use bytes::Bytes;
 use serde_json::{Map, Value};
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::broadcast::{Receiver, Sender, channel};
@@ -18,7 +18,12 @@ use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::{filter, reload};
 
 use crate::api::{GapEvent, LogLine, StreamEvent};
+use crate::error::{Code, Error};
 use crate::output;
+use crate::settings::choices::LogLevel;
+
+/// Changes the log level.
+pub(crate) type SetLevel = Box<dyn Fn(LogLevel) + Send>;
 
 /// Distributes log lines to the followers.
 pub(crate) struct Logs {
@@ -38,7 +43,7 @@ enum Message {
 }
 
 /// The maximum number of followers. The log stream is for people, so a few are enough.
-pub(crate) const MAX_FOLLOWERS: usize = 16;
+const MAX_FOLLOWERS: usize = 16;
 /// The maximum number of lines that wait for a slow follower.
 const MAX_LINES: usize = 1024;
 /// The time without a line after which a keep-alive is sent, to detect clients that have gone.
@@ -81,9 +86,9 @@ impl Logs {
         u64::try_from(dropped).unwrap_or(u64::MAX)
     }
 
-    /// Subscribes to all lines from now on, up to this level. Returns `None` if there are
+    /// Subscribes to all lines from now on, up to this level. Fails if there are
     /// [`MAX_FOLLOWERS`] already.
-    pub(crate) fn follow(self: &Arc<Self>, level: LevelFilter) -> Option<Follower> {
+    pub(crate) fn follow(self: &Arc<Self>, level: LevelFilter) -> Result<Follower, Error> {
         let lines = self.lines.subscribe();
         self.change(|levels| {
             let has_room = levels.len() < MAX_FOLLOWERS;
@@ -93,6 +98,11 @@ impl Logs {
             has_room
         })
         .then(|| Follower { logs: Arc::clone(self), level, lines: Some(lines) })
+        .ok_or_else(|| {
+            let detail =
+                format!("{MAX_FOLLOWERS} clients already follow the log; close one of them");
+            Error::new(Code::TooManyRequests, detail)
+        })
     }
 
     /// Ends the streams of all followers.
@@ -112,6 +122,16 @@ impl Logs {
             set_level(now.unwrap_or(LevelFilter::OFF));
         }
         result
+    }
+}
+
+pub(crate) const fn filter(level: LogLevel) -> LevelFilter {
+    match level {
+        LogLevel::Error => LevelFilter::ERROR,
+        LogLevel::Warn => LevelFilter::WARN,
+        LogLevel::Info => LevelFilter::INFO,
+        LogLevel::Debug => LevelFilter::DEBUG,
+        LogLevel::Trace => LevelFilter::TRACE,
     }
 }
 
@@ -283,8 +303,8 @@ mod tests {
     async fn slow_followers_get_a_gap_and_their_number_is_limited() {
         let logs = Arc::<Logs>::default();
         let mut followers: Vec<_> =
-            (0..MAX_FOLLOWERS).filter_map(|_| logs.follow(LevelFilter::INFO)).collect();
-        assert!(followers.len() == MAX_FOLLOWERS && logs.follow(LevelFilter::INFO).is_none());
+            (0..MAX_FOLLOWERS).filter_map(|_| logs.follow(LevelFilter::INFO).ok()).collect();
+        assert!(followers.len() == MAX_FOLLOWERS && logs.follow(LevelFilter::INFO).is_err());
         for _ in 0..MAX_LINES + 3 {
             let _ = logs.lines.send(Message::Line(Level::INFO, Bytes::from_static(b"line")));
         }

@@ -3,13 +3,16 @@
 use std::borrow::Cow;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use mingle::{Histogram, Kind, Stat, Stats};
+use mingle::{Cluster, Histogram, Kind, Stat, Stats};
+use mingle_council::LocalStatus;
 use mingle_store::Status;
 use tokio::runtime::Handle;
 
+use crate::agent::handlers::Counters;
+use crate::agent::messages::Messages;
 use crate::agent::views;
+use crate::agent::{Agent, Security};
 use crate::api::MemberCounts;
-use crate::daemon::lifecycle::{Running, Security};
 use crate::settings::keys;
 
 /// A metric with one sample, or with several that have different labels.
@@ -41,17 +44,17 @@ pub(crate) struct Label {
 }
 
 /// Returns the present values of all metrics, in a stable order.
-pub(crate) async fn families(running: &Running) -> Vec<Family> {
-    let stats = running.cluster.stats().await;
-    let mut families = agent(running);
+pub(crate) async fn families(agent: &Agent) -> Vec<Family> {
+    let stats = agent.cluster.stats().await;
+    let mut families = itself(agent);
     #[cfg(feature = "count-allocations")]
     families
         .extend(super::heap::gauges().map(|(name, help, live)| Family::gauge(name, help, live)));
-    families.extend(handlers(running));
-    families.extend(replicas(&running.cluster.replicas()));
-    families.extend(council(running));
-    families.push(members(&views::counts(running)));
-    families.extend(sealed(running, &stats));
+    families.extend(handlers(&agent.handlers.counters, &agent.messages));
+    families.extend(replicas(&agent.cluster.replicas()));
+    families.extend(council(&agent.council_status()));
+    families.push(members(&views::counts(&agent.cluster)));
+    families.extend(sealed(&agent.cluster, &stats));
     add_stats(&mut families, &stats);
     families.extend(stats.histograms().map(|histogram| Family {
         name: format!("{PREFIX}{}", histogram.name),
@@ -102,11 +105,11 @@ impl Label {
     }
 }
 
-fn agent(running: &Running) -> Vec<Family> {
+fn itself(agent: &Agent) -> Vec<Family> {
     let version = Label::new("version", env!("CARGO_PKG_VERSION"));
-    let insecure = u64::from(running.security == Security::Open);
-    let warnings = u64::try_from(running.warnings().len()).unwrap_or(u64::MAX);
-    let runtimes = [Some(Handle::current()), running.gossip.clone()].into_iter().flatten();
+    let insecure = u64::from(agent.security == Security::Open);
+    let warnings = u64::try_from(agent.warnings().len()).unwrap_or(u64::MAX);
+    let runtimes = [Some(Handle::current()), agent.gossip.clone()].into_iter().flatten();
     let tasks: usize = runtimes.map(|runtime| runtime.metrics().num_alive_tasks()).sum();
     let tasks = u64::try_from(tasks).unwrap_or(u64::MAX);
     vec![
@@ -115,7 +118,7 @@ fn agent(running: &Running) -> Vec<Family> {
         Family::gauge(
             "uptime_seconds",
             "Seconds since the agent started.",
-            running.started.elapsed().as_secs(),
+            agent.started.elapsed().as_secs(),
         ),
         Family::gauge(
             "insecure",
@@ -133,18 +136,17 @@ fn agent(running: &Running) -> Vec<Family> {
             "HTTP connections closed because too many requests of their kind were in progress.",
             Kind::Counter,
         )
-        .with(None, running.access.connections_refused.load(Ordering::Relaxed)),
+        .with(None, agent.access.connections_refused.load(Ordering::Relaxed)),
         Family::new(
             "log_lines_dropped",
             "Log lines dropped because stderr was not read in time.",
             Kind::Counter,
         )
-        .with(None, running.logs.dropped()),
+        .with(None, agent.logs.dropped()),
     ]
 }
 
-fn handlers(running: &Running) -> [Family; 5] {
-    let counters = &running.handlers.counters;
+fn handlers(counters: &Counters, messages: &Messages) -> [Family; 5] {
     let counter = |name, help, value: &AtomicU64| {
         Family::new(name, help, Kind::Counter).with(None, value.load(Ordering::Relaxed))
     };
@@ -173,12 +175,12 @@ fn handlers(running: &Running) -> [Family; 5] {
         counter(
             "user_events_refused",
             "User events and queries from members with an invalid name or payload.",
-            &running.messages.refused,
+            &messages.refused,
         ),
         counter(
             "user_events_late",
             "User events dropped because they could have undone later ones of their sender.",
-            &running.messages.late,
+            &messages.late,
         ),
     ]
 }
@@ -218,8 +220,7 @@ fn replicas(all: &[Status]) -> Vec<Family> {
     ]
 }
 
-fn council(running: &Running) -> [Family; 6] {
-    let status = running.council_status();
+fn council(status: &LocalStatus) -> [Family; 6] {
     [
         ("council_voters", "Voters of the council; 0 if there is none.", status.voters.len()),
         ("council_voting", "1 if this agent votes.", status.votes.into()),
@@ -255,8 +256,8 @@ fn members(counts: &MemberCounts) -> Family {
 
 /// Labels the counters of sealed messages with the key, because operators add up the use of a key
 /// over all agents and their restarts.
-fn sealed(running: &Running, stats: &Stats) -> Vec<Family> {
-    let keys = running.cluster.list_keys();
+fn sealed(cluster: &Cluster, stats: &Stats) -> Vec<Family> {
+    let keys = cluster.list_keys();
     let Some(key) = keys.first() else { return Vec::new() };
     let sealed = stats.iter().filter(|stat| SEALED.contains(&stat.name));
     let family = |stat: &Stat| {

@@ -1,15 +1,181 @@
-//! The core of the agent.
+//! The core: the state of a running agent, and everything that clients can do with it.
+//!
+//! Front ends parse a request, call the core, and format its answer or its [`Error`]. The core knows
+//! none of them. Only operations that span several parts take the whole [`Agent`].
 
+pub(crate) mod council;
 pub(crate) mod feed;
+pub(crate) mod followers;
 pub(crate) mod handlers;
+mod health;
 #[cfg(feature = "count-allocations")]
 mod heap;
-pub(crate) mod hints;
+mod hints;
+pub(crate) mod invitation;
+pub(crate) mod joining;
+pub(crate) mod keys;
 pub(crate) mod logs;
+pub(crate) mod members;
 pub(crate) mod messages;
 pub(crate) mod metrics;
 pub(crate) mod moved;
-pub(crate) mod outsiders;
 pub(crate) mod reload;
+mod status;
 pub(crate) mod stores;
+mod tags;
 pub(crate) mod views;
+mod warnings;
+pub(crate) mod why;
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::time::{Instant, SystemTime};
+
+use mingle::Cluster;
+use mingle_council::{Council, LocalStatus};
+use tokio::runtime::Handle;
+use tokio::sync::{mpsc, oneshot};
+
+use self::feed::Feed;
+use self::followers::Followers;
+use self::handlers::Handlers;
+use self::health::HealthCheck;
+use self::logs::Logs;
+use self::messages::Messages;
+use self::reload::Changing;
+use self::stores::Stores;
+use crate::api::LeaveAnswer;
+use crate::error::{Code, Error};
+use crate::settings::access::Access;
+use crate::settings::choices::Profile;
+use crate::settings::endpoint::ListenAddress;
+use crate::settings::plan::Recording;
+use crate::settings::timing::Timing;
+use crate::settings::transport::Transport;
+
+/// A running agent, shared by the front ends and the background tasks.
+pub(crate) struct Agent {
+    pub(crate) cluster: Cluster,
+    /// The node's runtime, if the node has its own.
+    pub(crate) gossip: Option<Handle>,
+    /// The time of the node's last answer to a health check.
+    pub(crate) health_check: HealthCheck,
+    pub(crate) http: ListenAddress,
+    pub(crate) access: Arc<Access>,
+    pub(crate) transport: Transport,
+    pub(crate) profile: Profile,
+    pub(crate) timing: Timing,
+    pub(crate) label: String,
+    pub(crate) security: Security,
+    pub(crate) recording: Option<Recording>,
+    pub(crate) started: Instant,
+    pub(crate) has_seeds: AtomicBool,
+    /// The events for clients.
+    pub(crate) feed: Arc<Feed>,
+    /// The log lines for clients.
+    pub(crate) logs: Arc<Logs>,
+    /// The user events and queries.
+    pub(crate) messages: Arc<Messages>,
+    pub(crate) stores: Stores,
+    /// `None` in the demo.
+    pub(crate) council: Option<Council>,
+    /// The clients that follow a store or a lock.
+    pub(crate) followers: Followers,
+    /// The commands that react to events.
+    pub(crate) handlers: Arc<Handlers>,
+    /// `true` if the agent advertises tags, as Serf agents do.
+    pub(crate) advertises_tags: bool,
+    /// The advertised IP, if the agent took it from this machine instead of its settings.
+    pub(crate) own_ip: Option<IpAddr>,
+    /// The state for changing settings and keys at run time. Lock it during each change.
+    pub(crate) changing: tokio::sync::Mutex<Changing>,
+    /// Requests to leave the cluster. Each is answered when the agent has left.
+    pub(crate) leave: mpsc::Sender<oneshot::Sender<LeaveAnswer>>,
+}
+
+/// The hosts that can take part in gossip.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Security {
+    /// Only hosts that have a key.
+    Encrypted,
+    /// Only hosts that have a certificate.
+    Certified,
+    /// Only programs on this machine.
+    Loopback,
+    /// Every host that can reach the port.
+    Open,
+}
+
+impl Security {
+    pub(crate) const fn is_encrypted(self) -> bool {
+        matches!(self, Self::Encrypted | Self::Certified)
+    }
+}
+
+impl Agent {
+    /// Creates an agent with defaults for everything else. Clients cannot make it leave.
+    pub(crate) fn new(
+        cluster: Cluster,
+        http: ListenAddress,
+        profile: Profile,
+        security: Security,
+    ) -> Self {
+        let (leave, _) = mpsc::channel(1);
+        let (contact, _) = mpsc::unbounded_channel();
+        let feed = Feed::new(SystemTime::now());
+        let messages = Messages::new(cluster.clone(), Arc::clone(&feed));
+        Self {
+            handlers: Handlers::new(cluster.clone(), Arc::clone(&messages), contact),
+            cluster,
+            gossip: None,
+            health_check: HealthCheck::default(),
+            http,
+            access: Arc::new(Access::loopback()),
+            transport: Transport::default(),
+            profile,
+            timing: Timing::default(),
+            label: String::new(),
+            security,
+            recording: None,
+            started: Instant::now(),
+            has_seeds: AtomicBool::new(false),
+            feed,
+            logs: Arc::default(),
+            messages,
+            stores: Stores::default(),
+            council: None,
+            followers: Followers::default(),
+            advertises_tags: true,
+            own_ip: None,
+            changing: tokio::sync::Mutex::default(),
+            leave,
+        }
+    }
+
+    /// Starts the delivery of events and queries, which ends when the node stops.
+    pub(crate) fn start(self: &Arc<Self>) {
+        let agent = Arc::clone(self);
+        tokio::spawn(
+            async move { agent.feed.run(agent.cluster.events(), || agent.status()).await },
+        );
+        self.messages.start();
+    }
+
+    /// Ends the streams of all clients.
+    pub(crate) fn end_streams(&self) {
+        self.feed.end();
+        self.logs.end();
+        self.followers.end();
+        self.messages.end();
+    }
+
+    pub(crate) fn council(&self) -> Result<&Council, Error> {
+        let detail = "the agents of the demo have no council; start one with \"mingle agent\"";
+        self.council.as_ref().ok_or_else(|| Error::new(Code::NoCouncil, detail))
+    }
+
+    pub(crate) fn council_status(&self) -> LocalStatus {
+        self.council.as_ref().map(Council::local).unwrap_or_default()
+    }
+}

@@ -9,9 +9,10 @@ use std::sync::atomic::Ordering;
 use mingle::{Keyring, MetaError};
 use tracing::{Instrument, info, info_span, warn};
 
+use crate::agent::logs::SetLevel;
+use crate::agent::{Agent, Security};
 use crate::api::{ReloadAnswer, SettingChange};
-use crate::daemon::lifecycle::{Running, Security};
-use crate::daemon::logging::SetLevel;
+use crate::error::Error;
 use crate::exit::Failure;
 use crate::output;
 use crate::settings::cli::{AgentArgs, Command};
@@ -54,17 +55,15 @@ pub(crate) struct Changing {
 
 /// Reloads the settings and applies those that can change at run time. An invalid setting leaves
 /// everything unchanged. The reload finishes even if its caller stops waiting.
-pub(crate) async fn reload(running: &Arc<Running>) -> Result<ReloadAnswer, Failure> {
-    let running = Arc::clone(running);
-    let work =
-        async move { apply(&running).await.inspect_err(|_| running.access.await_certificate()) };
-    tokio::spawn(work.instrument(info_span!(target: TARGET, "reload")))
-        .await
-        .expect("a reload does not panic")
+pub(crate) async fn reload(agent: &Arc<Agent>) -> Result<ReloadAnswer, Error> {
+    let agent = Arc::clone(agent);
+    let work = async move { apply(&agent).await.inspect_err(|_| agent.access.await_certificate()) };
+    let reloading = tokio::spawn(work.instrument(info_span!(target: TARGET, "reload")));
+    Ok(reloading.await.expect("a reload does not panic")?)
 }
 
-async fn apply(running: &Arc<Running>) -> Result<ReloadAnswer, Failure> {
-    let changing = &mut *running.changing.lock().await;
+async fn apply(agent: &Agent) -> Result<ReloadAnswer, Failure> {
+    let changing = &mut *agent.changing.lock().await;
     let Some((source, set_level)) = &mut changing.settings else {
         return Err(Failure::Failed(
             "this agent was started without settings, so there is nothing to reload".to_owned(),
@@ -80,23 +79,23 @@ async fn apply(running: &Arc<Running>) -> Result<ReloadAnswer, Failure> {
     let keeps_place = !is_new("http") && !is_new("http_insecure");
     // An unchanged `--encrypt` key is older than the keys that were installed since, so ignore it.
     let rereads_keys = plan.keyring_file.is_some() || is_new("encrypt") || is_new("keyring_file");
-    let keyring = keyring(running, &plan, &source.current).filter(|_| rereads_keys);
-    let advertises_tags = running.advertises_tags && matches!(plan.advertised, Advertised::Serf(_));
+    let keyring = keyring(agent, &plan, &source.current).filter(|_| rereads_keys);
+    let advertises_tags = agent.advertises_tags && matches!(plan.advertised, Advertised::Serf(_));
     let mut tags_change = None;
     if is_new("tag")
         && let Advertised::Serf(tags) = &plan.advertised
-        && running.advertises_tags
+        && agent.advertises_tags
     {
         // This is the first change, because it is the only one that can be refused.
-        tags_change = Some(change_tags(running, &source.current, tags).await?);
+        tags_change = Some(change_tags(agent, &source.current, tags).await?);
     }
     if is_new("join") || is_new("retry_join") {
         let seeds = plan.join.iter().chain(&plan.retry_join);
-        running.cluster.set_seeds(seeds).map_err(|error| Failure::Invalid(error.to_string()))?;
-        running.has_seeds.store(plan.has_seeds(), Ordering::Relaxed);
+        agent.cluster.set_seeds(seeds).map_err(|error| Failure::Invalid(error.to_string()))?;
+        agent.has_seeds.store(plan.has_seeds(), Ordering::Relaxed);
     }
     if is_new("on") || is_new("on_timeout") {
-        running.handlers.set(running, &plan.handlers);
+        agent.handlers.set(&plan.handlers);
     }
     if let Some(real) = tags_change {
         changes
@@ -105,17 +104,17 @@ async fn apply(running: &Arc<Running>) -> Result<ReloadAnswer, Failure> {
             .for_each(|it| *it = real.clone());
     }
     if let Some((ring, change)) = keyring {
-        running.cluster.set_keyring(ring).map_err(|error| Failure::Failed(error.to_string()))?;
+        agent.cluster.set_keyring(ring).map_err(|error| Failure::Failed(error.to_string()))?;
         changes.push(change);
     }
-    changes.extend(running.transport.reload()?.into_iter().map(new_secret));
-    if running.security == Security::Encrypted && plan.keyring.is_some() {
+    changes.extend(agent.transport.reload()?.into_iter().map(new_secret));
+    if agent.security == Security::Encrypted && plan.keyring.is_some() {
         changing.keyring_file = args.keyring_file;
     }
-    let secrets = running.access.differences(&plan.access).into_iter().map(new_secret);
+    let secrets = agent.access.differences(&plan.access).into_iter().map(new_secret);
     changes.extend(secrets.map(|change| SettingChange { applied: keeps_place, ..change }));
     if keeps_place {
-        running.access.replace_secrets(&plan.access);
+        agent.access.replace_secrets(&plan.access);
     }
     set_level(args.log_level);
     for change in &mut changes {
@@ -124,7 +123,7 @@ async fn apply(running: &Arc<Running>) -> Result<ReloadAnswer, Failure> {
             "join" | "retry_join" | "log_level" | "on" | "on_timeout" => true,
             "http_token_file" | "http_tls_cert" | "http_tls_key" => keeps_place,
             "encrypt" | "keyring_file" => {
-                running.security == Security::Encrypted && plan.keyring.is_some()
+                agent.security == Security::Encrypted && plan.keyring.is_some()
             }
             _ => false,
         };
@@ -143,17 +142,17 @@ async fn apply(running: &Arc<Running>) -> Result<ReloadAnswer, Failure> {
 /// Applies the difference between the old and the new tags of the settings, so that other changes at
 /// run time stay. The result has the agent's tags before and after.
 async fn change_tags(
-    running: &Running,
+    agent: &Agent,
     current: &Texts,
     new: &BTreeMap<String, String>,
 ) -> Result<SettingChange, Failure> {
     let old = plan::tags("--tag", current.get("tag").map(Vec::as_slice).unwrap_or_default())?;
-    let before = running.cluster.local().tags();
+    let before = agent.cluster.local().tags();
     let mut tags = before.clone();
     tags.retain(|key, value| new.contains_key(key) || old.get(key) != Some(value));
     let changed = new.iter().filter(|&(key, value)| old.get(key) != Some(value));
     tags.extend(changed.map(|(key, value)| (key.clone(), value.clone())));
-    running.cluster.set_tags(&tags).await.map_err(|error| match error {
+    agent.cluster.set_tags(&tags).await.map_err(|error| match error {
         MetaError::TooLong { .. } => Failure::Invalid(format!(
             "{error}; this includes the tags from \"mingle tags --set\", so delete some of those"
         )),
@@ -204,9 +203,9 @@ fn differences(current: &Texts, new: &Texts) -> Vec<SettingChange> {
 }
 
 /// Returns the new keys and a description of the change, if they differ from the current ones.
-fn keyring(running: &Running, plan: &Plan, texts: &Texts) -> Option<(Keyring, SettingChange)> {
-    let current = Keyring::new(running.cluster.list_keys());
-    let mut new = plan.keyring.clone().filter(|_| running.security == Security::Encrypted)?;
+fn keyring(agent: &Agent, plan: &Plan, texts: &Texts) -> Option<(Keyring, SettingChange)> {
+    let current = Keyring::new(agent.cluster.list_keys());
+    let mut new = plan.keyring.clone().filter(|_| agent.security == Security::Encrypted)?;
     // A keyring file has the keys that were installed at run time. Without one, only the old
     // `--encrypt` key is replaced, because members may encrypt with the others.
     let old = texts.get("encrypt").and_then(|texts| keys::parse(texts.first()?).ok());

@@ -1,11 +1,14 @@
 //! The stores of a running agent.
 
 use std::collections::BTreeMap;
+use std::iter;
+use std::sync::Arc;
 
 use mingle::Cluster;
-use mingle_store::{OpenError, Store};
+use mingle_store::{Entry, HoldError, OpenError, Store, Write, WriteError};
 
-use crate::api::StoreView;
+use crate::api::{StoreView, WriteAnswer};
+use crate::error::{Code, Error};
 use crate::exit::Failure;
 use crate::settings::stores::{DEFAULT_STORE, StoreArgs};
 
@@ -27,6 +30,16 @@ impl Stores {
         Ok(Self(stores))
     }
 
+    pub(crate) fn get(&self, name: &str) -> Result<Store, Error> {
+        self.0.get(name).cloned().ok_or_else(|| {
+            let open = self.0.keys();
+            let detail = format!(
+                "this agent has no store {name:?}, only {open:?}; start it with --store NAME"
+            );
+            Error::new(Code::UnknownStore, detail)
+        })
+    }
+
     /// Returns `true` if a store serves old data because of its limit.
     pub(crate) fn is_behind(&self) -> bool {
         self.0.values().any(|store| store.status().is_behind)
@@ -46,6 +59,49 @@ impl Stores {
             }
         };
         self.0.iter().map(view).collect()
+    }
+}
+
+pub(crate) fn entry(store: &Store, key: &str) -> Result<Entry, Error> {
+    store.get(key).ok_or_else(|| {
+        let detail = format!("there is no key {key:?}; see the keys in \"mingle kv list\"");
+        Error::new(Code::UnknownKey, detail)
+    })
+}
+
+/// The bytes of entries that a listing takes from the store at once.
+const PAGE: usize = 128 << 10;
+
+/// Lists the entries with a prefix, ordered by key. Each page is read when it is needed.
+pub(crate) fn pages(store: Store, prefix: String) -> impl Iterator<Item = Vec<Entry>> + Send {
+    let mut last: Arc<str> = Arc::default();
+    iter::from_fn(move || {
+        let page = store.list_after(&prefix, &last, PAGE);
+        last = Arc::clone(&page.last()?.key);
+        Some(page)
+    })
+}
+
+/// Carries out a write, and waits for the confirmations that it asks for.
+pub(crate) async fn write(write: Write) -> Result<WriteAnswer, Error> {
+    let written = write.await?;
+    Ok(WriteAnswer {
+        version: written.version.to_string(),
+        removed: written.removed,
+        holders: written.holders.iter().map(ToString::to_string).collect(),
+    })
+}
+
+impl From<WriteError> for Error {
+    fn from(error: WriteError) -> Self {
+        let code = match error {
+            WriteError::Full(_) => Code::StoreFull,
+            WriteError::Unconfirmed(HoldError::Disk { .. }) => Code::DiskFailed,
+            WriteError::Unconfirmed(_) => Code::Unconfirmed,
+            WriteError::Closed => Code::Stopping,
+            _ => Code::InvalidRequest,
+        };
+        Self::new(code, error.to_string())
     }
 }
 

@@ -1,19 +1,16 @@
-//! Conversions from the types of the library to those of the HTTP interface.
+//! Conversions from the types of the library to those that clients receive.
 
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
-use mingle::transport::ReceiveBuffer;
 use mingle::{
-    Cause, Change, Conflict, DegradedLink, Event, EventKind, Evidence, Kind, LinkChange, Member,
-    ProbeReport, Stat, State as MemberState, StateFile, Stats, StreamPing, Via,
+    Cause, Change, Cluster, Conflict, DegradedLink, Event, EventKind, Evidence, Kind, LinkChange,
+    Member, ProbeReport, Stat, State as MemberState, StreamPing, Via,
 };
 
 use crate::api::{
     ChangeView, ConflictView, DecisionView, DegradedView, Details, EvidenceView, HealthView,
-    LinkView, MemberCounts, MemberView, MissingView, ProbeView, ReceiveBufferView, ReconnectView,
-    RefutedView, StatView, StateFileView, StatusEvent, TrafficView, ViewSummary,
+    LinkView, MemberCounts, MemberView, ProbeView, ReconnectView, RefutedView, StatView,
 };
-use crate::daemon::lifecycle::Running;
 use crate::output::{self, timestamp_millis};
 
 pub(crate) fn member(member: &Member) -> MemberView {
@@ -53,25 +50,10 @@ pub(crate) fn rtt_ms(member: &Member) -> Option<f64> {
     member.rtt().map(milliseconds)
 }
 
-pub(crate) fn receive_buffer(buffer: ReceiveBuffer) -> ReceiveBufferView {
-    let bytes = |size| u64::try_from(size).unwrap_or(u64::MAX);
-    let (asked_bytes, granted_bytes) = (bytes(buffer.asked), bytes(buffer.granted));
-    ReceiveBufferView { asked_bytes, granted_bytes }
-}
-
-pub(crate) fn state_file(file: &StateFile) -> StateFileView {
-    StateFileView {
-        path: file.path.to_string_lossy().into_owned(),
-        bytes: file.bytes,
-        age_seconds: file.written.elapsed().as_secs(),
-        error: file.error.map(|kind| kind.to_string()),
-    }
-}
-
 /// Returns the number of members in each state.
-pub(crate) fn counts(running: &Running) -> MemberCounts {
+pub(crate) fn counts(cluster: &Cluster) -> MemberCounts {
     let mut counts = MemberCounts::default();
-    for member in running.cluster.members() {
+    for member in cluster.members() {
         match member.state {
             MemberState::Alive => counts.alive += 1,
             MemberState::Suspect => counts.suspect += 1,
@@ -80,52 +62,6 @@ pub(crate) fn counts(running: &Running) -> MemberCounts {
         }
     }
     counts
-}
-
-/// Returns the present condition of the agent.
-pub(crate) async fn status(running: &Running) -> StatusEvent {
-    let stats = running.cluster.stats().await;
-    let number = |name| stats.get(name).unwrap_or_default();
-    StatusEvent {
-        at: timestamp_millis(SystemTime::now()),
-        health: number("health_score"),
-        members: counts(running),
-        view: view_summary(&stats),
-        missing: missing(&stats),
-        degraded: number("members_degraded"),
-        queued: number("claims_queued"),
-        lag_ms: milliseconds(Duration::from_micros(number("loop_lag_microseconds"))),
-        traffic: TrafficView {
-            datagrams_in: number("datagrams_in"),
-            datagrams_out: number("datagrams_out"),
-            datagram_bytes_in: number("datagram_bytes_in"),
-            datagram_bytes_out: number("datagram_bytes_out"),
-            stream_bytes_in: number("stream_bytes_in"),
-            stream_bytes_out: number("stream_bytes_out"),
-        },
-        stores: running.stores.views(),
-        voters: running.council_status().voters,
-        warnings: running.warnings(),
-    }
-}
-
-pub(crate) fn view_summary(stats: &Stats) -> ViewSummary {
-    let number = |name| stats.get(name).unwrap_or_default();
-    ViewSummary {
-        version: number("view_version"),
-        fingerprint: format!("{:016x}", number("view_fingerprint")),
-        agreeing: number("view_agreeing"),
-        told: number("view_told"),
-    }
-}
-
-pub(crate) fn missing(stats: &Stats) -> MissingView {
-    let number = |name| stats.get(name).unwrap_or_default();
-    MissingView {
-        failed: number("missing_failed"),
-        seeds: number("missing_seeds"),
-        remembered: number("missing_remembered"),
-    }
 }
 
 pub(crate) fn decision(event: &Event) -> DecisionView {
@@ -244,6 +180,6 @@ fn probe(report: &ProbeReport) -> ProbeView {
     }
 }
 
-fn milliseconds(duration: Duration) -> f64 {
+pub(super) fn milliseconds(duration: Duration) -> f64 {
     duration.as_secs_f64() * 1000.0
 }

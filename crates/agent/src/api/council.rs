@@ -3,6 +3,8 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::error::Code;
+
 /// The council, as this agent can reach it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub(crate) struct CouncilView {
@@ -56,6 +58,9 @@ pub(crate) struct HolderState {
     pub(crate) holder: Option<HolderView>,
     /// The reason why the holder is unknown. Only events have it.
     pub(crate) error: Option<String>,
+    /// The kind of that error. Only events with an error have it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) code: Option<Code>,
 }
 
 /// A lease that holds a lock, or leads an election.

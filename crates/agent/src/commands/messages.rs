@@ -18,7 +18,7 @@ pub(crate) fn event(args: EventArgs) -> Result<(), Failure> {
     let client = Client::new(&args.agent, LONG_TIMEOUT)?;
     let answer: EventAnswer = client
         .post("/v1/events", EventRequest { name: args.name, payload, all: args.all })
-        .map_err(without_all)?;
+        .map_err(|failure| if args.all { without_all(failure) } else { failure })?;
     output::print(&if args.json { output::json(&answer) } else { event_text(&answer) })?;
     match answer.missing.len() {
         0 => Ok(()),
@@ -27,10 +27,10 @@ pub(crate) fn event(args: EventArgs) -> Result<(), Failure> {
     }
 }
 
-/// Explains why an agent does not understand a request. `all` is the only field that one can lack.
+/// Explains why an agent refuses a request with `all`. Agents that send no codes lack that field too.
 fn without_all(failure: Failure) -> Failure {
     match failure {
-        Failure::Refused(400, why) if why.starts_with("the body is not") => Failure::Invalid(
+        Failure::Refused { status: 400, code: None, .. } => Failure::Invalid(
             "the agent is too old for --all; restart it with mingle 0.3 or newer".to_owned(),
         ),
         other => other,
@@ -77,7 +77,9 @@ pub(crate) fn query(args: QueryArgs) -> Result<(), Failure> {
     let deadline = Instant::now() + args.timeout + LAST_ANSWER;
     let client = Client::new(&args.agent, LONG_TIMEOUT)?.until(Some(deadline));
     let (mut answered, mut unheard, mut failed) = (0_usize, 0_usize, 0_usize);
-    for event in read_ahead(client.post_for_events("/v1/queries", request).map_err(without_all)?) {
+    let events = client.post_for_events("/v1/queries", request);
+    let events = events.map_err(|failure| if args.all { without_all(failure) } else { failure })?;
+    for event in read_ahead(events) {
         // The agent sends at least one event a second, so this soon notices a closed pipe.
         if output::reader() == Reader::Gone {
             return Ok(());

@@ -8,6 +8,7 @@ use mingle_store::MAX_VALUE;
 use crate::api::{EntryEvent, EntryView, Payload, StoreView, StreamEvent, WriteAnswer};
 use crate::commands::client::{Client, encode};
 use crate::commands::{LONG_TIMEOUT, TIMEOUT, content};
+use crate::error::Code;
 use crate::exit::Failure;
 use crate::output::{self, JsonList, Reader, cell, printable};
 use crate::settings::reconnect::ReconnectArgs;
@@ -28,8 +29,13 @@ pub(crate) fn kv(command: KvCommand) -> Result<(), Failure> {
         KvCommand::Watch { prefix, reconnect, of } => (watch(&query(prefix), &reconnect, &of), of),
     };
     match result {
-        // The status is the same for a key, but scripts take the exit code 1 for its absence.
-        Err(Failure::Refused(404, why)) if !has_store(&of)? => Err(Failure::Invalid(why)),
+        // Scripts take the exit code 1 for the absence of a key, so a missing store needs another.
+        Err(Failure::Refused { code: Some(Code::UnknownStore), why, .. }) => {
+            Err(Failure::Invalid(why))
+        }
+        Err(Failure::Refused { status: 404, code: None, why }) if !has_store(&of)? => {
+            Err(Failure::Invalid(why))
+        }
         result => result,
     }
 }
@@ -92,7 +98,7 @@ fn list(query: &str, of: &KvArgs) -> Result<(), Failure> {
     if of.json {
         let mut list = JsonList::default();
         client.list(&path, |entry: EntryView| output::write(&list.item(&entry)))?;
-        return output::print(list.end());
+        return output::print(&list.end());
     }
     // The widths are known only at the end. Cells have no tabs or line breaks, which are escaped.
     let mut rows = "KEY\tWRITER\tEXPIRES\tVALUE\n".to_owned();

@@ -3,13 +3,12 @@ use std::sync::Arc;
 use mingle::transport::Directory;
 use mingle::{
     Cluster, DEFAULT_PORT, ExchangeEnd, JoinAddress, JoinError, JoinReport, RequestError,
-    ResolveError,
 };
 use tracing::{info, warn};
 
+use crate::agent::joining::attempts;
 use crate::api::Attempt;
 use crate::exit::Failure;
-use crate::secrets;
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.
 const TARGET: &str = "mingle::joining";
@@ -82,29 +81,4 @@ fn reasons(report: &JoinReport) -> Option<String> {
     let reason = |attempt: Attempt| Some(format!("{:?}: {}", attempt.given, attempt.error?));
     let reasons: Vec<_> = attempts(report).into_iter().filter_map(reason).collect();
     (!reasons.is_empty()).then(|| reasons.join(", "))
-}
-
-/// Converts a report for the API.
-pub(crate) fn attempts(report: &JoinReport) -> Vec<Attempt> {
-    let mut attempts = Vec::new();
-    for target in &report.targets {
-        let attempt = |address, members, error: Option<String>| Attempt {
-            given: secrets::hide(&target.given).into_owned(),
-            address,
-            members,
-            error: error.map(|error| secrets::hide(&error).into_owned()),
-            invalid: matches!(
-                target.result,
-                Err(ResolveError::Malformed { .. } | ResolveError::Unsuitable(_))
-            ),
-        };
-        match &target.result {
-            Err(error) => attempts.push(attempt(None, None, Some(error.to_string()))),
-            Ok(tried) => attempts.extend(tried.iter().map(|tried| match &tried.result {
-                Ok(members) => attempt(Some(tried.address), Some(*members), None),
-                Err(error) => attempt(Some(tried.address), None, Some(error.to_string())),
-            })),
-        }
-    }
-    attempts
 }

@@ -1,44 +1,37 @@
+//! The life of an agent, from its settings to its exit code.
+
 use std::convert::Infallible;
 use std::future::pending;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::Duration;
 
 use mingle::{Cluster, DEFAULT_PORT, StartError, StateFile};
-use mingle_council::{Council, LocalStatus};
+use mingle_council::Council;
 use tokio::runtime::{Handle, Runtime};
 use tokio::sync::{mpsc, oneshot};
 use tracing::{Instrument, info, info_span, warn};
 
-use crate::agent::feed::Feed;
+use super::contact::Contact;
+use super::otel::{Export, Exporting};
+use super::server::Server;
+use super::signals::{Hangups, Signal, Signals};
+use super::{joining, logging, ready, supervisor};
 use crate::agent::handlers::Handlers;
 use crate::agent::logs::Logs;
-use crate::agent::messages::Messages;
-use crate::agent::moved;
-use crate::agent::outsiders;
 use crate::agent::reload::{Changing, Source, reload};
 use crate::agent::stores::Stores;
+use crate::agent::{Agent, Security, moved};
 use crate::api::LeaveAnswer;
-use crate::daemon::joining;
-use crate::daemon::logging;
-use crate::daemon::otel::{Export, Exporting};
-use crate::daemon::ready;
-use crate::daemon::signals::{Hangups, Signal, Signals};
-use crate::daemon::supervisor;
 use crate::exit::{self, Failure};
-use crate::http::{self, Connections, Followers, HealthCheck, Server};
-use crate::output;
-use crate::secrets;
-use crate::settings::access::Access;
-use crate::settings::choices::Profile;
+use crate::http::{self, Connections};
 use crate::settings::cli::AgentArgs;
 use crate::settings::endpoint::{self, ListenAddress};
 use crate::settings::plan::{Advertised, LeaveOnSignal, Plan, Recording};
-use crate::settings::timing::Timing;
-use crate::settings::transport::Transport;
+use crate::{output, secrets};
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.
 const TARGET: &str = "mingle::agent";
@@ -76,155 +69,8 @@ fn runtime(name: &str, threads: Option<usize>) -> Result<Runtime, Failure> {
     runtime.map_err(|error| Failure::Failed(format!("can't start the runtime: {error}")))
 }
 
-/// A running agent, shared by the HTTP handlers and the background tasks.
-pub(crate) struct Running {
-    pub(crate) cluster: Cluster,
-    /// The node's runtime, if the node has its own.
-    pub(crate) gossip: Option<Handle>,
-    /// The time of the node's last answer to a health check.
-    pub(crate) health_check: HealthCheck,
-    pub(crate) http: ListenAddress,
-    pub(crate) access: Arc<Access>,
-    pub(crate) transport: Transport,
-    pub(crate) profile: Profile,
-    pub(crate) timing: Timing,
-    pub(crate) label: String,
-    pub(crate) security: Security,
-    pub(crate) recording: Option<Recording>,
-    pub(crate) started: Instant,
-    pub(crate) has_seeds: AtomicBool,
-    /// The events for HTTP clients.
-    pub(crate) feed: Arc<Feed>,
-    /// The log lines for HTTP clients.
-    pub(crate) logs: Arc<Logs>,
-    /// The user events and queries.
-    pub(crate) messages: Messages,
-    pub(crate) stores: Stores,
-    /// `None` in the demo.
-    pub(crate) council: Option<Council>,
-    /// The clients that follow a store or a lock.
-    pub(crate) followers: Followers,
-    /// The commands that react to events.
-    pub(crate) handlers: Handlers,
-    /// `true` if the agent advertises tags, as Serf agents do.
-    pub(crate) advertises_tags: bool,
-    /// The advertised IP, if the agent took it from this machine instead of its settings.
-    pub(crate) own_ip: Option<IpAddr>,
-    /// The state for changing settings and keys at run time. Lock it during each change.
-    pub(crate) changing: tokio::sync::Mutex<Changing>,
-    /// Requests to leave the cluster. Each is answered when the agent has left.
-    pub(crate) leave: mpsc::Sender<oneshot::Sender<LeaveAnswer>>,
-}
-
-/// The hosts that can take part in gossip.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Security {
-    /// Only hosts that have a key.
-    Encrypted,
-    /// Only hosts that have a certificate.
-    Certified,
-    /// Only programs on this machine.
-    Loopback,
-    /// Every host that can reach the port.
-    Open,
-}
-
-impl Security {
-    pub(crate) const fn is_encrypted(self) -> bool {
-        matches!(self, Self::Encrypted | Self::Certified)
-    }
-}
-
-impl Running {
-    /// Creates an agent with defaults for everything else. Clients cannot make it leave.
-    pub(crate) fn new(
-        cluster: Cluster,
-        http: ListenAddress,
-        profile: Profile,
-        security: Security,
-    ) -> Self {
-        let (leave, _) = mpsc::channel(1);
-        Self {
-            cluster,
-            gossip: None,
-            health_check: HealthCheck::default(),
-            http,
-            access: Arc::new(Access::loopback()),
-            transport: Transport::default(),
-            profile,
-            timing: Timing::default(),
-            label: String::new(),
-            security,
-            recording: None,
-            started: Instant::now(),
-            has_seeds: AtomicBool::new(false),
-            feed: Feed::new(SystemTime::now()),
-            logs: Arc::default(),
-            messages: Messages::default(),
-            stores: Stores::default(),
-            council: None,
-            followers: Followers::default(),
-            handlers: Handlers::default(),
-            advertises_tags: true,
-            own_ip: None,
-            changing: tokio::sync::Mutex::default(),
-            leave,
-        }
-    }
-
-    pub(crate) fn council_status(&self) -> LocalStatus {
-        self.council.as_ref().map(Council::local).unwrap_or_default()
-    }
-
-    /// Warns if other hosts can read and change the membership.
-    fn open_gossip(&self) -> Option<String> {
-        (self.security == Security::Open).then(|| {
-            format!(
-                "gossip on {} is not encrypted, so other hosts can read and change the \
-                 membership: give all agents the same key with --encrypt or --keyring-file",
-                self.cluster.local_addr()
-            )
-        })
-    }
-
-    /// Returns the problems that an operator should fix.
-    pub(crate) fn warnings(&self) -> Vec<String> {
-        let mut warnings: Vec<_> = self.open_gossip().into_iter().collect();
-        warnings.extend(self.own_warnings());
-        warnings.extend(self.cluster.translated().iter().map(ToString::to_string));
-        warnings.extend(self.cluster.replicas().iter().flat_map(mingle_store::Status::warnings));
-        warnings.extend(self.council_status().warnings);
-        warnings.extend(outsiders::refused(&self.cluster));
-        warnings.extend(outsiders::name_conflicts(&self.cluster));
-        warnings
-    }
-
-    /// Returns the problems that the library does not log.
-    fn own_warnings(&self) -> Vec<String> {
-        let unwritten = self.cluster.state_file().and_then(|file| {
-            let StateFile { path, error, .. } = file;
-            error.map(|kind| {
-                format!(
-                    "the state file {path:?} can't be written ({kind}), so a restart may lose \
-                     recent changes: free disk space, and make sure that the agent may write there"
-                )
-            })
-        });
-        let moved = self.own_ip.filter(|&ip| moved::is_gone(ip)).map(moved::warning);
-        let now = SystemTime::now();
-        let certificates = self.access.warning(now).into_iter().chain(self.transport.warning(now));
-        let namesake = self.cluster.namesake().map(|at| {
-            format!(
-                "the node at {at} has the name of this agent, so other members see only one of the \
-                 two: give one of them another --name"
-            )
-        });
-        namesake.into_iter().chain(unwritten).chain(moved).chain(certificates).collect()
-    }
-}
-
 /// Formats the report that the agent is ready.
-type Announce = fn(&Running) -> String;
+type Announce = fn(&Agent) -> String;
 
 async fn serve(
     plan: &Plan,
@@ -250,7 +96,10 @@ async fn serve(
     let (leave, requests) = mpsc::channel(1);
     let security = security(plan, cluster.local_addr());
     let has_own_ip = plan.advertise.is_none() && directory.is_none();
-    let running = Arc::new(Running {
+    let (contact, contact_requests) = mpsc::unbounded_channel();
+    let base = Agent::new(cluster.clone(), listener.place().clone(), plan.profile, security);
+    let agent = Arc::new(Agent {
+        handlers: Handlers::new(cluster.clone(), Arc::clone(&base.messages), contact),
         label: plan.label.clone(),
         transport: plan.transport.clone(),
         timing: plan.timing,
@@ -265,45 +114,48 @@ async fn serve(
         logs,
         access: Arc::clone(&plan.access),
         gossip: Some(gossip.clone()),
-        ..Running::new(cluster, listener.place().clone(), plan.profile, security)
+        ..base
     });
-    log_start(&running);
-    running.handlers.set(&running, &plan.handlers);
-    let server = Server::start(listener, Arc::clone(&running));
-    let exporting = export.map(|export| export.start(&running));
+    log_start(&agent);
+    let contact = Contact::start(Arc::clone(&agent), contact_requests);
+    agent.handlers.set(&plan.handlers);
+    let server = Server::start(listener, Arc::clone(&agent));
+    let exporting = export.map(|export| export.start(&agent));
     // Both tasks end with the node.
-    tokio::spawn(supervisor::feed_watchdog(running.cluster.clone()));
-    tokio::spawn(moved::watch(running.cluster.clone(), running.own_ip));
+    tokio::spawn(supervisor::feed_watchdog(agent.cluster.clone()));
+    tokio::spawn(moved::watch(agent.cluster.clone(), agent.own_ip));
     let ending = tokio::select! {
-        failure = work(plan, &running, announce) => Ending::Failed(failure),
-        ending = stop_requested(&running.cluster, &mut signals, requests) => ending,
-        never = reload_on_hangup(&running, &mut hangups) => match never {},
+        failure = work(plan, &agent, announce) => Ending::Failed(failure),
+        ending = stop_requested(&agent.cluster, &mut signals, requests) => ending,
+        never = reload_on_hangup(&agent, &mut hangups) => match never {},
     };
-    tokio::select! {
-        result = end(ending, plan.leave_on_signal, &running, server, exporting) => result,
+    let result = tokio::select! {
+        result = end(ending, plan.leave_on_signal, &agent, server, exporting) => result,
         second = signals.next() => {
             warn!(
                 target: TARGET,
                 signal = second.as_str(), "received a second signal, exiting immediately"
             );
-            running.handlers.abort(&running.messages).await;
+            agent.handlers.abort().await;
             Ok(ExitCode::from(second.exit_code()))
         }
-    }
+    };
+    contact.stop().await;
+    result
 }
 
 /// Logs the warnings and the files of an agent that has started.
-fn log_start(running: &Running) {
-    for warning in running.own_warnings() {
+fn log_start(agent: &Agent) {
+    for warning in agent.own_warnings() {
         warn!(target: TARGET, "{warning}");
     }
-    if let Some(Recording { folder, bytes }) = &running.recording {
+    if let Some(Recording { folder, bytes }) = &agent.recording {
         info!(
             target: TARGET,
             ?folder, bytes, "recording received messages in plain text, without keys"
         );
     }
-    if let Some(StateFile { path, .. }) = running.cluster.state_file() {
+    if let Some(StateFile { path, .. }) = agent.cluster.state_file() {
         info!(
             target: TARGET,
             file = ?path, "saving the incarnation and the members for the next start"
@@ -377,14 +229,14 @@ fn security(plan: &Plan, bound: SocketAddr) -> Security {
 }
 
 /// Joins the cluster, reports that the agent is ready, and then waits. Returns only on failure.
-async fn work(plan: &Plan, running: &Running, announce: Announce) -> Failure {
-    let joined = supervisor::starting(joining::at_start(&running.cluster, &plan.join)).await;
+async fn work(plan: &Plan, agent: &Agent, announce: Announce) -> Failure {
+    let joined = supervisor::starting(joining::at_start(&agent.cluster, &plan.join)).await;
     if let Err(failure) = joined {
         return failure;
     }
     supervisor::ready();
     // Writing to stdout blocks if its reader is slow, so it needs a thread that may block.
-    let text = announce(running);
+    let text = announce(agent);
     let printing = tokio::task::spawn_blocking(move || output::print(&text));
     if let Err(failure) = printing.await.expect("printing does not panic") {
         warn!(target: TARGET, why = failure.sentence(), "can't report on stdout that the agent is ready");
@@ -393,11 +245,11 @@ async fn work(plan: &Plan, running: &Running, announce: Announce) -> Failure {
 }
 
 /// Reloads the settings on each SIGHUP.
-async fn reload_on_hangup(running: &Arc<Running>, hangups: &mut Hangups) -> Infallible {
+async fn reload_on_hangup(agent: &Arc<Agent>, hangups: &mut Hangups) -> Infallible {
     loop {
         hangups.next().await;
-        if let Err(failure) = reload(running).await {
-            let why = secrets::hide(failure.sentence());
+        if let Err(error) = reload(agent).await {
+            let why = secrets::hide(&error.detail);
             warn!(target: TARGET, why = &*why, "the settings were not reloaded");
         }
     }
@@ -406,7 +258,7 @@ async fn reload_on_hangup(running: &Arc<Running>, hangups: &mut Hangups) -> Infa
 /// The reason why an agent ends.
 enum Ending {
     Signal(Signal),
-    /// A client sent `POST /v1/leave` and waits for this answer.
+    /// A client asked the agent to leave, and waits for this answer.
     Requested(oneshot::Sender<LeaveAnswer>),
     /// The node has stopped by itself.
     Stopped,
@@ -428,12 +280,12 @@ async fn stop_requested(
 async fn end(
     ending: Ending,
     leave_on_signal: LeaveOnSignal,
-    running: &Running,
+    agent: &Agent,
     server: Server,
     exporting: Option<Exporting>,
 ) -> Result<ExitCode, Failure> {
     supervisor::stopping();
-    let cluster = &running.cluster;
+    let cluster = &agent.cluster;
     let result = match ending {
         Ending::Signal(signal) if !signal.makes_agent_leave(leave_on_signal) => {
             info!(target: TARGET, signal = signal.as_str(), "stopping without leaving the cluster");
@@ -460,9 +312,9 @@ async fn end(
         }
     };
     // Commands in handlers still need HTTP, the stores and the council.
-    running.handlers.finish(&running.messages).await;
+    agent.handlers.finish().await;
     server.stop().await;
-    if let Some(council) = &running.council {
+    if let Some(council) = &agent.council {
         council.close().await;
     }
     if let Some(exporting) = exporting {

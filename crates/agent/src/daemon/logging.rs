@@ -12,16 +12,13 @@ use tracing_subscriber::filter::{FilterFn, filter_fn};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 
-use crate::agent::logs::Logs;
+use crate::agent::logs::{Logs, SetLevel, filter};
 use crate::daemon::logfmt::Logfmt;
 use crate::daemon::otel::Export;
 use crate::settings::choices::{LogFormat, LogLevel};
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.
 const TARGET: &str = "mingle::logging";
-
-/// Changes the log level.
-pub(crate) type SetLevel = Box<dyn Fn(LogLevel) + Send>;
 
 /// The maximum number of queued lines. Further lines are dropped and counted.
 const MAX_QUEUED: usize = 8 * 1024;
@@ -70,16 +67,6 @@ fn events_up_to(level: LogLevel) -> FilterFn<impl Fn(&Metadata<'_>) -> bool> {
         move |target: &str| level == LevelFilter::TRACE || !target.starts_with("openraft");
     filter_fn(move |it| it.is_event() && *it.level() <= level && is_wanted(it.target()))
         .with_max_level_hint(level)
-}
-
-pub(crate) const fn filter(level: LogLevel) -> LevelFilter {
-    match level {
-        LogLevel::Error => LevelFilter::ERROR,
-        LogLevel::Warn => LevelFilter::WARN,
-        LogLevel::Info => LevelFilter::INFO,
-        LogLevel::Debug => LevelFilter::DEBUG,
-        LogLevel::Trace => LevelFilter::TRACE,
-    }
 }
 
 /// The process's stderr. Reports dropped lines when the queue is empty again.

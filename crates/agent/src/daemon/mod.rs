@@ -1,14 +1,19 @@
-//! The running agent, from its start to its end.
+//! Starts and stops an agent: runtimes, listeners, signals, logs, telemetry and systemd.
 
-pub(crate) mod joining;
-pub(crate) mod lifecycle;
+mod contact;
+mod joining;
+mod lifecycle;
 mod logfmt;
-pub(crate) mod logging;
+mod logging;
 #[cfg(feature = "otel")]
-pub(crate) mod otel;
+mod otel;
 #[cfg(not(feature = "otel"))]
 #[path = "no_otel.rs"]
-pub(crate) mod otel;
-pub(crate) mod ready;
+mod otel;
+mod ready;
+mod server;
 pub(crate) mod signals;
 mod supervisor;
+
+pub(crate) use self::lifecycle::run;
+pub(crate) use self::server::Server;

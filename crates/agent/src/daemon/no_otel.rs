@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use tracing_subscriber::layer::Identity;
 
-use crate::daemon::lifecycle::Running;
+use crate::agent::Agent;
 use crate::settings::otel::Collector;
 
 /// Never created in this build.
@@ -20,7 +20,7 @@ impl Export {
         match self.0 {}
     }
 
-    pub(crate) fn start(self, _running: &Arc<Running>) -> Exporting {
+    pub(crate) fn start(self, _running: &Arc<Agent>) -> Exporting {
         match self.0 {}
     }
 }

@@ -7,9 +7,10 @@ use mingle::{Change, Cluster, Config, EventKind, State, Stats};
 use tokio::sync::mpsc;
 
 use super::link::{Cuts, Link};
-use crate::daemon::lifecycle::{Running, Security};
+use crate::agent::{Agent as Running, Security};
+use crate::daemon::Server;
 use crate::exit::Failure;
-use crate::http::{self, Server};
+use crate::http;
 use crate::settings::access::Access;
 use crate::settings::choices::Profile;
 use crate::settings::endpoint::ListenAddress;

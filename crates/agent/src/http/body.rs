@@ -1,13 +1,15 @@
 //! The bodies of POST requests.
 
 use axum::body::Bytes;
+use axum::extract::rejection::BytesRejection;
 use axum::extract::{FromRequest, Request};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use serde::de::DeserializeOwned;
 
-use super::MAX_BODY;
-use super::problem::Refusal;
-use super::problem::bad_request;
+use crate::error::{Code, Error};
+
+/// The longest request body, in bytes.
+pub(super) const MAX_BODY: usize = 64 * 1024;
 
 /// The body of a request with the content type JSON.
 ///
@@ -16,53 +18,61 @@ use super::problem::bad_request;
 pub(super) struct Body(Bytes);
 
 impl<S: Send + Sync> FromRequest<S> for Body {
-    type Rejection = Refusal;
+    type Rejection = Error;
 
-    async fn from_request(request: Request, state: &S) -> Result<Self, Refusal> {
+    async fn from_request(request: Request, state: &S) -> Result<Self, Error> {
         if !is_json(request.headers())? {
             let detail = "POST requests need the header Content-Type: application/json";
-            return Err(Refusal::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, detail));
+            return Err(Error::new(Code::UnsupportedMediaType, detail));
         }
         let bytes = Bytes::from_request(request, state).await;
-        bytes.map(Self).map_err(|rejection| match rejection.status() {
-            StatusCode::PAYLOAD_TOO_LARGE => Refusal::new(
-                StatusCode::PAYLOAD_TOO_LARGE,
-                format!("the body is too large; send at most {MAX_BODY} bytes"),
-            ),
-            _ => bad_request("the body is incomplete; send it again"),
+        bytes.map(Self).map_err(|rejection| match code(&rejection) {
+            code @ Code::BodyTooLarge => {
+                Error::new(code, format!("the body is too large; send at most {MAX_BODY} bytes"))
+            }
+            code => Error::new(code, "the body is incomplete; send it again"),
         })
+    }
+}
+
+/// Returns the code for a body that could not be read.
+pub(super) fn code(rejection: &BytesRejection) -> Code {
+    match rejection.status() {
+        StatusCode::PAYLOAD_TOO_LARGE => Code::BodyTooLarge,
+        _ => Code::InvalidBody,
     }
 }
 
 impl Body {
     /// Parses the body. `usage` is the error message if it is invalid.
-    pub(super) fn read<T: DeserializeOwned>(&self, usage: &str) -> Result<T, Refusal> {
+    pub(super) fn read<T: DeserializeOwned>(&self, usage: &str) -> Result<T, Error> {
         // serde would take the elements of an array as the fields of a struct.
         if !self.0.trim_ascii_start().starts_with(b"{") {
-            return Err(bad_request(usage));
+            return Err(Error::new(Code::InvalidBody, usage));
         }
-        serde_json::from_slice(&self.0).map_err(|_| bad_request(usage))
+        serde_json::from_slice(&self.0).map_err(|_| Error::new(Code::InvalidBody, usage))
     }
 
     /// Checks that a request without parameters has no body, or `{}`.
-    pub(super) fn is_empty_for(&self, what: &str) -> Result<(), Refusal> {
+    pub(super) fn is_empty_for(&self, what: &str) -> Result<(), Error> {
         let object = serde_json::from_slice::<serde_json::Map<String, serde_json::Value>>(&self.0);
         if self.0.is_empty() || object.is_ok_and(|object| object.is_empty()) {
             return Ok(());
         }
-        Err(bad_request(format!(
-            "a request to {what} takes no parameters in its body; send {{}} or no body"
-        )))
+        Err(Error::new(
+            Code::InvalidBody,
+            format!("a request to {what} takes no parameters in its body; send {{}} or no body"),
+        ))
     }
 }
 
 /// Returns `true` if the `Content-Type` is JSON, with any parameters. Fails if the header is
 /// repeated.
-fn is_json(headers: &HeaderMap) -> Result<bool, Refusal> {
+fn is_json(headers: &HeaderMap) -> Result<bool, Error> {
     let mut values = headers.get_all(header::CONTENT_TYPE).iter();
     let kind = values.next().map(HeaderValue::to_str);
     if values.next().is_some() {
-        return Err(bad_request("the header content-type is repeated; send it once"));
+        return Err(Error::invalid("the header content-type is repeated; send it once"));
     }
     let Some(Ok(kind)) = kind else { return Ok(false) };
     let kind = kind.split_once(';').map_or(kind, |(kind, _)| kind);

@@ -1,21 +1,19 @@
 //! Founds the council, shows it, and changes its voters.
 
+use std::mem;
+
 use axum::extract::State;
-use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use futures_util::{StreamExt, stream};
-use mingle_council::{Council, Error, Held, Holder, NextPage, Status, VoterStatus};
+use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 
 use super::body::Body;
-use super::openapi::Refusals;
-use super::problem::{Refusal, bad_request};
+use super::parameters::{AgentState, Name, named};
+use super::problem::Problems;
 use super::response::{JSON, json};
-use super::{Agent, Name, named};
-use crate::api::council::{
-    CouncilView, HeldView, HolderView, InitRequest, RECOVERY_RISK, RecoverRequest, VoterView,
-};
-use crate::daemon::lifecycle::Running;
-use crate::output;
+use crate::agent::council::{self, Change};
+use crate::api::council::{CouncilView, HeldView, InitRequest, RECOVERY_RISK, RecoverRequest};
+use crate::error::Error;
+use crate::output::JsonList;
 
 /// Shows the voters, their leader, and all holders and waiters.
 ///
@@ -23,32 +21,25 @@ use crate::output;
 #[utoipa::path(
     get,
     path = "/v1/council",
-    responses((status = 200, description = "The council", body = CouncilView), Refusals)
+    responses((status = 200, description = "The council", body = CouncilView), Problems)
 )]
-pub(super) async fn status(State(running): Agent) -> Result<Response, Refusal> {
-    let (Status { voters, leader, held, .. }, next) = council(&running)?.status_in_pages().await?;
-    let voter =
-        |it: VoterStatus| VoterView { name: it.name, problem: it.problem.map(|it| it.to_string()) };
-    let (voters, held) = (voters.into_iter().map(voter), held.into_iter().map(HeldView::from));
-    let view = CouncilView { voters: voters.collect(), leader, held: held.collect() };
-    Ok(if next.is_some() { in_pages(&view, next) } else { json(&view) })
+pub(super) async fn status(State(agent): AgentState) -> Result<Response, Error> {
+    let (view, next) = council::status(agent.council()?).await?;
+    Ok(if next.is_some() { in_pages(view, council::pages(next)) } else { json(&view) })
 }
 
 /// Continues the holders of a view while the client reads. If the leader fails, the response breaks
 /// off, so that it cannot pass as complete.
-fn in_pages(view: &CouncilView, next: Option<NextPage>) -> Response {
-    const INDENT: &str = "\n    ";
-    let mut first = output::json(view);
-    let end = first.split_off(first.rfind("\n  ]").expect("the holders are the last field"));
-    let item = |held: Held| {
-        format!(",{INDENT}{}", output::json(&HeldView::from(held)).trim_end().replace('\n', INDENT))
-    };
-    let pages = stream::try_unfold(next, move |next| async move {
-        let Some(page) = next else { return Ok::<_, Error>(None) };
-        let (held, next) = page.fetch().await?;
-        Ok(Some((held.into_iter().map(item).collect::<String>(), next)))
+fn in_pages(
+    mut view: CouncilView,
+    rest: impl Stream<Item = Result<Vec<HeldView>, Error>> + Send + 'static,
+) -> Response {
+    let pages = stream::iter([Ok(mem::take(&mut view.held))]).chain(rest);
+    let mut list = JsonList::last_field_of(&view);
+    let text = pages.map_ok(Some).chain(stream::iter([Ok(None)])).map_ok(move |page| match page {
+        Some(page) => page.iter().map(|held| list.item(held)).collect(),
+        None => list.end(),
     });
-    let text = stream::iter([Ok(first)]).chain(pages).chain(stream::iter([Ok(end)]));
     ([JSON], axum::body::Body::from_stream(text)).into_response()
 }
 
@@ -59,12 +50,12 @@ fn in_pages(view: &CouncilView, next: Option<NextPage>) -> Response {
     post,
     path = "/v1/council",
     request_body = InitRequest,
-    responses((status = 200, description = "The new council", body = CouncilView), Refusals)
+    responses((status = 200, description = "The new council", body = CouncilView), Problems)
 )]
-pub(super) async fn init(running: Agent, body: Body) -> Result<Response, Refusal> {
+pub(super) async fn init(agent: AgentState, body: Body) -> Result<Response, Error> {
     let InitRequest { voters } =
         body.read("the body is not a list of voters; send {\"voters\": [\"a\", \"b\", \"c\"]}")?;
-    change(running, |council| async move { council.create(voters).await }).await
+    change(agent, Change::Found(voters)).await
 }
 
 /// Makes a member a voter, or replaces a voter that has lost its disk.
@@ -72,11 +63,10 @@ pub(super) async fn init(running: Agent, body: Body) -> Result<Response, Refusal
     put,
     path = "/v1/council/voters/{name}",
     params(("name" = String, Path, description = "The name of the member")),
-    responses((status = 200, description = "The changed council", body = CouncilView), Refusals)
+    responses((status = 200, description = "The changed council", body = CouncilView), Problems)
 )]
-pub(super) async fn add_voter(running: Agent, name: Name) -> Result<Response, Refusal> {
-    let name = named(name)?;
-    change(running, |council| async move { council.add_voter(&name).await }).await
+pub(super) async fn add_voter(agent: AgentState, name: Name) -> Result<Response, Error> {
+    change(agent, Change::AddVoter(named(name)?)).await
 }
 
 /// Removes a voter.
@@ -84,11 +74,10 @@ pub(super) async fn add_voter(running: Agent, name: Name) -> Result<Response, Re
     delete,
     path = "/v1/council/voters/{name}",
     params(("name" = String, Path, description = "The name of the voter")),
-    responses((status = 200, description = "The changed council", body = CouncilView), Refusals)
+    responses((status = 200, description = "The changed council", body = CouncilView), Problems)
 )]
-pub(super) async fn remove_voter(running: Agent, name: Name) -> Result<Response, Refusal> {
-    let name = named(name)?;
-    change(running, |council| async move { council.remove_voter(&name).await }).await
+pub(super) async fn remove_voter(agent: AgentState, name: Name) -> Result<Response, Error> {
+    change(agent, Change::RemoveVoter(named(name)?)).await
 }
 
 /// Replaces a council whose majority is gone for good.
@@ -99,60 +88,18 @@ pub(super) async fn remove_voter(running: Agent, name: Name) -> Result<Response,
     post,
     path = "/v1/council/recover",
     request_body = RecoverRequest,
-    responses((status = 200, description = "The new council", body = CouncilView), Refusals)
+    responses((status = 200, description = "The new council", body = CouncilView), Problems)
 )]
-pub(super) async fn recover(running: Agent, body: Body) -> Result<Response, Refusal> {
+pub(super) async fn recover(agent: AgentState, body: Body) -> Result<Response, Error> {
     let usage = format!("{RECOVERY_RISK}; send {{\"accept_loss\": true}} to accept that");
     if !body.read::<RecoverRequest>(&usage)?.accept_loss {
-        return Err(bad_request(usage));
+        return Err(Error::invalid(usage));
     }
-    change(running, |council| async move { council.recover().await }).await
+    change(agent, Change::Recover).await
 }
 
-/// Makes a change, which finishes even if the client disconnects.
-async fn change<F>(running: Agent, change: impl FnOnce(Council) -> F) -> Result<Response, Refusal>
-where
-    F: Future<Output = Result<(), Error>> + Send + 'static,
-{
-    tokio::spawn(change(council(&running)?.clone())).await.expect("a change does not panic")?;
-    status(running).await
-}
-
-pub(super) fn council(running: &Running) -> Result<&Council, Refusal> {
-    let detail = "the agents of the demo have no council; start one with \"mingle agent\"";
-    running.council.as_ref().ok_or_else(|| Refusal::new(StatusCode::SERVICE_UNAVAILABLE, detail))
-}
-
-impl From<Held> for HeldView {
-    fn from(Held { name, holder, waiters, .. }: Held) -> Self {
-        Self {
-            kind: if name.is_election { "election" } else { "lock" }.to_owned(),
-            name: name.text,
-            among: name.group.map(|(tag, value)| format!("{tag}={value}")),
-            holder: holder.into(),
-            waiters,
-        }
-    }
-}
-
-impl From<Holder> for HolderView {
-    fn from(Holder { member, value, fence, .. }: Holder) -> Self {
-        Self { member, value, fence }
-    }
-}
-
-impl From<Error> for Refusal {
-    fn from(error: Error) -> Self {
-        let status = match error {
-            Error::Ttl(_) | Error::Length | Error::Voters { .. } => StatusCode::BAD_REQUEST,
-            Error::Busy(_) => StatusCode::LOCKED,
-            Error::Lost => StatusCode::GONE,
-            Error::NotInGroup { .. }
-            | Error::Exists { .. }
-            | Error::Member { .. }
-            | Error::WouldLoseMajority { .. } => StatusCode::CONFLICT,
-            _ => StatusCode::SERVICE_UNAVAILABLE,
-        };
-        Self::new(status, error.to_string())
-    }
+/// Makes a change, and returns the council after it.
+async fn change(agent: AgentState, change: Change) -> Result<Response, Error> {
+    council::change(agent.council()?, change).await?;
+    status(agent).await
 }

@@ -6,18 +6,17 @@ use std::iter;
 use std::sync::Arc;
 
 use axum::body::{Body, Bytes};
-use axum::extract::State;
-use axum::http::{HeaderMap, HeaderName, StatusCode, header};
+use axum::http::{HeaderMap, HeaderName, header};
 use axum::response::{IntoResponse, Response};
 use futures_util::{Stream, StreamExt, stream};
-use tokio::sync::{Semaphore, watch};
 use tokio::time::timeout;
 
-use super::Agent;
-use super::problem::Refusal;
 use super::response::pieces::{self, Text};
+use crate::agent::Agent;
+use crate::agent::followers::Followers;
 use crate::agent::messages::KEEP_ALIVE;
 use crate::api::{GapEvent, StreamEvent};
+use crate::error::Error;
 
 /// Without the character set, Python's `requests` and others decode the text as Latin-1.
 const KIND: &str = "text/event-stream; charset=utf-8";
@@ -29,13 +28,14 @@ pub(super) const LAST_EVENT_ID: &str = "last-event-id";
 /// Returns a response that streams server-sent events. The stream ends when a reload replaces the
 /// token that the client has sent.
 pub(super) fn answer(
-    State(running): Agent,
+    agent: &Agent,
     headers: &HeaderMap,
     events: impl Stream<Item = Bytes> + Send + 'static,
 ) -> Response {
     let given = headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
     let given = given.map(str::to_owned);
-    let events = events.take_while(move |_| ready(running.access.admits(given.as_deref())));
+    let access = Arc::clone(&agent.access);
+    let events = events.take_while(move |_| ready(access.admits(given.as_deref())));
     let body = Body::from_stream(events.map(Ok::<_, Infallible>));
     ([(header::CONTENT_TYPE, KIND), UNBUFFERED], body).into_response()
 }
@@ -57,55 +57,32 @@ fn beginning(headers: &HeaderMap, gap: &StreamEvent, first: Option<&StreamEvent>
 
 /// Streams the events from now on. It begins with `still`, so that the client has an id at once.
 pub(super) fn from_now_on(
-    running: Agent,
+    agent: &Agent,
     headers: &HeaderMap,
     events: impl Stream<Item = Bytes> + Send + 'static,
 ) -> Response {
     let first = beginning(headers, &GAP, Some(&StreamEvent::Still));
-    answer(running, headers, stream::iter([first]).chain(events))
-}
-
-/// The most clients of [`follow`].
-const MAX_FOLLOWERS: usize = 128;
-
-/// Limits the clients that have a stream of their own, and ends their streams.
-pub(crate) struct Followers {
-    slots: Arc<Semaphore>,
-    has_ended: watch::Sender<bool>,
-}
-
-impl Default for Followers {
-    fn default() -> Self {
-        Self {
-            slots: Arc::new(Semaphore::new(MAX_FOLLOWERS)),
-            has_ended: watch::Sender::new(false),
-        }
-    }
-}
-
-impl Followers {
-    pub(super) fn end(&self) {
-        self.has_ended.send_replace(true);
-    }
+    answer(agent, headers, stream::iter([first]).chain(events))
 }
 
 /// Streams a state and then its changes. Each text has whole events. A client that reconnects gets
 /// `gap` first.
 pub(super) fn follow(
-    running: Agent,
+    agent: &Agent,
     headers: &HeaderMap,
     gap: &StreamEvent,
     texts: impl Stream<Item = impl Text> + Send + 'static,
-) -> Result<Response, Refusal> {
-    let slot = Arc::clone(&running.followers.slots).try_acquire_owned().map_err(|_| {
-        let detail =
-            format!("{MAX_FOLLOWERS} clients already have such a stream; close one of them");
-        Refusal::new(StatusCode::SERVICE_UNAVAILABLE, detail)
-    })?;
-    let texts = texts.inspect(move |_| _ = &slot);
-    let events =
-        stream::iter([beginning(headers, gap, None)]).chain(with_keep_alive(&running, texts));
-    Ok(answer(running, headers, events))
+) -> Result<Response, Error> {
+    let permit = agent.followers.admit()?;
+    let texts = texts.inspect(move |_| _ = &permit);
+    let events = stream::iter([beginning(headers, gap, None)])
+        .chain(with_keep_alive(&agent.followers, texts));
+    Ok(answer(agent, headers, events))
+}
+
+/// Returns the bytes of each event.
+pub(super) fn encoded(events: impl Stream<Item = StreamEvent>) -> impl Stream<Item = Bytes> {
+    events.map(|event| event.as_server_sent().into())
 }
 
 /// Returns the text of one event.
@@ -115,11 +92,10 @@ pub(super) fn text(event: &StreamEvent) -> impl Text + use<> {
 
 /// Adds `still` in the pauses between texts, and `end` when they end or the agent stops.
 pub(super) fn with_keep_alive<S: Stream<Item: Text> + Send + 'static>(
-    State(running): &Agent,
+    followers: &Followers,
     texts: S,
 ) -> impl Stream<Item = Bytes> + Send + use<S> {
-    let mut has_ended = running.followers.has_ended.subscribe();
-    let texts = Box::pin(texts.take_until(async move { drop(has_ended.wait_for(|it| *it).await) }));
+    let texts = Box::pin(texts.take_until(followers.ended()));
     let texts = stream::unfold(texts, |mut texts| async {
         let next = match timeout(KEEP_ALIVE, texts.next()).await {
             Ok(next) => pieces::stream(next?).boxed(),

@@ -1,20 +1,17 @@
 //! Requests to join, to leave, and to mark a dead member as left.
 
 use axum::extract::State;
-use axum::http::StatusCode;
 use axum::response::Response;
-use mingle::SendError;
-use tokio::sync::oneshot;
 
-use super::Agent;
 use super::body::Body;
-use super::openapi::Refusals;
-use super::problem::{Refusal, bad_request, unknown};
+use super::parameters::AgentState;
+use super::problem::Problems;
 use super::response::json;
+use crate::agent::joining;
 use crate::api::{
-    ForceLeaveAnswer, ForceLeaveRequest, JoinAnswer, JoinRequest, LeaveAnswer, MAX_JOIN, Nothing,
+    ForceLeaveAnswer, ForceLeaveRequest, JoinAnswer, JoinRequest, LeaveAnswer, Nothing,
 };
-use crate::daemon::joining;
+use crate::error::Error;
 
 /// Joins the cluster of the nodes at these addresses.
 ///
@@ -27,17 +24,13 @@ use crate::daemon::joining;
     request_body = JoinRequest,
     responses(
         (status = 200, description = "The result for each address", body = JoinAnswer),
-        Refusals
+        Problems
     )
 )]
-pub(crate) async fn join(State(running): Agent, body: Body) -> Result<Response, Refusal> {
+pub(crate) async fn join(State(agent): AgentState, body: Body) -> Result<Response, Error> {
     let request: JoinRequest = body
         .read("the body is not a list of addresses; send {\"addresses\": [\"10.0.0.1:7946\"]}")?;
-    if request.addresses.is_empty() || request.addresses.len() > MAX_JOIN {
-        return Err(bad_request(format!("send between 1 and {MAX_JOIN} addresses")));
-    }
-    let report = running.cluster.join(request.addresses).await;
-    Ok(json(&JoinAnswer { joined: report.succeeded(), attempts: joining::attempts(&report) }))
+    Ok(json(&joining::join(&agent.cluster, request.addresses).await?))
 }
 
 /// Leaves the cluster and stops the agent.
@@ -51,16 +44,12 @@ pub(crate) async fn join(State(running): Agent, body: Body) -> Result<Response, 
     request_body = Nothing,
     responses(
         (status = 200, description = "The agent has left and stops now", body = LeaveAnswer),
-        Refusals
+        Problems
     )
 )]
-pub(crate) async fn leave(State(running): Agent, body: Body) -> Result<Response, Refusal> {
+pub(crate) async fn leave(State(agent): AgentState, body: Body) -> Result<Response, Error> {
     body.is_empty_for("leave")?;
-    let ending =
-        || Refusal::new(StatusCode::CONFLICT, "the agent is already leaving; wait until it stops");
-    let (reply, answer) = oneshot::channel();
-    running.leave.try_send(reply).map_err(|_| ending())?;
-    Ok(json(&answer.await.map_err(|_| ending())?))
+    Ok(json(&agent.leave().await?))
 }
 
 /// Marks a dead member as left, so that no member tries to reach it any longer.
@@ -75,16 +64,11 @@ pub(crate) async fn leave(State(running): Agent, body: Body) -> Result<Response,
     request_body = ForceLeaveRequest,
     responses(
         (status = 200, description = "The member has left", body = ForceLeaveAnswer),
-        Refusals
+        Problems
     )
 )]
-pub(super) async fn force_leave(State(running): Agent, body: Body) -> Result<Response, Refusal> {
+pub(super) async fn force_leave(State(agent): AgentState, body: Body) -> Result<Response, Error> {
     let ForceLeaveRequest { name } =
         body.read("the body has no member name; send {\"name\": \"db-3\"}")?;
-    if running.cluster.member(&name).is_none() {
-        return Err(unknown(&name));
-    }
-    let conflict = |error: SendError| Refusal::new(StatusCode::CONFLICT, error.to_string());
-    running.cluster.force_leave(&name).await.map_err(conflict)?;
-    Ok(json(&ForceLeaveAnswer { name, state: mingle::State::Left.as_str().to_owned() }))
+    Ok(json(&joining::force_leave(&agent.cluster, name).await?))
 }

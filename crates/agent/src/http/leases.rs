@@ -5,21 +5,21 @@ use std::sync::Arc;
 use axum::Extension;
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, State};
-use axum::http::{HeaderMap, StatusCode};
+use axum::http::HeaderMap;
 use axum::response::Response;
-use futures_util::{FutureExt, stream};
-use mingle_council::{Error, Name, Ticket};
+use futures_util::{FutureExt, StreamExt, stream};
+use mingle_council::{Error as CouncilError, Name, Ticket};
 
 use super::body::Body;
-use super::council::council;
-use super::openapi::Refusals;
-use super::problem::{Refusal, bad_request};
+use super::parameters::{self, AgentState, Pairs, named};
+use super::problem::Problems;
 use super::response::json;
 use super::slots::{Purpose, Slot};
-use super::{Agent, Pairs, events, guard, named, parameters};
+use super::{events, guard};
+use crate::agent::council;
 use crate::api::council::{HolderState, LeaseView, TurnEvent};
 use crate::api::{Nothing, StreamEvent};
-use crate::daemon::lifecycle::Running;
+use crate::error::{Code, Error};
 
 /// The kind and the name in the path of a request.
 type Place = Result<Path<(String, String)>, PathRejection>;
@@ -44,29 +44,23 @@ type Place = Result<Path<(String, String)>, PathRejection>;
             description = "The state, as confirmed by a majority",
             content((HolderState = "application/json"), (String = "text/event-stream"))
         ),
-        Refusals
+        Problems
     )
 )]
 pub(super) async fn holder(
-    running: Agent,
+    State(agent): AgentState,
     place: Place,
     query: Pairs,
     headers: HeaderMap,
-) -> Result<Response, Refusal> {
+) -> Result<Response, Error> {
     let [among, watch] = parameters::read(query, ["among", "watch"])?;
-    let (council, name) = (council(&running)?, name(place, among)?);
+    let (council, name) = (agent.council()?, name(place, among)?);
     if !parameters::flag("watch", watch.as_deref())? {
-        let holder = council.holder(&name).await?.map(Into::into);
-        return Ok(json(&HolderState { holder, error: None }));
+        return Ok(json(&council::holder(council, &name).await?));
     }
-    let changes = stream::unfold(council.watch(name), async |mut holders| {
-        let state = match holders.next().await? {
-            Ok(holder) => HolderState { holder: holder.map(Into::into), error: None },
-            Err(error) => HolderState { holder: None, error: Some(error.to_string()) },
-        };
-        Some((events::text(&StreamEvent::Holder(Box::new(state))), holders))
-    });
-    events::follow(running, &headers, &events::GAP, changes)
+    let text = |state| events::text(&StreamEvent::Holder(Box::new(state)));
+    let changes = council::watch(council, name).map(text);
+    events::follow(&agent, &headers, &events::GAP, changes)
 }
 
 /// Acquires a lock, or campaigns in an election.
@@ -95,45 +89,43 @@ pub(super) async fn holder(
             description = "The lease",
             content((LeaseView = "application/json"), (String = "text/event-stream"))
         ),
-        Refusals
+        Problems
     )
 )]
 pub(super) async fn acquire(
-    running: Agent,
+    State(agent): AgentState,
     place: Place,
     query: Pairs,
     headers: HeaderMap,
     Extension(slot): Extension<Arc<Slot>>,
     body: Body,
-) -> Result<Response, Refusal> {
+) -> Result<Response, Error> {
     body.is_empty_for("acquire")?;
     let [among, ttl, value, wait] = parameters::read(query, ["among", "ttl", "value", "wait"])?;
     let mut request =
-        council(&running)?.acquire(name(place, among)?).value(value.unwrap_or_default());
+        agent.council()?.acquire(name(place, among)?).value(value.unwrap_or_default());
     if let Some(ttl) = parameters::time("ttl", ttl.as_deref())? {
         request = request.ttl(ttl);
     }
     if !parameters::flag("wait", wait.as_deref())? {
-        let lock = request.no_wait().await?;
-        // If this fails or the client disconnects, dropping the lock releases it.
-        return renewed(&running, lock.ticket()).await.inspect(|_| _ = lock.detach());
+        return Ok(json(&council::try_acquire(agent.council()?, request).await?));
     }
     let lock = match slot.use_for(Purpose::LockWait) {
         Ok(()) => request.into_future().boxed(),
-        Err(refusal) => match request.no_wait().await {
+        Err(full) => match request.no_wait().await {
             Ok(lock) => std::future::ready(Ok(lock)).boxed(),
-            Err(Error::Busy(_)) => return Ok(guard::crowded(&running.access, refusal)),
+            Err(CouncilError::Busy(_)) => return Ok(guard::crowded(&agent.access, full)),
             Err(error) => return Err(error.into()),
         },
     };
     let turn = stream::once(lock.map(|lock| {
         events::text(&StreamEvent::Turn(Box::new(match lock {
             Ok(lock) => TurnEvent { ticket: Some(lock.detach().to_string()), problem: None },
-            Err(error) => TurnEvent { ticket: None, problem: Some(Refusal::from(error).problem()) },
+            Err(error) => TurnEvent { ticket: None, problem: Some(Error::from(error).into()) },
         })))
     }));
-    let events = events::with_keep_alive(&running, turn);
-    Ok(events::answer(running, &headers, events))
+    let events = events::with_keep_alive(&agent.followers, turn);
+    Ok(events::answer(&agent, &headers, events))
 }
 
 /// Renews a lease, at any agent of the cluster.
@@ -144,10 +136,14 @@ pub(super) async fn acquire(
     put,
     path = "/v1/leases/{ticket}",
     params(("ticket" = String, Path, description = "The ticket of the lease")),
-    responses((status = 200, description = "The renewed lease", body = LeaseView), Refusals)
+    responses((status = 200, description = "The renewed lease", body = LeaseView), Problems)
 )]
-pub(super) async fn renew(State(running): Agent, text: super::Name) -> Result<Response, Refusal> {
-    renewed(&running, ticket(text)?).await
+pub(super) async fn renew(
+    State(agent): AgentState,
+    text: parameters::Name,
+) -> Result<Response, Error> {
+    let ticket = ticket(text)?;
+    Ok(json(&council::renew(agent.council()?, ticket).await?))
 }
 
 /// Releases a lock, or resigns from an election.
@@ -157,37 +153,36 @@ pub(super) async fn renew(State(running): Agent, text: super::Name) -> Result<Re
     delete,
     path = "/v1/leases/{ticket}",
     params(("ticket" = String, Path, description = "The ticket of the lease")),
-    responses((status = 200, description = "The lease has ended", body = Nothing), Refusals)
+    responses((status = 200, description = "The lease has ended", body = Nothing), Problems)
 )]
-pub(super) async fn release(State(running): Agent, text: super::Name) -> Result<Response, Refusal> {
-    council(&running)?.release(ticket(text)?).await?;
+pub(super) async fn release(
+    State(agent): AgentState,
+    text: parameters::Name,
+) -> Result<Response, Error> {
+    agent.council()?.release(ticket(text)?).await?;
     Ok(json(&Nothing {}))
 }
 
-async fn renewed(running: &Running, ticket: Ticket) -> Result<Response, Refusal> {
-    let renewal = council(running)?.renew(ticket).await?;
-    let valid_ms = u64::try_from(renewal.valid_for.as_millis()).unwrap_or(0);
-    Ok(json(&LeaseView { ticket: ticket.to_string(), fence: renewal.fence, valid_ms }))
+fn ticket(text: parameters::Name) -> Result<Ticket, Error> {
+    named(text)?.parse().map_err(|_| Error::invalid("the ticket is invalid; use that of the lease"))
 }
 
-fn ticket(text: super::Name) -> Result<Ticket, Refusal> {
-    named(text)?.parse().map_err(|_| bad_request("the ticket is invalid; use that of the lease"))
-}
-
-fn name(place: Place, among: Option<String>) -> Result<Name, Refusal> {
-    let Path((kind, text)) = place.map_err(|_| bad_request("the name in the path is not UTF-8"))?;
+fn name(place: Place, among: Option<String>) -> Result<Name, Error> {
+    let Path((kind, text)) =
+        place.map_err(|_| Error::invalid("the name in the path is not UTF-8"))?;
     let mut name = match kind.as_str() {
         "locks" => Name::lock(text),
         "elections" => Name::election(text),
         _ => {
             let detail = format!("the council has no {kind:?}; use locks or elections");
-            return Err(Refusal::new(StatusCode::NOT_FOUND, detail));
+            return Err(Error::new(Code::UnknownPath, detail));
         }
     };
     if let Some(among) = among {
-        let invalid = || bad_request(format!("among {among:?} is not a tag; write it as role=db"));
+        let invalid =
+            || Error::invalid(format!("among {among:?} is not a tag; write it as role=db"));
         let (tag, value) = among.split_once('=').ok_or_else(invalid)?;
         name.group = Some((tag.to_owned(), value.to_owned()));
     }
-    if name.is_valid() { Ok(name) } else { Err(Error::Length.into()) }
+    if name.is_valid() { Ok(name) } else { Err(CouncilError::Length.into()) }
 }

@@ -1,15 +1,14 @@
-use axum::extract::Query;
-use axum::http::{HeaderMap, StatusCode};
+use axum::extract::State;
+use axum::http::HeaderMap;
 use axum::response::Response;
 use clap::ValueEnum;
 use futures_util::stream;
 
-use super::openapi::Refusals;
-use super::problem::Refusal;
-use super::problem::bad_request;
-use super::{Agent, Pairs, events};
-use crate::agent::logs::MAX_FOLLOWERS;
-use crate::daemon::logging::filter;
+use super::events;
+use super::parameters::{self, AgentState, Pairs};
+use super::problem::Problems;
+use crate::agent::logs::filter;
+use crate::error::Error;
 use crate::settings::choices::LogLevel;
 
 /// Streams the agent's log as server-sent events.
@@ -41,34 +40,30 @@ use crate::settings::choices::LogLevel;
             body = String,
             content_type = "text/event-stream"
         ),
-        Refusals
+        Problems
     )
 )]
 pub(super) async fn follow(
-    running: Agent,
+    State(agent): AgentState,
     headers: HeaderMap,
     query: Pairs,
-) -> Result<Response, Refusal> {
+) -> Result<Response, Error> {
     let level = level(query)?;
-    let follower = running.logs.follow(filter(level)).ok_or_else(|| {
-        let detail = format!("{MAX_FOLLOWERS} clients already follow the log; close one of them");
-        Refusal::new(StatusCode::SERVICE_UNAVAILABLE, detail)
-    })?;
+    let follower = agent.logs.follow(filter(level))?;
     let events =
         stream::unfold(follower, async |mut follower| Some((follower.next().await?, follower)));
-    Ok(events::from_now_on(running, &headers, events))
+    Ok(events::from_now_on(&agent, &headers, events))
 }
 
-fn level(query: Pairs) -> Result<LogLevel, Refusal> {
-    let Query(pairs) =
-        query.map_err(|_| bad_request("the query is not a list of names and values"))?;
+fn level(query: Pairs) -> Result<LogLevel, Error> {
+    let pairs = parameters::pairs(query)?;
     match &pairs[..] {
         [] => Ok(LogLevel::Info),
         [(name, text)] if name == "level" => LogLevel::from_str(text, false).map_err(|_| {
-            bad_request(format!(
+            Error::invalid(format!(
                 "{text:?} is not a log level; use error, warn, info, debug or trace"
             ))
         }),
-        [..] => Err(bad_request("the only parameter is level; give it once".to_owned())),
+        [..] => Err(Error::invalid("the only parameter is level; give it once".to_owned())),
     }
 }

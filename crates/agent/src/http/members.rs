@@ -1,18 +1,14 @@
 use std::iter;
-use std::sync::Arc;
 
-use axum::extract::{Query, State};
+use axum::extract::State;
 use axum::response::Response;
-use mingle::{Cluster, Member, Selection};
-use tokio::sync::{Semaphore, oneshot};
 
-use super::openapi::Refusals;
-use super::problem::{Refusal, bad_request, unknown};
+use super::parameters::{self, AgentState, Name, Pairs, named};
+use super::problem::Problems;
 use super::response::{json, pieces};
-use super::{Agent, Name, Pairs, named};
-use crate::agent::views;
+use crate::agent::{Agent, members, views};
 use crate::api::MemberView;
-use crate::daemon::lifecycle::Running;
+use crate::error::Error;
 
 /// Lists the members that the agent knows, itself included, ordered by name.
 ///
@@ -39,43 +35,14 @@ use crate::daemon::lifecycle::Running;
             description = "`KEY=REGEX`, for the value of a tag. Repeat it to require several."
         ),
     ),
-    responses((status = 200, description = "The members", body = [MemberView]), Refusals)
+    responses((status = 200, description = "The members", body = [MemberView]), Problems)
 )]
-pub(super) async fn list(State(running): Agent, query: Pairs) -> Result<Response, Refusal> {
-    let Query(pairs) =
-        query.map_err(|_| bad_request("the query is not a list of names and values"))?;
-    let members = select(&running.cluster, pairs).await?;
+pub(super) async fn list(State(agent): AgentState, query: Pairs) -> Result<Response, Error> {
+    let pairs = parameters::pairs(query)?;
+    let members = members::select(&agent.cluster, pairs).await?;
     let list =
         pieces::list(members.into_iter(), |it, list| iter::once(list.item(&views::member(&it))));
     Ok(pieces::json(list))
-}
-
-/// Limits the queries that are evaluated at the same time. Others wait.
-static SELECTING: Semaphore = Semaphore::const_new(2);
-
-/// Returns the members that match. Clients choose the expressions, so this may take long. It runs
-/// on a thread for blocking work, and stops early if the client disconnects.
-pub(super) async fn select(
-    cluster: &Cluster,
-    pairs: Vec<(String, String)>,
-) -> Result<Vec<Arc<Member>>, Refusal> {
-    if pairs.is_empty() {
-        return Ok(cluster.members());
-    }
-    Selection::check(&pairs).map_err(|error| bad_request(error.to_string()))?;
-    let permit = SELECTING.acquire().await.expect("the semaphore is never closed");
-    let (reply, answer) = oneshot::channel();
-    let cluster = cluster.clone();
-    tokio::task::spawn_blocking(move || {
-        let _permit = permit;
-        let selected = Selection::new(pairs).map(|selection| {
-            let members = cluster.members().into_iter().take_while(|_| !reply.is_closed());
-            members.filter(|member| selection.matches(member)).collect()
-        });
-        let _ = reply.send(selected);
-    });
-    let selected = answer.await.expect("selecting does not panic");
-    selected.map_err(|error| bad_request(error.to_string()))
 }
 
 /// Returns one member.
@@ -85,10 +52,9 @@ pub(super) async fn select(
     get,
     path = "/v1/members/{name}",
     params(("name" = String, Path, description = "The member's name, percent-encoded")),
-    responses((status = 200, description = "The member", body = MemberView), Refusals)
+    responses((status = 200, description = "The member", body = MemberView), Problems)
 )]
-pub(super) fn one(running: &Running, name: Name) -> Result<Response, Refusal> {
-    let name = named(name)?;
-    let member = running.cluster.member(&name).ok_or_else(|| unknown(&name))?;
+pub(super) fn one(agent: &Agent, name: Name) -> Result<Response, Error> {
+    let member = members::find(&agent.cluster, &named(name)?)?;
     Ok(json(&views::member(&member)))
 }

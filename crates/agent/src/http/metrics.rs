@@ -5,8 +5,8 @@ use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use mingle::Histogram;
 
-use super::Agent;
-use super::openapi::Refusals;
+use super::parameters::AgentState;
+use super::problem::Problems;
 use crate::agent::metrics::{Family, Sample, Values, families};
 
 /// Returns all counters, gauges and histograms in the text format of Prometheus.
@@ -17,12 +17,12 @@ use crate::agent::metrics::{Family, Sample, Values, families};
     path = "/metrics",
     responses(
         (status = 200, description = "The metrics, in version 0.0.4 of the format", body = String),
-        Refusals
+        Problems
     )
 )]
-pub(crate) async fn page(State(running): Agent) -> Response {
+pub(crate) async fn page(State(agent): AgentState) -> Response {
     let mut page = Page::default();
-    for family in families(&running).await {
+    for family in families(&agent).await {
         page.add(&family);
     }
     let kind = [(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")];

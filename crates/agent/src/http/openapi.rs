@@ -1,16 +1,15 @@
 //! The `OpenAPI` document of the HTTP interface. The types in [`crate::api`] and the handlers
 //! describe themselves; `openapi.md` has the rules that hold for all of them.
 
-#![expect(unused_qualifications, reason = "the derive macro of `Refusals` writes them")]
-
 use std::sync::LazyLock;
 
 use axum::response::Response;
 use utoipa::openapi::schema::{Components, Schema};
 use utoipa::openapi::security::{Http, HttpAuthScheme, SecurityRequirement, SecurityScheme};
 use utoipa::openapi::{self, InfoBuilder, RefOr};
-use utoipa::{IntoResponses, Modify, OpenApi};
+use utoipa::{Modify, OpenApi};
 
+use super::problem::{self, Problems};
 use super::{
     council, health, itself, joining, leases, logs, members, messages, metrics, response, settings,
     stores, watch, why,
@@ -20,19 +19,8 @@ use crate::api::{
     AnswerView, ChangeEvent, Details, EntryEvent, GapEvent, LogLine, Problem, QueryView,
     SnapshotEvent, StatusEvent, UserEventView,
 };
+use crate::error::Code;
 use crate::settings::choices::LogLevel;
-
-/// The errors that every request may get.
-#[derive(IntoResponses)]
-#[expect(dead_code, reason = "it only describes responses, which `Refusal` builds")]
-pub(super) enum Refusals {
-    /// The request was rejected. `detail` says what to change.
-    #[response(status = "4XX", content_type = "application/problem+json")]
-    Client(Problem),
-    /// The agent cannot answer now. `detail` says why.
-    #[response(status = "5XX", content_type = "application/problem+json")]
-    Agent(Problem),
-}
 
 #[derive(OpenApi)]
 #[openapi(
@@ -90,6 +78,7 @@ pub(super) enum Refusals {
         EntryEvent,
         TurnEvent,
         LogLevel,
+        Code,
         Details,
     )),
     modifiers(&About)
@@ -104,7 +93,7 @@ impl Modify for About {
         document.info = InfoBuilder::new()
             .title("mingle agent")
             .version(env!("CARGO_PKG_VERSION"))
-            .description(Some(include_str!("openapi.md")))
+            .description(Some(include_str!("openapi.md").replace("{codes}\n", &problem::table())))
             .build();
         document.servers = None;
         flatten_details(document.components.get_or_insert_default());
@@ -152,7 +141,7 @@ pub(crate) static DOCUMENT: LazyLock<openapi::OpenApi> = LazyLock::new(Document:
 #[utoipa::path(
     get,
     path = "/v1/openapi.json",
-    responses((status = 200, description = "The OpenAPI document", body = Object), Refusals)
+    responses((status = 200, description = "The OpenAPI document", body = Object), Problems)
 )]
 pub(super) fn document() -> Response {
     response::json(&*DOCUMENT)
@@ -168,7 +157,7 @@ mod tests {
 
     #[test]
     fn every_route_is_described() {
-        let routes = include_str!("mod.rs").split(".route").skip(1);
+        let routes = include_str!("routes.rs").split(".route").skip(1);
         let path = |text: &'static str| text.split('"').nth(1).unwrap();
         let is_page = |path: &&str| *path == "/" || path.starts_with("/page/");
         let routes: BTreeSet<_> = routes

@@ -2,11 +2,11 @@
 //! from other sites.
 
 use axum::extract::Path;
-use axum::http::{HeaderName, HeaderValue, StatusCode, header};
+use axum::http::{HeaderName, HeaderValue, header};
 use axum::response::{IntoResponse, Response};
 
-use super::Name;
-use super::problem::Refusal;
+use super::parameters::Name;
+use crate::error::{Code, Error};
 
 /// Lets the page load and run only files of this agent, and forbids other sites to frame it.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; \
@@ -60,10 +60,10 @@ pub(super) fn index() -> Response {
 }
 
 /// Answers `GET /page/{name}`.
-pub(super) fn file(name: Name) -> Result<Response, Refusal> {
+pub(super) fn file(name: Name) -> Result<Response, Error> {
     let file = name.ok().and_then(|Path(name)| FILES.iter().find(|file| file.name == name));
     let file = file.ok_or_else(|| {
-        Refusal::new(StatusCode::NOT_FOUND, "the page has no such file; reload the page")
+        Error::new(Code::UnknownPath, "the page has no such file; reload the page")
     })?;
     Ok(answer(file))
 }

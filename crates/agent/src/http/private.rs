@@ -12,8 +12,9 @@ use axum::middleware::map_request;
 use tempfile::TempDir;
 use tokio::sync::oneshot;
 
-use super::{bind, router, serving};
-use crate::daemon::lifecycle::Running;
+use super::routes::router;
+use super::{bind, serving};
+use crate::agent::Agent;
 use crate::settings::endpoint::ListenAddress;
 
 /// A Unix socket that needs neither TLS nor the token, because only the agent's user and root can
@@ -26,10 +27,10 @@ pub(crate) struct PrivateSocket {
 
 impl PrivateSocket {
     /// Serves requests in a new temporary folder.
-    pub(crate) async fn open(running: &Arc<Running>) -> io::Result<Self> {
+    pub(crate) async fn open(agent: &Arc<Agent>) -> io::Result<Self> {
         let private = Permissions::from_mode(0o700);
         let folder = tempfile::Builder::new().prefix("mingle-").permissions(private).tempdir()?;
-        let (path, access) = (folder.path().join("http.sock"), Arc::clone(&running.access));
+        let (path, access) = (folder.path().join("http.sock"), Arc::clone(&agent.access));
         let connections = bind(&ListenAddress::Socket(path.clone()), Arc::clone(&access)).await?;
         let authorize = move |mut request: Request| {
             let value = access.token().and_then(|(token, _)| token.header().parse().ok());
@@ -38,7 +39,7 @@ impl PrivateSocket {
             }
             std::future::ready(request)
         };
-        let router = router(Arc::clone(running)).layer(map_request(authorize));
+        let router = router(Arc::clone(agent)).layer(map_request(authorize));
         let (stop, stopped) = oneshot::channel();
         tokio::spawn(serving::serve(connections, router, stopped));
         Ok(Self { path, _folder: folder, _stop: stop })

@@ -1,46 +1,92 @@
+//! Errors as responses, in the format of RFC 9457.
+
+use std::fmt::Write;
+
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use utoipa::IntoResponses;
 
 use crate::api::Problem;
-use crate::output;
-use crate::secrets;
+use crate::error::{CODES, Code, Described, Error};
+use crate::{output, secrets};
 
-/// An error response in the format of RFC 9457.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Refusal {
-    status: StatusCode,
-    detail: String,
+impl IntoResponse for Error {
+    fn into_response(self) -> Response {
+        let json = [(header::CONTENT_TYPE, "application/problem+json")];
+        (status(self.code), json, output::json(&Problem::from(self))).into_response()
+    }
 }
 
-impl Refusal {
-    /// Creates a response. `detail` is one sentence that says what is wrong and what to change.
-    pub(crate) fn new(status: StatusCode, detail: impl Into<String>) -> Self {
-        Self { status, detail: detail.into() }
-    }
-
-    pub(super) fn problem(&self) -> Problem {
-        Problem {
+impl From<Error> for Problem {
+    fn from(Error { code, detail }: Error) -> Self {
+        let status = status(code);
+        Self {
             kind: "about:blank".to_owned(),
-            title: self.status.canonical_reason().unwrap_or_default().to_owned(),
-            status: self.status.as_u16(),
-            detail: secrets::hide(&self.detail).into_owned(),
+            title: status.canonical_reason().unwrap_or_default().to_owned(),
+            status: status.as_u16(),
+            code: Some(code),
+            detail: secrets::hide(&detail).into_owned(),
         }
     }
 }
 
-impl IntoResponse for Refusal {
-    fn into_response(self) -> Response {
-        let json = [(header::CONTENT_TYPE, "application/problem+json")];
-        (self.status, json, output::json(&self.problem())).into_response()
+const fn status(code: Code) -> StatusCode {
+    match code {
+        Code::InvalidRequest | Code::InvalidBody => StatusCode::BAD_REQUEST,
+        Code::Unauthorized => StatusCode::UNAUTHORIZED,
+        Code::ForeignSite => StatusCode::FORBIDDEN,
+        Code::UnknownPath
+        | Code::UnknownMember
+        | Code::UnknownStore
+        | Code::UnknownKey
+        | Code::NoMatchingMember => StatusCode::NOT_FOUND,
+        Code::MethodNotAllowed => StatusCode::METHOD_NOT_ALLOWED,
+        Code::Conflict
+        | Code::AlreadyLeaving
+        | Code::TagsDisabled
+        | Code::QueryClosed
+        | Code::CouncilExists
+        | Code::VoterRefused
+        | Code::WouldLoseMajority
+        | Code::NotInGroup => StatusCode::CONFLICT,
+        Code::LeaseLost => StatusCode::GONE,
+        Code::BodyTooLarge => StatusCode::PAYLOAD_TOO_LARGE,
+        Code::UnsupportedMediaType => StatusCode::UNSUPPORTED_MEDIA_TYPE,
+        Code::InvalidSetting => StatusCode::UNPROCESSABLE_ENTITY,
+        Code::LockHeld => StatusCode::LOCKED,
+        Code::DiskFailed | Code::Unknown => StatusCode::INTERNAL_SERVER_ERROR,
+        Code::Unavailable
+        | Code::Unresponsive
+        | Code::NotJoined
+        | Code::StoreBehind
+        | Code::Stopping
+        | Code::TooManyRequests
+        | Code::NoCouncil
+        | Code::NoMajority
+        | Code::SeveralCouncils
+        | Code::CouncilFull => StatusCode::SERVICE_UNAVAILABLE,
+        Code::TimedOut | Code::Unconfirmed => StatusCode::GATEWAY_TIMEOUT,
+        Code::StoreFull => StatusCode::INSUFFICIENT_STORAGE,
     }
 }
 
-pub(super) fn bad_request(detail: impl Into<String>) -> Refusal {
-    Refusal::new(StatusCode::BAD_REQUEST, detail)
+/// Returns a Markdown table of all codes.
+pub(super) fn table() -> String {
+    let mut table = "| code | status | cause |\n|---|---|---|\n".to_owned();
+    for &Described { code, name, cause } in CODES {
+        let _ = writeln!(table, "| `{name}` | {} | {cause} |", status(code).as_u16());
+    }
+    table
 }
 
-/// Returns the error for a name that the agent does not know.
-pub(super) fn unknown(name: &str) -> Refusal {
-    let detail = format!("nothing is known of {name:?}; see the names in \"mingle members\"");
-    Refusal::new(StatusCode::NOT_FOUND, detail)
+/// The errors that every request may get.
+#[derive(IntoResponses)]
+#[expect(dead_code, reason = "it only describes responses, which `Error` builds")]
+pub(super) enum Problems {
+    /// The request was rejected. `detail` says what to change.
+    #[response(status = "4XX", content_type = "application/problem+json")]
+    Client(Problem),
+    /// The agent cannot answer now. `detail` says why.
+    #[response(status = "5XX", content_type = "application/problem+json")]
+    Agent(Problem),
 }

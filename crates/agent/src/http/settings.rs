@@ -1,27 +1,24 @@
 //! Changes of keys and settings while the agent runs.
 
 use axum::extract::State;
-use axum::http::StatusCode;
 use axum::response::Response;
 
-use super::Agent;
 use super::body::Body;
-use super::openapi::Refusals;
-use super::problem::Refusal;
+use super::parameters::AgentState;
+use super::problem::Problems;
 use super::response::json;
-use crate::agent::reload;
+use crate::agent::{keys, reload};
 use crate::api::{KeysRequest, KeysView, Nothing, ReloadAnswer};
-use crate::exit::Failure;
-use crate::settings::keys;
+use crate::error::Error;
 
 /// Lists the keys of the agent by their fingerprints.
 #[utoipa::path(
     get,
     path = "/v1/keys",
-    responses((status = 200, description = "The keys", body = KeysView), Refusals)
+    responses((status = 200, description = "The keys", body = KeysView), Problems)
 )]
-pub(super) async fn keys(State(running): Agent) -> Response {
-    json(&keys::view(&running).await)
+pub(super) async fn keys(State(agent): AgentState) -> Response {
+    json(&keys::view(&agent).await)
 }
 
 /// Installs, uses or removes a key.
@@ -33,15 +30,14 @@ pub(super) async fn keys(State(running): Agent) -> Response {
     post,
     path = "/v1/keys",
     request_body = KeysRequest,
-    responses((status = 200, description = "The keys after the change", body = KeysView), Refusals)
+    responses((status = 200, description = "The keys after the change", body = KeysView), Problems)
 )]
-pub(super) async fn change_keys(State(running): Agent, body: Body) -> Result<Response, Refusal> {
+pub(super) async fn change_keys(State(agent): AgentState, body: Body) -> Result<Response, Error> {
     let request: KeysRequest = body.read(
         "the body is not a change of keys; send {\"install\": KEY}, {\"use\": KEY} or {\"remove\": \
          KEY}",
     )?;
-    keys::change(&running, request).await.map_err(refusal)?;
-    Ok(json(&keys::view(&running).await))
+    Ok(json(&keys::change(&agent, request).await?))
 }
 
 /// Reads the settings again: command line, environment, files, keys, token and certificate.
@@ -54,20 +50,9 @@ pub(super) async fn change_keys(State(running): Agent, body: Body) -> Result<Res
     post,
     path = "/v1/reload",
     request_body = Nothing,
-    responses((status = 200, description = "The changed settings", body = ReloadAnswer), Refusals)
+    responses((status = 200, description = "The changed settings", body = ReloadAnswer), Problems)
 )]
-pub(super) async fn reload(State(running): Agent, body: Body) -> Result<Response, Refusal> {
+pub(super) async fn reload(State(agent): AgentState, body: Body) -> Result<Response, Error> {
     body.is_empty_for("reload")?;
-    Ok(json(&reload::reload(&running).await.map_err(refusal)?))
-}
-
-/// Returns the response for a failure.
-fn refusal(failure: Failure) -> Refusal {
-    match failure {
-        Failure::Invalid(sentence) => Refusal::new(StatusCode::UNPROCESSABLE_ENTITY, sentence),
-        Failure::Failed(sentence)
-        | Failure::Unreachable(sentence)
-        | Failure::Refused(_, sentence)
-        | Failure::Exit(_, sentence) => Refusal::new(StatusCode::CONFLICT, sentence),
-    }
+    Ok(json(&reload::reload(&agent).await?))
 }

@@ -11,10 +11,9 @@ use std::net::{IpAddr, Ipv6Addr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
-use axum::http::StatusCode;
 use tokio::sync::oneshot;
 
-use super::problem::Refusal;
+use crate::error::{Code, Error};
 
 /// The most connections at the same time.
 pub(super) const MAX_SLOTS: usize = 2048;
@@ -171,7 +170,7 @@ pub(super) struct Slot {
 
 impl Slot {
     /// Sets the purpose until [`Slot::set_idle`]. Fails and keeps the old one if its share is full.
-    pub(super) fn use_for(&self, purpose: Purpose) -> Result<(), Refusal> {
+    pub(super) fn use_for(&self, purpose: Purpose) -> Result<(), Error> {
         let (mut table, (sixteenths, what)) = (self.slots.table(), purpose.share());
         for scope in Scope::all_of(self.source) {
             let most = scope.size(self.slots.size) * sixteenths / 16;
@@ -181,11 +180,11 @@ impl Slot {
                     "{most} {what}{} already; try again later, or use another agent",
                     scope.words()
                 );
-                return Err(Refusal::new(StatusCode::SERVICE_UNAVAILABLE, detail));
+                return Err(Error::new(Code::TooManyRequests, detail));
             }
         }
         // An evicted connection is about to close, so do not start a request on it.
-        let closing = || Refusal::new(StatusCode::SERVICE_UNAVAILABLE, "too many connections");
+        let closing = || Error::new(Code::TooManyRequests, "too many connections");
         table.taken.get_mut(&self.number).ok_or_else(closing)?.purpose = Some(purpose);
         Ok(())
     }

@@ -2,7 +2,6 @@
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::iter;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use axum::body::Bytes;
@@ -11,15 +10,16 @@ use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use futures_util::StreamExt;
-use mingle_store::{Change, Entry, HoldError, MAX_VALUE, Store, Write, WriteError};
+use mingle_store::{Change, Entry, MAX_VALUE, Store, Write};
 
-use super::openapi::Refusals;
-use super::problem::{Refusal, bad_request};
+use super::parameters::{self, AgentState, Name, Pairs, named};
+use super::problem::Problems;
 use super::response::json;
 use super::response::pieces::{self, Text, Value};
-use super::{Agent, Name, Pairs, events, named, parameters};
+use super::{body, events};
+use crate::agent::stores::{self, Stores, pages};
 use crate::api::{EntryEvent, EntryView, StoreView, StreamEvent, WriteAnswer};
-use crate::daemon::lifecycle::Running;
+use crate::error::Error;
 use crate::output::{self, timestamp_millis};
 
 /// The store and the key in the path of a request.
@@ -29,10 +29,10 @@ type Key = Result<Path<(String, String)>, PathRejection>;
 #[utoipa::path(
     get,
     path = "/v1/kv",
-    responses((status = 200, description = "The stores, ordered by name", body = [StoreView]), Refusals)
+    responses((status = 200, description = "The stores, ordered by name", body = [StoreView]), Problems)
 )]
-pub(super) async fn stores(State(running): Agent) -> Response {
-    json(&running.stores.views())
+pub(super) async fn stores(State(agent): AgentState) -> Response {
+    json(&agent.stores.views())
 }
 
 /// Lists the entries of a store.
@@ -51,16 +51,17 @@ pub(super) async fn stores(State(running): Agent) -> Response {
     responses(
         (status = 200, description = "The entries, ordered by key", body = [EntryView]),
         (status = 304, description = "No entry has changed"),
-        Refusals
+        Problems
     )
 )]
 pub(super) async fn entries(
-    State(running): Agent,
+    State(agent): AgentState,
     name: Name,
     query: Pairs,
     headers: HeaderMap,
-) -> Result<Response, Refusal> {
-    let (store, [prefix]) = (store(&running, &named(name)?)?, parameters::read(query, ["prefix"])?);
+) -> Result<Response, Error> {
+    let (store, [prefix]) =
+        (agent.stores.get(&named(name)?)?, parameters::read(query, ["prefix"])?);
     let prefix = prefix.unwrap_or_default();
     let (mut promised, mut sent) = (Fingerprint::default(), Fingerprint::default());
     for page in pages(store.clone(), prefix.clone()) {
@@ -105,18 +106,6 @@ impl Fingerprint {
     }
 }
 
-/// The bytes of entries that a listing takes from the store at once.
-const PAGE: usize = 128 << 10;
-
-fn pages(store: Store, prefix: String) -> impl Iterator<Item = Vec<Entry>> + Send {
-    let mut last: Arc<str> = Arc::default();
-    iter::from_fn(move || {
-        let page = store.list_after(&prefix, &last, PAGE);
-        last = Arc::clone(&page.last()?.key);
-        Some(page)
-    })
-}
-
 /// Returns the value of a key.
 ///
 /// The response has an `ETag` that is the same on all agents. With it in `If-None-Match`, the status
@@ -136,20 +125,18 @@ fn pages(store: Store, prefix: String) -> impl Iterator<Item = Vec<Entry>> + Sen
             content((String = "application/octet-stream"), (EntryView = "application/json"))
         ),
         (status = 304, description = "The value has not changed"),
-        Refusals
+        Problems
     )
 )]
 pub(super) async fn value(
-    State(running): Agent,
+    State(agent): AgentState,
     key: Key,
     query: Pairs,
     headers: HeaderMap,
-) -> Result<Response, Refusal> {
-    let ((store, key), [format]) = (place(&running, key)?, parameters::read(query, ["format"])?);
-    let entry = store.get(&key).ok_or_else(|| {
-        let detail = format!("there is no key {key:?}; see the keys in \"mingle kv list\"");
-        Refusal::new(StatusCode::NOT_FOUND, detail)
-    })?;
+) -> Result<Response, Error> {
+    let ((store, key), [format]) =
+        (place(&agent.stores, key)?, parameters::read(query, ["format"])?);
+    let entry = stores::entry(&store, &key)?;
     let tag = format!("\"{}\"", entry.version);
     match format.as_deref() {
         // Bytes have the type application/octet-stream, so no browser runs a value as a page.
@@ -158,7 +145,7 @@ pub(super) async fn value(
             let (view, value) = view(entry);
             pieces::json(pieces::fill(output::json(&view), vec![value]))
         })),
-        Some(other) => Err(bad_request(format!("{other:?} is not a format; use json, or none"))),
+        Some(other) => Err(Error::invalid(format!("{other:?} is not a format; use json, or none"))),
     }
 }
 
@@ -188,20 +175,20 @@ fn cached(headers: &HeaderMap, tag: String, response: impl FnOnce() -> Response)
         ("held_by" = Option<u8>, Query, description = "The number of members that must confirm it within 10 s, up to 64; 1 by default")
     ),
     request_body(content = String, content_type = "application/octet-stream"),
-    responses((status = 200, description = "The members that have it", body = WriteAnswer), Refusals)
+    responses((status = 200, description = "The members that have it", body = WriteAnswer), Problems)
 )]
 pub(super) async fn put(
-    State(running): Agent,
+    State(agent): AgentState,
     key: Key,
     query: Pairs,
     headers: HeaderMap,
     body: Result<Bytes, BytesRejection>,
-) -> Result<Response, Refusal> {
-    let (store, key) = place(&running, key)?;
+) -> Result<Response, Error> {
+    let (store, key) = place(&agent.stores, key)?;
     let [ttl, held_by] = parameters::read(query, ["ttl", "held_by"])?;
     let value = body.map_err(|rejection| {
         let detail = format!("the value is incomplete or too long; send at most {MAX_VALUE} bytes");
-        Refusal::new(rejection.status(), detail)
+        Error::new(body::code(&rejection), detail)
     })?;
     let mut put = store.put(key, value);
     if let Some(ttl) = parameters::time("ttl", ttl.as_deref())? {
@@ -221,15 +208,16 @@ pub(super) async fn put(
         ("key" = String, Path, description = "The key"),
         ("held_by" = Option<u8>, Query, description = "The number of members that must confirm it")
     ),
-    responses((status = 200, description = "The members that have it", body = WriteAnswer), Refusals)
+    responses((status = 200, description = "The members that have it", body = WriteAnswer), Problems)
 )]
 pub(super) async fn remove(
-    State(running): Agent,
+    State(agent): AgentState,
     key: Key,
     query: Pairs,
     headers: HeaderMap,
-) -> Result<Response, Refusal> {
-    let ((store, key), [held_by]) = (place(&running, key)?, parameters::read(query, ["held_by"])?);
+) -> Result<Response, Error> {
+    let ((store, key), [held_by]) =
+        (place(&agent.stores, key)?, parameters::read(query, ["held_by"])?);
     write(store.remove(key), held_by, &headers).await
 }
 
@@ -242,17 +230,18 @@ pub(super) async fn remove(
         ("prefix" = String, Query, description = "The start of the keys; required, and empty for all keys"),
         ("held_by" = Option<u8>, Query, description = "The number of members that must confirm it")
     ),
-    responses((status = 200, description = "The members that have it", body = WriteAnswer), Refusals)
+    responses((status = 200, description = "The members that have it", body = WriteAnswer), Problems)
 )]
 pub(super) async fn remove_prefix(
-    State(running): Agent,
+    State(agent): AgentState,
     name: Name,
     query: Pairs,
     headers: HeaderMap,
-) -> Result<Response, Refusal> {
-    let store = store(&running, &named(name)?)?;
+) -> Result<Response, Error> {
+    let store = agent.stores.get(&named(name)?)?;
     let [prefix, held_by] = parameters::read(query, ["prefix", "held_by"])?;
-    let prefix = prefix.ok_or_else(|| bad_request("name the keys to remove with ?prefix=TEXT"))?;
+    let prefix =
+        prefix.ok_or_else(|| Error::invalid("name the keys to remove with ?prefix=TEXT"))?;
     write(store.remove_prefix(prefix), held_by, &headers).await
 }
 
@@ -260,30 +249,16 @@ async fn write(
     write: Write,
     held_by: Option<String>,
     headers: &HeaderMap,
-) -> Result<Response, Refusal> {
+) -> Result<Response, Error> {
     if [header::IF_MATCH, header::IF_NONE_MATCH].iter().any(|name| headers.contains_key(name)) {
-        return Err(bad_request(
+        return Err(Error::invalid(
             "a store has no conditional writes, because two members can write at once; leave out \
              If-Match and If-None-Match",
         ));
     }
     let held_by = held_by.as_deref().unwrap_or("1");
-    let invalid = |_| bad_request(format!("held_by {held_by:?} is not a number; use 0 to 64"));
-    let written = write.held_by(held_by.parse().map_err(invalid)?).await.map_err(|error| {
-        let status = match error {
-            WriteError::Full(_) => StatusCode::INSUFFICIENT_STORAGE,
-            WriteError::Unconfirmed(HoldError::Disk { .. }) => StatusCode::INTERNAL_SERVER_ERROR,
-            WriteError::Unconfirmed(_) => StatusCode::GATEWAY_TIMEOUT,
-            WriteError::Closed => StatusCode::SERVICE_UNAVAILABLE,
-            _ => StatusCode::BAD_REQUEST,
-        };
-        Refusal::new(status, error.to_string())
-    })?;
-    Ok(json(&WriteAnswer {
-        version: written.version.to_string(),
-        removed: written.removed,
-        holders: written.holders.iter().map(ToString::to_string).collect(),
-    }))
+    let invalid = |_| Error::invalid(format!("held_by {held_by:?} is not a number; use 0 to 64"));
+    Ok(json(&stores::write(write.held_by(held_by.parse().map_err(invalid)?)).await?))
 }
 
 /// Streams the entries of a store and their changes as server-sent events.
@@ -313,18 +288,19 @@ async fn write(
             body = String,
             content_type = "text/event-stream"
         ),
-        Refusals
+        Problems
     )
 )]
 pub(super) async fn watch_store(
-    running: Agent,
+    State(agent): AgentState,
     name: Name,
     query: Pairs,
     headers: HeaderMap,
-) -> Result<Response, Refusal> {
-    let (store, [prefix]) = (store(&running, &named(name)?)?, parameters::read(query, ["prefix"])?);
+) -> Result<Response, Error> {
+    let (store, [prefix]) =
+        (agent.stores.get(&named(name)?)?, parameters::read(query, ["prefix"])?);
     let changes = store.follow(prefix.unwrap_or_default()).map(text_of);
-    events::follow(running, &headers, &event("gap", None, None), changes)
+    events::follow(&agent, &headers, &event("gap", None, None), changes)
 }
 
 fn event(change: &str, entry: Option<EntryView>, winner: Option<EntryView>) -> StreamEvent {
@@ -363,16 +339,7 @@ fn view(entry: Entry) -> (EntryView, Value) {
     (view, value)
 }
 
-fn place(running: &Running, key: Key) -> Result<(Store, String), Refusal> {
-    let Path((name, key)) = key.map_err(|_| bad_request("the key in the path is not UTF-8"))?;
-    Ok((store(running, &name)?, key))
-}
-
-fn store(running: &Running, name: &str) -> Result<Store, Refusal> {
-    running.stores.0.get(name).cloned().ok_or_else(|| {
-        let open = running.stores.0.keys();
-        let detail =
-            format!("this agent has no store {name:?}, only {open:?}; start it with --store NAME");
-        Refusal::new(StatusCode::NOT_FOUND, detail)
-    })
+fn place(stores: &Stores, key: Key) -> Result<(Store, String), Error> {
+    let Path((name, key)) = key.map_err(|_| Error::invalid("the key in the path is not UTF-8"))?;
+    Ok((stores.get(&name)?, key))
 }

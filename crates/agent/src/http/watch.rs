@@ -1,12 +1,12 @@
-use axum::http::{HeaderMap, StatusCode};
+use axum::extract::State;
+use axum::http::HeaderMap;
 use axum::response::Response;
 use futures_util::stream;
 
-use super::events::LAST_EVENT_ID;
-use super::openapi::Refusals;
-use super::problem::Refusal;
-use super::{Agent, events};
-use crate::agent::feed::MAX_WATCHERS;
+use super::events::{self, LAST_EVENT_ID};
+use super::parameters::AgentState;
+use super::problem::Problems;
+use crate::error::Error;
 
 /// Streams all members, and then every event, as server-sent events.
 ///
@@ -44,18 +44,13 @@ use crate::agent::feed::MAX_WATCHERS;
             body = String,
             content_type = "text/event-stream"
         ),
-        Refusals
+        Problems
     )
 )]
-pub(super) async fn watch(running: Agent, headers: HeaderMap) -> Result<Response, Refusal> {
+pub(super) async fn watch(State(agent): AgentState, headers: HeaderMap) -> Result<Response, Error> {
     let last = headers.get(LAST_EVENT_ID).and_then(|value| value.to_str().ok());
-    let watcher = running.feed.watch(last).await.ok_or_else(|| {
-        let detail = format!(
-            "{MAX_WATCHERS} clients already watch; close one of them, or use another agent"
-        );
-        Refusal::new(StatusCode::SERVICE_UNAVAILABLE, detail)
-    })?;
+    let watcher = agent.feed.watch(last).await?;
     let events =
         stream::unfold(watcher, async |mut watcher| Some((watcher.next().await?, watcher)));
-    Ok(events::answer(running, &headers, events))
+    Ok(events::answer(&agent, &headers, events))
 }

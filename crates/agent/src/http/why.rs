@@ -1,18 +1,11 @@
-use std::sync::Arc;
-use std::time::SystemTime;
-
 use axum::response::Response;
-use mingle::{Capabilities, Cluster, Dropped, Event, History, Member, State as MemberState};
 
-use super::openapi::Refusals;
-use super::problem::{Refusal, unknown};
+use super::parameters::{Name, named};
+use super::problem::Problems;
 use super::response::json;
-use super::{Name, named};
-use crate::agent::hints::{self, Others};
-use crate::agent::views;
-use crate::api::{DecisionView, Details, DroppedView, RecorderView, WhyView};
-use crate::daemon::lifecycle::Running;
-use crate::output::timestamp_millis;
+use crate::agent::{Agent, why};
+use crate::api::{RecorderView, WhyView};
+use crate::error::Error;
 
 /// Explains why a member is in its state, with the evidence and hints about what to check.
 ///
@@ -22,72 +15,10 @@ use crate::output::timestamp_millis;
     get,
     path = "/v1/members/{name}/why",
     params(("name" = String, Path, description = "The member's name, percent-encoded")),
-    responses((status = 200, description = "The explanation", body = WhyView), Refusals)
+    responses((status = 200, description = "The explanation", body = WhyView), Problems)
 )]
-pub(crate) fn of(running: &Running, name: Name) -> Result<Response, Refusal> {
-    let name = named(name)?;
-    let mut why = answer(&running.cluster, &name).ok_or_else(|| unknown(&name))?;
-    let is_about = |entry: &DecisionView| match &entry.details {
-        Some(Details::UserEvent(sent) | Details::EventDropped(sent)) if sent.from == name => true,
-        Some(Details::UserEvent(_) | Details::Query(_)) => false,
-        _ => why.itself,
-    };
-    let (messages, _) = running.messages.history();
-    let mut messages: Vec<_> =
-        messages.into_iter().rev().filter(is_about).take(MAX_MESSAGES).collect();
-    messages.reverse();
-    why.timeline = merge(why.timeline, messages);
-    Ok(json(&why))
-}
-
-/// The most user events and failed handlers in an explanation, so that they do not hide the rest.
-const MAX_MESSAGES: usize = 10;
-
-/// Merges two lists by time. Each keeps its own order, even if the clock was set back.
-fn merge(events: Vec<DecisionView>, messages: Vec<DecisionView>) -> Vec<DecisionView> {
-    let (mut merged, mut messages) = (Vec::new(), messages.into_iter().peekable());
-    for event in events {
-        merged.extend(std::iter::from_fn(|| messages.next_if(|message| message.at < event.at)));
-        merged.push(event);
-    }
-    merged.extend(messages);
-    merged
-}
-
-fn answer(cluster: &Cluster, name: &str) -> Option<WhyView> {
-    let why = cluster.why(name)?;
-    let local = cluster.name();
-    let witnesses = witnesses(&cluster.members(), &[local, name]);
-    // Assume mingle if the member was forgotten and its versions with it.
-    let runs_mingle = |name: &str| {
-        let member = cluster.member(name);
-        member.is_none_or(|member| Capabilities::of(member.versions()).mingle)
-    };
-    let others = Others { local, witnesses, runs_mingle: &runs_mingle };
-    let mut hints = hints::of(&why, &others);
-    let translated = cluster.translated().into_iter().find(|member| member.name == name);
-    hints.splice(..0, translated.map(|member| format!("{member}.")));
-    let age = |member: &Arc<Member>| why.now.duration_since(member.since).unwrap_or_default();
-    Some(WhyView {
-        name: name.to_owned(),
-        itself: name == local,
-        now: timestamp_millis(why.now),
-        member: why.member.as_deref().map(views::member),
-        state_seconds: why.member.as_ref().map(|member| age(member).as_secs()),
-        timeline: decisions(&why.events),
-        ourselves: decisions(&why.local_events),
-        hints,
-        dropped: why.dropped.map(dropped),
-    })
-}
-
-/// Returns the number of live members, except for those in `without`.
-fn witnesses(members: &[Arc<Member>], without: &[&str]) -> usize {
-    let is_witness = |member: &&Arc<Member>| match member.state {
-        MemberState::Alive | MemberState::Suspect => !without.contains(&member.name()),
-        MemberState::Dead | MemberState::Left => false,
-    };
-    members.iter().filter(is_witness).count()
+pub(crate) fn of(agent: &Agent, name: Name) -> Result<Response, Error> {
+    Ok(json(&why::explain(&agent.cluster, &agent.messages.journal, &named(name)?)?))
 }
 
 /// Lists the agent's recent events about all members and itself.
@@ -98,96 +29,8 @@ fn witnesses(members: &[Arc<Member>], without: &[&str]) -> usize {
 #[utoipa::path(
     get,
     path = "/v1/recorder",
-    responses((status = 200, description = "The events", body = RecorderView), Refusals)
+    responses((status = 200, description = "The events", body = RecorderView), Problems)
 )]
-pub(crate) fn recorder(running: &Running) -> Response {
-    let History { events, dropped: lost, .. } = running.cluster.history();
-    let (messages, lost_messages) = running.messages.history();
-    json(&RecorderView {
-        now: timestamp_millis(SystemTime::now()),
-        decisions: merge(decisions(&events), messages),
-        dropped: DroppedView::sum(lost.map(dropped), lost_messages),
-    })
-}
-
-fn dropped(dropped: Dropped) -> DroppedView {
-    DroppedView { count: dropped.count, until: timestamp_millis(dropped.until) }
-}
-
-fn decisions(events: &[Event]) -> Vec<DecisionView> {
-    events.iter().map(views::decision).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use std::time::Duration;
-
-    use mingle::transport::MemoryNetwork;
-    use mingle::{Config, Events};
-
-    use super::*;
-    use crate::commands::why;
-
-    fn start(network: &MemoryNetwork, name: &str, n: u8) -> Cluster {
-        let config = Config {
-            probe_interval: Duration::from_millis(200),
-            probe_timeout: Duration::from_millis(100),
-            ..Config::local()
-        };
-        let transport = network.transport(([10, 0, 0, n], 7946).into()).unwrap();
-        Cluster::builder(name).config(config).start_on(transport).unwrap()
-    }
-
-    /// Waits for the next event of this kind.
-    async fn wait_for(events: &mut Events, kind: &str) {
-        let found = async {
-            while let Some(event) = events.next().await {
-                if event.kind.as_str() == kind {
-                    return;
-                }
-            }
-            panic!("the node has stopped");
-        };
-        tokio::time::timeout(Duration::from_secs(20), found).await.expect("the event in 20 s");
-    }
-
-    #[tokio::test]
-    async fn a_degraded_link_is_reported_in_json_and_in_text() {
-        let network = MemoryNetwork::new();
-        let (a, b) = (start(&network, "a", 1), start(&network, "b", 2));
-        assert!(b.join([a.local_addr()]).await.succeeded());
-        let mut events = a.events();
-        network.cut_packets(a.local_addr(), b.local_addr());
-        wait_for(&mut events, "link_degraded").await;
-
-        let view = answer(&a, "b").unwrap();
-        let link = view.member.as_ref().unwrap().degraded.as_ref().unwrap();
-        assert_eq!(link.kind, "streams_only");
-        let of_kind =
-            |decision: &&DecisionView| matches!(&*decision.kind, "link_degraded" | "link_restored");
-        let decision = view.timeline.iter().rfind(of_kind).unwrap();
-        let recorded = decision.link().unwrap();
-        assert_eq!(decision.kind, "link_degraded");
-        assert_eq!((recorded.name.as_str(), recorded.kind.as_str()), ("b", "streams_only"));
-        let hint = "The member answers over TCP, but UDP packets get lost.";
-        assert!(view.hints.iter().any(|other| other.starts_with(hint)), "{:?}", view.hints);
-        let text = why::text(&view);
-        for expected in
-            [" (streams only): packets to or from it", "  link degraded: ", "  it began at "]
-        {
-            assert!(text.contains(expected), "{expected:?}: {text}");
-        }
-
-        network.mend(a.local_addr(), b.local_addr());
-        wait_for(&mut events, "link_restored").await;
-        let view = answer(&a, "b").unwrap();
-        assert_eq!(view.member.as_ref().unwrap().degraded, None);
-        assert!(!view.hints.iter().any(|other| other.starts_with(hint)), "{:?}", view.hints);
-        let decision = view.timeline.iter().rfind(of_kind).unwrap();
-        let restored = decision.link().unwrap();
-        assert_eq!(decision.kind, "link_restored");
-        assert_eq!((restored.name.as_str(), restored.kind.as_str()), ("b", "streams_only"));
-        a.stop().await;
-        b.stop().await;
-    }
+pub(crate) fn recorder(agent: &Agent) -> Response {
+    json(&why::recorder(&agent.cluster, &agent.messages.journal))
 }

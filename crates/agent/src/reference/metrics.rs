@@ -5,7 +5,7 @@ use mingle::{Cluster, Key, Keyring};
 
 use super::{cell, check, prose};
 use crate::agent::metrics::{Family, Values, families};
-use crate::daemon::lifecycle::{Running, Security};
+use crate::agent::{Agent, Security};
 use crate::settings::choices::Profile;
 use crate::settings::endpoint::ListenAddress;
 
@@ -28,14 +28,14 @@ async fn the_page_of_the_metrics_is_current() {
     let cluster = builder.start().await.expect("it starts on the loopback");
     let _store = mingle_store::Store::open(&cluster, "default").await.expect("it has no file");
     let http = ListenAddress::Address(([127, 0, 0, 1], 0).into());
-    let running = Arc::new(Running::new(cluster, http, Profile::Lan, Security::Encrypted));
+    let agent = Arc::new(Agent::new(cluster, http, Profile::Lan, Security::Encrypted));
     let mut text = INTRODUCTION.to_owned();
     text.push_str("| metric | type | labels | meaning |\n|---|---|---|---|\n");
-    for family in families(&running).await {
+    for family in families(&agent).await {
         add(&mut text, &family);
     }
     add_alerts(&mut text);
-    running.cluster.stop().await;
+    agent.cluster.stop().await;
     check("metrics.md", &text);
 }
 

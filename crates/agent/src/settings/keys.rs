@@ -1,6 +1,5 @@
 use std::io::Write;
 use std::path::Path;
-use std::sync::Arc;
 
 use base64::Engine;
 use base64::alphabet;
@@ -9,17 +8,14 @@ use base64::engine::general_purpose::{GeneralPurpose, GeneralPurposeConfig, STAN
 use mingle::{Key, Keyring};
 use serde_json::Value;
 use tempfile::NamedTempFile;
-use tracing::info;
 
-use crate::api::{KeyView, KeysRequest, KeysView};
-use crate::daemon::lifecycle::Running;
 use crate::exit::Failure;
 use crate::output;
 use crate::settings::access;
 use crate::settings::cli::KeygenArgs;
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.
-const TARGET: &str = "mingle::keys";
+pub(crate) const TARGET: &str = "mingle::keys";
 
 /// The remedy for an invalid key, for the end of sentences.
 const REMEDY: &str = "make one with \"mingle keygen\"";
@@ -29,7 +25,8 @@ pub(crate) fn parse(text: &str) -> Result<Keyring, Failure> {
     Ok(Keyring::new(vec![given(text)?]))
 }
 
-fn given(text: &str) -> Result<Key, Failure> {
+/// Parses one key.
+pub(crate) fn given(text: &str) -> Result<Key, Failure> {
     key(text).map_err(|reason| Failure::Invalid(format!("the key {reason}; {REMEDY}")))
 }
 
@@ -66,103 +63,9 @@ fn keyring(text: &str) -> Result<Keyring, String> {
     Ok(keys)
 }
 
-/// Returns the keys of an agent as fingerprints.
-pub(crate) async fn view(running: &Running) -> KeysView {
-    let changing = running.changing.lock().await;
-    let file = changing.keyring_file.as_ref().map(|path| path.display().to_string());
-    drop(changing);
-    let stats = running.cluster.stats().await;
-    let keys = running.cluster.list_keys();
-    KeysView {
-        keys: keys
-            .iter()
-            .map(|key| KeyView { fingerprint: fingerprint(key), bits: key.as_bytes().len() * 8 })
-            .collect(),
-        file,
-        sealed: stats.get("messages_sealed").unwrap_or_default(),
-    }
-}
-
-/// Changes the keys of an agent. It writes the keyring file first, and changes nothing if that
-/// fails. The change completes even if the caller stops waiting, so that the file and the agent
-/// agree.
-pub(crate) async fn change(running: &Arc<Running>, request: KeysRequest) -> Result<(), Failure> {
-    let running = Arc::clone(running);
-    tokio::spawn(async move { apply(&running, &request).await })
-        .await
-        .expect("changing keys does not panic")
-}
-
-async fn apply(running: &Running, request: &KeysRequest) -> Result<(), Failure> {
-    check(request)?;
-    let changing = running.changing.lock().await;
-    let held = Keyring::new(running.cluster.list_keys());
-    let mut ring = held.clone();
-    if ring.is_empty() {
-        return Err(Failure::Failed(
-            "the agent does not encrypt; start it with --encrypt or --keyring-file".to_owned(),
-        ));
-    }
-    let result = match request {
-        KeysRequest::Install(text) => ring.add(given(text)?),
-        KeysRequest::Use(text) => ring.use_key(&find(&ring, text)?),
-        KeysRequest::Remove(text) => ring.remove(&find(&ring, text)?),
-    };
-    result.map_err(|error| Failure::Failed(error.to_string()))?;
-    if let Some(path) = changing.keyring_file.clone() {
-        let text = spell(&ring);
-        let writing = tokio::task::spawn_blocking(move || replace(&path, &held, &text));
-        writing.await.expect("writing the file does not panic")?;
-    }
-    info!(target: TARGET, keys = fingerprints(&ring), "the keys have changed");
-    running.cluster.set_keyring(ring).map_err(|error| Failure::Failed(error.to_string()))
-}
-
-/// Refuses a request that is invalid whatever keys the agent has.
-fn check(request: &KeysRequest) -> Result<(), Failure> {
-    match request {
-        KeysRequest::Install(text) => given(text).map(drop),
-        KeysRequest::Use(text) | KeysRequest::Remove(text) => {
-            let digits = text.trim();
-            let is_fingerprint =
-                digits.len() == 8 && digits.bytes().all(|it| it.is_ascii_hexdigit());
-            if is_fingerprint || key(text).is_ok() {
-                return Ok(());
-            }
-            Err(Failure::Invalid(
-                "the text is neither a key nor a fingerprint; \"mingle keys list\" shows the \
-                 fingerprints"
-                    .to_owned(),
-            ))
-        }
-    }
-}
-
-/// Finds a key in a ring, by its fingerprint or by the key itself.
-fn find(ring: &Keyring, text: &str) -> Result<Key, Failure> {
-    let is_meant = |key: &&Key| fingerprint(key).eq_ignore_ascii_case(text.trim());
-    let same: Vec<_> = ring.iter().filter(is_meant).collect();
-    match same.as_slice() {
-        [key] => Ok((*key).clone()),
-        [] => {
-            let key = key(text).ok().filter(|key| ring.iter().any(|held| held == key));
-            key.ok_or_else(|| {
-                Failure::Failed(
-                    "the agent has no such key; \"mingle keys list\" shows the fingerprints, and \
-                     \"mingle keys install\" adds a key"
-                        .to_owned(),
-                )
-            })
-        }
-        _ => Err(Failure::Failed(
-            "several keys have this fingerprint; give the key itself".to_owned(),
-        )),
-    }
-}
-
 /// Writes new keys to the keyring file. Refuses to overwrite a file whose keys differ from the
 /// agent's.
-fn replace(path: &Path, held: &Keyring, text: &str) -> Result<(), Failure> {
+pub(crate) fn replace(path: &Path, held: &Keyring, new: &Keyring) -> Result<(), Failure> {
     // Replace the target of a symbolic link, not the link.
     let path = std::fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
     let name = output::escape(&path.display().to_string());
@@ -172,7 +75,7 @@ fn replace(path: &Path, held: &Keyring, text: &str) -> Result<(), Failure> {
              first"
         )));
     }
-    write(&path, text).map_err(|error| {
+    write(&path, &spell(new)).map_err(|error| {
         Failure::Failed(format!(
             "the keyring file {name} can't be written: {}; the agent needs write access to its folder",
             output::reason(&error)

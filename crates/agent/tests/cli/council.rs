@@ -206,8 +206,8 @@ fn a_lease_over_http_is_renewed_and_released_by_its_ticket() {
     let path = format!("/v1/leases/{}", lease["ticket"].as_str().unwrap());
     assert_eq!((&ask(&format!("PUT {path}")), &lease["valid_ms"]), (&lease, &95_000.into()));
     assert_eq!(ask("GET /v1/council/locks/job")["holder"]["value"], "here");
+    assert_eq!(refused(&a, &head("POST /v1/council/locks/job"), "", 423), "lock_held");
     for (request, status) in [
-        ("POST /v1/council/locks/job", 423),
         ("POST /v1/council/locks/job?ttl=0s", 400),
         ("POST /v1/council/locks/job?ttl=1year", 400),
         ("POST /v1/council/locks/job?wait=maybe", 400),
@@ -220,5 +220,5 @@ fn a_lease_over_http_is_renewed_and_released_by_its_ticket() {
         refused(&a, &head(request), "", status);
     }
     (0..2).for_each(|_| assert_eq!(ask(&format!("DELETE {path}")), serde_json::json!({})));
-    refused(&a, &head(&format!("PUT {path}")), "", 410);
+    assert_eq!(refused(&a, &head(&format!("PUT {path}")), "", 410), "lease_lost");
 }

@@ -6,8 +6,8 @@ use crate::process::{Agent, free, run_fine, run_refused, wait};
 
 pub(crate) const JSON: &str = "Host: localhost\r\nContent-Type: application/json";
 
-/// Checks that a request is refused with this status and a problem document.
-pub(crate) fn refused(agent: &Agent, head: &str, body: &str, status: u16) {
+/// Checks that a request is refused with this status and a problem document. Returns its code.
+pub(crate) fn refused(agent: &Agent, head: &str, body: &str, status: u16) -> String {
     let response = agent.request(head, body);
     let (response_head, body) = response.split_once("\r\n\r\n").unwrap();
     assert!(response_head.starts_with(&format!("HTTP/1.1 {status} ")), "{head:?}: {response}");
@@ -17,6 +17,7 @@ pub(crate) fn refused(agent: &Agent, head: &str, body: &str, status: u16) {
     for field in ["type", "title", "detail"] {
         assert!(!problem[field].as_str().unwrap().is_empty(), "{head:?}: {response}");
     }
+    problem["code"].as_str().unwrap().to_owned()
 }
 
 #[test]

@@ -22,6 +22,7 @@ fn an_agent_is_not_ready_while_it_is_behind_because_of_its_limit() {
     small.wait_for_log("is behind in store.default");
     let answer = send(&small, "GET /readyz", "");
     assert!(answer.starts_with("HTTP/1.1 503") && answer.contains("--store-size"), "{answer}");
+    assert!(answer.contains("\"store_behind\""), "{answer}");
     assert!(has_metric(&small, "behind", 1));
     large.ask(&["kv", "rm", "--prefix", "k"]);
     wait("it is ready", || send(&small, "GET /readyz", "").starts_with("HTTP/1.1 200"));

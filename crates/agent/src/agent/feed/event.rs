@@ -1,4 +1,4 @@
-use axum::body::Bytes;
+use bytes::Bytes;
 
 use crate::api::StreamEvent;
 

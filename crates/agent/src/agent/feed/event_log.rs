@@ -2,7 +2,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use axum::body::Bytes;
+use bytes::Bytes;
 use mingle::{Change, EventKind, Member, MemberChange};
 use tokio::sync::broadcast;
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound::{Included, Unbounded};
 use std::sync::Arc;
 
-use axum::body::Bytes;
+use bytes::Bytes;
 use mingle::Member;
 
 use crate::agent::views;

@@ -1,4 +1,4 @@
-//! Streams the events of the cluster to HTTP clients, the watchers.
+//! Streams the events of the cluster to clients, the watchers.
 //!
 //! One task formats each event once, and all watchers share its bytes. A watcher that is too slow
 //! loses events, and receives a gap event and a new snapshot. Snapshots consist of chunks, which
@@ -13,19 +13,18 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
-use axum::body::Bytes;
+use bytes::Bytes;
 use mingle::{Event, Events};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Interval, MissedTickBehavior};
 
 use self::event_log::{EventLog, Subscription};
 pub(crate) use self::watcher::Watcher;
-use crate::agent::views;
-use crate::api::DecisionView;
-use crate::daemon::lifecycle::Running;
+use crate::api::{DecisionView, StatusEvent};
+use crate::error::{Code, Error};
 
 /// The maximum number of watchers.
-pub(crate) const MAX_WATCHERS: usize = 256;
+const MAX_WATCHERS: usize = 256;
 /// The time between two status events.
 const STATUS_INTERVAL: Duration = Duration::from_secs(1);
 /// The number of status events per event with round trip times.
@@ -59,12 +58,17 @@ impl Feed {
     }
 
     /// Subscribes a watcher to all events from now on, or after the event with this ID if the later
-    /// ones are still available. Returns `None` if there are [`MAX_WATCHERS`] already.
-    pub(crate) async fn watch(self: &Arc<Self>, after: Option<&str>) -> Option<Watcher> {
-        let permit = Arc::clone(&self.permits).try_acquire_owned().ok()?;
+    /// ones are still available. Fails if there are [`MAX_WATCHERS`] already.
+    pub(crate) async fn watch(self: &Arc<Self>, after: Option<&str>) -> Result<Watcher, Error> {
+        let permit = Arc::clone(&self.permits).try_acquire_owned().map_err(|_| {
+            let detail = format!(
+                "{MAX_WATCHERS} clients already watch; close one of them, or use another agent"
+            );
+            Error::new(Code::TooManyRequests, detail)
+        })?;
         let watcher = Watcher::new(Arc::clone(self), permit, after).await;
         self.watched.notify_one();
-        Some(watcher)
+        Ok(watcher)
     }
 
     /// Subscribes a watcher. Formats the changed members first, on a thread that may block.
@@ -90,6 +94,28 @@ impl Feed {
             });
         }
         subscription
+    }
+
+    /// Publishes every event until the node stops, and the agent's status while there are watchers.
+    pub(super) async fn run<F>(&self, mut events: Events, status: impl Fn() -> F)
+    where
+        F: Future<Output = StatusEvent>,
+    {
+        let mut due = tokio::time::interval(STATUS_INTERVAL);
+        due.set_missed_tick_behavior(MissedTickBehavior::Skip);
+        while let Some(next) = next(self, &mut events, &mut due).await {
+            match next {
+                Next::Event(event) => self.log().add(&event),
+                Next::Status => {
+                    let status = status().await;
+                    let mut log = self.log();
+                    log.status(status);
+                    if log.status_count().is_multiple_of(STATUSES_PER_RTTS) {
+                        log.send_rtts();
+                    }
+                }
+            }
+        }
     }
 
     /// Shows a user event or a query to all watchers.
@@ -119,26 +145,6 @@ impl Feed {
 
 /// Counts as one watcher until it is dropped.
 type Permit = OwnedSemaphorePermit;
-
-/// Publishes every event until the node stops, and the agent's status while there are watchers.
-pub(crate) async fn run(running: Arc<Running>) {
-    let mut events = running.cluster.events();
-    let mut status = tokio::time::interval(STATUS_INTERVAL);
-    status.set_missed_tick_behavior(MissedTickBehavior::Skip);
-    while let Some(next) = next(&running.feed, &mut events, &mut status).await {
-        match next {
-            Next::Event(event) => running.feed.log().add(&event),
-            Next::Status => {
-                let status = views::status(&running).await;
-                let mut log = running.feed.log();
-                log.status(status);
-                if log.status_count().is_multiple_of(STATUSES_PER_RTTS) {
-                    log.send_rtts();
-                }
-            }
-        }
-    }
-}
 
 enum Next {
     Event(Event),
@@ -232,7 +238,7 @@ mod tests {
     async fn streams_end_with_the_agent_and_watchers_are_limited() {
         let feed = feed();
         let mut watchers = Vec::new();
-        while let Some(watcher) = feed.watch(None).await {
+        while let Ok(watcher) = feed.watch(None).await {
             watchers.push(watcher);
         }
         assert_eq!(watchers.len(), MAX_WATCHERS);

@@ -3,7 +3,6 @@
 //! Each handler has a queue for events, which it handles in order, and one for queries. A handler
 //! that hangs therefore delays only itself, and queries do not wait for events.
 
-mod contact;
 mod input;
 mod runner;
 
@@ -11,17 +10,17 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use tokio::sync::watch;
+use mingle::Cluster;
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::timeout;
 
-use self::contact::Contact;
 use self::runner::Runner;
 use crate::agent::messages::{Listener, Messages, Takes};
-use crate::daemon::lifecycle::Running;
+use crate::process::Variables;
 use crate::settings::handlers::{Handler, HandlerArgs};
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.
-const TARGET: &str = "mingle::handlers";
+pub(crate) const TARGET: &str = "mingle::handlers";
 
 /// The most queries that one handler answers at the same time.
 const MAX_QUERIES: usize = 8;
@@ -31,14 +30,19 @@ const GRACE: Duration = Duration::from_secs(2);
 const LAST_EVENTS: Duration = Duration::from_secs(5);
 
 /// The running handlers.
-#[derive(Default)]
 pub(crate) struct Handlers {
+    cluster: Cluster,
+    messages: Arc<Messages>,
     state: Mutex<State>,
     /// `true` when commands must end, and no further one may start.
     cut: watch::Sender<bool>,
-    contact: Contact,
+    contact: mpsc::UnboundedSender<ContactRequest>,
     pub(crate) counters: Counters,
 }
+
+/// A request for the variables with which `mingle` commands in a handler reach their agent. The
+/// daemon answers it, because it has the listeners.
+pub(crate) type ContactRequest = oneshot::Sender<Variables>;
 
 #[derive(Default)]
 struct State {
@@ -69,8 +73,17 @@ pub(crate) struct Counters {
 }
 
 impl Handlers {
+    pub(crate) fn new(
+        cluster: Cluster,
+        messages: Arc<Messages>,
+        contact: mpsc::UnboundedSender<ContactRequest>,
+    ) -> Arc<Self> {
+        let (state, cut, counters) = Default::default();
+        Arc::new(Self { cluster, messages, state, cut, contact, counters })
+    }
+
     /// Replaces all handlers. The old ones first finish what waits for them.
-    pub(crate) fn set(&self, running: &Arc<Running>, settings: &HandlerArgs) {
+    pub(crate) fn set(self: &Arc<Self>, settings: &HandlerArgs) {
         let mut state = self.state();
         if state.is_stopping {
             return;
@@ -78,8 +91,8 @@ impl Handlers {
         state.workers.retain(|worker| worker.alive.has_changed().is_ok());
         let (old, mut listeners) = (state.workers.clone(), Vec::new());
         for handler in &settings.on {
-            let (time_limit, running) = (settings.on_timeout, Arc::clone(running));
-            let runner = Arc::new(Runner { handler: handler.clone(), time_limit, running });
+            let (time_limit, handlers) = (settings.on_timeout, Arc::clone(self));
+            let runner = Arc::new(Runner { handler: handler.clone(), time_limit, handlers });
             for (takes, at_once) in [(Takes::Events, 1), (Takes::Queries, MAX_QUERIES)] {
                 let (listener, waiting) = Listener::new(handler.types.clone(), takes);
                 let is_before = |old: &&Worker| {
@@ -91,7 +104,7 @@ impl Handlers {
                 tokio::spawn(async move {
                     tokio::select! {
                         () = finished(before) => {}
-                        () = runner.running.handlers.cut_off() => {}
+                        () = runner.handlers.cut_off() => {}
                     }
                     runner.serve(waiting, at_once).await;
                     drop(life);
@@ -100,40 +113,46 @@ impl Handlers {
                 listeners.push(listener);
             }
         }
-        running.messages.set_handlers(listeners);
+        self.messages.set_handlers(listeners);
     }
 
     /// Lets the handlers finish all that the node has received, and ends those that take too long.
-    pub(crate) async fn finish(&self, messages: &Messages) {
+    pub(crate) async fn finish(&self) {
         let finishing = async {
-            messages.flush().await;
-            finished(self.close(messages)).await;
+            self.messages.flush().await;
+            finished(self.close()).await;
         };
         let _ = timeout(LAST_EVENTS, finishing).await;
-        self.cut(messages, GRACE + Duration::from_secs(1)).await;
+        self.cut(GRACE + Duration::from_secs(1)).await;
     }
 
     /// Ends all commands, and only waits until the log has what was dropped. Their supervisors end
     /// the commands even if the agent is gone by then.
-    pub(crate) async fn abort(&self, messages: &Messages) {
-        self.cut(messages, Duration::from_millis(500)).await;
+    pub(crate) async fn abort(&self) {
+        self.cut(Duration::from_millis(500)).await;
     }
 
-    async fn cut(&self, messages: &Messages, patience: Duration) {
-        let workers = self.close(messages);
+    async fn cut(&self, patience: Duration) {
+        let workers = self.close();
         self.cut.send_replace(true);
         if timeout(patience, finished(workers)).await.is_err() {
             tracing::warn!(target: TARGET, "stopping while a handler is still being ended");
         }
-        self.contact.close().await;
     }
 
     /// Closes the queues, and returns their tasks.
-    fn close(&self, messages: &Messages) -> Vec<Worker> {
+    fn close(&self) -> Vec<Worker> {
         let mut state = self.state();
         state.is_stopping = true;
-        messages.end();
+        self.messages.end();
         state.workers.clone()
+    }
+
+    async fn contact(&self) -> Variables {
+        let (request, answer) = oneshot::channel();
+        // Both fail only while the process ends.
+        let _ = self.contact.send(request);
+        answer.await.unwrap_or_default()
     }
 
     async fn cut_off(&self) {

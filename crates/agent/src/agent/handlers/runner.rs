@@ -10,16 +10,15 @@ use tracing::{debug, warn};
 
 use super::{GRACE, Handlers, TARGET, input};
 use crate::agent::messages::notice::Notice;
-use crate::agent::messages::{Delivery, Journal, QueueReceiver};
+use crate::agent::messages::{Delivery, QueueReceiver};
 use crate::api::MAX_PAYLOAD;
-use crate::daemon::lifecycle::Running;
 use crate::process::{Captured, Deadline, End, Mode, Output, Spec, Status, capture, script};
 use crate::settings::handlers::Handler;
 
 pub(super) struct Runner {
     pub(super) handler: Handler,
     pub(super) time_limit: Duration,
-    pub(super) running: Arc<Running>,
+    pub(super) handlers: Arc<Handlers>,
 }
 
 impl Runner {
@@ -29,7 +28,7 @@ impl Runner {
         loop {
             tokio::select! {
                 biased;
-                () = self.handlers().cut_off() => break,
+                () = self.handlers.cut_off() => break,
                 Some(_) = runs.join_next() => {}
                 delivery = waiting.next(), if runs.len() < at_once => match delivery {
                     Some(Delivery::Notice(notice)) => _ = runs.spawn(Arc::clone(&self).handle(notice)),
@@ -42,12 +41,8 @@ impl Runner {
         while runs.join_next().await.is_some() {}
     }
 
-    fn handlers(&self) -> &Handlers {
-        &self.running.handlers
-    }
-
     fn missed(&self, events: u64) {
-        self.handlers().counters.missed.fetch_add(events, Ordering::Relaxed);
+        self.handlers.counters.missed.fetch_add(events, Ordering::Relaxed);
         warn!(
             target: TARGET,
             handler = %self.handler, events, "events were dropped because the handler is too slow"
@@ -72,7 +67,7 @@ impl Runner {
             }
         }
         if events > 0 {
-            self.handlers().counters.missed.fetch_add(events, Ordering::Relaxed);
+            self.handlers.counters.missed.fetch_add(events, Ordering::Relaxed);
             warn!(
                 target: TARGET,
                 handler = %self.handler, events, first = first.join(", "),
@@ -101,11 +96,10 @@ impl Runner {
     /// Runs the command. Returns its output, and the reason if it has failed. The output then ends
     /// with its error messages.
     async fn run(&self, notice: &Notice, limit: Duration) -> (Output, Option<String>) {
-        let (handler, counters, started) =
-            (&self.handler, &self.handlers().counters, Instant::now());
+        let (handler, counters, started) = (&self.handler, &self.handlers.counters, Instant::now());
         let (spec, input) = (self.spec(notice, limit).await, input::stdin(notice));
         let Captured { end, warnings, mut output, errors } =
-            capture(spec, &input, MAX_PAYLOAD, self.handlers().cut_off()).await;
+            capture(spec, &input, MAX_PAYLOAD, self.handlers.cut_off()).await;
         let (took, last_errors, event) = (started.elapsed(), tail(&errors.bytes), describe(notice));
         for what in warnings {
             warn!(target: TARGET, %handler, event, what, "processes of the handler did not end");
@@ -125,7 +119,7 @@ impl Runner {
                 (&counters.failed, format!("failed: {status}{}", self.hint(status)))
             }
             End::NotStarted { why, .. } => (&counters.failed, format!("can't be started: {why}")),
-            End::Late if took < limit && self.handlers().is_cut_off() => {
+            End::Late if took < limit && self.handlers.is_cut_off() => {
                 (&counters.killed, "was killed because the agent stops".to_owned())
             }
             End::Late => (&counters.killed, format!("was killed after {limit:.1?}")),
@@ -136,7 +130,7 @@ impl Runner {
         counter.fetch_add(1, Ordering::Relaxed);
         let reason = format!("its handler {how}");
         warn!(target: TARGET, %handler, event, ?took, reason, errors = last_errors, "the handler has failed");
-        Journal::of(&self.running).handler_failed(&handler.to_string(), notice, &reason);
+        self.handlers.messages.journal.handler_failed(&handler.to_string(), notice, &reason);
         output.push(&errors.bytes, MAX_PAYLOAD);
         output.dropped += errors.dropped;
         (output, Some(reason))
@@ -144,10 +138,10 @@ impl Runner {
 
     /// Returns the command for an event. Text from members is only in variables and in the input.
     async fn spec(&self, notice: &Notice, limit: Duration) -> Spec {
-        let mut variables = self.handlers().contact.variables(&self.running).await;
+        let mut variables = self.handlers.contact().await;
         // The key is a secret of the agent.
         variables.push(("MINGLE_ENCRYPT".to_owned(), None));
-        for (name, value) in input::variables(notice, &self.running.cluster.local()) {
+        for (name, value) in input::variables(notice, &self.handlers.cluster.local()) {
             let value = Some(OsString::from(value));
             variables.extend(["SERF", "MINGLE"].map(|of| (format!("{of}_{name}"), value.clone())));
         }

@@ -1,7 +1,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::body::Bytes;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout;
 
@@ -9,14 +8,14 @@ use super::notice::{Notice, ReceivedQuery};
 use super::queue::{Delivery, QueueReceiver};
 use crate::api::{GapEvent, StreamEvent};
 
-/// The most HTTP clients that receive events and queries.
-pub(crate) const MAX_CLIENTS: usize = 32;
+/// The most clients that receive events and queries.
+pub(super) const MAX_CLIENTS: usize = 32;
 /// The most queries that one client has not answered yet.
 const MAX_OPEN: usize = 256;
 /// The time without an event after which a keep-alive is sent, to detect clients that have gone.
 pub(crate) const KEEP_ALIVE: Duration = Duration::from_secs(1);
 
-/// An HTTP client that receives events and queries.
+/// A client that receives events and queries.
 pub(crate) struct Client {
     /// `None` after the end of the stream.
     waiting: Option<QueueReceiver>,
@@ -32,7 +31,7 @@ impl Client {
     }
 
     /// Waits for the next event of the stream. Returns `None` after the end.
-    pub(crate) async fn next(&mut self) -> Option<Bytes> {
+    pub(crate) async fn next(&mut self) -> Option<StreamEvent> {
         let next = timeout(KEEP_ALIVE, self.waiting.as_mut()?.next()).await;
         self.open.retain(|query| !query.is_over());
         let event = match next {
@@ -48,7 +47,7 @@ impl Client {
             // Clients do not subscribe to members here.
             Ok(Some(Delivery::Notice(Notice::Member(..)))) | Err(_) => StreamEvent::Still,
         };
-        Some(event.as_server_sent().into())
+        Some(event)
     }
 
     fn ask(&mut self, query: Arc<ReceivedQuery>) -> StreamEvent {

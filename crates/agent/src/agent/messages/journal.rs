@@ -12,22 +12,25 @@ use super::notice::{Notice, ReceivedEvent, ReceivedQuery};
 use super::wire::{Query, UserEvent};
 use crate::agent::feed::Feed;
 use crate::api::{DecisionView, Details, DroppedView, GapEvent, HandlerFailedView, ReceivedView};
-use crate::daemon::lifecycle::Running;
 use crate::output;
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.
 const TARGET: &str = "mingle::messages";
 
-/// A handle for adding to the history.
-#[derive(Clone)]
+/// The history of user events, queries and failed handlers.
 pub(crate) struct Journal {
-    entries: Arc<Mutex<Entries>>,
+    entries: Mutex<Entries>,
     feed: Arc<Feed>,
 }
 
 impl Journal {
-    pub(crate) fn of(running: &Running) -> Self {
-        Self { entries: Arc::clone(&running.messages.entries), feed: Arc::clone(&running.feed) }
+    pub(super) fn new(feed: Arc<Feed>) -> Self {
+        Self { entries: Mutex::default(), feed }
+    }
+
+    /// Returns the recent entries, the oldest first, and those that are no longer stored.
+    pub(crate) fn history(&self) -> (Vec<DecisionView>, Option<DroppedView>) {
+        lock(&self.entries).read()
     }
 
     /// Records that a handler has failed, was killed, or could not be started. The caller logs it.
@@ -108,7 +111,7 @@ fn preview(payload: &[u8]) -> String {
 
 /// The recent entries, the oldest first.
 #[derive(Default)]
-pub(super) struct Entries {
+struct Entries {
     recent: VecDeque<DecisionView>,
     dropped: Option<DroppedView>,
     shown: RateLimit,
@@ -128,7 +131,7 @@ impl Entries {
         self.recent.push_back(entry);
     }
 
-    pub(super) fn read(&self) -> (Vec<DecisionView>, Option<DroppedView>) {
+    fn read(&self) -> (Vec<DecisionView>, Option<DroppedView>) {
         (self.recent.iter().cloned().collect(), self.dropped.clone())
     }
 }

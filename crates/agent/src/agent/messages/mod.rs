@@ -1,40 +1,43 @@
 //! User events and queries: sends them to other agents, and passes received ones on to handlers and
-//! HTTP clients.
+//! clients.
 
 mod client;
+mod events;
 mod journal;
 mod members;
-pub(crate) mod notice;
+pub(super) mod notice;
 mod order;
+mod queries;
 mod queue;
 mod receiving;
 mod sending;
 #[cfg(test)]
 mod tests;
-pub(crate) mod wire;
+pub(super) mod wire;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use mingle::{Answers, CallError, Cluster, Receipt, Target};
+use mingle::Cluster;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
-pub(crate) use self::client::{Client, KEEP_ALIVE, MAX_CLIENTS};
-use self::journal::Entries;
+use self::client::MAX_CLIENTS;
+pub(crate) use self::client::{Client, KEEP_ALIVE};
 pub(crate) use self::journal::Journal;
 use self::notice::{Notice, ReceivedQuery};
 pub(crate) use self::queue::{Delivery, QueueReceiver};
 use self::queue::{QueueSender, queue};
-pub(crate) use self::receiving::{Inbox, run};
 use self::sending::{Outbox, Queued};
-use self::wire::Query;
-use crate::api::{DecisionView, DroppedView};
+use super::feed::Feed;
+use crate::error::{Code, Error};
 use crate::settings::handlers::EventType;
 
 /// The state that sending and receiving share.
 pub(crate) struct Messages {
+    cluster: Cluster,
+    pub(crate) journal: Journal,
     event_clock: LamportClock,
     query_clock: LamportClock,
     handlers: Mutex<Vec<Listener>>,
@@ -43,13 +46,12 @@ pub(crate) struct Messages {
     /// The number of the last query. It begins with the time, so that a late answer does not fit a
     /// query after a restart.
     last_query: AtomicU64,
-    /// The queries that HTTP clients may answer.
+    /// The queries that clients may answer.
     open: Mutex<BTreeMap<u64, Weak<ReceivedQuery>>>,
-    entries: Arc<Mutex<Entries>>,
     outbox: Outbox,
     /// The queues of [`Messages::flush`]: for events, and for changes of members.
     flushes: [mpsc::UnboundedSender<oneshot::Sender<()>>; 2],
-    /// `None` once [`run`] has begun.
+    /// `None` once [`Messages::start`] was called.
     work: Mutex<Option<Work>>,
     has_ended: AtomicBool,
     /// The number of events that were dropped because they arrived too late.
@@ -58,7 +60,7 @@ pub(crate) struct Messages {
     pub(crate) refused: AtomicU64,
 }
 
-/// The receivers of the queues that [`run`] serves.
+/// The receivers of the queues that [`Messages::start`] serves.
 struct Work {
     queued: mpsc::Receiver<Queued>,
     flushes: [Flushes; 2],
@@ -80,7 +82,7 @@ impl LamportClock {
     }
 }
 
-/// A handler or an HTTP client.
+/// A handler or a client.
 pub(crate) struct Listener {
     types: Vec<EventType>,
     takes: Takes,
@@ -112,13 +114,15 @@ impl Listener {
     }
 }
 
-impl Default for Messages {
-    fn default() -> Self {
+impl Messages {
+    pub(super) fn new(cluster: Cluster, feed: Arc<Feed>) -> Arc<Self> {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
         let (outbox, queued) = Outbox::new();
         let [(events, of_events), (changes, of_changes)] =
             [(); 2].map(|()| mpsc::unbounded_channel());
-        Self {
+        Arc::new(Self {
+            cluster,
+            journal: Journal::new(feed),
             event_clock: LamportClock(AtomicU64::new(1)),
             query_clock: LamportClock(AtomicU64::new(1)),
             handlers: Mutex::default(),
@@ -126,37 +130,13 @@ impl Default for Messages {
             client_permits: Arc::new(Semaphore::new(MAX_CLIENTS)),
             last_query: AtomicU64::new(u64::try_from(now).unwrap_or_default()),
             open: Mutex::default(),
-            entries: Arc::default(),
             outbox,
             flushes: [events, changes],
             work: Mutex::new(Some(Work { queued, flushes: [of_events, of_changes] })),
             has_ended: AtomicBool::new(false),
             late: AtomicU64::new(0),
             refused: AtomicU64::new(0),
-        }
-    }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-impl Messages {
-    /// Sends a user event to all members, this agent included.
-    pub(crate) async fn send(&self, name: String, payload: Vec<u8>) -> Result<Receipt, CallError> {
-        self.outbox.send(name, payload).await
-    }
-
-    /// Asks the members of a target.
-    pub(crate) fn ask(
-        &self,
-        cluster: &Cluster,
-        target: Target,
-        (name, payload): (String, Vec<u8>),
-        within: Duration,
-    ) -> Answers<Query> {
-        let query = Query { name, ltime: self.query_clock.tick(), payload };
-        cluster.request_all(target, &query).within(within)
+        })
     }
 
     /// Replaces the listeners of all handlers. The old ones still get what waits for them.
@@ -164,23 +144,17 @@ impl Messages {
         *lock(&self.handlers) = handlers;
     }
 
-    /// Subscribes an HTTP client. Returns `None` if there are [`MAX_CLIENTS`] already.
-    pub(crate) fn subscribe(&self, types: Vec<EventType>) -> Option<Client> {
-        let permit = Arc::clone(&self.client_permits).try_acquire_owned().ok()?;
+    /// Subscribes a client. Fails if there are [`MAX_CLIENTS`] already.
+    pub(crate) fn subscribe(&self, types: Vec<EventType>) -> Result<Client, Error> {
+        let permit = Arc::clone(&self.client_permits).try_acquire_owned().map_err(|_| {
+            let detail = format!(
+                "{MAX_CLIENTS} clients already listen; close one of them, or use another agent"
+            );
+            Error::new(Code::TooManyRequests, detail)
+        })?;
         let (listener, waiting) = Listener::new(types, Takes::All);
         lock(&self.clients).push(listener);
-        Some(Client::new(waiting, permit))
-    }
-
-    /// Returns the query with this number, if a client may still answer it.
-    pub(crate) fn open(&self, id: u64) -> Option<Arc<ReceivedQuery>> {
-        lock(&self.open).get(&id)?.upgrade()
-    }
-
-    /// Returns the recent events, queries and failures, the oldest first, and those that are no
-    /// longer stored.
-    pub(crate) fn history(&self) -> (Vec<DecisionView>, Option<DroppedView>) {
-        lock(&self.entries).read()
+        Ok(Client::new(waiting, permit))
     }
 
     /// Waits until the listeners have all events and changes of members that the node has received.
@@ -218,4 +192,8 @@ impl Messages {
         };
         listeners.map(push).count()
     }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -7,7 +7,7 @@ use super::wire::{Query, QueryAnswer, UserEvent};
 use crate::api::{Payload, QueryView, UserEventView};
 use crate::settings::handlers::{QUERY, USER};
 
-/// An event or a query, for handlers and HTTP clients.
+/// An event or a query, for handlers and clients.
 #[derive(Clone, Debug)]
 pub(crate) enum Notice {
     /// A change of a member. The text is its type, such as `member-join`.
@@ -65,7 +65,7 @@ impl From<&ReceivedEvent> for UserEventView {
 /// reason, so that it does not have to wait until its timeout.
 #[derive(Debug)]
 pub(crate) struct ReceivedQuery {
-    /// The number by which HTTP clients answer it.
+    /// The number by which clients answer it.
     pub(crate) id: u64,
     pub(crate) call: Call<Query>,
     is_answered: AtomicBool,

@@ -4,73 +4,51 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use mingle::{Call, Cluster, Events, Item, Received, Requests, Subscriber};
+use mingle::{Call, Events, Item, Received, Requests, Subscriber};
 use tokio::task::coop::consume_budget;
 
 use super::members::Members;
 use super::notice::{Notice, ReceivedEvent, ReceivedQuery};
 use super::order::Order;
 use super::wire::{self, Batch, Query, QueryAnswer, Stamp, UserEvent};
-use super::{Flushes, Journal, Work, lock};
-use crate::daemon::lifecycle::Running;
+use super::{Flushes, Messages, Work, lock};
 
-/// The subscriptions to everything that listeners can get.
-pub(crate) struct Inbox {
-    batches: Subscriber<Batch>,
-    unstamped: Subscriber<UserEvent>,
-    stamps: Requests<Stamp>,
-    queries: Requests<Query>,
-    changes: Events,
-}
-
-impl Inbox {
-    pub(crate) fn new(cluster: &Cluster) -> Self {
-        Self {
-            batches: cluster.subscribe(),
-            unstamped: cluster.subscribe(),
-            stamps: cluster.requests(),
-            queries: cluster.requests(),
-            changes: cluster.events(),
-        }
+impl Messages {
+    /// Sends and receives events and queries until the node stops.
+    pub(crate) fn start(self: &Arc<Self>) {
+        // Subscribe before the task runs, so that no message arrives without a subscriber.
+        let (batches, unstamped) = (self.cluster.subscribe(), self.cluster.subscribe());
+        let (stamps, queries) = (self.cluster.requests(), self.cluster.requests());
+        let changes = self.cluster.events();
+        let work = lock(&self.work).take().expect("an agent starts only once");
+        let Work { queued, flushes: [of_events, of_changes] } = work;
+        let messages = Arc::clone(self);
+        tokio::spawn(async move {
+            let Self { cluster, outbox, event_clock, .. } = &*messages;
+            let sending = async {
+                tokio::select! {
+                    () = outbox.run(cluster, event_clock, queued) => {}
+                    () = cluster.stopped() => {}
+                }
+            };
+            // Each subscription is read to its own end, because that of requests comes first.
+            tokio::join!(
+                sending,
+                messages.events(batches, unstamped, of_events),
+                messages.stamps(stamps),
+                messages.queries(queries),
+                messages.changes(changes, of_changes),
+            );
+        });
     }
-}
 
-/// Sends and receives events and queries until the node stops.
-pub(crate) async fn run(running: Arc<Running>, inbox: Inbox) {
-    let Running { messages, cluster, .. } = &*running;
-    let Inbox { batches, unstamped, stamps, queries, changes } = inbox;
-    let work = lock(&messages.work).take().expect("an agent has one such task");
-    let Work { queued, flushes: [of_events, of_changes] } = work;
-    let receiver = Receiver { running: &running, journal: Journal::of(&running) };
-    let sending = async {
-        tokio::select! {
-            () = messages.outbox.run(cluster, &messages.event_clock, queued) => {}
-            () = cluster.stopped() => {}
-        }
-    };
-    // Each subscription is read to its own end, because that of requests comes first.
-    tokio::join!(
-        sending,
-        receiver.events(batches, unstamped, of_events),
-        receiver.stamps(stamps),
-        receiver.queries(queries),
-        receiver.changes(changes, of_changes),
-    );
-}
-
-struct Receiver<'r> {
-    running: &'r Running,
-    journal: Journal,
-}
-
-impl Receiver<'_> {
     async fn events(
         &self,
         mut batches: Subscriber<Batch>,
         mut unstamped: Subscriber<UserEvent>,
         mut flushes: Flushes,
     ) {
-        let (cluster, mut order) = (&self.running.cluster, Order::default());
+        let (cluster, mut order) = (&self.cluster, Order::default());
         loop {
             // Other tasks of this thread get their turn, even during a flood of events.
             consume_budget().await;
@@ -101,41 +79,38 @@ impl Receiver<'_> {
             Item::Item(item) => Some(item),
             Item::Gap { missed } => {
                 self.journal.missed(missed);
-                lock(&self.running.messages.clients).iter().for_each(|it| it.queue.miss(missed));
+                lock(&self.clients).iter().for_each(|it| it.queue.miss(missed));
                 None
             }
         }
     }
 
     fn take_event(&self, sent: ReceivedEvent) {
-        let messages = &self.running.messages;
-        messages.event_clock.witness(sent.event.ltime);
+        self.event_clock.witness(sent.event.ltime);
         if wire::check(&sent.event.name, &sent.event.payload).is_err() {
-            messages.refused.fetch_add(1, Ordering::Relaxed);
+            self.refused.fetch_add(1, Ordering::Relaxed);
             return self.journal.dropped(&sent, "its name or its payload is invalid");
         }
-        if messages.has_ended.load(Ordering::Relaxed) {
+        if self.has_ended.load(Ordering::Relaxed) {
             return self.journal.dropped(&sent, "the agent is stopping");
         }
         self.journal.event(&sent);
-        messages.pass_on(&Notice::User(Arc::new(sent)));
+        self.pass_on(&Notice::User(Arc::new(sent)));
     }
 
     fn drop_late(&self, sent: ReceivedEvent) {
-        let messages = &self.running.messages;
-        messages.late.fetch_add(1, Ordering::Relaxed);
+        self.late.fetch_add(1, Ordering::Relaxed);
         self.journal
             .dropped(&sent, "it arrived too late, and could undo later events of its sender");
         let notice = Notice::User(Arc::new(sent));
-        let clients = lock(&messages.clients);
+        let clients = lock(&self.clients);
         clients.iter().filter(|client| client.wants(&notice)).for_each(|it| it.queue.miss(1));
     }
 
     async fn stamps(&self, mut stamps: Requests<Stamp>) {
-        let Running { messages, cluster, .. } = self.running;
         while let Some(call) = stamps.next().await {
             // This fails if the member no longer waits.
-            let _ = call.respond(&messages.outbox.age(cluster, &call));
+            let _ = call.respond(&self.outbox.age(&self.cluster, &call));
             consume_budget().await;
         }
     }
@@ -148,22 +123,22 @@ impl Receiver<'_> {
     }
 
     fn take_query(&self, call: Call<Query>) {
-        let Running { messages, cluster, .. } = self.running;
-        messages.query_clock.witness(call.ltime);
+        self.query_clock.witness(call.ltime);
         if let Err(reason) = wire::check(&call.name, &call.payload) {
-            messages.refused.fetch_add(1, Ordering::Relaxed);
+            self.refused.fetch_add(1, Ordering::Relaxed);
             let _ = call.respond(&QueryAnswer::Failed { reason });
             return;
         }
-        let id = messages.last_query.fetch_add(1, Ordering::Relaxed) + 1;
-        let dialect = cluster.member(call.from()).and_then(|member| member.versions().dialect());
+        let id = self.last_query.fetch_add(1, Ordering::Relaxed) + 1;
+        let dialect =
+            self.cluster.member(call.from()).and_then(|member| member.versions().dialect());
         let query = Arc::new(ReceivedQuery::new(id, call, dialect));
         self.journal.query(&query);
-        let mut open = lock(&messages.open);
+        let mut open = lock(&self.open);
         open.retain(|_, query| query.strong_count() > 0);
         open.insert(id, Arc::downgrade(&query));
         drop(open);
-        if messages.pass_on(&Notice::Query(Arc::clone(&query))) == 0 {
+        if self.pass_on(&Notice::Query(Arc::clone(&query))) == 0 {
             let _ = query.call.respond(&QueryAnswer::Unheard);
         }
     }
@@ -177,7 +152,7 @@ impl Receiver<'_> {
                 change = changes.next() => {
                     let Some(event) = change else { return };
                     for notice in members.take(&event.kind) {
-                        self.running.messages.pass_on(&notice);
+                        self.pass_on(&notice);
                     }
                 }
                 Some(done) = flushes.recv() => drop(done),

@@ -7,15 +7,13 @@ use mingle::{Config, Incarnation, Item, Subscriber};
 
 use super::wire::{Batch, UserEvent};
 use super::*;
-use crate::daemon::lifecycle::{Running, Security};
-use crate::settings::choices::Profile;
-use crate::settings::endpoint::ListenAddress;
+use crate::api::{DecisionView, StreamEvent};
 use crate::settings::handlers::USER;
 
 const DEADLINE: Duration = Duration::from_secs(40);
 
 struct Agent {
-    running: Arc<Running>,
+    messages: Arc<Messages>,
     handled: QueueReceiver,
     batches: Subscriber<Batch>,
 }
@@ -27,13 +25,11 @@ impl Agent {
         let builder = Cluster::builder(format!("n{n}")).config(Config::lan());
         let builder = builder.incarnation(Incarnation::new(incarnation).unwrap());
         let cluster = builder.start_on(network.transport(address).unwrap()).unwrap();
-        let http = ListenAddress::Address(address);
-        let running = Running::new(cluster.clone(), http, Profile::Lan, Security::Loopback);
-        let running = Arc::new(running);
+        let messages = Messages::new(cluster.clone(), Feed::new(SystemTime::now()));
         let (listener, handled) = Listener::new(vec![EventType::all_of(USER)], Takes::Events);
-        running.messages.set_handlers(vec![listener]);
-        tokio::spawn(run(Arc::clone(&running), Inbox::new(&cluster)));
-        if let Some(seed) = seed.map(|seed| &seed.running.cluster) {
+        messages.set_handlers(vec![listener]);
+        messages.start();
+        if let Some(seed) = seed.map(|seed| &seed.messages.cluster) {
             assert!(cluster.join([seed.local_addr()]).await.succeeded());
             let is_known = || seed.member(cluster.name()).is_some_and(|it| it.state.is_live());
             let known = async {
@@ -43,7 +39,7 @@ impl Agent {
             };
             tokio::time::timeout(DEADLINE, known).await.unwrap();
         }
-        Self { running, handled, batches: cluster.subscribe() }
+        Self { messages, handled, batches: cluster.subscribe() }
     }
 
     async fn pair(network: &MemoryNetwork) -> (Self, Self) {
@@ -54,14 +50,14 @@ impl Agent {
 
     /// Sends an event, and returns its batch.
     async fn send(&mut self, name: &str) -> Batch {
-        let receipt = self.running.messages.send(name.to_owned(), Vec::new()).await.unwrap();
+        let receipt = self.messages.outbox.send(name.to_owned(), Vec::new()).await.unwrap();
         assert!(receipt.is_complete(), "{receipt}");
         let Some(Item::Item(batch)) = self.batches.next().await else { panic!("no batch") };
         batch.message
     }
 
     async fn send_late(&self, batch: &Batch) {
-        assert!(self.running.cluster.publish("n2", batch).await.unwrap().is_complete());
+        assert!(self.messages.cluster.publish("n2", batch).await.unwrap().is_complete());
     }
 
     async fn expect(&mut self, name: &str) {
@@ -72,13 +68,13 @@ impl Agent {
     }
 
     fn dropped(&self) -> Vec<String> {
-        let (history, _) = self.running.messages.history();
+        let (history, _) = self.messages.journal.history();
         let dropped = history.iter().filter(|entry| entry.kind == "event_dropped");
         dropped.map(DecisionView::sentence).collect()
     }
 
     async fn stop(self) {
-        self.running.cluster.stop().await;
+        self.messages.cluster.stop().await;
     }
 }
 
@@ -90,14 +86,14 @@ async fn a_late_event_is_dropped_and_reported() {
     let mut receiver = Agent::start(&network, 2, 1000, Some(&sender)).await;
     sender.send("2").await;
     receiver.expect("2").await;
-    let mut client = receiver.running.messages.subscribe(vec![EventType::all_of(USER)]).unwrap();
+    let mut client = receiver.messages.subscribe(vec![EventType::all_of(USER)]).unwrap();
     sender.send_late(&late).await;
     sender.send("3").await;
     receiver.expect("3").await;
     let [sentence] = &receiver.dropped()[..] else { panic!("{:?}", receiver.dropped()) };
     assert!(sentence.starts_with("\"n1\" sent the event \"1\", which was dropped"), "{sentence}");
-    assert_eq!(receiver.running.messages.late.load(Ordering::Relaxed), 1);
-    assert!(client.next().await.unwrap().starts_with(b"event: gap\n"));
+    assert_eq!(receiver.messages.late.load(Ordering::Relaxed), 1);
+    assert!(matches!(client.next().await, Some(StreamEvent::Gap(_))));
 }
 
 #[tokio::test]
@@ -145,7 +141,7 @@ async fn the_last_event_of_a_sender_that_is_gone_still_runs() {
     let mut sender = Agent::start(&network, 1, 1000, None).await;
     let last = sender.send("1").await;
     let mut receiver = Agent::start(&network, 2, 1000, Some(&sender)).await;
-    let address = |agent: &Agent| agent.running.cluster.local_addr();
+    let address = |agent: &Agent| agent.messages.cluster.local_addr();
     // A node that only has the sender's name cannot answer a question about the batch.
     let (from, to) = (address(&sender), address(&receiver));
     sender.stop().await;
@@ -161,7 +157,7 @@ async fn the_last_event_of_a_sender_that_is_gone_still_runs() {
 async fn events_in_the_released_form_run_until_their_sender_uses_batches() {
     let network = MemoryNetwork::new();
     let (mut sender, mut receiver) = Agent::pair(&network).await;
-    let cluster = sender.running.cluster.clone();
+    let cluster = sender.messages.cluster.clone();
     let released = async |name: &str| {
         let event = UserEvent { name: name.to_owned(), ltime: 1, payload: Vec::new() };
         assert!(cluster.publish("n2", &event).await.unwrap().is_complete());
@@ -179,8 +175,7 @@ async fn events_in_the_released_form_run_until_their_sender_uses_batches() {
 async fn a_flush_passes_on_confirmed_events_and_later_ones_are_reported() {
     let network = MemoryNetwork::new();
     let (mut sender, mut receiver) = Agent::pair(&network).await;
-    let running = Arc::clone(&receiver.running);
-    let messages = &running.messages;
+    let messages = Arc::clone(&receiver.messages);
     sender.send("1").await;
     messages.flush().await;
     messages.end();

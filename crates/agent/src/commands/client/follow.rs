@@ -79,7 +79,8 @@ impl Iterator for Follow {
             Err(failure) => failure,
         };
         self.state = State::Lost;
-        let may_pass = matches!(failure, Failure::Unreachable(_) | Failure::Refused(503 | 504, _));
+        let may_pass =
+            matches!(failure, Failure::Unreachable(_) | Failure::Refused { status: 503 | 504, .. });
         let retries = may_pass && self.client.reconnects;
         Some(if retries { Ok(Step::Outage(failure)) } else { Err(failure) })
     }

@@ -12,6 +12,7 @@ use crate::api::council::{HolderState, LeaseView, TurnEvent};
 use crate::api::{Nothing, StreamEvent};
 use crate::commands::LONG_TIMEOUT;
 use crate::commands::client::{Client, encode};
+use crate::error::Code;
 use crate::exit::Failure;
 use crate::process::{Deadline, now};
 use crate::settings::cli::AgentAddress;
@@ -37,24 +38,9 @@ impl Lease {
         path: &str,
         args: &LeaseArgs,
     ) -> Result<Self, Failure> {
-        let (ttl, value) = (args.ttl, encode(args.value.as_deref().unwrap_or_default()));
-        let client = Client::new(agent, LONG_TIMEOUT)?;
-        let granted =
-            request(&client, &format!("{path}ttl={}ms&value={value}", ttl.as_millis()), args);
-        let granted = granted.map_err(|failure| match failure {
-            Failure::Refused(423, why) if !args.no_wait => explain_timeout(&client, path, why),
-            other => other,
-        });
-        let (view, sent) = granted.map_err(|failure| match failure {
-            Failure::Refused(400 | 413 | 414 | 422, why) => Failure::Invalid(why),
-            Failure::Refused(status, why) => {
-                let why =
-                    if status == 410 { format!("its place in line is lost: {why}") } else { why };
-                let code = if status == 423 { BUSY } else { UNAVAILABLE };
-                Failure::Exit(code, format!("can't acquire {:?}: {why}", args.name))
-            }
-            other => other,
-        })?;
+        let (ttl, client) = (args.ttl, Client::new(agent, LONG_TIMEOUT)?);
+        let (view, sent) =
+            request(&client, path, args).map_err(|it| not_acquired(&args.name, it))?;
         let (sender, validity) =
             watch::channel((sent + Duration::from_millis(view.valid_ms), None));
         let (renewer, path) = (Client::new(agent, ttl / 2)?, path_of(&view.ticket));
@@ -115,7 +101,7 @@ fn retry<T>(time: Duration, call: impl Fn() -> Result<T, Failure>) -> Result<T, 
     let end = now() + time;
     loop {
         match call() {
-            Err(Failure::Unreachable(_) | Failure::Refused(503, _)) if now() < end => {
+            Err(Failure::Unreachable(_) | Failure::Refused { status: 503, .. }) if now() < end => {
                 thread::sleep(TICK);
             }
             result => return result,
@@ -143,7 +129,7 @@ fn request(
     let timeout = args.timeout.or(args.no_wait.then_some(DECISION));
     let end = timeout.and_then(|timeout| Instant::now().checked_add(timeout.max(RESPONSE)));
     let ticket = if args.no_wait {
-        client.until(end).post::<LeaseView>(path, Nothing {})?.ticket
+        client.until(end).post::<LeaseView>(&with_parameters(path, args), Nothing {})?.ticket
     } else {
         wait(client, path, args, end)?
     };
@@ -155,15 +141,39 @@ fn request(
     })
 }
 
+/// Returns the path with the parameters that acquire its lock.
+fn with_parameters(path: &str, args: &LeaseArgs) -> String {
+    let value = encode(args.value.as_deref().unwrap_or_default());
+    format!("{path}ttl={}ms&value={value}", args.ttl.as_millis())
+}
+
+/// Gives a refusal the exit code of `mingle lock`.
+fn not_acquired(name: &str, failure: Failure) -> Failure {
+    let (exit_code, why) = match failure {
+        Failure::Refused { status: 423, why, .. } => (BUSY, why),
+        Failure::Refused { status: 410, why, .. } => {
+            (UNAVAILABLE, format!("its place in line is lost: {why}"))
+        }
+        Failure::Refused { why, .. } if !failure.is_invalid() => (UNAVAILABLE, why),
+        other => return other,
+    };
+    Failure::Exit(exit_code, format!("can't acquire {name:?}: {why}"))
+}
+
+/// Returns the refusal for a lock that another client holds.
+const fn held(why: String) -> Failure {
+    Failure::Refused { status: 423, code: Some(Code::LockHeld), why }
+}
+
 /// Finds out why a wait took too long. A waiter keeps its place through a loss of the majority, so
 /// that looks like a holder.
 fn explain_timeout(client: &Client, path: &str, why: String) -> Failure {
     match client.until(Some(Instant::now() + RESPONSE)).get(path) {
         Ok(HolderState { holder: Some(holder), .. }) => {
-            Failure::Refused(423, format!("{why}, by {:?}", holder.member))
+            held(format!("{why}, by {:?}", holder.member))
         }
-        Err(failure @ Failure::Refused(503, _)) => failure,
-        Ok(_) | Err(_) => Failure::Refused(423, why),
+        Err(failure @ Failure::Refused { status: 503, .. }) => failure,
+        Ok(_) | Err(_) => held(why),
     }
 }
 
@@ -179,13 +189,19 @@ fn wait(
     args: &LeaseArgs,
     end: Option<Instant>,
 ) -> Result<String, Failure> {
-    let (began, closed, client) =
-        (now(), mingle_council::Error::Closed.to_string(), client.until(end));
+    let (began, client) = (now(), client.until(end));
+    let request = format!("{}&wait=true", with_parameters(path, args));
     loop {
-        let events = client.post_for_events(&format!("{path}&wait=true"), Nothing {})?;
+        let events = client.post_for_events(&request, Nothing {})?;
         match await_turn(&client, events, began, args) {
             Err(Failure::Unreachable(_)) if !time_until(end).is_zero() => {}
-            Err(Failure::Refused(503, why)) if why == closed => {}
+            Err(Failure::Refused { code: Some(Code::Stopping), .. }) => {}
+            // An agent that sends no codes shows that it stops by not being ready.
+            Err(Failure::Refused { status: 503, code: None, .. })
+                if client.check("/readyz").is_err() => {}
+            Err(Failure::Refused { status: 423, why, .. }) => {
+                return Err(explain_timeout(&client, path, why));
+            }
             result => return result,
         }
         thread::sleep(TICK);
@@ -208,7 +224,7 @@ fn await_turn(
         // The client ends the stream at the timeout, which is no fault of an agent that responds.
         let responds = event.is_ok() || now() - last_event < RESPONSE;
         if let Some(timeout) = args.timeout.filter(|&it| responds && now() - began + TICK >= it) {
-            return Err(Failure::Refused(423, format!("it is still held after {timeout:?}")));
+            return Err(held(format!("it is still held after {timeout:?}")));
         }
         event?;
         last_event = now();
@@ -236,7 +252,7 @@ fn renew(
             *error = result.as_ref().err().map(|failure| failure.sentence().to_owned());
             match result {
                 Ok(lease) => (renewed, *end) = (sent, sent + Duration::from_millis(lease.valid_ms)),
-                Err(Failure::Refused(410, _)) => *end = Duration::ZERO,
+                Err(Failure::Refused { status: 410, .. }) => *end = Duration::ZERO,
                 Err(_) => {}
             }
         });

@@ -29,8 +29,8 @@ use tracing_subscriber::registry::LookupSpan;
 
 use self::collector::ExportError;
 use self::spans::Spans;
+use crate::agent::Agent;
 use crate::agent::metrics::families;
-use crate::daemon::lifecycle::Running;
 use crate::settings::otel::{Collector, ENVIRONMENT, Signal, Variables};
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.
@@ -92,17 +92,17 @@ impl Export {
     }
 
     /// Starts the export.
-    pub(crate) fn start(self, running: &Arc<Running>) -> Exporting {
+    pub(crate) fn start(self, agent: &Arc<Agent>) -> Exporting {
         let tracer = self.provider.tracer("mingle");
         // This task ends with the node.
-        tokio::spawn(spans::of_events(running.cluster.events(), tracer));
+        tokio::spawn(spans::of_events(agent.cluster.events(), tracer));
         let (stop, stopped) = oneshot::channel();
-        let task = tokio::spawn(self.keep_sending(Arc::clone(running), stopped));
+        let task = tokio::spawn(self.keep_sending(Arc::clone(agent), stopped));
         Exporting { stop, task }
     }
 
-    async fn keep_sending(mut self, running: Arc<Running>, mut stopped: oneshot::Receiver<()>) {
-        let started = SystemTime::now() - running.started.elapsed();
+    async fn keep_sending(mut self, agent: Arc<Agent>, mut stopped: oneshot::Receiver<()>) {
+        let started = SystemTime::now() - agent.started.elapsed();
         let mut turns = tokio::time::interval(self.collector.every);
         turns.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let Self { collector, .. } = &self;
@@ -115,7 +115,7 @@ impl Export {
             if is_last && matches!(self.failure, Some(ExportError::Unavailable(_))) {
                 return;
             }
-            let result = self.send(&running, started).await;
+            let result = self.send(&agent, started).await;
             self.log(result);
             if is_last {
                 return;
@@ -123,8 +123,8 @@ impl Export {
         }
     }
 
-    async fn send(&self, running: &Running, started: SystemTime) -> Result<(), ExportError> {
-        let metrics = metrics::request(&families(running).await, started, &self.resource);
+    async fn send(&self, agent: &Agent, started: SystemTime) -> Result<(), ExportError> {
+        let metrics = metrics::request(&families(agent).await, started, &self.resource);
         let (collector, spans) = (Arc::clone(&self.collector), self.spans.clone());
         let resource = Arc::clone(&self.resource);
         let sending = tokio::task::spawn_blocking(move || {

@@ -11,13 +11,13 @@ use axum::middleware::Next;
 use axum::response::Response;
 use hyper::body::{Frame, SizeHint};
 
+use crate::error::Error;
 use crate::http::events;
-use crate::http::problem::Refusal;
 use crate::http::serving::BUFFER;
 use crate::http::slots::{Purpose, Slot};
 
 /// Answers a request, or fails if the share of its purpose is full.
-pub(super) async fn answer(request: Request, next: Next) -> Result<Response, Refusal> {
+pub(super) async fn answer(request: Request, next: Next) -> Result<Response, Error> {
     let slot: &Arc<Slot> = request.extensions().get().expect("each connection has a slot");
     let busy = Busy(Arc::clone(slot));
     busy.0.use_for(purpose(&request))?;

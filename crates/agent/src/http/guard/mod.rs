@@ -13,17 +13,17 @@ use axum::response::{IntoResponse, Response};
 use tracing::field::Empty;
 use tracing::{Instrument, Span, info_span};
 
-use super::Agent;
-use super::problem::{Refusal, bad_request};
+use super::parameters::AgentState;
+use crate::error::{Code, Error};
 use crate::settings::access::{Access, Reach};
 
 /// The longest time until the response begins.
 const MAX_TIME: Duration = Duration::from_secs(60);
 
 /// Rejects requests without the token or from other web sites, and limits the time for the others.
-pub(super) async fn guard(State(running): Agent, request: Request, next: Next) -> Response {
+pub(super) async fn guard(State(agent): AgentState, request: Request, next: Next) -> Response {
     let span = span(&request);
-    let response = answer(&running.access, request, next).instrument(span.clone()).await;
+    let response = answer(&agent.access, request, next).instrument(span.clone()).await;
     // OpenTelemetry has only signed integers.
     span.record("http.response.status_code", i64::from(response.status().as_u16()));
     response
@@ -54,15 +54,15 @@ fn span(request: &Request) -> Span {
 
 async fn answer(access: &Access, request: Request, next: Next) -> Response {
     let mut response = match check(access, &request) {
-        Err(refusal) => closing(refusal),
+        Err(error) => closing(error),
         Ok(()) => match tokio::time::timeout(MAX_TIME, admission::answer(request, next)).await {
             Ok(Ok(response)) => response,
-            Ok(Err(refusal)) => crowded(access, refusal),
+            Ok(Err(error)) => crowded(access, error),
             Err(_) => {
                 let detail = format!(
                     "the request took longer than {MAX_TIME:?}; split it into smaller ones"
                 );
-                Refusal::new(StatusCode::GATEWAY_TIMEOUT, detail).into_response()
+                Error::new(Code::TimedOut, detail).into_response()
             }
         },
     };
@@ -77,14 +77,14 @@ async fn answer(access: &Access, request: Request, next: Next) -> Response {
 }
 
 /// Counts a request whose share of the slots is full, and returns its response.
-pub(super) fn crowded(access: &Access, refusal: Refusal) -> Response {
+pub(super) fn crowded(access: &Access, error: Error) -> Response {
     access.connections_refused.fetch_add(1, Ordering::Relaxed);
-    ([(header::RETRY_AFTER, "1")], closing(refusal)).into_response()
+    ([(header::RETRY_AFTER, "1")], closing(error)).into_response()
 }
 
 /// Closes the connection after the response, so that rejected clients do not use up slots.
-fn closing(refusal: Refusal) -> Response {
-    ([(header::CONNECTION, "close")], refusal).into_response()
+fn closing(error: Error) -> Response {
+    ([(header::CONNECTION, "close")], error).into_response()
 }
 
 /// Makes browsers ask the user for a password, and then send it with every request.
@@ -104,9 +104,9 @@ const LINKED: [&str; 4] = ["/", "/healthz", "/metrics", "/readyz"];
 /// the token. It cannot forge these headers, however: `Host` reveals a foreign name that resolves
 /// to the agent, and `Origin` and `Sec-Fetch-Site` reveal the site of the page.
 /// [`super::body::Body`] checks `Content-Type`.
-fn check(access: &Access, request: &Request) -> Result<(), Refusal> {
+fn check(access: &Access, request: &Request) -> Result<(), Error> {
     let (method, headers) = (request.method(), request.headers());
-    let forbid = |detail: &str| Err(Refusal::new(StatusCode::FORBIDDEN, detail));
+    let forbid = |detail: &str| Err(Error::new(Code::ForeignSite, detail));
     let host = only(headers, &header::HOST)?;
     if !host.is_some_and(|host| is_ours(host, access)) {
         return forbid(
@@ -122,7 +122,7 @@ fn check(access: &Access, request: &Request) -> Result<(), Refusal> {
     if !is_open && !access.admits(only(headers, &header::AUTHORIZATION)?) {
         let detail = "the token is missing or wrong; send it as \"Authorization: Bearer TOKEN\", \
                       or as a password with any user name";
-        return Err(Refusal::new(StatusCode::UNAUTHORIZED, detail));
+        return Err(Error::new(Code::Unauthorized, detail));
     }
     // Another site cannot read the response, but its requests would still cost the agent work.
     let is_linked = LINKED.contains(&request.uri().path());
@@ -135,7 +135,7 @@ fn check(access: &Access, request: &Request) -> Result<(), Refusal> {
     }
     // The part would be taken for the whole (RFC 9110, section 14.5).
     if headers.contains_key(header::CONTENT_RANGE) {
-        return Err(bad_request(
+        return Err(Error::invalid(
             "a body cannot be sent in parts; send all of it, without Content-Range",
         ));
     }
@@ -155,7 +155,7 @@ fn own<'a>(origin: Option<&'a str>, access: &Access) -> Option<&'a str> {
 }
 
 /// Returns the value of a header. Fails if the header is repeated or not text.
-fn only<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Result<Option<&'a str>, Refusal> {
+fn only<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Result<Option<&'a str>, Error> {
     let mut values = headers.get_all(name).iter();
     let value = values.next().map(HeaderValue::to_str).transpose();
     match (value, values.next()) {
@@ -163,7 +163,7 @@ fn only<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Result<Option<&'a str>
         (Ok(_) | Err(_), _) => {
             let detail =
                 format!("the header {name} is repeated or is not text; send it once, as text");
-            Err(Refusal::new(StatusCode::BAD_REQUEST, detail))
+            Err(Error::invalid(detail))
         }
     }
 }
@@ -216,7 +216,7 @@ mod tests {
         }
         check(&Access::loopback(), &request)
             .err()
-            .map(|refusal| refusal.into_response().status().as_u16())
+            .map(|error| error.into_response().status().as_u16())
     }
 
     const HOST: (&str, &str) = ("host", "127.0.0.1:7374");

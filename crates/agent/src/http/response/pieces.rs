@@ -64,7 +64,7 @@ pub(crate) fn list<T: Send + 'static, P: Text>(
 ) -> impl Text {
     let mut list = JsonList::default();
     items.map(Some).chain([None]).flat_map(move |item| {
-        let end = item.is_none().then(|| list.end().to_owned());
+        let end = item.is_none().then(|| list.end());
         item.map(|item| text(item, &mut list)).into_iter().flatten().chain(end)
     })
 }

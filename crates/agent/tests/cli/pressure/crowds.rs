@@ -59,6 +59,7 @@ impl Limited {
                 (503, stream) => {
                     let (head, body) = rest(stream);
                     assert!(head.contains("retry-after: 1") && body.contains("already"), "{body}");
+                    assert!(body.contains("\"too_many_requests\""), "{body}");
                     return open;
                 }
                 (100 | 200, stream) if open.len() < 64 => open.push(stream),

@@ -4,31 +4,59 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::daemon::lifecycle::Running;
+use tokio::sync::mpsc::UnboundedReceiver;
+use tokio::task::JoinHandle;
+
+use crate::agent::Agent;
+use crate::agent::handlers::ContactRequest;
 #[cfg(unix)]
 use crate::http::PrivateSocket;
 use crate::process::Variables;
 use crate::settings::endpoint::{self, ListenAddress};
 use crate::settings::files;
 
-/// The way from handlers to their agent.
-#[derive(Default)]
-pub(super) struct Contact {
-    /// It is opened when a handler first needs it.
-    #[cfg(unix)]
-    socket: tokio::sync::Mutex<Option<PrivateSocket>>,
-}
+/// The task that tells handlers the way to their agent.
+pub(super) struct Contact(JoinHandle<()>);
 
 impl Contact {
-    pub(super) async fn variables(&self, running: &Arc<Running>) -> Variables {
-        let token = running.access.token().map(|(_, file)| file);
+    pub(super) fn start(
+        agent: Arc<Agent>,
+        mut requests: UnboundedReceiver<ContactRequest>,
+    ) -> Self {
+        Self(tokio::spawn(async move {
+            let mut route = Route::default();
+            while let Some(request) = requests.recv().await {
+                // The handler may have been cut off.
+                let _ = request.send(route.variables(&agent).await);
+            }
+        }))
+    }
+
+    /// Ends the task, and waits until its socket is removed.
+    pub(super) async fn stop(self) {
+        self.0.abort();
+        let _ = self.0.await;
+    }
+}
+
+/// The way from handlers to their agent.
+#[derive(Default)]
+struct Route {
+    /// It is opened when a handler first needs it.
+    #[cfg(unix)]
+    socket: Option<PrivateSocket>,
+}
+
+impl Route {
+    async fn variables(&mut self, agent: &Arc<Agent>) -> Variables {
+        let token = agent.access.token().map(|(_, file)| file);
         // The agent does not know which name and authority its certificate needs, and a token
         // from a pipe is gone.
         let is_gone = token.as_deref().is_some_and(|file| !files::can_be_read_again(file));
-        let place = if is_gone || running.access.tls().is_some() {
-            self.private(running).await
+        let place = if is_gone || agent.access.tls().is_some() {
+            self.private(agent).await
         } else {
-            Some(running.http.clone())
+            Some(agent.http.clone())
         };
         let token = token.filter(|_| !is_gone).map(|file| absolute(&file).into());
         let mut variables = vec![("MINGLE_HTTP_TOKEN_FILE".to_owned(), token)];
@@ -52,13 +80,13 @@ impl Contact {
     }
 
     #[cfg(unix)]
-    async fn private(&self, running: &Arc<Running>) -> Option<ListenAddress> {
-        let mut socket = self.socket.lock().await;
+    async fn private(&mut self, agent: &Arc<Agent>) -> Option<ListenAddress> {
+        let socket = &mut self.socket;
         // Systems remove old temporary files.
         if socket.as_ref().is_none_or(|socket| !socket.path.exists()) {
-            let opened = PrivateSocket::open(running).await.inspect_err(|error| {
+            let opened = PrivateSocket::open(agent).await.inspect_err(|error| {
                 tracing::warn!(
-                    target: super::TARGET,
+                    target: crate::agent::handlers::TARGET,
                     %error,
                     "can't create the socket through which handlers reach the agent; set TMPDIR to \
                      a folder with a short path that the agent may write"
@@ -71,14 +99,8 @@ impl Contact {
 
     #[cfg(not(unix))]
     #[expect(clippy::unused_async, reason = "it waits on other systems")]
-    async fn private(&self, _running: &Arc<Running>) -> Option<ListenAddress> {
+    async fn private(&mut self, _agent: &Arc<Agent>) -> Option<ListenAddress> {
         None
-    }
-
-    /// Removes the socket.
-    pub(super) async fn close(&self) {
-        #[cfg(unix)]
-        self.socket.lock().await.take();
     }
 }
 

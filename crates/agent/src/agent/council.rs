@@ -1,0 +1,125 @@
+//! Shows and changes the council, and grants leases that clients renew themselves.
+
+use futures_util::{Stream, stream};
+use mingle_council::{
+    Council, Error as CouncilError, Held, Holder, Locking, Name, NextPage, Status, Ticket,
+    VoterStatus,
+};
+
+use crate::api::council::{CouncilView, HeldView, HolderState, HolderView, LeaseView, VoterView};
+use crate::error::{Code, Error};
+
+/// Returns the voters, their leader, and the first page of the holders. [`pages`] fetches the rest.
+pub(crate) async fn status(council: &Council) -> Result<(CouncilView, Option<NextPage>), Error> {
+    let (Status { voters, leader, held, .. }, next) = council.status_in_pages().await?;
+    let voter =
+        |it: VoterStatus| VoterView { name: it.name, problem: it.problem.map(|it| it.to_string()) };
+    let (voters, held) = (voters.into_iter().map(voter), held.into_iter().map(HeldView::from));
+    Ok((CouncilView { voters: voters.collect(), leader, held: held.collect() }, next))
+}
+
+/// Fetches each further page of holders from the leader when it is needed.
+pub(crate) fn pages(next: Option<NextPage>) -> impl Stream<Item = Result<Vec<HeldView>, Error>> {
+    stream::try_unfold(next, |next| async {
+        let Some(page) = next else { return Ok(None) };
+        let (held, next) = page.fetch().await?;
+        Ok(Some((held.into_iter().map(HeldView::from).collect(), next)))
+    })
+}
+
+/// A change of the voters.
+pub(crate) enum Change {
+    Found(Vec<String>),
+    AddVoter(String),
+    RemoveVoter(String),
+    /// Makes this agent the only voter.
+    Recover,
+}
+
+/// Makes a change, which finishes even if the caller stops waiting.
+pub(crate) async fn change(council: &Council, change: Change) -> Result<(), Error> {
+    let council = council.clone();
+    let changing = tokio::spawn(async move {
+        match change {
+            Change::Found(voters) => council.create(voters).await,
+            Change::AddVoter(name) => council.add_voter(&name).await,
+            Change::RemoveVoter(name) => council.remove_voter(&name).await,
+            Change::Recover => council.recover().await,
+        }
+    });
+    Ok(changing.await.expect("a change does not panic")?)
+}
+
+/// Returns the holder of a lock, as confirmed by a majority.
+pub(crate) async fn holder(council: &Council, name: &Name) -> Result<HolderState, Error> {
+    Ok(known(council.holder(name).await?))
+}
+
+/// Returns the holder at once and after each change, or the reason why it is unknown.
+pub(crate) fn watch(council: &Council, name: Name) -> impl Stream<Item = HolderState> + use<> {
+    stream::unfold(council.watch(name), async |mut holders| {
+        Some((holders.next().await?.map_or_else(|error| unknown(error.into()), known), holders))
+    })
+}
+
+fn known(holder: Option<Holder>) -> HolderState {
+    HolderState { holder: holder.map(Into::into), error: None, code: None }
+}
+
+fn unknown(Error { code, detail }: Error) -> HolderState {
+    HolderState { holder: None, error: Some(detail), code: Some(code) }
+}
+
+/// Acquires a lock if it is free, and leaves its renewal to the caller.
+pub(crate) async fn try_acquire(council: &Council, request: Locking) -> Result<LeaseView, Error> {
+    let lock = request.no_wait().await?;
+    // If this fails or the caller stops waiting, dropping the lock releases it.
+    renew(council, lock.ticket()).await.inspect(|_| _ = lock.detach())
+}
+
+pub(crate) async fn renew(council: &Council, ticket: Ticket) -> Result<LeaseView, Error> {
+    let renewal = council.renew(ticket).await?;
+    let valid_ms = u64::try_from(renewal.valid_for.as_millis()).unwrap_or(0);
+    Ok(LeaseView { ticket: ticket.to_string(), fence: renewal.fence, valid_ms })
+}
+
+impl From<Held> for HeldView {
+    fn from(Held { name, holder, waiters, .. }: Held) -> Self {
+        Self {
+            kind: if name.is_election { "election" } else { "lock" }.to_owned(),
+            name: name.text,
+            among: name.group.map(|(tag, value)| format!("{tag}={value}")),
+            holder: holder.into(),
+            waiters,
+        }
+    }
+}
+
+impl From<Holder> for HolderView {
+    fn from(Holder { member, value, fence, .. }: Holder) -> Self {
+        Self { member, value, fence }
+    }
+}
+
+impl From<CouncilError> for Error {
+    fn from(error: CouncilError) -> Self {
+        let code = match error {
+            CouncilError::Ttl(_) | CouncilError::Length | CouncilError::Voters { .. } => {
+                Code::InvalidRequest
+            }
+            CouncilError::Busy(_) => Code::LockHeld,
+            CouncilError::Lost => Code::LeaseLost,
+            CouncilError::NotInGroup { .. } => Code::NotInGroup,
+            CouncilError::Exists { .. } => Code::CouncilExists,
+            CouncilError::Member { .. } => Code::VoterRefused,
+            CouncilError::WouldLoseMajority { .. } => Code::WouldLoseMajority,
+            CouncilError::Closed => Code::Stopping,
+            CouncilError::NoCouncil => Code::NoCouncil,
+            CouncilError::NoMajority { .. } => Code::NoMajority,
+            CouncilError::SeveralCouncils { .. } => Code::SeveralCouncils,
+            CouncilError::Full => Code::CouncilFull,
+            _ => Code::Unavailable,
+        };
+        Self::new(code, error.to_string())
+    }
+}

@@ -1,0 +1,66 @@
+//! Joins a cluster, leaves it, and marks dead members as left.
+
+use mingle::{Cluster, JoinReport, ResolveError, State};
+use tokio::sync::oneshot;
+
+use super::{Agent, members};
+use crate::api::{Attempt, ForceLeaveAnswer, JoinAnswer, LeaveAnswer, MAX_JOIN};
+use crate::error::{Code, Error};
+use crate::secrets;
+
+/// Joins the nodes at these addresses. It is not an error if none answers.
+pub(crate) async fn join(cluster: &Cluster, addresses: Vec<String>) -> Result<JoinAnswer, Error> {
+    if addresses.is_empty() || addresses.len() > MAX_JOIN {
+        return Err(Error::invalid(format!("send between 1 and {MAX_JOIN} addresses")));
+    }
+    let report = cluster.join(addresses).await;
+    Ok(JoinAnswer { joined: report.succeeded(), attempts: attempts(&report) })
+}
+
+/// Returns the result of each address, without secrets.
+pub(crate) fn attempts(report: &JoinReport) -> Vec<Attempt> {
+    let mut attempts = Vec::new();
+    for target in &report.targets {
+        let attempt = |address, members, error: Option<String>| Attempt {
+            given: secrets::hide(&target.given).into_owned(),
+            address,
+            members,
+            error: error.map(|error| secrets::hide(&error).into_owned()),
+            invalid: matches!(
+                target.result,
+                Err(ResolveError::Malformed { .. } | ResolveError::Unsuitable(_))
+            ),
+        };
+        match &target.result {
+            Err(error) => attempts.push(attempt(None, None, Some(error.to_string()))),
+            Ok(tried) => attempts.extend(tried.iter().map(|tried| match &tried.result {
+                Ok(members) => attempt(Some(tried.address), Some(*members), None),
+                Err(error) => attempt(Some(tried.address), None, Some(error.to_string())),
+            })),
+        }
+    }
+    attempts
+}
+
+impl Agent {
+    /// Asks the daemon to leave the cluster and to stop, and waits until it has left.
+    pub(crate) async fn leave(&self) -> Result<LeaveAnswer, Error> {
+        let leaving = || {
+            Error::new(Code::AlreadyLeaving, "the agent is already leaving; wait until it stops")
+        };
+        let (reply, answer) = oneshot::channel();
+        self.leave.try_send(reply).map_err(|_| leaving())?;
+        answer.await.map_err(|_| leaving())
+    }
+}
+
+/// Marks a dead member as left.
+pub(crate) async fn force_leave(
+    cluster: &Cluster,
+    name: String,
+) -> Result<ForceLeaveAnswer, Error> {
+    members::find(cluster, &name)?;
+    let result = cluster.force_leave(&name).await;
+    result.map_err(|error| Error::new(Code::Conflict, error.to_string()))?;
+    Ok(ForceLeaveAnswer { name, state: State::Left.as_str().to_owned() })
+}

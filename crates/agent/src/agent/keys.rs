@@ -1,0 +1,106 @@
+//! Lists and changes the encryption keys of a running agent.
+
+use std::sync::Arc;
+
+use mingle::{Key, Keyring};
+use tracing::info;
+
+use super::Agent;
+use crate::api::{KeyView, KeysRequest, KeysView};
+use crate::error::Error;
+use crate::exit::Failure;
+use crate::settings::keys::{self, TARGET, fingerprint, fingerprints};
+
+/// Returns the keys of an agent as fingerprints.
+pub(crate) async fn view(agent: &Agent) -> KeysView {
+    let changing = agent.changing.lock().await;
+    let file = changing.keyring_file.as_ref().map(|path| path.display().to_string());
+    drop(changing);
+    let stats = agent.cluster.stats().await;
+    let keys = agent.cluster.list_keys();
+    KeysView {
+        keys: keys
+            .iter()
+            .map(|key| KeyView { fingerprint: fingerprint(key), bits: key.as_bytes().len() * 8 })
+            .collect(),
+        file,
+        sealed: stats.get("messages_sealed").unwrap_or_default(),
+    }
+}
+
+/// Changes the keys of an agent. It writes the keyring file first, and changes nothing if that
+/// fails. The change completes even if the caller stops waiting, so that the file and the agent
+/// agree.
+pub(crate) async fn change(agent: &Arc<Agent>, request: KeysRequest) -> Result<KeysView, Error> {
+    let changed = Arc::clone(agent);
+    let changing = tokio::spawn(async move { apply(&changed, &request).await });
+    changing.await.expect("changing keys does not panic")?;
+    Ok(view(agent).await)
+}
+
+async fn apply(agent: &Agent, request: &KeysRequest) -> Result<(), Failure> {
+    check(request)?;
+    let changing = agent.changing.lock().await;
+    let held = Keyring::new(agent.cluster.list_keys());
+    let mut ring = held.clone();
+    if ring.is_empty() {
+        return Err(Failure::Failed(
+            "the agent does not encrypt; start it with --encrypt or --keyring-file".to_owned(),
+        ));
+    }
+    let result = match request {
+        KeysRequest::Install(text) => ring.add(keys::given(text)?),
+        KeysRequest::Use(text) => ring.use_key(&find(&ring, text)?),
+        KeysRequest::Remove(text) => ring.remove(&find(&ring, text)?),
+    };
+    result.map_err(|error| Failure::Failed(error.to_string()))?;
+    if let Some(path) = changing.keyring_file.clone() {
+        let new = ring.clone();
+        let writing = tokio::task::spawn_blocking(move || keys::replace(&path, &held, &new));
+        writing.await.expect("writing the file does not panic")?;
+    }
+    info!(target: TARGET, keys = fingerprints(&ring), "the keys have changed");
+    agent.cluster.set_keyring(ring).map_err(|error| Failure::Failed(error.to_string()))
+}
+
+/// Refuses a request that is invalid whatever keys the agent has.
+fn check(request: &KeysRequest) -> Result<(), Failure> {
+    match request {
+        KeysRequest::Install(text) => keys::given(text).map(drop),
+        KeysRequest::Use(text) | KeysRequest::Remove(text) => {
+            let digits = text.trim();
+            let is_fingerprint =
+                digits.len() == 8 && digits.bytes().all(|it| it.is_ascii_hexdigit());
+            if is_fingerprint || keys::given(text).is_ok() {
+                return Ok(());
+            }
+            Err(Failure::Invalid(
+                "the text is neither a key nor a fingerprint; \"mingle keys list\" shows the \
+                 fingerprints"
+                    .to_owned(),
+            ))
+        }
+    }
+}
+
+/// Finds a key in a ring, by its fingerprint or by the key itself.
+fn find(ring: &Keyring, text: &str) -> Result<Key, Failure> {
+    let is_meant = |key: &&Key| fingerprint(key).eq_ignore_ascii_case(text.trim());
+    let same: Vec<_> = ring.iter().filter(is_meant).collect();
+    match same.as_slice() {
+        [key] => Ok((*key).clone()),
+        [] => {
+            let key = keys::given(text).ok().filter(|key| ring.iter().any(|held| held == key));
+            key.ok_or_else(|| {
+                Failure::Failed(
+                    "the agent has no such key; \"mingle keys list\" shows the fingerprints, and \
+                     \"mingle keys install\" adds a key"
+                        .to_owned(),
+                )
+            })
+        }
+        _ => Err(Failure::Failed(
+            "several keys have this fingerprint; give the key itself".to_owned(),
+        )),
+    }
+}

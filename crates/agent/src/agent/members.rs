@@ -1,0 +1,46 @@
+//! Finds members by name, and selects them by state, name and tags.
+
+use std::sync::Arc;
+
+use mingle::{Cluster, Member, Selection};
+use tokio::sync::{Semaphore, oneshot};
+
+use crate::error::{Code, Error};
+
+pub(crate) fn find(cluster: &Cluster, name: &str) -> Result<Arc<Member>, Error> {
+    cluster.member(name).ok_or_else(|| unknown(name))
+}
+
+/// Returns the error for a name that the agent does not know.
+pub(super) fn unknown(name: &str) -> Error {
+    let detail = format!("nothing is known of {name:?}; see the names in \"mingle members\"");
+    Error::new(Code::UnknownMember, detail)
+}
+
+/// Limits the selections that are evaluated at the same time. Others wait.
+static SELECTING: Semaphore = Semaphore::const_new(2);
+
+/// Returns the members that match. Clients choose the expressions, so this may take long. It runs
+/// on a thread for blocking work, and stops early if the client disconnects.
+pub(crate) async fn select(
+    cluster: &Cluster,
+    pairs: Vec<(String, String)>,
+) -> Result<Vec<Arc<Member>>, Error> {
+    if pairs.is_empty() {
+        return Ok(cluster.members());
+    }
+    Selection::check(&pairs).map_err(|error| Error::invalid(error.to_string()))?;
+    let permit = SELECTING.acquire().await.expect("the semaphore is never closed");
+    let (reply, answer) = oneshot::channel();
+    let cluster = cluster.clone();
+    tokio::task::spawn_blocking(move || {
+        let _permit = permit;
+        let selected = Selection::new(pairs).map(|selection| {
+            let members = cluster.members().into_iter().take_while(|_| !reply.is_closed());
+            members.filter(|member| selection.matches(member)).collect()
+        });
+        let _ = reply.send(selected);
+    });
+    let selected = answer.await.expect("selecting does not panic");
+    selected.map_err(|error| Error::invalid(error.to_string()))
+}

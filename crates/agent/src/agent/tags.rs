@@ -1,0 +1,28 @@
+//! Changes the agent's own tags.
+
+use mingle::MetaError;
+
+use super::Agent;
+use crate::api::{TagsAnswer, TagsRequest};
+use crate::error::{Code, Error};
+
+impl Agent {
+    /// Sets and deletes tags, until the agent stops.
+    pub(crate) async fn change_tags(&self, request: TagsRequest) -> Result<TagsAnswer, Error> {
+        if !self.advertises_tags {
+            let detail = "this agent has no tags because of --delegate none; restart it without that \
+                      flag";
+            return Err(Error::new(Code::TagsDisabled, detail));
+        }
+        // Without the lock, one of two concurrent changes could undo the other.
+        let _guard = self.changing.lock().await;
+        let mut tags = self.cluster.local().tags();
+        tags.retain(|key, _| !request.delete.contains(key));
+        tags.extend(request.set);
+        self.cluster.set_tags(&tags).await.map_err(|error| match error {
+            MetaError::TooLong { .. } => Error::invalid(error.to_string()),
+            _ => Error::new(Code::Conflict, error.to_string()),
+        })?;
+        Ok(TagsAnswer { tags })
+    }
+}

@@ -1,0 +1,133 @@
+//! The errors with which an agent answers its clients, whichever protocol they speak.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+/// The reason why the agent did not do what a client requested.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Error {
+    pub(crate) code: Code,
+    /// One sentence that says what is wrong and what to change.
+    pub(crate) detail: String,
+}
+
+impl Error {
+    pub(crate) fn new(code: Code, detail: impl Into<String>) -> Self {
+        Self { code, detail: detail.into() }
+    }
+
+    /// Returns an error with [`Code::InvalidRequest`].
+    pub(crate) fn invalid(detail: impl Into<String>) -> Self {
+        Self::new(Code::InvalidRequest, detail)
+    }
+}
+
+impl fmt::Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.detail)
+    }
+}
+
+impl std::error::Error for Error {}
+
+macro_rules! codes {
+    ($(#[doc = $cause:literal] $variant:ident = $name:literal,)+) => {
+        /// The kind of an error. Clients compare its name, so that never changes.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+        pub(crate) enum Code {
+            $(#[doc = $cause] #[serde(rename = $name)] $variant,)+
+            /// A code of a newer agent. This version never sends it.
+            #[serde(other, rename = "unknown")]
+            Unknown,
+        }
+
+        /// All codes that an agent sends, for the documentation.
+        pub(crate) const CODES: &[Described] =
+            &[$(Described { code: Code::$variant, name: $name, cause: $cause.trim_ascii() },)+];
+    };
+}
+
+/// A code with its name and its doc comment.
+pub(crate) struct Described {
+    pub(crate) code: Code,
+    pub(crate) name: &'static str,
+    pub(crate) cause: &'static str,
+}
+
+codes! {
+    /// A parameter, a header, a name or a value is invalid, or the request has `Content-Range`.
+    InvalidRequest = "invalid_request",
+    /// The body is incomplete, or is not the JSON that the path takes.
+    InvalidBody = "invalid_body",
+    /// The token is missing or wrong.
+    Unauthorized = "unauthorized",
+    /// `Host`, `Origin` or `Sec-Fetch-Site` shows that the request comes from another site.
+    ForeignSite = "foreign_site",
+    /// The agent has nothing at this path.
+    UnknownPath = "unknown_path",
+    /// The agent knows no member with this name.
+    UnknownMember = "unknown_member",
+    /// The agent has no store with this name.
+    UnknownStore = "unknown_store",
+    /// The store has no such key.
+    UnknownKey = "unknown_key",
+    /// No member matches the filters of a query.
+    NoMatchingMember = "no_matching_member",
+    /// The path needs another method.
+    MethodNotAllowed = "method_not_allowed",
+    /// The agent cannot do this in its present state, and no other code fits.
+    Conflict = "conflict",
+    /// The agent is leaving already.
+    AlreadyLeaving = "already_leaving",
+    /// The agent runs with `--delegate none`.
+    TagsDisabled = "tags_disabled",
+    /// The query has an answer already, or its time is over.
+    QueryClosed = "query_closed",
+    /// The cluster has a council already.
+    CouncilExists = "council_exists",
+    /// A member cannot be added or removed as a voter, or a voter does not answer.
+    VoterRefused = "voter_refused",
+    /// Too few of the new voters take part.
+    WouldLoseMajority = "would_lose_majority",
+    /// The agent lacks the tag that the candidates of an election need.
+    NotInGroup = "not_in_group",
+    /// The lease has ended.
+    LeaseLost = "lease_lost",
+    /// The body is too long.
+    BodyTooLarge = "body_too_large",
+    /// A POST request has no `Content-Type: application/json`.
+    UnsupportedMediaType = "unsupported_media_type",
+    /// An encryption key or a setting is invalid.
+    InvalidSetting = "invalid_setting",
+    /// Another client holds the lock.
+    LockHeld = "lock_held",
+    /// The agent cannot write to its disk. The write stays in memory and spreads.
+    DiskFailed = "disk_failed",
+    /// The council cannot decide now, and no other code fits.
+    Unavailable = "unavailable",
+    /// The thread that runs the protocol does not respond.
+    Unresponsive = "unresponsive",
+    /// No address of `--join` or `--retry-join` has answered yet.
+    NotJoined = "not_joined",
+    /// A store is behind, because other agents have far more data than fits here.
+    StoreBehind = "store_behind",
+    /// The agent is leaving or stopping.
+    Stopping = "stopping",
+    /// Too many requests or streams of this kind are in progress.
+    TooManyRequests = "too_many_requests",
+    /// The agent knows no council.
+    NoCouncil = "no_council",
+    /// The agent reaches no majority of the voters.
+    NoMajority = "no_majority",
+    /// Clusters with separate councils have merged.
+    SeveralCouncils = "several_councils",
+    /// The council has too many holders and waiters.
+    CouncilFull = "council_full",
+    /// The request took longer than 60 s.
+    TimedOut = "timed_out",
+    /// Too few members confirmed a write. It stays and spreads.
+    Unconfirmed = "unconfirmed",
+    /// The store has no room for the entry.
+    StoreFull = "store_full",
+}

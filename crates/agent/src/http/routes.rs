@@ -1,0 +1,81 @@
+//! The paths, and their handlers.
+
+use std::future::ready;
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::{DefaultBodyLimit, State};
+use axum::middleware::from_fn_with_state;
+use axum::routing::{MethodRouter, get, post, put};
+
+use super::parameters::{AgentState, Name};
+use super::{
+    body, council, guard, health, itself, joining, leases, logs, members, messages, metrics,
+    openapi, page, settings, stores, watch, why,
+};
+use crate::agent::Agent;
+use crate::error::{Code, Error};
+
+pub(super) fn router(agent: Arc<Agent>) -> Router {
+    let entry = get(stores::value).put(stores::put).delete(stores::remove);
+    Router::new()
+        .route("/", get(|| ready(page::index())))
+        .route("/page/{name}", get(|name: Name| ready(page::file(name))))
+        .route("/v1/members", get(members::list))
+        .route(
+            "/v1/members/{name}",
+            get(|State(agent): AgentState, name: Name| ready(members::one(&agent, name))),
+        )
+        .route(
+            "/v1/members/{name}/why",
+            get(|State(agent): AgentState, name: Name| ready(why::of(&agent, name))),
+        )
+        .route("/v1/recorder", get(|State(agent): AgentState| ready(why::recorder(&agent))))
+        .route("/v1/self", get(itself::itself))
+        .route("/v1/watch", get(watch::watch))
+        .route("/v1/logs", get(logs::follow))
+        .route("/v1/events", get(messages::receive).merge(with_payload(post(messages::send))))
+        .route("/v1/queries", with_payload(post(messages::ask)))
+        .route("/v1/answers", with_payload(post(messages::answer)))
+        .route("/v1/kv", get(stores::stores))
+        .route("/v1/kv/{store}", get(stores::entries).delete(stores::remove_prefix))
+        .route("/v1/kv/{store}/{*key}", entry.layer(DefaultBodyLimit::max(mingle_store::MAX_VALUE)))
+        .route("/v1/watch/kv/{store}", get(stores::watch_store))
+        .route("/v1/council", get(council::status).post(council::init))
+        .route("/v1/council/recover", post(council::recover))
+        .route("/v1/council/voters/{name}", put(council::add_voter).delete(council::remove_voter))
+        .route("/v1/council/{kind}/{name}", get(leases::holder).post(leases::acquire))
+        .route("/v1/leases/{ticket}", put(leases::renew).delete(leases::release))
+        .route("/v1/stats", get(itself::stats))
+        .route("/v1/openapi.json", get(|| ready(openapi::document())))
+        .route("/v1/tags", post(itself::tags))
+        .route("/v1/join", post(joining::join))
+        .route("/v1/leave", post(joining::leave))
+        .route("/v1/force-leave", post(joining::force_leave))
+        .route("/v1/keys", get(settings::keys).post(settings::change_keys))
+        .route("/v1/reload", post(settings::reload))
+        .route("/metrics", get(metrics::page))
+        .route("/healthz", get(health::alive))
+        .route("/readyz", get(health::ready))
+        .fallback(|| ready(unknown_path()))
+        .method_not_allowed_fallback(|| ready(unknown_method()))
+        .layer(DefaultBodyLimit::max(body::MAX_BODY))
+        .layer(from_fn_with_state(Arc::clone(&agent), guard::guard))
+        .with_state(agent)
+}
+
+/// Allows bodies that are long enough for a payload.
+fn with_payload(route: MethodRouter<Arc<Agent>>) -> MethodRouter<Arc<Agent>> {
+    route.layer(DefaultBodyLimit::max(messages::MAX_BODY))
+}
+
+fn unknown_path() -> Error {
+    let paths = Vec::from_iter(openapi::DOCUMENT.paths.paths.keys().map(String::as_str)).join(", ");
+    let detail = format!("there is nothing at this path; the paths are /, {paths}");
+    Error::new(Code::UnknownPath, detail)
+}
+
+fn unknown_method() -> Error {
+    let detail = "this path needs another method; use one from the Allow header of this response";
+    Error::new(Code::MethodNotAllowed, detail)
+}
