@@ -3,29 +3,15 @@ use std::sync::Arc;
 use mingle::transport::Directory;
 use mingle::{
     Cluster, DEFAULT_PORT, ExchangeEnd, JoinAddress, JoinError, JoinReport, RequestError,
-    ResolveError,
 };
 use tracing::{info, warn};
 
+use crate::agent::joining::attempts;
 use crate::api::Attempt;
 use crate::exit::Failure;
-use crate::settings::secrets;
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.
 const TARGET: &str = "mingle::joining";
-
-/// Checks an address to join, for an agent bound to `port`, without a DNS lookup. See
-/// [`JoinAddress`] and [`Directory`].
-pub(crate) fn check(
-    text: &str,
-    port: u16,
-    directory: Option<&Arc<dyn Directory>>,
-) -> Result<(), ResolveError> {
-    match directory.and_then(|directory| directory.find(text)) {
-        Some(found) => Ok(found.map(drop)?),
-        None => text.parse::<JoinAddress>()?.check(port),
-    }
-}
 
 /// Looks up the addresses until one is found, so that an agent does not start if all are
 /// misspelled.
@@ -95,29 +81,4 @@ fn reasons(report: &JoinReport) -> Option<String> {
     let reason = |attempt: Attempt| Some(format!("{:?}: {}", attempt.given, attempt.error?));
     let reasons: Vec<_> = attempts(report).into_iter().filter_map(reason).collect();
     (!reasons.is_empty()).then(|| reasons.join(", "))
-}
-
-/// Converts a report for the API.
-pub(crate) fn attempts(report: &JoinReport) -> Vec<Attempt> {
-    let mut attempts = Vec::new();
-    for target in &report.targets {
-        let attempt = |address, members, error: Option<String>| Attempt {
-            given: secrets::hide(&target.given).into_owned(),
-            address,
-            members,
-            error: error.map(|error| secrets::hide(&error).into_owned()),
-            invalid: matches!(
-                target.result,
-                Err(ResolveError::Malformed { .. } | ResolveError::Unsuitable(_))
-            ),
-        };
-        match &target.result {
-            Err(error) => attempts.push(attempt(None, None, Some(error.to_string()))),
-            Ok(tried) => attempts.extend(tried.iter().map(|tried| match &tried.result {
-                Ok(members) => attempt(Some(tried.address), Some(*members), None),
-                Err(error) => attempt(Some(tried.address), None, Some(error.to_string())),
-            })),
-        }
-    }
-    attempts
 }

@@ -1,25 +1,19 @@
-//! The running agent, from its start to its end.
+//! Starts and stops an agent: runtimes, listeners, signals, logs, telemetry and systemd.
 
-pub(crate) mod agent;
-pub(crate) mod feed;
-pub(crate) mod handlers;
-#[cfg(feature = "count-allocations")]
-mod heap;
-pub(crate) mod joining;
+mod contact;
+mod joining;
+mod lifecycle;
 mod logfmt;
-pub(crate) mod logging;
-pub(crate) mod logs;
-pub(crate) mod messages;
-pub(crate) mod metrics;
-mod moved;
+mod logging;
 #[cfg(feature = "otel")]
-pub(crate) mod otel;
+mod otel;
 #[cfg(not(feature = "otel"))]
 #[path = "no_otel.rs"]
-pub(crate) mod otel;
-mod outsiders;
-pub(crate) mod ready;
-pub(crate) mod reload;
+mod otel;
+mod ready;
+mod server;
 pub(crate) mod signals;
-pub(crate) mod stores;
 mod supervisor;
+
+pub(crate) use self::lifecycle::run;
+pub(crate) use self::server::Server;

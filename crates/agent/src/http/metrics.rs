@@ -5,9 +5,9 @@ use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use mingle::Histogram;
 
-use super::Agent;
-use super::openapi::Refusals;
-use crate::daemon::metrics::{Family, Sample, Values, families};
+use super::parameters::AgentState;
+use super::problem::Problems;
+use crate::agent::metrics::{Family, Sample, Values, families};
 
 /// Returns all counters, gauges and histograms in the text format of Prometheus.
 ///
@@ -17,12 +17,12 @@ use crate::daemon::metrics::{Family, Sample, Values, families};
     path = "/metrics",
     responses(
         (status = 200, description = "The metrics, in version 0.0.4 of the format", body = String),
-        Refusals
+        Problems
     )
 )]
-pub(crate) async fn page(State(running): Agent) -> Response {
+pub(crate) async fn page(State(agent): AgentState) -> Response {
     let mut page = Page::default();
-    for family in families(&running).await {
+    for family in families(&agent).await {
         page.add(&family);
     }
     let kind = [(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")];
@@ -84,7 +84,7 @@ impl Page {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::daemon::metrics::Label;
+    use crate::agent::metrics::Label;
 
     #[test]
     fn a_family_is_described_once_before_its_samples() {

@@ -9,7 +9,7 @@ use mingle::transport::{Identity, Tcp, Tls, Tokens, Url, WebSocket};
 
 use crate::exit::Failure;
 use crate::settings::access::{self, Token};
-use crate::settings::cli::heading;
+use crate::settings::heading;
 
 /// The URL of a member, and what is needed to dial others.
 #[derive(Clone, Debug, Args)]
@@ -54,7 +54,7 @@ pub(crate) struct WebSocketArgs {
 
 /// A WebSocket transport that is ready to start.
 #[derive(Clone, Debug)]
-pub(crate) struct OverHttp {
+pub(crate) struct WebSocketSettings {
     url: Url,
     tokens: Tokens,
     token_file: Option<PathBuf>,
@@ -78,7 +78,7 @@ impl WebSocketArgs {
     }
 }
 
-impl OverHttp {
+impl WebSocketSettings {
     pub(crate) fn new(
         args: &WebSocketArgs,
         identity: Option<Identity>,

@@ -8,8 +8,8 @@ use super::streams::Events;
 use crate::api::{GapEvent, StreamEvent};
 use crate::exit::Failure;
 use crate::output::{self, Reader};
+use crate::secrets;
 use crate::settings::reconnect::ReconnectArgs;
-use crate::settings::secrets;
 
 /// The events of a path, until the agent stops. A client that reconnects never reaches their end.
 pub(crate) struct Follow {
@@ -79,7 +79,8 @@ impl Iterator for Follow {
             Err(failure) => failure,
         };
         self.state = State::Lost;
-        let may_pass = matches!(failure, Failure::Unreachable(_) | Failure::Refused(503 | 504, _));
+        let may_pass =
+            matches!(failure, Failure::Unreachable(_) | Failure::Refused { status: 503 | 504, .. });
         let retries = may_pass && self.client.reconnects;
         Some(if retries { Ok(Step::Outage(failure)) } else { Err(failure) })
     }

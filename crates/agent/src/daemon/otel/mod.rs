@@ -7,7 +7,6 @@
 mod collector;
 mod metrics;
 mod spans;
-mod variables;
 
 use std::mem::discriminant;
 use std::sync::Arc;
@@ -28,12 +27,11 @@ use tracing_subscriber::Layer;
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::registry::LookupSpan;
 
-pub(crate) use self::collector::Collector;
-use self::collector::Trouble;
+use self::collector::ExportError;
 use self::spans::Spans;
-use self::variables::{Signal, Variables};
-use crate::daemon::agent::Running;
-use crate::daemon::metrics::families;
+use crate::agent::Agent;
+use crate::agent::metrics::families;
+use crate::settings::otel::{Collector, ENVIRONMENT, Signal, Variables};
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.
 const TARGET: &str = "mingle::otel";
@@ -45,7 +43,7 @@ pub(crate) struct Export {
     provider: SdkTracerProvider,
     resource: Arc<ResourceAttributesWithSchema>,
     /// The problem that the log reported last, until the export works again.
-    trouble: Option<Trouble>,
+    failure: Option<ExportError>,
 }
 
 /// Describes this agent to the collector. Variables can change the service name and add attributes.
@@ -66,17 +64,17 @@ fn resource(node: &str, variables: Variables<'_>) -> Resource {
 const MAX_EVENTS: u32 = 128;
 
 impl Export {
-    fn new(collector: Collector, node: &str) -> Self {
+    pub(crate) fn new(collector: &Collector, node: &str) -> Self {
         let spans = Spans::default();
-        let resource = resource(node, collector::ENVIRONMENT);
+        let resource = resource(node, ENVIRONMENT);
         let attributes = ResourceAttributesWithSchema::from(&resource);
         let provider = SdkTracerProvider::builder()
             .with_span_processor(spans.clone())
             .with_resource(resource)
             .with_max_events_per_span(MAX_EVENTS)
             .build();
-        let collector = Arc::new(collector);
-        Self { collector, spans, provider, resource: Arc::new(attributes), trouble: None }
+        let collector = Arc::new(collector.clone());
+        Self { collector, spans, provider, resource: Arc::new(attributes), failure: None }
     }
 
     /// Returns the layer that exports this agent's spans and the events in them.
@@ -94,17 +92,17 @@ impl Export {
     }
 
     /// Starts the export.
-    pub(crate) fn start(self, running: &Arc<Running>) -> Exporting {
+    pub(crate) fn start(self, agent: &Arc<Agent>) -> Exporting {
         let tracer = self.provider.tracer("mingle");
         // This task ends with the node.
-        tokio::spawn(spans::of_events(running.cluster.events(), tracer));
+        tokio::spawn(spans::of_events(agent.cluster.events(), tracer));
         let (stop, stopped) = oneshot::channel();
-        let task = tokio::spawn(self.keep_sending(Arc::clone(running), stopped));
+        let task = tokio::spawn(self.keep_sending(Arc::clone(agent), stopped));
         Exporting { stop, task }
     }
 
-    async fn keep_sending(mut self, running: Arc<Running>, mut stopped: oneshot::Receiver<()>) {
-        let started = SystemTime::now() - running.started.elapsed();
+    async fn keep_sending(mut self, agent: Arc<Agent>, mut stopped: oneshot::Receiver<()>) {
+        let started = SystemTime::now() - agent.started.elapsed();
         let mut turns = tokio::time::interval(self.collector.every);
         turns.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let Self { collector, .. } = &self;
@@ -114,10 +112,10 @@ impl Export {
                 _ = turns.tick() => false,
                 _ = &mut stopped => true,
             };
-            if is_last && matches!(self.trouble, Some(Trouble::Unavailable(_))) {
+            if is_last && matches!(self.failure, Some(ExportError::Unavailable(_))) {
                 return;
             }
-            let result = self.send(&running, started).await;
+            let result = self.send(&agent, started).await;
             self.log(result);
             if is_last {
                 return;
@@ -125,13 +123,13 @@ impl Export {
         }
     }
 
-    async fn send(&self, running: &Running, started: SystemTime) -> Result<(), Trouble> {
-        let metrics = metrics::request(&families(running).await, started, &self.resource);
+    async fn send(&self, agent: &Agent, started: SystemTime) -> Result<(), ExportError> {
+        let metrics = metrics::request(&families(agent).await, started, &self.resource);
         let (collector, spans) = (Arc::clone(&self.collector), self.spans.clone());
         let resource = Arc::clone(&self.resource);
         let sending = tokio::task::spawn_blocking(move || {
-            let metrics = collector.send(Signal::Metrics, &metrics);
-            if matches!(metrics, Err(Trouble::Unavailable(_))) {
+            let metrics = collector::send(&collector, Signal::Metrics, &metrics);
+            if matches!(metrics, Err(ExportError::Unavailable(_))) {
                 return metrics;
             }
             // A collector that rejects metrics may still accept spans.
@@ -143,8 +141,8 @@ impl Export {
     }
 
     /// Logs when the export fails, when it works again, and when spans were dropped.
-    fn log(&mut self, result: Result<(), Trouble>) {
-        let Self { collector, trouble: reported, .. } = self;
+    fn log(&mut self, result: Result<(), ExportError>) {
+        let Self { collector, failure: reported, .. } = self;
         let spans_lost = if result.is_ok() { self.spans.take_lost() } else { 0 };
         match (&*reported, result) {
             (None, Ok(())) if spans_lost == 0 => {}

@@ -11,8 +11,8 @@ use opentelemetry_proto::transform::trace::tonic::group_spans_by_resource_and_sc
 use opentelemetry_sdk::error::OTelSdkResult;
 use opentelemetry_sdk::trace::{SdkTracer, SpanData, SpanProcessor};
 
-use super::collector::{Collector, Trouble};
-use super::variables::Signal;
+use super::collector::{self, ExportError};
+use crate::settings::otel::{Collector, Signal};
 
 /// Ended spans that wait for the next export. If there are too many, the oldest are dropped.
 #[derive(Clone, Debug, Default)]
@@ -59,7 +59,7 @@ impl Spans {
         &self,
         collector: &Collector,
         resource: &ResourceAttributesWithSchema,
-    ) -> Result<(), Trouble> {
+    ) -> Result<(), ExportError> {
         for _ in 0..MAX_QUEUED / MAX_BATCH {
             let batch = self.take();
             if batch.is_empty() {
@@ -67,11 +67,11 @@ impl Spans {
             }
             let resource_spans = group_spans_by_resource_and_scope(batch.clone(), resource);
             let request = ExportTraceServiceRequest { resource_spans };
-            let result = collector.send(Signal::Traces, &request);
+            let result = collector::send(collector, Signal::Traces, &request);
             match &result {
                 Ok(()) => {}
-                Err(Trouble::Unavailable(_)) => self.put_back(batch),
-                Err(Trouble::Refused(_)) => self.queue().lost += count(&batch),
+                Err(ExportError::Unavailable(_)) => self.put_back(batch),
+                Err(ExportError::Refused(_)) => self.queue().lost += count(&batch),
             }
             result?;
         }

@@ -1,0 +1,242 @@
+//! Reloads the settings of a running agent.
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use mingle::{Keyring, MetaError};
+use tracing::{Instrument, info, info_span, warn};
+
+use crate::agent::logs::SetLevel;
+use crate::agent::{Agent, Security};
+use crate::api::{ReloadAnswer, SettingChange};
+use crate::error::Error;
+use crate::exit::Failure;
+use crate::output;
+use crate::settings::cli::{AgentArgs, Command};
+use crate::settings::config::{self, Settings};
+use crate::settings::files;
+use crate::settings::keys;
+use crate::settings::plan::{self, Advertised, Plan};
+
+/// The target of log lines. It stays when the module moves, because operators filter by it.
+const TARGET: &str = "mingle::reload";
+
+/// The source of an agent's settings, and their values when it last read them.
+pub(crate) struct Source {
+    command_line: Vec<OsString>,
+    current: Texts,
+    /// Warnings about settings that are probably mistakes.
+    pub(crate) warnings: Vec<String>,
+}
+
+/// The values of each setting, as text.
+type Texts = BTreeMap<String, Vec<String>>;
+
+impl Source {
+    pub(crate) fn new(command_line: Vec<OsString>, settings: Option<Settings>) -> Self {
+        let warnings = settings.as_ref().map(Settings::warnings).unwrap_or_default();
+        let current = settings.map(|settings| settings.texts()).unwrap_or_default();
+        Self { command_line, current, warnings }
+    }
+}
+
+/// The state for changing settings and keys at run time. Each change locks it, so that no change
+/// overwrites another one.
+#[derive(Default)]
+pub(crate) struct Changing {
+    /// `None` if the agent was not started from a command line.
+    pub(crate) settings: Option<(Source, SetLevel)>,
+    /// The file for changed keys.
+    pub(crate) keyring_file: Option<PathBuf>,
+}
+
+/// Reloads the settings and applies those that can change at run time. An invalid setting leaves
+/// everything unchanged. The reload finishes even if its caller stops waiting.
+pub(crate) async fn reload(agent: &Arc<Agent>) -> Result<ReloadAnswer, Error> {
+    let agent = Arc::clone(agent);
+    let work = async move { apply(&agent).await.inspect_err(|_| agent.access.await_certificate()) };
+    let reloading = tokio::spawn(work.instrument(info_span!(target: TARGET, "reload")));
+    Ok(reloading.await.expect("a reload does not panic")?)
+}
+
+async fn apply(agent: &Agent) -> Result<ReloadAnswer, Failure> {
+    let changing = &mut *agent.changing.lock().await;
+    let Some((source, set_level)) = &mut changing.settings else {
+        return Err(Failure::Failed(
+            "this agent was started without settings, so there is nothing to reload".to_owned(),
+        ));
+    };
+    let command_line = source.command_line.clone();
+    let reading = tokio::task::spawn_blocking(move || read(&command_line));
+    let (args, plan, texts) = reading.await.expect("reading settings does not panic")?;
+    let mut changes = differences(&source.current, &texts);
+    let is_new = |setting| changes.iter().any(|change| change.setting == setting);
+    // The secrets were checked for the address in the settings, so use them only if it is
+    // unchanged.
+    let keeps_place = !is_new("http") && !is_new("http_insecure");
+    // An unchanged `--encrypt` key is older than the keys that were installed since, so ignore it.
+    let rereads_keys = plan.keyring_file.is_some() || is_new("encrypt") || is_new("keyring_file");
+    let keyring = keyring(agent, &plan, &source.current).filter(|_| rereads_keys);
+    let advertises_tags = agent.advertises_tags && matches!(plan.advertised, Advertised::Serf(_));
+    let mut tags_change = None;
+    if is_new("tag")
+        && let Advertised::Serf(tags) = &plan.advertised
+        && agent.advertises_tags
+    {
+        // This is the first change, because it is the only one that can be refused.
+        tags_change = Some(change_tags(agent, &source.current, tags).await?);
+    }
+    if is_new("join") || is_new("retry_join") {
+        let seeds = plan.join.iter().chain(&plan.retry_join);
+        agent.cluster.set_seeds(seeds).map_err(|error| Failure::Invalid(error.to_string()))?;
+        agent.has_seeds.store(plan.has_seeds(), Ordering::Relaxed);
+    }
+    if is_new("on") || is_new("on_timeout") {
+        agent.handlers.set(&plan.handlers);
+    }
+    if let Some(real) = tags_change {
+        changes
+            .iter_mut()
+            .filter(|it| it.setting == real.setting)
+            .for_each(|it| *it = real.clone());
+    }
+    if let Some((ring, change)) = keyring {
+        agent.cluster.set_keyring(ring).map_err(|error| Failure::Failed(error.to_string()))?;
+        changes.push(change);
+    }
+    changes.extend(agent.transport.reload()?.into_iter().map(new_secret));
+    if agent.security == Security::Encrypted && plan.keyring.is_some() {
+        changing.keyring_file = args.keyring_file;
+    }
+    let secrets = agent.access.differences(&plan.access).into_iter().map(new_secret);
+    changes.extend(secrets.map(|change| SettingChange { applied: keeps_place, ..change }));
+    if keeps_place {
+        agent.access.replace_secrets(&plan.access);
+    }
+    set_level(args.log_level);
+    for change in &mut changes {
+        change.applied |= match change.setting.as_str() {
+            "tag" => advertises_tags,
+            "join" | "retry_join" | "log_level" | "on" | "on_timeout" => true,
+            "http_token_file" | "http_tls_cert" | "http_tls_key" => keeps_place,
+            "encrypt" | "keyring_file" => {
+                agent.security == Security::Encrypted && plan.keyring.is_some()
+            }
+            _ => false,
+        };
+        // Keep the old value of a setting that needs a restart, so that each reload reports it
+        // again.
+        if change.applied
+            && let Some(texts) = texts.get(&change.setting)
+        {
+            source.current.insert(change.setting.clone(), texts.clone());
+        }
+    }
+    log(&changes);
+    Ok(ReloadAnswer { changes })
+}
+
+/// Applies the difference between the old and the new tags of the settings, so that other changes at
+/// run time stay. The result has the agent's tags before and after.
+async fn change_tags(
+    agent: &Agent,
+    current: &Texts,
+    new: &BTreeMap<String, String>,
+) -> Result<SettingChange, Failure> {
+    let old = plan::tags("--tag", current.get("tag").map(Vec::as_slice).unwrap_or_default())?;
+    let before = agent.cluster.local().tags();
+    let mut tags = before.clone();
+    tags.retain(|key, value| new.contains_key(key) || old.get(key) != Some(value));
+    let changed = new.iter().filter(|&(key, value)| old.get(key) != Some(value));
+    tags.extend(changed.map(|(key, value)| (key.clone(), value.clone())));
+    agent.cluster.set_tags(&tags).await.map_err(|error| match error {
+        MetaError::TooLong { .. } => Failure::Invalid(format!(
+            "{error}; this includes the tags from \"mingle tags --set\", so delete some of those"
+        )),
+        _ => Failure::Failed(error.to_string()),
+    })?;
+    let [from, to] = [before, tags].map(|tags| {
+        let texts: Vec<_> = tags.iter().map(|(key, value)| format!("{key}={value}")).collect();
+        config::value("tag", &texts)
+    });
+    Ok(SettingChange { setting: "tag".to_owned(), from, to, applied: true })
+}
+
+/// Describes the change of a secret without showing it.
+fn new_secret(name: &str) -> SettingChange {
+    let (from, to) = ("the current one".to_owned(), "a new one".to_owned());
+    SettingChange { setting: name.to_owned(), from, to, applied: true }
+}
+
+fn read(command_line: &[OsString]) -> Result<(AgentArgs, Plan, Texts), Failure> {
+    let parsed = config::parse(command_line)?;
+    let Command::Agent(args) = parsed.cli.command else {
+        unreachable!("the same command line started this agent")
+    };
+    if let Some(once) = args.config.iter().find(|file| !files::can_be_read_again(file)) {
+        return Err(Failure::Invalid(format!(
+            "the settings came from {}, which can be read only once; restart the agent to \
+             change them",
+            output::escape(&once.display().to_string())
+        )));
+    }
+    let plan = Plan::new(&args)?;
+    plan.builder().validate().map_err(|error| Failure::Invalid(error.to_string()))?;
+    let texts = parsed.settings.map(|settings| settings.texts()).unwrap_or_default();
+    Ok((*args, plan, texts))
+}
+
+fn differences(current: &Texts, new: &Texts) -> Vec<SettingChange> {
+    let before = |setting: &str| current.get(setting).map(Vec::as_slice).unwrap_or_default();
+    let differ = new.iter().filter(|(setting, texts)| texts.as_slice() != before(setting));
+    differ
+        .map(|(setting, texts)| SettingChange {
+            setting: setting.clone(),
+            from: config::value(setting, before(setting)),
+            to: config::value(setting, texts),
+            applied: false,
+        })
+        .collect()
+}
+
+/// Returns the new keys and a description of the change, if they differ from the current ones.
+fn keyring(agent: &Agent, plan: &Plan, texts: &Texts) -> Option<(Keyring, SettingChange)> {
+    let current = Keyring::new(agent.cluster.list_keys());
+    let mut new = plan.keyring.clone().filter(|_| agent.security == Security::Encrypted)?;
+    // A keyring file has the keys that were installed at run time. Without one, only the old
+    // `--encrypt` key is replaced, because members may encrypt with the others.
+    let old = texts.get("encrypt").and_then(|texts| keys::parse(texts.first()?).ok());
+    if let Some(old) = old.filter(|_| plan.keyring_file.is_none()) {
+        for key in current.iter().filter(|key| Some(*key) != old.primary()) {
+            // If the ring is full, the report shows which key is missing.
+            let _ = new.add(key.clone());
+        }
+    }
+    let change = SettingChange {
+        setting: "keys".to_owned(),
+        from: keys::fingerprints(&current),
+        to: keys::fingerprints(&new),
+        applied: true,
+    };
+    (new != current).then_some((new, change))
+}
+
+fn log(changes: &[SettingChange]) {
+    if changes.is_empty() {
+        info!(target: TARGET, "reloaded the settings; nothing has changed");
+    }
+    for SettingChange { setting, from, to, applied } in changes {
+        if *applied {
+            info!(target: TARGET, setting, from, to, "a setting has changed");
+        } else {
+            warn!(
+                target: TARGET,
+                setting,
+                from, to, "a setting has changed, but takes effect only after a restart"
+            );
+        }
+    }
+}

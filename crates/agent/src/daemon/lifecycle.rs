@@ -1,0 +1,349 @@
+//! The life of an agent, from its settings to its exit code.
+
+use std::convert::Infallible;
+use std::future::pending;
+use std::io;
+use std::net::SocketAddr;
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::time::Duration;
+
+use mingle::{Cluster, DEFAULT_PORT, StartError, StateFile};
+use mingle_council::Council;
+use tokio::runtime::{Handle, Runtime};
+use tokio::sync::{mpsc, oneshot};
+use tracing::{Instrument, info, info_span, warn};
+
+use super::contact::Contact;
+use super::otel::{Export, Exporting};
+use super::server::Server;
+use super::signals::{Hangups, Signal, Signals};
+use super::{joining, logging, ready, supervisor};
+use crate::agent::handlers::Handlers;
+use crate::agent::logs::Logs;
+use crate::agent::reload::{Changing, Source, reload};
+use crate::agent::stores::Stores;
+use crate::agent::{Agent, Security, moved};
+use crate::api::LeaveAnswer;
+use crate::exit::{self, Failure};
+use crate::http::{self, Connections};
+use crate::settings::cli::AgentArgs;
+use crate::settings::endpoint::{self, ListenAddress};
+use crate::settings::plan::{Advertised, LeaveOnSignal, Plan, Recording};
+use crate::{output, secrets};
+
+/// The target of log lines. It stays when the module moves, because operators filter by it.
+const TARGET: &str = "mingle::agent";
+
+/// Runs an agent until a signal, a client or a failure ends it.
+pub(crate) fn run(args: &AgentArgs, source: Source) -> Result<ExitCode, Failure> {
+    let plan = Plan::new(args)?;
+    let export = plan.collector.as_ref().map(|collector| Export::new(collector, &plan.name));
+    let logs = Arc::default();
+    let (set_level, log) = logging::start(args.log_level, args.log_format, export.as_ref(), &logs);
+    for message in plan.warnings.iter().chain(&source.warnings) {
+        warn!(target: TARGET, "{message}");
+    }
+    let changing =
+        Changing { settings: Some((source, set_level)), keyring_file: args.keyring_file.clone() };
+    // The node has its own thread, so that HTTP requests and event streams cannot delay its timers.
+    let gossip = runtime("mingle gossip", Some(1))?;
+    let others = runtime("mingle", None)?;
+    let announce = if args.json { ready::json } else { ready::text };
+    let agent = serve(&plan, changing, export, logs, announce, gossip.handle());
+    let result = others.block_on(agent);
+    // A DNS lookup or a write that hangs must not keep the process alive.
+    others.shutdown_background();
+    gossip.shutdown_background();
+    Ok(exit::finish(result, log))
+}
+
+/// Builds a runtime with this thread name and number of threads: by default, one per processor.
+fn runtime(name: &str, threads: Option<usize>) -> Result<Runtime, Failure> {
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    if let Some(threads) = threads {
+        builder.worker_threads(threads);
+    }
+    let runtime = builder.thread_name(name).enable_all().build();
+    runtime.map_err(|error| Failure::Failed(format!("can't start the runtime: {error}")))
+}
+
+/// Formats the report that the agent is ready.
+type Announce = fn(&Agent) -> String;
+
+async fn serve(
+    plan: &Plan,
+    changing: Changing,
+    export: Option<Export>,
+    logs: Arc<Logs>,
+    announce: Announce,
+    gossip: &Handle,
+) -> Result<ExitCode, Failure> {
+    let mut signals = Signals::listen()?;
+    let mut hangups = Hangups::listen()?;
+    let directory = plan.transport.directory();
+    let found = joining::resolve(&plan.join, directory.as_ref());
+    tokio::select! {
+        found = supervisor::starting(found) => found?,
+        signal = signals.next() => {
+            info!(target: TARGET, signal = signal.as_str(), "stopping before the node has started");
+            return Ok(ExitCode::SUCCESS);
+        }
+    }
+    let listener = listen(plan).await?;
+    let cluster = start(plan, gossip).await?;
+    let (leave, requests) = mpsc::channel(1);
+    let security = security(plan, cluster.local_addr());
+    let has_own_ip = plan.advertise.is_none() && directory.is_none();
+    let (contact, contact_requests) = mpsc::unbounded_channel();
+    let base = Agent::new(cluster.clone(), listener.place().clone(), plan.profile, security);
+    let agent = Arc::new(Agent {
+        handlers: Handlers::new(cluster.clone(), Arc::clone(&base.messages), contact),
+        label: plan.label.clone(),
+        transport: plan.transport.clone(),
+        timing: plan.timing,
+        has_seeds: AtomicBool::new(plan.has_seeds()),
+        recording: plan.recording.clone(),
+        advertises_tags: matches!(plan.advertised, Advertised::Serf(_)),
+        own_ip: has_own_ip.then(|| cluster.local().address().ip()),
+        changing: tokio::sync::Mutex::new(changing),
+        stores: Stores::open(&cluster, &plan.stores).await?,
+        council: Some(Council::join(&cluster).await?),
+        leave,
+        logs,
+        access: Arc::clone(&plan.access),
+        gossip: Some(gossip.clone()),
+        ..base
+    });
+    log_start(&agent);
+    let contact = Contact::start(Arc::clone(&agent), contact_requests);
+    agent.handlers.set(&plan.handlers);
+    let server = Server::start(listener, Arc::clone(&agent));
+    let exporting = export.map(|export| export.start(&agent));
+    // Both tasks end with the node.
+    tokio::spawn(supervisor::feed_watchdog(agent.cluster.clone()));
+    tokio::spawn(moved::watch(agent.cluster.clone(), agent.own_ip));
+    let ending = tokio::select! {
+        failure = work(plan, &agent, announce) => Ending::Failed(failure),
+        ending = stop_requested(&agent.cluster, &mut signals, requests) => ending,
+        never = reload_on_hangup(&agent, &mut hangups) => match never {},
+    };
+    let result = tokio::select! {
+        result = end(ending, plan.leave_on_signal, &agent, server, exporting) => result,
+        second = signals.next() => {
+            warn!(
+                target: TARGET,
+                signal = second.as_str(), "received a second signal, exiting immediately"
+            );
+            agent.handlers.abort().await;
+            Ok(ExitCode::from(second.exit_code()))
+        }
+    };
+    contact.stop().await;
+    result
+}
+
+/// Logs the warnings and the files of an agent that has started.
+fn log_start(agent: &Agent) {
+    for warning in agent.own_warnings() {
+        warn!(target: TARGET, "{warning}");
+    }
+    if let Some(Recording { folder, bytes }) = &agent.recording {
+        info!(
+            target: TARGET,
+            ?folder, bytes, "recording received messages in plain text, without keys"
+        );
+    }
+    if let Some(StateFile { path, .. }) = agent.cluster.state_file() {
+        info!(
+            target: TARGET,
+            file = ?path, "saving the incarnation and the members for the next start"
+        );
+    }
+}
+
+async fn listen(plan: &Plan) -> Result<Connections, Failure> {
+    let place = plan.http();
+    http::bind(&place, Arc::clone(&plan.access)).await.map_err(|error| {
+        match (error.kind(), &place) {
+            (io::ErrorKind::AddrInUse, ListenAddress::Address(address)) => {
+                in_use(plan, "--http", *address)
+            }
+            (io::ErrorKind::AddrInUse, ListenAddress::Socket(_)) => Failure::Failed(format!(
+                "another agent answers at {place}; choose another path with --http"
+            )),
+            (kind, _) => {
+                let reason = output::reason(&error);
+                let message = format!(
+                    "can't listen on {place}: {reason}; choose another address with --http"
+                );
+                // The address or free space may appear later, so a retry makes sense.
+                let late = [io::ErrorKind::AddrNotAvailable, io::ErrorKind::StorageFull];
+                if late.contains(&kind) {
+                    Failure::Failed(message)
+                } else {
+                    Failure::Invalid(message)
+                }
+            }
+        }
+    })
+}
+
+/// Starts the node on its own runtime, which also runs the node's tasks.
+async fn start(plan: &Plan, gossip: &Handle) -> Result<Cluster, Failure> {
+    let started = gossip.spawn(plan.transport.clone().start(plan.builder())).await;
+    started.expect("starting a node does not panic").map_err(|error| match error {
+        StartError::AddressInUse { address } => in_use(plan, "--bind", address),
+        error if error.is_transient() => Failure::Failed(error.to_string()),
+        error => Failure::Invalid(error.to_string()),
+    })
+}
+
+/// Reports that an address is in use. If no address was chosen, another agent probably has both
+/// defaults, so the error suggests a port for each.
+fn in_use(plan: &Plan, flag: &str, address: SocketAddr) -> Failure {
+    let remedy = if plan.bind.is_some() || plan.http.is_some() {
+        let http = match plan.http() {
+            ListenAddress::Address(http) => http.port(),
+            ListenAddress::Socket(_) => 0,
+        };
+        let bind = plan.bind.map_or(DEFAULT_PORT, |bind| bind.port);
+        format!("{flag} {}", endpoint::next_port(address, &[bind, http]))
+    } else {
+        "--bind 127.0.0.1:7947 --http 127.0.0.1:7375".to_owned()
+    };
+    Failure::Failed(format!(
+        "{address} is in use, perhaps by another agent; choose another port, \
+         for example with {remedy}"
+    ))
+}
+
+fn security(plan: &Plan, bound: SocketAddr) -> Security {
+    match &plan.keyring {
+        Some(_) => Security::Encrypted,
+        None if plan.transport.is_encrypted() => Security::Certified,
+        None if bound.ip().to_canonical().is_loopback() => Security::Loopback,
+        None => Security::Open,
+    }
+}
+
+/// Joins the cluster, reports that the agent is ready, and then waits. Returns only on failure.
+async fn work(plan: &Plan, agent: &Agent, announce: Announce) -> Failure {
+    let joined = supervisor::starting(joining::at_start(&agent.cluster, &plan.join)).await;
+    if let Err(failure) = joined {
+        return failure;
+    }
+    supervisor::ready();
+    // Writing to stdout blocks if its reader is slow, so it needs a thread that may block.
+    let text = announce(agent);
+    let printing = tokio::task::spawn_blocking(move || output::print(&text));
+    if let Err(failure) = printing.await.expect("printing does not panic") {
+        warn!(target: TARGET, why = failure.sentence(), "can't report on stdout that the agent is ready");
+    }
+    pending().await
+}
+
+/// Reloads the settings on each SIGHUP.
+async fn reload_on_hangup(agent: &Arc<Agent>, hangups: &mut Hangups) -> Infallible {
+    loop {
+        hangups.next().await;
+        if let Err(error) = reload(agent).await {
+            let why = secrets::hide(&error.detail);
+            warn!(target: TARGET, why = &*why, "the settings were not reloaded");
+        }
+    }
+}
+
+/// The reason why an agent ends.
+enum Ending {
+    Signal(Signal),
+    /// A client asked the agent to leave, and waits for this answer.
+    Requested(oneshot::Sender<LeaveAnswer>),
+    /// The node has stopped by itself.
+    Stopped,
+    Failed(Failure),
+}
+
+async fn stop_requested(
+    cluster: &Cluster,
+    signals: &mut Signals,
+    mut requests: mpsc::Receiver<oneshot::Sender<LeaveAnswer>>,
+) -> Ending {
+    tokio::select! {
+        signal = signals.next() => Ending::Signal(signal),
+        Some(answer) = requests.recv() => Ending::Requested(answer),
+        () = cluster.stopped() => Ending::Stopped,
+    }
+}
+
+async fn end(
+    ending: Ending,
+    leave_on_signal: LeaveOnSignal,
+    agent: &Agent,
+    server: Server,
+    exporting: Option<Exporting>,
+) -> Result<ExitCode, Failure> {
+    supervisor::stopping();
+    let cluster = &agent.cluster;
+    let result = match ending {
+        Ending::Signal(signal) if !signal.makes_agent_leave(leave_on_signal) => {
+            info!(target: TARGET, signal = signal.as_str(), "stopping without leaving the cluster");
+            Ok(ExitCode::SUCCESS)
+        }
+        Ending::Signal(signal) => {
+            info!(target: TARGET, signal = signal.as_str(), "leaving the cluster");
+            leave(cluster).await;
+            Ok(ExitCode::SUCCESS)
+        }
+        Ending::Requested(answer) => {
+            info!(target: TARGET, "leaving the cluster, as requested");
+            // The client may have disconnected.
+            let _ = answer.send(leave(cluster).await);
+            Ok(ExitCode::SUCCESS)
+        }
+        Ending::Stopped => Err(Failure::Failed("the node has stopped; see its log".to_owned())),
+        Ending::Failed(failure) => {
+            // Without other members, there is no one to notify.
+            if cluster.members().len() > 1 {
+                leave(cluster).await;
+            }
+            Err(failure)
+        }
+    };
+    // Commands in handlers still need HTTP, the stores and the council.
+    agent.handlers.finish().await;
+    server.stop().await;
+    if let Some(council) = &agent.council {
+        council.close().await;
+    }
+    if let Some(exporting) = exporting {
+        exporting.stop().await;
+    }
+    cluster.stop().await;
+    result
+}
+
+/// The timeout for leaving, which is longer than the library's own.
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(6);
+
+async fn leave(cluster: &Cluster) -> LeaveAnswer {
+    leave_and_wait(cluster).instrument(info_span!(target: TARGET, "leave")).await
+}
+
+async fn leave_and_wait(cluster: &Cluster) -> LeaveAnswer {
+    let error = match tokio::time::timeout(LEAVE_TIMEOUT, cluster.leave()).await {
+        Ok(Ok(receipt)) => {
+            let confirmed: Vec<_> = receipt.confirmed.iter().map(ToString::to_string).collect();
+            info!(target: TARGET, ?confirmed, "left the cluster");
+            return LeaveAnswer { left: true, confirmed, error: None };
+        }
+        Ok(Err(error)) => error.to_string(),
+        Err(_) => format!("no member confirmed the leave within {LEAVE_TIMEOUT:?}"),
+    };
+    warn!(
+        target: TARGET,
+        error, "no member confirmed that this agent left, so others may see it as dead instead"
+    );
+    LeaveAnswer { left: false, confirmed: Vec::new(), error: Some(error) }
+}
