@@ -1,32 +1,40 @@
 use std::net::{Ipv4Addr, SocketAddr};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use mingle::transport::{AnyTransport, NetTransport};
 use mingle::{Change, Cluster, Config, EventKind, State, Stats};
+use mingle_council::Council;
+use mingle_store::Store;
+use tempfile::TempDir;
 use tokio::sync::mpsc;
 
 use super::link::{Cuts, Link};
-use crate::agent::{Agent as Running, Security};
+use crate::agent::stores::Stores;
+use crate::agent::{Agent, Security};
 use crate::daemon::Server;
 use crate::exit::Failure;
 use crate::http;
 use crate::settings::access::Access;
 use crate::settings::choices::Profile;
 use crate::settings::endpoint::ListenAddress;
+use crate::settings::stores::DEFAULT_STORE;
 
 /// The agents of the demo.
 pub(super) struct Agents {
-    pub(super) list: Vec<Agent>,
+    pub(super) list: Vec<Named>,
     pub(super) cuts: Cuts,
     pub(super) observations: mpsc::UnboundedReceiver<Observation>,
     sender: mpsc::UnboundedSender<Observation>,
     /// The final metrics of agents that have stopped.
     stopped: Vec<Stats>,
+    /// Contains the state folder of each agent.
+    folder: TempDir,
 }
 
-/// An agent, which may be stopped.
-pub(super) struct Agent {
+/// The name of an agent, and the agent unless it is stopped.
+pub(super) struct Named {
     pub(super) name: String,
     pub(super) live: Option<Live>,
 }
@@ -34,7 +42,16 @@ pub(super) struct Agent {
 pub(super) struct Live {
     pub(super) cluster: Cluster,
     pub(super) http: ListenAddress,
+    pub(super) agent: Arc<Agent>,
+    pub(super) store: Store,
+    pub(super) council: Council,
     server: Server,
+}
+
+impl Live {
+    pub(super) fn name(&self) -> &str {
+        self.cluster.name()
+    }
 }
 
 /// A change of a member, as seen by one agent.
@@ -47,21 +64,24 @@ pub(super) struct Observation {
 }
 
 impl Agents {
-    pub(super) fn new(count: u8) -> Self {
+    pub(super) fn new(count: u8) -> Result<Self, Failure> {
+        let folder = TempDir::with_prefix("mingle-demo-").map_err(|error| {
+            Failure::Failed(format!("can't create a folder for the agents: {error}; set TMPDIR"))
+        })?;
         let (sender, observations) = mpsc::unbounded_channel();
         let name = |n: u8| match count {
             0..=26 => char::from(b'a' + n).to_string(),
             _ => format!("n{}", n + 1),
         };
-        let list = (0..count).map(|n| Agent { name: name(n), live: None }).collect();
-        Self { list, cuts: Cuts::default(), observations, sender, stopped: Vec::new() }
+        let list = (0..count).map(|n| Named { name: name(n), live: None }).collect();
+        Ok(Self { list, cuts: Cuts::default(), observations, sender, stopped: Vec::new(), folder })
     }
 
     /// Starts an agent and joins it to a live one, if there is any.
     pub(super) async fn start(&mut self, index: usize) -> Result<SocketAddr, Failure> {
         let seed = self.live().next().map(|live| live.cluster.local_addr());
         let name = self.list[index].name.clone();
-        let live = start(&name, seed, self.cuts.clone()).await?;
+        let live = start(&name, &self.folder.path().join(&name), seed, self.cuts.clone()).await?;
         self.observe(&live.cluster);
         let address = live.cluster.local_addr();
         self.list[index].live = Some(live);
@@ -94,8 +114,13 @@ impl Agents {
         if let Some(live) = self.list[index].live.take() {
             live.cluster.stop().await;
             self.stopped.push(live.cluster.stats().await);
+            live.council.close().await;
             live.server.stop().await;
         }
+    }
+
+    pub(super) fn get(&self, index: usize) -> &Live {
+        self.list[index].live.as_ref().expect("the steps use only agents that run")
     }
 
     pub(super) fn live(&self) -> impl Iterator<Item = &Live> {
@@ -124,7 +149,12 @@ impl Agents {
     }
 }
 
-async fn start(name: &str, seed: Option<SocketAddr>, cuts: Cuts) -> Result<Live, Failure> {
+async fn start(
+    name: &str,
+    state: &Path,
+    seed: Option<SocketAddr>,
+    cuts: Cuts,
+) -> Result<Live, Failure> {
     let failed = |error: &dyn std::fmt::Display| {
         Failure::Failed(format!("agent {name} can't start: {error}"))
     };
@@ -133,16 +163,22 @@ async fn start(name: &str, seed: Option<SocketAddr>, cuts: Cuts) -> Result<Live,
     let listener = http::bind(&place, access).await.map_err(|error| failed(&error))?;
     let bind = "127.0.0.1:0".parse().expect("it is an address");
     let net = NetTransport::bind(bind).await.map_err(|error| failed(&error))?;
-    let builder = Cluster::builder(name).config(Config::local()).seeds(seed);
+    let builder = Cluster::builder(name).config(Config::local()).state(state).seeds(seed);
     let cluster =
         builder.start_on(AnyTransport::new(Link { net, cuts })).map_err(|error| failed(&error))?;
     if seed.is_some() && tokio::time::timeout(JOIN_TIMEOUT, cluster.joined()).await != Ok(true) {
         return Err(failed(&"no other agent answers"));
     }
     let http = listener.place().clone();
-    let running = Running::new(cluster.clone(), http.clone(), Profile::Local, Security::Loopback);
-    let server = Server::start(listener, Arc::new(running));
-    Ok(Live { cluster, http, server })
+    let store = Store::open(&cluster, DEFAULT_STORE).await?;
+    let council = Council::join(&cluster).await?;
+    let agent = Arc::new(Agent {
+        stores: Stores([(DEFAULT_STORE.to_owned(), store.clone())].into()),
+        council: Some(council.clone()),
+        ..Agent::new(cluster.clone(), http.clone(), Profile::Local, Security::Loopback)
+    });
+    let server = Server::start(listener, Arc::clone(&agent));
+    Ok(Live { cluster, http, agent, store, council, server })
 }
 
 /// The timeout for a join on this machine.

@@ -4,7 +4,9 @@ mod agents;
 mod link;
 mod progress;
 mod screen;
+mod shared;
 mod steps;
+mod wait;
 
 use std::io::{self, IsTerminal};
 use std::process::{Command, ExitCode, Stdio};
@@ -36,7 +38,7 @@ async fn run_demo(args: &DemoArgs) -> Result<(), Failure> {
     };
     let progress = Arc::new(Progress::new(format));
     let mut signals = Signals::listen()?;
-    let mut agents = Agents::new(args.nodes);
+    let mut agents = Agents::new(args.nodes)?;
     let screen = match format {
         Format::Screen => Some(Screen::open(Arc::clone(&progress))?),
         Format::Json | Format::Lines => None,
@@ -65,7 +67,7 @@ async fn run_steps(
     if args.open {
         open(agents, progress)?;
     }
-    steps::run(agents, progress).await?;
+    let _lock = steps::run(agents, progress).await?;
     steps::summarize(agents, progress).await?;
     if args.keep {
         steps::list_commands(agents, progress)?;

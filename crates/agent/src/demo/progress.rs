@@ -31,7 +31,7 @@ pub(super) struct Progress {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Contents {
     /// All lines so far.
-    pub(super) lines: Vec<Line>,
+    pub(super) lines: Vec<Message>,
     /// The names of all agents, in their order.
     pub(super) names: Vec<String>,
     /// The state of each member as seen by each agent. `None` for an agent that is stopped.
@@ -39,7 +39,7 @@ pub(super) struct Contents {
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Line {
+pub(super) struct Message {
     pub(super) at: Duration,
     pub(super) text: String,
     pub(super) kind: Kind,
@@ -78,7 +78,7 @@ impl Progress {
     }
 
     fn add(&self, text: &str, kind: Kind) -> Result<(), Failure> {
-        let line = Line { at: self.elapsed(), text: printable(text), kind };
+        let line = Message { at: self.elapsed(), text: printable(text), kind };
         let text_line = self.format_line(&line);
         self.contents().lines.push(line);
         match self.format {
@@ -93,8 +93,8 @@ impl Progress {
         output::print(&lines.iter().map(|line| self.format_line(line)).collect::<String>())
     }
 
-    fn format_line(&self, line: &Line) -> String {
-        let Line { at, text, kind } = line;
+    fn format_line(&self, line: &Message) -> String {
+        let Message { at, text, kind } = line;
         let seconds = at.as_secs_f64();
         match (self.format, kind) {
             (Format::Json, kind) => {

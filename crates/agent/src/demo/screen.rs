@@ -7,11 +7,11 @@ use mingle::State;
 use ratatui::crossterm::event::{self, Event, KeyCode, KeyModifiers};
 use ratatui::layout::{Constraint, Layout, Rect};
 use ratatui::style::{Color, Modifier, Style};
-use ratatui::text::{Line as Text, Span};
+use ratatui::text::{Line, Span};
 use ratatui::widgets::{Block, Cell, Paragraph, Row, Table, Wrap};
 use ratatui::{DefaultTerminal, Frame};
 
-use super::progress::{Contents, Kind, Line, Progress};
+use super::progress::{Contents, Kind, Message, Progress};
 use crate::exit::Failure;
 
 /// Draws the progress on the terminal, in a separate thread.
@@ -128,9 +128,9 @@ fn letter(symbol: &Span<'_>) -> Span<'static> {
 
 /// Returns the latest lines that fit.
 fn events(contents: &Contents, room: usize, width: usize) -> Paragraph<'_> {
-    let rows = |line: &Line| (line.text.len() + 12).div_ceil(width.saturating_sub(2).max(20));
+    let rows = |line: &Message| (line.text.len() + 12).div_ceil(width.saturating_sub(2).max(20));
     let mut used = 0;
-    let fits = |line: &&Line| {
+    let fits = |line: &&Message| {
         used += rows(line);
         used <= room
     };
@@ -140,17 +140,17 @@ fn events(contents: &Contents, room: usize, width: usize) -> Paragraph<'_> {
     Paragraph::new(lines).wrap(Wrap { trim: false }).block(Block::bordered().title(" events "))
 }
 
-fn line(line: &Line) -> Text<'_> {
+fn line(line: &Message) -> Line<'_> {
     match line.kind {
         Kind::Step => {
             let at = format!("{:7.2} s  ", line.at.as_secs_f64());
             let text = Span::styled(line.text.as_str(), Style::new().add_modifier(Modifier::BOLD));
-            Text::from(vec![Span::styled(at, Color::DarkGray), text])
+            Line::from(vec![Span::styled(at, Color::DarkGray), text])
         }
-        Kind::Detail => Text::from(vec![Span::raw("           "), Span::raw(line.text.as_str())]),
+        Kind::Detail => Line::from(vec![Span::raw("           "), Span::raw(line.text.as_str())]),
     }
 }
 
-fn help() -> Text<'static> {
-    Text::from(Span::styled(" press q to quit", Color::DarkGray))
+fn help() -> Line<'static> {
+    Line::from(Span::styled(" press q to quit", Color::DarkGray))
 }

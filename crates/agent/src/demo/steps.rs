@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use mingle::{Change, LinkKind, State};
+use mingle_council::Lock;
 
 use super::agents::{Agents, Observation};
 use super::progress::Progress;
+use super::shared;
+use super::wait::{POLL_INTERVAL, between, since, wait_until};
 use crate::exit::Failure;
-
-/// The timeout for each change, much longer than any takes.
-const TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Starts all agents, and waits until they see each other.
 pub(super) async fn start(agents: &mut Agents, progress: &Progress) -> Result<(), Failure> {
@@ -29,15 +29,19 @@ pub(super) async fn start(agents: &mut Agents, progress: &Progress) -> Result<()
     progress.detail(&format!("all {count} agents saw each other after {}", since(start)))
 }
 
-/// Kills and restarts an agent, cuts and restores a link, and lets another agent leave.
-pub(super) async fn run(agents: &mut Agents, progress: &Progress) -> Result<(), Failure> {
+/// Kills and restarts an agent, cuts and restores a link, and lets another agent leave. Returns the
+/// lock that has outlived all that.
+pub(super) async fn run(agents: &mut Agents, progress: &Progress) -> Result<Lock, Failure> {
     let count = agents.list.len();
+    let lock = shared::before_crash(agents, progress, count - 2).await?;
     // In a cluster that has run for a moment, each agent has tried the ports that it watches.
     tokio::time::sleep(WARM_UP).await;
     kill(agents, progress, count - 2).await?;
+    shared::after_crash(agents, progress, &lock).await?;
     restart(agents, progress, count - 2).await?;
     cut_link(agents, progress).await?;
-    leave(agents, progress, count - 1).await
+    leave(agents, progress, count - 1).await?;
+    Ok(lock)
 }
 
 const WARM_UP: Duration = Duration::from_secs(3);
@@ -205,28 +209,6 @@ async fn observe(
     Ok(seen.filter(|seen| &*seen.member == name && &*seen.by != name).collect())
 }
 
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
-
-async fn wait_until(
-    agents: &Agents,
-    progress: &Progress,
-    what: &str,
-    is_reached: impl Fn(&Agents) -> bool,
-) -> Result<(), Failure> {
-    let start = Instant::now();
-    while !is_reached(agents) {
-        if start.elapsed() > TIMEOUT {
-            return Err(Failure::Failed(format!(
-                "timed out after {TIMEOUT:?} waiting until {what}"
-            )));
-        }
-        progress.update_views(agents);
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
-    progress.update_views(agents);
-    Ok(())
-}
-
 /// Describes when the first and the last agent saw a change.
 fn first_and_last(start: Instant, seen: &[Observation], change: Change, what: &str) -> String {
     let mut times: BTreeMap<Arc<str>, Instant> = BTreeMap::new();
@@ -239,18 +221,5 @@ fn first_and_last(start: Instant, seen: &[Observation], change: Change, what: &s
             format!("the first agent {what} after {first}, all {} after {last}", times.len())
         }
         _ => format!("all agents {what}"),
-    }
-}
-
-fn since(start: Instant) -> String {
-    between(start, Instant::now())
-}
-
-fn between(start: Instant, end: Instant) -> String {
-    let duration = end.saturating_duration_since(start);
-    match duration.as_millis() {
-        0 => "less than 1 ms".to_owned(),
-        millis @ 1..1000 => format!("{millis} ms"),
-        1000.. => format!("{:.1} s", duration.as_secs_f64()),
     }
 }

@@ -11,9 +11,15 @@ fn demo_prints_every_step_in_order() {
     let mut said = lines.iter().map(|line| line["text"].as_str().unwrap());
     for expected in [
         "all 4 agents saw each other after",
+        "c sent the event deploy, which 4 agents confirmed",
+        "c wrote web/colour = blue, which all 4 had after",
+        "the voters a, b, c granted the lock backup to a",
         "saw c as suspect: ",
         "saw c as dead: ",
         "saw it as dead after",
+        "; c was skipped as dead",
+        "all 3 still read web/colour = blue",
+        "a still holds the lock backup, and the remaining voters refused it to b",
         "saw it at 127.0.0.1:",
         "the link was reported as degraded",
         "the link was reported as restored",

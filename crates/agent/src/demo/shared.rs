@@ -1,0 +1,102 @@
+//! The steps of the demo that show an event, a value and a lock before and after a crash.
+
+use std::fmt::Display;
+use std::time::Instant;
+
+use mingle_council::{Error, Lock};
+
+use super::agents::{Agents, Live};
+use super::progress::Progress;
+use super::wait::{since, wait_until};
+use crate::api::{EventAnswer, EventRequest, Payload};
+use crate::exit::Failure;
+
+const KEY: &str = "web/colour";
+const VALUE: &str = "blue";
+const LOCK: &str = "backup";
+const EVENT: &str = "deploy";
+
+/// The agents that vote besides the one that is killed. The first holds the lock.
+const VOTERS: [usize; 2] = [0, 1];
+
+/// Lets the agent that will be killed found the council, write the value and send an event. Returns
+/// the lock, which another agent holds.
+pub(super) async fn before_crash(
+    agents: &Agents,
+    progress: &Progress,
+    victim: usize,
+) -> Result<Lock, Failure> {
+    let (writer, holder) = (agents.get(victim), agents.get(VOTERS[0]));
+    progress.step("the agents share an event, a value and a lock")?;
+    send_event(writer, progress).await?;
+
+    let start = Instant::now();
+    writer.store.put(KEY, VALUE).await.map_err(failed("write the value"))?;
+    let readers = wait_for_value(agents, progress).await?;
+    let (name, after) = (writer.name(), since(start));
+    progress
+        .detail(&format!("{name} wrote {KEY} = {VALUE}, which all {readers} had after {after}"))?;
+
+    let voters = [VOTERS[0], VOTERS[1], victim].map(|index| agents.get(index).name());
+    writer.council.create(voters).await.map_err(failed("found the council"))?;
+    wait_for_leader(agents, progress).await?;
+    let lock = holder.council.lock(LOCK).await.map_err(failed("get the lock"))?;
+    let (voters, name) = (voters.join(", "), holder.name());
+    progress.detail(&format!("the voters {voters} granted the lock {LOCK} to {name}"))?;
+    Ok(lock)
+}
+
+/// Shows that the other agents still have the value and the lock, and still get events.
+pub(super) async fn after_crash(
+    agents: &Agents,
+    progress: &Progress,
+    lock: &Lock,
+) -> Result<(), Failure> {
+    let [holder, rival] = VOTERS.map(|index| agents.get(index));
+    progress.step("the others carry on without it")?;
+    send_event(holder, progress).await?;
+    let readers = wait_for_value(agents, progress).await?;
+    progress.detail(&format!("all {readers} still read {KEY} = {VALUE}"))?;
+
+    wait_for_leader(agents, progress).await?;
+    let (holder, name) = (holder.name(), rival.name());
+    match rival.council.lock(LOCK).no_wait().await {
+        Err(Error::Busy(_)) if lock.is_held() => progress.detail(&format!(
+            "{holder} still holds the lock {LOCK}, and the remaining voters refused it to {name}"
+        )),
+        Ok(_) | Err(Error::Busy(_)) => Err(failed("keep the lock")("its lease has ended")),
+        Err(error) => Err(failed("ask for the lock")(error)),
+    }
+}
+
+async fn send_event(sender: &Live, progress: &Progress) -> Result<(), Failure> {
+    let request = EventRequest { name: EVENT.to_owned(), payload: Payload::default(), all: false };
+    let (start, sent) = (Instant::now(), sender.agent.messages.send(request));
+    let EventAnswer { reached, skipped, .. } =
+        sent.await.map_err(|error| failed("send the event")(error.detail))?;
+    let (name, reached, took) = (sender.name(), reached.len(), since(start));
+    let skipped = String::from_iter(skipped.iter().map(|it| format!("; {it} was skipped as dead")));
+    progress.detail(&format!(
+        "{name} sent the event {EVENT}, which {reached} agents confirmed within {took}{skipped}"
+    ))
+}
+
+/// Returns the number of agents, once each of them has the value.
+async fn wait_for_value(agents: &Agents, progress: &Progress) -> Result<usize, Failure> {
+    let has_value = |live: &Live| live.store.get(KEY).is_some_and(|entry| entry.value == VALUE);
+    wait_until(agents, progress, "all agents have the value", |it| it.live().all(has_value))
+        .await?;
+    Ok(agents.live().count())
+}
+
+async fn wait_for_leader(agents: &Agents, progress: &Progress) -> Result<(), Failure> {
+    let has_leader = |agents: &Agents| {
+        let votes = |index| agents.get(index).council.local().votes;
+        VOTERS.into_iter().all(votes) && agents.live().any(|live| live.council.local().leads)
+    };
+    wait_until(agents, progress, "the council has a leader", has_leader).await
+}
+
+fn failed<E: Display>(action: &str) -> impl Fn(E) -> Failure {
+    move |error| Failure::Failed(format!("the demo can't {action}: {error}"))
+}
