@@ -10,6 +10,7 @@ pub(crate) use crate::settings::arguments::{
 };
 use crate::settings::council::{CouncilCommand, ElectArgs, LockArgs};
 use crate::settings::stores::KvCommand;
+use crate::settings::topics::Topics as _;
 
 macro_rules! exit_codes {
     () => {
@@ -23,7 +24,7 @@ An agent that a second signal stops exits with 130 (SIGINT) or 143 (SIGTERM)."
     };
 }
 
-/// Cluster membership by gossip, compatible with memberlist and Serf.
+/// Members, events, shared data and locks for a cluster without servers.
 ///
 /// An agent makes this machine a member of a cluster. Most other commands talk to the agent that
 /// runs on this machine.
@@ -33,7 +34,8 @@ An agent that a second signal stops exits with 130 (SIGINT) or 143 (SIGTERM)."
     version,
     arg_required_else_help = true,
     after_help = exit_codes!(),
-    after_long_help = AFTER_HELP
+    after_long_help = AFTER_HELP,
+    group_by_topic()
 )]
 pub(crate) struct Cli {
     #[command(subcommand)]
@@ -72,9 +74,9 @@ pub(crate) enum Command {
     Config(ConfigCommand),
     /// Watch five agents on this machine react to a crash, a restart, a cut link and a leave
     ///
-    /// The agents run in this process, on free loopback ports. On a terminal the demo shows how
-    /// each agent sees the others; otherwise it prints a line for each event. It takes about 20
-    /// seconds, and prints its cost at the end.
+    /// The agents run in this process, on free loopback ports. They share an event, a value and a lock,
+    /// which survive the crash. On a terminal the demo shows how each agent sees the others; otherwise
+    /// it prints a line for each event. It takes about 20 seconds, and prints its cost at the end.
     Demo(DemoArgs),
     /// List the members that the agent knows
     ///

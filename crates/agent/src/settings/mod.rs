@@ -10,7 +10,7 @@ pub(crate) mod council;
 pub(crate) mod endpoint;
 pub(crate) mod files;
 pub(crate) mod handlers;
-mod heading;
+pub(crate) mod heading;
 pub(crate) mod http;
 pub(crate) mod keys;
 #[cfg(feature = "otel")]
@@ -23,5 +23,6 @@ pub(crate) mod reconnect;
 pub(crate) mod size;
 pub(crate) mod stores;
 pub(crate) mod timing;
+mod topics;
 pub(crate) mod transport;
 pub(crate) mod websocket;
