@@ -6,20 +6,22 @@ use super::finding::Finding;
 use super::links::follow;
 use super::tree::{File, Tree};
 
-/// The generated page of all metrics.
+/// The generated pages of all metrics.
 const METRICS: &str = "docs/reference/metrics.md";
+const COUNTERS: &str = "docs/reference/counters.md";
 
 /// Checks that each of our metrics that a rule or the dashboard uses exists.
 pub(super) fn metrics_are_explained(tree: &Tree) -> Vec<Finding> {
-    let guide: BTreeSet<_> =
-        tree.get(METRICS).into_iter().flat_map(|g| code_words(g.text())).collect();
+    let pages = [METRICS, COUNTERS].into_iter().filter_map(|page| tree.get(page));
+    let guide: BTreeSet<_> = pages.flat_map(|page| code_words(page.text())).collect();
     let mut findings = Vec::new();
     for file in deployed(tree) {
         for (line, text) in file.lines() {
             let unknown = metrics(text).filter(|name| !is_explained(name, &guide));
             findings.extend(unknown.map(|name| {
-                let what =
-                    format!("the agent has no metric mingle_{name}: {METRICS} does not list it");
+                let what = format!(
+                    "the agent has no metric mingle_{name}: the reference does not list it"
+                );
                 Finding::new(&file.path, line, what, "correct the name")
             }));
         }

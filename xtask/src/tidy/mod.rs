@@ -12,6 +12,7 @@ mod imports;
 mod length;
 mod links;
 mod manifests;
+mod manual;
 mod packages;
 mod prose;
 mod rust;
@@ -83,6 +84,7 @@ fn findings(tree: &Tree, workspace: &Workspace) -> Vec<Finding> {
         alerts::runbooks_resolve(tree),
         examples::listed_and_run(tree),
         links::resolve(tree),
+        manual::is_short_and_linked(tree),
         prose::plain_english(tree),
         source::no_ignored_tests(tree),
         source::no_placeholders(tree),

@@ -1,3 +1,4 @@
+use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use serde_json::{Map, Value};
@@ -5,46 +6,89 @@ use serde_json::{Map, Value};
 use super::{cell, check, prose};
 use crate::http::DOCUMENT;
 
+/// The name and the title of each page, and the starts of its paths. The longest start counts.
+const PAGES: [(&str, &str, &[&str]); 8] = [
+    (
+        "members",
+        "Members",
+        &["/v1/members", "/v1/join", "/v1/leave", "/v1/force-leave", "/v1/tags"],
+    ),
+    ("history", "History", &["/v1/members/{name}/why", "/v1/recorder"]),
+    ("events", "Events and queries", &["/v1/events", "/v1/queries", "/v1/answers"]),
+    ("store", "Stores", &["/v1/kv", "/v1/watch/kv"]),
+    ("council", "Locks and the council", &["/v1/council", "/v1/leases"]),
+    ("agent", "The agent", &["/"]),
+    ("settings", "Keys and settings", &["/v1/keys", "/v1/reload"]),
+    // This one also has the types that no request names, because only streams contain them.
+    ("streams", "Watching members, and the types in streams", &["/v1/watch"]),
+];
+
 #[test]
-fn the_page_of_the_http_interface_is_current() {
+fn the_pages_of_the_http_interface_are_current() {
     let document = serde_json::to_value(&*DOCUMENT).expect("it is made to be JSON");
     let introduction =
         document["info"]["description"].as_str().expect("the interface is described");
-    let mut text = format!("# HTTP interface\n\n{}\n\n", prose(introduction));
-    text.push_str("| request | |\n|---|---|\n");
-    let mut sections = String::new();
-    for (path, methods) in object(&document["paths"]) {
-        for (method, operation) in object(methods) {
-            let request = format!("{} {path}", method.to_uppercase());
-            let summary = operation["summary"].as_str().unwrap_or_default();
-            let _ = writeln!(
-                text,
-                "| [`{request}`](#{}) | {} |",
-                anchor(&request),
-                cell(&prose(summary))
-            );
-            add_operation(&mut sections, &request, summary, operation);
+    let mut first = format!("# HTTP interface\n\n{}\n\n## Requests\n\n", prose(introduction));
+    first.push_str("| page | paths |\n|---|---|\n");
+    let schemas = &document["components"]["schemas"];
+    let (mut pages, mut homes) = (Vec::new(), BTreeMap::new());
+    for (page, title, _) in PAGES {
+        let (mut text, mut paths) = (format!("# HTTP: {title}\n"), Vec::new());
+        for (path, methods) in object(&document["paths"]).filter(|(path, _)| page_of(path) == page)
+        {
+            paths.push(format!("`{path}`"));
+            for (method, operation) in object(methods) {
+                add_operation(&mut text, &format!("{} {path}", method.to_uppercase()), operation);
+                place_types(operation, schemas, page, &mut homes);
+            }
         }
+        let _ = writeln!(first, "| [{title}](http/{page}.md) | {} |", paths.join(", "));
+        pages.push((page, text + "\n## Types\n"));
     }
-    text += &sections;
-    text.push_str("\n## Types\n");
-    for (name, schema) in object(&document["components"]["schemas"]) {
-        add_schema(&mut text, name, schema);
+    check("http.md", &first);
+    let home = |name: &str| *homes.get(name).unwrap_or(&PAGES[PAGES.len() - 1].0);
+    for (page, mut text) in pages {
+        for (name, schema) in object(schemas).filter(|(name, _)| home(name) == page) {
+            add_schema(&mut text, name, schema);
+        }
+        for (name, _) in object(schemas).filter(|(name, _)| home(name) != page) {
+            text = text.replace(&format!("[{name}](#"), &format!("[{name}]({}.md#", home(name)));
+        }
+        check(&format!("http/{page}.md"), &text);
     }
-    check("http.md", &text);
+}
+
+fn page_of(path: &str) -> &'static str {
+    let starts = PAGES.iter().flat_map(|(page, _, starts)| starts.iter().map(move |it| (it, page)));
+    let longest = starts.filter(|(start, _)| path.starts_with(**start)).max();
+    longest.expect("each path begins with a slash").1
+}
+
+/// Puts each type that a value refers to on this page, unless an earlier page has it.
+fn place_types<'a>(
+    value: &'a Value,
+    schemas: &'a Value,
+    page: &'static str,
+    homes: &mut BTreeMap<&'a str, &'static str>,
+) {
+    if let Some(name) = referred(value).filter(|name| !homes.contains_key(name)) {
+        homes.insert(name, page);
+        place_types(&schemas[name], schemas, page, homes);
+    }
+    let parts = object(value).map(|(_, part)| part).chain(value.as_array().into_iter().flatten());
+    parts.for_each(|part| place_types(part, schemas, page, homes));
+}
+
+fn referred(schema: &Value) -> Option<&str> {
+    schema["$ref"].as_str()?.rsplit('/').next()
 }
 
 fn object(value: &Value) -> impl Iterator<Item = (&String, &Value)> {
     value.as_object().into_iter().flatten()
 }
 
-/// Returns the anchor that GitHub gives to a heading.
-fn anchor(heading: &str) -> String {
-    let dashed = heading.to_lowercase().replace(' ', "-");
-    dashed.chars().filter(|c| c.is_alphanumeric() || "-_".contains(*c)).collect()
-}
-
-fn add_operation(text: &mut String, request: &str, summary: &str, operation: &Value) {
+fn add_operation(text: &mut String, request: &str, operation: &Value) {
+    let summary = operation["summary"].as_str().unwrap_or_default();
     let _ = write!(text, "\n## `{request}`\n\n{}\n", prose(summary));
     if let Some(description) = operation["description"].as_str() {
         let _ = write!(text, "\n{}\n", prose(description));
@@ -114,8 +158,7 @@ fn collect<'a>(schema: &'a Value, fields: &mut Vec<(&'a String, &'a Value)>) {
 
 /// Describes a type in words, with a link to its fields.
 fn kind(schema: &Value) -> String {
-    if let Some(reference) = schema["$ref"].as_str() {
-        let name = reference.rsplit('/').next().unwrap_or_default();
+    if let Some(name) = referred(schema) {
         return format!("[{name}](#{})", name.to_lowercase());
     }
     if let Some(values) = schema["enum"].as_array() {

@@ -12,7 +12,7 @@ use crate::settings::endpoint::ListenAddress;
 const INTRODUCTION: &str = "\
 # Metrics and alerts
 
-`GET /metrics` has all of these for Prometheus, and the feature `otel` sends the same list to an OpenTelemetry collector. \
+`GET /metrics` has these and the [counters](counters.md) for Prometheus, and the feature `otel` sends the same list to an OpenTelemetry collector. \
 `GET /v1/stats` has the library's counters and gauges as JSON.
 
 A histogram has the series `_bucket`, `_sum` and `_count`; its buckets go from 0.25 ms to 4.1 s. Prometheus rounds \
@@ -21,7 +21,7 @@ A histogram has the series `_bucket`, `_sum` and `_count`; its buckets go from 0
 ";
 
 #[tokio::test]
-async fn the_page_of_the_metrics_is_current() {
+async fn the_pages_of_the_metrics_are_current() {
     let folder = tempfile::tempdir().expect("there is room for a folder");
     let keyring = Keyring::new(vec![Key::from_bytes(&[7; 32]).expect("it has 32 bytes")]);
     let builder = Cluster::builder("a").bind("127.0.0.1:0").keyring(keyring).state(folder.path());
@@ -29,14 +29,17 @@ async fn the_page_of_the_metrics_is_current() {
     let _store = mingle_store::Store::open(&cluster, "default").await.expect("it has no file");
     let http = ListenAddress::Address(([127, 0, 0, 1], 0).into());
     let agent = Arc::new(Agent::new(cluster, http, Profile::Lan, Security::Encrypted));
-    let mut text = INTRODUCTION.to_owned();
-    text.push_str("| metric | type | labels | meaning |\n|---|---|---|---|\n");
+    let head = "| metric | type | labels | meaning |\n|---|---|---|---|\n";
+    let mut text = format!("{INTRODUCTION}{head}");
+    let mut counters = format!("# Counters\n\nThe [metrics](metrics.md) that only rise.\n\n{head}");
     for family in families(&agent).await {
-        add(&mut text, &family);
+        let is_counter = matches!(family.values, Values::Counters(_));
+        add(if is_counter { &mut counters } else { &mut text }, &family);
     }
     add_alerts(&mut text);
     agent.cluster.stop().await;
     check("metrics.md", &text);
+    check("counters.md", &counters);
 }
 
 fn add(text: &mut String, Family { name, help, values }: &Family) {
@@ -64,7 +67,7 @@ fn add_alerts(text: &mut String) {
     text.push_str(
         "\n## Alerts\n\n\
          [deploy/prometheus/mingle.rules.yml](../../deploy/prometheus/mingle.rules.yml) has the rules, with the reason for each \
-         threshold. Each alert links to its section in [docs/troubleshooting.md](../troubleshooting.md).\n\n\
+         threshold. Each alert links to its section in [docs/operating/troubleshooting.md](../operating/troubleshooting.md).\n\n\
          | alert | severity | when |\n|---|---|---|\n",
     );
     let rules = include_str!("../../../../deploy/prometheus/mingle.rules.yml");

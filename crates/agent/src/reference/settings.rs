@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use super::{cell, check, prose};
 use crate::settings::cli::Cli;
+use crate::settings::heading;
 
 const INTRODUCTION: &str = "\
 # Settings
@@ -17,25 +18,60 @@ over a file. `mingle config print` shows the result, and where each value comes 
 A file is TOML. Its keys are the names of the flags with underscores, such as `retry_join = [\"10.0.0.1\", \"10.0.0.2\"]`, and \
 the tags are in a table `[tags]`. `mingle config init` writes one with every setting and its default.
 
+Two more pages have the [settings for gossip](gossip-settings.md), and the [timing and limits of the protocol](protocol-settings.md).
 ";
 
+const GOSSIP: &str = "# Settings for gossip\n\nThe [settings](settings.md) that concern the traffic between members.\n";
+
 #[test]
-fn the_page_of_the_settings_is_current() {
-    let mut text = INTRODUCTION.to_owned();
+fn the_pages_of_the_settings_are_current() {
+    let mut cli = Cli::command();
+    cli.build();
+    let agent = cli.find_subcommand("agent").expect("it is a command");
+    let (mut own, mut gossip) = (INTRODUCTION.to_owned(), GOSSIP.to_owned());
+    let is_gossip = |arg: &&Arg| {
+        let headings = [heading::GOSSIP, heading::SECURITY, heading::TIMING];
+        arg.get_help_heading().is_some_and(|it| headings.contains(&it))
+    };
+    add_flags(&mut own, arguments(agent).filter(|arg| !is_gossip(arg)));
+    add_flags(&mut gossip, arguments(agent).filter(is_gossip));
+    check("settings.md", &own);
+    check("gossip-settings.md", &gossip);
+    check("protocol-settings.md", &config());
+}
+
+/// The commands for events, data and locks.
+const SHARING: [&str; 6] = ["event", "query", "kv", "lock", "elect", "council"];
+
+#[test]
+fn the_pages_of_the_commands_are_current() {
     let mut cli = Cli::command();
     cli.build();
     let help = cli.get_after_long_help().map(ToString::to_string).unwrap_or_default();
     let (_, codes) = help.split_once("Exit codes:\n").expect("the help has the exit codes");
     let (codes, rest) = codes.rsplit_once('\n').expect("a sentence follows them");
-    let _ = write!(text, "## Exit codes\n\n```text\n{codes}\n```\n\n{}\n\n", prose(rest));
-    let agent = cli.find_subcommand("agent").expect("it is a command");
-    add_agent(&mut text, agent);
-    add_config(&mut text);
-    text += "\n## Other commands\n\n`mingle COMMAND --help` has examples.\n";
+    let members = cli.find_subcommand("members").expect("it is a command");
+    let mut first = format!(
+        "# Commands\n\n`mingle COMMAND --help` has examples. `mingle agent` and `mingle config print` take the \
+         [settings](settings.md), and the [commands for events, data and locks](data-commands.md) have a page of their own.\n\n\
+         ## Exit codes\n\n```text\n{codes}\n```\n\n{}\n\n\
+         ## Choosing the agent\n\nEach command that contacts an agent takes these flags.\n{}",
+        prose(rest),
+        table(arguments(members).filter(|arg| is_address(arg)))
+    );
+    let mut sharing = "# Commands for events, data and locks\n\n\
+        [Commands](commands.md) has the exit codes, and the flags that choose the agent.\n"
+        .to_owned();
     for command in cli.get_subcommands().filter(|command| is_shown(command)) {
-        add_command(&mut text, "mingle", command);
+        let page = if SHARING.contains(&command.get_name()) { &mut sharing } else { &mut first };
+        add_command(page, "mingle", command);
     }
-    check("settings.md", &text);
+    check("commands.md", &first);
+    check("data-commands.md", &sharing);
+}
+
+fn is_address(arg: &Arg) -> bool {
+    arg.get_help_heading() == Some(heading::ASKED)
 }
 
 fn is_shown(command: &Command) -> bool {
@@ -49,15 +85,14 @@ fn arguments(command: &Command) -> impl Iterator<Item = &Arg> {
 }
 
 /// Adds a heading for each flag, so that other pages can link to it.
-fn add_agent(text: &mut String, agent: &Command) {
-    text.push_str("## Flags of `mingle agent`\n");
+fn add_flags<'a>(text: &mut String, flags: impl Iterator<Item = &'a Arg>) {
     let mut group = None;
-    for arg in arguments(agent) {
+    for arg in flags {
         if group != arg.get_help_heading() {
             group = arg.get_help_heading();
-            let _ = write!(text, "\n### {}\n", group.unwrap_or("Options"));
+            let _ = write!(text, "\n## {}\n", group.unwrap_or("Options"));
         }
-        let _ = write!(text, "\n#### `{}`\n\n", spelling(arg));
+        let _ = write!(text, "\n### `{}`\n\n", spelling(arg));
         let facts = facts(arg);
         if !facts.is_empty() {
             let _ = write!(text, "{facts}\n\n");
@@ -114,9 +149,18 @@ fn facts(arg: &Arg) -> String {
 fn add_command(text: &mut String, parent: &str, command: &Command) {
     let name = format!("{parent} {}", command.get_name());
     let about = command.get_about().map(ToString::to_string).unwrap_or_default();
-    let _ = write!(text, "\n### `{name}`\n\n{}\n", prose(&about));
+    let _ = write!(text, "\n## `{name}`\n\n{}\n", prose(&about));
+    if name != "mingle config print" {
+        text.push_str(&table(arguments(command).filter(|arg| !is_address(arg))));
+    }
+    for command in command.get_subcommands().filter(|command| is_shown(command)) {
+        add_command(text, &name, command);
+    }
+}
+
+fn table<'a>(arguments: impl Iterator<Item = &'a Arg>) -> String {
     let mut rows = String::new();
-    for arg in arguments(command) {
+    for arg in arguments {
         let help = arg.get_help().map(ToString::to_string).unwrap_or_default();
         let facts = facts(arg);
         let facts = if facts.is_empty() { facts } else { format!(". {facts}") };
@@ -128,18 +172,13 @@ fn add_command(text: &mut String, parent: &str, command: &Command) {
             cell(&facts)
         );
     }
-    if !rows.is_empty() {
-        let _ = write!(text, "\n| argument | meaning |\n|---|---|\n{rows}");
-    }
-    for command in command.get_subcommands().filter(|command| is_shown(command)) {
-        add_command(text, &name, command);
-    }
+    if rows.is_empty() { rows } else { format!("\n| argument | meaning |\n|---|---|\n{rows}") }
 }
 
-/// Adds the protocol's settings, from the type that programs use, with the values of each profile.
-fn add_config(text: &mut String) {
-    text.push_str(
-        "\n## Timing and limits of the protocol\n\n\
+/// Returns the protocol's settings, from the type that programs use, with the values of each profile.
+fn config() -> String {
+    let mut text = String::from(
+        "# Timing and limits of the protocol\n\n\
          `--profile` chooses between three sets of values. `--probe-interval`, `--probe-timeout`, `--gossip-interval` and \
          `--suspicion-mult` change the values that matter most. Programs can set every field of `mingle::Config`.\n\n\
          | setting | `lan` | `wan` | `local` | meaning |\n|---|---|---|---|---|\n",
@@ -156,12 +195,13 @@ fn add_config(text: &mut String) {
             writeln!(text, "| `{field}` | {lan} | {wan} | {local} | {} |", cell(&prose(&meaning)));
     }
     text.push_str(
-        "\nThe rules decide where a node differs from Go memberlist. [docs/protocol.md](../protocol.md) explains them.\n\n\
+        "\nThe rules decide where a node differs from Go memberlist. [docs/internals/protocol.md](../internals/protocol.md) explains them.\n\n\
          | rule | meaning |\n|---|---|\n",
     );
     for (field, meaning) in fields("Rules") {
         let _ = writeln!(text, "| `{field}` | {} |", cell(&prose(&meaning)));
     }
+    text
 }
 
 /// Formats a value. Durations are written as in settings, and lists and nested values are left out.
