@@ -25,7 +25,8 @@ use mingle_sim::{Progress, watched};
   mingle-bench interval --repetitions 1 --json > interval.jsonl
   mingle-sim lifeguard interval --from interval.jsonl --report interval.html
 
-docs/simulation.md describes the experiments, and docs/benchmarks.md their results."
+docs/internals/experiments.md describes the experiments, and
+docs/internals/benchmarks/method.md their results."
 )]
 struct Arguments {
     #[command(subcommand)]

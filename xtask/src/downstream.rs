@@ -22,7 +22,7 @@ use crate::shell::{cargo, output, root, run as shell, target_folder};
 /// Returns the error of the first program that does not build or run.
 pub(crate) fn run() -> Result<()> {
     let oldest = oldest_versions()?;
-    let programs = [readme()?, embedding()?];
+    let programs = [first_program()?, embedding()?];
     for (which, versions) in [("newest", ""), ("oldest", oldest.as_str())] {
         for program in &programs {
             println!("{} with the {which} versions of its dependencies", program.page);
@@ -42,20 +42,21 @@ struct Program {
     source: String,
 }
 
-/// Returns the example of the README, wrapped in a `main` function.
-fn readme() -> Result<Program> {
-    let page = "README.md";
+/// Returns the first program of the manual, wrapped in a `main` function.
+fn first_program() -> Result<Program> {
+    let page = "docs/start/library.md";
     let text = fs::read_to_string(root().join(page))?;
-    let example = block(&text, "rust", "use mingle").context("README.md has no example")?;
+    let example =
+        block(&text, "rust", "use mingle").with_context(|| format!("{page} has no example"))?;
     let main = "#[tokio::main(flavor = \"current_thread\")]\n\
                 async fn main() -> Result<(), Box<dyn std::error::Error>> {";
     let source = format!("{main}\n{example}\nOk(())\n}}\n");
     Ok(Program { page, dependencies: dependencies(page, &text)?, source })
 }
 
-/// Returns the program that `docs/embedding.md` explains.
+/// Returns the program that `docs/guides/library/embedding.md` explains.
 fn embedding() -> Result<Program> {
-    let page = "docs/embedding.md";
+    let page = "docs/guides/library/embedding.md";
     let text = fs::read_to_string(root().join(page))?;
     let source = fs::read_to_string(root().join("crates/mingle/examples/embedding.rs"))?;
     Ok(Program { page, dependencies: dependencies(page, &text)?, source })
@@ -160,7 +161,7 @@ mod tests {
 
     #[test]
     fn the_pages_contain_the_dependencies_and_the_programs() {
-        for program in [readme().unwrap(), embedding().unwrap()] {
+        for program in [first_program().unwrap(), embedding().unwrap()] {
             assert!(program.dependencies.contains("tokio"), "{}", program.dependencies);
             assert!(program.source.contains("async fn main()"), "{}", program.source);
         }

@@ -1,5 +1,5 @@
 //! A service with a node inside: encryption, state that survives a restart, events, requests, and a
-//! clean shutdown. `docs/embedding.md` explains it part by part.
+//! clean shutdown. `docs/guides/library/embedding.md` explains it part by part.
 //!
 //! `cargo run -p mingle --example embedding`
 

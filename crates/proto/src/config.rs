@@ -95,7 +95,8 @@ const fn restart_grace() -> Duration {
     Duration::from_secs(1)
 }
 
-/// Switches for each difference in behaviour from Go memberlist. `docs/protocol.md` says why.
+/// Switches for each difference in behaviour from Go memberlist.
+/// `docs/internals/protocol.md` says why.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rules {
     /// The rule by which claims about a member replace each other.

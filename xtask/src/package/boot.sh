@@ -7,7 +7,7 @@ set -ex -o pipefail
 
 is() { test "$(systemctl show mingle --property "$1" --value)" = "$2"; }
 
-# The setup from docs/deploying.md. systemd makes the agent's user the owner of the folder.
+# The setup from docs/operating/systemd.md. systemd makes the agent's user the owner of the folder.
 (umask 077 && mkdir /var/lib/mingle) && mingle keygen --keyring-file /var/lib/mingle/keys.json
 echo 'keyring_file = "/var/lib/mingle/keys.json"' >> /etc/mingle/mingle.toml
 systemctl enable --now mingle

@@ -3,7 +3,7 @@
 use super::finding::Finding;
 use super::tree::{File, Tree};
 
-const PAGE: &str = "docs/embedding.md";
+const PAGE: &str = "docs/reference/examples.md";
 
 /// Checks that a page lists each example of the library, and that a test runs it.
 pub(super) fn listed_and_run(tree: &Tree) -> Vec<Finding> {
@@ -66,6 +66,9 @@ mod tests {
         let found: Vec<_> = listed_and_run(&tree).iter().map(Finding::to_string).collect();
         assert_eq!(found.len(), 2);
         assert!(found[0].contains("no test runs the example events"), "{found:?}");
-        assert!(found[1].contains("the example keys is not in docs/embedding.md"), "{found:?}");
+        assert!(
+            found[1].contains("the example keys is not in docs/reference/examples.md"),
+            "{found:?}"
+        );
     }
 }

@@ -20,7 +20,7 @@ const AGENT: Floors = Floors {
     src: "crates/agent/src/",
     order: &[
         "main", "demo", "commands", "daemon", "http", "agent", "process", "settings", "api",
-        "output", "exit",
+        "output", "exit", "error", "secrets",
     ],
     upward: &[],
     // The commands are a client of the HTTP interface.

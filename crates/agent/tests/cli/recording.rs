@@ -3,7 +3,7 @@
 use std::ops::ControlFlow;
 use std::path::Path;
 
-use mingle_sim::replay::{Line, Moment, Recordings};
+use mingle_sim::replay::{Description, Moment, Recordings};
 use serde_json::Value;
 
 use crate::process::{Agent, run_refused, wait};
@@ -14,7 +14,7 @@ fn replay(folder: &Path) -> Vec<String> {
     let mut lines = Vec::new();
     let replayed = recordings.replay(|moment| {
         if let Moment::Step { step, .. } = moment {
-            let events = step.outputs.iter().map(|(out, body)| Line::of_output(out, body));
+            let events = step.outputs.iter().map(|(out, body)| Description::of_output(out, body));
             lines.extend(events.map(|line| format!("{} {}", line.kind, line.text)));
         }
         ControlFlow::Continue(())

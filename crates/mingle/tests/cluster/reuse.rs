@@ -1,5 +1,5 @@
 //! A node of another cluster takes over the address of a failed member. The clusters do not merge,
-//! and both report the reason (R6 in `docs/simulation.md`).
+//! and both report the reason (R6 in `docs/internals/regressions.md`).
 
 use mingle::transport::MemoryNetwork;
 use mingle::{Builder, Cluster, Event, EventKind, Key, Keyring, State};

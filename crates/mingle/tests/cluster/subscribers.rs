@@ -1,5 +1,5 @@
 //! Subscribers that stop reading or call back into the node. Both have caused failures in other
-//! implementations (R11 and R23 in `docs/simulation.md`).
+//! implementations (R11 and R23 in `docs/internals/regressions.md`).
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -202,7 +202,7 @@ fn other_encoding(config: &Config) -> (usize, u64) {
     (conflicts(&world, 0), count(&world, 0, Counter::Inquiries) - asked)
 }
 
-/// R22 of `docs/simulation.md`.
+/// R22 of `docs/internals/regressions.md`.
 #[test]
 fn an_address_in_two_spellings_is_one_address() {
     assert_eq!(other_encoding(&Config::lan()), (0, 0));

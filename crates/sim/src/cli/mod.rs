@@ -43,7 +43,7 @@ use serde::Serialize;
     infer_subcommands = true,
     after_help = "Example: mingle-sim run crates/sim/scenarios/r13-pause.toml\n\n\
         Exit codes: 0 success, 1 an expectation was not met or a check failed, 2 wrong input.\n\
-        docs/simulation.md explains how to write scenarios and read the tables."
+        docs/reference/scenarios.md explains how to write scenarios and read the tables."
 )]
 struct Arguments {
     #[command(subcommand)]

@@ -15,7 +15,7 @@ use super::{
   mingle-sim run crates/sim/scenarios/r13-pause.toml --repetitions 5
   mingle-sim run crates/sim/scenarios/r13-pause.toml --report pause.html --about n7")]
 pub(super) struct Options {
-    /// The scenario, as a TOML file; docs/simulation.md explains the format.
+    /// The scenario, as a TOML file; docs/reference/scenarios.md explains the format.
     file: PathBuf,
     #[command(flatten)]
     how: How,

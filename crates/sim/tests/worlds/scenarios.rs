@@ -62,27 +62,31 @@ fn every_regression_scenario_has_a_full_size_that_can_be_run() {
 }
 
 #[test]
-fn the_simulation_page_covers_every_key_and_scenario() {
-    let page = include_str!("../../../../docs/simulation.md");
+fn the_manual_covers_every_key_and_scenario() {
+    let page = concat!(
+        include_str!("../../../../docs/reference/scenarios.md"),
+        include_str!("../../../../docs/internals/regressions.md"),
+        include_str!("../../../../docs/internals/checkers.md"),
+    );
     let every_key = include_str!("../../src/scenario/every-key.toml");
     let keys = every_key.lines().filter_map(|line| line.split_once(" = "));
     for (key, value) in keys.filter(|(key, _)| !key.starts_with('#')) {
         let spelled = page.contains(&format!("`{key}`")) || page.contains(&format!("{key} = "));
-        assert!(spelled, "docs/simulation.md does not explain the key {key}");
+        assert!(spelled, "the manual does not explain the key {key}");
         if matches!(key, "do" | "effect") {
             assert!(
                 page.contains(&format!("`{value}`")),
-                "docs/simulation.md does not explain {key} = {value}"
+                "the manual does not explain {key} = {value}"
             );
         }
     }
     for (name, _) in all() {
-        assert!(page.contains(&format!("`{name}`")), "docs/simulation.md does not list {name}");
+        assert!(page.contains(&format!("`{name}`")), "the manual does not list {name}");
     }
     let smallest = Scenario::from_toml("nodes = 2\nduration = \"1s\"").unwrap();
     for tally in smallest.run(1).unwrap().checks {
         let row = format!("| {} |", tally.checker);
-        assert!(page.contains(&row), "docs/simulation.md does not explain the checker {row}");
+        assert!(page.contains(&row), "the manual does not explain the checker {row}");
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! Two mingle nodes have one for each direction that is used. Its messages are numbered. The
 //! listener acknowledges the last one of those that arrived together, and the dialer closes the
-//! stream when it is idle. `docs/protocol.md` describes the format.
+//! stream when it is idle. `docs/internals/dialect.md` describes the format.
 //!
 //! A message for a member reaches that member or fails, even if another node has taken over its
 //! address (`peer.rs`).
