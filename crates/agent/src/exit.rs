@@ -33,7 +33,7 @@ impl Failure {
     pub(crate) fn report(&self) -> ExitCode {
         // If stderr is closed, there is nowhere to report that.
         let _ = writeln!(io::stderr(), "error: {}", secrets::hide(self.sentence()));
-        ExitCode::from(self.code())
+        ExitCode::from(self.exit_code())
     }
 
     pub(crate) fn sentence(&self) -> &str {
@@ -50,7 +50,7 @@ impl Failure {
         matches!(self, Self::Invalid(_) | Self::Refused { status: 400 | 413 | 414 | 422, .. })
     }
 
-    const fn code(&self) -> u8 {
+    const fn exit_code(&self) -> u8 {
         match self {
             Self::Refused { .. } if self.is_invalid() => 2,
             Self::Invalid(_) => 2,
@@ -76,7 +76,8 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 /// code. It runs on a thread with a timeout, so that a stalled reader of stderr cannot block the
 /// exit.
 pub(crate) fn finish(result: Result<ExitCode, Failure>, log: impl Send + 'static) -> ExitCode {
-    let code = result.as_ref().map_or_else(|failure| ExitCode::from(failure.code()), |code| *code);
+    let code =
+        result.as_ref().map_or_else(|failure| ExitCode::from(failure.exit_code()), |code| *code);
     let (done, end) = channel();
     thread::spawn(move || {
         drop(log);

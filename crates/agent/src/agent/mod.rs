@@ -1,7 +1,7 @@
 //! The core: the state of a running agent, and everything that clients can do with it.
 //!
-//! Front ends parse a request, call the core, and format its answer or its [`Error`]. The core knows
-//! none of them. Only operations that span several parts take the whole [`Agent`].
+//! Front ends parse a request, call the core, and format its answer or its [`Error`]. The core
+//! knows none of them. Only operations that span several parts take the whole [`Agent`].
 
 pub(crate) mod council;
 pub(crate) mod feed;

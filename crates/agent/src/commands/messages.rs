@@ -27,7 +27,7 @@ pub(crate) fn event(args: EventArgs) -> Result<(), Failure> {
     }
 }
 
-/// Explains why an agent refuses a request with `all`. Agents that send no codes lack that field too.
+/// Explains why an agent refuses a request with `all`: one that sends no codes lacks that field.
 fn without_all(failure: Failure) -> Failure {
     match failure {
         Failure::Refused { status: 400, code: None, .. } => Failure::Invalid(

@@ -31,7 +31,9 @@ impl Runner {
                 () = self.handlers.cut_off() => break,
                 Some(_) = runs.join_next() => {}
                 delivery = waiting.next(), if runs.len() < at_once => match delivery {
-                    Some(Delivery::Notice(notice)) => _ = runs.spawn(Arc::clone(&self).handle(notice)),
+                    Some(Delivery::Notice(notice)) => {
+                        runs.spawn(Arc::clone(&self).handle(notice));
+                    }
                     Some(Delivery::Missed(events)) => self.missed(events),
                     None => break,
                 },
