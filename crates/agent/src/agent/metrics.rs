@@ -52,7 +52,7 @@ pub(crate) async fn families(agent: &Agent) -> Vec<Family> {
         .extend(super::heap::gauges().map(|(name, help, live)| Family::gauge(name, help, live)));
     families.extend(handlers(&agent.handlers.counters, &agent.messages));
     families.extend(replicas(&agent.cluster.replicas()));
-    families.extend(council(&agent.council_status()));
+    families.extend(council(&agent.council.local()));
     families.push(members(&views::counts(&agent.cluster)));
     families.extend(sealed(&agent.cluster, &stats));
     add_stats(&mut families, &stats);

@@ -1,6 +1,6 @@
 //! The core: the state of a running agent, and everything that clients can do with it.
 //!
-//! Front ends parse a request, call the core, and format its answer or its [`Error`]. The core
+//! Front ends parse a request, call the core, and format its answer or its error. The core
 //! knows none of them. Only operations that span several parts take the whole [`Agent`].
 
 pub(crate) mod council;
@@ -33,7 +33,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::{Instant, SystemTime};
 
 use mingle::Cluster;
-use mingle_council::{Council, LocalStatus};
+use mingle_council::Council;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 
@@ -46,7 +46,6 @@ use self::messages::Messages;
 use self::reload::Changing;
 use self::stores::Stores;
 use crate::api::LeaveAnswer;
-use crate::error::{Code, Error};
 use crate::settings::access::Access;
 use crate::settings::choices::Profile;
 use crate::settings::endpoint::ListenAddress;
@@ -78,8 +77,7 @@ pub(crate) struct Agent {
     /// The user events and queries.
     pub(crate) messages: Arc<Messages>,
     pub(crate) stores: Stores,
-    /// `None` in the demo.
-    pub(crate) council: Option<Council>,
+    pub(crate) council: Council,
     /// The clients that follow a store or a lock.
     pub(crate) followers: Followers,
     /// The commands that react to events.
@@ -117,6 +115,7 @@ impl Agent {
     /// Creates an agent with defaults for everything else. Clients cannot make it leave.
     pub(crate) fn new(
         cluster: Cluster,
+        council: Council,
         http: ListenAddress,
         profile: Profile,
         security: Security,
@@ -144,7 +143,7 @@ impl Agent {
             logs: Arc::default(),
             messages,
             stores: Stores::default(),
-            council: None,
+            council,
             followers: Followers::default(),
             advertises_tags: true,
             own_ip: None,
@@ -168,14 +167,5 @@ impl Agent {
         self.logs.end();
         self.followers.end();
         self.messages.end();
-    }
-
-    pub(crate) fn council(&self) -> Result<&Council, Error> {
-        let detail = "the agents of the demo have no council; start one with \"mingle agent\"";
-        self.council.as_ref().ok_or_else(|| Error::new(Code::NoCouncil, detail))
-    }
-
-    pub(crate) fn council_status(&self) -> LocalStatus {
-        self.council.as_ref().map(Council::local).unwrap_or_default()
     }
 }

@@ -43,7 +43,7 @@ impl Agent {
             uptime_seconds: self.started.elapsed().as_secs(),
             join_command: invitation::join_command(self),
             stores: self.stores.views(),
-            voters: self.council_status().voters,
+            voters: self.council.local().voters,
             warnings: self.warnings(),
         }
     }
@@ -70,7 +70,7 @@ impl Agent {
                 stream_bytes_out: number("stream_bytes_out"),
             },
             stores: self.stores.views(),
-            voters: self.council_status().voters,
+            voters: self.council.local().voters,
             warnings: self.warnings(),
         }
     }

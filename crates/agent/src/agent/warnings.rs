@@ -25,7 +25,7 @@ impl Agent {
         warnings.extend(self.own_warnings());
         warnings.extend(self.cluster.translated().iter().map(ToString::to_string));
         warnings.extend(self.cluster.replicas().iter().flat_map(mingle_store::Status::warnings));
-        warnings.extend(self.council_status().warnings);
+        warnings.extend(self.council.local().warnings);
         warnings.extend(refused(&self.cluster));
         warnings.extend(name_conflicts(&self.cluster));
         warnings

@@ -97,7 +97,10 @@ async fn serve(
     let security = security(plan, cluster.local_addr());
     let has_own_ip = plan.advertise.is_none() && directory.is_none();
     let (contact, contact_requests) = mpsc::unbounded_channel();
-    let base = Agent::new(cluster.clone(), listener.place().clone(), plan.profile, security);
+    let stores = Stores::open(&cluster, &plan.stores).await?;
+    let council = Council::join(&cluster).await?;
+    let base =
+        Agent::new(cluster.clone(), council, listener.place().clone(), plan.profile, security);
     let agent = Arc::new(Agent {
         handlers: Handlers::new(cluster.clone(), Arc::clone(&base.messages), contact),
         label: plan.label.clone(),
@@ -108,8 +111,7 @@ async fn serve(
         advertises_tags: matches!(plan.advertised, Advertised::Serf(_)),
         own_ip: has_own_ip.then(|| cluster.local().address().ip()),
         changing: tokio::sync::Mutex::new(changing),
-        stores: Stores::open(&cluster, &plan.stores).await?,
-        council: Some(Council::join(&cluster).await?),
+        stores,
         leave,
         logs,
         access: Arc::clone(&plan.access),
@@ -314,9 +316,7 @@ async fn end(
     // Commands in handlers still need HTTP, the stores and the council.
     agent.handlers.finish().await;
     server.stop().await;
-    if let Some(council) = &agent.council {
-        council.close().await;
-    }
+    agent.council.close().await;
     if let Some(exporting) = exporting {
         exporting.stop().await;
     }

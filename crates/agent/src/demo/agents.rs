@@ -44,7 +44,6 @@ pub(super) struct Live {
     pub(super) http: ListenAddress,
     pub(super) agent: Arc<Agent>,
     pub(super) store: Store,
-    pub(super) council: Council,
     server: Server,
 }
 
@@ -114,7 +113,7 @@ impl Agents {
         if let Some(live) = self.list[index].live.take() {
             live.cluster.stop().await;
             self.stopped.push(live.cluster.stats().await);
-            live.council.close().await;
+            live.agent.council.close().await;
             live.server.stop().await;
         }
     }
@@ -174,11 +173,10 @@ async fn start(
     let council = Council::join(&cluster).await?;
     let agent = Arc::new(Agent {
         stores: Stores([(DEFAULT_STORE.to_owned(), store.clone())].into()),
-        council: Some(council.clone()),
-        ..Agent::new(cluster.clone(), http.clone(), Profile::Local, Security::Loopback)
+        ..Agent::new(cluster.clone(), council, http.clone(), Profile::Local, Security::Loopback)
     });
     let server = Server::start(listener, Arc::clone(&agent));
-    Ok(Live { cluster, http, agent, store, council, server })
+    Ok(Live { cluster, http, agent, store, server })
 }
 
 /// The timeout for a join on this machine.

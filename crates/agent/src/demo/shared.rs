@@ -38,9 +38,9 @@ pub(super) async fn before_crash(
         .detail(&format!("{name} wrote {KEY} = {VALUE}, which all {readers} had after {after}"))?;
 
     let voters = [VOTERS[0], VOTERS[1], victim].map(|index| agents.get(index).name());
-    writer.council.create(voters).await.map_err(failed("found the council"))?;
+    writer.agent.council.create(voters).await.map_err(failed("found the council"))?;
     wait_for_leader(agents, progress).await?;
-    let lock = holder.council.lock(LOCK).await.map_err(failed("get the lock"))?;
+    let lock = holder.agent.council.lock(LOCK).await.map_err(failed("get the lock"))?;
     let (voters, name) = (voters.join(", "), holder.name());
     progress.detail(&format!("the voters {voters} granted the lock {LOCK} to {name}"))?;
     Ok(lock)
@@ -60,7 +60,7 @@ pub(super) async fn after_crash(
 
     wait_for_leader(agents, progress).await?;
     let (holder, name) = (holder.name(), rival.name());
-    match rival.council.lock(LOCK).no_wait().await {
+    match rival.agent.council.lock(LOCK).no_wait().await {
         Err(Error::Busy(_)) if lock.is_held() => progress.detail(&format!(
             "{holder} still holds the lock {LOCK}, and the remaining voters refused it to {name}"
         )),
@@ -91,8 +91,8 @@ async fn wait_for_value(agents: &Agents, progress: &Progress) -> Result<usize, F
 
 async fn wait_for_leader(agents: &Agents, progress: &Progress) -> Result<(), Failure> {
     let has_leader = |agents: &Agents| {
-        let votes = |index| agents.get(index).council.local().votes;
-        VOTERS.into_iter().all(votes) && agents.live().any(|live| live.council.local().leads)
+        let votes = |index| agents.get(index).agent.council.local().votes;
+        VOTERS.into_iter().all(votes) && agents.live().any(|live| live.agent.council.local().leads)
     };
     wait_until(agents, progress, "the council has a leader", has_leader).await
 }

@@ -24,7 +24,7 @@ use crate::output::JsonList;
     responses((status = 200, description = "The council", body = CouncilView), Problems)
 )]
 pub(super) async fn status(State(agent): AgentState) -> Result<Response, Error> {
-    let (view, next) = council::status(agent.council()?).await?;
+    let (view, next) = council::status(&agent.council).await?;
     Ok(if next.is_some() { in_pages(view, council::pages(next)) } else { json(&view) })
 }
 
@@ -100,6 +100,6 @@ pub(super) async fn recover(agent: AgentState, body: Body) -> Result<Response, E
 
 /// Makes a change, and returns the council after it.
 async fn change(agent: AgentState, change: Change) -> Result<Response, Error> {
-    council::change(agent.council()?, change).await?;
+    council::change(&agent.council, change).await?;
     status(agent).await
 }

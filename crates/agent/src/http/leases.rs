@@ -54,7 +54,7 @@ pub(super) async fn holder(
     headers: HeaderMap,
 ) -> Result<Response, Error> {
     let [among, watch] = parameters::read(query, ["among", "watch"])?;
-    let (council, name) = (agent.council()?, name(place, among)?);
+    let (council, name) = (&agent.council, name(place, among)?);
     if !parameters::flag("watch", watch.as_deref())? {
         return Ok(json(&council::holder(council, &name).await?));
     }
@@ -102,13 +102,12 @@ pub(super) async fn acquire(
 ) -> Result<Response, Error> {
     body.is_empty_for("acquire")?;
     let [among, ttl, value, wait] = parameters::read(query, ["among", "ttl", "value", "wait"])?;
-    let mut request =
-        agent.council()?.acquire(name(place, among)?).value(value.unwrap_or_default());
+    let mut request = agent.council.acquire(name(place, among)?).value(value.unwrap_or_default());
     if let Some(ttl) = parameters::time("ttl", ttl.as_deref())? {
         request = request.ttl(ttl);
     }
     if !parameters::flag("wait", wait.as_deref())? {
-        return Ok(json(&council::try_acquire(agent.council()?, request).await?));
+        return Ok(json(&council::try_acquire(&agent.council, request).await?));
     }
     let lock = match slot.use_for(Purpose::LockWait) {
         Ok(()) => request.into_future().boxed(),
@@ -143,7 +142,7 @@ pub(super) async fn renew(
     text: parameters::Name,
 ) -> Result<Response, Error> {
     let ticket = ticket(text)?;
-    Ok(json(&council::renew(agent.council()?, ticket).await?))
+    Ok(json(&council::renew(&agent.council, ticket).await?))
 }
 
 /// Releases a lock, or resigns from an election.
@@ -159,7 +158,7 @@ pub(super) async fn release(
     State(agent): AgentState,
     text: parameters::Name,
 ) -> Result<Response, Error> {
-    agent.council()?.release(ticket(text)?).await?;
+    agent.council.release(ticket(text)?).await?;
     Ok(json(&Nothing {}))
 }
 

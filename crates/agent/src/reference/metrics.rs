@@ -28,7 +28,8 @@ async fn the_pages_of_the_metrics_are_current() {
     let cluster = builder.start().await.expect("it starts on the loopback");
     let _store = mingle_store::Store::open(&cluster, "default").await.expect("it has no file");
     let http = ListenAddress::Address(([127, 0, 0, 1], 0).into());
-    let agent = Arc::new(Agent::new(cluster, http, Profile::Lan, Security::Encrypted));
+    let council = mingle_council::Council::join(&cluster).await.expect("it has no file");
+    let agent = Arc::new(Agent::new(cluster, council, http, Profile::Lan, Security::Encrypted));
     let head = "| metric | type | labels | meaning |\n|---|---|---|---|\n";
     let mut text = format!("{INTRODUCTION}{head}");
     let mut counters = format!("# Counters\n\nThe [metrics](metrics.md) that only rise.\n\n{head}");
