@@ -2,7 +2,7 @@
 // reproduces them.
 
 import { COLUMNS } from './order.js';
-import { STATES } from './store.js';
+import { STATES } from './model.js';
 
 export const VIEWS = ['members', 'timeline', 'map', 'vitals'];
 

@@ -1,4 +1,4 @@
-// Connects the parts of the page: events go to the store, and changes go to the
+// Connects the parts of the page: events go to the model, and changes go to the
 // views a few times a second.
 
 import { readAddress, VIEWS, writeAddress } from './address.js';
@@ -11,12 +11,12 @@ import { Feed } from './feed.js';
 import { Filters } from './filters.js';
 import { Header } from './header.js';
 import { NetworkMap } from './map.js';
-import { Store } from './store.js';
+import { Model } from './model.js';
 import { Table } from './table.js';
 import { Timeline } from './timeline.js';
 
-const store = new Store();
-const now = () => store.now();
+const model = new Model();
+const now = () => model.now();
 const wanted = readAddress();
 const small = matchMedia('(max-width: 1199px)');
 
@@ -31,7 +31,7 @@ const timeline = new Timeline({ onSelect: open, onOnly: (only) => select(wanted.
 const charts = new Charts();
 const detail = new Detail({ onClose: close, now });
 const announcer = new Announcer();
-const feed = new Feed(take, enter, () => store.mark('restarted', 'noticed that the agent restarted; its earlier decisions are only kept here'));
+const feed = new Feed(take, enter, () => model.mark('restarted', 'noticed that the agent restarted; its earlier decisions are only kept here'));
 const tabs = VIEWS.map(createTab);
 
 /**
@@ -41,7 +41,7 @@ const tabs = VIEWS.map(createTab);
 const PAUSE_MS = 120;
 /** Schedules a redraw of whatever changed. */
 const showSoon = paced(() => requestAnimationFrame(show));
-const showTimeline = paced(() => timeline.render(store.entries));
+const showTimeline = paced(() => timeline.render(model.entries));
 const showMap = paced(() => {
   const turn = new Set([...moved].slice(0, MAX_MOVED));
   for (const name of turn) moved.delete(name);
@@ -56,7 +56,7 @@ const MAX_MOVED = 600;
 let openedFrom = null;
 
 function take(kind, data) {
-  const isWhole = store.apply(kind, data);
+  const isWhole = model.apply(kind, data);
   if (kind === 'snapshot') void fetchRest();
   showSoon();
   return isWhole;
@@ -79,62 +79,62 @@ function paced(run) {
 }
 
 function show() {
-  const changed = store.take();
+  const changed = model.take();
   if (changed.self) showSelf();
   if (changed.everything) showEverything();
   else if (changed.names.size > 0 || changed.rtts) showSome(changed);
   if (changed.names.has(wanted.selected) || changed.decisions.some(isAboutSelected)) detail.refresh();
   if (changed.entries) showTimeline();
   if (changed.status) {
-    header.showStatus(store.status);
-    if (store.status.voters?.length > 0) fetchCouncil();
-    charts.render(store.samples);
+    header.showStatus(model.status);
+    if (model.status.voters?.length > 0) fetchCouncil();
+    charts.render(model.samples);
   }
   announcer.announce(changed.decisions);
 }
 
 function showSelf() {
-  header.showSelf(store.self);
-  table.setOwn(store.self.name);
-  showAlone(store.members, store.self);
-  map.rebuild(store.members, store.self.name);
+  header.showSelf(model.self);
+  table.setOwn(model.self.name);
+  showAlone(model.members, model.self);
+  map.rebuild(model.members, model.self.name);
 }
 
 function showEverything() {
   showCounts();
-  table.rebuild(store.members, wanted.sort, wanted, store.members.size);
-  map.rebuild(store.members, store.self?.name ?? null);
-  if (wanted.selected !== null) detail.show(wanted.selected, store.members.get(wanted.selected));
+  table.rebuild(model.members, wanted.sort, wanted, model.members.size);
+  map.rebuild(model.members, model.self?.name ?? null);
+  if (wanted.selected !== null) detail.show(wanted.selected, model.members.get(wanted.selected));
 }
 
 /** Returns `true` if a conflict or an attempt to reconnect concerns the selected member. */
 function isAboutSelected({ conflict, reconnect }) {
-  const member = store.members.get(wanted.selected);
+  const member = model.members.get(wanted.selected);
   return member !== undefined && (conflict?.name === member.name || reconnect?.to === member.address);
 }
 
 function showSome({ names, rtts }) {
   showCounts();
   // Round-trip times change in all rows at once. Sort the table again only if it is sorted by them.
-  if (rtts && wanted.sort.column === 'rtt') table.rebuild(store.members, wanted.sort, wanted, store.members.size);
-  else table.update(names, store.members.size);
-  for (const name of rtts ? store.members.keys() : names) moved.add(name);
+  if (rtts && wanted.sort.column === 'rtt') table.rebuild(model.members, wanted.sort, wanted, model.members.size);
+  else table.update(names, model.members.size);
+  for (const name of rtts ? model.members.keys() : names) moved.add(name);
   showMap();
-  detail.showMember(store.members.get(wanted.selected));
+  detail.showMember(model.members.get(wanted.selected));
 }
 
 function showCounts() {
-  header.showCounts(store.counts);
-  filters.showCounts(store.counts);
-  showAlone(store.members, store.self);
+  header.showCounts(model.counts);
+  filters.showCounts(model.counts);
+  showAlone(model.members, model.self);
 }
 
 /** Fetches what the stream does not carry: the agent's identity and its earlier decisions. */
 async function fetchRest() {
   try {
     const [self, recorder] = await Promise.all(['/v1/self', '/v1/recorder'].map(fetchJson));
-    store.setSelf(self);
-    store.fill(recorder.decisions);
+    model.setSelf(self);
+    model.fill(recorder.decisions);
     showSoon();
   } catch {
     // The stream reports a lost agent, and a new snapshot fetches this again.
@@ -159,9 +159,9 @@ async function fetchJson(path) {
 }
 
 function enter(phase) {
-  if (phase === 'lost') store.mark('lost', 'lost the connection to the agent');
-  if (phase === 'ended') store.mark('ended', 'shut down cleanly');
-  if (phase === 'live' && store.status !== null) store.mark('back', 'reconnected to the agent');
+  if (phase === 'lost') model.mark('lost', 'lost the connection to the agent');
+  if (phase === 'ended') model.mark('ended', 'shut down cleanly');
+  if (phase === 'live' && model.status !== null) model.mark('back', 'reconnected to the agent');
   header.enter(phase);
   showSoon();
 }
@@ -169,7 +169,7 @@ function enter(phase) {
 function arrangeMembers(change) {
   Object.assign(wanted, change);
   filters.show(wanted);
-  table.rebuild(store.members, wanted.sort, wanted, store.members.size);
+  table.rebuild(model.members, wanted.sort, wanted, model.members.size);
   writeAddress(wanted, false);
 }
 
@@ -204,7 +204,7 @@ function select(name, only) {
 function showSelection() {
   shade();
   document.body.classList.toggle('has-detail', wanted.selected !== null);
-  detail.show(wanted.selected, store.members.get(wanted.selected));
+  detail.show(wanted.selected, model.members.get(wanted.selected));
   table.select(wanted.selected);
   map.select(wanted.selected);
   timeline.select(wanted.selected, wanted.only);
@@ -239,7 +239,7 @@ function createTab(view) {
 function followAddress() {
   Object.assign(wanted, readAddress());
   filters.show(wanted);
-  table.rebuild(store.members, wanted.sort, wanted, store.members.size);
+  table.rebuild(model.members, wanted.sort, wanted, model.members.size);
   showView(wanted.view);
   showSelection();
 }

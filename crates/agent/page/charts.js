@@ -2,7 +2,7 @@
 
 import { byId, drawing, element, setAttribute, setText } from './dom.js';
 import { BREAK_MS } from './samples.js';
-import { HISTORY_MS } from './store.js';
+import { HISTORY_MS } from './model.js';
 import { milliseconds, scaled } from './text.js';
 
 const [WIDTH, HEIGHT, MARGIN] = [200, 30, 2];

@@ -1,7 +1,7 @@
 // The state toggles and the search field above the table.
 
 import { byId, element, mark, setAttribute, setText } from './dom.js';
-import { STATES } from './store.js';
+import { STATES } from './model.js';
 
 export class Filters {
   #toggles;

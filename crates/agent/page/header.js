@@ -1,7 +1,7 @@
 // The header: the agent's identity, the health of the cluster, and whether the agent responds.
 
 import { byId, element, mark, setAttribute, setText } from './dom.js';
-import { STATES } from './store.js';
+import { STATES } from './model.js';
 import { clock, counted, duration, legible, placeOf, scaled, shorten, spell } from './text.js';
 
 /** The time for which the banner announces that the agent is back. */

@@ -4,7 +4,7 @@
 import { byId, drawing, element, mark, setAttribute, setText } from './dom.js';
 import { fittingLabels, placeOf, Scale, UNKNOWN_RADIUS } from './places.js';
 import { shapeOf, sizeFor } from './shapes.js';
-import { STATES } from './store.js';
+import { STATES } from './model.js';
 import { linkWords, milliseconds, shorten, spell } from './text.js';
 
 /** The most members that get labels. With more of them the labels would overlap. */

@@ -10,7 +10,7 @@ const MAX_ENTRIES = 1000;
 /** The time span of the charts. */
 export const HISTORY_MS = 300_000;
 
-export class Store {
+export class Model {
   members = new Map();
   counts = { alive: 0, suspect: 0, dead: 0, left: 0 };
   /** The entries of the timeline, oldest first. */
