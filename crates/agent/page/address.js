@@ -1,10 +1,12 @@
-// Keeps the selection, the filters and the sort order in the page's address, so that a link
-// reproduces them.
+// Keeps the view, the selection, the filters and the sort order in the page's address, so that a
+// link reproduces them.
 
 import { COLUMNS } from './order.js';
 import { STATES } from './model.js';
 
-export const VIEWS = ['members', 'timeline', 'map', 'vitals'];
+/** The parts of the view of the members. Small screens show one at a time. */
+export const PARTS = ['members', 'timeline', 'map', 'vitals'];
+const VIEWS = [...PARTS, 'events', 'store', 'locks'];
 
 /** Parses the address. Fields that are missing or invalid get their defaults. */
 export function readAddress() {
@@ -12,14 +14,36 @@ export function readAddress() {
   const sort = fields.get('sort') ?? 'state';
   const column = sort.replace(/^-/, '');
   const states = (fields.get('state') ?? '').split(',').filter((state) => STATES.includes(state));
+  const view = VIEWS.includes(fields.get('view')) ? fields.get('view') : 'members';
   return {
-    selected: fields.get('member'),
+    view,
+    selected: PARTS.includes(view) ? fields.get('member') : null,
     states: new Set(states),
     query: fields.get('q') ?? '',
     sort: COLUMNS.includes(column) ? { column, descending: sort.startsWith('-') } : { column: 'state', descending: false },
     only: fields.has('only'),
-    view: VIEWS.includes(fields.get('view')) ? fields.get('view') : 'members',
+    store: fields.get('store') || 'default',
+    prefix: fields.get('prefix') ?? '',
+    key: fields.get('key') || null,
   };
+}
+
+/**
+ * Returns the address of a state, from `#` on. Fields with their default value are left out.
+ * @param {Partial<ReturnType<typeof readAddress>>} wanted
+ */
+export function addressOf({ view = 'members', selected = null, states = new Set(), query, sort, only, store = 'default', prefix, key }) {
+  const fields = new URLSearchParams();
+  if (view !== 'members') fields.set('view', view);
+  if (selected !== null) fields.set('member', selected);
+  if (states.size > 0) fields.set('state', [...states].join(','));
+  if (query) fields.set('q', query);
+  if (sort && (sort.column !== 'state' || sort.descending)) fields.set('sort', `${sort.descending ? '-' : ''}${sort.column}`);
+  if (only) fields.set('only', '1');
+  if (store !== 'default') fields.set('store', store);
+  if (prefix) fields.set('prefix', prefix);
+  if (key) fields.set('key', key);
+  return `#${fields}`;
 }
 
 /**
@@ -27,15 +51,7 @@ export function readAddress() {
  * the Back button undoes.
  */
 export function writeAddress(wanted, isStep) {
-  const fields = new URLSearchParams();
-  if (wanted.selected !== null) fields.set('member', wanted.selected);
-  if (wanted.states.size > 0) fields.set('state', [...wanted.states].join(','));
-  if (wanted.query !== '') fields.set('q', wanted.query);
-  const sort = `${wanted.sort.descending ? '-' : ''}${wanted.sort.column}`;
-  if (sort !== 'state') fields.set('sort', sort);
-  if (wanted.only) fields.set('only', '1');
-  if (wanted.view !== 'members') fields.set('view', wanted.view);
-  const hash = fields.size > 0 ? `#${fields}` : '';
+  const hash = addressOf(wanted).replace(/^#$/, '');
   if (hash === location.hash) return;
   history[isStep ? 'pushState' : 'replaceState'](null, '', `${location.pathname}${location.search}${hash}`);
 }

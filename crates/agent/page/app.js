@@ -1,19 +1,23 @@
 // Connects the parts of the page: events go to the model, and changes go to the
 // views a few times a second.
 
-import { readAddress, VIEWS, writeAddress } from './address.js';
+import { readAddress, writeAddress } from './address.js';
 import { showAlone } from './alone.js';
 import { Announcer } from './announce.js';
+import { getJson } from './api.js';
 import { Charts } from './charts.js';
 import { Detail } from './detail.js';
-import { byId, element, setAttribute } from './dom.js';
+import { byId } from './dom.js';
 import { Feed } from './feed.js';
 import { Filters } from './filters.js';
 import { Header } from './header.js';
 import { NetworkMap } from './map.js';
 import { Model } from './model.js';
+import { paced } from './pace.js';
 import { Table } from './table.js';
+import { spell } from './text.js';
 import { Timeline } from './timeline.js';
+import { Views } from './views.js';
 
 const model = new Model();
 const now = () => model.now();
@@ -32,13 +36,8 @@ const charts = new Charts();
 const detail = new Detail({ onClose: close, now });
 const announcer = new Announcer();
 const feed = new Feed(take, enter, () => model.mark('restarted', 'noticed that the agent restarted; its earlier decisions are only kept here'));
-const tabs = VIEWS.map(createTab);
+const views = new Views(wanted, { model, onChange: changeAddress });
 
-/**
- * The shortest time between two redraws of a part. Each part has its own timer, so that no single
- * frame draws everything.
- */
-const PAUSE_MS = 120;
 /** Schedules a redraw of whatever changed. */
 const showSoon = paced(() => requestAnimationFrame(show));
 const showTimeline = paced(() => timeline.render(model.entries));
@@ -62,22 +61,6 @@ function take(kind, data) {
   return isWhole;
 }
 
-/** Limits `run` to one call per `PAUSE_MS`. A call that comes too early is delayed, not dropped. */
-function paced(run) {
-  let timer = null;
-  let ranAt = -Infinity;
-  const runNow = () => {
-    timer = null;
-    ranAt = performance.now();
-    run();
-  };
-  return () => {
-    const wait = ranAt + PAUSE_MS - performance.now();
-    if (wait <= 0 && timer === null) runNow();
-    else timer ??= setTimeout(runNow, wait);
-  };
-}
-
 function show() {
   const changed = model.take();
   if (changed.self) showSelf();
@@ -87,17 +70,23 @@ function show() {
   if (changed.entries) showTimeline();
   if (changed.status) {
     header.showStatus(model.status);
-    if (model.status.voters?.length > 0) fetchCouncil();
     charts.render(model.samples);
   }
+  views.update(changed);
   announcer.announce(changed.decisions);
 }
 
 function showSelf() {
   header.showSelf(model.self);
+  showTitle();
   table.setOwn(model.self.name);
   showAlone(model.members, model.self);
   map.rebuild(model.members, model.self.name);
+}
+
+function showTitle() {
+  const parts = [views.name === 'members' ? null : views.name, model.self && spell(model.self.name), 'mingle'];
+  document.title = parts.filter((part) => part !== null).join(' – ');
 }
 
 function showEverything() {
@@ -132,30 +121,13 @@ function showCounts() {
 /** Fetches what the stream does not carry: the agent's identity and its earlier decisions. */
 async function fetchRest() {
   try {
-    const [self, recorder] = await Promise.all(['/v1/self', '/v1/recorder'].map(fetchJson));
+    const [self, recorder] = await Promise.all(['/v1/self', '/v1/recorder'].map((path) => getJson(path)));
     model.setSelf(self);
     model.fill(recorder.decisions);
     showSoon();
   } catch {
     // The stream reports a lost agent, and a new snapshot fetches this again.
   }
-}
-
-let isFetchingCouncil = false;
-
-/** Asks for the council only while a page is open, because the agent has to ask the voters. */
-async function fetchCouncil() {
-  if (isFetchingCouncil) return;
-  isFetchingCouncil = true;
-  const council = await fetchJson('/v1/council').catch(() => null);
-  isFetchingCouncil = false;
-  header.showCouncil(council);
-}
-
-async function fetchJson(path) {
-  const response = await fetch(path);
-  if (!response.ok) throw new Error(`${path}: ${response.status}`);
-  return response.json();
 }
 
 function enter(phase) {
@@ -167,10 +139,16 @@ function enter(phase) {
 }
 
 function arrangeMembers(change) {
-  Object.assign(wanted, change);
+  changeAddress(change);
   filters.show(wanted);
   table.rebuild(model.members, wanted.sort, wanted, model.members.size);
-  writeAddress(wanted, false);
+}
+
+/** Changes fields of the address. Only with `isStep` can the Back button undo that. */
+function changeAddress(change, isStep = false) {
+  Object.assign(wanted, change);
+  writeAddress(wanted, isStep);
+  views.show();
 }
 
 function sortBy(column) {
@@ -196,9 +174,8 @@ function close() {
 
 function select(name, only) {
   const isStep = wanted.selected === null && name !== null;
-  Object.assign(wanted, { selected: name, only });
+  changeAddress({ selected: name, only }, isStep);
   showSelection();
-  writeAddress(wanted, isStep);
 }
 
 function showSelection() {
@@ -214,47 +191,35 @@ function showSelection() {
 /** Makes the rest of the page inert while the details cover it, which they do on small screens. */
 function shade() {
   const isCovered = small.matches && wanted.selected !== null;
-  for (const part of document.querySelectorAll('.masthead, main > section:not(#detail), #views')) part.inert = isCovered;
+  for (const part of document.querySelectorAll('.masthead, #members > :not(#detail)')) part.toggleAttribute('inert', isCovered);
 }
 
-/** Selects the part of the page that small screens show. */
-function showView(view) {
-  wanted.view = view;
-  document.body.dataset.shows = view;
-  for (const { button, view: other } of tabs) setAttribute(button, 'aria-current', view === other ? 'true' : null);
-  table.measure();
-}
-
-function createTab(view) {
-  const button = element('button', { type: 'button' }, view);
-  button.addEventListener('click', () => {
-    showView(view);
-    writeAddress(wanted, false);
-    scrollTo(0, 0);
-  });
-  return { button, view };
-}
-
-/** Applies the address: at the start, and when the reader navigates through the history. */
+/** Applies the address: at the start, and when the reader follows a link or moves through the history. */
 function followAddress() {
+  const focused = document.activeElement;
   Object.assign(wanted, readAddress());
   filters.show(wanted);
   table.rebuild(model.members, wanted.sort, wanted, model.members.size);
-  showView(wanted.view);
+  views.show();
+  showTitle();
   showSelection();
+  // The link that led here may now be hidden or covered.
+  const isLost = focused.closest('[hidden], [inert]') !== null && [focused, document.body].includes(document.activeElement);
+  if (isLost) byId(wanted.selected === null ? 'main' : 'detail').focus({ preventScroll: true });
 }
 
-byId('views').append(...tabs.map(({ button }) => button));
-byId('skip').addEventListener('click', (event) => {
+/** Focuses the search field of the view, or the view itself if a small screen does not show the field. */
+function focusSearch(event) {
   event.preventDefault();
-  byId('member-search').focus();
-});
+  const search = byId(`${views.name}-search`);
+  (search.checkVisibility() ? search : byId('main')).focus();
+}
+
+byId('skip').addEventListener('click', focusSearch);
 document.addEventListener('keydown', (event) => {
-  if (event.key === 'Escape' && wanted.selected !== null && event.target !== byId('member-search')) close();
-  if (event.key === '/' && !event.target.closest('input')) {
-    event.preventDefault();
-    byId('member-search').focus();
-  }
+  const isTyping = event.target instanceof HTMLInputElement;
+  if (event.key === 'Escape' && wanted.selected !== null && !isTyping) close();
+  if (event.key === '/' && !isTyping) focusSearch(event);
 });
 addEventListener('popstate', followAddress);
 small.addEventListener('change', shade);

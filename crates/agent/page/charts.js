@@ -3,12 +3,12 @@
 import { byId, drawing, element, setAttribute, setText } from './dom.js';
 import { BREAK_MS } from './samples.js';
 import { HISTORY_MS } from './model.js';
-import { milliseconds, scaled } from './text.js';
+import { milliseconds, scaled, size } from './text.js';
 
 const [WIDTH, HEIGHT, MARGIN] = [200, 30, 2];
 const whole = (value) => String(Math.round(value));
-const perSecond = (value) => scaled(value, '');
-const bytes = (value) => scaled(value, 'B');
+/** The title of the chart already says that plain numbers are bytes. */
+const bytes = (value) => size(value).replace(/ bytes?$/, '');
 const percent = (value) => `${Math.round(value * 100)} %`;
 
 /**
@@ -20,7 +20,7 @@ const CHARTS = [
   { label: 'Agreement', lines: [{ of: 'agreed' }], spell: percent, least: 1 },
   { label: 'Health score', lines: [{ of: 'health' }], spell: whole, least: 4 },
   { label: 'Degraded links', lines: [{ of: 'degraded' }], spell: whole, least: 4 },
-  { label: 'Packets/s', lines: [{ of: 'packetsIn', name: 'in' }, { of: 'packetsOut', name: 'out' }], spell: perSecond, least: 10 },
+  { label: 'Packets/s', lines: [{ of: 'packetsIn', name: 'in' }, { of: 'packetsOut', name: 'out' }], spell: scaled, least: 10 },
   { label: 'Bytes/s', lines: [{ of: 'bytesIn', name: 'in' }, { of: 'bytesOut', name: 'out' }], spell: bytes, least: 1000 },
   { label: 'Loop lag', lines: [{ of: 'lag' }], spell: milliseconds, least: 10 },
 ];

@@ -1,9 +1,10 @@
 // The details of a member: hints about the cause of its state, and the agent's
 // decisions with their evidence.
 
-import { byId, element, mark, setText } from './dom.js';
+import { explain, getJson } from './api.js';
+import { byId, dated, element, factItems, mark, setText } from './dom.js';
 import { evidencePairs, foldAttempt, stateOf } from './decisions.js';
-import { counted, duration, fullTime, legible, linkWords, milliseconds, placeOf, spell, tagList } from './text.js';
+import { counted, duration, legible, linkWords, milliseconds, placeOf, spell, tagList } from './text.js';
 import { attempted, repeated, timeOf } from './timeline.js';
 
 /**
@@ -102,7 +103,7 @@ export class Detail {
     return element('section', { class: 'decisions' }, element('h3', {}, title), body);
   }
 
-  #decision({ decision, attempt }) {
+  #decision({ decision, attempt = null }) {
     const pairs = evidencePairs(decision).map(([label, value]) => element('div', {}, element('dt', {}, label), element('dd', {}, value)));
     return element('li', {},
       timeOf(decision.at, this.#now()), mark(stateOf(decision)),
@@ -113,32 +114,24 @@ export class Detail {
 /**
  * Fetches the reasons for a member's state. If that fails, `error` is a sentence for the reader.
  */
-async function why(name) {
-  try {
-    const response = await fetch(`/v1/members/${encodeURIComponent(name)}/why`);
-    const answer = await response.json();
-    return response.ok ? answer : { error: `The agent returned an error: ${answer.detail ?? answer.title}` };
-  } catch {
-    return { error: 'The agent is not responding. The data above may be out of date.' };
-  }
+function why(name) {
+  return getJson(`/v1/members/${encodeURIComponent(name)}/why`).catch((error) => ({ error: explain(error) }));
 }
 
 function facts(member) {
   const tags = tagList(member.tags);
-  const pairs = [
+  const isAlive = member.state === 'alive';
+  const items = factItems([
     ['Address', [placeOf(member)]],
-    ['Round-trip time', [member.rtt_ms === null ? 'not measured' : milliseconds(member.rtt_ms)]],
+    [isAlive ? 'Round-trip time' : 'Last round-trip time', [member.rtt_ms === null ? 'not measured' : milliseconds(member.rtt_ms)]],
     ['Since', [dated(member.since)]],
     ['Incarnation', [String(member.incarnation)]],
     ['Tags', [tags.length > 0 ? tags.join('  ') : 'none']],
-    ['Link', member.degraded ? [`${linkWords(member.degraded)} since `, dated(member.degraded.since)] : ['no packet loss detected']],
-  ];
-  return pairs.map(([label, value]) => element('div', {}, element('dt', {}, label), element('dd', {}, ...value)));
-}
-
-/** Creates a time element with the date, to the second. */
-function dated(time) {
-  return element('time', { datetime: time, title: fullTime(time) }, time.replace('T', ' ').replace(/(\.\d+)?Z$/, ' UTC'));
+  ]);
+  // The agent judges only the links to members that are alive.
+  if (!isAlive) return items;
+  const link = member.degraded ? [`${linkWords(member.degraded)} since `, dated(member.degraded.since)] : ['no packet loss detected'];
+  return [...items, ...factItems([['Link', link]])];
 }
 
 function list(sentences) {

@@ -1,10 +1,11 @@
 // The only module that creates elements. Strings become text nodes, never markup.
 
-import { nameParts } from './text.js';
+import { fullTime, nameParts } from './text.js';
 
 /**
  * Creates an element with these attributes and children. Strings among the
  * children become text nodes.
+ * @returns {HTMLElement}
  */
 export function element(tag, attributes = {}, ...children) {
   return fill(document.createElement(tag), attributes, children);
@@ -42,7 +43,7 @@ export function setText(node, text) {
  */
 export function arrange(parent, nodes) {
   const wanted = new Set(nodes);
-  const focused = document.activeElement;
+  const focused = /** @type {HTMLElement} */ (document.activeElement);
   const hadFocus = focused !== document.body && parent.contains(focused);
   for (const child of [...parent.children]) if (!wanted.has(child)) child.remove();
   let next = parent.firstElementChild;
@@ -54,6 +55,33 @@ export function arrange(parent, nodes) {
     focused.focus({ preventScroll: true });
   }
   return hadFocus && !parent.contains(focused);
+}
+
+/**
+ * Makes `nodes` the children of `parent`, but keeps the children that are equal to one of them. A
+ * link that is replaced by another with the same target passes the focus on to it.
+ * @param {HTMLElement} parent
+ * @param {HTMLElement[]} nodes
+ */
+export function showChildren(parent, nodes) {
+  const before = [...parent.children];
+  const target = document.activeElement.getAttribute('href');
+  if (!arrange(parent, nodes.map((node) => before.find((old) => old.isEqualNode(node)) ?? node))) return;
+  const links = [...parent.querySelectorAll('a')];
+  (links.find((link) => link.getAttribute('href') === target) ?? links[0])?.focus({ preventScroll: true });
+}
+
+/**
+ * Creates the items of a `dl`.
+ * @param {[string, (Node | string)[]][]} pairs labels with their content
+ */
+export function factItems(pairs) {
+  return pairs.map(([label, value]) => element('div', {}, element('dt', {}, label), element('dd', {}, ...value)));
+}
+
+/** Creates a time element with the date, to the second. */
+export function dated(time) {
+  return element('time', { datetime: time, title: fullTime(time) }, time.replace('T', ' ').replace(/(\.\d+)?Z$/, ' UTC'));
 }
 
 /**
@@ -74,4 +102,5 @@ export function mark(state) {
   return element('span', { class: 'mark', 'data-state': state, 'aria-hidden': 'true' });
 }
 
+/** @type {(id: string) => HTMLElement} */
 export const byId = (id) => document.getElementById(id);

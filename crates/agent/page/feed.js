@@ -1,11 +1,8 @@
 // Follows the agent's event stream and detects when the agent is gone.
 
+import { SILENCE_MS } from './api.js';
+
 const KINDS = ['snapshot', 'change', 'decision', 'gap', 'status', 'rtts', 'end'];
-/**
- * The agent sends a status every second. After this much silence it counts as lost, even if the
- * connection is open.
- */
-const SILENCE_MS = 6000;
 const FIRST_RETRY_MS = 1000;
 const LAST_RETRY_MS = 5000;
 

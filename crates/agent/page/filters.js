@@ -5,7 +5,7 @@ import { STATES } from './model.js';
 
 export class Filters {
   #toggles;
-  #search = byId('member-search');
+  #search = /** @type {HTMLInputElement} */ (byId('members-search'));
 
   /** `onStates` receives the set of selected states, `onQuery` the search text. */
   constructor({ onStates, onQuery }) {

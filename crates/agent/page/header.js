@@ -2,7 +2,7 @@
 
 import { byId, element, mark, setAttribute, setText } from './dom.js';
 import { STATES } from './model.js';
-import { clock, counted, duration, legible, placeOf, scaled, shorten, spell } from './text.js';
+import { clock, duration, legible, placeOf, spell } from './text.js';
 
 /** The time for which the banner announces that the agent is back. */
 const BACK_MS = 15_000;
@@ -33,7 +33,6 @@ export class Header {
     const name = spell(self.name);
     setText(byId('agent-name'), name);
     byId('agent-name').title = name;
-    document.title = `${name} – mingle`;
     const label = self.label === null ? null : `label ${spell(self.label)}`;
     const transport = self.listening.transport === 'udp' ? null : `over ${self.listening.transport.toUpperCase()}`;
     const facts = [placeOf(self), `profile ${self.profile}`, transport, label, self.encrypted ? 'encrypted' : 'not encrypted', `mingle ${self.version}`];
@@ -41,19 +40,13 @@ export class Header {
     this.tick();
   }
 
-  showStatus({ view, health, missing, warnings, stores = [] }) {
+  showStatus({ view, health, missing, warnings }) {
     const agreed = view.told === 0 ? 'no reports yet' : `agreed by ${view.agreeing} of ${view.told}`;
     judge(byId('agreement'), agreed, view.told === 0 ? null : view.agreeing === view.told);
     judge(byId('health'), health === 0 ? 'healthy' : `score ${health} (0 is healthy)`, health === 0);
     const absent = [[missing.failed, 'failed'], [missing.seeds, missing.seeds === 1 ? 'seed' : 'seeds'], [missing.remembered, 'remembered']].filter(([number]) => number > 0);
     judge(byId('missing'), absent.map(([number, what]) => `${number} ${what}`).join(', ') || 'none', absent.length === 0);
     this.#showWarnings(warnings);
-    showFacts(byId('stores'), storeFacts(stores));
-  }
-
-  /** @param {Council | null} council the response of `/v1/council`, if there is one */
-  showCouncil(council) {
-    showFacts(byId('council'), council === null ? [] : councilFacts(council));
   }
 
   /** Updates the uptime and the age of the last data. */
@@ -118,56 +111,6 @@ export class Header {
     const isSame = spelled.length === shown.children.length && spelled.every((text, index) => shown.children[index].textContent === text);
     if (!isSame) shown.replaceChildren(...spelled.map((text) => element('li', {}, text)));
   }
-}
-
-/**
- * Describes the stores, except for the default one while it is unused.
- * @param {{name: string, keys: number, bytes: number, limit_bytes: number, writes: number, saved: boolean}[]} stores
- * @returns {string[][]} pairs of a title and a text
- */
-function storeFacts(stores) {
-  return stores.filter(({ name, writes }) => writes > 0 || name !== 'default').map(({ name, keys, bytes, limit_bytes, saved }) => [
-    `Store ${spell(name)}`,
-    `${counted(keys, 'key')}, ${scaled(bytes, 'B')} of ${scaled(limit_bytes, 'B')}${saved ? '' : ', not saved'}`,
-  ]);
-}
-
-/**
- * @typedef {{kind: string, name: string, among: ?string, holder: {member: string}, waiters: string[]}} Held
- * @typedef {{voters: {name: string, problem: ?string}[], leader: ?string, held: Held[]}} Council
- */
-
-/** The most locks and elections to show. */
-const MOST_HELD = 6;
-
-/**
- * Describes the voters, and the locks with the most waiters.
- * @param {Council} council
- * @returns {string[][]} pairs of a title and a text
- */
-function councilFacts({ voters, leader, held }) {
-  const busiest = held.toSorted((a, b) => b.waiters.length - a.waiters.length).slice(0, MOST_HELD);
-  return [
-    ['Council', leader === null ? 'no majority' : `led by ${spell(leader)}`],
-    ['Voters', voters.map(({ name }) => spell(name)).join(', ')],
-    ...voters.flatMap(({ name, problem }) => (problem === null ? [] : [[`Voter ${spell(name)}`, legible(problem)]])),
-    ...busiest.map(({ kind, name, among, holder, waiters }) => [
-      `${kind === 'lock' ? 'Lock' : 'Election'} ${shorten(spell(name), 40)}${among === null ? '' : ` among ${shorten(spell(among), 30)}`}`,
-      `${spell(holder.member)}${waiters.length === 0 ? '' : `; ${waiters.length} waiting, next ${spell(waiters[0])}`}`,
-    ]),
-    ...(held.length > MOST_HELD ? [[`${held.length - MOST_HELD} more`, 'see mingle council status']] : []),
-  ];
-}
-
-/**
- * Fills a list of facts, or hides it.
- * @param {HTMLElement} shown
- * @param {string[][]} facts pairs of a title and a text
- */
-function showFacts(shown, facts) {
-  shown.hidden = facts.length === 0;
-  if (shown.textContent === facts.flat().join('')) return;
-  shown.replaceChildren(...facts.map(([title, text]) => element('div', {}, element('dt', {}, title), element('dd', {}, text))));
 }
 
 function createTally(state) {

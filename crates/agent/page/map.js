@@ -2,7 +2,7 @@
 // round-trip time.
 
 import { byId, drawing, element, mark, setAttribute, setText } from './dom.js';
-import { fittingLabels, placeOf, Scale, UNKNOWN_RADIUS } from './places.js';
+import { fittingLabels, HEIGHT, placeOf, Scale, UNKNOWN_RADIUS, WIDTH } from './places.js';
 import { shapeOf, sizeFor } from './shapes.js';
 import { STATES } from './model.js';
 import { linkWords, milliseconds, shorten, spell } from './text.js';
@@ -20,6 +20,8 @@ export class NetworkMap {
   #members = new Map();
   #made = 0;
   #size = 1;
+  /** The size of a pixel in units of the drawing. */
+  #zoom = 1;
   #own = null;
   #active = null;
   #selected = null;
@@ -38,7 +40,7 @@ export class NetworkMap {
     this.#onSelect = onSelect;
     const centre = drawing('path', { class: 'centre', d: 'M0-7L7 0L0 7L-7 0Z' });
     this.#svg = drawing('svg', {
-      viewBox: '-240 -176 480 352', tabindex: 0, role: 'listbox',
+      viewBox: `${-WIDTH / 2} ${-HEIGHT / 2} ${WIDTH} ${HEIGHT}`, tabindex: 0, role: 'listbox',
       'aria-label': 'Members by round-trip time from this agent; use the arrow keys to move between them',
     }, this.#rings, this.#links, centre, this.#picked, this.#marks, this.#ringNames, this.#labels, this.#halo);
     this.#frame.prepend(this.#svg, this.#tip);
@@ -78,11 +80,20 @@ export class NetworkMap {
    * Adapts the rings and the size of the symbols. Returns `true` if all members must be redrawn.
    */
   #fit(members) {
-    const size = sizeFor(this.#members.size);
+    const size = sizeFor(this.#members.size) * this.#zoom;
     const isSame = !this.#scale.widen(members.map((member) => member.rtt_ms)) && size === this.#size;
     this.#size = size;
     if (!isSame) this.#drawRings();
     return !isSame;
+  }
+
+  /** Keeps labels and symbols at the same size on the screen, however large the map is. */
+  #resize({ width, height }) {
+    if (width === 0 || height === 0) return;
+    this.#zoom = Number(Math.max(WIDTH / width, HEIGHT / height).toFixed(2));
+    this.#svg.style.setProperty('--zoom', this.#zoom);
+    for (const ring of [this.#halo, this.#picked]) setAttribute(ring, 'r', 10 * this.#zoom);
+    this.rebuild(this.#members, this.#own);
   }
 
   #isShown(name) {
@@ -136,7 +147,7 @@ export class NetworkMap {
    */
   #settle() {
     const isCrowded = this.#nodes.size > MAX_LABELS;
-    const fitting = isCrowded ? [] : fittingLabels([...this.#nodes.values()], 6, 12);
+    const fitting = isCrowded ? [] : fittingLabels([...this.#nodes.values()], this.#zoom);
     this.#labels.replaceChildren(...fitting.map(labelOf));
     circle(this.#picked, this.#nodes.get(this.#selected));
     this.#point(this.#active);
@@ -150,6 +161,7 @@ export class NetworkMap {
   }
 
   #listen() {
+    new ResizeObserver(() => this.#resize(this.#svg.getBoundingClientRect())).observe(this.#frame);
     this.#svg.addEventListener('pointermove', (event) => this.#point(this.#near(event)));
     this.#svg.addEventListener('pointerleave', () => this.#point(null));
     this.#svg.addEventListener('click', (event) => {
@@ -213,8 +225,7 @@ function circle(ring, node) {
 }
 
 function labelOf({ x, y, label }) {
-  const isLeft = x < 0;
-  return drawing('text', { x: (x + (isLeft ? -10 : 10)).toFixed(1), y: (y + 4).toFixed(1), 'text-anchor': isLeft ? 'end' : 'start' }, label);
+  return drawing('text', { x: x.toFixed(1), y: y.toFixed(1) }, label);
 }
 
 function describe(member) {

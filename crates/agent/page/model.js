@@ -5,7 +5,9 @@ import { sample } from './samples.js';
 import { counted } from './text.js';
 
 export const STATES = ['alive', 'suspect', 'dead', 'left'];
-/** The most entries that the timeline keeps. */
+/** The kinds of entries that the view of events shows. */
+const MESSAGE_KINDS = ['user_event', 'query', 'event_dropped', 'events_missed', 'handler_failed', 'gap'];
+/** The most entries that the timeline keeps, and the most messages. */
 const MAX_ENTRIES = 1000;
 /** The time span of the charts. */
 export const HISTORY_MS = 300_000;
@@ -15,6 +17,9 @@ export class Model {
   counts = { alive: 0, suspect: 0, dead: 0, left: 0 };
   /** The entries of the timeline, oldest first. */
   entries = [];
+  /** The entries about user events and queries, oldest first. Other entries do not push them out. */
+  messages = [];
+  /** @type {any} The last `status` event. */
   status = null;
   self = null;
   samples = [];
@@ -150,13 +155,19 @@ export class Model {
   }
 
   #insert(entry) {
-    let place = this.entries.length;
-    while (place > 0 && this.entries[place - 1].at > entry.at) place -= 1;
-    this.entries.splice(place, 0, entry);
+    insertByTime(this.entries, entry);
     this.#entryOf.set(entry.key, entry);
     while (this.entries.length > MAX_ENTRIES) this.#entryOf.delete(this.entries.shift().key);
+    if (MESSAGE_KINDS.includes(entry.kind) && !this.messages.some(({ key }) => key === entry.key)) {
+      insertByTime(this.messages, entry);
+      if (this.messages.length > MAX_ENTRIES) this.messages.shift();
+    }
     this.#changed.entries = true;
   }
+}
+
+function insertByTime(entries, entry) {
+  entries.splice(entries.findLastIndex(({ at }) => at <= entry.at) + 1, 0, entry);
 }
 
 function unchanged() {

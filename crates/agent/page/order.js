@@ -63,6 +63,7 @@ function hasWord(member, word) {
 export class Ordering {
   names = [];
   #compare = comparator({ column: 'name', descending: false });
+  /** @type {(member: object) => boolean} */
   #matches = () => true;
 
   /** Filters and sorts all members. */

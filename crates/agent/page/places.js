@@ -1,5 +1,7 @@
 // Computes the positions of members and labels on the map. Independent of the document.
 
+/** The size of the drawing. */
+export const [WIDTH, HEIGHT] = [480, 352];
 export const RADIUS = 162;
 const INNER = 26;
 /** The radius for members whose round-trip time is unknown. */
@@ -28,7 +30,7 @@ export function angleOf(name) {
  */
 export class Scale {
   low = -1;
-  high = 1;
+  high = 0;
 
   /** Extends the range to include these round-trip times. Returns `true` if it changed. */
   widen(rtts) {
@@ -59,15 +61,21 @@ export function placeOf(scale, member) {
   return { angle, x: radius * Math.cos(angle), y: radius * Math.sin(angle) };
 }
 
-/** Returns the nodes whose labels fit without covering a member or another label. */
-export function fittingLabels(nodes, lettersWide, lineHigh) {
-  const taken = nodes.map(({ x, y }) => ({ left: x - 6, right: x + 6, top: y - 6, bottom: y + 6 }));
-  return nodes.filter(({ x, y, label }) => {
-    const width = label.length * lettersWide;
-    const left = x < 0 ? x - 10 - width : x + 10;
-    const box = { left, right: left + width, top: y - lineHigh / 2, bottom: y + lineHigh / 2 };
-    const isFree = taken.every((other) => box.right < other.left || other.right < box.left || box.bottom < other.top || other.bottom < box.top);
-    if (isFree) taken.push(box);
-    return isFree;
+/**
+ * Places each label on a side of its node where it covers no member and no other label. Labels
+ * without such a side are left out. `zoom` is the size of a pixel in units of the drawing.
+ */
+export function fittingLabels(nodes, zoom) {
+  const [half, gap, height] = [5 * zoom, 9 * zoom, 13 * zoom];
+  const taken = [{ x: 0, y: 0 }, ...nodes].map(({ x, y }) => ({ left: x - half, right: x + half, top: y - half, bottom: y + half }));
+  const isFree = (box) => taken.every((other) => box.right < other.left || other.right < box.left || box.bottom < other.top || other.bottom < box.top);
+  return nodes.flatMap(({ x, y, label }) => {
+    const width = label.length * 7 * zoom;
+    const [across, up] = [(x < 0 ? -1 : 1) * (gap + width / 2), gap + height / 2];
+    const boxes = [[x + across, y], [x, y - up], [x, y + up], [x - across, y]].map(([x, y]) => ({ x, y, left: x - width / 2, right: x + width / 2, top: y - height / 2, bottom: y + height / 2 }));
+    const box = boxes.find((it) => it.left >= -WIDTH / 2 && it.right <= WIDTH / 2 && Math.abs(it.y) + height / 2 <= HEIGHT / 2 && isFree(it));
+    if (box === undefined) return [];
+    taken.push(box);
+    return [{ x: box.x, y: box.y, label }];
   });
 }

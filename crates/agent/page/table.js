@@ -96,8 +96,8 @@ export class Table {
   /** Reads the layout again, because it may have changed. */
   measure() {
     this.#rowHeight = parseFloat(getComputedStyle(this.#body).getPropertyValue('--row')) || this.#rowHeight;
-      this.#locate();
-    }
+    this.#locate();
+  }
 
   /** Reads the positions again, because the visible area may have changed. */
   #locate() {
@@ -169,7 +169,7 @@ export class Table {
     document.addEventListener('scroll', locate, { passive: true });
     new ResizeObserver(() => this.measure()).observe(this.#scroller);
     this.#body.addEventListener('click', (event) => {
-      const row = event.target.closest('tr');
+      const row = /** @type {Element} */ (event.target).closest('tr');
       const found = [...this.#rows].find(([, { node }]) => node === row);
       if (found) this.#onSelect(found[0]);
     });

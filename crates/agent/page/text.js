@@ -27,6 +27,7 @@ export function placeOf(member) {
 /**
  * Splits a host name from its domain. A name that ends with a digit, such as an IP
  * address, has no domain.
+ * @returns {[string[], string]} the characters of the host name, and the domain
  */
 function splitDomain(name) {
   const [, host, domain] = /^([^.]+)(\..*[a-z])$/i.exec(name) ?? [null, name, ''];
@@ -91,16 +92,28 @@ export function milliseconds(value) {
   return `${value === 0 ? '0' : value.toFixed(value < 1 ? 2 : value < 10 ? 1 : 0)} ms`;
 }
 
-/** Formats a number with a decimal prefix: `950 B`, `1.2 kB`. */
-export function scaled(value, unit) {
-  const steps = ['', 'k', 'M', 'G'];
+/** Formats a number with a decimal prefix: `950`, `1.2 k`. */
+export function scaled(value) {
+  return inSteps(value, 1000, ['', ' k', ' M', ' G']);
+}
+
+/** Formats a size in the units of the commands: `266 bytes`, `1.5 KiB`, `64 MiB`. */
+export function size(bytes) {
+  return bytes === 1 ? '1 byte' : inSteps(bytes, 1024, [' bytes', ' KiB', ' MiB', ' GiB']);
+}
+
+function inSteps(value, factor, units) {
   let step = 0;
-  while (value >= 999.5 && step < steps.length - 1) {
-    value /= 1000;
+  while (value >= factor - 0.5 && step < units.length - 1) {
+    value /= factor;
     step += 1;
   }
-  const digits = step > 0 && value < 9.95 ? 1 : 0;
-  return `${value.toFixed(digits)} ${steps[step]}${unit}`.trimEnd();
+  return `${Number(value.toFixed(step > 0 && value < 10 ? 1 : 0))}${units[step]}`;
+}
+
+/** Formats a whole number with separators: `20,000`. */
+export function grouped(number) {
+  return number.toLocaleString('en');
 }
 
 /**

@@ -46,7 +46,7 @@ export class Timeline {
     const wasFiltered = this.#isFiltered();
     this.#selected = name;
     this.#isOnly = isOnly;
-    this.#only.disabled = name === null;
+    this.#only.toggleAttribute('disabled', name === null);
     this.#only.setAttribute('aria-pressed', String(isOnly && name !== null));
     if (wasFiltered || this.#isFiltered()) this.#shown = CHUNK;
     this.render(this.#entries);
