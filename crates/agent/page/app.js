@@ -203,8 +203,8 @@ function followAddress() {
   views.show();
   showTitle();
   showSelection();
-  // The link that led here may now be hidden or covered.
-  const isLost = focused.closest('[hidden], [inert]') !== null && [focused, document.body].includes(document.activeElement);
+  // The link that led here may now be gone, hidden or covered.
+  const isLost = (!focused.checkVisibility() || focused.closest('[inert]') !== null) && [focused, document.body].includes(document.activeElement);
   if (isLost) byId(wanted.selected === null ? 'main' : 'detail').focus({ preventScroll: true });
 }
 

@@ -55,6 +55,7 @@ export class LocksView {
     this.#polling = null;
     this.#council = null;
     this.#failure = '';
+    this.#listing.show([]);
   }
 
   /** @param {import('./views.js').Changed} changed */

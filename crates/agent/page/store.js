@@ -80,6 +80,7 @@ export class StoreView {
     clearTimeout(this.#typing);
     this.#entries?.close();
     this.#entries = null;
+    this.#listing.show([]);
     this.#value.show('', null);
     this.#key = null;
   }

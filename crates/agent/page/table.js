@@ -144,7 +144,7 @@ export class Table {
     this.#rows.set(name, row);
     if (row.place !== place) {
       row.place = place;
-      row.node.style.top = `${place * this.#rowHeight}px`;
+      row.node.style.top = `calc(${place} * var(--row))`;
       setAttribute(row.node, 'aria-rowindex', place + 2);
       row.node.classList.toggle('odd', place % 2 === 1);
     }
