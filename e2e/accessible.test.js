@@ -1,9 +1,9 @@
 // Checks the page with axe for accessibility problems.
 
 import axe from 'axe-core';
-import { expect, openPage, row, test } from './fixtures.js';
+import { expect, listed, notice, openPage, row, tab, test } from './fixtures.js';
 
-const VIEWS = ['members', 'timeline', 'map', 'vitals'];
+const PARTS = ['list', 'timeline', 'map', 'vitals'];
 
 test.use({ losesAgent: true });
 
@@ -27,15 +27,39 @@ test('the page is accessible on a phone', async ({ page, cluster }) => {
   await page.setViewportSize({ width: 390, height: 844 });
   await openPage(page, cluster);
   await page.evaluate(axe.source);
-  for (const view of VIEWS) {
-    await page.locator('#views').getByRole('button', { name: view }).click();
+  for (const view of PARTS) {
+    await page.locator('#parts').getByRole('button', { name: view }).click();
     await expectAccessible(page, view);
   }
-  await page.locator('#views').getByRole('button', { name: 'members' }).click();
+  await page.locator('#parts').getByRole('button', { name: 'list' }).click();
   await row(page, 'b').click();
   await expect(page.locator('#detail .decisions li')).not.toHaveCount(0);
   await expectAccessible(page, 'details');
 });
+
+for (const width of [1280, 390]) {
+  test(`events, the store and locks are accessible at ${width} pixels`, async ({ page, cluster }, info) => {
+    await page.setViewportSize({ width, height: 844 });
+    await openPage(page, cluster);
+    await page.evaluate(axe.source);
+    await tab(page, 'locks').click();
+    await expect(notice(page)).toContainText('mingle council init');
+    await expectAccessible(page, 'no council');
+    await cluster.foundCouncil(info.outputPath('state'));
+    await cluster.acquire('b', 'backup', { value: 'nightly' });
+    await cluster.run('b', 'event', 'deploy', 'v2');
+    await cluster.put('web/colour', 'blue');
+    for (const view of ['locks', 'events', 'store']) {
+      await tab(page, view).click();
+      await expect(listed(page)).toHaveCount(1);
+      await expectAccessible(page, view);
+    }
+    await cluster.put('web/size', 'large');
+    await page.getByRole('link', { name: 'web/size' }).click();
+    await expect(page.locator('#value pre')).toHaveText('large');
+    await expectAccessible(page, 'a value');
+  });
+}
 
 /**
  * Expects no violations. The dark theme is only checked for contrast, because nothing else depends

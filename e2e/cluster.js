@@ -2,6 +2,7 @@
 
 import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
+import { setTimeout } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { fileURLToPath } from 'node:url';
 import readline from 'node:readline';
@@ -62,6 +63,28 @@ export class Cluster {
     return response.json();
   }
 
+  /** Sets a key of the default store at the first agent. */
+  async put(key, value, query = '') {
+    await succeed(`${this.page}/v1/kv/default/${encodeURIComponent(key)}${query}`, { method: 'PUT', body: value });
+  }
+
+  /** Adds a member named `voter` with this state folder, and makes it the only voter of a new council. */
+  async foundCouncil(folder) {
+    await this.start('voter', { more: ['--join', this.first.gossip, '--state', folder] });
+    await this.run('voter', 'council', 'init', 'voter');
+  }
+
+  /**
+   * Acquires a lock for an hour, as a client of an agent. With `wait` the client stays in line until
+   * the body of the response is cancelled.
+   */
+  async acquire(name, lock, { kind = 'locks', ...query } = {}) {
+    const { http } = this.agents.get(name);
+    while ((await this.ask(name, '/v1/self')).voters.length === 0) await setTimeout(50);
+    const url = `http://${http}/v1/council/${kind}/${encodeURIComponent(lock)}?${new URLSearchParams({ ttl: '1h', ...query })}`;
+    return succeed(url, { method: 'POST', headers: { 'content-type': 'application/json' } });
+  }
+
   /** Kills an agent without warning, like a power failure. */
   async kill(name) {
     const { child, ended } = this.agents.get(name);
@@ -81,6 +104,12 @@ export class Cluster {
     for (const { child } of agents) child.kill('SIGKILL');
     await Promise.all(agents.map(({ ended }) => ended));
   }
+}
+
+async function succeed(url, request) {
+  const response = await fetch(url, request);
+  if (!response.ok) throw new Error(`${url}: ${await response.text()}`);
+  return response;
 }
 
 /** Waits for the line in which an agent reports that it is ready, with its addresses. */

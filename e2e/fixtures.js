@@ -18,6 +18,9 @@ export const test = base.extend({
   /** Whether the test stops the agent, so that connection errors are expected. */
   losesAgent: [false, { option: true }],
 
+  /** The error status that the test provokes, if any. The browser logs each such response. */
+  refusal: [null, { option: true }],
+
   /** The name of the fifth member. */
   lastName: ['e', { option: true }],
 
@@ -25,12 +28,12 @@ export const test = base.extend({
   isAlone: [false, { option: true }],
 
   // It depends on everything that it may connect to, so that Playwright closes the page first.
-  page: async ({ page, cluster, invent, lineTo, losesAgent }, use) => {
+  page: async ({ page, cluster, invent, lineTo, losesAgent, refusal }, use) => {
     const problems = [];
     page.on('pageerror', (error) => problems.push(`error: ${error.stack}`));
     page.on('dialog', (dialog) => problems.push(`dialog: ${dialog.message()}`) && dialog.dismiss());
     page.on('console', (message) => {
-      const isExpected = losesAgent && LOST.test(message.text());
+      const isExpected = (losesAgent && LOST.test(message.text())) || message.text().includes(`responded with a status of ${refusal} `);
       // Violations of the content security policy are logged as errors too.
       if (message.type() === 'error' && !isExpected) problems.push(`console: ${message.text()}`);
     });
@@ -102,6 +105,26 @@ export function row(page, name) {
 /** Locates the entries of the timeline. */
 export function entries(page) {
   return page.locator('#timeline-list li');
+}
+
+/** Locates the link to a view. */
+export function tab(page, view) {
+  return page.getByRole('navigation', { name: 'Views' }).getByRole('link', { name: view });
+}
+
+/** Locates the rows of the table of events, keys or locks. */
+export function listed(page) {
+  return page.locator('.listing:visible tbody tr');
+}
+
+/** Locates one column of these rows. */
+export function column(page, heading) {
+  return listed(page).locator(`[data-column="${heading}"]`);
+}
+
+/** Locates the notice of the view of events, keys or locks. */
+export function notice(page) {
+  return page.locator('.view:visible .notice');
 }
 
 /** Opens the page of a cluster or of a proxy, and waits until it shows five live members. */

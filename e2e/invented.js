@@ -7,6 +7,9 @@ const STATES = ['alive', 'suspect', 'dead', 'left'];
 const CHANGES = { alive: 'recovered', suspect: 'suspected', dead: 'failed', left: 'left' };
 
 export class InventedCluster {
+  /** The voters that each status names. */
+  voters = [];
+  #routes = new Map();
   #watchers = new Set();
   #forwards = new Set();
   #version = 1;
@@ -83,6 +86,27 @@ export class InventedCluster {
     this.#send('decision', { at, first: at, times: 1, kind: decision, text: `${decision}: simulated`, [decision]: link });
   }
 
+  /** Reports that the first member sent a user event. */
+  sendEvent(name, ltime) {
+    const at = new Date().toISOString();
+    this.#send('decision', { at, first: at, times: 1, kind: 'user_event', text: `sent the event "${name}"`, user_event: { from: 'node-0', name, ltime } });
+  }
+
+  /** Answers requests for a path with this JSON. */
+  serve(path, data, status = 200) {
+    this.#routes.set(path, (response) => json(response, data, status));
+  }
+
+  /** Answers requests for a path with these `entry` events, and then keeps the stream alive. */
+  serveEntries(path, events) {
+    this.#routes.set(path, (response) => {
+      response.writeHead(200, { 'Content-Type': 'text/event-stream' });
+      response.write(events.map((event) => formatEvent('entry', { entry: null, winner: null, ...event })).join(''));
+      const still = setInterval(() => response.write(formatEvent('still', {})), 1000);
+      response.on('close', () => clearInterval(still));
+    });
+  }
+
   /** The number of open event streams. */
   get watchers() {
     return this.#watchers.size;
@@ -105,6 +129,7 @@ export class InventedCluster {
   }
 
   #answer(base, request, response) {
+    if (this.#routes.has(request.url)) return this.#routes.get(request.url)(response);
     if (request.url === '/v1/watch') return this.#watch(response);
     if (request.url === '/v1/recorder') return json(response, { now: new Date().toISOString(), decisions: [], dropped: null });
     return this.#forward(base, request, response);
@@ -141,7 +166,7 @@ export class InventedCluster {
     const view = { version: this.#version, fingerprint: '0'.repeat(16), agreeing: 0, told: 0 };
     const missing = { failed: members.dead, seeds: 0, remembered: 0 };
     const degraded = this.#members.filter((member) => member.degraded).length;
-    return { at: new Date().toISOString(), health: 0, members, view, missing, degraded, queued: 0, lag_ms: 1, traffic, warnings: [] };
+    return { at: new Date().toISOString(), health: 0, members, view, missing, degraded, queued: 0, lag_ms: 1, traffic, warnings: [], voters: this.voters };
   }
 
   #rtts() {
@@ -167,8 +192,8 @@ function formatEvent(kind, data) {
   return `event: ${kind}\ndata: ${JSON.stringify(data)}\n\n`;
 }
 
-function json(response, data) {
-  response.writeHead(200, { 'Content-Type': 'application/json' });
+function json(response, data, status = 200) {
+  response.writeHead(status, { 'Content-Type': 'application/json' });
   response.end(JSON.stringify(data));
 }
 

@@ -9,6 +9,8 @@ export class Line {
   watches = [];
   /** The number of requests for `/v1/self`, which the page makes after each snapshot. */
   selfRequests = 0;
+  /** The path of each request to the HTTP interface, and whether it is still open. */
+  requests = [];
   #host;
   #port;
   #server = http.createServer((request, response) => void this.#take(request, response));
@@ -57,6 +59,9 @@ export class Line {
   async #take(request, response) {
     if (request.url === '/v1/watch') this.watches.push(request.headers['last-event-id'] ?? null);
     if (request.url === '/v1/self') this.selfRequests += 1;
+    const noted = { path: request.url, isOpen: true };
+    if (request.url.startsWith('/v1/')) this.requests.push(noted);
+    response.on('close', () => (noted.isOpen = false));
     await this.#isWhole;
     if (response.destroyed) return;
     const { url: path, method, headers } = request;

@@ -1,6 +1,6 @@
 // Tests the layout on screens of all sizes, and the themes.
 
-import { expect, openPage, picture, row, test } from './fixtures.js';
+import { expect, listed, openPage, picture, row, tab, test } from './fixtures.js';
 
 const SCREENS = {
   desktop: { width: 1440, height: 900 },
@@ -9,16 +9,61 @@ const SCREENS = {
   'small-phone': { width: 320, height: 568 },
   'landscape-phone': { width: 844, height: 390 },
 };
-const VIEWS = ['members', 'timeline', 'map', 'vitals'];
+const PARTS = ['list', 'timeline', 'map', 'vitals'];
 
 test.describe('with a very long name', () => {
-  test.use({ lastName: `${'long-'.repeat(20)}name` });
+  const name = `${'long-'.repeat(20)}name`;
+  test.use({ lastName: name });
 
   test('the page fits every screen', async ({ page, cluster }) => {
     for (const [screen, viewport] of Object.entries(SCREENS)) {
       await test.step(screen, () => expectToFitScreen(page, cluster, screen, viewport));
     }
   });
+
+  test('events, the store and locks fit every screen', async ({ page, cluster }, info) => {
+    const word = 'w'.repeat(250);
+    await cluster.foundCouncil(info.outputPath('state'));
+    await cluster.acquire(name, word, { value: word });
+    await cluster.run(name, 'event', word, word);
+    await cluster.run(name, 'kv', 'put', `${word}/${word}`, word);
+    await page.goto(cluster.page);
+    for (const [screen, viewport] of Object.entries(SCREENS)) {
+      await page.setViewportSize(viewport);
+      for (const view of ['events', 'locks', 'store']) {
+        await tab(page, view).click();
+        await expect(listed(page)).toHaveCount(1);
+        await expectToFit(page, `${screen}-${view}`);
+      }
+      await listed(page).getByRole('link').first().click();
+      await expect(page.locator('#value pre')).toHaveText(word);
+      await expectToFit(page, `${screen}-value`);
+      await page.keyboard.press('Escape');
+    }
+  });
+});
+
+test('stores and locks leave room for the map, and for the members on a phone', async ({ page, cluster }, info) => {
+  await cluster.foundCouncil(info.outputPath('state'));
+  for (let number = 0; number < 8; number += 1) await cluster.acquire('a', `nightly-job-${number}`);
+  await cluster.put('colour', 'blue');
+  await page.setViewportSize({ width: 1280, height: 720 });
+  await page.goto(`${cluster.page}/#view=locks`);
+  await expect(listed(page)).toHaveCount(8);
+  await tab(page, 'members').click();
+  expect((await page.getByRole('listbox').boundingBox()).height).toBeGreaterThan(200);
+  const label = page.locator('.map .labels text').first();
+  await expect.poll(() => label.evaluate((text) => parseFloat(getComputedStyle(text).fontSize) * text.getScreenCTM().a)).toBeCloseTo(12, 0);
+
+  await page.setViewportSize({ width: 390, height: 844 });
+  const { y: bottom } = await page.locator('#views').boundingBox();
+  await expect(async () => {
+    const rows = await page.locator('#members-body tr').evaluateAll((all) => all.map((node) => node.getBoundingClientRect().toJSON()));
+    expect(rows).toHaveLength(6);
+    expect(rows.at(-1).bottom).toBeLessThan(bottom);
+    // Rows are higher on a phone, so they must move when the screen changes.
+    for (const [place, { top }] of rows.slice(1).entries()) expect(top).toBeCloseTo(rows[place].bottom, 0);
+  }).toPass({ timeout: 10_000 });
 });
 
 test('similar host names stay distinguishable when they are shortened', async ({ page, cluster }) => {
@@ -78,8 +123,8 @@ async function expectToFitScreen(page, cluster, screen, viewport) {
   await expectToFit(page, `${screen}-details`);
   await page.keyboard.press('Escape');
   const isSmall = screen !== 'desktop';
-  for (const view of isSmall ? VIEWS : ['members']) {
-    if (isSmall) await page.locator('#views').getByRole('button', { name: view }).click();
+  for (const view of isSmall ? PARTS : ['list']) {
+    if (isSmall) await page.locator('#parts').getByRole('button', { name: view }).click();
     await expectToFit(page, `${screen}-${view}`);
   }
 }

@@ -39,6 +39,15 @@ test('members that fail, come back and leave are shown with the reasons', async 
   await expect(page.locator('#tally')).toContainText('1 left');
 });
 
+test('only a member that is alive is said to lose no packets', async ({ page, cluster }) => {
+  await openPage(page, cluster, '#member=c');
+  const facts = page.locator('#detail .facts');
+  await expect(facts).toContainText('no packet loss detected');
+  await cluster.kill('c');
+  await expect(page.locator('#detail .state')).toContainText('dead');
+  await expect(facts.locator('dt')).toHaveText(['Address', 'Last round-trip time', 'Since', 'Incarnation', 'Tags']);
+});
+
 test('attempts to reach a dead member are shown in the entry that declared it dead', async ({ page, cluster }) => {
   await openPage(page, cluster, '#member=c');
   await cluster.kill('c');
@@ -210,23 +219,4 @@ test.describe('a member with a hostile name', () => {
     await expect(page.locator('img')).toHaveCount(0);
     await picture(page, 'hostile');
   });
-});
-
-test('stores, voters and holders are shown, with their names as text', async ({ page, cluster }, info) => {
-  await openPage(page, cluster);
-  await cluster.start('voter', { more: ['--join', cluster.first.gossip, '--state', info.outputPath('state')] });
-  await expect(page.locator('#stores')).toBeHidden();
-  await cluster.run('b', 'kv', 'put', 'colour', 'blue');
-  await expect(page.locator('#stores')).toHaveText('Store default1 key, 266 B of 67 MB, not saved');
-  await cluster.run('a', 'council', 'init', 'voter');
-  const lock = `${cluster.page}/v1/council/locks/${encodeURIComponent('<b>job</b>')}?ttl=1h`;
-  const request = { method: 'POST', headers: { 'content-type': 'application/json' } };
-  await fetch(lock, request);
-  const waiter = await fetch(`${lock}&wait=true`, request);
-  await expect(page.locator('#council dt')).toHaveText(['Council', 'Voters', 'Lock <b>job</b>']);
-  await expect(page.locator('#council dd')).toHaveText(['led by voter', 'voter', 'a; 1 waiting, next a']);
-  await picture(page, 'shared');
-  await waiter.body.cancel();
-  await cluster.kill('voter');
-  await expect(page.locator('#council')).toContainText(/no majority.*does not answer/);
 });
