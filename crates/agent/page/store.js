@@ -106,7 +106,7 @@ export class StoreView {
     showChildren(byId('store-prefixes'), prefixLinks(entries, sorted));
     arrange(byId('changes-list'), entries.changes.map((change) => this.#changeItem(change)));
     byId('changes-nothing').hidden = entries.changes.length > 0;
-    setText(byId('changes-nothing'), entries.phase === 'partial' ? 'Changes are not followed for this prefix.' : 'No changes since this list was opened.');
+    setText(byId('changes-nothing'), entries.phase === 'live' ? 'No changes since this list was opened.' : 'The page is not receiving changes.');
   }
 
   /** @returns {StoreSummary[]} */
