@@ -1,11 +1,11 @@
 // The state toggles and the search field above the table.
 
 import { byId, element, mark, setAttribute, setText } from './dom.js';
-import { STATES } from './store.js';
+import { STATES } from './model.js';
 
 export class Filters {
   #toggles;
-  #search = byId('member-search');
+  #search = /** @type {HTMLInputElement} */ (byId('members-search'));
 
   /** `onStates` receives the set of selected states, `onQuery` the search text. */
   constructor({ onStates, onQuery }) {

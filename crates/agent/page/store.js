@@ -1,164 +1,212 @@
-// The state of the cluster, built from events. Independent of the document.
+// @ts-check
+// The view of a store: the keys with a prefix, their changes, and the value of one key.
 
-import { foldAttempt, isFailedAttempt, subject } from './decisions.js';
-import { sample } from './samples.js';
-import { counted } from './text.js';
+import { addressOf } from './address.js';
+import { arrange, byId, element, setText, showChildren } from './dom.js';
+import { Entries } from './entries.js';
+import { Listing, memberLink, showNotice } from './listing.js';
+import { paced } from './pace.js';
+import { grouped, legible, shorten, size, spell } from './text.js';
+import { timeOf } from './timeline.js';
+import { Value } from './value.js';
 
-export const STATES = ['alive', 'suspect', 'dead', 'left'];
-/** The most entries that the timeline keeps. */
-const MAX_ENTRIES = 1000;
-/** The time span of the charts. */
-export const HISTORY_MS = 300_000;
+/**
+ * @typedef {import('./entries.js').Entry} Entry
+ * @typedef {import('./entries.js').Change} Change
+ * @typedef {{name: string, keys: number, bytes: number, limit_bytes: number, writes: number, saved: boolean}} StoreSummary
+ */
 
-export class Store {
-  members = new Map();
-  counts = { alive: 0, suspect: 0, dead: 0, left: 0 };
-  /** The entries of the timeline, oldest first. */
-  entries = [];
-  status = null;
-  self = null;
-  samples = [];
-  #version = null;
-  #entryOf = new Map();
-  #agentAhead = 0;
-  #marks = 0;
-  #changed = unchanged();
+/** The pause after a keystroke before the stream is opened again, so that a word causes one request. */
+const TYPING_MS = 200;
+const REDRAW_MS = 250;
+/** The most longer prefixes that are offered as links. */
+const MAX_PREFIXES = 12;
+const LABEL_LETTERS = 30;
+
+export class StoreView {
+  /** @type {?Entries} */
+  #entries = null;
+  /** @type {?string} */
+  #key = null;
+  /** @type {WeakMap<Change, HTMLElement>} */
+  #changeItems = new WeakMap();
+  /** The counts of the store when the value was last fetched. */
+  #stamp = '';
+  #typing = 0;
+  #renderSoon = paced(() => this.#render(), REDRAW_MS);
+  #model;
+  #value;
+  /** @type {Listing<Entry>} */
+  #listing;
+
+  /** @param {import('./views.js').Context} context */
+  constructor({ model, onChange }) {
+    this.#model = model;
+    this.#value = new Value(() => model.now());
+    this.#listing = new Listing({
+      view: 'store',
+      columns: ['Key', 'Value', 'Size', 'Writer', 'Written'],
+      keyOf: ({ key }) => key,
+      cellsOf: (entry) => this.#cells(entry),
+      onSearch: (prefix) => {
+        clearTimeout(this.#typing);
+        this.#typing = setTimeout(() => onChange({ prefix }), TYPING_MS);
+      },
+    });
+    byId('value-close').addEventListener('click', () => onChange({ key: null }));
+    byId('store').addEventListener('keydown', (event) => {
+      if (event.key === 'Escape' && this.#key !== null && event.target !== byId('store-search')) onChange({ key: null });
+    });
+  }
+
+  /** @param {import('./views.js').Wanted} wanted */
+  show({ store, prefix, key }) {
+    clearTimeout(this.#typing);
+    if (this.#entries?.store !== store || this.#entries?.prefix !== prefix) {
+      this.#entries?.close();
+      this.#entries = new Entries(store, prefix, () => this.#model.now(), this.#renderSoon);
+    }
+    const before = this.#key;
+    const row = byId('store-scroller').querySelector('[aria-current]')?.closest('tr');
+    this.#key = key;
+    this.#listing.setSearch(prefix);
+    this.#value.show(store, key);
+    this.#render();
+    if (key !== null && key !== before) byId('value').focus();
+    if (key === null && before !== null) (row?.isConnected ? row.querySelector('a') : byId('store-scroller'))?.focus();
+  }
+
+  hide() {
+    clearTimeout(this.#typing);
+    this.#entries?.close();
+    this.#entries = null;
+    this.#listing.show([]);
+    this.#value.show('', null);
+    this.#key = null;
+  }
+
+  /** @param {import('./views.js').Changed} changed */
+  update({ status }) {
+    if (!status) return;
+    this.#showStores();
+    // The counts also reveal changes of a key that the stream does not include.
+    const { writes, keys } = this.#summary() ?? {};
+    const stamp = `${writes} ${keys}`;
+    if (stamp !== this.#stamp || this.#value.hasFailed) this.#value.refresh();
+    this.#stamp = stamp;
+  }
+
+  #render() {
+    const entries = this.#entries;
+    if (entries === null) return;
+    const sorted = [...entries.byKey.values()].sort((a, b) => (a.key < b.key ? -1 : 1));
+    this.#listing.show(sorted);
+    showNotice('store', ...notice(entries));
+    this.#showStores();
+    showChildren(byId('store-prefixes'), prefixLinks(entries, sorted));
+    arrange(byId('changes-list'), entries.changes.map((change) => this.#changeItem(change)));
+    byId('changes-nothing').hidden = entries.changes.length > 0;
+    setText(byId('changes-nothing'), entries.phase === 'live' ? 'No changes since this list was opened.' : 'The page is not receiving changes.');
+  }
+
+  /** @returns {StoreSummary[]} */
+  #stores() {
+    return this.#model.status?.stores ?? [];
+  }
+
+  /** @returns {StoreSummary | undefined} */
+  #summary() {
+    return this.#stores().find(({ name }) => name === this.#entries?.store);
+  }
+
+  #showStores() {
+    const shown = this.#summary();
+    const links = this.#stores().map(({ name }) => element('a', { class: 'toggle', href: addressOf({ view: 'store', store: name }), 'aria-current': name === shown?.name && 'true' }, spell(name)));
+    showChildren(byId('store-names'), links);
+    setText(byId('store-usage'), shown === undefined ? '' : usage(shown));
+  }
 
   /**
-   * Applies one event. Returns `false` if an event is missing, so that a new snapshot is needed.
+   * @param {Entry} entry
+   * @returns {import('./listing.js').Content[][]}
    */
-  apply(kind, data) {
-    if (kind === 'snapshot') this.#replace(data);
-    else if (kind === 'change') return this.#change(data);
-    else if (kind === 'decision') this.#decide(data);
-    else if (kind === 'gap') this.mark('gap', data.missed > 0 ? `missed ${counted(data.missed, 'event')}` : 'may have missed events');
-    else if (kind === 'status') this.#report(data);
-    else if (kind === 'rtts') this.#measure(data);
-    return true;
+  #cells({ key, preview, bytes, writer, written }) {
+    const { store, prefix } = /** @type {Entries} */ (this.#entries);
+    return [
+      [element('a', { class: 'subject', href: addressOf({ view: 'store', store, prefix, key }), 'aria-current': key === this.#key && 'true' }, element('bdi', {}, spell(key)))],
+      [preview === null ? element('span', { class: 'note' }, 'not text') : element('bdi', { class: 'content' }, legible(preview.replace(/\s*\n\s*/g, ' ↵ ')))],
+      [size(bytes)],
+      [memberLink(writer)],
+      [timeOf(written, this.#model.now())],
+    ];
   }
 
-  /** Returns what changed since the last call. */
-  take() {
-    const changed = this.#changed;
-    this.#changed = unchanged();
-    return changed;
-  }
-
-  /** Returns the time of the agent's clock, in milliseconds. */
-  now() {
-    return Date.now() + this.#agentAhead;
-  }
-
-  setSelf(self) {
-    this.self = self;
-    this.#changed.self = true;
-  }
-
-  /** Adds earlier decisions, oldest first. */
-  fill(decisions) {
-    for (const decision of decisions) this.#record(decision);
-  }
-
-  /** Adds an entry about the page itself, such as a lost connection. */
-  mark(kind, text) {
-    this.#marks += 1;
-    const at = new Date(this.now()).toISOString();
-    this.#insert({ key: `mark ${this.#marks}`, at, kind, name: null, change: null, decision: { at, first: at, times: 1, kind, text } });
-  }
-
-  #replace({ version, now, members }) {
-    this.#version = version;
-    this.#setClock(now);
-    this.members = new Map(members.map((member) => [member.name, member]));
-    this.counts = { alive: 0, suspect: 0, dead: 0, left: 0 };
-    for (const member of members) this.#count(member, 1);
-    this.#changed.everything = true;
-  }
-
-  #change({ version, member, decision }) {
-    if (this.#version === null || version !== this.#version + 1) return false;
-    this.#version = version;
-    const before = this.members.get(member.name);
-    if (before) this.#count(before, -1);
-    if (decision.member?.change === 'reaped') {
-      this.members.delete(member.name);
-    } else {
-      this.members.set(member.name, member);
-      this.#count(member, 1);
-    }
-    this.#changed.names.add(member.name);
-    this.#changed.decisions.push(decision);
-    this.#record(decision);
-    return true;
-  }
-
-  #decide(decision) {
-    this.#link(decision.link_degraded, (link) => ({ kind: link.kind, since: link.since }));
-    this.#link(decision.link_restored, () => null);
-    this.#changed.decisions.push(decision);
-    this.#record(decision);
-  }
-
-  #link(link, degraded) {
-    const member = link && this.members.get(link.name);
-    if (!member) return;
-    this.members.set(link.name, { ...member, degraded: degraded(link) });
-    this.#changed.names.add(link.name);
-  }
-
-  #report(status) {
-    this.#setClock(status.at);
-    const at = Date.parse(status.at);
-    this.samples.push(sample(at, status, this.samples.at(-1)));
-    while (this.samples[0].at < at - HISTORY_MS) this.samples.shift();
-    this.status = status;
-    this.#changed.status = true;
-  }
-
-  #measure(rtts) {
-    for (const [name, rtt] of Object.entries(rtts)) {
-      const member = this.members.get(name);
-      if (member && member.rtt_ms !== rtt) this.members.set(name, { ...member, rtt_ms: rtt });
-    }
-    this.#changed.rtts = true;
-  }
-
-  #count(member, by) {
-    if (member.state in this.counts) this.counts[member.state] += by;
-  }
-
-  #setClock(time) {
-    this.#agentAhead = Date.parse(time) - Date.now();
-  }
-
-  /** Adds a decision to the timeline. A repeated decision replaces its earlier entry. */
-  #record(decision) {
-    const verdict = foldAttempt(this.entries, decision);
-    if (verdict) {
-      this.#entryOf.set(verdict.key, verdict);
-      this.#changed.entries = true;
-      return;
-    }
-    const { name, change, key } = subject(decision);
-    const earlier = this.#entryOf.get(key);
-    if (earlier && earlier.decision.at >= decision.at) return;
-    if (earlier) this.entries.splice(this.entries.lastIndexOf(earlier), 1);
-    // Failed attempts can go on for hours. They stay at the time of the first one, so that new
-    // entries stay at the top.
-    const at = isFailedAttempt(decision) ? decision.first : decision.at;
-    this.#insert({ key, at, kind: decision.kind, name, change, decision });
-  }
-
-  #insert(entry) {
-    let place = this.entries.length;
-    while (place > 0 && this.entries[place - 1].at > entry.at) place -= 1;
-    this.entries.splice(place, 0, entry);
-    this.#entryOf.set(entry.key, entry);
-    while (this.entries.length > MAX_ENTRIES) this.#entryOf.delete(this.entries.shift().key);
-    this.#changed.entries = true;
+  /**
+   * @param {Change} change
+   * @returns {HTMLElement}
+   */
+  #changeItem(change) {
+    const item = this.#changeItems.get(change) ?? element('li', {}, timeOf(new Date(change.at).toISOString(), this.#model.now()), element('p', {}, ...sentence(change)));
+    this.#changeItems.set(change, item);
+    return item;
   }
 }
 
-function unchanged() {
-  return { everything: false, names: new Set(), decisions: [], rtts: false, status: false, self: false, entries: false };
+/**
+ * Describes a store in the words of `mingle info`.
+ * @param {StoreSummary} summary
+ * @returns {string}
+ */
+function usage({ keys, bytes, limit_bytes, saved }) {
+  return `${grouped(keys)} ${keys === 1 ? 'key' : 'keys'}, ${size(bytes)} of ${size(limit_bytes)}, ${saved ? 'saved' : 'in memory only'}`;
+}
+
+/**
+ * @param {Entries} entries
+ * @returns {[string, string?]} a sentence and a command
+ */
+function notice({ phase, failure, byKey, store, prefix }) {
+  if (phase === 'failed') return [failure];
+  if (phase === 'partial') return [`There is too much data to follow. The list has only the first ${grouped(byKey.size)} keys, and is not updated. Type a longer prefix to see other keys and live changes.`];
+  if (byKey.size > 0) return [''];
+  if (phase === 'loading') return ['Loading the keys.'];
+  if (prefix !== '') return ['No key starts with this prefix.'];
+  // The name is safe in a command, because the agent only has stores with plain names.
+  return ['This store is empty. To write a value that all members get, run:', `mingle kv put ${store === 'default' ? '' : `--store=${store} `}web/colour blue`];
+}
+
+/**
+ * Creates links to the prefix one slash shorter, and to the prefixes up to the next slash that have
+ * the most keys.
+ * @param {Entries} entries
+ * @param {Entry[]} sorted
+ * @returns {HTMLElement[]}
+ */
+function prefixLinks({ store, prefix, phase }, sorted) {
+  /** @type {Map<string, number>} */
+  const counts = new Map();
+  for (const { key } of sorted) {
+    const longer = key.slice(0, key.indexOf('/', prefix.length) + 1);
+    if (longer !== '') counts.set(longer, (counts.get(longer) ?? 0) + 1);
+  }
+  const largest = [...counts].sort(([, a], [, b]) => b - a).slice(0, MAX_PREFIXES).sort(([a], [b]) => (a < b ? -1 : 1));
+  /** @type {(target: string, ...content: (Node | string)[]) => HTMLElement} */
+  const link = (target, ...content) => element('a', { class: 'toggle', href: addressOf({ view: 'store', store, prefix: target }) }, ...content);
+  /** @type {(target: string) => HTMLElement} */
+  const label = (target) => element('bdi', {}, shorten(spell(target), LABEL_LETTERS));
+  const links = largest.map(([longer, count]) => link(longer, label(longer), ' ', element('span', { class: 'count' }, `${grouped(count)}${phase === 'partial' ? '+' : ''}`)));
+  if (prefix === '') return links;
+  const shorter = prefix.slice(0, prefix.slice(0, -1).lastIndexOf('/') + 1);
+  return [shorter === '' ? link('', 'All keys') : link(shorter, 'Up to ', label(shorter)), ...links];
+}
+
+/**
+ * @param {Change} change
+ * @returns {(Node | string)[]}
+ */
+function sentence({ change, key, writer }) {
+  if (change === 'gap') return ['This page may have missed changes.'];
+  const member = writer === null ? '' : spell(writer);
+  const words = { put: `set by ${member}`, lost: `was written here, but lost to a later write by ${member}` }[change] ?? spell(change);
+  return [element('bdi', { class: 'subject' }, spell(key)), ` ${words}`];
 }
