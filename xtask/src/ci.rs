@@ -30,7 +30,7 @@ struct Step {
     work: fn() -> Result<()>,
 }
 
-const STEPS: [Step; 17] = [
+const STEPS: [Step; 18] = [
     Step {
         name: "fmt",
         command: "cargo fmt --all --check",
@@ -67,6 +67,7 @@ const STEPS: [Step; 17] = [
         },
     },
     Step { name: "tidy", command: "cargo xtask tidy", work: tidy::check },
+    Step { name: "types", command: "cargo xtask types", work: e2e::check_types },
     Step { name: "mutate", command: "cargo xtask mutate --some 1", work: mutate::run_some },
     Step {
         name: "interop",

@@ -30,6 +30,17 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     perform(options)
 }
 
+/// Checks the types of the page's sources.
+///
+/// # Errors
+///
+/// Fails at a wrong type, or if TypeScript cannot be installed.
+pub(crate) fn check_types() -> Result<()> {
+    tools::install(&[("npm", "npm")]);
+    shell(&mut npm(&["ci", "--no-audit", "--no-fund"]))?;
+    shell(&mut npm(&["run", "types"]))
+}
+
 /// The required programs, and the Debian packages that contain them.
 const TOOLS: [(&str, &str); 2] = [("chromium", "chromium"), ("npm", "npm")];
 

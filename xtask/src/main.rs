@@ -63,6 +63,8 @@ enum Command {
     Bench(bench::Options),
     /// Test the web page of real agents in Chromium.
     E2e(e2e::Options),
+    /// Check the types of the web page's JavaScript.
+    Types,
     /// Test the alert rules and the dashboard with real agents, induced faults
     /// and a real Prometheus.
     Alerts(alerts::Options),
@@ -125,6 +127,7 @@ fn perform(command: Command) -> Result<ExitCode> {
         Command::Otel(options) => otel::run(&options),
         Command::Book(options) => book::run(&options),
         Command::E2e(options) => e2e::run(&options),
+        Command::Types => e2e::check_types(),
         Command::Bench(options) => bench::run(&options),
         Command::Ci(options) => ci::run(&options),
         Command::Tidy(options) => tidy::run(options),
