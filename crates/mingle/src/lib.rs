@@ -43,52 +43,56 @@
 //!
 //! All futures must run in a tokio runtime with time and I/O enabled.
 
-mod builder;
+mod addresses;
 mod clock;
 mod cluster;
 mod disk;
 mod driver;
 mod error;
-mod flag;
+mod events;
 mod histogram;
 mod history;
 mod joining;
 mod messaging;
 mod packets;
+mod queues;
+mod random;
+mod refusals;
 pub mod replication;
 mod rumors;
 mod shared;
 mod stats;
 mod streams;
+mod sync;
 mod tags;
 pub mod transport;
+mod user_messages;
 
-pub use builder::Builder;
+pub use addresses::bind::{BindAddress, BindParseError, DEFAULT_PORT};
+pub use addresses::host_port::{AddressError, AddressFault, Host, HostPort};
+pub use addresses::join::{JoinAddress, ResolveError};
+pub use addresses::resolver::{IpVersion, Resolve, Resolver};
+pub use cluster::builder::Builder;
+pub use cluster::messaging::RawMessages;
 pub use cluster::{Cluster, LeaveReceipt};
 pub use disk::state::StateFile;
 pub use error::{LeaveError, MetaError, SendError, StartError};
+pub use events::released::{Decided, Decision, DecisionKind, Diff, Notice, Update, Watch};
+pub use events::subscription::Events;
+pub use events::why::Why;
 pub use histogram::{Bucket, Histogram};
 pub use history::conflicts::Translated;
 pub use history::event::{Attempt, Conflict, Event, EventKind, LinkChange, MemberChange};
-pub use history::events::Events;
 pub use history::member::{DegradedLink, Member};
-pub use history::queue::{Item, Subscription};
-pub use history::released::{Decided, Decision, DecisionKind, Diff, Notice, Update, Watch};
 pub use history::ring::{Dropped, History};
 pub use history::timeline::Snapshot;
-pub use history::why::Why;
-pub use joining::address::{JoinAddress, ResolveError};
 pub use joining::admission::{AppVersion, Joiner, Joiners};
 pub use joining::advertise::{Advertise, AdvertiseParseError};
-pub use joining::bind::{BindAddress, BindParseError, DEFAULT_PORT};
-pub use joining::host_port::{AddressError, AddressFault, Host, HostPort};
-pub use joining::join::{JoinAttempt, JoinError, JoinReport, JoinTarget};
-pub use joining::resolver::{IpVersion, Resolve, Resolver};
+pub use joining::report::{JoinAttempt, JoinError, JoinReport, JoinTarget};
 pub use messaging::{
-    Answer, Answers, Asking, Broadcast, BroadcastReceipt, ByteStream, ByteStreams, Call, CallError,
-    Codec, Content, Exchange, Group, GroupChange, Message, NotSent, PeerState, Pong, Publishing,
-    Raw, RawMessages, Receipt, Received, Recipient, Request, Requests, RespondError, Selection,
-    SelectionError, Subscriber, Target, TypedMessage, Unclear,
+    Answer, Answers, Asking, ByteStream, ByteStreams, Call, CallError, Codec, Content, Exchange,
+    Group, GroupChange, NotSent, Publishing, Raw, Receipt, Received, Request, Requests,
+    RespondError, Selection, SelectionError, Subscriber, Target, TypedMessage, Unclear,
 };
 pub use mingle_proto::{
     Cause, Change, Cidr, CidrError, Config, ConfigError, Done, Evidence, ExchangeEnd, LinkKind,
@@ -98,10 +102,12 @@ pub use mingle_wire::{
     Capabilities, Delegate, Incarnation, Key, KeyError, Keyring, Label, MAX_META, Mark, State,
     StreamError, Versions,
 };
-pub use packets::refusals::Refused;
+pub use queues::fanout::{Item, Subscription};
+pub use refusals::Refused;
 pub use rumors::{PublishError, RumorSubscriber, Rumors, RumorsBuilder};
 pub use stats::{Kind, Stat, Stats};
 pub use tags::{TagError, TagValue};
+pub use user_messages::{Broadcast, BroadcastReceipt, Message, PeerState, Pong, Recipient};
 
 /// User messages from other nodes: [`Cluster::messages`].
 pub type Messages = Subscription<Message>;

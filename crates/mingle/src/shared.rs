@@ -4,28 +4,30 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use mingle_proto::Via;
 use mingle_wire::{OpenError, StreamError};
 use tokio::sync::watch;
 
 use crate::clock::Clock;
 use crate::disk::state;
-use crate::flag::Flag;
 use crate::history::conflicts::Conflicts;
 use crate::history::member::Member;
-use crate::history::publish::Repetitions;
-use crate::history::queue::{Topic, lock};
+use crate::history::repetitions::Repetitions;
 use crate::history::timeline::Timeline;
 use crate::joining::admission::Admission;
 use crate::joining::lookup::Lookup;
-use crate::messaging::{Broadcast, Dialer, Message, Messaging, PeerState, Pong};
-use crate::packets::refusals::Refusals;
+use crate::messaging::{Dialer, Messaging};
 use crate::packets::sealer::Sealer;
 use crate::packets::sender::PacketSender;
+use crate::queues::fanout::Topic;
+use crate::refusals::Refusals;
 use crate::replication::Registry;
 use crate::stats::{Stats, Tallies, Tally};
 use crate::streams::exchange::Limits;
 use crate::streams::lanes::Lanes;
+use crate::sync::{Flag, lock};
 use crate::transport::{ReceiveBuffer, Transport};
+use crate::user_messages::{Broadcast, Message, PeerState, Pong};
 
 #[derive(Debug)]
 pub(crate) struct Shared {
@@ -80,6 +82,23 @@ pub(crate) struct Lifetime {
     pub(crate) stopped: Flag,
     /// The last values of all counters, set when the node stops.
     pub(crate) last_stats: Mutex<Stats>,
+}
+
+impl Shared {
+    /// Passes a user message to its subscribers. `sender` is the sender's name, if the message has one.
+    pub(crate) fn deliver_message(
+        &self,
+        from: SocketAddr,
+        sender: Option<&Arc<str>>,
+        via: Via,
+        payload: &[u8],
+    ) {
+        let tallies = &self.traffic.tallies;
+        let message = || Message { from, sender: sender.cloned(), via, payload: payload.into() };
+        if !self.published.messages.publish(tallies, payload.len(), message) {
+            tallies.count(Tally::MessagesUnheard);
+        }
+    }
 }
 
 impl Published {

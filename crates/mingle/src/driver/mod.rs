@@ -2,8 +2,11 @@
 //! None of that waits for a peer or a disk.
 
 mod commands;
+pub(crate) mod join;
 mod launch;
+mod publish;
 mod replies;
+mod seeds;
 mod serf;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,15 +31,14 @@ use crate::disk::recorder::Recorder;
 use crate::disk::state::StateSaver;
 use crate::history::conflicts::Translated;
 use crate::history::event::{Attempt, EventKind};
-use crate::history::publish;
-use crate::history::queue::lock;
-use crate::joining::join;
+use crate::joining::report;
 use crate::packets::buffers::{Inbox, Outbox};
 use crate::packets::nonces::Nonces;
 use crate::replication::Registry;
 use crate::shared::Shared;
 use crate::stats::{Stats, Tally};
 use crate::streams::exchange::{self, Detail, Dial, Finished, Held, Outcome};
+use crate::sync::lock;
 use crate::transport::{self, Transport};
 
 pub(crate) use commands::{Command, Commands};
@@ -286,7 +288,7 @@ impl<T: Transport> Driver<T> {
                 self.record(EventKind::Reconnect(Box::new(Attempt { to, sought, error: None })));
                 return self.shared.lifetime.joined.settle(true);
             }
-            Err(error) => join::JoinError::from(Failed { error, detail }),
+            Err(error) => report::JoinError::from(Failed { error, detail }),
         };
         let attempt = Attempt { to, sought, error: Some(error.cut_off()) };
         self.record(EventKind::Reconnect(Box::new(attempt)));

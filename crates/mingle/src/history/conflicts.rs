@@ -5,8 +5,8 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use crate::Conflict;
-use crate::history::queue::lock;
-use crate::packets::refusals::RECENT;
+use crate::refusals::RECENT;
+use crate::sync::lock;
 
 /// Name conflicts and members behind NAT. Each name is logged at most once a minute.
 #[derive(Debug, Default)]

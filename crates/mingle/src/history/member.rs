@@ -9,7 +9,7 @@ use mingle_wire::{Capabilities, Checksum, Incarnation, State, Versions, memberli
 
 use crate::history::event::{Event, EventKind, MemberChange};
 use crate::history::lines::Lines;
-use crate::history::queue::lock;
+use crate::sync::lock;
 
 /// A member of the cluster, as this node sees it. This node is itself a member.
 ///

@@ -8,8 +8,8 @@ use mingle_proto::Change;
 
 use crate::Member;
 use crate::history::event::{Event, EventKind, MemberChange};
-use crate::history::queue::{Covered, Queue, Queued, Topic};
 use crate::history::ring::{History, Ring};
+use crate::queues::fanout::{Covered, Queue, Queued, Topic};
 use crate::stats::{Tallies, Tally};
 
 /// The members as this node sees them, the last events, and the subscribers.
@@ -93,7 +93,7 @@ impl Timeline {
 
     /// Takes a snapshot, and removes the items that it covers from a queue. Also returns the number of
     /// items that the reader has missed by that.
-    pub(super) fn resync<T: Queued + Covered>(
+    pub(crate) fn resync<T: Queued + Covered>(
         &self,
         queue: &Queue<T>,
         tallies: &Tallies,

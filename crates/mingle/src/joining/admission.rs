@@ -12,10 +12,10 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 use tracing::warn;
 
-use crate::history::queue::lock;
-use crate::messaging::{Line, Lines, Reader};
+use crate::queues::work::{Line, Lines, Reader};
 use crate::shared::Shared;
 use crate::stats::Tally;
+use crate::sync::lock;
 
 /// The conditions for joins through this node.
 #[derive(Debug, Default)]

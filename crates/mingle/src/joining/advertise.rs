@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::path::Path;
 use std::str::FromStr;
 
-use crate::joining::host_port::{AddressError, AddressFault, Host, HostPort};
+use crate::addresses::host_port::{AddressError, AddressFault, Host, HostPort};
 use crate::{DEFAULT_PORT, IpVersion, JoinAddress, StartError};
 
 /// The address that other members use to reach a node.

@@ -1,8 +1,8 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use super::address::{JoinAddress, ResolveError};
-use super::resolver::Resolver;
+use crate::addresses::join::{JoinAddress, ResolveError};
+use crate::addresses::resolver::Resolver;
 use crate::transport::{Directory, Place};
 
 /// Finds the nodes at the addresses that users write.

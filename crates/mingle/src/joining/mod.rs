@@ -1,12 +1,7 @@
-//! Finding other nodes: parsing and resolving addresses, joining, and seeds.
+//! Joining a cluster: the advertised address, the lookup of others, who may join, and the result.
 
-pub(crate) mod address;
 pub(crate) mod admission;
 pub(crate) mod advertise;
-pub(crate) mod bind;
-pub(crate) mod host_port;
-pub(crate) mod join;
 pub(crate) mod lookup;
-pub(crate) mod resolver;
-pub(crate) mod seeds;
+pub(crate) mod report;
 mod text;

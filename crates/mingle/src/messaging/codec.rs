@@ -146,7 +146,7 @@ pub enum Codec {
 }
 
 /// The number of each codec in messages. 0 means raw bytes.
-pub(super) const RAW: u8 = 0;
+pub(crate) const RAW: u8 = 0;
 const POSTCARD: u8 = 1;
 const MESSAGE_PACK: u8 = 2;
 const JSON: u8 = 3;
@@ -238,7 +238,7 @@ impl Payload {
 }
 
 /// Checks the name of a message or of a stream.
-pub(super) fn check_name(name: &str) -> Result<(), NotSent> {
+pub(crate) fn check_name(name: &str) -> Result<(), NotSent> {
     let is_valid = (1..=MAX_NAME).contains(&name.len());
     if is_valid { Ok(()) } else { Err(NotSent::Name { name: name.into() }) }
 }

@@ -1,7 +1,9 @@
-//! Packets: sealing and opening them, sending them, and reporting those that were refused.
+//! Packets: sealing, opening and sending them.
 
 pub(crate) mod buffers;
 pub(crate) mod nonces;
-pub(crate) mod refusals;
 pub(crate) mod sealer;
 pub(crate) mod sender;
+
+/// The default packet size, as in memberlist.
+pub(crate) const PACKET_SIZE: usize = 1400;

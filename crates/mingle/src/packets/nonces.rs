@@ -1,4 +1,4 @@
-use crate::packets::sealer::draw_nonce;
+use crate::random::draw_nonce;
 
 /// Random nonces for packets, drawn from the operating system in batches to save system calls.
 #[derive(Debug, Default)]

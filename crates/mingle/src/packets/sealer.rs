@@ -5,7 +5,6 @@ use std::time::Instant;
 use mingle_wire::{EncryptionVersion, Envelope, Key, KeyError, Keyring, Label};
 use tracing::warn;
 
-use crate::StartError;
 use crate::stats::Stats;
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.
@@ -121,23 +120,12 @@ impl Sealer {
     }
 }
 
-/// Returns random bytes from the operating system.
-pub(crate) fn entropy<const N: usize>() -> Result<[u8; N], StartError> {
-    let mut bytes = [0; N];
-    getrandom::fill(&mut bytes).map_err(|_| StartError::Entropy)?;
-    Ok(bytes)
-}
-
-/// Returns a random nonce from the operating system.
-pub(crate) fn draw_nonce() -> [u8; 12] {
-    entropy().expect("the system provided entropy at the start, so it still does")
-}
-
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
 
     use super::*;
+    use crate::random::draw_nonce;
 
     fn key(byte: u8) -> Key {
         Key::from_bytes(&[byte; 16]).unwrap()

@@ -11,8 +11,8 @@ use mingle_wire::{Checksum, Message};
 
 use crate::SendError;
 use crate::packets::buffers::Outbox;
-use crate::packets::refusals::Refused;
-use crate::packets::sealer::draw_nonce;
+use crate::random::draw_nonce;
+use crate::refusals::Refused;
 use crate::shared::Shared;
 use crate::stats::{Tallies, Tally};
 use crate::transport::Transport;

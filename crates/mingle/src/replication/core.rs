@@ -19,9 +19,8 @@ use tracing::warn;
 use super::watchers::Watchers;
 use super::{HoldError, file, writers};
 use crate::clock::Clock;
-use crate::flag::Flag;
-use crate::history::queue::lock;
-use crate::packets::sealer::entropy;
+use crate::random::entropy;
+use crate::sync::{Flag, lock};
 use crate::{Item, StartError};
 
 #[derive(Debug)]

@@ -12,9 +12,9 @@ use mingle_wire::native::Replicated;
 use tokio::sync::{Semaphore, mpsc};
 
 use super::{Core, Link, Server, read_all, read_request, write_all};
-use crate::history::queue::lock;
 use crate::messaging::{self, supports_messages};
 use crate::shared::Shared;
+use crate::sync::lock;
 use crate::{ByteStream, ByteStreams, EventKind, Events, Member};
 
 /// A packet with the address of its member.

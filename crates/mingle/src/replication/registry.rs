@@ -15,9 +15,9 @@ use super::core::HANDOVER;
 use super::members::{Members, Packet};
 use super::{Core, DEFAULT_LIMIT, OpenError, Settings, Status, spawn};
 use crate::StartError;
-use crate::history::queue::lock;
 use crate::shared::Shared;
 use crate::stats::Tally;
+use crate::sync::lock;
 
 /// The name of the replica with the kept messages of a cluster.
 const KEPT: &str = "kept";

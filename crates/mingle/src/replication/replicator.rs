@@ -8,7 +8,7 @@ use tokio::time::{Instant, timeout};
 
 use super::core::{Guard, HANDOVER};
 use super::{Change, Core, HoldError, Id, OpenError, Registry, Replica, Status};
-use crate::history::queue::Queue;
+use crate::queues::fanout::Queue;
 use crate::{Cluster, Subscription, Target};
 
 /// The handle of a running replica. It is cheap to clone, and the replica closes with the last one.

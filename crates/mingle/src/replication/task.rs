@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, warn};
 
 use super::{Core, Status, file, writers};
-use crate::builder::PACKET_SIZE;
+use crate::packets::PACKET_SIZE;
 
 /// The connection of a replica to its peers.
 pub(crate) trait Link: Send + Sync + 'static {

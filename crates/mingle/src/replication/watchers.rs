@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::Change;
-use crate::history::queue::Queue;
+use crate::queues::fanout::Queue;
 
 #[derive(Debug, Default)]
 pub(super) struct Watchers(Vec<Watcher>);

@@ -15,8 +15,8 @@ use tokio::sync::Semaphore;
 
 use super::peers::PeerList;
 use crate::packets::buffers::Inbox;
-use crate::packets::refusals::Refusals;
-use crate::packets::sealer::draw_nonce;
+use crate::random::draw_nonce;
+use crate::refusals::Refusals;
 use crate::replication::{Core, Link, Server, read_all, read_request, write_all};
 use crate::transport::{AnyTransport, Transport};
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use crate::history::queue::lock;
+use crate::sync::lock;
 
 /// The most open streams, apart from those kept open for messages. Further ones wait in the
 /// system's queue.

@@ -7,7 +7,7 @@ use socket2::{Domain, Protocol, Socket, Type};
 use tracing::debug;
 
 use crate::StartError;
-use crate::joining::bind::BindAddress;
+use crate::addresses::bind::BindAddress;
 
 /// The most connections that wait to be accepted.
 const BACKLOG: i32 = 1024;

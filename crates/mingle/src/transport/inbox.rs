@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use tokio::sync::Notify;
 
-use crate::history::queue::lock;
+use crate::sync::lock;
 
 #[derive(Debug, Default)]
 pub(super) struct Inbox {

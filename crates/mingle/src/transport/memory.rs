@@ -7,7 +7,7 @@ use tokio::io::DuplexStream;
 use tokio::sync::{Notify, mpsc};
 
 use super::Transport;
-use crate::history::queue::lock;
+use crate::sync::lock;
 
 /// A network inside one process, for tests. Cheap to clone.
 ///

@@ -142,17 +142,6 @@ pub struct ReceiveBuffer {
     pub granted: usize,
 }
 
-/// Converts IPv4-mapped IPv6 addresses to IPv4. The scope of an IPv6 address stays.
-pub(crate) fn canonical(address: SocketAddr) -> SocketAddr {
-    match address {
-        SocketAddr::V4(_) => address,
-        SocketAddr::V6(v6) => match v6.ip().to_ipv4_mapped() {
-            Some(v4) => SocketAddr::new(v4.into(), v6.port()),
-            None => address,
-        },
-    }
-}
-
 /// Translates an error of [`Transport::try_send_to`] for the node.
 pub(crate) fn failure_of(error: &io::Error) -> SendFailure {
     match error.kind() {

@@ -6,9 +6,10 @@ use tokio::net::{TcpStream, UdpSocket};
 use tracing::debug;
 
 use super::binding::{self, RECEIVE_BUFFER, Refused, packet_socket, stream_socket};
-use super::{Dialer as _, ReceiveBuffer, Tcp, Transport, canonical};
+use super::{Dialer as _, ReceiveBuffer, Tcp, Transport};
 use crate::StartError;
-use crate::joining::bind::BindAddress;
+use crate::addresses::bind::BindAddress;
+use crate::addresses::canonical;
 
 /// UDP for packets and TCP for streams, on one port.
 #[derive(Debug)]

@@ -5,10 +5,11 @@ use std::time::Duration;
 use socket2::{SockRef, Socket, TcpKeepalive};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
+use super::Dialer;
 use super::binding::{self, Refused};
-use super::{Dialer, canonical};
 use crate::StartError;
-use crate::joining::bind::BindAddress;
+use crate::addresses::bind::BindAddress;
+use crate::addresses::canonical;
 
 /// Plain TCP. [`Framed`](super::Framed) makes a transport of it.
 #[derive(Debug)]

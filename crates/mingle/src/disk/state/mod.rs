@@ -20,9 +20,9 @@ use self::folder::Folder;
 use self::saved::Saved;
 use self::writer::{Changes, Retry, Writer};
 use crate::StartError;
-use crate::history::queue::lock;
 use crate::shared::Shared;
 use crate::stats::{Stats, Tally};
+use crate::sync::lock;
 use crate::transport::Directory;
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.

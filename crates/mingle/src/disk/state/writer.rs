@@ -7,9 +7,9 @@ use tracing::{info, warn};
 
 use super::folder::Folder;
 use super::saved::{Saved, unix_seconds};
-use crate::history::queue::lock;
 use crate::shared::Shared;
 use crate::stats::Tally;
+use crate::sync::lock;
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.
 const TARGET: &str = "mingle::state::writer";

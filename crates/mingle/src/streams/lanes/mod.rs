@@ -19,8 +19,8 @@ use mingle_wire::{SeqNo, StreamMessage, memberlist};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::SendError;
-use crate::history::queue::lock;
-use crate::messaging::Recipient;
+use crate::sync::lock;
+use crate::user_messages::Recipient;
 
 pub(crate) use peer::{Peer, Streams};
 pub(crate) use receiving::receive;

@@ -11,7 +11,6 @@ use tokio::time::{Instant, timeout};
 use tracing::debug;
 
 use super::{KEEPS, REFUSED};
-use crate::history::publish;
 use crate::stats::Tally;
 use crate::streams::exchange::{Detail, Open, Outcome, ReadError, Stream};
 
@@ -118,7 +117,7 @@ async fn take_all<S: Stream>(
         }
         open.shared.published.messages.wait_for_room(until).await;
         open.shared.traffic.tallies.count(Tally::KeptMessagesIn);
-        publish::message(&open.shared, open.peer, sender, Via::Stream(open.peer), payload);
+        open.shared.deliver_message(open.peer, sender, Via::Stream(open.peer), payload);
         next = open.decode().await?;
     }
     Ok(last)

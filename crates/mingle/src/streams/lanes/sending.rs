@@ -21,11 +21,11 @@ use tracing::info_span;
 
 use super::{Delivery, FIRST, KEEPS, Outgoing, Peer, REFUSED, Receipt, Streams};
 use crate::SendError;
-use crate::messaging::Recipient;
 use crate::shared::Shared;
 use crate::stats::Tally;
 use crate::streams::exchange::{MAX_DIRECT, MESSAGES, Open, Outcome, ReadError, Stream, connect};
 use crate::transport::Transport;
+use crate::user_messages::Recipient;
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.
 const TARGET: &str = "mingle::lanes::sending";

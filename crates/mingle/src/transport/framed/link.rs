@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::outbox::{Link, Outbox};
-use crate::history::queue::lock;
+use crate::sync::lock;
 
 /// The time after which a stream without packets is closed.
 const IDLE: Duration = Duration::from_secs(60);

@@ -25,8 +25,8 @@ use super::peers::Peers;
 use super::refusal::{Explained, Failures};
 use super::{Dialer, Directory, Transport};
 use crate::Refused;
-use crate::history::queue::lock;
-use crate::packets::sealer::entropy;
+use crate::random::entropy;
+use crate::sync::lock;
 use opening::{Content, Opening};
 use outbox::{Link, Origin, Outbox, Pushed};
 

@@ -7,7 +7,7 @@ use std::net::{Ipv6Addr, SocketAddr};
 
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
-use crate::transport::canonical;
+use crate::addresses::canonical;
 use crate::transport::refusal::{Explained, other_transport};
 
 /// The content of a stream.

@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use crate::history::queue::lock;
+use crate::sync::lock;
 
 /// The queue of one peer. It is short, because late packets are worth nothing.
 #[derive(Debug, Default)]

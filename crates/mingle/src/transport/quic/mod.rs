@@ -21,10 +21,11 @@ use super::peers::Peers;
 use super::refusal::Failures;
 use super::tls::authority::Trust;
 use super::tls::names::Names;
-use super::{Directory, Identity, Transport, canonical};
+use super::{Directory, Identity, Transport};
 use crate::StartError;
-use crate::history::queue::lock;
-use crate::joining::bind::BindAddress;
+use crate::addresses::bind::BindAddress;
+use crate::addresses::canonical;
+use crate::sync::lock;
 use connection::{Link, Peer, Sent, WRONG_NAME, in_words};
 use stream::Stream;
 

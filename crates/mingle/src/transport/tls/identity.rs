@@ -10,7 +10,7 @@ use super::authority::{LAST_SECOND, Roots};
 use super::renewal::{PAUSE, Renewal};
 use super::verifier::AnyName;
 use super::{Authority, Chain, causes, chain, fast_provider, names, pem};
-use crate::history::queue::lock;
+use crate::sync::lock;
 
 /// A node's certificate and private key, and the authority that issues those of all members.
 ///

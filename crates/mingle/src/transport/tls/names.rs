@@ -7,7 +7,7 @@ use tokio_rustls::rustls::client::verify_server_name;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
 use tokio_rustls::rustls::server::ParsedCertificate;
 
-use crate::history::queue::lock;
+use crate::sync::lock;
 use crate::transport::Directory;
 use crate::transport::refusal::Explained;
 

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 
 use super::IdentityError;
-use crate::history::queue::lock;
+use crate::sync::lock;
 
 /// The pause between two looks at files.
 pub(super) const PAUSE: Duration = Duration::from_secs(10);

@@ -18,7 +18,7 @@ use super::route::{accept_of, upgrade};
 use super::stream::Socket;
 use super::trust::Trust;
 use super::{Tokens, Url};
-use crate::packets::sealer::entropy;
+use crate::random::entropy;
 use crate::transport::any::Duplex;
 use crate::transport::refusal::Explained;
 use crate::transport::tcp;

@@ -22,7 +22,7 @@ use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::protocol::{Role, WebSocketConfig};
 use tokio_tungstenite::tungstenite::{Error, Message};
 
-use crate::history::queue::lock;
+use crate::sync::lock;
 use crate::transport::any::Duplex;
 
 /// A stream of bytes over a WebSocket.

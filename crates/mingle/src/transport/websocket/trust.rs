@@ -3,7 +3,7 @@ use std::sync::{Arc, Mutex};
 
 use tokio_rustls::rustls::ClientConfig;
 
-use crate::history::queue::lock;
+use crate::sync::lock;
 use crate::transport::refusal::Explained;
 use crate::transport::tls::authority::Handshake;
 use crate::transport::tls::{Authority, Identity};

@@ -6,7 +6,7 @@ use std::sync::Mutex;
 use tracing::debug;
 
 use super::Url;
-use crate::history::queue::lock;
+use crate::sync::lock;
 use crate::transport::{Directory, Finding, Place};
 use crate::{AddressError, AddressFault, Host, Resolver};
 

@@ -1,0 +1,587 @@
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::ops::RangeInclusive;
+use std::path::PathBuf;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use mingle_proto::{Config, ConfigError, Local, Node, Room, Rules, check_name};
+use mingle_wire::{
+    Address, Delegate, EnvelopeError, Incarnation, Keyring, Label, MAX_LABEL, MAX_META, Mark,
+    TagsError, Versions, memberlist,
+};
+use tracing::warn;
+
+use crate::addresses::bind::{BindAddress, DEFAULT_PORT};
+use crate::clock::Clock;
+use crate::disk::recorder::{self, Folder};
+use crate::disk::state::{Opened, Plan};
+use crate::driver::{self, Launch};
+use crate::joining::admission::{self, AppVersion};
+use crate::joining::advertise::{self, Advertise};
+use crate::joining::lookup::Lookup;
+use crate::packets::PACKET_SIZE;
+use crate::packets::sealer::{Sealer, Verify};
+use crate::random::entropy;
+use crate::replication::Registry;
+use crate::transport::{NetTransport, Transport, directory};
+use crate::{Cluster, Resolver, StartError, TagValue, tags};
+
+/// The target of log lines. It stays when the module moves, because operators filter by it.
+const TARGET: &str = "mingle::builder";
+
+/// Configures a node, and starts it.
+///
+/// The defaults suit a cluster in one data centre: port 7946 on all addresses, the timing of
+/// [`Config::lan`], no tags, and no encryption.
+#[derive(Clone, Debug)]
+#[must_use]
+pub struct Builder {
+    name: Option<String>,
+    bind: String,
+    advertise: Option<Advertise>,
+    config: Config,
+    delegate: Delegate,
+    mark: Mark,
+    tags: BTreeMap<String, String>,
+    app: Option<AppVersion>,
+    meta: Option<Vec<u8>>,
+    label: String,
+    keyring: Option<Keyring>,
+    verify: Verify,
+    compress: bool,
+    packet_size: usize,
+    seeds: Vec<String>,
+    retry_interval: Duration,
+    seed: Option<u64>,
+    incarnation: Option<Incarnation>,
+    record: Option<Record>,
+    state: Option<PathBuf>,
+    resolver: Resolver,
+}
+
+/// The folder for recordings, and their limit in bytes.
+#[derive(Clone, Debug)]
+struct Record {
+    folder: PathBuf,
+    bytes: u64,
+}
+
+/// The largest payload of a UDP datagram over IPv4.
+const MAX_PACKET_SIZE: usize = 65_507;
+/// The default of [`Builder::retry_interval`].
+const RETRY_INTERVAL: Duration = Duration::from_secs(30);
+/// 2020-01-01 00:00 UTC in Unix seconds. First incarnations are counted from there.
+const YEAR_2020: u64 = 1_577_836_800;
+
+impl Builder {
+    pub(crate) fn new(name: Option<String>) -> Self {
+        Self {
+            name,
+            bind: format!(":{DEFAULT_PORT}"),
+            advertise: None,
+            config: Config::lan(),
+            delegate: Delegate::SERF,
+            mark: Mark::Mingle,
+            tags: BTreeMap::new(),
+            app: None,
+            meta: None,
+            label: String::new(),
+            keyring: None,
+            verify: Verify::BOTH,
+            compress: false,
+            packet_size: PACKET_SIZE,
+            seeds: Vec::new(),
+            retry_interval: RETRY_INTERVAL,
+            seed: None,
+            incarnation: None,
+            record: None,
+            state: None,
+            resolver: Resolver::default(),
+        }
+    }
+
+    /// Sets the address to listen on, for packets and streams. Default: `:7946`, which is port 7946
+    /// on all addresses. It can be `IP:port`, `[IPv6]:port`, `:port`, or an IP alone for port 7946.
+    /// With port 0 the system chooses a free port. `[::]` and `:port` cover IPv4 and IPv6 if the
+    /// host has both.
+    #[expect(clippy::needless_pass_by_value, reason = "callers pass text and addresses by value")]
+    pub fn bind(mut self, address: impl ToString) -> Self {
+        self.bind = address.to_string();
+        self
+    }
+
+    /// Sets the address at which other members reach this node: an IP, or an IP and a port. Set it
+    /// behind NAT, or if the machine has several addresses. Default: the bound IP. If all addresses
+    /// are bound, it is the only usable IP, or else the private IP with the default route.
+    pub fn advertise(mut self, address: impl Into<Advertise>) -> Self {
+        self.advertise = Some(address.into());
+        self
+    }
+
+    /// Sets the protocol's timing and rules. Default: [`Config::lan`]. Use [`Config::wan`] between
+    /// data centres, and [`Config::local`] for nodes on one machine.
+    pub fn config(mut self, config: Config) -> Self {
+        self.config = config;
+        self
+    }
+
+    /// Sets the protocol versions of the application. Default: [`Delegate::SERF`], which Serf
+    /// agents require. Use [`Delegate::NONE`] in a cluster of plain memberlist applications.
+    pub fn delegate(mut self, delegate: Delegate) -> Self {
+        self.delegate = delegate;
+        self
+    }
+
+    /// Sets whether the version bytes identify this node as mingle. Default: [`Mark::Mingle`]. With
+    /// [`Mark::Plain`], members treat it as a node that runs memberlist.
+    pub fn mark(mut self, mark: Mark) -> Self {
+        self.mark = mark;
+        self
+    }
+
+    /// Adds a tag that all members see. All tags together take at most 512 bytes when encoded.
+    pub fn tag(mut self, key: impl Into<String>, value: impl Into<String>) -> Self {
+        self.tags.insert(key.into(), value.into());
+        self
+    }
+
+    /// Adds several tags.
+    pub fn tags<K, V>(mut self, tags: impl IntoIterator<Item = (K, V)>) -> Self
+    where
+        K: Into<String>,
+        V: Into<String>,
+    {
+        self.tags.extend(tags.into_iter().map(|(key, value)| (key.into(), value.into())));
+        self
+    }
+
+    /// Adds a tag with a number, a boolean, a time or another value. [`crate::Member::tag`] reads it.
+    pub fn typed_tag(self, key: impl Into<String>, value: &impl TagValue) -> Self {
+        self.tag(key, value.to_tag())
+    }
+
+    /// Adds tags that describe this machine: `os`, `arch`, `cpus`, and on Linux `memory`, in MiB.
+    pub fn host_tags(self) -> Self {
+        self.tags(tags::of_host())
+    }
+
+    /// Sets the name of the application, and the versions of its own protocol that it understands.
+    /// Default: none.
+    ///
+    /// This node then refuses members whose application has no version in common with it, when they
+    /// join through this node. They get the reason. Members without a version may join. The version
+    /// takes up some bytes of the tags.
+    pub fn application(mut self, name: impl Into<String>, versions: RangeInclusive<u32>) -> Self {
+        let app = AppVersion::new(name.into(), versions);
+        self.tags.insert(admission::TAG.to_owned(), app.to_string());
+        self.app = Some(app);
+        self
+    }
+
+    /// Sets opaque bytes that all members see, at most 512, instead of tags. Combine them with
+    /// [`Delegate::NONE`]; otherwise members decode them as tags.
+    pub fn meta(mut self, meta: impl Into<Vec<u8>>) -> Self {
+        self.meta = Some(meta.into());
+        self
+    }
+
+    /// Sets the label of the cluster. Nodes with different labels ignore each other, so that
+    /// several clusters can share a network. Default: none.
+    pub fn label(mut self, label: impl Into<String>) -> Self {
+        self.label = label.into();
+        self
+    }
+
+    /// Encrypts with the first of these keys, and accepts all of them. Default: no encryption.
+    pub fn keyring(mut self, keyring: Keyring) -> Self {
+        self.keyring = Some(keyring);
+        self
+    }
+
+    /// Sets whether a node with keys rejects unencrypted messages. Default: `true`. To encrypt a
+    /// running cluster without downtime, first give every node the keys, with this option and
+    /// [`Builder::verify_outgoing`] off. Then turn outgoing on everywhere, and incoming last.
+    pub fn verify_incoming(mut self, verify: bool) -> Self {
+        self.verify.incoming = verify;
+        self
+    }
+
+    /// Sets whether a node with keys encrypts what it sends. Default: `true`. Turn it off only as
+    /// described at [`Builder::verify_incoming`].
+    pub fn verify_outgoing(mut self, verify: bool) -> Self {
+        self.verify.outgoing = verify;
+        self
+    }
+
+    /// Sets whether to compress outgoing messages. Default: `false`, because on a LAN that costs
+    /// more CPU time than it saves. Compressed messages from others are always accepted.
+    pub fn compress(mut self, compress: bool) -> Self {
+        self.compress = compress;
+        self
+    }
+
+    /// Sets the largest packet, in bytes. Default: 1400, which fits most networks unfragmented.
+    /// Lower it on paths with a smaller MTU.
+    pub fn packet_size(mut self, bytes: usize) -> Self {
+        self.packet_size = bytes;
+        self
+    }
+
+    /// Adds seeds: addresses of other members, in the form that [`Cluster::join`] accepts.
+    ///
+    /// The node contacts them in the background, at once and whenever no live member is at one of
+    /// them. [`Cluster::joined`] waits for the first that answers. An invalid seed is logged and
+    /// ignored, and counts in the metric `missing_seeds`.
+    pub fn seeds<I>(mut self, addresses: I) -> Self
+    where
+        I: IntoIterator,
+        I::Item: ToString,
+    {
+        self.seeds.extend(addresses.into_iter().map(|address| address.to_string()));
+        self
+    }
+
+    /// Adds seeds, as [`Builder::seeds`].
+    #[deprecated(since = "0.2.0", note = "use `Builder::seeds`")]
+    pub fn join<I>(self, addresses: I) -> Self
+    where
+        I: IntoIterator,
+        I::Item: ToString,
+    {
+        self.seeds(addresses)
+    }
+
+    /// Sets how often the host names of seeds are resolved. Default: 30 s. After a failure, the
+    /// node retries after 1 s, 2 s, 4 s and so on, up to this interval. If [`Rules::reconnects`]
+    /// leaves reconnects to the application, it is the pause between attempts to join.
+    pub fn retry_interval(mut self, interval: Duration) -> Self {
+        self.retry_interval = interval;
+        self
+    }
+
+    /// Sets who looks up the names of seeds and of addresses to join, and which IP version to prefer.
+    /// Default: the system, and no preference.
+    pub fn resolver(mut self, resolver: Resolver) -> Self {
+        self.resolver = resolver;
+        self
+    }
+
+    /// Sets the seed of the random generator, for tests. Default: chosen by the system. To set the
+    /// addresses of other members, use [`Builder::seeds`].
+    pub fn seed(mut self, seed: u64) -> Self {
+        self.seed = Some(seed);
+        self
+    }
+
+    /// Sets the first incarnation, for applications that store the last one themselves. It
+    /// overrides the one from [`Builder::state`], even if it is lower. By default it comes from the
+    /// wall clock, so that it is higher than in earlier runs; the protocol works even if it is not.
+    pub fn incarnation(mut self, incarnation: Incarnation) -> Self {
+        self.incarnation = Some(incarnation);
+        self
+    }
+
+    /// Records all inputs of the node in files, from which `mingle-sim replay` shows what the node
+    /// decided and why. Default: off.
+    ///
+    /// The folder is created if it is missing, and belongs to this node alone. The files take at
+    /// most `bytes` in all, which must be at least 1 MiB. The oldest file is deleted first, and
+    /// each file can be replayed alone. They contain messages in plain text, but no keys. The node
+    /// never waits for the disk. A slow disk leaves gaps in the recording, which are counted.
+    pub fn record(mut self, folder: impl Into<PathBuf>, bytes: u64) -> Self {
+        self.record = Some(Record { folder: folder.into(), bytes });
+        self
+    }
+
+    /// Stores the node's incarnation and the members it knows for the next start. Default: off.
+    ///
+    /// A restarted node continues above its last incarnation, keeps its generated name, and rejoins
+    /// the members it knew, even without [`Builder::seeds`]. It remembers up to 10,000 members,
+    /// live ones first, but none that left before this node did. Stores and kept messages are saved
+    /// in the same folder.
+    ///
+    /// The folder is created if it is missing. It belongs to one node, which locks it while it
+    /// runs. The file is replaced atomically: before the start, when the incarnation rises, and at
+    /// most every 10 s when members change. A damaged file is renamed, with a warning. A running
+    /// node never waits for the disk, and retries failed writes: see [`Cluster::state_file`].
+    pub fn state(mut self, folder: impl Into<PathBuf>) -> Self {
+        self.state = Some(folder.into());
+        self
+    }
+
+    /// Starts the node on UDP and TCP. It joins its seeds in the background.
+    ///
+    /// # Errors
+    ///
+    /// Fails if a setting is invalid, or if a socket or folder can't be used.
+    pub async fn start(self) -> Result<Cluster, StartError> {
+        self.start_with(NetTransport::bind).await
+    }
+
+    /// Starts the node on the transport that `bind` creates at the address of [`Builder::bind`]. It
+    /// joins its seeds in the background.
+    ///
+    /// ```
+    /// use mingle::Cluster;
+    /// use mingle::transport::{Framed, Tcp};
+    ///
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), mingle::StartError> {
+    /// // For networks that do not let UDP through. All members must do the same.
+    /// let node = Cluster::builder("a")
+    ///     .bind("127.0.0.1:0")
+    ///     .start_with(async |address| Ok(Framed::new(Tcp::bind(address).await?)))
+    ///     .await?;
+    /// # node.stop().await;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// Fails if a setting is invalid, or if a socket or folder can't be used.
+    pub async fn start_with<T: Transport>(
+        self,
+        bind_at: impl AsyncFnOnce(BindAddress) -> Result<T, StartError>,
+    ) -> Result<Cluster, StartError> {
+        let bind = self.bind_address()?;
+        let sealer = self.check()?;
+        let transport = bind_at(bind).await?;
+        let default_port = if bind.port == 0 { DEFAULT_PORT } else { bind.port };
+        let bound = transport.local_addr();
+        if sealer.keys().is_empty()
+            && !transport.is_encrypted()
+            && !bound.ip().to_canonical().is_loopback()
+        {
+            warn!(
+                target: TARGET,
+                "gossip on {bound} is not encrypted, so any host that reaches it can read and change the \
+                 membership: give all nodes the same key (`Builder::keyring`, or `--encrypt` of the agent)"
+            );
+        }
+        self.launch(transport, sealer, default_port)
+    }
+
+    /// Starts the node on a transport other than UDP and TCP. [`Builder::bind`] has no effect.
+    ///
+    /// # Errors
+    ///
+    /// Fails if a setting is invalid, or if a folder can't be used.
+    pub fn start_on<T: Transport>(self, transport: T) -> Result<Cluster, StartError> {
+        let sealer = self.check()?;
+        let default_port = transport.local_addr().port();
+        self.launch(transport, sealer, default_port)
+    }
+
+    /// Checks the settings without opening any socket or folder.
+    ///
+    /// # Errors
+    ///
+    /// Fails if a setting is invalid, with the same error as [`Builder::start`].
+    pub fn validate(&self) -> Result<(), StartError> {
+        let _: BindAddress = self.bind_address()?;
+        self.check().map(drop)
+    }
+
+    fn bind_address(&self) -> Result<BindAddress, StartError> {
+        self.bind.parse().map_err(|_| StartError::BindAddress { text: self.bind.clone() })
+    }
+
+    /// Checks everything that needs neither the network nor the disk.
+    fn check(&self) -> Result<Sealer, StartError> {
+        self.config.check()?;
+        if let Some(name) = &self.name {
+            check_name(name)?;
+        }
+        self.meta_bytes()?;
+        if let Some(AppVersion { versions, .. }) = &self.app
+            && versions.is_empty()
+        {
+            let (first, last) = (*versions.start(), *versions.end());
+            return Err(StartError::ApplicationVersions { first, last });
+        }
+        if let Some(Record { bytes, .. }) = self.record
+            && bytes < recorder::MIN_BYTES
+        {
+            return Err(StartError::RecordSize { bytes, low: recorder::MIN_BYTES });
+        }
+        let label =
+            Label::new(self.label.as_str()).map_err(|EnvelopeError::LabelTooLong { length }| {
+                StartError::LabelTooLong { length, limit: MAX_LABEL }
+            })?;
+        let sealer = Sealer::new(label, self.keyring.clone(), self.verify, self.compress);
+        let low = Room::LEAST + sealer.largest_overhead();
+        if self.packet_size < low || self.packet_size > MAX_PACKET_SIZE {
+            return Err(StartError::PacketSize {
+                size: self.packet_size,
+                low,
+                high: MAX_PACKET_SIZE,
+            });
+        }
+        Ok(sealer)
+    }
+
+    fn launch<T: Transport>(
+        mut self,
+        transport: T,
+        sealer: Sealer,
+        default_port: u16,
+    ) -> Result<Cluster, StartError> {
+        let local_addr = transport.local_addr();
+        let seed = match self.seed {
+            Some(seed) => seed,
+            None => u64::from_le_bytes(entropy()?),
+        };
+        let directory = transport.directory();
+        let place = directory.as_ref().and_then(|directory| directory.own());
+        if let Some(place) = &place {
+            self.tags.insert(directory::TAG.to_owned(), place.text.clone());
+            self.advertise = Some(place.address.into());
+        }
+        let state = self.open_state()?;
+        let local = self.local(local_addr, state.as_ref())?;
+        let (name, incarnation) = (local.name.clone(), local.incarnation);
+        let clock = Clock::start();
+        let node = Node::new(self.config.clone(), local, seed, clock.now())?;
+        let state = state.map(|state| state.begin(&name, &self.label, incarnation)).transpose()?;
+        if let (Some(state), Some(directory)) = (&state, &directory) {
+            state.teach(&**directory);
+        }
+        let room = self.packet_size - sealer.largest_overhead();
+        let replicas = Registry::new(&name, room, self.state.clone())?;
+        // Nothing can fail after this, so a failed start leaves no empty recording.
+        let record = self.record.as_ref().map(|record| record.open(&name)).transpose()?;
+        Ok(driver::launch(
+            transport,
+            Launch {
+                node,
+                clock,
+                sealer,
+                lookup: Lookup { default_port, resolver: self.resolver, directory },
+                packet_size: self.packet_size,
+                app: self.app,
+                seeds: self.seeds,
+                retry_interval: self.retry_interval,
+                record,
+                replicas,
+                remembered: state.as_ref().map(Plan::remembered).unwrap_or_default(),
+                state,
+            },
+        ))
+    }
+
+    fn open_state(&self) -> Result<Option<Opened>, StartError> {
+        let open = |folder: &PathBuf| Opened::open(folder, self.name.as_deref(), &self.label);
+        self.state.as_ref().map(open).transpose()
+    }
+
+    fn local(&self, bound: SocketAddr, state: Option<&Opened>) -> Result<Local, StartError> {
+        let name = match self.name.as_deref().or(state.and_then(Opened::name)) {
+            Some(name) => name.to_owned(),
+            None => generated_name(u32::from_le_bytes(entropy()?)),
+        };
+        let last = state.and_then(Opened::incarnation);
+        let first = || first_incarnation(self.config.rules, last);
+        let address =
+            advertise::choose(self.advertise, bound, &self.seeds, self.resolver.preferred())?;
+        Ok(Local {
+            bind_port: bound.port(),
+            meta: self.meta_bytes()?,
+            versions: Versions::current(self.delegate, self.mark),
+            incarnation: self.incarnation.unwrap_or_else(first),
+            ..Local::new(name, Address::from(address))
+        })
+    }
+
+    /// Returns the opaque meta, or the encoded tags. Without either, the meta is empty, unless Serf
+    /// expects an encoded empty map.
+    fn meta_bytes(&self) -> Result<Vec<u8>, StartError> {
+        match &self.meta {
+            Some(_) if !self.tags.is_empty() => Err(StartError::TagsAndMeta),
+            Some(meta) if meta.len() > MAX_META => {
+                Err(ConfigError::MetaTooLong { length: meta.len() }.into())
+            }
+            Some(meta) => Ok(meta.clone()),
+            None if self.tags.is_empty() && self.delegate == Delegate::NONE => Ok(Vec::new()),
+            None => memberlist::tags::encode(&self.tags).map_err(
+                |TagsError::TooLong { length, limit }| StartError::TagsTooLong { length, limit },
+            ),
+        }
+    }
+}
+
+impl Record {
+    fn open(&self, name: &str) -> Result<recorder::Plan, StartError> {
+        let Self { folder: path, bytes } = self;
+        let folder = Folder::open(path, name, *bytes)
+            .map_err(|error| StartError::Record { folder: path.clone(), kind: error.kind() })?;
+        Ok(recorder::Plan { folder, bytes: *bytes })
+    }
+}
+
+/// Returns an incarnation above the stored one. With mingle's rules it also follows the wall clock,
+/// which works without a stored one.
+fn first_incarnation(rules: Rules, last: Option<Incarnation>) -> Incarnation {
+    let next = last.map_or(Incarnation::FIRST, Incarnation::next);
+    if rules == Rules::MINGLE { next.max(seconds_since_2020()) } else { next }
+}
+
+fn seconds_since_2020() -> Incarnation {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let seconds = now.as_secs().saturating_sub(YEAR_2020).clamp(1, 1 << 31);
+    u32::try_from(seconds).ok().and_then(Incarnation::new).unwrap_or(Incarnation::FIRST)
+}
+
+fn generated_name(suffix: u32) -> String {
+    let host = host_name();
+    let host: String = host.chars().filter(|c| !c.is_control()).take(64).collect();
+    let host = if host.is_empty() { "node" } else { &host };
+    format!("{host}-{suffix:08x}")
+}
+
+#[cfg(unix)]
+pub(crate) fn host_name() -> String {
+    rustix::system::uname().nodename().to_string_lossy().into_owned()
+}
+
+#[cfg(not(unix))]
+pub(crate) fn host_name() -> String {
+    std::env::var("COMPUTERNAME").unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn generated_names_are_valid() {
+        assert_eq!(check_name(&generated_name(7)), Ok(()));
+        assert_ne!(generated_name(7), generated_name(8));
+    }
+
+    #[test]
+    fn first_incarnations_come_from_the_clock_only_with_mingle_rules() {
+        assert_eq!(first_incarnation(Rules::MEMBERLIST, None), Incarnation::FIRST);
+        assert!(first_incarnation(Rules::MINGLE, None).get() > 100_000_000);
+    }
+
+    #[test]
+    fn first_incarnations_are_above_the_last_one() {
+        let first = |rules, last| first_incarnation(rules, Incarnation::new(last)).get();
+        let high = (1 << 31) + 5;
+        for rules in [Rules::MINGLE, Rules::MEMBERLIST] {
+            assert_eq!(first(rules, high), high + 1);
+            assert_eq!(first(rules, Incarnation::LAST.get()), Incarnation::LAST.get());
+        }
+        assert_eq!(first(Rules::MEMBERLIST, 7), 8);
+        assert!(first(Rules::MINGLE, 7) > 100_000_000);
+    }
+
+    #[test]
+    fn an_empty_tag_map_is_encoded_for_serf_but_not_for_memberlist() {
+        let serf = Builder::new(None);
+        assert_eq!(serf.meta_bytes().unwrap(), [0xff, 0x80]);
+        let bare = Builder::new(None).delegate(Delegate::NONE);
+        assert!(bare.meta_bytes().unwrap().is_empty());
+    }
+}

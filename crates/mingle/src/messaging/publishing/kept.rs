@@ -1,0 +1,93 @@
+//! Published messages that all members keep, so that those that come late can pull them.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use mingle_rumor::Machine;
+use serde::{Deserialize, Serialize};
+use tokio::time::timeout;
+
+use super::sending::{Receipt, recipients};
+use super::topics::Published;
+use crate::messaging::codec::Payload;
+use crate::messaging::error::{CallError, NotSent, Unclear};
+use crate::messaging::requests::sending::Asker;
+use crate::messaging::targets::target::EncodedTarget;
+use crate::replication::{Id, Item, Registry};
+use crate::shared::Shared;
+use crate::stats::Tally;
+use crate::{Member, Target};
+
+/// The start of a kept message. The payload follows.
+#[derive(Serialize, Deserialize)]
+struct Head {
+    /// Each member checks the target itself, because the publisher does not know future members.
+    target: EncodedTarget,
+    codec: u8,
+    plain: u32,
+}
+
+/// Publishes a message, and waits until the present members of the target have it.
+pub(crate) async fn publish(asker: Asker, keep: Duration) -> Result<Receipt, CallError> {
+    let id = write(&asker, keep).map_err(|why| CallError::NotSent { member: None, why })?;
+    let (cluster, mut receipt) = (&asker.cluster, Receipt::default());
+    let core = &cluster.shared.replicas.kept;
+    let (local, others) = recipients(&asker, &mut receipt);
+    let is_in = |holders: &[SocketAddr], it: &Member| holders.binary_search(&it.address()).is_ok();
+    let missing = |_: &Machine, holders: &[SocketAddr]| {
+        let missing = others.iter().filter(|member| !is_in(holders, member));
+        let live = missing.filter(|member| cluster.live_member(member.name()).is_some());
+        Some(live.map(|member| member.address()).collect()).filter(|it: &Vec<_>| !it.is_empty())
+    };
+    // The receipt shows which of both did not finish.
+    let both = async { tokio::join!(core.stored(id), core.confirm(id, missing)) };
+    let _ = timeout(asker.within, both).await;
+    let state = core.lock();
+    let holders = Vec::from_iter(state.machine.holders(id));
+    let local = local.iter().map(|member| (member.name(), state.machine.is_stored(id)));
+    for (name, has_it) in local.chain(others.iter().map(|it| (it.name(), is_in(&holders, it)))) {
+        receipt.note(
+            name,
+            has_it.then_some(()).ok_or_else(|| CallError::unclear(name, Unclear::Kept)),
+        );
+    }
+    // Members that are named but not alive get the message when they return.
+    for error in &mut receipt.missing {
+        if let CallError::NotSent { member: Some(name), why: NotSent::NoMember { .. } } = error {
+            *error = CallError::unclear(name, Unclear::Kept);
+        }
+    }
+    Ok(receipt)
+}
+
+fn write(asker: &Asker, keep: Duration) -> Result<Id, NotSent> {
+    let Payload { codec, plain, bytes } = asker.payload.clone()?;
+    if asker.target.is_one() {
+        return Err(NotSent::KeptForOne);
+    }
+    let head = Head { target: asker.target.encode(), codec, plain };
+    let mut value = postcard::to_stdvec(&head).expect("a head is plain data");
+    value.extend_from_slice(&bytes);
+    let shared = &asker.cluster.shared;
+    Registry::start_kept(shared);
+    let mut state = shared.replicas.kept.lock_open().ok_or(NotSent::Stopped)?;
+    state.machine.replica_mut().publish(&asker.name, value.into(), keep).map_err(NotSent::Full)
+}
+
+/// Returns the message in an item; `None` if it is for other members, or invalid.
+pub(crate) fn open(shared: &Shared, item: &Item) -> Option<Published> {
+    let decode = || {
+        let (Head { target, codec, plain }, bytes) = postcard::take_from_bytes(&item.value).ok()?;
+        Some((
+            Target::decode(target)?,
+            Payload { codec, plain, bytes: item.value.slice_ref(bytes) },
+        ))
+    };
+    let Some((target, payload)) = decode() else {
+        shared.traffic.tallies.count(Tally::RequestsUndecodable);
+        return None;
+    };
+    let from = Arc::clone(&item.origin.node);
+    target.matches(&shared.published.local(), &from).then_some(Published { from, payload })
+}

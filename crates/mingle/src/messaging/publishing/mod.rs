@@ -1,0 +1,6 @@
+//! Messages for any number of members: sent directly, passed on along a tree, or kept for later.
+
+mod kept;
+pub(crate) mod sending;
+pub(crate) mod topics;
+pub(crate) mod transfer;

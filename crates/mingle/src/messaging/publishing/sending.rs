@@ -1,0 +1,304 @@
+//! Messages to any number of members.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use mingle_proto::RequestError;
+use mingle_wire::messaging::{Audience, Body, Publication, Purpose};
+use tokio::time::Instant;
+
+use super::topics::{Published, Topics};
+use super::transfer::{self, Copy, Id};
+use crate::driver::Command;
+use crate::messaging::codec::Payload;
+use crate::messaging::error::{CallError, NotSent, Unclear};
+use crate::messaging::requests::sending::Asker;
+use crate::messaging::streams::accepting::Reply;
+use crate::messaging::streams::bytes::run_on_node;
+use crate::{Cluster, Member};
+
+/// The numbers of the messages that this node publishes.
+#[derive(Debug)]
+pub(crate) struct Numbers {
+    run: u64,
+    last: [AtomicU64; 2],
+}
+
+impl Numbers {
+    /// `run` is a random number.
+    pub(crate) fn new(run: u64) -> Self {
+        Self { run, last: [AtomicU64::new(0), AtomicU64::new(0)] }
+    }
+
+    fn next(&self, audience: Audience) -> u64 {
+        let last = &self.last[usize::from(audience != Audience::All)];
+        last.fetch_add(1, Ordering::Relaxed) + 1
+    }
+}
+
+/// A message to several members, which is sent when you `await` it: [`Cluster::publish`].
+#[derive(Debug)]
+#[must_use = "a message is only sent when it is awaited"]
+pub struct Publishing {
+    asker: Asker,
+    keep: Option<Duration>,
+}
+
+/// Says which members have a published message.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+#[must_use = "the receipt says which members do not have the message"]
+pub struct Receipt {
+    /// The members that have the message.
+    pub reached: Vec<Arc<str>>,
+    /// The members that did not confirm it, with the reason.
+    pub missing: Vec<CallError>,
+}
+
+/// The most members that get a message directly from this node.
+const MAX_DIRECT: usize = 8;
+/// The longest message that is sent directly to several members.
+const MAX_DIRECT_BYTES: usize = 64 << 10;
+
+impl Receipt {
+    /// Returns `true` if all members of the target have the message.
+    #[must_use]
+    pub const fn is_complete(&self) -> bool {
+        self.missing.is_empty()
+    }
+
+    pub(crate) fn note(&mut self, member: &str, result: Result<(), CallError>) {
+        match result {
+            Ok(()) => self.reached.push(member.into()),
+            Err(error) => self.missing.push(error),
+        }
+    }
+}
+
+/// Writes the number of members, and the reason for each that does not have the message.
+impl fmt::Display for Receipt {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (reached, of) = (self.reached.len(), self.reached.len() + self.missing.len());
+        write!(f, "{reached} of {of} members have the message")?;
+        self.missing.iter().try_for_each(|error| write!(f, "; {error}"))
+    }
+}
+
+impl Publishing {
+    pub(crate) const fn new(asker: Asker) -> Self {
+        Self { asker, keep: None }
+    }
+
+    /// Keeps the message for this time, for members that are cut off, join later or subscribe later.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// use std::time::Duration;
+    ///
+    /// use mingle::{Cluster, Item, Target};
+    ///
+    /// let a = Cluster::builder("a").bind("127.0.0.1:0").start().await?;
+    /// let hour = Duration::from_secs(3600);
+    /// let receipt = a.raw("news").publish(Target::others(), "hello").keep(hour).await?;
+    /// assert!(receipt.reached.is_empty());
+    ///
+    /// let b = Cluster::builder("b").bind("127.0.0.1:0").seeds([a.local_addr()]).start().await?;
+    /// let Some(Item::Item(news)) = b.raw("news").subscribe().next().await else { panic!() };
+    /// assert_eq!(news.message.0, "hello");
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// All members store kept messages, up to 64 MiB together, and those in the target deliver them.
+    /// Each arrives once for each run of a program, or once in all with a state folder. Kept messages
+    /// with one name from one publisher arrive in order, but independently of those that are not kept.
+    /// An [`Item::Gap`](crate::Item::Gap) stands for those that expired before they were read.
+    pub const fn keep(mut self, time: Duration) -> Self {
+        self.keep = Some(time);
+        self
+    }
+
+    /// Sets how long it may take until all members have the message; 10 seconds by default.
+    pub fn within(mut self, time: Duration) -> Self {
+        self.asker.within = time;
+        self
+    }
+}
+
+impl IntoFuture for Publishing {
+    type Output = Result<Receipt, CallError>;
+    type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        match self.keep {
+            Some(time) => Box::pin(crate::messaging::publishing::kept::publish(self.asker, time)),
+            None => Box::pin(publish(self.asker)),
+        }
+    }
+}
+
+/// Sends a message to all members of a target. The way depends on the length and the number of
+/// members.
+pub(crate) async fn publish(asker: Asker) -> Result<Receipt, CallError> {
+    let payload = asker.payload.clone();
+    let payload = payload.map_err(|why| CallError::NotSent { member: None, why })?;
+    let target = &asker.target;
+    let mut receipt = Receipt::default();
+    if target.is_one() {
+        let (member, _) = asker.ask_one(Purpose::Message).await?;
+        receipt.reached.push(member.name().into());
+        return Ok(receipt);
+    }
+    let (local, others) = recipients(&asker, &mut receipt);
+    for member in local {
+        deliver_here(&asker, payload.clone()).await;
+        receipt.reached.push(member.name().into());
+    }
+    if others.is_empty() {
+        return Ok(receipt);
+    }
+    let short = payload.bytes.len() <= MAX_DIRECT_BYTES;
+    if others.len() <= MAX_DIRECT && short && !target.is_everybody() {
+        send_to_each(&asker, &others, &payload, &mut receipt).await;
+    } else {
+        spread(&asker, &others, payload, &mut receipt).await?;
+    }
+    Ok(receipt)
+}
+
+/// Returns this node if it is in the target, and the other members that can receive the message.
+/// Adds the rest to the receipt as missing.
+pub(crate) fn recipients(
+    asker: &Asker,
+    receipt: &mut Receipt,
+) -> (Vec<Arc<Member>>, Vec<Arc<Member>>) {
+    let (cluster, target) = (&asker.cluster, &asker.target);
+    let members = cluster.select(target);
+    for name in target.names_without(&members) {
+        let why = NotSent::no_member(&(&*name).into());
+        receipt.missing.push(CallError::not_sent(&name, why));
+    }
+    let (local, others): (Vec<_>, Vec<_>) =
+        members.into_iter().partition(|member| member.name() == cluster.name());
+    let (others, unsupported): (Vec<_>, Vec<_>) =
+        others.into_iter().partition(|member| supports_messages(member));
+    for member in unsupported {
+        receipt.missing.push(CallError::not_sent(member.name(), NotSent::Unsupported));
+    }
+    (local, others)
+}
+
+pub(crate) async fn deliver_here(asker: &Asker, payload: Payload) {
+    let shared = &asker.cluster.shared;
+    let (reply, delivered) = Reply::local();
+    let from = shared.published.name.as_str().into();
+    Topics::deliver(shared, &asker.name, Published { from, payload }, Some(reply));
+    // Waiting keeps a publisher from filling the memory. It cannot fail.
+    let _ = tokio::time::timeout(asker.within, delivered).await;
+}
+
+/// Sends the message to each member on its session.
+async fn send_to_each(
+    asker: &Asker,
+    members: &[Arc<Member>],
+    payload: &Payload,
+    receipt: &mut Receipt,
+) {
+    let deadline = asker.cluster.shared.clock.now() + asker.within;
+    let mut running = tokio::task::JoinSet::new();
+    for member in members {
+        let (asker, member, payload) = (asker.clone(), Arc::clone(member), payload.clone());
+        running.spawn(async move {
+            let result = asker.ask(&member, Purpose::Message, payload, deadline).await;
+            (member, result.map(drop))
+        });
+    }
+    while let Some(Ok((member, result))) = running.join_next().await {
+        receipt.note(member.name(), result);
+    }
+}
+
+/// Lets the members pass the message on. A short message for everybody goes in packets.
+async fn spread(
+    asker: &Asker,
+    members: &[Arc<Member>],
+    payload: Payload,
+    receipt: &mut Receipt,
+) -> Result<(), CallError> {
+    let cluster = &asker.cluster;
+    let shared = &cluster.shared;
+    let is_for_all = asker.target.is_everybody();
+    let audience = if is_for_all { Audience::All } else { Audience::Selected };
+    let numbers = &shared.messaging.numbers;
+    let (run, number) = (numbers.run, numbers.next(audience));
+    let length = u32::try_from(payload.bytes.len()).unwrap_or(u32::MAX);
+    let body = Body { length, plain: payload.plain, codec: payload.codec };
+    let publisher: Arc<str> = cluster.name().into();
+    let id = Id { publisher, run, audience, number, name: Arc::clone(&asker.name) };
+    // The broadcast counts the members. With other members than before, the count says nothing
+    // about each of them.
+    if is_for_all
+        && broadcast(cluster, &id.publication(body), &payload.bytes).await?
+        && is_still(asker, members)
+    {
+        receipt.reached.extend(members.iter().map(|member| Arc::from(member.name())));
+        return Ok(());
+    }
+    // The members that have it already only confirm that.
+    let receivers: Vec<Arc<str>> = members.iter().map(|member| member.name().into()).collect();
+    let copy = Arc::new(Copy::whole(body, payload.bytes));
+    let deadline = Instant::now() + asker.within;
+    let work = transfer::pass_on(Arc::clone(shared), Arc::new(id), copy, receivers, Some(deadline));
+    let missing = run_on_node(cluster, work).await;
+    let missing = missing.ok_or(CallError::NotSent { member: None, why: NotSent::Stopped })?;
+    let missing: BTreeSet<Arc<str>> = missing.into_iter().collect();
+    let is_late = Instant::now() >= deadline;
+    let why = || if is_late { Unclear::TimedOut } else { Unclear::Disconnected };
+    for member in members {
+        let name = member.name();
+        let is_missing = missing.contains(name);
+        receipt.note(name, if is_missing { Err(CallError::unclear(name, why())) } else { Ok(()) });
+    }
+    Ok(())
+}
+
+pub(crate) fn supports_messages(member: &Member) -> bool {
+    member.versions().dialect() >= Some(1)
+}
+
+/// Returns `true` if the target still consists of these members, besides this node.
+fn is_still(asker: &Asker, members: &[Arc<Member>]) -> bool {
+    let now = asker.cluster.select(&asker.target);
+    let is_remote = |member: &&Arc<Member>| member.name() != asker.cluster.name();
+    let now = now.iter().filter(is_remote).filter(|member| supports_messages(member));
+    now.map(|member| member.name()).eq(members.iter().map(|member| member.name()))
+}
+
+/// Sends a short message to everybody in packets. Returns `true` if all members have it.
+async fn broadcast(
+    cluster: &Cluster,
+    publication: &Publication<'_>,
+    message: &[u8],
+) -> Result<bool, CallError> {
+    if message.len() > MAX_IN_PACKET {
+        return Ok(false);
+    }
+    let payload = publication.to_broadcast(message);
+    let command = |reply| Command::Broadcast { payload, reply };
+    match cluster.order(command).await {
+        Some(Ok(receipt)) => Ok(receipt.reached == receipt.of),
+        Some(Err(RequestError::Leaving)) | None => {
+            Err(CallError::NotSent { member: None, why: NotSent::Stopped })
+        }
+        // It is too long with the names, or there are too many broadcasts.
+        Some(Err(_)) => Ok(false),
+    }
+}
+
+/// The longest message that could fit into a packet.
+const MAX_IN_PACKET: usize = 1000;

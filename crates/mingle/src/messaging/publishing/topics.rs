@@ -1,0 +1,299 @@
+//! Delivers published messages to all subscribers of their names.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::fmt;
+use std::marker::PhantomData;
+use std::ops::Deref;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use futures_core::Stream;
+use mingle_messaging::{Publisher, Seen};
+use mingle_wire::messaging::{Body, Outcome, Publication};
+use tokio::time::Instant;
+use tracing::debug;
+
+use crate::messaging::codec::{Content, Payload};
+use crate::messaging::streams::accepting::Reply;
+use crate::queues::fanout::{Item, Queued, Subscription, Topic};
+use crate::replication::Reader;
+use crate::shared::Shared;
+use crate::stats::Tally;
+use crate::sync::lock;
+
+/// The target of log lines. It stays when the module moves, because operators filter by it.
+const TARGET: &str = "mingle::messaging::topics";
+
+/// The subscribers to published messages.
+#[derive(Debug, Default)]
+pub(crate) struct Topics {
+    channels: Mutex<Channels>,
+    seen: Mutex<Seen>,
+}
+
+#[derive(Debug, Default)]
+struct Channels {
+    by_name: BTreeMap<Arc<str>, Arc<Channel>>,
+    is_closed: bool,
+}
+
+/// A published message, as all its subscribers share it.
+#[derive(Clone, Debug)]
+pub(crate) struct Published {
+    pub(crate) from: Arc<str>,
+    pub(crate) payload: Payload,
+}
+
+impl Queued for Published {
+    const MISSED: Tally = Tally::PublishedMissed;
+}
+
+/// The subscribers to one name.
+struct Channel {
+    topic: Topic<Published>,
+    /// Messages that wait for room in the queue of a subscriber. There is a list as long as a task
+    /// delivers them.
+    waiting: Mutex<Option<Waiting>>,
+}
+
+/// Messages in order, each with its publisher if that waits.
+type Waiting = VecDeque<(Published, Option<Reply>)>;
+
+/// The time after its last read at which publishers no longer wait for a slow subscriber.
+const PATIENCE: Duration = Duration::from_secs(2);
+/// The most messages that may wait if their publishers do not.
+const MAX_WAITING: usize = 1024;
+
+impl Topics {
+    fn subscribe(&self, name: &str) -> Subscription<Published> {
+        let Channels { by_name, is_closed } = &mut *lock(&self.channels);
+        by_name.retain(|_, channel| channel.topic.has_subscribers());
+        let channel = by_name.entry(name.into()).or_insert_with(|| {
+            Arc::new(Channel { topic: Topic::with_patience(PATIENCE), waiting: Mutex::new(None) })
+        });
+        if *is_closed {
+            channel.topic.close();
+        }
+        channel.topic.subscribe()
+    }
+
+    /// Delivers a message. `reply` confirms it when all subscribers have it.
+    pub(crate) fn deliver(
+        shared: &Arc<Shared>,
+        name: &str,
+        message: Published,
+        reply: Option<Reply>,
+    ) {
+        let channel = lock(&shared.messaging.topics.channels).by_name.get(name).cloned();
+        match channel {
+            Some(channel) => channel.deliver(shared, message, reply),
+            None => {
+                shared.traffic.tallies.count(Tally::PublishedUnheard);
+                confirm(reply);
+            }
+        }
+    }
+
+    /// Delivers a message that members passed on, unless it has arrived before.
+    pub(crate) fn deliver_once(
+        shared: &Arc<Shared>,
+        publication: &Publication<'_>,
+        payload: Payload,
+    ) {
+        let (publisher, from) = publisher_of(publication);
+        // The lock is held until the message is queued. Otherwise a copy could be confirmed first,
+        // and the publisher's next message could overtake this one.
+        let mut seen = lock(&shared.messaging.topics.seen);
+        if seen.insert(&publisher, publication.number) {
+            Self::deliver(shared, publication.name, Published { from, payload }, None);
+        }
+    }
+
+    /// Returns `true` if a message has arrived before.
+    pub(crate) fn has(&self, publication: &Publication<'_>) -> bool {
+        lock(&self.seen).contains(&publisher_of(publication).0, publication.number)
+    }
+
+    /// Ends all subscriptions.
+    pub(crate) fn close(&self) {
+        let mut channels = lock(&self.channels);
+        channels.is_closed = true;
+        channels.by_name.values().for_each(|channel| channel.topic.close());
+    }
+}
+
+/// Delivers a short message that arrived in a packet.
+pub(crate) fn deliver_short(shared: &Arc<Shared>, publication: &Publication<'_>, message: &[u8]) {
+    let payload = payload(publication.body, bytes::Bytes::copy_from_slice(message));
+    Topics::deliver_once(shared, publication, payload);
+}
+
+fn publisher_of(publication: &Publication<'_>) -> (Publisher, Arc<str>) {
+    let name: Arc<str> = publication.publisher.into();
+    let Publication { run, audience, .. } = *publication;
+    (Publisher { name: Arc::clone(&name), run, audience }, name)
+}
+
+fn confirm(reply: Option<Reply>) {
+    if let Some(mut reply) = reply {
+        reply.answer(Outcome::Done, Payload::default());
+    }
+}
+
+/// Returns the encoding and the bytes of a message.
+pub(crate) fn payload(body: Body, bytes: bytes::Bytes) -> Payload {
+    Payload { codec: body.codec, plain: body.plain, bytes }
+}
+
+impl Channel {
+    fn deliver(self: &Arc<Self>, shared: &Arc<Shared>, message: Published, reply: Option<Reply>) {
+        let mut waiting = lock(&self.waiting);
+        let is_full = self.topic.is_full();
+        match &mut *waiting {
+            Some(queue) => {
+                let is_crowded = reply.is_none() && queue.len() >= MAX_WAITING;
+                queue.push_back((message, reply));
+                // The oldest one goes on without waiting for room, so that none is overtaken.
+                if is_crowded && let Some((oldest, reply)) = queue.pop_front() {
+                    self.publish(shared, oldest);
+                    confirm(reply);
+                }
+            }
+            None if is_full => {
+                *waiting = Some(VecDeque::from([(message, reply)]));
+                tokio::spawn(Arc::clone(self).deliver_waiting(Arc::clone(shared)));
+            }
+            None => {
+                self.publish(shared, message);
+                confirm(reply);
+            }
+        }
+    }
+
+    fn publish(&self, shared: &Shared, message: Published) {
+        let tallies = &shared.traffic.tallies;
+        let bytes = message.payload.bytes.len();
+        if !self.topic.publish(tallies, bytes, || message) {
+            tallies.count(Tally::PublishedUnheard);
+        }
+    }
+
+    /// Delivers the waiting messages in order.
+    async fn deliver_waiting(self: Arc<Self>, shared: Arc<Shared>) {
+        loop {
+            self.topic.wait_for_room(Instant::now() + PATIENCE).await;
+            // A message stays in the list until it is published, so that none can overtake it.
+            let mut waiting = lock(&self.waiting);
+            if let Some((message, reply)) = waiting.as_mut().and_then(VecDeque::pop_front) {
+                self.publish(&shared, message);
+                confirm(reply);
+            }
+            if waiting.take_if(|queue| queue.is_empty()).is_some() {
+                return;
+            }
+        }
+    }
+}
+
+impl fmt::Debug for Channel {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Channel").finish_non_exhaustive()
+    }
+}
+
+/// Receives the published messages of one type: [`crate::Cluster::subscribe`].
+///
+/// Each subscription gets all messages. When 1024 messages or 16 MiB are waiting, publishers wait for
+/// the subscriber, but not longer than two seconds after its last read. Then its oldest messages are
+/// dropped, and it gets an [`Item::Gap`]. It is also a [`Stream`].
+///
+/// It begins with the [kept](crate::Publishing::keep) messages that no subscription has received.
+#[derive(Debug)]
+pub struct Subscriber<M> {
+    shared: Arc<Shared>,
+    name: Arc<str>,
+    messages: Subscription<Published>,
+    kept: Reader,
+    kind: PhantomData<fn() -> M>,
+}
+
+/// A published message. It dereferences to the message.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Received<M> {
+    /// The message.
+    pub message: M,
+    /// The name of the member that published it. Any node that has the cluster's key can claim any
+    /// name.
+    pub from: Arc<str>,
+}
+
+impl<M> Deref for Received<M> {
+    type Target = M;
+
+    fn deref(&self) -> &M {
+        &self.message
+    }
+}
+
+impl<M: Content> Subscriber<M> {
+    pub(crate) fn new(shared: &Arc<Shared>, name: &str) -> Self {
+        let messages = shared.messaging.topics.subscribe(name);
+        let kept = Reader::new(&shared.replicas.kept, name);
+        Self { shared: Arc::clone(shared), name: name.into(), messages, kept, kind: PhantomData }
+    }
+
+    /// Waits for the next message. Returns `None` when the node has stopped.
+    ///
+    /// Dropping the future loses nothing.
+    pub async fn next(&mut self) -> Option<Item<Received<M>>> {
+        std::future::poll_fn(|context| self.poll(context)).await
+    }
+
+    fn poll_encoded(&mut self, context: &mut Context<'_>) -> Poll<Option<Item<Published>>> {
+        // Kept messages can wait, but the queue of the others may overflow.
+        let live = Pin::new(&mut self.messages).poll_next(context);
+        while live.is_pending()
+            && let Some(next) = ready!(self.kept.poll(context))
+        {
+            let next = match next {
+                Item::Item(item) => {
+                    crate::messaging::publishing::kept::open(&self.shared, &item).map(Item::Item)
+                }
+                Item::Gap { missed } => Some(Item::Gap { missed }),
+            };
+            if next.is_some() {
+                return Poll::Ready(next);
+            }
+        }
+        live
+    }
+
+    fn poll(&mut self, context: &mut Context<'_>) -> Poll<Option<Item<Received<M>>>> {
+        loop {
+            let item = ready!(self.poll_encoded(context));
+            let Published { from, payload } = match item {
+                Some(Item::Item(message)) => message,
+                Some(Item::Gap { missed }) => return Poll::Ready(Some(Item::Gap { missed })),
+                None => return Poll::Ready(None),
+            };
+            match payload.unpack().and_then(|payload| M::decode_content(&payload)) {
+                Ok(message) => return Poll::Ready(Some(Item::Item(Received { message, from }))),
+                Err(reason) => {
+                    debug!(target: TARGET, name = &*self.name, %from, %reason, "a message can't be decoded");
+                    self.shared.traffic.tallies.count(Tally::RequestsUndecodable);
+                }
+            }
+        }
+    }
+}
+
+impl<M: Content> Stream for Subscriber<M> {
+    type Item = Item<Received<M>>;
+
+    fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        self.get_mut().poll(context)
+    }
+}

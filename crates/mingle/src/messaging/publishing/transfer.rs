@@ -1,0 +1,370 @@
+//! Passes long messages on from member to member, while they are still arriving.
+
+use std::collections::BTreeMap;
+use std::future::pending;
+use std::io;
+use std::pin::pin;
+use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use mingle_messaging::{Attempt, MAX_MESSAGE, Relay, fanout};
+use mingle_wire::messaging::{Audience, Body, Opening, Publication, Received, Transfer};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::sync::{Notify, Semaphore};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tracing::debug;
+
+use super::topics::{Topics, payload};
+use crate::Member;
+use crate::messaging::streams::bytes::ByteStream;
+use crate::messaging::streams::dialing;
+use crate::shared::Shared;
+use crate::sync::lock;
+
+/// The target of log lines. It stays when the module moves, because operators filter by it.
+const TARGET: &str = "mingle::messaging::transfer";
+
+/// The messages that are arriving, so that another member can continue to send them.
+#[derive(Debug)]
+pub(crate) struct Transfers {
+    copies: Mutex<BTreeMap<Id, Weak<Copy>>>,
+    /// KiB of memory for messages that are passed on.
+    memory: Semaphore,
+}
+
+/// The head of a message that members pass on.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Id {
+    pub(crate) publisher: Arc<str>,
+    pub(crate) run: u64,
+    pub(crate) audience: Audience,
+    pub(crate) number: u64,
+    pub(crate) name: Arc<str>,
+}
+
+/// A message that is complete, or still growing.
+#[derive(Debug)]
+pub(crate) struct Copy {
+    body: Body,
+    held: Mutex<Held>,
+    grown: Notify,
+}
+
+#[derive(Debug)]
+enum Held {
+    Part(Vec<u8>),
+    Whole(Bytes),
+}
+
+const MEMORY: usize = 256 << 10;
+/// The time without progress after which a member is given up.
+const STALLED: Duration = Duration::from_secs(5);
+/// The pause between two signs of life.
+const SIGN: Duration = Duration::from_secs(1);
+/// The time in which another member can continue an interrupted transfer.
+const GRACE: Duration = Duration::from_secs(10);
+/// The pause before another attempt with the same member.
+const PAUSE: Duration = Duration::from_millis(200);
+/// The bytes that are read and written at once. With two members to pass a message on to, all buffers
+/// together stay below 256 KiB.
+const CHUNK: usize = 16 << 10;
+/// The longest head and the longest result, in bytes.
+const MAX_BLOCK: usize = 4 << 20;
+/// The bytes that a listener sends while it works, and before its result.
+const WORKING: u8 = 0;
+const DONE: u8 = 1;
+
+impl Default for Transfers {
+    fn default() -> Self {
+        Self { copies: Mutex::default(), memory: Semaphore::new(MEMORY) }
+    }
+}
+
+impl Transfers {
+    /// Returns the copy of a message, with what has arrived of it before.
+    fn copy(&self, id: &Id, body: Body) -> Arc<Copy> {
+        let mut copies = lock(&self.copies);
+        copies.retain(|_, copy| copy.strong_count() > 0);
+        if let Some(copy) = copies.get(id).and_then(Weak::upgrade) {
+            return copy;
+        }
+        let copy = Arc::new(Copy::new(body, Held::Part(Vec::new())));
+        copies.insert(id.clone(), Arc::downgrade(&copy));
+        copy
+    }
+}
+
+impl Id {
+    pub(crate) fn publication(&self, body: Body) -> Publication<'_> {
+        let Self { publisher, run, audience, number, name } = self;
+        let (run, audience, number) = (*run, *audience, *number);
+        Publication { publisher, run, audience, number, name, body }
+    }
+}
+
+impl From<&Publication<'_>> for Id {
+    fn from(publication: &Publication<'_>) -> Self {
+        Self {
+            publisher: publication.publisher.into(),
+            run: publication.run,
+            audience: publication.audience,
+            number: publication.number,
+            name: publication.name.into(),
+        }
+    }
+}
+
+impl Copy {
+    fn new(body: Body, held: Held) -> Self {
+        Self { body, held: Mutex::new(held), grown: Notify::new() }
+    }
+
+    /// Creates the copy of the publisher.
+    pub(crate) fn whole(body: Body, bytes: Bytes) -> Self {
+        Self::new(body, Held::Whole(bytes))
+    }
+
+    fn total(&self) -> usize {
+        self.body.length as usize
+    }
+
+    fn length(&self) -> usize {
+        match &*lock(&self.held) {
+            Held::Part(bytes) => bytes.len(),
+            Held::Whole(bytes) => bytes.len(),
+        }
+    }
+
+    /// Adds bytes that arrived for this position. Several members may send the same ones. Returns the
+    /// message when it has become complete.
+    fn put(&self, position: usize, bytes: &[u8]) -> Option<Bytes> {
+        let mut held = lock(&self.held);
+        let Held::Part(part) = &mut *held else { return None };
+        let new = part.len().checked_sub(position).and_then(|known| bytes.get(known..))?;
+        let room = self.total().saturating_sub(part.len());
+        let new = new.get(..new.len().min(room)).unwrap_or_default();
+        if part.capacity() - part.len() < new.len() {
+            // At most twice the bytes that have arrived, and never more than the whole message.
+            part.reserve_exact(new.len().max(part.len()).min(room));
+        }
+        part.extend_from_slice(new);
+        let whole = (part.len() == self.total()).then(|| Bytes::from(std::mem::take(part)));
+        if let Some(whole) = &whole {
+            *held = Held::Whole(whole.clone());
+        }
+        drop(held);
+        self.grown.notify_waiters();
+        whole
+    }
+
+    /// Waits for bytes at this position, and replaces `out` by some of them.
+    async fn read(&self, position: usize, out: &mut Vec<u8>) {
+        out.clear();
+        loop {
+            let grown = self.grown.notified();
+            {
+                let held = lock(&self.held);
+                let bytes = match &*held {
+                    Held::Part(bytes) => bytes.get(position..),
+                    Held::Whole(bytes) => bytes.get(position..),
+                };
+                let bytes = bytes.unwrap_or_default();
+                if !bytes.is_empty() {
+                    out.extend_from_slice(bytes.get(..CHUNK).unwrap_or(bytes));
+                    return;
+                }
+            }
+            grown.await;
+        }
+    }
+}
+
+/// Gives a message to all these members. Returns those that do not have it in the end, or at the
+/// deadline. Only the publisher has one.
+pub(crate) async fn pass_on(
+    shared: Arc<Shared>,
+    id: Arc<Id>,
+    copy: Arc<Copy>,
+    receivers: Vec<Arc<str>>,
+    deadline: Option<Instant>,
+) -> Vec<Arc<str>> {
+    let relay = Relay::new(receivers, fanout(copy.total()));
+    let mut relay = if deadline.is_some() { relay.of_publisher() } else { relay };
+    let mut over = pin!(async {
+        match deadline {
+            Some(deadline) => sleep_until(deadline).await,
+            None => pending().await,
+        }
+    });
+    // Dropping the set ends all attempts, so that another member can take over.
+    let mut running = JoinSet::new();
+    loop {
+        while let Some(attempt) = relay.poll_attempt() {
+            let member = shared.published.timeline.member(&attempt.to);
+            let Some(member) = member.filter(|member| member.state.is_live()) else {
+                relay.gone(attempt.id);
+                continue;
+            };
+            let (shared, id, copy) = (Arc::clone(&shared), Arc::clone(&id), Arc::clone(&copy));
+            running.spawn(async move {
+                let number = attempt.id;
+                (number, give(&shared, &id, &copy, &member, attempt).await)
+            });
+        }
+        let finished = tokio::select! {
+            finished = running.join_next() => finished,
+            () = &mut over => return relay.unconfirmed().cloned().collect(),
+        };
+        match finished {
+            Some(Ok((attempt, Ok(missing)))) => relay.finished(attempt, missing),
+            Some(Ok((attempt, Err(error)))) => {
+                debug!(target: TARGET, %error, "a member did not take a message; another one takes over its part");
+                match error.kind() {
+                    io::ErrorKind::TimedOut => relay.stalled(attempt),
+                    _ => relay.failed(attempt),
+                }
+            }
+            Some(Err(failed)) if failed.is_panic() => {
+                std::panic::resume_unwind(failed.into_panic())
+            }
+            // The runtime is shutting down.
+            Some(Err(_)) | None => break,
+        }
+    }
+    relay.result().unwrap_or_default().to_vec()
+}
+
+/// Gives a message to one member, which passes it on to the rest of its part.
+async fn give(
+    shared: &Arc<Shared>,
+    id: &Id,
+    copy: &Copy,
+    member: &Arc<Member>,
+    attempt: Attempt,
+) -> io::Result<Vec<Arc<str>>> {
+    if attempt.tries > 0 {
+        sleep(PAUSE * attempt.tries).await;
+    }
+    let opening = dialing::open(shared, member, Opening::Transfer);
+    let records = timeout(Relay::PATIENCE, opening).await?.map_err(io::Error::other)?;
+    let mut stream = ByteStream::new(records, member.name().into(), shared, None);
+    let receivers = attempt.rest.iter().map(|name| &**name).collect();
+    let mut head = Vec::new();
+    Transfer { publication: id.publication(copy.body), receivers }.encode(&mut head);
+    in_time(stream.write_all(&head)).await?;
+    // Another member may have sent a part of it before.
+    let mut position = usize::try_from(in_time(stream.read_u64()).await?).unwrap_or(usize::MAX);
+    let mut chunk = Vec::new();
+    while position < copy.total() {
+        copy.read(position, &mut chunk).await;
+        in_time(stream.write_all(&chunk)).await?;
+        position += chunk.len();
+    }
+    while in_time(stream.read_u8()).await? == WORKING {}
+    let result = read_block(&mut stream).await?;
+    let result = Received::decode(&result).map_err(io::Error::other)?;
+    Ok(result.missing.into_iter().map(Into::into).collect())
+}
+
+async fn in_time<R>(work: impl Future<Output = io::Result<R>>) -> io::Result<R> {
+    timeout(STALLED, work).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
+}
+
+/// Reads a head or a result, which has its length in front.
+async fn read_block(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
+    let length = in_time(stream.read_u32()).await? as usize;
+    if length > MAX_BLOCK {
+        return Err(io::ErrorKind::InvalidData.into());
+    }
+    let mut block = Vec::new();
+    in_time(stream.take(length as u64).read_to_end(&mut block)).await?;
+    if block.len() == length { Ok(block) } else { Err(io::ErrorKind::UnexpectedEof.into()) }
+}
+
+/// Receives a message from another member, delivers it, and passes it on.
+pub(crate) async fn receive(shared: &Arc<Shared>, mut stream: ByteStream) -> io::Result<()> {
+    let head = read_block(&mut stream).await?;
+    let transfer = Transfer::decode(&head).map_err(io::Error::other)?;
+    let (publication, body) = (transfer.publication, transfer.publication.body);
+    let length = body.length as usize;
+    if length > MAX_MESSAGE {
+        return Err(io::ErrorKind::InvalidData.into());
+    }
+    let id = Arc::new(Id::from(&publication));
+    let receivers: Vec<Arc<str>> = transfer.receivers.into_iter().map(Into::into).collect();
+    if receivers.is_empty() && shared.messaging.topics.has(&publication) {
+        in_time(stream.write_u64(length as u64)).await?;
+        return finish(&mut stream, &[]).await;
+    }
+    let kibibytes = u32::try_from(length >> 10).unwrap_or(u32::MAX);
+    let memory = shared.messaging.transfers.memory.acquire_many(kibibytes);
+    let _memory = timeout(STALLED / 2, memory).await.map_err(io::Error::from)?;
+    let copy = shared.messaging.transfers.copy(&id, body);
+    let first = copy.length();
+    in_time(stream.write_u64(first as u64)).await?;
+
+    let (mut reader, mut writer) = tokio::io::split(stream);
+    let arrival = async {
+        if length == 0 {
+            deliver(shared, &id, &copy, Bytes::new());
+        }
+        let (mut position, mut chunk) = (first, vec![0; CHUNK]);
+        while position < length {
+            let read = timeout(2 * GRACE, reader.read(&mut chunk)).await??;
+            if read == 0 {
+                return Err(io::Error::from(io::ErrorKind::UnexpectedEof));
+            }
+            if let Some(whole) = copy.put(position, chunk.get(..read).unwrap_or_default()) {
+                deliver(shared, &id, &copy, whole);
+            }
+            position += read;
+        }
+        Ok(())
+    };
+    let (to, of, with) = (Arc::clone(shared), Arc::clone(&id), Arc::clone(&copy));
+    let passing = pass_on(to, of, with, receivers, None);
+    let work = async { tokio::try_join!(arrival, async { Ok(passing.await) }) };
+    match while_alive(&mut writer, work).await {
+        Ok(((), missing)) => finish(&mut writer, &missing).await,
+        Err(error) => {
+            if copy.length() < length {
+                // Another member may continue from here.
+                sleep(GRACE).await;
+            }
+            Err(error)
+        }
+    }
+}
+
+fn deliver(shared: &Arc<Shared>, id: &Id, copy: &Copy, whole: Bytes) {
+    let body = copy.body;
+    Topics::deliver_once(shared, &id.publication(body), payload(body, whole));
+}
+
+/// Does the work, and sends a sign of life every second until it is done.
+async fn while_alive<R>(
+    writer: &mut (impl AsyncWrite + Unpin),
+    work: impl Future<Output = io::Result<R>>,
+) -> io::Result<R> {
+    let signs = async {
+        loop {
+            sleep(SIGN).await;
+            if let Err(error) = writer.write_all(&[WORKING]).await {
+                return error;
+            }
+        }
+    };
+    tokio::select! {
+        result = work => result,
+        error = signs => Err(error),
+    }
+}
+
+async fn finish(writer: &mut (impl AsyncWrite + Unpin), missing: &[Arc<str>]) -> io::Result<()> {
+    let mut result = vec![DONE];
+    Received { missing: missing.iter().map(|name| &**name).collect() }.encode(&mut result);
+    in_time(writer.write_all(&result)).await?;
+    in_time(writer.shutdown()).await
+}

@@ -1,0 +1,170 @@
+use std::fmt;
+use std::future::poll_fn;
+use std::marker::PhantomData;
+use std::ops::Deref;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use futures_core::Stream;
+use mingle_wire::messaging::Outcome;
+use tracing::debug;
+
+use crate::messaging::codec::{Exchange, Payload};
+use crate::messaging::streams::accepting::{Arrival, Reply};
+use crate::queues::work::Reader;
+use crate::shared::Shared;
+use crate::stats::Tally;
+use crate::sync::lock;
+
+/// The target of log lines. It stays when the module moves, because operators filter by it.
+const TARGET: &str = "mingle::messaging::incoming";
+
+/// Receives the requests of one type: [`crate::Cluster::requests`].
+///
+/// If there are several subscriptions, each request goes to one of them. When the last one is
+/// dropped, callers learn at once that nobody subscribes. It is also a [`Stream`].
+#[derive(Debug)]
+pub struct Requests<R> {
+    shared: Arc<Shared>,
+    name: Arc<str>,
+    line: Reader<Arrival>,
+    kind: PhantomData<fn() -> R>,
+}
+
+impl<R: Exchange> Requests<R> {
+    pub(crate) fn new(shared: &Arc<Shared>, name: &str) -> Self {
+        let line = shared.messaging.requests.subscribe(name);
+        Self { shared: Arc::clone(shared), name: name.into(), line, kind: PhantomData }
+    }
+
+    /// Waits for the next request. Returns `None` when the node leaves or stops.
+    ///
+    /// Dropping the future loses nothing.
+    pub async fn next(&mut self) -> Option<Call<R>> {
+        poll_fn(|context| self.poll(context)).await
+    }
+
+    fn poll(&self, context: &mut Context<'_>) -> Poll<Option<Call<R>>> {
+        loop {
+            let Some(arrival) = std::task::ready!(self.line.poll_next(context)) else {
+                return Poll::Ready(None);
+            };
+            if let Some(call) = self.open(arrival) {
+                return Poll::Ready(Some(call));
+            }
+        }
+    }
+
+    /// Decodes a request. Refuses it if nobody waits any longer, or if it is of another type.
+    fn open(&self, arrival: Arrival) -> Option<Call<R>> {
+        let Arrival { from, deadline, payload, mut reply } = arrival;
+        if self.shared.clock.until(deadline).is_zero() {
+            reply.answer(Outcome::Expired, Payload::default());
+            return None;
+        }
+        match payload.unpack().and_then(|payload| R::decode_question(&payload)) {
+            Ok(request) => {
+                if !reply.take() {
+                    return None;
+                }
+                let shared = Arc::clone(&self.shared);
+                Some(Call { request, from, deadline, shared, reply: Mutex::new(Some(reply)) })
+            }
+            Err(reason) => {
+                debug!(target: TARGET, name = &*self.name, %from, %reason, "a request can't be decoded");
+                self.shared.traffic.tallies.count(Tally::RequestsUndecodable);
+                reply.answer(Outcome::Undecodable, Payload::raw(reason.into()));
+                None
+            }
+        }
+    }
+}
+
+impl<R: Exchange> Stream for Requests<R> {
+    type Item = Call<R>;
+
+    fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Call<R>>> {
+        self.poll(context)
+    }
+}
+
+/// A request from another member, or from this node itself. It dereferences to the request.
+///
+/// If it is dropped without an answer, the caller gets [`crate::Unclear::Unanswered`].
+pub struct Call<R: Exchange> {
+    request: R::Question,
+    from: Arc<str>,
+    deadline: mingle_proto::Instant,
+    shared: Arc<Shared>,
+    reply: Mutex<Option<Reply>>,
+}
+
+/// The reason why an answer was not sent.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum RespondError {
+    /// The caller does not wait for the answer any longer, or has one already.
+    #[error("the caller does not wait for an answer any longer")]
+    NotAwaited,
+    /// The answer cannot be encoded, or is too long.
+    #[error("the answer can't be sent: {reason}")]
+    Encoding {
+        /// The reason.
+        reason: String,
+    },
+}
+
+impl<R: Exchange> Call<R> {
+    /// Returns the name of the member that sent the request. Any node that has the cluster's key can
+    /// claim any name.
+    #[must_use]
+    pub fn from(&self) -> &str {
+        &self.from
+    }
+
+    /// Returns how long the caller still waits.
+    #[must_use]
+    pub fn time_left(&self) -> Duration {
+        self.shared.clock.until(self.deadline)
+    }
+
+    /// Waits until the caller has given up or is gone, so that long work can stop.
+    pub async fn cancelled(&self) {
+        poll_fn(|context| match &mut *lock(&self.reply) {
+            Some(reply) => reply.poll_cancelled(context),
+            None => Poll::Ready(()),
+        })
+        .await;
+    }
+
+    /// Sends the answer. It does not wait for the caller.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the answer cannot be encoded, or if the caller does not wait for it any longer.
+    pub fn respond(&self, response: &R::Answer) -> Result<(), RespondError> {
+        let payload = R::encode_answer(response);
+        let payload = payload.and_then(|payload| payload.pack().map_err(|why| why.to_string()));
+        let payload = payload.map_err(|reason| RespondError::Encoding { reason })?;
+        let reply = lock(&self.reply).take();
+        let mut reply = reply.ok_or(RespondError::NotAwaited)?;
+        let is_awaited = reply.answer(Outcome::Done, payload);
+        if is_awaited { Ok(()) } else { Err(RespondError::NotAwaited) }
+    }
+}
+
+impl<R: Exchange> Deref for Call<R> {
+    type Target = R::Question;
+
+    fn deref(&self) -> &R::Question {
+        &self.request
+    }
+}
+
+impl<R: Exchange> fmt::Debug for Call<R> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Call").field("from", &self.from).finish_non_exhaustive()
+    }
+}

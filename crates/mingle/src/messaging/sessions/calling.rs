@@ -1,0 +1,355 @@
+//! The dialer's side of a session: one stream with all calls to a member.
+
+use std::future::poll_fn;
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll, Waker, ready};
+use std::time::Duration;
+
+use bytes::Bytes;
+use mingle_messaging::{Caller, End, Outgoing};
+use mingle_proto::Instant;
+use mingle_wire::messaging::{Body, Opening, Outcome, frames};
+use tokio::sync::oneshot;
+use tokio::time::{Sleep, sleep_until};
+use tracing::debug;
+
+use super::frames::{Ended, FrameStream};
+use crate::Member;
+use crate::messaging::codec::Payload;
+use crate::messaging::error::{NotSent, Unclear};
+use crate::messaging::streams::dialing;
+use crate::shared::Shared;
+use crate::sync::lock;
+
+/// The target of log lines. It stays when the module moves, because operators filter by it.
+const TARGET: &str = "mingle::messaging::session";
+
+/// A session as callers see it.
+#[derive(Debug)]
+pub(crate) struct Session {
+    pub(super) address: SocketAddr,
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    caller: Caller<Waiter>,
+    /// The task of the session while it sleeps.
+    task: Option<Waker>,
+    /// Set when the session ends.
+    cut: Option<Cut>,
+}
+
+/// The channel for the result of a call.
+type Waiter = oneshot::Sender<Result<Answered, Failure>>;
+
+/// The member's answer to a call.
+#[derive(Debug)]
+pub(crate) struct Answered {
+    pub(crate) outcome: Outcome,
+    pub(crate) payload: Payload,
+}
+
+/// The reason why a call has no answer.
+#[derive(Debug)]
+pub(crate) enum Failure {
+    NotSent(NotSent),
+    Unclear(Unclear),
+}
+
+/// The reason why a session ended.
+#[derive(Clone, Debug)]
+pub(crate) enum Cut {
+    /// It was not needed for a while.
+    Idle,
+    /// It could not be opened.
+    Refused(NotSent),
+    Disconnected,
+    MemberGone,
+    Stopped,
+}
+
+impl Cut {
+    fn failure(&self, sent: bool) -> Failure {
+        match (self, sent) {
+            (Self::Refused(why), _) => Failure::NotSent(why.clone()),
+            (Self::Idle | Self::Disconnected, false) => Failure::NotSent(NotSent::Disconnected),
+            (Self::Idle | Self::Disconnected, true) => Failure::Unclear(Unclear::Disconnected),
+            (Self::MemberGone, false) => Failure::NotSent(NotSent::MemberGone),
+            (Self::MemberGone, true) => Failure::Unclear(Unclear::MemberGone),
+            (Self::Stopped, false) => Failure::NotSent(NotSent::Stopped),
+            (Self::Stopped, true) => Failure::Unclear(Unclear::Stopped),
+        }
+    }
+}
+
+/// A call in progress. Dropping it tells the member that nobody waits any longer.
+#[derive(Debug)]
+pub(crate) struct Pending<'s> {
+    session: &'s Session,
+    id: u32,
+    answer: oneshot::Receiver<Result<Answered, Failure>>,
+    is_done: bool,
+}
+
+impl Pending<'_> {
+    pub(crate) async fn wait(mut self) -> Result<Answered, Failure> {
+        let answer = (&mut self.answer).await;
+        self.is_done = true;
+        answer.unwrap_or_else(|_| Err(Failure::Unclear(Unclear::Stopped)))
+    }
+}
+
+impl Drop for Pending<'_> {
+    fn drop(&mut self) {
+        if !self.is_done {
+            self.session.change(|state| state.caller.abandon(self.id));
+        }
+    }
+}
+
+impl Session {
+    pub(super) fn new(address: SocketAddr) -> Self {
+        Self { address, state: Mutex::default() }
+    }
+
+    /// Begins a call. Returns `None` if the session has ended.
+    pub(crate) fn call(&self, message: Outgoing, deadline: Instant) -> Option<Pending<'_>> {
+        let (waiter, answer) = oneshot::channel();
+        let id = self.change(|state| {
+            state.cut.is_none().then(|| state.caller.call(message, deadline, waiter))
+        })?;
+        Some(Pending { session: self, id, answer, is_done: false })
+    }
+
+    pub(super) fn is_open(&self) -> bool {
+        lock(&self.state).cut.is_none()
+    }
+
+    /// Returns the number of calls without an answer.
+    pub(super) fn open_calls(&self) -> usize {
+        lock(&self.state).caller.open_calls()
+    }
+
+    /// Ends the session, and all its calls. The first reason counts.
+    pub(super) fn close(&self, cut: Cut) {
+        let calls = self.change(|state| {
+            state.cut.get_or_insert(cut);
+            state.caller.close()
+        });
+        let state = lock(&self.state);
+        let Some(cut) = state.cut.clone() else { return };
+        drop(state);
+        for (waiter, end) in calls {
+            answer(waiter, end, &cut);
+        }
+    }
+
+    fn change<R>(&self, change: impl FnOnce(&mut State) -> R) -> R {
+        let mut state = lock(&self.state);
+        let result = change(&mut state);
+        let task = state.task.take();
+        drop(state);
+        if let Some(task) = task {
+            task.wake();
+        }
+        result
+    }
+}
+
+/// Sends the result to the caller, which may be gone. `cut` is the reason if the session ended.
+fn answer(waiter: Waiter, end: End, cut: &Cut) {
+    let result = match end {
+        End::Answered { outcome, body: Body { plain, codec, .. }, payload } => {
+            let payload = Payload { codec, plain, bytes: Bytes::from(payload) };
+            Ok(Answered { outcome, payload })
+        }
+        End::TimedOut { sent: false } => Err(Failure::NotSent(NotSent::TimedOut)),
+        End::TimedOut { sent: true } => Err(Failure::Unclear(Unclear::TimedOut)),
+        End::Closed { sent } => Err(cut.failure(sent)),
+    };
+    let _ = waiter.send(result);
+}
+
+/// The work of a session's task at one moment.
+#[derive(Default)]
+struct Work {
+    /// `true` if the session has been closed.
+    is_closed: bool,
+    /// The next deadline of a call.
+    due: Option<Instant>,
+}
+
+impl Session {
+    /// Registers the task for the next call, ends calls that are over, and writes frames to `body` if
+    /// there is one.
+    fn take_work(&self, task: &Waker, now: Instant, body: Option<&mut Vec<u8>>) -> Work {
+        let mut expired = Vec::new();
+        let mut state = lock(&self.state);
+        if state.cut.is_some() {
+            return Work { is_closed: true, due: None };
+        }
+        if !state.task.as_ref().is_some_and(|current| current.will_wake(task)) {
+            state.task = Some(task.clone());
+        }
+        while let Some(ended) = state.caller.poll_expired(now) {
+            expired.push(ended);
+        }
+        if let Some(body) = body {
+            state.caller.write(now, body);
+        }
+        let due = state.caller.poll_timeout();
+        drop(state);
+        for (waiter, end) in expired {
+            answer(waiter, end, &Cut::Disconnected);
+        }
+        Work { is_closed: false, due }
+    }
+
+    /// Processes the frames of a record. Returns `false` if the member broke the protocol.
+    fn take_frames(&self, record: &[u8]) -> bool {
+        let mut ended = Vec::new();
+        let mut state = lock(&self.state);
+        let is_valid = frames(record).all(|frame| {
+            let result = frame.map_err(Into::into).and_then(|frame| state.caller.handle(frame));
+            result.is_ok_and(|end| {
+                ended.extend(end);
+                true
+            })
+        });
+        drop(state);
+        for (waiter, end) in ended {
+            answer(waiter, end, &Cut::Disconnected);
+        }
+        is_valid
+    }
+
+    /// Closes the session unless a call is open.
+    fn close_if_unused(&self) -> bool {
+        let mut state = lock(&self.state);
+        if state.caller.open_calls() == 0 {
+            state.cut.get_or_insert(Cut::Idle);
+        }
+        state.cut.is_some()
+    }
+}
+
+/// The time after which an unused session ends. The listener waits longer.
+const IDLE: Duration = Duration::from_secs(30);
+/// The most records to write and to read before other tasks have their turn.
+const ROUNDS: usize = 32;
+
+/// Opens a session, and serves it until it ends.
+pub(super) async fn run(shared: Arc<Shared>, session: Arc<Session>, member: Arc<Member>) {
+    let mut opening = Box::pin(dialing::open(&shared, &member, Opening::Session));
+    let mut timer = Timer::default();
+    // Calls can run out of time before the member has answered.
+    let opened = poll_fn(|context| {
+        let opened = opening.as_mut().poll(context);
+        if opened.is_pending() {
+            loop {
+                let work = session.take_work(context.waker(), shared.clock.now(), None);
+                if work.is_closed {
+                    return Poll::Ready(Err(NotSent::Disconnected));
+                }
+                if timer.poll_until(context, &shared, work.due).is_pending() {
+                    break;
+                }
+            }
+        }
+        opened
+    });
+    let cut = match opened.await {
+        Ok(records) => {
+            let frames = FrameStream::new(records, Arc::clone(&shared));
+            let (used, shared, session) = (shared.clock.now(), &shared, &*session);
+            let mut running = Running { frames, shared, session, timer, used };
+            poll_fn(|context| running.poll(context)).await
+        }
+        Err(why) => {
+            debug!(target: TARGET, member = member.name(), %why, "can't open a session with a member");
+            Cut::Refused(why)
+        }
+    };
+    session.close(cut);
+}
+
+/// An open session.
+struct Running<'s> {
+    frames: FrameStream,
+    shared: &'s Arc<Shared>,
+    session: &'s Session,
+    timer: Timer,
+    /// The time of the last call.
+    used: Instant,
+}
+
+impl Running<'_> {
+    /// Sends and receives as much as is possible now. Ready when the session has ended.
+    fn poll(&mut self, context: &mut Context<'_>) -> Poll<Cut> {
+        for _ in 0..ROUNDS {
+            let now = self.shared.clock.now();
+            let session = self.session;
+            let (mut work, waker) = (Work::default(), context.waker().clone());
+            let sent =
+                self.frames.send(context, |body| work = session.take_work(&waker, now, body));
+            let Ok(sent) = sent else { return Poll::Ready(Cut::Disconnected) };
+            if work.is_closed {
+                return Poll::Ready(Cut::Disconnected);
+            }
+            if !sent.is_empty() {
+                self.used = now;
+            }
+            match self.frames.poll_receive(context, |record| session.take_frames(record)) {
+                Poll::Ready(Ok(())) => {}
+                Poll::Ready(Err(Ended)) => return Poll::Ready(Cut::Disconnected),
+                Poll::Pending if sent.is_full() => {}
+                Poll::Pending => {
+                    let due = work.due.unwrap_or(self.used + IDLE);
+                    ready!(self.timer.poll_until(context, self.shared, Some(due)));
+                    if work.due.is_none() && session.close_if_unused() {
+                        return Poll::Ready(Cut::Idle);
+                    }
+                }
+            }
+        }
+        context.waker().wake_by_ref();
+        Poll::Pending
+    }
+}
+
+/// Wakes a task at a time that changes often.
+#[derive(Default)]
+struct Timer {
+    sleep: Option<Pin<Box<Sleep>>>,
+    due: Option<Instant>,
+}
+
+impl Timer {
+    /// Ready when the time has come. A later time than before does not move the alarm, which then
+    /// only wakes the task too early.
+    fn poll_until(
+        &mut self,
+        context: &mut Context<'_>,
+        shared: &Shared,
+        due: Option<Instant>,
+    ) -> Poll<()> {
+        let Some(due) = due else { return Poll::Pending };
+        loop {
+            let rest = shared.clock.until(due);
+            if rest.is_zero() {
+                return Poll::Ready(());
+            }
+            let at = tokio::time::Instant::now() + rest;
+            let sleep = self.sleep.get_or_insert_with(|| Box::pin(sleep_until(at)));
+            if self.due.is_none_or(|armed| due < armed) {
+                sleep.as_mut().reset(at);
+                self.due = Some(due);
+            }
+            ready!(sleep.as_mut().poll(context));
+            self.due = None;
+        }
+    }
+}

@@ -1,0 +1,88 @@
+//! The sessions to all members that this node calls.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+
+use mingle_messaging::Outgoing;
+use mingle_proto::Instant;
+
+use super::calling::{self, Answered, Cut, Failure, Session};
+use crate::Member;
+use crate::driver::{Command, Commands};
+use crate::messaging::error::NotSent;
+use crate::shared::Shared;
+use crate::sync::lock;
+
+/// The open sessions by the name of the member.
+#[derive(Debug, Default)]
+pub(crate) struct Sessions(Mutex<BTreeMap<Arc<str>, Arc<Session>>>);
+
+impl Sessions {
+    /// Returns the session to a member, and whether it is new.
+    fn get_or_add(&self, member: &Member) -> (Arc<Session>, bool) {
+        let mut sessions = lock(&self.0);
+        if let Some(session) = sessions.get(member.name())
+            && session.is_open()
+            && session.address == member.address()
+        {
+            return (Arc::clone(session), false);
+        }
+        sessions.retain(|_, session| session.is_open());
+        let session = Arc::new(Session::new(member.address()));
+        sessions.insert(member.name().into(), Arc::clone(&session));
+        (session, true)
+    }
+
+    /// Returns the number of calls to a member without an answer.
+    pub(crate) fn open_calls(&self, name: &str) -> usize {
+        lock(&self.0).get(name).map_or(0, |session| session.open_calls())
+    }
+
+    /// Ends the session to a member that is gone.
+    pub(crate) fn member_gone(&self, name: &str) {
+        let session = lock(&self.0).remove(name);
+        if let Some(session) = session {
+            session.close(Cut::MemberGone);
+        }
+    }
+
+    /// Ends all sessions, because the node has stopped.
+    pub(crate) fn close(&self) {
+        for session in std::mem::take(&mut *lock(&self.0)).values() {
+            session.close(Cut::Stopped);
+        }
+    }
+}
+
+/// The most sessions that a call tries. An idle session may end just before the call.
+const MAX_TRIES: usize = 3;
+
+/// Calls a member, and waits for the answer.
+pub(crate) async fn call(
+    shared: &Arc<Shared>,
+    commands: &Commands,
+    member: &Arc<Member>,
+    message: Outgoing,
+    deadline: Instant,
+) -> Result<Answered, Failure> {
+    if member.versions().dialect().is_none_or(|dialect| dialect == 0) {
+        return Err(Failure::NotSent(NotSent::Unsupported));
+    }
+    for tries in 1.. {
+        let (session, is_new) = shared.messaging.sessions.get_or_add(member);
+        let pending = session.call(message.clone(), deadline);
+        if is_new {
+            let run = calling::run(Arc::clone(shared), Arc::clone(&session), Arc::clone(member));
+            let run = Command::Run(Box::pin(run));
+            if commands.send(Box::new(run)).await.is_err() {
+                session.close(Cut::Stopped);
+            }
+        }
+        let Some(pending) = pending else { continue };
+        match pending.wait().await {
+            Err(Failure::NotSent(NotSent::Disconnected)) if !is_new && tries < MAX_TRIES => {}
+            result => return result,
+        }
+    }
+    Err(Failure::NotSent(NotSent::Disconnected))
+}

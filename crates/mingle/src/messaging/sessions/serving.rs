@@ -1,0 +1,208 @@
+//! The listener's side of a session: one stream with all calls of a member.
+
+use std::future::poll_fn;
+use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use bytes::Bytes;
+use mingle_messaging::{Answer, Event, Incoming, Responder};
+use mingle_wire::messaging::{Body, Outcome, Purpose, frames};
+use tokio::time::timeout;
+
+use super::frames::{Ended, FrameStream};
+use crate::messaging::codec::Payload;
+use crate::messaging::publishing::topics::{Published, Topics};
+use crate::messaging::streams::accepting::{Arrival, Reply};
+use crate::messaging::streams::records::Records;
+use crate::shared::Shared;
+use crate::sync::lock;
+
+/// A session that a peer opened, as its requests see it.
+#[derive(Debug, Default)]
+pub(crate) struct Served(Mutex<State>);
+
+#[derive(Debug, Default)]
+struct State {
+    responder: Responder,
+    /// The task of the session while it sleeps.
+    task: Option<Waker>,
+    /// Subscribers that want to know when a call is cancelled.
+    watchers: Vec<(u32, Waker)>,
+    is_closed: bool,
+}
+
+impl Served {
+    /// Notes that a subscriber has taken a call. Returns `false` if nobody waits for the answer.
+    pub(crate) fn taken(&self, id: u32) -> bool {
+        self.change(|state| state.responder.taken(id))
+    }
+
+    /// Answers a call. Returns `false` if nobody waits for the answer.
+    pub(crate) fn answer(&self, id: u32, answer: Answer) -> bool {
+        let is_awaited = self.change(|state| state.responder.answer(id, answer));
+        // Every call ends here, and a waker that stayed would keep its whole task in memory.
+        self.cancel(Some(id));
+        is_awaited
+    }
+
+    fn change<R>(&self, change: impl FnOnce(&mut State) -> R) -> R {
+        let mut state = lock(&self.0);
+        let result = change(&mut state);
+        let task = if state.responder.has_output() { state.task.take() } else { None };
+        drop(state);
+        if let Some(task) = task {
+            task.wake();
+        }
+        result
+    }
+
+    pub(crate) fn poll_cancelled(&self, id: u32, context: &Context<'_>) -> Poll<()> {
+        let mut state = lock(&self.0);
+        if state.is_closed || !state.responder.is_awaited(id) {
+            return Poll::Ready(());
+        }
+        state.watchers.retain(|(of, waker)| *of != id || !waker.will_wake(context.waker()));
+        state.watchers.push((id, context.waker().clone()));
+        Poll::Pending
+    }
+
+    /// Wakes and forgets the subscribers that work on a call that is over, or on any call.
+    fn cancel(&self, id: Option<u32>) {
+        let mut state = lock(&self.0);
+        state.is_closed |= id.is_none();
+        let is_over = |(of, _): &mut (u32, Waker)| id.is_none_or(|id| id == *of);
+        let over: Vec<_> = state.watchers.extract_if(.., is_over).collect();
+        drop(state);
+        over.into_iter().for_each(|(_, watcher)| watcher.wake());
+    }
+}
+
+/// The most records to write and to read before other tasks have their turn.
+const ROUNDS: usize = 32;
+/// The time after which a session without calls is closed.
+const IDLE: Duration = Duration::from_secs(120);
+/// The most answers that wait to be sent before the session stops reading requests.
+const MAX_UNSENT: usize = 4096;
+
+/// An open session of a peer.
+pub(crate) struct Serving {
+    frames: FrameStream,
+    peer: Peer,
+    /// Set when the peer sends something.
+    is_used: bool,
+}
+
+struct Peer {
+    name: Arc<str>,
+    shared: Arc<Shared>,
+    session: Arc<Served>,
+}
+
+impl Serving {
+    pub(crate) fn new(records: Records, shared: Arc<Shared>, name: Arc<str>) -> Self {
+        let frames = FrameStream::new(records, Arc::clone(&shared));
+        let peer = Peer { name, shared, session: Arc::default() };
+        Self { frames, peer, is_used: false }
+    }
+
+    pub(crate) async fn run(mut self) {
+        loop {
+            self.is_used = false;
+            let ended = timeout(IDLE, poll_fn(|context| self.poll(context))).await;
+            let has_calls = || lock(&self.peer.session.0).responder.has_calls();
+            // The peer closes an unused session much earlier, unless its machine is gone.
+            if ended.is_ok() || (!self.is_used && !has_calls()) {
+                break;
+            }
+        }
+        self.peer.session.cancel(None);
+    }
+
+    /// Sends and receives as much as is possible now. Ready when the session has ended.
+    fn poll(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        for _ in 0..ROUNDS {
+            let (mut is_behind, waker) = (false, context.waker().clone());
+            let sent = self.frames.send(context, |body| {
+                let mut state = lock(&self.peer.session.0);
+                if !state.task.as_ref().is_some_and(|task| task.will_wake(&waker)) {
+                    state.task = Some(waker);
+                }
+                if let Some(body) = body {
+                    state.responder.write(body);
+                }
+                is_behind = state.responder.unsent_answers() >= MAX_UNSENT;
+            });
+            let Ok(sent) = sent else { return Poll::Ready(()) };
+            if is_behind {
+                if sent.is_empty() {
+                    return Poll::Pending;
+                }
+                continue;
+            }
+            let peer = &self.peer;
+            match self.frames.poll_receive(context, |record| peer.take_frames(record)) {
+                Poll::Ready(Ok(())) => self.is_used = true,
+                Poll::Ready(Err(Ended)) => return Poll::Ready(()),
+                Poll::Pending if sent.is_full() => {}
+                Poll::Pending => return Poll::Pending,
+            }
+        }
+        context.waker().wake_by_ref();
+        Poll::Pending
+    }
+}
+
+impl Peer {
+    /// Processes the frames of a record. Returns `false` if the peer broke the protocol.
+    fn take_frames(&self, record: &[u8]) -> bool {
+        let now = self.shared.clock.now();
+        let mut events = Vec::new();
+        let is_valid = {
+            let mut state = lock(&self.session.0);
+            frames(record).all(|frame| {
+                let handled = frame.map_err(Into::into);
+                let handled = handled.and_then(|frame| state.responder.handle(now, frame));
+                handled.is_ok_and(|event| {
+                    events.extend(event);
+                    true
+                })
+            })
+        };
+        events.into_iter().for_each(|event| self.on_event(event));
+        is_valid
+    }
+
+    fn on_event(&self, event: Event) {
+        match event {
+            Event::Announced { id, name, purpose, .. } => {
+                let is_request = purpose == Purpose::Request;
+                if is_request && self.shared.messaging.requests.get(&name).is_none() {
+                    self.session.answer(id, Answer::empty(Outcome::NoSubscriber));
+                }
+            }
+            Event::Called(incoming) => self.deliver(incoming),
+            Event::Cancelled { id } => self.session.cancel(Some(id)),
+        }
+    }
+
+    fn deliver(&self, incoming: Incoming) {
+        let Incoming { id, name, purpose, deadline, body, payload } = incoming;
+        let Body { plain, codec, .. } = body;
+        let payload = Payload { codec, plain, bytes: Bytes::from(payload) };
+        let reply = Reply::remote(Arc::clone(&self.session), id);
+        match purpose {
+            Purpose::Request => {
+                let arrival = Arrival { from: Arc::clone(&self.name), deadline, payload, reply };
+                // Without a subscriber, dropping the request tells the caller.
+                if let Some(line) = self.shared.messaging.requests.get(&name) {
+                    line.push(arrival);
+                }
+            }
+            _ => {
+                let message = Published { from: Arc::clone(&self.name), payload };
+                Topics::deliver(&self.shared, &name, message, Some(reply));
+            }
+        }
+    }
+}

@@ -1,0 +1,234 @@
+//! Streams of bytes between two members.
+
+use std::fmt;
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+
+use futures_core::Stream;
+use mingle_wire::messaging::{MAX_RECORD, Opening};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::sync::{OwnedSemaphorePermit, oneshot};
+
+use super::dialing;
+use super::records::{Broken, Records};
+use crate::driver::Command;
+use crate::messaging::error::{CallError, NotSent};
+use crate::queues::work::Reader;
+use crate::shared::Shared;
+use crate::{Cluster, Member, Target};
+
+/// A stream of bytes to another member, in both directions: [`Cluster::open`] and
+/// [`Cluster::streams`].
+///
+/// It has a connection of its own, so streams do not delay each other. Call
+/// `tokio::io::AsyncWriteExt::shutdown` after the last byte. Otherwise the other side gets an error
+/// at the end, because something could be missing.
+pub struct ByteStream {
+    records: Records,
+    member: Arc<str>,
+    /// The content of the last record. The first `taken` bytes of it have been read.
+    record: Vec<u8>,
+    taken: usize,
+    end: End,
+    /// Ready when the node has stopped.
+    stopped: Pin<Box<dyn Future<Output = ()> + Send>>,
+    /// Frees a place when the stream is dropped.
+    _slot: Option<OwnedSemaphorePermit>,
+}
+
+/// The directions that have ended. An empty record is the end of a direction.
+#[derive(Clone, Copy, Debug, Default)]
+struct End {
+    ours: bool,
+    theirs: bool,
+}
+
+impl ByteStream {
+    pub(crate) fn new(
+        records: Records,
+        member: Arc<str>,
+        shared: &Arc<Shared>,
+        slot: Option<OwnedSemaphorePermit>,
+    ) -> Self {
+        let shared = Arc::clone(shared);
+        let stopped = Box::pin(async move {
+            shared.lifetime.stop.wait().await;
+        });
+        let end = End::default();
+        Self { records, member, record: Vec::new(), taken: 0, end, stopped, _slot: slot }
+    }
+
+    /// Returns the name of the member at the other end. Any node that has the cluster's key can claim
+    /// any name.
+    #[must_use]
+    pub fn member(&self) -> &str {
+        &self.member
+    }
+
+    /// Fails when the node has stopped.
+    fn check(&mut self, context: &mut Context<'_>) -> io::Result<()> {
+        match self.stopped.as_mut().poll(context) {
+            Poll::Ready(()) => {
+                // The future must not be polled again.
+                self.stopped = Box::pin(std::future::ready(()));
+                Err(io::Error::new(io::ErrorKind::NotConnected, "the node has stopped"))
+            }
+            Poll::Pending => Ok(()),
+        }
+    }
+}
+
+impl AsyncRead for ByteStream {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let this = self.get_mut();
+        loop {
+            let rest = this.record.get(this.taken..).unwrap_or_default();
+            if !rest.is_empty() {
+                let length = rest.len().min(buffer.remaining());
+                buffer.put_slice(rest.get(..length).unwrap_or_default());
+                this.taken += length;
+                return Poll::Ready(Ok(()));
+            }
+            if this.end.theirs {
+                return Poll::Ready(Ok(()));
+            }
+            this.check(context)?;
+            this.record.clear();
+            this.taken = 0;
+            match ready!(this.records.poll_record(context, &mut this.record)) {
+                Ok(true) => this.end.theirs = this.record.is_empty(),
+                Ok(false) => return Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into())),
+                Err(broken) => {
+                    this.records.note(&broken);
+                    return Poll::Ready(Err(match broken {
+                        Broken::Io(error) => error,
+                        Broken::Refused(why) => io::Error::new(io::ErrorKind::InvalidData, why),
+                    }));
+                }
+            }
+        }
+    }
+}
+
+impl AsyncWrite for ByteStream {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        let this = self.get_mut();
+        if this.end.ours {
+            return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
+        }
+        this.check(context)?;
+        ready!(this.records.poll_flush(context))?;
+        let length = bytes.len().min(MAX_RECORD);
+        if length > 0 {
+            this.records.put(bytes.get(..length).unwrap_or_default());
+            if let Poll::Ready(Err(error)) = this.records.poll_flush(context) {
+                return Poll::Ready(Err(error));
+            }
+        }
+        Poll::Ready(Ok(length))
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let this = self.get_mut();
+        this.check(context)?;
+        this.records.poll_flush(context)
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let this = self.get_mut();
+        this.check(context)?;
+        if !this.end.ours {
+            ready!(this.records.poll_flush(context))?;
+            this.records.put(&[]);
+            this.end.ours = true;
+        }
+        this.records.poll_shutdown(context)
+    }
+}
+
+impl fmt::Debug for ByteStream {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ByteStream").field("member", &self.member).finish_non_exhaustive()
+    }
+}
+
+/// Receives the streams that members open with one name: [`Cluster::streams`]. It is also a
+/// [`Stream`].
+///
+/// If there are several subscriptions, each stream goes to one of them.
+#[derive(Debug)]
+pub struct ByteStreams(Reader<ByteStream>);
+
+impl ByteStreams {
+    pub(crate) fn new(shared: &Shared, name: &str) -> Self {
+        Self(shared.messaging.streams.subscribe(name))
+    }
+
+    /// Waits for the next stream. Returns `None` when the node has stopped.
+    ///
+    /// Dropping the future loses nothing.
+    pub async fn next(&mut self) -> Option<ByteStream> {
+        self.0.next().await
+    }
+}
+
+impl Stream for ByteStreams {
+    type Item = ByteStream;
+
+    fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<ByteStream>> {
+        self.0.poll_next(context)
+    }
+}
+
+/// Opens a stream to the first member of a target that accepts it.
+pub(crate) async fn open(
+    cluster: &Cluster,
+    target: Target,
+    name: &str,
+) -> Result<ByteStream, CallError> {
+    crate::messaging::codec::check_name(name)
+        .map_err(|why| CallError::NotSent { member: None, why })?;
+    let mut last = None;
+    for member in cluster.best(&target) {
+        match open_to(cluster, &member, name).await {
+            Ok(stream) => return Ok(stream),
+            Err(why) => last = Some(CallError::not_sent(member.name(), why)),
+        }
+    }
+    Err(last.unwrap_or(CallError::NotSent { member: None, why: NotSent::no_member(&target) }))
+}
+
+async fn open_to(
+    cluster: &Cluster,
+    member: &Arc<Member>,
+    name: &str,
+) -> Result<ByteStream, NotSent> {
+    let shared = Arc::clone(&cluster.shared);
+    let (to, opening, within) = (Arc::clone(member), name.to_owned(), Arc::clone(&shared));
+    let records = run_on_node(cluster, async move {
+        dialing::open(&within, &to, Opening::Bytes { name: &opening }).await
+    });
+    let records = records.await.unwrap_or(Err(NotSent::Stopped))?;
+    Ok(ByteStream::new(records, member.name().into(), &shared, None))
+}
+
+/// Runs a task of the node, and returns its result; `None` if the node stops first.
+pub(crate) async fn run_on_node<R: Send + 'static>(
+    cluster: &Cluster,
+    work: impl Future<Output = R> + Send + 'static,
+) -> Option<R> {
+    let (sender, result) = oneshot::channel();
+    let task = Command::Run(Box::pin(async move { drop(sender.send(work.await)) }));
+    cluster.commands.send(Box::new(task)).await.ok()?;
+    result.await.ok()
+}

@@ -1,0 +1,4 @@
+//! Queues between the node and its subscribers.
+
+pub(crate) mod fanout;
+pub(crate) mod work;

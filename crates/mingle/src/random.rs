@@ -1,0 +1,15 @@
+//! Random bytes from the operating system.
+
+use crate::StartError;
+
+/// Returns random bytes from the operating system.
+pub(crate) fn entropy<const N: usize>() -> Result<[u8; N], StartError> {
+    let mut bytes = [0; N];
+    getrandom::fill(&mut bytes).map_err(|_| StartError::Entropy)?;
+    Ok(bytes)
+}
+
+/// Returns a random nonce from the operating system.
+pub(crate) fn draw_nonce() -> [u8; 12] {
+    entropy().expect("the system provided entropy at the start, so it still does")
+}
