@@ -73,7 +73,6 @@ pub use addresses::host_port::{AddressError, AddressFault, Host, HostPort};
 pub use addresses::join::{JoinAddress, ResolveError};
 pub use addresses::resolver::{IpVersion, Resolve, Resolver};
 pub use cluster::builder::Builder;
-pub use cluster::messaging::RawMessages;
 pub use cluster::{Cluster, LeaveReceipt};
 pub use disk::state::StateFile;
 pub use error::{LeaveError, MetaError, SendError, StartError};
@@ -89,6 +88,7 @@ pub use history::timeline::Snapshot;
 pub use joining::admission::{AppVersion, Joiner, Joiners};
 pub use joining::advertise::{Advertise, AdvertiseParseError};
 pub use joining::report::{JoinAttempt, JoinError, JoinReport, JoinTarget};
+pub use messaging::RawMessages;
 pub use messaging::{
     Answer, Answers, Asking, ByteStream, ByteStreams, Call, CallError, Codec, Content, Exchange,
     Group, GroupChange, NotSent, Publishing, Raw, Receipt, Received, Request, Requests,

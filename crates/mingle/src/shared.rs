@@ -4,25 +4,24 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use mingle_proto::Via;
-use mingle_wire::{OpenError, StreamError};
+use mingle_proto::{RequestError, Via};
+use mingle_wire::{Checksum, OpenError, StreamError};
 use tokio::sync::watch;
 
 use crate::clock::Clock;
-use crate::disk::state;
+use crate::error::SendError;
 use crate::history::conflicts::Conflicts;
 use crate::history::member::Member;
 use crate::history::repetitions::Repetitions;
 use crate::history::timeline::Timeline;
 use crate::joining::admission::Admission;
 use crate::joining::lookup::Lookup;
-use crate::messaging::{Dialer, Messaging};
 use crate::packets::sealer::Sealer;
 use crate::packets::sender::PacketSender;
 use crate::queues::fanout::Topic;
 use crate::refusals::Refusals;
-use crate::replication::Registry;
 use crate::stats::{Stats, Tallies, Tally};
+use crate::streams::connector::Connector;
 use crate::streams::exchange::Limits;
 use crate::streams::lanes::Lanes;
 use crate::sync::{Flag, lock};
@@ -34,8 +33,6 @@ pub(crate) struct Shared {
     pub(crate) published: Published,
     pub(crate) traffic: Traffic,
     pub(crate) admission: Admission,
-    pub(crate) messaging: Messaging,
-    pub(crate) replicas: Registry,
     pub(crate) lifetime: Lifetime,
     pub(crate) clock: Clock,
 }
@@ -54,7 +51,6 @@ pub(crate) struct Published {
     pub(crate) user_states: Topic<PeerState>,
     pub(crate) pongs: Topic<Pong>,
     pub(crate) repetitions: Repetitions,
-    pub(crate) state_file: Option<Arc<state::Status>>,
 }
 
 /// Everything that is needed to send and receive packets and streams.
@@ -62,7 +58,7 @@ pub(crate) struct Published {
 pub(crate) struct Traffic {
     pub(crate) sealer: Sealer,
     pub(crate) packets: PacketSender,
-    pub(crate) dialer: Dialer,
+    pub(crate) connector: Connector,
     pub(crate) lanes: Lanes,
     pub(crate) limits: Limits,
     pub(crate) refusals: Refusals,
@@ -106,7 +102,6 @@ impl Published {
         transport: &impl Transport,
         local: &mingle_proto::Member,
         clock: &Clock,
-        state: Option<&state::Plan>,
     ) -> Self {
         Self {
             name: local.name().to_owned(),
@@ -119,7 +114,6 @@ impl Published {
             user_states: Topic::new(),
             pongs: Topic::new(),
             repetitions: Repetitions::default(),
-            state_file: state.map(|plan| Arc::new(state::Status::new(plan))),
         }
     }
 
@@ -127,6 +121,18 @@ impl Published {
     pub(crate) fn local(&self) -> Arc<Member> {
         let local = self.timeline.member(&self.name);
         local.expect("the local member is there from the start, and never reaped")
+    }
+
+    /// Returns the member with this name if it is alive or suspect.
+    pub(crate) fn live_member(&self, name: &str) -> Option<Arc<Member>> {
+        self.timeline.member(name).filter(|member| member.state.is_live())
+    }
+
+    /// Returns the live members except the local one, ordered by name.
+    pub(crate) fn live_others(&self) -> Vec<Arc<Member>> {
+        let mut members = self.timeline.members();
+        members.retain(|member| member.state.is_live() && member.name() != self.name);
+        members
     }
 
     pub(crate) fn close(&self) {
@@ -148,13 +154,33 @@ impl Traffic {
     ) -> Self {
         Self {
             sealer,
-            dialer: Dialer::new(transport, within),
+            connector: Connector::new(transport, within),
             packets: PacketSender::new(transport, packet_size),
             lanes: Lanes::default(),
             limits: Limits::new(),
             refusals: Refusals::default(),
             tallies: Tallies::new(),
         }
+    }
+
+    /// Sends a user message in one packet. If the system does not accept it, it counts as lost.
+    pub(crate) fn send(&self, to: (SocketAddr, Checksum), payload: &[u8]) -> Result<(), SendError> {
+        let overhead = self.sealer.current().envelope.overhead();
+        let limit = self.packets.packet_size.saturating_sub(overhead + 1);
+        if payload.len() > limit {
+            let (length, remedy) = (payload.len(), "send it on a stream");
+            return Err(RequestError::TooLong { length, limit, remedy }.into());
+        }
+        self.send_body(to, |body| mingle_wire::Message::User(payload).encode(body))
+    }
+
+    /// Sends the packet that `write` encodes.
+    pub(crate) fn send_body(
+        &self,
+        to: (SocketAddr, Checksum),
+        write: impl FnOnce(&mut Vec<u8>),
+    ) -> Result<(), SendError> {
+        self.packets.send(&self.sealer, &self.tallies, to, write)
     }
 
     /// Counts a stream that was refused, and logs the reason for the operator.

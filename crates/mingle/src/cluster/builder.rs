@@ -11,6 +11,7 @@ use mingle_wire::{
 };
 use tracing::warn;
 
+use super::layers::Layers;
 use crate::addresses::bind::{BindAddress, DEFAULT_PORT};
 use crate::clock::Clock;
 use crate::disk::recorder::{self, Folder};
@@ -22,7 +23,7 @@ use crate::joining::lookup::Lookup;
 use crate::packets::PACKET_SIZE;
 use crate::packets::sealer::{Sealer, Verify};
 use crate::random::entropy;
-use crate::replication::Registry;
+use crate::replication;
 use crate::transport::{NetTransport, Transport, directory};
 use crate::{Cluster, Resolver, StartError, TagValue, tags};
 
@@ -448,10 +449,11 @@ impl Builder {
             state.teach(&**directory);
         }
         let room = self.packet_size - sealer.largest_overhead();
-        let replicas = Registry::new(&name, room, self.state.clone())?;
+        let replicas = replication::Plan::new(&name, room, self.state.clone())?;
         // Nothing can fail after this, so a failed start leaves no empty recording.
         let record = self.record.as_ref().map(|record| record.open(&name)).transpose()?;
-        Ok(driver::launch(
+        let state_file = state.as_ref().map(Plan::status);
+        let (node, layers) = driver::launch(
             transport,
             Launch {
                 node,
@@ -463,11 +465,12 @@ impl Builder {
                 seeds: self.seeds,
                 retry_interval: self.retry_interval,
                 record,
-                replicas,
                 remembered: state.as_ref().map(Plan::remembered).unwrap_or_default(),
                 state,
             },
-        ))
+            |shared| Layers::new(shared, replicas),
+        );
+        Ok(Cluster { node, layers, state_file })
     }
 
     fn open_state(&self) -> Result<Option<Opened>, StartError> {

@@ -1,14 +1,12 @@
 use std::sync::Arc;
 
-use bytes::Bytes;
-
-use crate::messaging::codec::{Payload, Raw};
-use crate::messaging::publishing::sending::Publishing;
+use super::Cluster;
+use crate::history::member::Member;
+use crate::messaging::codec::Payload;
 use crate::messaging::requests::sending::Asker;
-use crate::messaging::streams::bytes::{self as byte_streams, ByteStream, ByteStreams};
-use crate::{
-    Answers, Asking, CallError, Cluster, Group, Member, Request, Requests, Subscriber, Target,
-    TypedMessage,
+use crate::messaging::{
+    Answers, Asking, ByteStream, ByteStreams, CallError, Group, Publishing, RawMessages, Request,
+    Requests, Subscriber, Target, TypedMessage, streams,
 };
 
 /// Typed messages between mingle nodes.
@@ -58,40 +56,24 @@ impl Cluster {
     /// [`CallError::NotSent`]: crate::CallError::NotSent
     /// [`CallError::Unclear`]: crate::CallError::Unclear
     pub fn request<R: Request>(&self, to: impl Into<Target>, request: &R) -> Asking<R> {
-        Asking::new(Asker::new(self, to.into(), R::NAME, Payload::of(R::CODEC, request)))
+        Asking::new(self.asker(to.into(), R::NAME, Payload::of(R::CODEC, request)))
     }
 
     /// Sends a request to all members of a target, and returns their answers as they arrive.
     pub fn request_all<R: Request>(&self, to: impl Into<Target>, request: &R) -> Answers<R> {
-        Answers::new(Asker::new(self, to.into(), R::NAME, Payload::of(R::CODEC, request)))
+        Answers::new(self.asker(to.into(), R::NAME, Payload::of(R::CODEC, request)))
     }
 
     /// Subscribes to requests of this type.
     #[must_use]
     pub fn requests<R: Request>(&self) -> Requests<R> {
-        Requests::new(&self.shared, R::NAME)
+        Requests::new(&self.layers.messaging, R::NAME)
     }
 
     /// Returns the live members of a target, ordered by name.
     #[must_use]
     pub fn select(&self, target: &Target) -> Vec<Arc<Member>> {
-        if let Some(name) = target.name() {
-            return self.live_member(name).into_iter().collect();
-        }
-        let mut members = self.members();
-        members.retain(|member| member.state.is_live() && target.matches(member, self.name()));
-        members
-    }
-
-    /// Returns the live members of a target, the best for a request first: those with the fewest open
-    /// requests from this node, and the shortest round trip time among them.
-    pub(crate) fn best(&self, target: &Target) -> Vec<Arc<Member>> {
-        let mut members = self.select(target);
-        if members.len() > 1 {
-            let sessions = &self.shared.messaging.sessions;
-            members.sort_by_cached_key(|member| (sessions.open_calls(member.name()), member.rtt()));
-        }
-        members
+        self.layers.messaging.select(target)
     }
 
     /// Sends a message to all members of a target, and waits until they have it. A message can have
@@ -136,13 +118,13 @@ impl Cluster {
     /// Fails only if the message was not sent to anybody. The receipt has the members that did not
     /// confirm it.
     pub fn publish<M: TypedMessage>(&self, to: impl Into<Target>, message: &M) -> Publishing {
-        Publishing::new(Asker::new(self, to.into(), M::NAME, Payload::of(M::CODEC, message)))
+        Publishing::new(self.asker(to.into(), M::NAME, Payload::of(M::CODEC, message)))
     }
 
     /// Subscribes to published messages of this type.
     #[must_use]
     pub fn subscribe<M: TypedMessage>(&self) -> Subscriber<M> {
-        Subscriber::new(&self.shared, M::NAME)
+        Subscriber::new(&self.layers.messaging, M::NAME)
     }
 
     /// Opens a stream of bytes to a member that subscribes to this name.
@@ -174,26 +156,26 @@ impl Cluster {
     ///
     /// Fails if no member of the target accepts the stream.
     pub async fn open(&self, to: impl Into<Target>, name: &str) -> Result<ByteStream, CallError> {
-        byte_streams::open(self, to.into(), name).await
+        streams::bytes::open(&self.node, &self.layers.messaging, to.into(), name).await
     }
 
     /// Subscribes to streams that members open with this name.
     #[must_use]
     pub fn streams(&self, name: &str) -> ByteStreams {
-        ByteStreams::new(&self.shared, name)
+        ByteStreams::new(&self.layers.messaging.streams, name)
     }
 
     /// Follows the live members of a target.
     #[must_use]
     pub fn group(&self, target: impl Into<Target>) -> Group {
-        Group::new(self, target.into())
+        Group::new(&self.node.shared, target.into())
     }
 
     /// Follows the live members of a target, and keeps data of the program for each. A new member
     /// gets the default value.
     #[must_use]
     pub fn group_with<T: Default>(&self, target: impl Into<Target>) -> Group<T> {
-        Group::new(self, target.into())
+        Group::new(&self.node.shared, target.into())
     }
 
     /// Returns the messages with this name in raw form, for programs that encode them themselves.
@@ -216,46 +198,10 @@ impl Cluster {
     /// ```
     #[must_use]
     pub fn raw(&self, name: impl Into<Arc<str>>) -> RawMessages {
-        RawMessages { cluster: self.clone(), name: name.into() }
-    }
-}
-
-/// Messages and requests with raw bytes: [`Cluster::raw`].
-#[derive(Clone, Debug)]
-pub struct RawMessages {
-    cluster: Cluster,
-    name: Arc<str>,
-}
-
-impl RawMessages {
-    fn asker(&self, to: impl Into<Target>, bytes: impl Into<Bytes>) -> Asker {
-        Asker::new(&self.cluster, to.into(), &self.name, Ok(Payload::raw(bytes.into())))
+        RawMessages::new(self.node.clone(), Arc::clone(&self.layers.messaging), name.into())
     }
 
-    /// Sends a request, like [`Cluster::request`].
-    pub fn request(&self, to: impl Into<Target>, bytes: impl Into<Bytes>) -> Asking<Raw> {
-        Asking::new(self.asker(to, bytes))
-    }
-
-    /// Sends a request to all members of a target, like [`Cluster::request_all`].
-    pub fn request_all(&self, to: impl Into<Target>, bytes: impl Into<Bytes>) -> Answers<Raw> {
-        Answers::new(self.asker(to, bytes))
-    }
-
-    /// Subscribes to requests, like [`Cluster::requests`].
-    #[must_use]
-    pub fn requests(&self) -> Requests<Raw> {
-        Requests::new(&self.cluster.shared, &self.name)
-    }
-
-    /// Sends a message, like [`Cluster::publish`].
-    pub fn publish(&self, to: impl Into<Target>, bytes: impl Into<Bytes>) -> Publishing {
-        Publishing::new(self.asker(to, bytes))
-    }
-
-    /// Subscribes to messages, like [`Cluster::subscribe`].
-    #[must_use]
-    pub fn subscribe(&self) -> Subscriber<Raw> {
-        Subscriber::new(&self.cluster.shared, &self.name)
+    fn asker(&self, target: Target, name: &str, payload: Result<Payload, String>) -> Asker {
+        Asker::new(&self.node, &self.layers.messaging, target, name, payload)
     }
 }

@@ -1,7 +1,9 @@
 //! The handle of a node, and its builder.
 
 pub(crate) mod builder;
-pub(crate) mod messaging;
+mod layers;
+mod messaging;
+mod replicas;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,9 +13,11 @@ use std::time::{Duration, Instant};
 
 use mingle_proto::{MAX_ACK_PAYLOAD, MAX_STREAM_PAYLOAD, RequestError};
 use mingle_wire::{Checksum, Key, KeyError, Keyring, MAX_META, TagsError, memberlist};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::oneshot;
 
-use crate::driver::{Command, Reply, join};
+use self::layers::Layers;
+use crate::disk::state;
+use crate::driver::{Command, Handle, join};
 use crate::events::released::Notice;
 use crate::joining::admission::{self, Joiners};
 use crate::joining::report::JoinReport;
@@ -34,8 +38,9 @@ pub(crate) use builder::host_name;
 /// see it as failed; call [`Cluster::leave`] first to be seen as left.
 #[derive(Clone)]
 pub struct Cluster {
-    pub(crate) commands: mpsc::Sender<Box<Command>>,
-    pub(crate) shared: Arc<Shared>,
+    node: Handle,
+    layers: Arc<Layers>,
+    state_file: Option<Arc<state::Status>>,
 }
 
 /// Starting a node, and reading its view of the cluster.
@@ -53,7 +58,7 @@ impl Cluster {
     /// Returns the name of this node.
     #[must_use]
     pub fn name(&self) -> &str {
-        &self.shared.published.name
+        &self.node.shared.published.name
     }
 
     /// Returns the address on which this node receives packets and streams.
@@ -62,14 +67,14 @@ impl Cluster {
     /// [`Member::address`] of [`Cluster::local`].
     #[must_use]
     pub fn local_addr(&self) -> SocketAddr {
-        self.shared.published.local_addr
+        self.node.shared.published.local_addr
     }
 
     /// Returns the time since the node started, by a monotonic clock. On Linux it includes the time
     /// that the machine was suspended.
     #[must_use]
     pub fn uptime(&self) -> Duration {
-        self.shared.clock.now().since(mingle_proto::Instant::ORIGIN)
+        self.node.shared.clock.now().since(mingle_proto::Instant::ORIGIN)
     }
 
     /// Returns this node as a member.
@@ -83,13 +88,13 @@ impl Cluster {
     /// are dead or have left, until they are forgotten.
     #[must_use]
     pub fn members(&self) -> Vec<Arc<Member>> {
-        self.shared.published.timeline.members()
+        self.node.shared.published.timeline.members()
     }
 
     /// Returns the member with this name.
     #[must_use]
     pub fn member(&self, name: &str) -> Option<Arc<Member>> {
-        self.shared.published.timeline.member(name)
+        self.node.shared.published.timeline.member(name)
     }
 
     /// Returns the round trip time of the last direct ping to this member.
@@ -122,27 +127,27 @@ impl Cluster {
     /// ```
     #[must_use]
     pub fn events(&self) -> Events {
-        Events::new(&self.shared)
+        Events::new(&self.node.shared)
     }
 
     /// Returns the last events, at most 256 of them and 256 KiB.
     #[must_use]
     pub fn history(&self) -> History {
-        self.shared.published.timeline.history()
+        self.node.shared.published.timeline.history()
     }
 
     /// Returns the events that explain this node's view of a member. It works for the local node
     /// too, and returns `None` if nothing is known about the name.
     #[must_use]
     pub fn why(&self, name: &str) -> Option<Why> {
-        Why::of(&self.shared, name)
+        Why::of(&self.node.shared, name)
     }
 
     /// Subscribes to changes of members, beginning with a snapshot of all members.
     #[deprecated(since = "0.2.0", note = "use `Cluster::events`, which has the other events too")]
     #[must_use]
     pub fn watch(&self) -> Watch {
-        Watch::new(&self.shared)
+        Watch::new(&self.node.shared)
     }
 
     /// Returns the last events, in the form of mingle 0.1.
@@ -163,14 +168,14 @@ impl Cluster {
     #[deprecated(since = "0.2.0", note = "use `Cluster::events`")]
     #[must_use]
     pub fn decisions(&self) -> Decisions {
-        self.shared.published.timeline.subscribers().subscribe()
+        self.node.shared.published.timeline.subscribers().subscribe()
     }
 
     /// Subscribes to answers to pings and to events other than member changes, as in mingle 0.1.
     #[deprecated(since = "0.2.0", note = "use `Cluster::events` and `Cluster::pongs`")]
     #[must_use]
     pub fn notices(&self) -> Notices {
-        Notice::subscribe(&self.shared)
+        Notice::subscribe(&self.node.shared)
     }
 }
 
@@ -188,8 +193,8 @@ impl Cluster {
         I::Item: ToString,
     {
         let targets = addresses.into_iter().map(|address| address.to_string()).collect();
-        let commands = self.commands.downgrade();
-        join::join(&commands, targets, &self.shared.lifetime.lookup).await
+        let commands = self.node.commands.downgrade();
+        join::join(&commands, targets, &self.node.shared.lifetime.lookup).await
     }
 
     /// Replaces the seeds of [`Builder::seeds`]. The node contacts them now, and again whenever no
@@ -203,7 +208,7 @@ impl Cluster {
         I: IntoIterator,
         I::Item: ToString,
     {
-        let lifetime = &self.shared.lifetime;
+        let lifetime = &self.node.shared.lifetime;
         let seeds: Vec<_> = addresses.into_iter().map(|address| address.to_string()).collect();
         for seed in &seeds {
             lifetime.lookup.check(seed)?;
@@ -218,13 +223,13 @@ impl Cluster {
     /// another node does not ask this one.
     #[must_use]
     pub fn joiners(&self) -> Joiners {
-        Joiners(self.shared.admission.joiners.subscribe(admission::JOINERS))
+        Joiners(self.node.shared.admission.joiners.subscribe(admission::JOINERS))
     }
 
     /// Waits until the node has joined a cluster: through a seed, a member from [`Builder::state`],
     /// or [`Cluster::join`]. Returns `false` if the node stops first.
     pub async fn joined(&self) -> bool {
-        self.shared.lifetime.joined.wait().await
+        self.node.shared.lifetime.joined.wait().await
     }
 
     /// Leaves the cluster, so that other members see this node as left and not as failed.
@@ -240,11 +245,11 @@ impl Cluster {
     ///
     /// Fails if no member has acknowledged it, not even on a stream, or if the node has stopped.
     pub async fn leave(&self) -> Result<LeaveReceipt, LeaveError> {
-        self.shared.messaging.requests.close();
-        if !self.select(&crate::Target::others()).is_empty() {
-            self.shared.replicas.hand_over().await;
+        self.layers.messaging.requests.close();
+        if !self.node.shared.published.live_others().is_empty() {
+            self.layers.replicas.hand_over().await;
         }
-        let confirmed = self.order(Command::Leave).await.ok_or(LeaveError::Stopped)??;
+        let confirmed = self.node.order(Command::Leave).await.ok_or(LeaveError::Stopped)??;
         Ok(LeaveReceipt { confirmed })
     }
 
@@ -259,18 +264,18 @@ impl Cluster {
     pub async fn force_leave(&self, name: impl Into<String>) -> Result<(), SendError> {
         let name = name.into();
         let command = |reply| Command::ForceLeave { name, reply };
-        Ok(self.order(command).await.ok_or(SendError::Stopped)??)
+        Ok(self.node.order(command).await.ok_or(SendError::Stopped)??)
     }
 
     /// Stops the node, and returns when all its tasks have ended and its sockets are closed.
     pub async fn stop(&self) {
-        self.shared.lifetime.stop.settle(true);
+        self.node.shared.lifetime.stop.settle(true);
         self.stopped().await;
     }
 
     /// Waits until the node has stopped.
     pub async fn stopped(&self) {
-        self.shared.lifetime.stopped.wait().await;
+        self.node.shared.lifetime.stopped.wait().await;
     }
 }
 
@@ -297,11 +302,11 @@ impl Cluster {
             Recipient::Address(address) => (address, Checksum::Omit),
             Recipient::Member(name) => {
                 let no_such = || RequestError::NoSuchMember { name: name.as_str().into() };
-                let member = self.live_member(&name).ok_or_else(no_such)?;
+                let member = self.node.shared.published.live_member(&name).ok_or_else(no_such)?;
                 (member.address(), member.checksum())
             }
         };
-        self.shared.traffic.packets.send(&self.shared, to, &payload.into())
+        self.node.shared.traffic.send(to, &payload.into())
     }
 
     /// Sends a user message of up to 13 MiB on a stream.
@@ -342,7 +347,7 @@ impl Cluster {
             }
         }
         let command = |reply| Command::SendStream { to, payload, reply };
-        Ok(self.order(command).await.ok_or(SendError::Stopped)??)
+        Ok(self.node.order(command).await.ok_or(SendError::Stopped)??)
     }
 
     /// Sends a message to all other live members that run mingle.
@@ -364,37 +369,35 @@ impl Cluster {
     ) -> Result<BroadcastReceipt, SendError> {
         let payload = payload.into();
         let command = |reply| Command::Broadcast { payload, reply };
-        Ok(self.order(command).await.ok_or(SendError::Stopped)??)
+        Ok(self.node.order(command).await.ok_or(SendError::Stopped)??)
     }
 
     /// Subscribes to user messages from other nodes.
     #[must_use]
     pub fn messages(&self) -> Messages {
-        self.shared.published.messages.subscribe()
+        self.node.shared.published.messages.subscribe()
     }
 
     /// Subscribes to broadcasts from other members.
     #[must_use]
     pub fn broadcasts(&self) -> Broadcasts {
-        self.shared.published.broadcasts.subscribe()
-    }
-
-    pub(crate) fn live_member(&self, name: &str) -> Option<Arc<Member>> {
-        self.member(name).filter(|member| member.state.is_live())
+        self.node.shared.published.broadcasts.subscribe()
     }
 
     /// Returns the lane to a member, or to the mingle node at an address if there is one.
     async fn lane(&self, to: &Recipient) -> Result<Option<Lane>, SendError> {
         let address = match to {
             Recipient::Address(address) => Some(*address),
-            Recipient::Member(name) => self.live_member(name).map(|member| member.address()),
+            Recipient::Member(name) => {
+                self.node.shared.published.live_member(name).map(|member| member.address())
+            }
         };
-        let open = address.and_then(|address| self.shared.traffic.lanes.get(to, address));
+        let open = address.and_then(|address| self.node.shared.traffic.lanes.get(to, address));
         if open.is_some() {
             return Ok(open);
         }
         let (reply, answer) = oneshot::channel();
-        self.command(Command::Lane { to: to.clone(), reply }).await?;
+        self.node.command(Command::Lane { to: to.clone(), reply }).await?;
         Ok(answer.await.map_err(|_| SendError::Stopped)??)
     }
 }
@@ -417,10 +420,10 @@ impl Cluster {
         let mut tags: BTreeMap<String, String> =
             tags.into_iter().map(|(key, value)| (key.into(), value.into())).collect();
         // These are not the program's own tags.
-        if let Some(app) = &self.shared.admission.app {
+        if let Some(app) = &self.node.shared.admission.app {
             tags.insert(admission::TAG.to_owned(), app.to_string());
         }
-        if let Some(place) = self.shared.lifetime.lookup.own_place() {
+        if let Some(place) = self.node.shared.lifetime.lookup.own_place() {
             tags.insert(directory::TAG.to_owned(), place.text);
         }
         let meta = memberlist::tags::encode(&tags)
@@ -449,7 +452,7 @@ impl Cluster {
     /// Fails if there are more than 512 bytes, if members reach this node by URL, or if the node is
     /// leaving or has stopped.
     pub async fn set_meta(&self, meta: impl Into<Vec<u8>>) -> Result<(), MetaError> {
-        if self.shared.lifetime.lookup.own_place().is_some() {
+        if self.node.shared.lifetime.lookup.own_place().is_some() {
             return Err(MetaError::HasUrl);
         }
         self.replace_meta(meta.into()).await
@@ -460,7 +463,7 @@ impl Cluster {
             return Err(MetaError::TooLong { length: meta.len(), limit: MAX_META });
         }
         let command = |reply| Command::SetMeta { meta, reply };
-        Ok(self.order(command).await.ok_or(MetaError::Stopped)??)
+        Ok(self.node.order(command).await.ok_or(MetaError::Stopped)??)
     }
 
     /// Sets the application state that this node sends with each push/pull, up to 13 MiB.
@@ -471,13 +474,13 @@ impl Cluster {
     pub async fn set_user_state(&self, state: impl Into<Vec<u8>>) -> Result<(), SendError> {
         let state = state.into();
         check_length(state.len(), MAX_STREAM_PAYLOAD, "keep it smaller, or send it as messages")?;
-        self.command(Command::SetUserState(state)).await
+        self.node.command(Command::SetUserState(state)).await
     }
 
     /// Subscribes to the application state of peers, which arrives with push/pulls.
     #[must_use]
     pub fn user_states(&self) -> PeerStates {
-        self.shared.published.user_states.subscribe()
+        self.node.shared.published.user_states.subscribe()
     }
 
     /// Sets the bytes that this node adds to each ack, at most 512. The member that sent the ping
@@ -489,13 +492,13 @@ impl Cluster {
     pub async fn set_ack_payload(&self, payload: impl Into<Vec<u8>>) -> Result<(), SendError> {
         let payload = payload.into();
         check_length(payload.len(), MAX_ACK_PAYLOAD, "keep it smaller")?;
-        self.command(Command::SetAckPayload(payload)).await
+        self.node.command(Command::SetAckPayload(payload)).await
     }
 
     /// Subscribes to answers to direct pings, with the members' ack payloads.
     #[must_use]
     pub fn pongs(&self) -> Pongs {
-        self.shared.published.pongs.subscribe()
+        self.node.shared.published.pongs.subscribe()
     }
 }
 
@@ -508,7 +511,7 @@ impl Cluster {
     ///
     /// Fails if the keyring is full.
     pub fn install_key(&self, key: Key) -> Result<(), KeyError> {
-        self.shared.traffic.sealer.change_keys(|keyring| keyring.add(key))
+        self.node.shared.traffic.sealer.change_keys(|keyring| keyring.add(key))
     }
 
     /// Encrypts with this key from now on. It must be installed.
@@ -517,7 +520,7 @@ impl Cluster {
     ///
     /// Fails if the key is not in the keyring.
     pub fn use_key(&self, key: &Key) -> Result<(), KeyError> {
-        self.shared.traffic.sealer.change_keys(|keyring| keyring.use_key(key))
+        self.node.shared.traffic.sealer.change_keys(|keyring| keyring.use_key(key))
     }
 
     /// Refuses messages that are encrypted with this key from now on.
@@ -526,7 +529,7 @@ impl Cluster {
     ///
     /// Fails if this node encrypts with the key.
     pub fn remove_key(&self, key: &Key) -> Result<(), KeyError> {
-        self.shared.traffic.sealer.change_keys(|keyring| keyring.remove(key))
+        self.node.shared.traffic.sealer.change_keys(|keyring| keyring.remove(key))
     }
 
     /// Replaces the whole keyring. The node encrypts with its first key.
@@ -538,7 +541,7 @@ impl Cluster {
         if keyring.is_empty() {
             return Err(KeyError::PrimaryRemoved);
         }
-        self.shared.traffic.sealer.change_keys(|held| {
+        self.node.shared.traffic.sealer.change_keys(|held| {
             *held = keyring;
             Ok(())
         })
@@ -547,7 +550,7 @@ impl Cluster {
     /// Returns the accepted keys. This node encrypts with the first one.
     #[must_use]
     pub fn list_keys(&self) -> Vec<Key> {
-        self.shared.traffic.sealer.keys()
+        self.node.shared.traffic.sealer.keys()
     }
 }
 
@@ -555,10 +558,10 @@ impl Cluster {
 impl Cluster {
     /// Returns all counters, gauges and histograms. After a stop, they have their last values.
     pub async fn stats(&self) -> Stats {
-        let Shared { traffic, lifetime, .. } = &*self.shared;
+        let Shared { traffic, lifetime, .. } = &*self.node.shared;
         traffic.packets.count_dropped(&traffic.tallies).await;
         let (reply, answer) = oneshot::channel();
-        if self.commands.send(Box::new(Command::Stats(reply))).await.is_ok()
+        if self.node.commands.send(Box::new(Command::Stats(reply))).await.is_ok()
             && let Ok(stats) = answer.await
         {
             return stats;
@@ -571,20 +574,20 @@ impl Cluster {
     /// that know both refuse the one that came second.
     #[must_use]
     pub fn namesake(&self) -> Option<SocketAddr> {
-        self.shared.published.conflicts.namesake()
+        self.node.shared.published.conflicts.namesake()
     }
 
     /// Returns the size of the socket's receive buffer; `None` if the transport does not report it.
     #[must_use]
     pub fn receive_buffer(&self) -> Option<ReceiveBuffer> {
-        self.shared.published.receive_buffer
+        self.node.shared.published.receive_buffer
     }
 
     /// Returns members behind NAT that can't be reached at the address they advertise, although
     /// their packets arrive from another address. They can't notice this themselves.
     #[must_use]
     pub fn translated(&self) -> Vec<Translated> {
-        self.shared.published.conflicts.translated()
+        self.node.shared.published.conflicts.translated()
     }
 
     /// Returns up to 256 hosts whose packets or streams were refused within the last five minutes
@@ -592,8 +595,8 @@ impl Cluster {
     /// members, but their operators may think so.
     #[must_use]
     pub fn refused(&self) -> Vec<Refused> {
-        let mut refused = self.shared.traffic.refusals.recent();
-        refused.extend(self.shared.traffic.packets.refused());
+        let mut refused = self.node.shared.traffic.refusals.recent();
+        refused.extend(self.node.shared.traffic.packets.refused());
         refused.truncate(crate::refusals::MAX_SOURCES);
         refused
     }
@@ -601,36 +604,19 @@ impl Cluster {
     /// Returns up to 64 names that two nodes claimed within the last five minutes.
     #[must_use]
     pub fn conflicts(&self) -> Vec<Conflict> {
-        self.shared.published.conflicts.recent(Instant::now())
+        self.node.shared.published.conflicts.recent(Instant::now())
     }
 
     /// Returns the size and the condition of each open store, and of kept messages once there are any.
     #[must_use]
     pub fn replicas(&self) -> Vec<crate::replication::Status> {
-        self.shared.replicas.statuses()
+        self.layers.replicas.statuses()
     }
 
     /// Returns the file of [`Builder::state`] and its condition; `None` for a node without one.
     #[must_use]
     pub fn state_file(&self) -> Option<StateFile> {
-        self.shared.published.state_file.as_ref().map(|state| state.get())
-    }
-}
-
-impl Cluster {
-    async fn command(&self, command: Command) -> Result<(), SendError> {
-        self.commands.send(Box::new(command)).await.map_err(|_| SendError::Stopped)
-    }
-
-    /// Sends a command and waits for its result; `None` if the node has stopped.
-    pub(crate) async fn order<T>(
-        &self,
-        command: impl FnOnce(Reply<T>) -> Command,
-    ) -> Option<Result<T, RequestError>> {
-        let (reply, answer) = oneshot::channel();
-        self.commands.send(Box::new(command(reply))).await.ok()?;
-        let result = answer.await.ok()?;
-        Some(result.map_err(|failed| failed.error))
+        self.state_file.as_ref().map(|state| state.get())
     }
 }
 

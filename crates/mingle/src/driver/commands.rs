@@ -52,9 +52,12 @@ pub(crate) enum Command {
         reply: oneshot::Sender<Result<Option<Lane>, RequestError>>,
     },
     /// Runs a task as long as the node runs.
-    Run(Pin<Box<dyn Future<Output = ()> + Send>>),
+    Run(Task),
     Stats(oneshot::Sender<Stats>),
 }
+
+/// Work that the driver or one of its tasks awaits.
+pub(crate) type Task = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// The channel for commands.
 pub(crate) type Commands = mpsc::Sender<Box<Command>>;

@@ -9,18 +9,14 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
 use super::seeds::{LocalAddresses, Seeds};
-use super::{Driver, Reported};
-use crate::Cluster;
+use super::{Driver, Handle, Hooks, Reported};
 use crate::clock::Clock;
 use crate::disk::recorder::{self, Recorder};
 use crate::disk::state::{self, StateSaver};
 use crate::joining::admission::{Admission, AppVersion};
 use crate::joining::lookup::Lookup;
-use crate::messaging::Messaging;
 use crate::packets::nonces::Nonces;
 use crate::packets::sealer::Sealer;
-use crate::random::entropy;
-use crate::replication::Registry;
 use crate::shared::{Lifetime, Published, Shared, Traffic};
 use crate::streams::exchange::Detail;
 use crate::transport::Transport;
@@ -36,51 +32,49 @@ pub(crate) struct Launch {
     pub(crate) seeds: Vec<String>,
     pub(crate) retry_interval: Duration,
     pub(crate) record: Option<recorder::Plan>,
-    pub(crate) replicas: Registry,
     pub(crate) state: Option<state::Plan>,
     /// The addresses of members from before the restart.
     pub(crate) remembered: Vec<SocketAddr>,
 }
 
 /// Ends all subscriptions and pending calls when the driver ends, even after a panic.
-pub(super) struct OnEnd(Arc<Shared>);
+pub(super) struct OnEnd<S: 'static> {
+    shared: Arc<Shared>,
+    hooks: Arc<dyn Hooks<S>>,
+}
 
-impl Drop for OnEnd {
+impl<S> Drop for OnEnd<S> {
     fn drop(&mut self) {
-        self.0.published.close();
-        self.0.messaging.close();
-        drop(self.0.replicas.close());
-        self.0.admission.joiners.close();
-        self.0.lifetime.joined.settle(false);
-        self.0.lifetime.stopped.settle(true);
+        self.shared.published.close();
+        self.hooks.close();
+        self.shared.admission.joiners.close();
+        self.shared.lifetime.joined.settle(false);
+        self.shared.lifetime.stopped.settle(true);
     }
 }
 
 /// The most waiting commands. They are boxed, because the channel reserves memory for several.
 const MAX_COMMANDS: usize = 256;
 
-/// Starts the driver, and returns the first handle.
-pub(crate) fn launch<T: Transport>(transport: T, launch: Launch) -> Cluster {
+/// Starts the driver. Returns the first handle, and the hooks that `attach` created before the node
+/// got its first input.
+pub(crate) fn launch<T: Transport, H: Hooks<T::Stream>>(
+    transport: T,
+    launch: Launch,
+    attach: impl FnOnce(&Arc<Shared>) -> H,
+) -> (Handle, Arc<H>) {
     let Launch { node, clock, sealer, lookup, packet_size, record, state, .. } = launch;
     let local = node.local();
     transport.advertise(local.address().socket_addr());
     let transport = Arc::new(transport);
     let (seeds, given) = watch::channel(launch.seeds);
-    let published = Published::new(&*transport, &local, &clock, state.as_ref());
+    let published = Published::new(&*transport, &local, &clock);
     let traffic = Traffic::new(sealer, &transport, packet_size, node.config().tcp_timeout);
     let lookup = Arc::new(lookup);
     let lifetime = Lifetime::new(Arc::clone(&lookup), seeds);
     let admission = Admission { app: launch.app, ..Admission::default() };
-    let messaging = Messaging::new(u64::from_be_bytes(entropy().unwrap_or_default()));
-    let shared = Arc::new(Shared {
-        published,
-        traffic,
-        admission,
-        messaging,
-        replicas: launch.replicas,
-        lifetime,
-        clock: clock.clone(),
-    });
+    let shared = Arc::new(Shared { published, traffic, admission, lifetime, clock: clock.clone() });
+    let hooks = Arc::new(attach(&shared));
     let (sender, commands) = mpsc::channel(MAX_COMMANDS);
     let seeds = Seeds {
         given,
@@ -96,6 +90,7 @@ pub(crate) fn launch<T: Transport>(transport: T, launch: Launch) -> Cluster {
         recorder: record.map(start),
         remembered: launch.remembered,
         reported: Reported::default(),
+        state_file: state.as_ref().map(state::Plan::status),
         state_saver: state.map(|plan| StateSaver::start(plan, &shared)),
         serf: Serf::new(&node),
         goodbyes: Vec::new(),
@@ -103,6 +98,7 @@ pub(crate) fn launch<T: Transport>(transport: T, launch: Launch) -> Cluster {
         clock,
         transport,
         shared: Arc::clone(&shared),
+        hooks: Arc::<H>::clone(&hooks),
         commands,
         packet_size,
         exchanges: BTreeMap::new(),
@@ -119,9 +115,7 @@ pub(crate) fn launch<T: Transport>(transport: T, launch: Launch) -> Cluster {
         user_state: Vec::new(),
         nonces: Nonces::default(),
     });
-    if shared.replicas.kept.lock().machine.replica().count() > 0 {
-        Registry::start_kept(&shared);
-    }
-    tokio::spawn(driver.run(OnEnd(Arc::clone(&shared))));
-    Cluster { commands: sender, shared }
+    let on_end = OnEnd { shared: Arc::clone(&shared), hooks: Arc::clone(&driver.hooks) };
+    tokio::spawn(driver.run(on_end));
+    (Handle { commands: sender, shared }, hooks)
 }

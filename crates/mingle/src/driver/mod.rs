@@ -2,6 +2,8 @@
 //! None of that waits for a peer or a disk.
 
 mod commands;
+mod handle;
+mod hooks;
 pub(crate) mod join;
 mod launch;
 mod publish;
@@ -23,25 +25,26 @@ use mingle_serf::Serf;
 use mingle_wire::native::Replicated;
 use mingle_wire::{Checksum, Scratch, memberlist};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
-use tokio::task::{AbortHandle, JoinError, JoinSet};
+use tokio::task::{self, AbortHandle, JoinSet};
 use tracing::{debug, error, info, trace, warn};
 
 use crate::clock::Clock;
 use crate::disk::recorder::Recorder;
-use crate::disk::state::StateSaver;
+use crate::disk::state::{self, StateSaver};
 use crate::history::conflicts::Translated;
 use crate::history::event::{Attempt, EventKind};
-use crate::joining::report;
+use crate::joining::report::JoinError;
 use crate::packets::buffers::{Inbox, Outbox};
 use crate::packets::nonces::Nonces;
-use crate::replication::Registry;
 use crate::shared::Shared;
 use crate::stats::{Stats, Tally};
 use crate::streams::exchange::{self, Detail, Dial, Finished, Held, Outcome};
 use crate::sync::lock;
 use crate::transport::{self, Transport};
 
-pub(crate) use commands::{Command, Commands};
+pub(crate) use commands::{Command, Commands, Task};
+pub(crate) use handle::Handle;
+pub(crate) use hooks::Hooks;
 use launch::OnEnd;
 pub(crate) use launch::{Launch, launch};
 use replies::Waiting;
@@ -57,9 +60,11 @@ struct Driver<T: Transport> {
     remembered: Vec<SocketAddr>,
     reported: Reported,
     state_saver: Option<StateSaver>,
+    state_file: Option<Arc<state::Status>>,
     clock: Clock,
     transport: Arc<T>,
     shared: Arc<Shared>,
+    hooks: Arc<dyn Hooks<T::Stream>>,
     commands: mpsc::Receiver<Box<Command>>,
     packet_size: usize,
     exchanges: BTreeMap<ExchangeId, Slot<T::Stream>>,
@@ -115,7 +120,7 @@ enum Wake<S> {
     Command(Option<Box<Command>>),
     Packets(io::Result<()>),
     Accepted(io::Result<(S, SocketAddr)>),
-    Step(Option<Result<Finished<S>, JoinError>>),
+    Step(Option<Result<Finished<S>, task::JoinError>>),
     Time,
 }
 
@@ -133,7 +138,7 @@ const MAX_REMEMBERED: usize = 1024;
 const MAX_ROUNDS: usize = 4;
 
 impl<T: Transport> Driver<T> {
-    async fn run(mut self: Box<Self>, on_end: OnEnd) {
+    async fn run(mut self: Box<Self>, on_end: OnEnd<T::Stream>) {
         self.remember();
         self.drain();
         loop {
@@ -158,8 +163,7 @@ impl<T: Transport> Driver<T> {
                 state_saver.update(&self.node);
             }
         }
-        // Replicas write to the state folder, so they end before it is unlocked.
-        self.shared.replicas.close().await;
+        self.hooks.save().await;
         if let Some(state_saver) = self.state_saver.take() {
             state_saver.stop().await;
         }
@@ -176,7 +180,7 @@ impl<T: Transport> Driver<T> {
         drop(self);
         while let Err(shared) = Arc::try_unwrap(transport) {
             transport = shared;
-            tokio::task::yield_now().await;
+            task::yield_now().await;
         }
         drop(on_end);
     }
@@ -205,7 +209,7 @@ impl<T: Transport> Driver<T> {
         // Yield, so that tokio polls the sockets and finds packets that arrived while the thread
         // was busy. Timers that expire in the meantime fire next time.
         if now.since(due) >= LATE {
-            tokio::task::yield_now().await;
+            task::yield_now().await;
         }
         self.take_packets();
         self.take_steps();
@@ -248,11 +252,11 @@ impl<T: Transport> Driver<T> {
         self.shared.traffic.tallies.count(Tally::DatagramsIn);
         self.shared.traffic.tallies.add(Tally::DatagramBytesIn, length);
         let sealing = self.shared.traffic.sealer.current();
-        let Self { node, recorder, shared, .. } = self;
+        let Self { node, recorder, hooks, .. } = self;
         let refused = node.counters().refused_in_all();
         let opened = sealing.envelope.open_packet(datagram, scratch, |body| {
             match Replicated::decode(body).filter(|_| node.config().allows(from.ip())) {
-                Some(packet) => Registry::deliver(shared, packet),
+                Some(packet) => hooks.on_replica_packet(packet),
                 None => {
                     feed(node, recorder.as_mut(), now, Input::Packet { from, received: now, body });
                 }
@@ -288,7 +292,7 @@ impl<T: Transport> Driver<T> {
                 self.record(EventKind::Reconnect(Box::new(Attempt { to, sought, error: None })));
                 return self.shared.lifetime.joined.settle(true);
             }
-            Err(error) => report::JoinError::from(Failed { error, detail }),
+            Err(error) => JoinError::from(Failed { error, detail }),
         };
         let attempt = Attempt { to, sought, error: Some(error.cut_off()) };
         self.record(EventKind::Reconnect(Box::new(attempt)));
@@ -338,8 +342,9 @@ impl<T: Transport> Driver<T> {
             }
         }
         let within = self.node.config().tcp_timeout;
-        let shared = Arc::clone(&self.shared);
-        self.run_step(exchange, exchange::accept(stream, from, shared, entry, within));
+        let (shared, hooks) = (Arc::clone(&self.shared), Arc::clone(&self.hooks));
+        let serve = move |open, body| hooks.serve(open, body, within);
+        self.run_step(exchange, exchange::accept(stream, from, shared, entry, within, serve));
     }
 
     /// Starts a task that takes an exchange to its next message or its end.
@@ -360,7 +365,7 @@ impl<T: Transport> Driver<T> {
         }
     }
 
-    fn on_step(&mut self, finished: Result<Finished<T::Stream>, JoinError>) {
+    fn on_step(&mut self, finished: Result<Finished<T::Stream>, task::JoinError>) {
         let Finished { exchange, outcome } = match finished {
             Ok(finished) => finished,
             Err(failed) if failed.is_panic() => return self.on_panic(&failed),
@@ -400,7 +405,7 @@ impl<T: Transport> Driver<T> {
     }
 
     /// Ends the exchange of a task that panicked, which is a bug. The node continues.
-    fn on_panic(&mut self, failed: &JoinError) {
+    fn on_panic(&mut self, failed: &task::JoinError) {
         error!(%failed, "a stream's task panicked");
         let of_task = |slot: &Slot<T::Stream>| match slot {
             Slot::Running(task) => task.id() == failed.id(),
@@ -573,7 +578,7 @@ impl<T: Transport> Driver<T> {
             Event::Reconnect { to, sought, result } => self.on_reconnect(to, sought, result),
             event => {
                 self.forward_to_serf(&event);
-                publish::publish(&self.shared, &self.node, event, &self.clock);
+                publish::publish(&self.shared, &*self.hooks, &self.node, event, &self.clock);
             }
         }
     }
@@ -596,7 +601,7 @@ impl<T: Transport> Driver<T> {
             help,
             self.transport.streams_refused().unwrap_or_default(),
         );
-        if let Some(state) = &self.shared.published.state_file {
+        if let Some(state) = &self.state_file {
             state.add_to(&mut stats);
         }
         stats

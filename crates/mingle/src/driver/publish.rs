@@ -8,11 +8,11 @@ use mingle_wire::messaging::Publication;
 use mingle_wire::{Incarnation, State};
 use tracing::{debug, field, info, warn};
 
+use super::Hooks;
 use crate::clock::Clock;
 use crate::history::event::{Conflict, EventKind, LinkChange, MemberChange};
 use crate::history::lines::{Lines, Verdict};
 use crate::history::member::{DegradedLink, Member};
-use crate::messaging;
 use crate::shared::Shared;
 use crate::stats::Tally;
 use crate::sync::lock;
@@ -22,11 +22,20 @@ use crate::user_messages::{Broadcast, PeerState, Pong};
 const TARGET: &str = "mingle::events";
 
 /// Publishes an event of the node.
-pub(crate) fn publish(shared: &Arc<Shared>, node: &Node, event: NodeEvent, clock: &Clock) {
+pub(super) fn publish<S: 'static>(
+    shared: &Shared,
+    hooks: &dyn Hooks<S>,
+    node: &Node,
+    event: NodeEvent,
+    clock: &Clock,
+) {
     let at = clock.system_time(clock.now());
     let (published, tallies) = (&shared.published, &shared.traffic.tallies);
     match event {
         NodeEvent::Member { change, member, evidence } => {
+            if matches!(change, Change::Failed | Change::Reaped) {
+                hooks.on_member_gone(member.name());
+            }
             let evidence = published.repetitions.share(evidence);
             member_changed(shared, at, change, &member, node.port_closed(member.name()), evidence);
         }
@@ -43,7 +52,7 @@ pub(crate) fn publish(shared: &Arc<Shared>, node: &Node, event: NodeEvent, clock
         }
         NodeEvent::Broadcast { origin, number, payload } => {
             if let Some((publication, message)) = Publication::of_broadcast(&payload) {
-                return messaging::deliver_short(shared, &publication, message);
+                return hooks.on_publication(&publication, message);
             }
             let broadcast = || Broadcast { origin, number, payload: Arc::clone(&payload) };
             if !published.broadcasts.publish(tallies, payload.len(), broadcast) {
@@ -82,7 +91,7 @@ pub(crate) fn publish(shared: &Arc<Shared>, node: &Node, event: NodeEvent, clock
 }
 
 /// Publishes one event, and stores it in the history.
-pub(crate) fn record(shared: &Shared, at: SystemTime, kind: EventKind) {
+pub(super) fn record(shared: &Shared, at: SystemTime, kind: EventKind) {
     shared.published.timeline.publish(&shared.traffic.tallies, at, kind);
 }
 
@@ -132,9 +141,6 @@ fn member_changed(
         }
     }
     let member = Arc::new(next);
-    if matches!(change, Change::Failed | Change::Reaped) {
-        shared.messaging.sessions.member_gone(member.name());
-    }
     record(shared, at, EventKind::Member(MemberChange { change, member, evidence }));
 }
 

@@ -34,7 +34,7 @@ impl<T: Transport> Driver<T> {
             for &to in &packets.to {
                 // A packet that can't be sent is counted, and lost like any other.
                 let to = (to, Checksum::Omit);
-                let _ = self.shared.traffic.packets.send(&self.shared, to, &packets.payload);
+                let _ = self.shared.traffic.send(to, &packets.payload);
             }
         }
         if self.serf.may_send_leave() {

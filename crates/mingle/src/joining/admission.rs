@@ -13,8 +13,6 @@ use tokio::time::{Instant, timeout_at};
 use tracing::warn;
 
 use crate::queues::work::{Line, Lines, Reader};
-use crate::shared::Shared;
-use crate::stats::Tally;
 use crate::sync::lock;
 
 /// The conditions for joins through this node.
@@ -122,9 +120,13 @@ impl Joiners {
 }
 
 /// Returns the reason if a join must be refused. `body` is the first message of the peer, which waits
-/// `within` for the whole exchange.
-pub(crate) async fn refusal(shared: &Shared, body: &[u8], within: Duration) -> Option<String> {
-    let admission = &shared.admission;
+/// `within` for the whole exchange. `is_live` checks whether a name belongs to a live member.
+pub(crate) async fn refusal(
+    admission: &Admission,
+    body: &[u8],
+    within: Duration,
+    is_live: impl Fn(&str) -> bool,
+) -> Option<String> {
     let line = admission.joiners.get(JOINERS);
     if admission.app.is_none() && line.is_none() {
         return None;
@@ -134,11 +136,10 @@ pub(crate) async fn refusal(shared: &Shared, body: &[u8], within: Duration) -> O
         return None;
     }
     // A peer also brings members that are in this cluster already.
-    let known = |name| shared.published.timeline.member(name).is_some_and(|m| m.state.is_live());
     let joining: Vec<NodeState<'_>> = view
         .records()
         .filter_map(Result::ok)
-        .filter(|record| record.state == State::Alive && !known(record.alive.node))
+        .filter(|record| record.state == State::Alive && !is_live(record.alive.node))
         .collect();
     let mut reason = joining
         .iter()
@@ -147,7 +148,6 @@ pub(crate) async fn refusal(shared: &Shared, body: &[u8], within: Duration) -> O
         reason = ask(&line, &joining, TIME_TO_DECIDE.min(within / 4)).await;
     }
     if let Some(reason) = &reason {
-        shared.traffic.tallies.count(Tally::JoinsRefused);
         warn!(reason, "refused a join");
     }
     reason

@@ -2,9 +2,11 @@
 
 pub(crate) mod codec;
 mod error;
-pub(crate) mod publishing;
+mod publishing;
+mod raw;
 pub(crate) mod requests;
 mod sessions;
+mod state;
 pub(crate) mod streams;
 mod targets;
 
@@ -12,6 +14,7 @@ pub use codec::{Codec, Content, Exchange, Raw, Request, TypedMessage};
 pub use error::{CallError, NotSent, Unclear};
 pub use publishing::sending::{Publishing, Receipt};
 pub use publishing::topics::{Received, Subscriber};
+pub use raw::RawMessages;
 pub use requests::receiving::{Call, Requests, RespondError};
 pub use requests::sending::{Answer, Answers, Asking};
 pub use streams::bytes::{ByteStream, ByteStreams};
@@ -20,6 +23,6 @@ pub use targets::selection::{Selection, SelectionError};
 pub use targets::target::Target;
 
 pub(crate) use publishing::sending::supports_messages;
-pub(crate) use publishing::topics::deliver_short;
-pub(crate) use streams::accepting::{Messaging, serve};
-pub(crate) use streams::dialing::{Dialer, open as dial};
+pub(crate) use state::Messaging;
+pub(crate) use streams::accepting::serve;
+pub(crate) use streams::dialing::open as dial;

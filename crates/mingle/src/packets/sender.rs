@@ -6,14 +6,13 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
 
-use mingle_proto::RequestError;
-use mingle_wire::{Checksum, Message};
+use mingle_wire::Checksum;
 
 use crate::SendError;
 use crate::packets::buffers::Outbox;
+use crate::packets::sealer::Sealer;
 use crate::random::draw_nonce;
 use crate::refusals::Refused;
-use crate::shared::Shared;
 use crate::stats::{Tallies, Tally};
 use crate::transport::Transport;
 
@@ -21,7 +20,7 @@ use crate::transport::Transport;
 pub(crate) struct PacketSender {
     transport: Weak<dyn Packets>,
     /// The largest packet in bytes, including its envelope.
-    packet_size: usize,
+    pub(crate) packet_size: usize,
 }
 
 /// The part of a transport that sends packets.
@@ -67,37 +66,22 @@ impl PacketSender {
         self.transport.upgrade().map(|transport| transport.refused_hosts()).unwrap_or_default()
     }
 
-    /// Sends a user message in one packet. If the system does not accept it, it counts as lost.
+    /// Sends the packet that `write` encodes.
     pub(crate) fn send(
         &self,
-        shared: &Shared,
-        to: (SocketAddr, Checksum),
-        payload: &[u8],
-    ) -> Result<(), SendError> {
-        let overhead = shared.traffic.sealer.current().envelope.overhead();
-        let limit = self.packet_size.saturating_sub(overhead + 1);
-        if payload.len() > limit {
-            let (length, remedy) = (payload.len(), "send it on a stream");
-            return Err(RequestError::TooLong { length, limit, remedy }.into());
-        }
-        self.send_body(shared, to, |body| Message::User(payload).encode(body))
-    }
-
-    /// Sends the packet that `write` encodes.
-    pub(crate) fn send_body(
-        &self,
-        shared: &Shared,
+        sealer: &Sealer,
+        tallies: &Tallies,
         (to, checksum): (SocketAddr, Checksum),
         write: impl FnOnce(&mut Vec<u8>),
     ) -> Result<(), SendError> {
         let transport = self.transport.upgrade().ok_or(SendError::Stopped)?;
-        let sealing = shared.traffic.sealer.current();
+        let sealing = sealer.current();
         Outbox::with(|outbox| {
             outbox.body.clear();
             write(&mut outbox.body);
             let packet = outbox.seal(&sealing.envelope, checksum, sealing.nonce(draw_nonce));
             // `sent` counts a failure, and a lost packet is no error.
-            let _ = shared.traffic.tallies.sent(transport.try_send(packet, to), packet.len(), to);
+            let _ = tallies.sent(transport.try_send(packet, to), packet.len(), to);
         });
         Ok(())
     }

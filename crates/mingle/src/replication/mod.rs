@@ -7,7 +7,6 @@
 mod core;
 mod error;
 mod file;
-mod members;
 mod registry;
 mod replicator;
 mod status;
@@ -22,7 +21,7 @@ pub use replicator::{Locked, Replicator, check_name};
 pub use status::Status;
 
 pub(crate) use self::core::{Core, Reader, Settings};
-pub(crate) use registry::Registry;
+pub(crate) use registry::{Packet, Plan, Registry};
 pub(crate) use task::{Link, Server, read_all, read_request, spawn, write_all};
 
 /// The default limit of a replica, in bytes.

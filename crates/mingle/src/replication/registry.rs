@@ -1,6 +1,7 @@
 //! The replicas of one node.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
@@ -12,11 +13,8 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::core::HANDOVER;
-use super::members::{Members, Packet};
-use super::{Core, DEFAULT_LIMIT, OpenError, Settings, Status, spawn};
+use super::{Core, DEFAULT_LIMIT, OpenError, Settings, Status};
 use crate::StartError;
-use crate::shared::Shared;
-use crate::stats::Tally;
 use crate::sync::lock;
 
 /// The name of the replica with the kept messages of a cluster.
@@ -26,29 +24,19 @@ const MAX_PACKETS: usize = 1024;
 /// The longest time that a stopping node waits for the disk.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
-#[derive(Debug)]
-pub(crate) struct Registry {
-    /// Kept messages. Their task starts with the first one, so they cost nothing before.
-    pub(crate) kept: Arc<Core>,
-    /// The replicas that have a task; `None` when the node has stopped.
-    running: Mutex<Option<BTreeMap<String, Running>>>,
-    /// Locked while a replica is opened, so that only one uses each file.
-    opening: tokio::sync::Mutex<()>,
-    folder: Option<PathBuf>,
-    /// The longest packet in bytes, without its envelope.
+/// A packet with the address of its sender.
+pub(crate) type Packet = (SocketAddr, Vec<u8>);
+
+/// The settings of all replicas of a node, and the kept messages from its last run.
+pub(crate) struct Plan {
+    kept: Core,
+    node: String,
     room: usize,
-    /// The node's runtime.
-    runtime: Handle,
+    folder: Option<PathBuf>,
 }
 
-#[derive(Debug)]
-struct Running {
-    /// Weak, so that a closed replica is freed with its last handle.
-    core: Weak<Core>,
-    packets: mpsc::Sender<Packet>,
-}
-
-impl Registry {
+impl Plan {
+    /// Reads the kept messages, before the node starts.
     pub(crate) fn new(
         node: &str,
         room: usize,
@@ -56,67 +44,95 @@ impl Registry {
     ) -> Result<Self, StartError> {
         let kept =
             Settings { name: KEPT, node, limit: DEFAULT_LIMIT, room, folder: folder.as_deref() };
-        let (kept, running) = (Arc::new(Core::open(&kept)?), Mutex::new(Some(BTreeMap::new())));
-        Ok(Self { kept, running, opening: ().into(), folder, room, runtime: Handle::current() })
+        Ok(Self { kept: Core::open(&kept)?, node: node.to_owned(), room, folder })
+    }
+}
+
+pub(crate) struct Registry {
+    /// Kept messages. Their task starts with the first one, so they cost nothing before.
+    pub(crate) kept: Arc<Core>,
+    /// The replicas that have a task; `None` when the node has stopped.
+    running: Mutex<Option<BTreeMap<String, Running>>>,
+    /// Locked while a replica is opened, so that only one uses each file.
+    opening: tokio::sync::Mutex<()>,
+    spawn: Spawn,
+    /// The name of the node.
+    node: String,
+    folder: Option<PathBuf>,
+    /// The longest packet in bytes, without its envelope.
+    room: usize,
+    /// The node's runtime.
+    runtime: Handle,
+}
+
+/// Starts the task of a replica, with a link that gets its packets from this channel.
+type Spawn = Box<dyn Fn(&Arc<Core>, mpsc::Receiver<Packet>) + Send + Sync>;
+
+struct Running {
+    /// Weak, so that a closed replica is freed with its last handle.
+    core: Weak<Core>,
+    packets: mpsc::Sender<Packet>,
+}
+
+impl Registry {
+    pub(crate) fn new(plan: Plan, spawn: Spawn) -> Self {
+        let Plan { kept, node, room, folder } = plan;
+        let (kept, running) = (Arc::new(kept), Mutex::new(Some(BTreeMap::new())));
+        let (opening, runtime) = (().into(), Handle::current());
+        let registry = Self { kept, running, opening, spawn, node, folder, room, runtime };
+        if registry.kept.lock().machine.replica().count() > 0 {
+            registry.start_kept();
+        }
+        registry
     }
 
     /// Opens a replica, and starts its task on the caller's runtime.
-    pub(super) async fn open(
-        shared: &Arc<Shared>,
-        name: String,
-        limit: usize,
-    ) -> Result<Arc<Core>, OpenError> {
-        let _opening = shared.replicas.opening.lock().await;
-        if let Some(old) = shared.replicas.cores().iter().find(|core| core.name == name) {
+    pub(crate) async fn open(&self, name: String, limit: usize) -> Result<Arc<Core>, OpenError> {
+        let _opening = self.opening.lock().await;
+        if let Some(old) = self.cores().iter().find(|core| core.name == name) {
             if !old.lock().is_closed {
                 return Err(OpenError::AlreadyOpen { name });
             }
             old.stopped.wait().await;
         }
-        let (node, room) = (shared.published.name.clone(), shared.replicas.room);
-        let folder = shared.replicas.folder.clone();
+        let (node, room, folder) = (self.node.clone(), self.room, self.folder.clone());
         let reading = tokio::task::spawn_blocking(move || {
             let folder = folder.as_deref();
             Core::open(&Settings { name: &name, node: &node, limit, room, folder })
         });
         let core = Arc::new(reading.await.map_err(|_| OpenError::Stopped)??);
-        Self::start(shared, &core).ok_or(OpenError::Stopped)?;
+        self.start(&core).ok_or(OpenError::Stopped)?;
         Ok(core)
     }
 
     /// Starts the task of kept messages, unless it runs.
-    pub(crate) fn start_kept(shared: &Arc<Shared>) {
-        let _runtime = shared.replicas.runtime.enter();
-        Self::start(shared, &shared.replicas.kept);
+    pub(crate) fn start_kept(&self) {
+        let _runtime = self.runtime.enter();
+        self.start(&self.kept);
     }
 
-    fn start(shared: &Arc<Shared>, core: &Arc<Core>) -> Option<()> {
-        let mut running = lock(&shared.replicas.running);
+    fn start(&self, core: &Arc<Core>) -> Option<()> {
+        let mut running = lock(&self.running);
         let running = running.as_mut()?;
         running.retain(|_, old| old.core.upgrade().is_some_and(|core| !core.stopped.is_set()));
         running.entry(core.name.clone()).or_insert_with(|| {
             let (packets, received) = mpsc::channel(MAX_PACKETS);
             core.lock().machine.assume_listed();
-            spawn(core, Members::new(shared, &core.name, received));
+            (self.spawn)(core, received);
             Running { core: Arc::downgrade(core), packets }
         });
         Some(())
     }
 
-    /// Passes a packet to the task of its replica. It never waits.
-    pub(crate) fn deliver(shared: &Arc<Shared>, packet: Replicated<'_>) {
-        let queue = || {
-            let from = shared.published.timeline.member(packet.sender)?.address();
-            if packet.replica == KEPT {
-                Self::start_kept(shared);
-            }
-            let running = lock(&shared.replicas.running);
-            let packets = &running.as_ref()?.get(packet.replica)?.packets;
-            packets.try_send((from, packet.body.to_vec())).ok()
-        };
-        if queue().is_none() {
-            shared.traffic.tallies.count(Tally::ReplicaPacketsIgnored);
+    /// Passes a packet to the task of its replica, without waiting. Returns `None` if there is no such
+    /// task, or if its queue is full.
+    pub(crate) fn deliver(&self, from: SocketAddr, packet: Replicated<'_>) -> Option<()> {
+        if packet.replica == KEPT {
+            self.start_kept();
         }
+        let running = lock(&self.running);
+        let packets = &running.as_ref()?.get(packet.replica)?.packets;
+        packets.try_send((from, packet.body.to_vec())).ok()
     }
 
     fn cores(&self) -> Vec<Arc<Core>> {

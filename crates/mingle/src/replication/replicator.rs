@@ -7,16 +7,17 @@ use mingle_rumor::Machine;
 use tokio::time::{Instant, timeout};
 
 use super::core::{Guard, HANDOVER};
-use super::{Change, Core, HoldError, Id, OpenError, Registry, Replica, Status};
+use super::{Change, Core, HoldError, Id, OpenError, Replica, Status};
+use crate::Subscription;
+use crate::driver::Handle;
 use crate::queues::fanout::Queue;
-use crate::{Cluster, Subscription, Target};
 
 /// The handle of a running replica. It is cheap to clone, and the replica closes with the last one.
 #[derive(Clone, Debug)]
 pub struct Replicator {
     core: Arc<CloseOnDrop>,
     /// Keeps the node running. `None` for rumors without a cluster.
-    cluster: Option<Cluster>,
+    node: Option<Handle>,
 }
 
 #[derive(Debug)]
@@ -29,25 +30,8 @@ impl Drop for CloseOnDrop {
 }
 
 impl Replicator {
-    /// Opens a replica for up to `limit` bytes, with the content of its file in the state folder.
-    /// `kind` separates the names of different libraries.
-    ///
-    /// # Errors
-    ///
-    /// Fails if the name is invalid or already open, or if the file can't be read.
-    pub async fn open(
-        cluster: &Cluster,
-        kind: &str,
-        name: &str,
-        limit: usize,
-    ) -> Result<Self, OpenError> {
-        check_name(kind).and_then(|()| check_name(name))?;
-        let core = Registry::open(&cluster.shared, format!("{kind}.{name}"), limit).await?;
-        Ok(Self { cluster: Some(cluster.clone()), ..Self::alone(core) })
-    }
-
-    pub(crate) fn alone(core: Arc<Core>) -> Self {
-        Self { core: Arc::new(CloseOnDrop(core)), cluster: None }
+    pub(crate) fn new(core: Arc<Core>, node: Option<Handle>) -> Self {
+        Self { core: Arc::new(CloseOnDrop(core)), node }
     }
 
     pub(crate) fn core(&self) -> &Arc<Core> {
@@ -96,17 +80,18 @@ impl Replicator {
 
     /// Returns the names of the members that have confirmed a write, sorted.
     fn holders(&self, id: Id) -> Vec<Arc<str>> {
-        let Some(cluster) = &self.cluster else { return Vec::new() };
+        let Some(node) = &self.node else { return Vec::new() };
+        let published = &node.shared.published;
         let state = self.core().lock();
         let (is_here, peers) =
             (state.machine.is_stored(id), Vec::from_iter(state.machine.holders(id)));
         drop(state);
-        let members = if peers.is_empty() { Vec::new() } else { cluster.select(&Target::others()) };
+        let members = if peers.is_empty() { Vec::new() } else { published.live_others() };
         let name_at = |&peer: &SocketAddr| {
             let there = members.iter().filter(|member| member.address() == peer);
             there.min_by_key(|member| member.state != crate::State::Alive).map(|it| it.name())
         };
-        let names = peers.iter().filter_map(name_at).chain(is_here.then(|| cluster.name()));
+        let names = peers.iter().filter_map(name_at).chain(is_here.then_some(&*published.name));
         let mut names: Vec<Arc<str>> = names.map(Arc::from).collect();
         names.sort();
         names
@@ -127,7 +112,7 @@ impl Replicator {
     /// Closes the replica for all handles, and waits until it is saved. It first waits up to a second
     /// for a peer to get the last writes.
     pub async fn close(&self) {
-        if self.cluster.as_ref().is_none_or(|it| !it.select(&Target::others()).is_empty()) {
+        if self.node.as_ref().is_none_or(|node| !node.shared.published.live_others().is_empty()) {
             self.core().hand_over(Instant::now() + HANDOVER).await;
         }
         self.core().close();

@@ -158,7 +158,7 @@ impl RumorsBuilder {
         });
         let (core, lock) = reading.await.map_err(|_| OpenError::Stopped)??;
         spawn(&core, Sockets::new(transport, envelope, &core.name, peers.clone(), lock));
-        let replicator = Replicator::alone(core);
+        let replicator = Replicator::new(core, None);
         Ok(Rumors { replicator, local_addr, keep: self.keep, peers: Some(peers) })
     }
 

@@ -21,7 +21,6 @@ use tracing::field::{self, Empty};
 use tracing::{Instrument, Span, debug, info_span};
 
 use crate::joining::admission;
-use crate::messaging;
 use crate::packets::buffers::Inbox;
 use crate::packets::sealer::Sealing;
 use crate::random::draw_nonce;
@@ -204,13 +203,14 @@ pub(crate) async fn connect<T: Transport>(
     })
 }
 
-/// Reads the first message on a stream that a peer dialled.
-pub(crate) async fn accept<S: Stream>(
+/// Reads the first message on a stream that a peer dialled. A stream of records goes to `serve`.
+pub(crate) async fn accept<S: Stream, F: Future<Output = ()>>(
     stream: S,
     peer: SocketAddr,
     shared: Arc<Shared>,
     entry: Entry,
     within: Duration,
+    serve: impl FnOnce(Open<S>, Vec<u8>) -> F,
 ) -> Outcome<S> {
     let tallies = Arc::clone(&shared);
     let span = info_span!(
@@ -229,8 +229,11 @@ pub(crate) async fn accept<S: Stream>(
         if kept.is_some() {
             open.permit = None;
         } else {
-            let refusal = Box::pin(admission::refusal(&open.shared, &body, within)).await;
+            let Shared { admission, published, traffic, .. } = &*open.shared;
+            let is_live = |name: &str| published.live_member(name).is_some();
+            let refusal = Box::pin(admission::refusal(admission, &body, within, is_live)).await;
             if let Some(reason) = refusal {
+                traffic.tallies.count(Tally::JoinsRefused);
                 return open.refuse_join(&reason).await;
             }
             open.wait_for_turn().await;
@@ -239,7 +242,8 @@ pub(crate) async fn accept<S: Stream>(
     };
     match in_time(within, &tallies, span, work).await {
         Outcome::Message { open, body } if kept == Some(Opening::NUMBER) => {
-            Box::pin(messaging::serve(*open, body, within)).await
+            serve(*open, body).await;
+            Outcome::Ended(ExchangeEnd::Closed, Detail::None)
         }
         Outcome::Message { open, body } if kept.is_some() => {
             Box::pin(lanes::receive(*open, body, within)).await

@@ -1,5 +1,6 @@
 //! Streams to and from other nodes: exchanges of whole messages, and lanes that stay open.
 
+pub(crate) mod connector;
 pub(crate) mod exchange;
 pub(crate) mod inbound;
 pub(crate) mod lanes;

@@ -82,7 +82,7 @@ impl Opened {
             target: TARGET,
             file = ?file.path, bytes = file.bytes, members = saved.members.len(), "the state folder is open"
         );
-        Ok(Plan { folder, saved, file })
+        Ok(Plan { folder, saved, status: Arc::new(Status(Mutex::new(file))) })
     }
 }
 
@@ -95,11 +95,15 @@ fn is_full(error: &io::Error) -> bool {
 pub(crate) struct Plan {
     folder: Folder,
     saved: Saved,
-    /// The condition of the file.
-    file: StateFile,
+    status: Arc<Status>,
 }
 
 impl Plan {
+    /// Returns the condition of the file, which the writer keeps up to date.
+    pub(crate) fn status(&self) -> Arc<Status> {
+        Arc::clone(&self.status)
+    }
+
     /// Returns the addresses of the members that the node knew, the most promising first. The node
     /// uses some thousands of them, in random order.
     pub(crate) fn remembered(&self) -> Vec<SocketAddr> {
@@ -146,10 +150,6 @@ impl StateFile {
 pub(crate) struct Status(Mutex<StateFile>);
 
 impl Status {
-    pub(crate) fn new(plan: &Plan) -> Self {
-        Self(Mutex::new(plan.file.clone()))
-    }
-
     pub(crate) fn get(&self) -> StateFile {
         lock(&self.0).clone()
     }
@@ -189,7 +189,8 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 impl StateSaver {
     /// Starts the thread.
     pub(crate) fn start(plan: Plan, shared: &Arc<Shared>) -> Self {
-        let Plan { folder, saved, file: StateFile { error, .. } } = plan;
+        let Plan { folder, saved, status } = plan;
+        let error = status.get().error;
         let incarnation = saved.incarnation;
         let changes = Arc::new(Changes::new(incarnation));
         let (end, ended) = oneshot::channel();
@@ -200,6 +201,7 @@ impl StateSaver {
             saved,
             changes: Arc::clone(&changes),
             shared: Arc::clone(shared),
+            status: Arc::clone(&status),
             tried: Instant::now(),
             members_written: None,
             retry: error.map(|_| Retry::new()),
@@ -212,9 +214,7 @@ impl StateSaver {
         if let Err(error) = std::thread::Builder::new().name("mingle state".to_owned()).spawn(write)
         {
             shared.traffic.tallies.count(Tally::StateFileErrors);
-            if let Some(status) = &shared.published.state_file {
-                status.failed(error.kind());
-            }
+            status.failed(error.kind());
             warn!(
                 target: TARGET,
                 %error, "can't start the thread that writes the state file; the file will not be updated"

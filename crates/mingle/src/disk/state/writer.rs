@@ -5,6 +5,7 @@ use std::time::{Duration, Instant, SystemTime};
 use mingle_wire::Incarnation;
 use tracing::{info, warn};
 
+use super::Status;
 use super::folder::Folder;
 use super::saved::{Saved, unix_seconds};
 use crate::shared::Shared;
@@ -94,6 +95,7 @@ pub(super) struct Writer {
     pub(super) saved: Saved,
     pub(super) changes: Arc<Changes>,
     pub(super) shared: Arc<Shared>,
+    pub(super) status: Arc<Status>,
     /// The time of the last attempt to write.
     pub(super) tried: Instant,
     /// The time when the members were last written.
@@ -175,9 +177,7 @@ impl Writer {
     fn on_written(&mut self, bytes: u64) {
         self.members_written = Some(self.tried);
         self.shared.traffic.tallies.count(Tally::StateFileWrites);
-        if let Some(status) = &self.shared.published.state_file {
-            status.written(bytes);
-        }
+        self.status.written(bytes);
         if self.retry.take().is_some() {
             info!(target: TARGET, folder = ?self.folder.path(), "the state file is written again");
         }
@@ -185,9 +185,7 @@ impl Writer {
 
     fn on_failed(&mut self, error: &io::Error) {
         self.shared.traffic.tallies.count(Tally::StateFileErrors);
-        if let Some(status) = &self.shared.published.state_file {
-            status.failed(error.kind());
-        }
+        self.status.failed(error.kind());
         let pause = match self.retry {
             Some(retry) => (retry.pause * 2).min(MAX_PAUSE),
             None => {

@@ -14,7 +14,7 @@ use crate::messaging::codec::Payload;
 use crate::messaging::error::{CallError, NotSent, Unclear};
 use crate::messaging::requests::sending::Asker;
 use crate::messaging::targets::target::EncodedTarget;
-use crate::replication::{Id, Item, Registry};
+use crate::replication::{Id, Item};
 use crate::shared::Shared;
 use crate::stats::Tally;
 use crate::{Member, Target};
@@ -31,13 +31,13 @@ struct Head {
 /// Publishes a message, and waits until the present members of the target have it.
 pub(crate) async fn publish(asker: Asker, keep: Duration) -> Result<Receipt, CallError> {
     let id = write(&asker, keep).map_err(|why| CallError::NotSent { member: None, why })?;
-    let (cluster, mut receipt) = (&asker.cluster, Receipt::default());
-    let core = &cluster.shared.replicas.kept;
+    let (published, mut receipt) = (&asker.node.shared.published, Receipt::default());
+    let core = &asker.messaging.replicas.kept;
     let (local, others) = recipients(&asker, &mut receipt);
     let is_in = |holders: &[SocketAddr], it: &Member| holders.binary_search(&it.address()).is_ok();
     let missing = |_: &Machine, holders: &[SocketAddr]| {
         let missing = others.iter().filter(|member| !is_in(holders, member));
-        let live = missing.filter(|member| cluster.live_member(member.name()).is_some());
+        let live = missing.filter(|member| published.live_member(member.name()).is_some());
         Some(live.map(|member| member.address()).collect()).filter(|it: &Vec<_>| !it.is_empty())
     };
     // The receipt shows which of both did not finish.
@@ -69,9 +69,9 @@ fn write(asker: &Asker, keep: Duration) -> Result<Id, NotSent> {
     let head = Head { target: asker.target.encode(), codec, plain };
     let mut value = postcard::to_stdvec(&head).expect("a head is plain data");
     value.extend_from_slice(&bytes);
-    let shared = &asker.cluster.shared;
-    Registry::start_kept(shared);
-    let mut state = shared.replicas.kept.lock_open().ok_or(NotSent::Stopped)?;
+    let replicas = &asker.messaging.replicas;
+    replicas.start_kept();
+    let mut state = replicas.kept.lock_open().ok_or(NotSent::Stopped)?;
     state.machine.replica_mut().publish(&asker.name, value.into(), keep).map_err(NotSent::Full)
 }
 

@@ -11,15 +11,14 @@ use mingle_proto::RequestError;
 use mingle_wire::messaging::{Audience, Body, Publication, Purpose};
 use tokio::time::Instant;
 
-use super::topics::{Published, Topics};
+use super::topics::Published;
 use super::transfer::{self, Copy, Id};
-use crate::driver::Command;
+use crate::Member;
+use crate::driver::{Command, Handle};
 use crate::messaging::codec::Payload;
 use crate::messaging::error::{CallError, NotSent, Unclear};
+use crate::messaging::requests::reply::Reply;
 use crate::messaging::requests::sending::Asker;
-use crate::messaging::streams::accepting::Reply;
-use crate::messaging::streams::bytes::run_on_node;
-use crate::{Cluster, Member};
 
 /// The numbers of the messages that this node publishes.
 #[derive(Debug)]
@@ -40,7 +39,7 @@ impl Numbers {
     }
 }
 
-/// A message to several members, which is sent when you `await` it: [`Cluster::publish`].
+/// A message to several members, which is sent when you `await` it: [`Cluster::publish`](crate::Cluster::publish).
 #[derive(Debug)]
 #[must_use = "a message is only sent when it is awaited"]
 pub struct Publishing {
@@ -177,14 +176,14 @@ pub(crate) fn recipients(
     asker: &Asker,
     receipt: &mut Receipt,
 ) -> (Vec<Arc<Member>>, Vec<Arc<Member>>) {
-    let (cluster, target) = (&asker.cluster, &asker.target);
-    let members = cluster.select(target);
+    let (own_name, target) = (&asker.node.shared.published.name, &asker.target);
+    let members = asker.messaging.select(target);
     for name in target.names_without(&members) {
         let why = NotSent::no_member(&(&*name).into());
         receipt.missing.push(CallError::not_sent(&name, why));
     }
     let (local, others): (Vec<_>, Vec<_>) =
-        members.into_iter().partition(|member| member.name() == cluster.name());
+        members.into_iter().partition(|member| member.name() == own_name);
     let (others, unsupported): (Vec<_>, Vec<_>) =
         others.into_iter().partition(|member| supports_messages(member));
     for member in unsupported {
@@ -194,10 +193,10 @@ pub(crate) fn recipients(
 }
 
 pub(crate) async fn deliver_here(asker: &Asker, payload: Payload) {
-    let shared = &asker.cluster.shared;
+    let shared = &asker.node.shared;
     let (reply, delivered) = Reply::local();
     let from = shared.published.name.as_str().into();
-    Topics::deliver(shared, &asker.name, Published { from, payload }, Some(reply));
+    asker.messaging.topics.deliver(&asker.name, Published { from, payload }, Some(reply));
     // Waiting keeps a publisher from filling the memory. It cannot fail.
     let _ = tokio::time::timeout(asker.within, delivered).await;
 }
@@ -209,7 +208,7 @@ async fn send_to_each(
     payload: &Payload,
     receipt: &mut Receipt,
 ) {
-    let deadline = asker.cluster.shared.clock.now() + asker.within;
+    let deadline = asker.node.shared.clock.now() + asker.within;
     let mut running = tokio::task::JoinSet::new();
     for member in members {
         let (asker, member, payload) = (asker.clone(), Arc::clone(member), payload.clone());
@@ -230,20 +229,20 @@ async fn spread(
     payload: Payload,
     receipt: &mut Receipt,
 ) -> Result<(), CallError> {
-    let cluster = &asker.cluster;
-    let shared = &cluster.shared;
+    let node = &asker.node;
+    let shared = &node.shared;
     let is_for_all = asker.target.is_everybody();
     let audience = if is_for_all { Audience::All } else { Audience::Selected };
-    let numbers = &shared.messaging.numbers;
+    let numbers = &asker.messaging.numbers;
     let (run, number) = (numbers.run, numbers.next(audience));
     let length = u32::try_from(payload.bytes.len()).unwrap_or(u32::MAX);
     let body = Body { length, plain: payload.plain, codec: payload.codec };
-    let publisher: Arc<str> = cluster.name().into();
+    let publisher: Arc<str> = shared.published.name.as_str().into();
     let id = Id { publisher, run, audience, number, name: Arc::clone(&asker.name) };
     // The broadcast counts the members. With other members than before, the count says nothing
     // about each of them.
     if is_for_all
-        && broadcast(cluster, &id.publication(body), &payload.bytes).await?
+        && broadcast(node, &id.publication(body), &payload.bytes).await?
         && is_still(asker, members)
     {
         receipt.reached.extend(members.iter().map(|member| Arc::from(member.name())));
@@ -254,7 +253,7 @@ async fn spread(
     let copy = Arc::new(Copy::whole(body, payload.bytes));
     let deadline = Instant::now() + asker.within;
     let work = transfer::pass_on(Arc::clone(shared), Arc::new(id), copy, receivers, Some(deadline));
-    let missing = run_on_node(cluster, work).await;
+    let missing = node.run(work).await;
     let missing = missing.ok_or(CallError::NotSent { member: None, why: NotSent::Stopped })?;
     let missing: BTreeSet<Arc<str>> = missing.into_iter().collect();
     let is_late = Instant::now() >= deadline;
@@ -273,15 +272,15 @@ pub(crate) fn supports_messages(member: &Member) -> bool {
 
 /// Returns `true` if the target still consists of these members, besides this node.
 fn is_still(asker: &Asker, members: &[Arc<Member>]) -> bool {
-    let now = asker.cluster.select(&asker.target);
-    let is_remote = |member: &&Arc<Member>| member.name() != asker.cluster.name();
+    let now = asker.messaging.select(&asker.target);
+    let is_remote = |member: &&Arc<Member>| member.name() != asker.node.shared.published.name;
     let now = now.iter().filter(is_remote).filter(|member| supports_messages(member));
     now.map(|member| member.name()).eq(members.iter().map(|member| member.name()))
 }
 
 /// Sends a short message to everybody in packets. Returns `true` if all members have it.
 async fn broadcast(
-    cluster: &Cluster,
+    node: &Handle,
     publication: &Publication<'_>,
     message: &[u8],
 ) -> Result<bool, CallError> {
@@ -290,7 +289,7 @@ async fn broadcast(
     }
     let payload = publication.to_broadcast(message);
     let command = |reply| Command::Broadcast { payload, reply };
-    match cluster.order(command).await {
+    match node.order(command).await {
         Some(Ok(receipt)) => Ok(receipt.reached == receipt.of),
         Some(Err(RequestError::Leaving)) | None => {
             Err(CallError::NotSent { member: None, why: NotSent::Stopped })

@@ -15,8 +15,9 @@ use mingle_wire::messaging::{Body, Outcome, Publication};
 use tokio::time::Instant;
 use tracing::debug;
 
+use crate::messaging::Messaging;
 use crate::messaging::codec::{Content, Payload};
-use crate::messaging::streams::accepting::Reply;
+use crate::messaging::requests::reply::Reply;
 use crate::queues::fanout::{Item, Queued, Subscription, Topic};
 use crate::replication::Reader;
 use crate::shared::Shared;
@@ -27,8 +28,9 @@ use crate::sync::lock;
 const TARGET: &str = "mingle::messaging::topics";
 
 /// The subscribers to published messages.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Topics {
+    shared: Arc<Shared>,
     channels: Mutex<Channels>,
     seen: Mutex<Seen>,
 }
@@ -67,6 +69,10 @@ const PATIENCE: Duration = Duration::from_secs(2);
 const MAX_WAITING: usize = 1024;
 
 impl Topics {
+    pub(crate) fn new(shared: Arc<Shared>) -> Self {
+        Self { shared, channels: Mutex::default(), seen: Mutex::default() }
+    }
+
     fn subscribe(&self, name: &str) -> Subscription<Published> {
         let Channels { by_name, is_closed } = &mut *lock(&self.channels);
         by_name.retain(|_, channel| channel.topic.has_subscribers());
@@ -80,35 +86,32 @@ impl Topics {
     }
 
     /// Delivers a message. `reply` confirms it when all subscribers have it.
-    pub(crate) fn deliver(
-        shared: &Arc<Shared>,
-        name: &str,
-        message: Published,
-        reply: Option<Reply>,
-    ) {
-        let channel = lock(&shared.messaging.topics.channels).by_name.get(name).cloned();
+    pub(crate) fn deliver(&self, name: &str, message: Published, reply: Option<Reply>) {
+        let channel = lock(&self.channels).by_name.get(name).cloned();
         match channel {
-            Some(channel) => channel.deliver(shared, message, reply),
+            Some(channel) => channel.deliver(&self.shared, message, reply),
             None => {
-                shared.traffic.tallies.count(Tally::PublishedUnheard);
+                self.shared.traffic.tallies.count(Tally::PublishedUnheard);
                 confirm(reply);
             }
         }
     }
 
     /// Delivers a message that members passed on, unless it has arrived before.
-    pub(crate) fn deliver_once(
-        shared: &Arc<Shared>,
-        publication: &Publication<'_>,
-        payload: Payload,
-    ) {
+    pub(crate) fn deliver_once(&self, publication: &Publication<'_>, payload: Payload) {
         let (publisher, from) = publisher_of(publication);
         // The lock is held until the message is queued. Otherwise a copy could be confirmed first,
         // and the publisher's next message could overtake this one.
-        let mut seen = lock(&shared.messaging.topics.seen);
+        let mut seen = lock(&self.seen);
         if seen.insert(&publisher, publication.number) {
-            Self::deliver(shared, publication.name, Published { from, payload }, None);
+            self.deliver(publication.name, Published { from, payload }, None);
         }
+    }
+
+    /// Delivers a short message that arrived in a packet.
+    pub(crate) fn deliver_short(&self, publication: &Publication<'_>, message: &[u8]) {
+        let payload = payload(publication.body, bytes::Bytes::copy_from_slice(message));
+        self.deliver_once(publication, payload);
     }
 
     /// Returns `true` if a message has arrived before.
@@ -122,12 +125,6 @@ impl Topics {
         channels.is_closed = true;
         channels.by_name.values().for_each(|channel| channel.topic.close());
     }
-}
-
-/// Delivers a short message that arrived in a packet.
-pub(crate) fn deliver_short(shared: &Arc<Shared>, publication: &Publication<'_>, message: &[u8]) {
-    let payload = payload(publication.body, bytes::Bytes::copy_from_slice(message));
-    Topics::deliver_once(shared, publication, payload);
 }
 
 fn publisher_of(publication: &Publication<'_>) -> (Publisher, Arc<str>) {
@@ -239,9 +236,10 @@ impl<M> Deref for Received<M> {
 }
 
 impl<M: Content> Subscriber<M> {
-    pub(crate) fn new(shared: &Arc<Shared>, name: &str) -> Self {
-        let messages = shared.messaging.topics.subscribe(name);
-        let kept = Reader::new(&shared.replicas.kept, name);
+    pub(crate) fn new(messaging: &Messaging, name: &str) -> Self {
+        let shared = &messaging.shared;
+        let messages = messaging.topics.subscribe(name);
+        let kept = Reader::new(&messaging.replicas.kept, name);
         Self { shared: Arc::clone(shared), name: name.into(), messages, kept, kind: PhantomData }
     }
 

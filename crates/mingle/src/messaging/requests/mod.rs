@@ -1,4 +1,5 @@
 //! Requests and their responses, on the side of the caller and of the subscriber.
 
 pub(crate) mod receiving;
+pub(crate) mod reply;
 pub(crate) mod sending;

@@ -11,8 +11,9 @@ use futures_core::Stream;
 use mingle_wire::messaging::Outcome;
 use tracing::debug;
 
+use super::reply::{Arrival, Reply};
+use crate::messaging::Messaging;
 use crate::messaging::codec::{Exchange, Payload};
-use crate::messaging::streams::accepting::{Arrival, Reply};
 use crate::queues::work::Reader;
 use crate::shared::Shared;
 use crate::stats::Tally;
@@ -34,9 +35,9 @@ pub struct Requests<R> {
 }
 
 impl<R: Exchange> Requests<R> {
-    pub(crate) fn new(shared: &Arc<Shared>, name: &str) -> Self {
-        let line = shared.messaging.requests.subscribe(name);
-        Self { shared: Arc::clone(shared), name: name.into(), line, kind: PhantomData }
+    pub(crate) fn new(messaging: &Messaging, name: &str) -> Self {
+        let line = messaging.requests.subscribe(name);
+        Self { shared: Arc::clone(&messaging.shared), name: name.into(), line, kind: PhantomData }
     }
 
     /// Waits for the next request. Returns `None` when the node leaves or stops.

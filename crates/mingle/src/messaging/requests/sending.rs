@@ -13,18 +13,20 @@ use mingle_proto::Instant;
 use mingle_wire::messaging::{Outcome, Purpose};
 use tokio::task::JoinSet;
 
+use super::reply::{Arrival, Reply};
+use crate::driver::Handle;
+use crate::messaging::Messaging;
 use crate::messaging::codec::{Exchange, Payload, check_name};
 use crate::messaging::error::{CallError, NotSent, Unclear};
 use crate::messaging::publishing::sending::deliver_here;
 use crate::messaging::sessions::calling::{Answered, Failure};
 use crate::messaging::sessions::pool;
-use crate::messaging::streams::accepting::{Arrival, Reply};
-use crate::{Cluster, Member, Target};
+use crate::{Member, Target};
 
 /// The time that a request may take by default.
 const TIME_LIMIT: Duration = Duration::from_secs(10);
 
-/// A request to one member, which is sent when you `await` it: [`Cluster::request`].
+/// A request to one member, which is sent when you `await` it: [`Cluster::request`](crate::Cluster::request).
 #[derive(Debug)]
 #[must_use = "a request is only sent when it is awaited"]
 pub struct Asking<R> {
@@ -35,7 +37,8 @@ pub struct Asking<R> {
 /// Everything that is needed to send a request.
 #[derive(Clone, Debug)]
 pub(crate) struct Asker {
-    pub(crate) cluster: Cluster,
+    pub(crate) node: Handle,
+    pub(crate) messaging: Arc<Messaging>,
     pub(crate) target: Target,
     pub(crate) name: Arc<str>,
     pub(crate) payload: Result<Payload, NotSent>,
@@ -44,7 +47,8 @@ pub(crate) struct Asker {
 
 impl Asker {
     pub(crate) fn new(
-        cluster: &Cluster,
+        node: &Handle,
+        messaging: &Arc<Messaging>,
         target: Target,
         name: &str,
         payload: Result<Payload, String>,
@@ -52,8 +56,8 @@ impl Asker {
         let encoding = |reason: String| NotSent::Encoding { reason: reason.into() };
         let payload =
             check_name(name).and_then(|()| payload.map_err(encoding)).and_then(Payload::pack);
-        let (cluster, name) = (cluster.clone(), name.into());
-        Self { cluster, target, name, payload, within: TIME_LIMIT }
+        let (node, messaging, name) = (node.clone(), Arc::clone(messaging), name.into());
+        Self { node, messaging, target, name, payload, within: TIME_LIMIT }
     }
 
     /// Sends the request to the best member. Tries the next one only if the request was certainly
@@ -64,15 +68,15 @@ impl Asker {
     ) -> Result<(Arc<Member>, Payload), CallError> {
         let payload = self.payload.clone();
         let payload = payload.map_err(|why| CallError::NotSent { member: None, why })?;
-        let deadline = self.cluster.shared.clock.now() + self.within;
+        let deadline = self.node.shared.clock.now() + self.within;
         let mut last = None;
-        for member in self.cluster.best(&self.target) {
+        for member in self.messaging.best(&self.target) {
             match self.ask(&member, purpose, payload.clone(), deadline).await {
                 Ok(answer) => return Ok((member, answer)),
                 Err(error @ CallError::NotSent { .. }) => last = Some(error),
                 Err(error) => return Err(error),
             }
-            if self.cluster.shared.clock.until(deadline).is_zero() {
+            if self.node.shared.clock.until(deadline).is_zero() {
                 break;
             }
         }
@@ -89,8 +93,7 @@ impl Asker {
         deadline: Instant,
     ) -> Result<Payload, CallError> {
         let name = member.name();
-        let shared = &self.cluster.shared;
-        let answered = if name == self.cluster.name() {
+        let answered = if name == self.node.shared.published.name {
             match purpose {
                 Purpose::Request => self.ask_locally(payload, deadline).await,
                 _ => {
@@ -102,7 +105,7 @@ impl Asker {
             let Payload { codec, plain, bytes } = payload;
             let name = Arc::clone(&self.name);
             let message = Outgoing { name, purpose, codec, plain, payload: bytes };
-            pool::call(shared, &self.cluster.commands, member, message, deadline).await
+            pool::call(&self.messaging.sessions, &self.node, member, message, deadline).await
         };
         match answered {
             Ok(Answered { outcome, payload }) => self.payload_of(name, outcome, payload),
@@ -113,9 +116,9 @@ impl Asker {
 
     /// Passes the request to a subscriber of this node.
     async fn ask_locally(&self, payload: Payload, deadline: Instant) -> Result<Answered, Failure> {
-        let shared = &self.cluster.shared;
+        let shared = &self.node.shared;
         let no_subscriber = || NotSent::NoSubscriber { name: Arc::clone(&self.name) };
-        let line = shared.messaging.requests.get(&self.name);
+        let line = self.messaging.requests.get(&self.name);
         let line = line.ok_or_else(|| Failure::NotSent(no_subscriber()))?;
         let (reply, answer) = Reply::local();
         let from = shared.published.name.as_str().into();
@@ -188,7 +191,7 @@ impl<R: Exchange> IntoFuture for Asking<R> {
     }
 }
 
-/// The answers of several members, as they arrive: [`Cluster::request_all`].
+/// The answers of several members, as they arrive: [`Cluster::request_all`](crate::Cluster::request_all).
 ///
 /// There is one [`Answer`] for each member, with the reason if it did not answer. The request is sent
 /// when you wait for the first one. It is also a [`Stream`].
@@ -254,8 +257,8 @@ impl<R: Exchange> Answers<R> {
     }
 
     fn ask(&mut self, asker: &Asker) {
-        let deadline = asker.cluster.shared.clock.now() + asker.within;
-        let members = asker.cluster.select(&asker.target);
+        let deadline = asker.node.shared.clock.now() + asker.within;
+        let members = asker.messaging.select(&asker.target);
         for name in asker.target.names_without(&members) {
             let why = NotSent::no_member(&(&*name).into());
             let result = Err(CallError::not_sent(&name, why));

@@ -8,9 +8,8 @@ use mingle_proto::Instant;
 
 use super::calling::{self, Answered, Cut, Failure, Session};
 use crate::Member;
-use crate::driver::{Command, Commands};
+use crate::driver::{Command, Handle};
 use crate::messaging::error::NotSent;
-use crate::shared::Shared;
 use crate::sync::lock;
 
 /// The open sessions by the name of the member.
@@ -59,8 +58,8 @@ const MAX_TRIES: usize = 3;
 
 /// Calls a member, and waits for the answer.
 pub(crate) async fn call(
-    shared: &Arc<Shared>,
-    commands: &Commands,
+    sessions: &Sessions,
+    node: &Handle,
     member: &Arc<Member>,
     message: Outgoing,
     deadline: Instant,
@@ -69,12 +68,12 @@ pub(crate) async fn call(
         return Err(Failure::NotSent(NotSent::Unsupported));
     }
     for tries in 1.. {
-        let (session, is_new) = shared.messaging.sessions.get_or_add(member);
+        let (session, is_new) = sessions.get_or_add(member);
         let pending = session.call(message.clone(), deadline);
         if is_new {
-            let run = calling::run(Arc::clone(shared), Arc::clone(&session), Arc::clone(member));
-            let run = Command::Run(Box::pin(run));
-            if commands.send(Box::new(run)).await.is_err() {
+            let run =
+                calling::run(Arc::clone(&node.shared), Arc::clone(&session), Arc::clone(member));
+            if node.command(Command::Run(Box::pin(run))).await.is_err() {
                 session.close(Cut::Stopped);
             }
         }

@@ -11,11 +11,11 @@ use mingle_wire::messaging::{Body, Outcome, Purpose, frames};
 use tokio::time::timeout;
 
 use super::frames::{Ended, FrameStream};
+use crate::messaging::Messaging;
 use crate::messaging::codec::Payload;
-use crate::messaging::publishing::topics::{Published, Topics};
-use crate::messaging::streams::accepting::{Arrival, Reply};
+use crate::messaging::publishing::topics::Published;
+use crate::messaging::requests::reply::{Arrival, Reply};
 use crate::messaging::streams::records::Records;
-use crate::shared::Shared;
 use crate::sync::lock;
 
 /// A session that a peer opened, as its requests see it.
@@ -95,14 +95,14 @@ pub(crate) struct Serving {
 
 struct Peer {
     name: Arc<str>,
-    shared: Arc<Shared>,
+    messaging: Arc<Messaging>,
     session: Arc<Served>,
 }
 
 impl Serving {
-    pub(crate) fn new(records: Records, shared: Arc<Shared>, name: Arc<str>) -> Self {
-        let frames = FrameStream::new(records, Arc::clone(&shared));
-        let peer = Peer { name, shared, session: Arc::default() };
+    pub(crate) fn new(records: Records, messaging: Arc<Messaging>, name: Arc<str>) -> Self {
+        let frames = FrameStream::new(records, Arc::clone(&messaging.shared));
+        let peer = Peer { name, messaging, session: Arc::default() };
         Self { frames, peer, is_used: false }
     }
 
@@ -156,7 +156,7 @@ impl Serving {
 impl Peer {
     /// Processes the frames of a record. Returns `false` if the peer broke the protocol.
     fn take_frames(&self, record: &[u8]) -> bool {
-        let now = self.shared.clock.now();
+        let now = self.messaging.shared.clock.now();
         let mut events = Vec::new();
         let is_valid = {
             let mut state = lock(&self.session.0);
@@ -177,7 +177,7 @@ impl Peer {
         match event {
             Event::Announced { id, name, purpose, .. } => {
                 let is_request = purpose == Purpose::Request;
-                if is_request && self.shared.messaging.requests.get(&name).is_none() {
+                if is_request && self.messaging.requests.get(&name).is_none() {
                     self.session.answer(id, Answer::empty(Outcome::NoSubscriber));
                 }
             }
@@ -195,13 +195,13 @@ impl Peer {
             Purpose::Request => {
                 let arrival = Arrival { from: Arc::clone(&self.name), deadline, payload, reply };
                 // Without a subscriber, dropping the request tells the caller.
-                if let Some(line) = self.shared.messaging.requests.get(&name) {
+                if let Some(line) = self.messaging.requests.get(&name) {
                     line.push(arrival);
                 }
             }
             _ => {
                 let message = Published { from: Arc::clone(&self.name), payload };
-                Topics::deliver(&self.shared, &name, message, Some(reply));
+                self.messaging.topics.deliver(&name, message, Some(reply));
             }
         }
     }

@@ -9,18 +9,19 @@ use std::task::{Context, Poll, ready};
 use futures_core::Stream;
 use mingle_wire::messaging::{MAX_RECORD, Opening};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::sync::{OwnedSemaphorePermit, oneshot};
+use tokio::sync::OwnedSemaphorePermit;
 
 use super::dialing;
 use super::records::{Broken, Records};
-use crate::driver::Command;
+use crate::driver::Handle;
+use crate::messaging::Messaging;
 use crate::messaging::error::{CallError, NotSent};
-use crate::queues::work::Reader;
+use crate::queues::work::{Lines, Reader};
 use crate::shared::Shared;
-use crate::{Cluster, Member, Target};
+use crate::{Member, Target};
 
-/// A stream of bytes to another member, in both directions: [`Cluster::open`] and
-/// [`Cluster::streams`].
+/// A stream of bytes to another member, in both directions: [`Cluster::open`](crate::Cluster::open) and
+/// [`Cluster::streams`](crate::Cluster::streams).
 ///
 /// It has a connection of its own, so streams do not delay each other. Call
 /// `tokio::io::AsyncWriteExt::shutdown` after the last byte. Otherwise the other side gets an error
@@ -162,7 +163,7 @@ impl fmt::Debug for ByteStream {
     }
 }
 
-/// Receives the streams that members open with one name: [`Cluster::streams`]. It is also a
+/// Receives the streams that members open with one name: [`Cluster::streams`](crate::Cluster::streams). It is also a
 /// [`Stream`].
 ///
 /// If there are several subscriptions, each stream goes to one of them.
@@ -170,8 +171,8 @@ impl fmt::Debug for ByteStream {
 pub struct ByteStreams(Reader<ByteStream>);
 
 impl ByteStreams {
-    pub(crate) fn new(shared: &Shared, name: &str) -> Self {
-        Self(shared.messaging.streams.subscribe(name))
+    pub(crate) fn new(streams: &Lines<ByteStream>, name: &str) -> Self {
+        Self(streams.subscribe(name))
     }
 
     /// Waits for the next stream. Returns `None` when the node has stopped.
@@ -192,15 +193,16 @@ impl Stream for ByteStreams {
 
 /// Opens a stream to the first member of a target that accepts it.
 pub(crate) async fn open(
-    cluster: &Cluster,
+    node: &Handle,
+    messaging: &Messaging,
     target: Target,
     name: &str,
 ) -> Result<ByteStream, CallError> {
     crate::messaging::codec::check_name(name)
         .map_err(|why| CallError::NotSent { member: None, why })?;
     let mut last = None;
-    for member in cluster.best(&target) {
-        match open_to(cluster, &member, name).await {
+    for member in messaging.best(&target) {
+        match open_to(node, &member, name).await {
             Ok(stream) => return Ok(stream),
             Err(why) => last = Some(CallError::not_sent(member.name(), why)),
         }
@@ -208,27 +210,11 @@ pub(crate) async fn open(
     Err(last.unwrap_or(CallError::NotSent { member: None, why: NotSent::no_member(&target) }))
 }
 
-async fn open_to(
-    cluster: &Cluster,
-    member: &Arc<Member>,
-    name: &str,
-) -> Result<ByteStream, NotSent> {
-    let shared = Arc::clone(&cluster.shared);
+async fn open_to(node: &Handle, member: &Arc<Member>, name: &str) -> Result<ByteStream, NotSent> {
+    let shared = Arc::clone(&node.shared);
     let (to, opening, within) = (Arc::clone(member), name.to_owned(), Arc::clone(&shared));
-    let records = run_on_node(cluster, async move {
-        dialing::open(&within, &to, Opening::Bytes { name: &opening }).await
-    });
+    let records = node
+        .run(async move { dialing::open(&within, &to, Opening::Bytes { name: &opening }).await });
     let records = records.await.unwrap_or(Err(NotSent::Stopped))?;
     Ok(ByteStream::new(records, member.name().into(), &shared, None))
-}
-
-/// Runs a task of the node, and returns its result; `None` if the node stops first.
-pub(crate) async fn run_on_node<R: Send + 'static>(
-    cluster: &Cluster,
-    work: impl Future<Output = R> + Send + 'static,
-) -> Option<R> {
-    let (sender, result) = oneshot::channel();
-    let task = Command::Run(Box::pin(async move { drop(sender.send(work.await)) }));
-    cluster.commands.send(Box::new(task)).await.ok()?;
-    result.await.ok()
 }

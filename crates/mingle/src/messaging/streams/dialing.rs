@@ -1,11 +1,7 @@
 //! Opens streams of records to members.
 
-use std::fmt;
 use std::io;
-use std::net::SocketAddr;
-use std::pin::Pin;
-use std::sync::{Arc, Weak};
-use std::time::Duration;
+use std::sync::Arc;
 
 use mingle_wire::messaging::{Accepted, Opening, SALT};
 use mingle_wire::{Parties, Side, StreamMessage, memberlist};
@@ -19,53 +15,10 @@ use crate::messaging::error::NotSent;
 use crate::random::entropy;
 use crate::shared::Shared;
 use crate::stats::Tally;
-use crate::streams::exchange::{MESSAGES, Open, ReadError, Stream as StreamOf};
-use crate::transport::Transport;
+use crate::streams::exchange::{MESSAGES, Open, ReadError};
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.
 const TARGET: &str = "mingle::messaging::dialing";
-
-/// A stream of any transport.
-pub(crate) type Stream = Box<dyn StreamOf>;
-
-/// Opens streams as long as the node runs. The driver owns the transport.
-pub(crate) struct Dialer {
-    transport: Weak<dyn Dial>,
-    /// The time limit for each step.
-    within: Duration,
-}
-
-type Dialled<'a> = Pin<Box<dyn Future<Output = io::Result<Stream>> + Send + 'a>>;
-
-/// The part of a transport that opens streams.
-trait Dial: Send + Sync {
-    fn dial_boxed(&self, to: SocketAddr) -> Dialled<'_>;
-}
-
-impl<T: Transport> Dial for T {
-    fn dial_boxed(&self, to: SocketAddr) -> Dialled<'_> {
-        Box::pin(async move { Ok(Box::new(self.dial(to).await?) as Stream) })
-    }
-}
-
-impl Dialer {
-    pub(crate) fn new<T: Transport>(transport: &Arc<T>, within: Duration) -> Self {
-        let transport: Weak<T> = Arc::downgrade(transport);
-        Self { transport, within }
-    }
-
-    async fn dial(&self, to: SocketAddr) -> io::Result<Stream> {
-        let stopped = || io::Error::from(io::ErrorKind::NotConnected);
-        let transport = self.transport.upgrade().ok_or_else(stopped)?;
-        transport.dial_boxed(to).await
-    }
-}
-
-impl fmt::Debug for Dialer {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Dialer").field("within", &self.within).finish_non_exhaustive()
-    }
-}
 
 /// Opens a stream to a member. Fails if another node is at its address.
 pub(crate) async fn open(
@@ -73,7 +26,7 @@ pub(crate) async fn open(
     member: &Member,
     opening: Opening<'_>,
 ) -> Result<Records, NotSent> {
-    let within = shared.traffic.dialer.within;
+    let within = shared.traffic.connector.within;
     timeout(within, open_stream(shared, member, opening)).await.unwrap_or_else(|_| {
         shared.traffic.tallies.count(Tally::StreamsTimedOut);
         Err(NotSent::Unreachable { kind: io::ErrorKind::TimedOut })
@@ -86,7 +39,7 @@ async fn open_stream(
     opening: Opening<'_>,
 ) -> Result<Records, NotSent> {
     let to = member.address();
-    let stream = shared.traffic.dialer.dial(to).await.map_err(|error| {
+    let stream = shared.traffic.connector.dial(to).await.map_err(|error| {
         shared.traffic.tallies.count(Tally::DialsFailed);
         NotSent::Unreachable { kind: error.kind() }
     })?;

@@ -11,11 +11,11 @@ use mingle_wire::messaging::{RecordReader, RecordWriter};
 use mingle_wire::{Side, StreamError};
 use tokio::io::{AsyncRead as _, AsyncWrite as _, ReadBuf};
 
-use super::dialing::Stream;
 use crate::packets::buffers::Inbox;
 use crate::packets::nonces::Nonces;
 use crate::shared::Shared;
 use crate::stats::Tally;
+use crate::streams::connector::AnyStream;
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.
 const TARGET: &str = "mingle::messaging::records";
@@ -35,7 +35,7 @@ impl From<io::Error> for Broken {
 
 /// Writes and reads records. Each is encrypted with the primary key of the moment.
 pub(crate) struct Records {
-    stream: Stream,
+    stream: AnyStream,
     pub(crate) peer: SocketAddr,
     shared: Arc<Shared>,
     writer: RecordWriter,
@@ -52,7 +52,7 @@ const IDLE_CAPACITY: usize = 1 << 10;
 impl Records {
     /// `side` is this node's side. `salts` are the random bytes of the dialer and the listener.
     pub(crate) fn new(
-        stream: Stream,
+        stream: AnyStream,
         peer: SocketAddr,
         shared: Arc<Shared>,
         side: Side,

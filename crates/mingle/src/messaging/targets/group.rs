@@ -6,10 +6,11 @@ use std::task::{Context, Poll, ready};
 
 use futures_core::Stream;
 
-use crate::{Cluster, Event, EventKind, Events, Member, Target};
+use crate::shared::Shared;
+use crate::{Event, EventKind, Events, Member, Target};
 
 /// The live members of a target, with a place for the program's own data about each:
-/// [`Cluster::group`].
+/// [`Cluster::group`](crate::Cluster::group).
 ///
 /// The set changes only when you call [`Group::next`], so it always fits the events that you have
 /// seen. The group is also a [`Stream`].
@@ -36,8 +37,8 @@ pub enum GroupChange {
 }
 
 impl<T: Default> Group<T> {
-    pub(crate) fn new(cluster: &Cluster, target: Target) -> Self {
-        let (local, events) = (cluster.name().to_owned(), cluster.events());
+    pub(crate) fn new(shared: &Arc<Shared>, target: Target) -> Self {
+        let (local, events) = (shared.published.name.clone(), Events::new(shared));
         Self { target, local, events, members: BTreeMap::new(), waiting: VecDeque::new() }
     }
 

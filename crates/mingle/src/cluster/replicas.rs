@@ -11,17 +11,40 @@ use mingle_wire::messaging::Opening;
 use mingle_wire::native::Replicated;
 use tokio::sync::{Semaphore, mpsc};
 
-use super::{Core, Link, Server, read_all, read_request, write_all};
+use super::Cluster;
 use crate::messaging::{self, supports_messages};
+use crate::queues::work::Lines;
+use crate::replication::{
+    Core, Link, OpenError, Packet, Replicator, Server, check_name, read_all, read_request,
+    write_all,
+};
 use crate::shared::Shared;
 use crate::sync::lock;
 use crate::{ByteStream, ByteStreams, EventKind, Events, Member};
 
-/// A packet with the address of its member.
-pub(super) type Packet = (SocketAddr, Vec<u8>);
+impl Replicator {
+    /// Opens a replica for up to `limit` bytes, with the content of its file in the state folder.
+    /// `kind` separates the names of different libraries.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the name is invalid or already open, or if the file can't be read.
+    pub async fn open(
+        cluster: &Cluster,
+        kind: &str,
+        name: &str,
+        limit: usize,
+    ) -> Result<Self, OpenError> {
+        check_name(kind).and_then(|()| check_name(name))?;
+        let core = cluster.layers.replicas.open(format!("{kind}.{name}"), limit).await?;
+        Ok(Self::new(core, Some(cluster.node.clone())))
+    }
+}
 
-pub(super) struct Members {
+/// The link of one replica, whose peers are the members.
+pub(super) struct ClusterLink {
     shared: Arc<Shared>,
+    streams: Arc<Lines<ByteStream>>,
     /// The name of the replica.
     name: String,
     packets: tokio::sync::Mutex<mpsc::Receiver<Packet>>,
@@ -29,10 +52,15 @@ pub(super) struct Members {
     listed: Mutex<BTreeMap<SocketAddr, Arc<Member>>>,
 }
 
-impl Members {
-    pub(super) fn new(shared: &Arc<Shared>, name: &str, packets: mpsc::Receiver<Packet>) -> Self {
-        let (shared, name) = (Arc::clone(shared), name.to_owned());
-        Self { shared, name, packets: packets.into(), listed: Mutex::default() }
+impl ClusterLink {
+    pub(super) fn new(
+        shared: &Arc<Shared>,
+        streams: &Arc<Lines<ByteStream>>,
+        name: &str,
+        packets: mpsc::Receiver<Packet>,
+    ) -> Self {
+        let (shared, streams, name) = (Arc::clone(shared), Arc::clone(streams), name.to_owned());
+        Self { shared, streams, name, packets: packets.into(), listed: Mutex::default() }
     }
 
     fn stream_name(&self) -> String {
@@ -84,13 +112,12 @@ impl Members {
 
 type Addresses = BTreeMap<String, SocketAddr>;
 
-impl Link for Members {
+impl Link for ClusterLink {
     fn send(&self, to: SocketAddr, body: &[u8]) {
         let Self { shared, name, .. } = self;
         let packet = Replicated::new(name, &shared.published.name, body);
         // This fails only after the node has stopped.
-        let _ =
-            shared.traffic.packets.send_body(shared, (to, Checksum::Add), |it| packet.encode(it));
+        let _ = shared.traffic.send_body((to, Checksum::Add), |it| packet.encode(it));
     }
 
     async fn request(&self, to: SocketAddr, request: &[u8], limit: usize) -> io::Result<Pieces> {
@@ -105,7 +132,7 @@ impl Link for Members {
 
     async fn listen(self: Arc<Self>, core: &Arc<Core>) {
         let mut events = Events::new(&self.shared);
-        let mut streams = ByteStreams::new(&self.shared, &self.stream_name());
+        let mut streams = ByteStreams::new(&self.streams, &self.stream_name());
         let (mut packets, mut addresses) = (self.packets.lock().await, Addresses::new());
         let mut server = Server::new();
         loop {

@@ -1,0 +1,72 @@
+//! Connects messaging and replication to membership, which knows neither of them.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use mingle_wire::messaging::Publication;
+use mingle_wire::native::Replicated;
+
+use super::replicas::ClusterLink;
+use crate::driver::{Hooks, Task};
+use crate::messaging::{self, Messaging};
+use crate::replication::{self, Registry};
+use crate::shared::Shared;
+use crate::stats::Tally;
+use crate::streams::exchange::{Open, Stream};
+
+/// The protocols of one node that run on top of membership.
+pub(super) struct Layers {
+    pub(super) messaging: Arc<Messaging>,
+    pub(super) replicas: Arc<Registry>,
+}
+
+impl Layers {
+    pub(super) fn new(shared: &Arc<Shared>, replicas: replication::Plan) -> Self {
+        // Replicas pull on byte streams, and messaging keeps messages in a replica. The links get only
+        // the queues of the streams, because a reference to all of messaging would be a cycle.
+        let streams = Arc::default();
+        let (of_node, of_links) = (Arc::clone(shared), Arc::clone(&streams));
+        let replicas = Arc::new(Registry::new(
+            replicas,
+            Box::new(move |core, packets| {
+                replication::spawn(
+                    core,
+                    ClusterLink::new(&of_node, &of_links, &core.name, packets),
+                );
+            }),
+        ));
+        let messaging = Messaging::new(Arc::clone(shared), streams, Arc::clone(&replicas));
+        Self { messaging: Arc::new(messaging), replicas }
+    }
+}
+
+impl<S: Stream> Hooks<S> for Layers {
+    fn on_replica_packet(&self, packet: Replicated<'_>) {
+        let Shared { published, traffic, .. } = &*self.messaging.shared;
+        let sender = published.timeline.member(packet.sender);
+        if sender.and_then(|sender| self.replicas.deliver(sender.address(), packet)).is_none() {
+            traffic.tallies.count(Tally::ReplicaPacketsIgnored);
+        }
+    }
+
+    fn on_publication(&self, publication: &Publication<'_>, message: &[u8]) {
+        self.messaging.topics.deliver_short(publication, message);
+    }
+
+    fn on_member_gone(&self, name: &str) {
+        self.messaging.sessions.member_gone(name);
+    }
+
+    fn serve(&self, open: Open<S>, body: Vec<u8>, within: Duration) -> Task {
+        Box::pin(messaging::serve(Arc::clone(&self.messaging), open, body, within))
+    }
+
+    fn save(&self) -> Task {
+        Box::pin(self.replicas.close())
+    }
+
+    fn close(&self) {
+        self.messaging.close();
+        drop(self.replicas.close());
+    }
+}

@@ -1,0 +1,32 @@
+use std::time::Duration;
+
+use mingle_wire::messaging::Publication;
+use mingle_wire::native::Replicated;
+
+use super::Task;
+use crate::streams::exchange::Open;
+
+/// Receives the traffic and the changes that concern the protocols on top of membership. `S` is the
+/// stream of the transport.
+///
+/// The driver calls these methods on its own task, so they must not block. They are calls instead of
+/// subscriptions, because a queue would let a later message overtake an earlier one.
+pub(crate) trait Hooks<S>: Send + Sync + 'static {
+    /// Receives a packet for a replica.
+    fn on_replica_packet(&self, packet: Replicated<'_>);
+
+    /// Receives a published message that arrived as a broadcast.
+    fn on_publication(&self, publication: &Publication<'_>, message: &[u8]);
+
+    /// Notes that a member has failed or was forgotten, before subscribers get the event.
+    fn on_member_gone(&self, name: &str);
+
+    /// Serves a stream of records that a peer opened. `body` is its first message.
+    fn serve(&self, open: Open<S>, body: Vec<u8>, within: Duration) -> Task;
+
+    /// Saves everything that belongs in the state folder. The node unlocks the folder afterwards.
+    fn save(&self) -> Task;
+
+    /// Ends all calls and subscriptions, even after a panic of the driver.
+    fn close(&self);
+}

@@ -1,0 +1,95 @@
+use std::fmt;
+use std::sync::Arc;
+
+use tokio::sync::Semaphore;
+
+use super::publishing::sending::Numbers;
+use super::publishing::topics::Topics;
+use super::publishing::transfer::Transfers;
+use super::requests::reply::Arrival;
+use super::sessions::pool::Sessions;
+use super::{ByteStream, Target};
+use crate::history::member::Member;
+use crate::queues::work::Lines;
+use crate::random::entropy;
+use crate::replication::Registry;
+use crate::shared::Shared;
+
+/// The state of typed messages that handles and streams share. It does not keep the node running.
+pub(crate) struct Messaging {
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) sessions: Sessions,
+    /// Requests that wait for a subscriber.
+    pub(crate) requests: Lines<Arrival>,
+    /// Streams of bytes that wait for a subscriber.
+    pub(crate) streams: Arc<Lines<ByteStream>>,
+    pub(crate) topics: Topics,
+    pub(super) transfers: Transfers,
+    pub(super) numbers: Numbers,
+    /// The replicas of the node, one of which has the kept messages.
+    pub(super) replicas: Arc<Registry>,
+    /// Slots for sessions and transfers of peers.
+    pub(super) served: Arc<Semaphore>,
+    /// Slots for streams of bytes that peers opened.
+    pub(super) accepted: Arc<Semaphore>,
+}
+
+const MAX_SERVED: usize = 1024;
+const MAX_ACCEPTED: usize = 1024;
+
+impl Messaging {
+    pub(crate) fn new(
+        shared: Arc<Shared>,
+        streams: Arc<Lines<ByteStream>>,
+        replicas: Arc<Registry>,
+    ) -> Self {
+        Self {
+            sessions: Sessions::default(),
+            requests: Lines::default(),
+            streams,
+            topics: Topics::new(Arc::clone(&shared)),
+            transfers: Transfers::default(),
+            numbers: Numbers::new(u64::from_be_bytes(entropy().unwrap_or_default())),
+            replicas,
+            served: Arc::new(Semaphore::new(MAX_SERVED)),
+            accepted: Arc::new(Semaphore::new(MAX_ACCEPTED)),
+            shared,
+        }
+    }
+
+    /// Returns the live members of a target, ordered by name.
+    pub(crate) fn select(&self, target: &Target) -> Vec<Arc<Member>> {
+        let published = &self.shared.published;
+        if let Some(name) = target.name() {
+            return published.live_member(name).into_iter().collect();
+        }
+        let mut members = published.timeline.members();
+        members.retain(|member| member.state.is_live() && target.matches(member, &published.name));
+        members
+    }
+
+    /// Returns the live members of a target, the best for a request first: those with the fewest open
+    /// requests from this node, and the shortest round trip time among them.
+    pub(crate) fn best(&self, target: &Target) -> Vec<Arc<Member>> {
+        let mut members = self.select(target);
+        if members.len() > 1 {
+            let sessions = &self.sessions;
+            members.sort_by_cached_key(|member| (sessions.open_calls(member.name()), member.rtt()));
+        }
+        members
+    }
+
+    /// Ends all calls and subscriptions.
+    pub(crate) fn close(&self) {
+        self.sessions.close();
+        self.requests.close();
+        self.streams.close();
+        self.topics.close();
+    }
+}
+
+impl fmt::Debug for Messaging {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Messaging").finish_non_exhaustive()
+    }
+}
