@@ -76,11 +76,13 @@ pub use cluster::builder::Builder;
 pub use cluster::{Cluster, LeaveReceipt};
 pub use disk::state::StateFile;
 pub use error::{LeaveError, MetaError, SendError, StartError};
-pub use events::released::{Decided, Decision, DecisionKind, Diff, Notice, Update, Watch};
+pub use events::released::{
+    Decided, Decision, DecisionKind, Decisions, Diff, Notice, Notices, Update, Watch,
+};
 pub use events::subscription::Events;
 pub use events::why::Why;
 pub use histogram::{Bucket, Histogram};
-pub use history::conflicts::Translated;
+pub use history::conflicts::{NatMember, NatMember as Translated};
 pub use history::event::{Attempt, Conflict, Event, EventKind, LinkChange, MemberChange};
 pub use history::member::{DegradedLink, Member};
 pub use history::ring::{Dropped, History};
@@ -90,9 +92,10 @@ pub use joining::advertise::{Advertise, AdvertiseParseError};
 pub use joining::report::{JoinAttempt, JoinError, JoinReport, JoinTarget};
 pub use messaging::RawMessages;
 pub use messaging::{
-    Answer, Answers, Asking, ByteStream, ByteStreams, Call, CallError, Codec, Content, Exchange,
-    Group, GroupChange, NotSent, Publishing, Raw, Receipt, Received, Request, Requests,
-    RespondError, Selection, SelectionError, Subscriber, Target, TypedMessage, Unclear,
+    Answer, Answers, ByteStream, ByteStreams, Call, CallError, Codec, Content, Exchange, Group,
+    GroupChange, NotSent, Publishing, Raw, Receipt, Received, Request, Requesting,
+    Requesting as Asking, Requests, RespondError, Selection, SelectionError, Subscriber, Target,
+    TypedMessage, Unclear,
 };
 pub use mingle_proto::{
     Cause, Change, Cidr, CidrError, Config, ConfigError, Done, Evidence, ExchangeEnd, LinkKind,
@@ -107,17 +110,7 @@ pub use refusals::Refused;
 pub use rumors::{PublishError, RumorSubscriber, Rumors, RumorsBuilder};
 pub use stats::{Kind, Stat, Stats};
 pub use tags::{TagError, TagValue};
-pub use user_messages::{Broadcast, BroadcastReceipt, Message, PeerState, Pong, Recipient};
-
-/// User messages from other nodes: [`Cluster::messages`].
-pub type Messages = Subscription<Message>;
-/// Messages that members have sent to all others: [`Cluster::broadcasts`].
-pub type Broadcasts = Subscription<Broadcast>;
-/// Application state of peers: [`Cluster::user_states`].
-pub type PeerStates = Subscription<PeerState>;
-/// Answers to direct pings: [`Cluster::pongs`].
-pub type Pongs = Subscription<Pong>;
-/// Events in the form of mingle 0.1: [`Cluster::decisions`].
-pub type Decisions = Subscription<Decision>;
-/// Events other than changes of members, in the form of mingle 0.1: [`Cluster::notices`].
-pub type Notices = Subscription<Notice>;
+pub use user_messages::{
+    Broadcast, BroadcastReceipt, Broadcasts, Message, Messages, PeerState, PeerStates, Pong, Pongs,
+    Recipient,
+};

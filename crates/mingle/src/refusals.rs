@@ -42,7 +42,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(10);
 pub(crate) const RECENT: Duration = Duration::from_secs(300);
 /// The most sources to track. They can be forged, so this also limits the log.
 pub(crate) const MAX_SOURCES: usize = 256;
-/// The length of the shortest encrypted message, in bytes (spec 4.1).
+/// The length of the shortest encrypted message, in bytes: its version (1), nonce (12) and tag (16).
 const MIN_ENCRYPTED: usize = 29;
 
 impl Refusals {

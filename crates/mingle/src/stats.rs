@@ -74,9 +74,9 @@ tallies! {
     /// Stream messages refused before the protocol handled them.
     StreamMessagesRefused = "stream_messages_refused",
     /// User messages sent and acknowledged on streams that stay open.
-    KeptMessagesOut = "kept_stream_messages_sent",
+    LaneMessagesOut = "kept_stream_messages_sent",
     /// User messages received on streams that stay open.
-    KeptMessagesIn = "kept_stream_messages_received",
+    LaneMessagesIn = "kept_stream_messages_received",
     /// Joins refused because of the application's version, or by the application.
     JoinsRefused = "joins_refused",
     /// Published messages received while there was no subscriber.

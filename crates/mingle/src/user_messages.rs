@@ -1,4 +1,5 @@
-//! The application's messages: their receivers, their results, and the types that subscribers get.
+//! The user messages of memberlist's protocol, which are plain bytes: their receivers, their results,
+//! and the types that subscribers get.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -8,8 +9,17 @@ use bytes::Bytes;
 use mingle_proto::Via;
 
 use crate::Member;
-use crate::queues::fanout::Queued;
+use crate::queues::fanout::{Queued, Subscription};
 use crate::stats::Tally;
+
+/// User messages from other nodes: [`Cluster::messages`](crate::Cluster::messages).
+pub type Messages = Subscription<Message>;
+/// Messages that members have sent to all others: [`Cluster::broadcasts`](crate::Cluster::broadcasts).
+pub type Broadcasts = Subscription<Broadcast>;
+/// Application state of peers: [`Cluster::user_states`](crate::Cluster::user_states).
+pub type PeerStates = Subscription<PeerState>;
+/// Answers to direct pings: [`Cluster::pongs`](crate::Cluster::pongs).
+pub type Pongs = Subscription<Pong>;
 
 /// The receiver of a user message.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -53,7 +53,7 @@ pub struct Builder {
     packet_size: usize,
     seeds: Vec<String>,
     retry_interval: Duration,
-    seed: Option<u64>,
+    rng_seed: Option<u64>,
     incarnation: Option<Incarnation>,
     record: Option<Record>,
     state: Option<PathBuf>,
@@ -93,7 +93,7 @@ impl Builder {
             packet_size: PACKET_SIZE,
             seeds: Vec::new(),
             retry_interval: RETRY_INTERVAL,
-            seed: None,
+            rng_seed: None,
             incarnation: None,
             record: None,
             state: None,
@@ -242,16 +242,6 @@ impl Builder {
         self
     }
 
-    /// Adds seeds, as [`Builder::seeds`].
-    #[deprecated(since = "0.2.0", note = "use `Builder::seeds`")]
-    pub fn join<I>(self, addresses: I) -> Self
-    where
-        I: IntoIterator,
-        I::Item: ToString,
-    {
-        self.seeds(addresses)
-    }
-
     /// Sets how often the host names of seeds are resolved. Default: 30 s. After a failure, the
     /// node retries after 1 s, 2 s, 4 s and so on, up to this interval. If [`Rules::reconnects`]
     /// leaves reconnects to the application, it is the pause between attempts to join.
@@ -267,10 +257,9 @@ impl Builder {
         self
     }
 
-    /// Sets the seed of the random generator, for tests. Default: chosen by the system. To set the
-    /// addresses of other members, use [`Builder::seeds`].
-    pub fn seed(mut self, seed: u64) -> Self {
-        self.seed = Some(seed);
+    /// Sets the seed of the random generator, for tests. Default: chosen by the system.
+    pub fn rng_seed(mut self, seed: u64) -> Self {
+        self.rng_seed = Some(seed);
         self
     }
 
@@ -429,7 +418,7 @@ impl Builder {
         default_port: u16,
     ) -> Result<Cluster, StartError> {
         let local_addr = transport.local_addr();
-        let seed = match self.seed {
+        let seed = match self.rng_seed {
             Some(seed) => seed,
             None => u64::from_le_bytes(entropy()?),
         };

@@ -3,10 +3,10 @@ use std::sync::Arc;
 use super::Cluster;
 use crate::history::member::Member;
 use crate::messaging::codec::Payload;
-use crate::messaging::requests::sending::Asker;
+use crate::messaging::requests::sending::Dispatch;
 use crate::messaging::{
-    Answers, Asking, ByteStream, ByteStreams, CallError, Group, Publishing, RawMessages, Request,
-    Requests, Subscriber, Target, TypedMessage, streams,
+    Answers, ByteStream, ByteStreams, CallError, Group, Publishing, RawMessages, Request,
+    Requesting, Requests, Subscriber, Target, TypedMessage, streams,
 };
 
 /// Typed messages between mingle nodes.
@@ -55,13 +55,13 @@ impl Cluster {
     ///
     /// [`CallError::NotSent`]: crate::CallError::NotSent
     /// [`CallError::Unclear`]: crate::CallError::Unclear
-    pub fn request<R: Request>(&self, to: impl Into<Target>, request: &R) -> Asking<R> {
-        Asking::new(self.asker(to.into(), R::NAME, Payload::of(R::CODEC, request)))
+    pub fn request<R: Request>(&self, to: impl Into<Target>, request: &R) -> Requesting<R> {
+        Requesting::new(self.dispatch(to.into(), R::NAME, Payload::of(R::CODEC, request)))
     }
 
     /// Sends a request to all members of a target, and returns their answers as they arrive.
     pub fn request_all<R: Request>(&self, to: impl Into<Target>, request: &R) -> Answers<R> {
-        Answers::new(self.asker(to.into(), R::NAME, Payload::of(R::CODEC, request)))
+        Answers::new(self.dispatch(to.into(), R::NAME, Payload::of(R::CODEC, request)))
     }
 
     /// Subscribes to requests of this type.
@@ -118,7 +118,7 @@ impl Cluster {
     /// Fails only if the message was not sent to anybody. The receipt has the members that did not
     /// confirm it.
     pub fn publish<M: TypedMessage>(&self, to: impl Into<Target>, message: &M) -> Publishing {
-        Publishing::new(self.asker(to.into(), M::NAME, Payload::of(M::CODEC, message)))
+        Publishing::new(self.dispatch(to.into(), M::NAME, Payload::of(M::CODEC, message)))
     }
 
     /// Subscribes to published messages of this type.
@@ -201,7 +201,7 @@ impl Cluster {
         RawMessages::new(self.node.clone(), Arc::clone(&self.layers.messaging), name.into())
     }
 
-    fn asker(&self, target: Target, name: &str, payload: Result<Payload, String>) -> Asker {
-        Asker::new(&self.node, &self.layers.messaging, target, name, payload)
+    fn dispatch(&self, target: Target, name: &str, payload: Result<Payload, String>) -> Dispatch {
+        Dispatch::new(&self.node, &self.layers.messaging, target, name, payload)
     }
 }

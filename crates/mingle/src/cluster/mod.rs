@@ -3,6 +3,7 @@
 pub(crate) mod builder;
 mod layers;
 mod messaging;
+mod released;
 mod replicas;
 
 use std::collections::BTreeMap;
@@ -18,16 +19,15 @@ use tokio::sync::oneshot;
 use self::layers::Layers;
 use crate::disk::state;
 use crate::driver::{Command, Handle, join};
-use crate::events::released::Notice;
 use crate::joining::admission::{self, Joiners};
 use crate::joining::report::JoinReport;
 use crate::shared::Shared;
 use crate::streams::lanes::{Delivery, Lane, Outgoing};
 use crate::transport::{ReceiveBuffer, directory};
 use crate::{
-    BroadcastReceipt, Broadcasts, Builder, Conflict, Decision, Decisions, Dropped, Events, History,
-    LeaveError, Member, Messages, MetaError, Notices, PeerStates, Pongs, Recipient, Refused,
-    ResolveError, SendError, StateFile, Stats, TagValue, Translated, Watch, Why,
+    BroadcastReceipt, Broadcasts, Builder, Conflict, Events, History, LeaveError, Member, Messages,
+    MetaError, NatMember, PeerStates, Pongs, Recipient, Refused, ResolveError, SendError,
+    StateFile, Stats, TagValue, Why,
 };
 
 pub(crate) use builder::host_name;
@@ -141,41 +141,6 @@ impl Cluster {
     #[must_use]
     pub fn why(&self, name: &str) -> Option<Why> {
         Why::of(&self.node.shared, name)
-    }
-
-    /// Subscribes to changes of members, beginning with a snapshot of all members.
-    #[deprecated(since = "0.2.0", note = "use `Cluster::events`, which has the other events too")]
-    #[must_use]
-    pub fn watch(&self) -> Watch {
-        Watch::new(&self.node.shared)
-    }
-
-    /// Returns the last events, in the form of mingle 0.1.
-    #[deprecated(since = "0.2.0", note = "use `Cluster::history`")]
-    #[must_use]
-    pub fn recorder(&self) -> Vec<Decision> {
-        self.history().events.iter().filter_map(Decision::of).collect()
-    }
-
-    /// Returns the number of events that the history no longer has, and the time of the last one.
-    #[deprecated(since = "0.2.0", note = "use `Cluster::history`")]
-    #[must_use]
-    pub fn dropped_decisions(&self) -> Option<Dropped> {
-        self.history().dropped
-    }
-
-    /// Subscribes to events, in the form of mingle 0.1.
-    #[deprecated(since = "0.2.0", note = "use `Cluster::events`")]
-    #[must_use]
-    pub fn decisions(&self) -> Decisions {
-        self.node.shared.published.timeline.subscribers().subscribe()
-    }
-
-    /// Subscribes to answers to pings and to events other than member changes, as in mingle 0.1.
-    #[deprecated(since = "0.2.0", note = "use `Cluster::events` and `Cluster::pongs`")]
-    #[must_use]
-    pub fn notices(&self) -> Notices {
-        Notice::subscribe(&self.node.shared)
     }
 }
 
@@ -573,8 +538,8 @@ impl Cluster {
     /// Returns the address of another node that uses this node's name, if there is one. Members
     /// that know both refuse the one that came second.
     #[must_use]
-    pub fn namesake(&self) -> Option<SocketAddr> {
-        self.node.shared.published.conflicts.namesake()
+    pub fn conflicting_node(&self) -> Option<SocketAddr> {
+        self.node.shared.published.conflicts.conflicting_node()
     }
 
     /// Returns the size of the socket's receive buffer; `None` if the transport does not report it.
@@ -586,8 +551,8 @@ impl Cluster {
     /// Returns members behind NAT that can't be reached at the address they advertise, although
     /// their packets arrive from another address. They can't notice this themselves.
     #[must_use]
-    pub fn translated(&self) -> Vec<Translated> {
-        self.node.shared.published.conflicts.translated()
+    pub fn behind_nat(&self) -> Vec<NatMember> {
+        self.node.shared.published.conflicts.behind_nat()
     }
 
     /// Returns up to 256 hosts whose packets or streams were refused within the last five minutes

@@ -13,7 +13,7 @@ use tokio::sync::{Semaphore, mpsc};
 
 use super::Cluster;
 use crate::messaging::{self, supports_messages};
-use crate::queues::work::Lines;
+use crate::queues::work::WorkQueues;
 use crate::replication::{
     Core, Link, OpenError, Packet, Replicator, Server, check_name, read_all, read_request,
     write_all,
@@ -44,7 +44,7 @@ impl Replicator {
 /// The link of one replica, whose peers are the members.
 pub(super) struct ClusterLink {
     shared: Arc<Shared>,
-    streams: Arc<Lines<ByteStream>>,
+    streams: Arc<WorkQueues<ByteStream>>,
     /// The name of the replica.
     name: String,
     packets: tokio::sync::Mutex<mpsc::Receiver<Packet>>,
@@ -55,7 +55,7 @@ pub(super) struct ClusterLink {
 impl ClusterLink {
     pub(super) fn new(
         shared: &Arc<Shared>,
-        streams: &Arc<Lines<ByteStream>>,
+        streams: &Arc<WorkQueues<ByteStream>>,
         name: &str,
         packets: mpsc::Receiver<Packet>,
     ) -> Self {

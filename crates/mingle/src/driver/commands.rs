@@ -146,15 +146,15 @@ impl<T: Transport> Driver<T> {
             within: config.tcp_timeout,
         };
         let Recipient::Member(name) = to else {
-            return Ok(keeps_streams.map(|address| peer(address, Streams::Kept)));
+            return Ok(keeps_streams.map(|address| peer(address, Streams::Persistent)));
         };
         let member = self.node.member(name).filter(|member| member.state.is_live());
         let member =
             member.ok_or_else(|| RequestError::NoSuchMember { name: name.as_str().into() })?;
         let versions = member.versions();
         let streams = match keeps_streams {
-            Some(_) if versions.dialect() >= Some(1) => Streams::KeptByName,
-            Some(_) => Streams::Kept,
+            Some(_) if versions.dialect() >= Some(1) => Streams::PersistentByName,
+            Some(_) => Streams::Persistent,
             None => Streams::Single,
         };
         // A member that does not support pings on streams can't be asked for its name.

@@ -31,7 +31,7 @@ use tracing::{debug, error, info, trace, warn};
 use crate::clock::Clock;
 use crate::disk::recorder::Recorder;
 use crate::disk::state::{self, StateSaver};
-use crate::history::conflicts::Translated;
+use crate::history::conflicts::NatMember;
 use crate::history::event::{Attempt, EventKind};
 use crate::joining::report::JoinError;
 use crate::packets::buffers::{Inbox, Outbox};
@@ -95,9 +95,9 @@ struct Reported {
     /// The addresses of each configured seed.
     seeds: Vec<BTreeSet<SocketAddr>>,
     /// The address of another node with this node's name.
-    namesake: Option<SocketAddr>,
+    conflicting_node: Option<SocketAddr>,
     /// Members behind NAT.
-    translated: Vec<Translated>,
+    behind_nat: Vec<NatMember>,
 }
 
 /// The stream of an exchange.
@@ -420,34 +420,34 @@ impl<T: Transport> Driver<T> {
     }
 
     /// Warns the operator of each new member behind NAT.
-    fn report_translated(&mut self) {
-        let now = self.node.translated().map(|(member, from)| Translated {
+    fn report_behind_nat(&mut self) {
+        let now = self.node.translated().map(|(member, from)| NatMember {
             name: member.name().to_owned(),
             stated: member.address().socket_addr(),
             from,
         });
         let now: Vec<_> = now.collect();
-        if now == self.reported.translated {
+        if now == self.reported.behind_nat {
             return;
         }
         // A member is listed only after a failed probe, so forged packets can't fill the log.
         let is_listed =
-            |name: &str| self.reported.translated.iter().any(|member| member.name == name);
+            |name: &str| self.reported.behind_nat.iter().any(|member| member.name == name);
         for member in now.iter().filter(|member| !is_listed(&member.name)) {
             warn!("{member}");
         }
-        self.shared.published.conflicts.set_translated(now.clone());
-        self.reported.translated = now;
+        self.shared.published.conflicts.set_behind_nat(now.clone());
+        self.reported.behind_nat = now;
     }
 
     /// Carries out all outputs of the node, and reports immediate failures to it.
     fn drain(&mut self) {
-        let namesake = self.node.namesake();
-        if namesake != self.reported.namesake {
-            self.reported.namesake = namesake;
-            self.shared.published.conflicts.set_namesake(namesake);
+        let conflicting_node = self.node.namesake();
+        if conflicting_node != self.reported.conflicting_node {
+            self.reported.conflicting_node = conflicting_node;
+            self.shared.published.conflicts.set_conflicting_node(conflicting_node);
         }
-        self.report_translated();
+        self.report_behind_nat();
         for _ in 0..MAX_ROUNDS {
             Outbox::with(|outbox| self.drain_outputs(outbox));
             self.send_replies();

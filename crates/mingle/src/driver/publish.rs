@@ -11,7 +11,7 @@ use tracing::{debug, field, info, warn};
 use super::Hooks;
 use crate::clock::Clock;
 use crate::history::event::{Conflict, EventKind, LinkChange, MemberChange};
-use crate::history::lines::{Lines, Verdict};
+use crate::history::log_limit::{LogLimit, Verdict};
 use crate::history::member::{DegradedLink, Member};
 use crate::shared::Shared;
 use crate::stats::Tally;
@@ -111,7 +111,7 @@ fn member_changed(
     if change == Change::Renewed {
         let incarnation = member.incarnation.get();
         debug!(target: TARGET, member = member.name(), incarnation, "renewed");
-    } else if let Some(left_out) = may_log(shared, &mut next.lines, member.name(), at) {
+    } else if let Some(left_out) = may_log(shared, &mut next.log_limit, member.name(), at) {
         info!(
             target: TARGET,
             change = change.as_str(),
@@ -145,15 +145,15 @@ fn member_changed(
 }
 
 fn refuted(shared: &Shared, at: SystemTime, incarnation: Incarnation, evidence: Arc<Evidence>) {
-    let mut lines = lock(&shared.published.repetitions.refuted);
-    if let Some(left_out) = may_log(shared, &mut lines, &shared.published.name, at) {
+    let mut log_limit = lock(&shared.published.repetitions.refuted);
+    if let Some(left_out) = may_log(shared, &mut log_limit, &shared.published.name, at) {
         let (why, via, lag) = (&evidence.cause, &evidence.via, evidence.lag);
         info!(
             target: TARGET,
             incarnation = incarnation.get(), %why, %via, ?lag, left_out, "refuted"
         );
     }
-    drop(lines);
+    drop(log_limit);
     record(shared, at, EventKind::Refuted { incarnation, evidence });
 }
 
@@ -205,11 +205,11 @@ fn conflict(shared: &Shared, at: SystemTime, conflict: Conflict) {
 /// of its field `left_out`, which is the number of lines suppressed before it, if there were any.
 fn may_log(
     shared: &Shared,
-    lines: &mut Lines,
+    log_limit: &mut LogLimit,
     member: &str,
     at: SystemTime,
 ) -> Option<Option<u32>> {
-    match lines.next(at) {
+    match log_limit.next(at) {
         Verdict::Write { left_out } => Some((left_out > 0).then_some(left_out)),
         Verdict::WriteLast => {
             warn!(

@@ -18,6 +18,11 @@ use crate::shared::Shared;
 use crate::stats::Tally;
 use crate::user_messages::Pong;
 
+/// Events in the form of mingle 0.1: [`Cluster::decisions`](crate::Cluster::decisions).
+pub type Decisions = Subscription<Decision>;
+/// Events other than changes of members, in the form of mingle 0.1: [`Cluster::notices`](crate::Cluster::notices).
+pub type Notices = Subscription<Notice>;
+
 /// One step of a [`Watch`].
 #[derive(Clone, Debug)]
 pub enum Update {

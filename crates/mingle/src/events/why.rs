@@ -24,9 +24,11 @@ pub struct Why {
     /// a poor witness. Empty if the member is this node, because `events` has them then.
     pub local_events: Vec<Event>,
     /// `events` in the form of mingle 0.1.
+    #[doc(hidden)]
     #[deprecated(since = "0.2.0", note = "use `events`")]
     pub timeline: Vec<Decision>,
     /// `local_events` in the form of mingle 0.1.
+    #[doc(hidden)]
     #[deprecated(since = "0.2.0", note = "use `local_events`")]
     pub ourselves: Vec<Decision>,
     /// Events, of any member, that are no longer kept; `None` while the history is complete.

@@ -13,15 +13,15 @@ use crate::sync::lock;
 pub(crate) struct Conflicts {
     seen: Mutex<BTreeMap<String, Seen>>,
     /// The address of another node with this node's name.
-    namesake: Mutex<Option<SocketAddr>>,
-    translated: Mutex<Vec<Translated>>,
+    conflicting_node: Mutex<Option<SocketAddr>>,
+    behind_nat: Mutex<Vec<NatMember>>,
 }
 
 /// A member that can't be reached at the address it advertises, while its packets come from another
 /// IP. It is behind NAT, for example in a container. Its text says what to do.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Translated {
+pub struct NatMember {
     /// The member's name.
     pub name: String,
     /// The address that it advertises.
@@ -30,7 +30,7 @@ pub struct Translated {
     pub from: IpAddr,
 }
 
-impl fmt::Display for Translated {
+impl fmt::Display for NatMember {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { name, stated, from } = self;
         let advertised = SocketAddr::new(*from, stated.port());
@@ -56,20 +56,20 @@ const LOG_INTERVAL: Duration = Duration::from_secs(60);
 const MAX_NAMES: usize = 64;
 
 impl Conflicts {
-    pub(crate) fn set_namesake(&self, at: Option<SocketAddr>) {
-        *lock(&self.namesake) = at;
+    pub(crate) fn set_conflicting_node(&self, at: Option<SocketAddr>) {
+        *lock(&self.conflicting_node) = at;
     }
 
-    pub(crate) fn namesake(&self) -> Option<SocketAddr> {
-        *lock(&self.namesake)
+    pub(crate) fn conflicting_node(&self) -> Option<SocketAddr> {
+        *lock(&self.conflicting_node)
     }
 
-    pub(crate) fn set_translated(&self, members: Vec<Translated>) {
-        *lock(&self.translated) = members;
+    pub(crate) fn set_behind_nat(&self, members: Vec<NatMember>) {
+        *lock(&self.behind_nat) = members;
     }
 
-    pub(crate) fn translated(&self) -> Vec<Translated> {
-        lock(&self.translated).clone()
+    pub(crate) fn behind_nat(&self) -> Vec<NatMember> {
+        lock(&self.behind_nat).clone()
     }
 
     /// Records a conflict. If a log line is due, returns the number of conflicts about this name

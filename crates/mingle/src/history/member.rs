@@ -8,7 +8,7 @@ use mingle_proto::{Change, Evidence, LinkKind, Profile};
 use mingle_wire::{Capabilities, Checksum, Incarnation, State, Versions, memberlist};
 
 use crate::history::event::{Event, EventKind, MemberChange};
-use crate::history::lines::Lines;
+use crate::history::log_limit::LogLimit;
 use crate::sync::lock;
 
 /// A member of the cluster, as this node sees it. This node is itself a member.
@@ -38,7 +38,7 @@ pub struct Member {
     rtt: AtomicU64,
     link: Mutex<Option<Box<DegradedLink>>>,
     /// Limits the log lines about the member.
-    pub(crate) lines: Lines,
+    pub(crate) log_limit: LogLimit,
 }
 
 /// A link to a member that is alive but does not answer direct packets, because packets get lost on
@@ -133,7 +133,7 @@ impl Member {
             evidence: None,
             rtt: AtomicU64::new(0),
             link: Mutex::new(None),
-            lines: Lines::default(),
+            log_limit: LogLimit::default(),
         }
     }
 
@@ -150,7 +150,7 @@ impl Member {
         (next.change, next.version) = (change, version);
         next.evidence = Some(Arc::clone(evidence));
         let Some(before) = before else { return next };
-        next.lines = before.lines;
+        next.log_limit = before.log_limit;
         if !is_of_state(change) {
             next.since = before.since;
             (next.change, next.version) = (before.change, before.version);
@@ -195,7 +195,7 @@ impl Member {
         size_of::<Self>() + self.name().len() + self.meta().len()
     }
 
-    /// Returns whether packets to the member may have a checksum (spec section 6).
+    /// Returns whether packets to the member may have a checksum, which needs protocol version 5.
     pub(crate) fn checksum(&self) -> Checksum {
         if Capabilities::of(self.versions()).checksum { Checksum::Add } else { Checksum::Omit }
     }

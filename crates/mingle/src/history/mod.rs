@@ -2,7 +2,7 @@
 
 pub(crate) mod conflicts;
 pub(crate) mod event;
-pub(crate) mod lines;
+pub(crate) mod log_limit;
 pub(crate) mod member;
 pub(crate) mod repetitions;
 pub(crate) mod ring;

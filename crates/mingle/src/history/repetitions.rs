@@ -2,7 +2,7 @@ use std::sync::{Arc, Mutex};
 
 use mingle_proto::Evidence;
 
-use super::lines::Lines;
+use super::log_limit::LogLimit;
 use crate::sync::lock;
 
 /// State that makes repeated events cheap to store and to log.
@@ -12,7 +12,7 @@ pub(crate) struct Repetitions {
     /// reason, which is then stored once.
     evidence: Mutex<Option<Arc<Evidence>>>,
     /// The log lines about this node's own refutations.
-    pub(crate) refuted: Mutex<Lines>,
+    pub(crate) refuted: Mutex<LogLimit>,
 }
 
 impl Repetitions {

@@ -30,7 +30,7 @@ pub struct Dropped {
 #[derive(Debug, Default)]
 pub(crate) struct Ring {
     /// Ordered by the last time that each happened.
-    events: VecDeque<Kept>,
+    events: VecDeque<Stored>,
     bytes: usize,
     /// The number of events of each kind.
     counts: BTreeMap<&'static str, usize>,
@@ -65,7 +65,7 @@ impl Ring {
     pub(crate) fn push(&mut self, event: Event) -> usize {
         self.bytes += event.kind.bytes();
         *self.counts.entry(event.kind.as_str()).or_default() += 1;
-        self.events.push_back(Kept::new(event));
+        self.events.push_back(Stored::new(event));
         let mut dropped = 0;
         while self.events.len() > MAX_EVENTS || self.bytes > MAX_BYTES {
             self.drop_one();
@@ -75,20 +75,20 @@ impl Ring {
     }
 
     pub(crate) fn read(&self) -> History {
-        let events = self.events.iter().map(Kept::event).collect();
+        let events = self.events.iter().map(Stored::event).collect();
         History { events, dropped: self.dropped }
     }
 
     fn take_repeated(&mut self, kind: &EventKind, at: SystemTime) -> Option<Event> {
         let subject = Subject::of(kind)?;
-        let same = |kept: &Kept| kept.subject().as_ref() == Some(&subject);
+        let same = |stored: &Stored| stored.subject().as_ref() == Some(&subject);
         let index = self.events.iter().rposition(same)?;
         repeats(&self.events[index].event(), kind, at).then(|| self.remove(index))
     }
 
     fn drop_one(&mut self) {
         let most = self.counts.iter().max_by_key(|&(_, count)| count).map(|(&kind, _)| kind);
-        let oldest = self.events.iter().position(|kept| Some(kept.kind()) == most);
+        let oldest = self.events.iter().position(|stored| Some(stored.kind()) == most);
         let Event { at, .. } = self.remove(oldest.unwrap_or_default());
         let before = self.dropped.unwrap_or(Dropped { count: 0, until: at });
         self.dropped = Some(Dropped { count: before.count + 1, until: before.until.max(at) });
@@ -105,13 +105,13 @@ impl Ring {
 /// An event, stored in a quarter of its size. Most events are changes of members, and a member
 /// already stores the last change of its state.
 #[derive(Debug)]
-enum Kept {
+enum Stored {
     /// The event that brought this member into its state.
     Reason(Arc<Member>),
     Other(Box<Event>),
 }
 
-impl Kept {
+impl Stored {
     fn new(event: Event) -> Self {
         if let EventKind::Member(change) = &event.kind
             && change.member.is_reason(change, &event)
@@ -263,7 +263,7 @@ mod tests {
             before = Some(Arc::clone(&member));
             add(&mut ring, at, EventKind::Member(MemberChange { change, member, evidence }));
         }
-        let is_reason = |kept: &Kept| matches!(kept, Kept::Reason(_));
+        let is_reason = |stored: &Stored| matches!(stored, Stored::Reason(_));
         assert!(ring.events.iter().map(is_reason).eq([true, false]));
         let events = ring.read().events;
         let texts: Vec<_> = events.iter().map(ToString::to_string).collect();

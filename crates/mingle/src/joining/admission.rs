@@ -12,7 +12,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 use tracing::warn;
 
-use crate::queues::work::{Line, Lines, Reader};
+use crate::queues::work::{Consumer, WorkQueue, WorkQueues};
 use crate::sync::lock;
 
 /// The conditions for joins through this node.
@@ -21,7 +21,7 @@ pub(crate) struct Admission {
     /// The application of this node, if it has a version.
     pub(crate) app: Option<AppVersion>,
     /// The subscriptions of the application that decides, all with the name [`JOINERS`].
-    pub(crate) joiners: Lines<Joiner>,
+    pub(crate) joiners: WorkQueues<Joiner>,
 }
 
 /// The name of all subscriptions in [`Admission::joiners`].
@@ -108,7 +108,7 @@ impl Joiner {
 
 /// Receives the members that want to join through this node: [`crate::Cluster::joiners`].
 #[derive(Debug)]
-pub struct Joiners(pub(crate) Reader<Joiner>);
+pub struct Joiners(pub(crate) Consumer<Joiner>);
 
 impl Joiners {
     /// Waits for the next member. Returns `None` when the node has stopped.
@@ -127,8 +127,8 @@ pub(crate) async fn refusal(
     within: Duration,
     is_live: impl Fn(&str) -> bool,
 ) -> Option<String> {
-    let line = admission.joiners.get(JOINERS);
-    if admission.app.is_none() && line.is_none() {
+    let queue = admission.joiners.get(JOINERS);
+    if admission.app.is_none() && queue.is_none() {
         return None;
     }
     let Ok(StreamMessage::PushPull(view)) = memberlist::decode_stream(body) else { return None };
@@ -144,8 +144,8 @@ pub(crate) async fn refusal(
     let mut reason = joining
         .iter()
         .find_map(|record| admission.app.as_ref().and_then(|ours| unfit(ours, record)));
-    if let Some(line) = line.filter(|_| reason.is_none()) {
-        reason = ask(&line, &joining, TIME_TO_DECIDE.min(within / 4)).await;
+    if let Some(queue) = queue.filter(|_| reason.is_none()) {
+        reason = ask(&queue, &joining, TIME_TO_DECIDE.min(within / 4)).await;
     }
     if let Some(reason) = &reason {
         warn!(reason, "refused a join");
@@ -154,13 +154,17 @@ pub(crate) async fn refusal(
 }
 
 /// Asks the application about all joining members at once. Returns its reason if it refuses one.
-async fn ask(line: &Line<Joiner>, joining: &[NodeState<'_>], time: Duration) -> Option<String> {
+async fn ask(
+    queue: &WorkQueue<Joiner>,
+    joining: &[NodeState<'_>],
+    time: Duration,
+) -> Option<String> {
     let until = Instant::now() + time;
-    let room = MAX_WAITING.saturating_sub(line.len());
+    let room = MAX_WAITING.saturating_sub(queue.len());
     let mut answers = Vec::new();
     for record in joining.iter().take(room) {
         let (reply, answer) = oneshot::channel();
-        line.push(Joiner {
+        queue.push(Joiner {
             name: record.alive.node.to_owned(),
             address: record.alive.address.socket_addr(),
             meta: record.alive.meta.to_vec(),

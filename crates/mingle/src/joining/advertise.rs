@@ -76,7 +76,7 @@ impl Advertise {
 #[error(transparent)]
 pub struct AdvertiseParseError(AddressError);
 
-/// Returns the first of these that exists (spec section 3): the explicit address, the bound IP if
+/// Returns the first of these that exists: the explicit address, the bound IP if
 /// it is a specific one, the only address of this machine, or a private address with the default
 /// route. IPv4-mapped IPv6 addresses become IPv4.
 pub(crate) fn choose(

@@ -16,7 +16,7 @@ pub use publishing::sending::{Publishing, Receipt};
 pub use publishing::topics::{Received, Subscriber};
 pub use raw::RawMessages;
 pub use requests::receiving::{Call, Requests, RespondError};
-pub use requests::sending::{Answer, Answers, Asking};
+pub use requests::sending::{Answer, Answers, Requesting};
 pub use streams::bytes::{ByteStream, ByteStreams};
 pub use targets::group::{Group, GroupChange};
 pub use targets::selection::{Selection, SelectionError};

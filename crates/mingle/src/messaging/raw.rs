@@ -3,8 +3,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::codec::{Payload, Raw};
-use super::requests::sending::Asker;
-use super::{Answers, Asking, Messaging, Publishing, Requests, Subscriber, Target};
+use super::requests::sending::Dispatch;
+use super::{Answers, Messaging, Publishing, Requesting, Requests, Subscriber, Target};
 use crate::driver::Handle;
 
 /// Messages and requests with raw bytes: [`Cluster::raw`](crate::Cluster::raw).
@@ -20,8 +20,8 @@ impl RawMessages {
         Self { node, messaging, name }
     }
 
-    fn asker(&self, to: impl Into<Target>, bytes: impl Into<Bytes>) -> Asker {
-        Asker::new(
+    fn dispatch(&self, to: impl Into<Target>, bytes: impl Into<Bytes>) -> Dispatch {
+        Dispatch::new(
             &self.node,
             &self.messaging,
             to.into(),
@@ -31,13 +31,13 @@ impl RawMessages {
     }
 
     /// Sends a request, like [`Cluster::request`](crate::Cluster::request).
-    pub fn request(&self, to: impl Into<Target>, bytes: impl Into<Bytes>) -> Asking<Raw> {
-        Asking::new(self.asker(to, bytes))
+    pub fn request(&self, to: impl Into<Target>, bytes: impl Into<Bytes>) -> Requesting<Raw> {
+        Requesting::new(self.dispatch(to, bytes))
     }
 
     /// Sends a request to all members of a target, like [`Cluster::request_all`](crate::Cluster::request_all).
     pub fn request_all(&self, to: impl Into<Target>, bytes: impl Into<Bytes>) -> Answers<Raw> {
-        Answers::new(self.asker(to, bytes))
+        Answers::new(self.dispatch(to, bytes))
     }
 
     /// Subscribes to requests, like [`Cluster::requests`](crate::Cluster::requests).
@@ -48,7 +48,7 @@ impl RawMessages {
 
     /// Sends a message, like [`Cluster::publish`](crate::Cluster::publish).
     pub fn publish(&self, to: impl Into<Target>, bytes: impl Into<Bytes>) -> Publishing {
-        Publishing::new(self.asker(to, bytes))
+        Publishing::new(self.dispatch(to, bytes))
     }
 
     /// Subscribes to messages, like [`Cluster::subscribe`](crate::Cluster::subscribe).

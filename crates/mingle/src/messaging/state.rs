@@ -6,11 +6,11 @@ use tokio::sync::Semaphore;
 use super::publishing::sending::Numbers;
 use super::publishing::topics::Topics;
 use super::publishing::transfer::Transfers;
-use super::requests::reply::Arrival;
+use super::requests::reply::IncomingRequest;
 use super::sessions::pool::Sessions;
 use super::{ByteStream, Target};
 use crate::history::member::Member;
-use crate::queues::work::Lines;
+use crate::queues::work::WorkQueues;
 use crate::random::entropy;
 use crate::replication::Registry;
 use crate::shared::Shared;
@@ -20,9 +20,9 @@ pub(crate) struct Messaging {
     pub(crate) shared: Arc<Shared>,
     pub(crate) sessions: Sessions,
     /// Requests that wait for a subscriber.
-    pub(crate) requests: Lines<Arrival>,
+    pub(crate) requests: WorkQueues<IncomingRequest>,
     /// Streams of bytes that wait for a subscriber.
-    pub(crate) streams: Arc<Lines<ByteStream>>,
+    pub(crate) streams: Arc<WorkQueues<ByteStream>>,
     pub(crate) topics: Topics,
     pub(super) transfers: Transfers,
     pub(super) numbers: Numbers,
@@ -40,12 +40,12 @@ const MAX_ACCEPTED: usize = 1024;
 impl Messaging {
     pub(crate) fn new(
         shared: Arc<Shared>,
-        streams: Arc<Lines<ByteStream>>,
+        streams: Arc<WorkQueues<ByteStream>>,
         replicas: Arc<Registry>,
     ) -> Self {
         Self {
             sessions: Sessions::default(),
-            requests: Lines::default(),
+            requests: WorkQueues::default(),
             streams,
             topics: Topics::new(Arc::clone(&shared)),
             transfers: Transfers::default(),

@@ -94,19 +94,19 @@ pub(crate) struct Topic<E> {
 
 #[derive(Debug)]
 struct Subscribers<E> {
-    queues: Vec<Weak<dyn Subscriber<E>>>,
+    queues: Vec<Weak<dyn AnyQueue<E>>>,
     is_closed: bool,
 }
 
 /// A queue of any item type.
-trait Subscriber<E>: Debug + Send + Sync {
+trait AnyQueue<E>: Debug + Send + Sync {
     fn push_selected(&self, item: &E, bytes: usize, tallies: &Tallies);
     fn is_awaited(&self, patience: Duration) -> bool;
     fn room(&self) -> &Notify;
     fn close(&self);
 }
 
-impl<E, T: Select<E>> Subscriber<E> for Queue<T> {
+impl<E, T: Select<E>> AnyQueue<E> for Queue<T> {
     fn push_selected(&self, item: &E, bytes: usize, tallies: &Tallies) {
         if let Some(item) = T::select(item) {
             tallies.add(T::MISSED, self.push(item, bytes));
@@ -195,7 +195,7 @@ impl<E> Topic<E> {
         }
     }
 
-    fn full(&self) -> Option<Arc<dyn Subscriber<E>>> {
+    fn full(&self) -> Option<Arc<dyn AnyQueue<E>>> {
         let subscribers = lock(&self.subscribers);
         subscribers
             .queues

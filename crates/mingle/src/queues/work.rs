@@ -9,64 +9,64 @@ use crate::sync::lock;
 
 /// The queues by name. A queue exists as long as it has subscribers.
 #[derive(Debug)]
-pub(crate) struct Lines<T>(Mutex<Table<T>>);
+pub(crate) struct WorkQueues<T>(Mutex<Table<T>>);
 
 #[derive(Debug)]
 struct Table<T> {
-    lines: BTreeMap<Arc<str>, Weak<Line<T>>>,
+    queues: BTreeMap<Arc<str>, Weak<WorkQueue<T>>>,
     /// The number of the last subscriber.
-    last_reader: u64,
+    last_consumer: u64,
     is_closed: bool,
 }
 
-impl<T> Default for Lines<T> {
+impl<T> Default for WorkQueues<T> {
     fn default() -> Self {
-        Self(Mutex::new(Table { lines: BTreeMap::new(), last_reader: 0, is_closed: false }))
+        Self(Mutex::new(Table { queues: BTreeMap::new(), last_consumer: 0, is_closed: false }))
     }
 }
 
 /// A queue that several subscribers share. If the last one is dropped, so are the items.
 #[derive(Debug)]
-pub(crate) struct Line<T>(Mutex<State<T>>);
+pub(crate) struct WorkQueue<T>(Mutex<State<T>>);
 
 #[derive(Debug)]
 struct State<T> {
     items: VecDeque<T>,
     /// The subscribers that wait, by their numbers.
-    readers: BTreeMap<u64, Waker>,
+    consumers: BTreeMap<u64, Waker>,
     is_closed: bool,
 }
 
-impl<T> Lines<T> {
+impl<T> WorkQueues<T> {
     /// Subscribes to a name.
-    pub(crate) fn subscribe(&self, name: &str) -> Reader<T> {
+    pub(crate) fn subscribe(&self, name: &str) -> Consumer<T> {
         let mut table = lock(&self.0);
-        table.lines.retain(|_, line| line.strong_count() > 0);
-        let line = table.lines.get(name).and_then(Weak::upgrade).unwrap_or_else(|| {
+        table.queues.retain(|_, queue| queue.strong_count() > 0);
+        let queue = table.queues.get(name).and_then(Weak::upgrade).unwrap_or_else(|| {
             let is_closed = table.is_closed;
-            let state = State { items: VecDeque::new(), readers: BTreeMap::new(), is_closed };
-            let line = Arc::new(Line(Mutex::new(state)));
-            table.lines.insert(name.into(), Arc::downgrade(&line));
-            line
+            let state = State { items: VecDeque::new(), consumers: BTreeMap::new(), is_closed };
+            let queue = Arc::new(WorkQueue(Mutex::new(state)));
+            table.queues.insert(name.into(), Arc::downgrade(&queue));
+            queue
         });
-        table.last_reader += 1;
-        Reader { line, number: table.last_reader }
+        table.last_consumer += 1;
+        Consumer { queue, number: table.last_consumer }
     }
 
     /// Returns the queue of a name that has subscribers.
-    pub(crate) fn get(&self, name: &str) -> Option<Arc<Line<T>>> {
-        lock(&self.0).lines.get(name).and_then(Weak::upgrade)
+    pub(crate) fn get(&self, name: &str) -> Option<Arc<WorkQueue<T>>> {
+        lock(&self.0).queues.get(name).and_then(Weak::upgrade)
     }
 
     /// Ends all subscriptions, and drops the items that nobody has taken.
     pub(crate) fn close(&self) {
         let mut table = lock(&self.0);
         table.is_closed = true;
-        let lines = std::mem::take(&mut table.lines);
+        let queues = std::mem::take(&mut table.queues);
         drop(table);
-        for line in lines.values().filter_map(Weak::upgrade) {
+        for queue in queues.values().filter_map(Weak::upgrade) {
             let mut items = VecDeque::new();
-            line.change(|state| {
+            queue.change(|state| {
                 state.is_closed = true;
                 items = std::mem::take(&mut state.items);
             });
@@ -74,7 +74,7 @@ impl<T> Lines<T> {
     }
 }
 
-impl<T> Line<T> {
+impl<T> WorkQueue<T> {
     pub(crate) fn push(&self, item: T) {
         self.change(|state| state.items.push_back(item));
     }
@@ -87,41 +87,41 @@ impl<T> Line<T> {
     fn change(&self, change: impl FnOnce(&mut State<T>)) {
         let mut state = lock(&self.0);
         change(&mut state);
-        let readers = std::mem::take(&mut state.readers);
+        let consumers = std::mem::take(&mut state.consumers);
         drop(state);
-        readers.into_values().for_each(Waker::wake);
+        consumers.into_values().for_each(Waker::wake);
     }
 }
 
 /// One subscriber of a queue.
 #[derive(Debug)]
-pub(crate) struct Reader<T> {
-    line: Arc<Line<T>>,
+pub(crate) struct Consumer<T> {
+    queue: Arc<WorkQueue<T>>,
     number: u64,
 }
 
-impl<T> Reader<T> {
+impl<T> Consumer<T> {
     /// Returns the next item, or `None` at the end. Dropping the future loses nothing.
     pub(crate) async fn next(&self) -> Option<T> {
         poll_fn(|context| self.poll_next(context)).await
     }
 
     pub(crate) fn poll_next(&self, context: &mut Context<'_>) -> Poll<Option<T>> {
-        let mut state = lock(&self.line.0);
+        let mut state = lock(&self.queue.0);
         if let Some(item) = state.items.pop_front() {
             return Poll::Ready(Some(item));
         }
         if state.is_closed {
             return Poll::Ready(None);
         }
-        state.readers.insert(self.number, context.waker().clone());
+        state.consumers.insert(self.number, context.waker().clone());
         Poll::Pending
     }
 }
 
-impl<T> Drop for Reader<T> {
+impl<T> Drop for Consumer<T> {
     /// Removes the waker, which would keep the subscriber's task in memory until the next item.
     fn drop(&mut self) {
-        lock(&self.line.0).readers.remove(&self.number);
+        lock(&self.queue.0).consumers.remove(&self.number);
     }
 }

@@ -51,9 +51,9 @@ pub(crate) struct Limits {
     /// limit of the node's own exchanges.
     pub(crate) calls: Arc<Semaphore>,
     /// Streams that this node keeps open for user messages.
-    pub(crate) lanes: Arc<Semaphore>,
+    pub(crate) our_lanes: Arc<Semaphore>,
     /// Streams that peers keep open for user messages.
-    pub(crate) kept: Arc<Semaphore>,
+    pub(crate) their_lanes: Arc<Semaphore>,
 }
 
 const MAX_OURS: usize = 128;
@@ -66,8 +66,8 @@ const FREE: usize = 32 << 10;
 /// go to another thread, because they would delay gossip on this one.
 pub(crate) const MAX_DIRECT: usize = 32 << 10;
 const MAX_CALLS: usize = 128;
-const MAX_LANES: usize = 256;
-const MAX_KEPT: usize = 1024;
+const MAX_OUR_LANES: usize = 256;
+const MAX_THEIR_LANES: usize = 1024;
 
 impl Limits {
     pub(crate) fn new() -> Self {
@@ -78,8 +78,8 @@ impl Limits {
             opens: Arc::new(Semaphore::new(MAX_OPENS)),
             seals: Arc::new(Semaphore::new(available_parallelism().map_or(1, NonZero::get))),
             calls: Arc::new(Semaphore::new(MAX_CALLS)),
-            lanes: Arc::new(Semaphore::new(MAX_LANES)),
-            kept: Arc::new(Semaphore::new(MAX_KEPT)),
+            our_lanes: Arc::new(Semaphore::new(MAX_OUR_LANES)),
+            their_lanes: Arc::new(Semaphore::new(MAX_THEIR_LANES)),
         }
     }
 }
@@ -105,7 +105,7 @@ pub(crate) struct Open<S> {
     free: usize,
     /// The slot of an exchange. A lane has one for all its streams, so it is `None` there.
     slot: Option<OwnedSemaphorePermit>,
-    /// The slot among accepted streams, until the stream is kept open for messages.
+    /// The slot among accepted streams, until the stream stays open for messages.
     entry: Option<Entry>,
     /// The permit for opening a large message. The driver takes it over, and fires timers before it
     /// frees it, so that many such messages at once do not delay them.
@@ -219,14 +219,14 @@ pub(crate) async fn accept<S: Stream, F: Future<Output = ()>>(
     );
     let mut open = Open::new(stream, peer, Side::Listener, shared, None, span.clone());
     open.entry = Some(entry);
-    let mut kept = None;
+    let mut number = None;
     let work = async {
         let body = match open.read_first(within / PART_FOR_HEAD).await {
             Ok(body) => body,
             Err(error) => return open.on_read_error(error).await,
         };
-        kept = lanes::number(&body);
-        if kept.is_some() {
+        number = lanes::number(&body);
+        if number.is_some() {
             open.permit = None;
         } else {
             let Shared { admission, published, traffic, .. } = &*open.shared;
@@ -241,11 +241,11 @@ pub(crate) async fn accept<S: Stream, F: Future<Output = ()>>(
         Outcome::Message { open: Box::new(open), body }
     };
     match in_time(within, &tallies, span, work).await {
-        Outcome::Message { open, body } if kept == Some(Opening::NUMBER) => {
+        Outcome::Message { open, body } if number == Some(Opening::NUMBER) => {
             serve(*open, body).await;
             Outcome::Ended(ExchangeEnd::Closed, Detail::None)
         }
-        Outcome::Message { open, body } if kept.is_some() => {
+        Outcome::Message { open, body } if number.is_some() => {
             Box::pin(lanes::receive(*open, body, within)).await
         }
         outcome => outcome,
@@ -321,7 +321,7 @@ const fn name_of(content: Content) -> &'static str {
     }
 }
 
-/// The name of messages on a stream that is kept open.
+/// The name of messages on a stream that stays open.
 pub(crate) const MESSAGES: &str = "messages";
 
 /// The streams of all transports.
@@ -377,8 +377,8 @@ impl<S: Stream> Open<S> {
         self.stream
     }
 
-    /// Records in the span that the stream is kept open for messages.
-    pub(crate) fn record_kept(&self) {
+    /// Records in the span that the stream stays open for messages.
+    pub(crate) fn record_persistent(&self) {
         self.span.record("content", MESSAGES);
     }
 
@@ -524,7 +524,7 @@ impl<S: Stream> Open<S> {
         self.free = FREE;
     }
 
-    /// Replaces the slot of an exchange by one for streams that are kept open.
+    /// Replaces the slot of an exchange by one for streams that stay open.
     pub(crate) fn move_to(&mut self, slot: OwnedSemaphorePermit) {
         self.slot = Some(slot);
         self.entry = None;
@@ -603,7 +603,7 @@ impl<S: Stream> Open<S> {
         Outcome::Ended(ExchangeEnd::Closed, Detail::None)
     }
 
-    /// Counts the refusal. Informs a dialer whose settings differ (spec 5.2).
+    /// Counts the refusal. Informs a dialer whose settings differ, in the words of Go memberlist.
     async fn refuse(&mut self, error: StreamError) {
         self.shared.traffic.refused_stream(self.peer, error);
         if let Some(text) = error.reply().filter(|_| self.side == Side::Listener) {

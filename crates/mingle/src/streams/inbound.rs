@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use crate::sync::lock;
 
-/// The most open streams, apart from those kept open for messages. Further ones wait in the
+/// The most open streams, apart from those that stay open for messages. Further ones wait in the
 /// system's queue.
 const MAX_OPEN: usize = 512;
 /// The most streams that are being answered.

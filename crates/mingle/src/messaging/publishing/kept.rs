@@ -9,10 +9,10 @@ use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
 use super::sending::{Receipt, recipients};
-use super::topics::Published;
+use super::topics::TopicMessage;
 use crate::messaging::codec::Payload;
 use crate::messaging::error::{CallError, NotSent, Unclear};
-use crate::messaging::requests::sending::Asker;
+use crate::messaging::requests::sending::Dispatch;
 use crate::messaging::targets::target::EncodedTarget;
 use crate::replication::{Id, Item};
 use crate::shared::Shared;
@@ -29,11 +29,11 @@ struct Head {
 }
 
 /// Publishes a message, and waits until the present members of the target have it.
-pub(crate) async fn publish(asker: Asker, keep: Duration) -> Result<Receipt, CallError> {
-    let id = write(&asker, keep).map_err(|why| CallError::NotSent { member: None, why })?;
-    let (published, mut receipt) = (&asker.node.shared.published, Receipt::default());
-    let core = &asker.messaging.replicas.kept;
-    let (local, others) = recipients(&asker, &mut receipt);
+pub(crate) async fn publish(dispatch: Dispatch, keep: Duration) -> Result<Receipt, CallError> {
+    let id = write(&dispatch, keep).map_err(|why| CallError::NotSent { member: None, why })?;
+    let (published, mut receipt) = (&dispatch.node.shared.published, Receipt::default());
+    let core = &dispatch.messaging.replicas.kept;
+    let (local, others) = recipients(&dispatch, &mut receipt);
     let is_in = |holders: &[SocketAddr], it: &Member| holders.binary_search(&it.address()).is_ok();
     let missing = |_: &Machine, holders: &[SocketAddr]| {
         let missing = others.iter().filter(|member| !is_in(holders, member));
@@ -42,7 +42,7 @@ pub(crate) async fn publish(asker: Asker, keep: Duration) -> Result<Receipt, Cal
     };
     // The receipt shows which of both did not finish.
     let both = async { tokio::join!(core.stored(id), core.confirm(id, missing)) };
-    let _ = timeout(asker.within, both).await;
+    let _ = timeout(dispatch.within, both).await;
     let state = core.lock();
     let holders = Vec::from_iter(state.machine.holders(id));
     let local = local.iter().map(|member| (member.name(), state.machine.is_stored(id)));
@@ -61,22 +61,22 @@ pub(crate) async fn publish(asker: Asker, keep: Duration) -> Result<Receipt, Cal
     Ok(receipt)
 }
 
-fn write(asker: &Asker, keep: Duration) -> Result<Id, NotSent> {
-    let Payload { codec, plain, bytes } = asker.payload.clone()?;
-    if asker.target.is_one() {
+fn write(dispatch: &Dispatch, keep: Duration) -> Result<Id, NotSent> {
+    let Payload { codec, plain, bytes } = dispatch.payload.clone()?;
+    if dispatch.target.is_one() {
         return Err(NotSent::KeptForOne);
     }
-    let head = Head { target: asker.target.encode(), codec, plain };
+    let head = Head { target: dispatch.target.encode(), codec, plain };
     let mut value = postcard::to_stdvec(&head).expect("a head is plain data");
     value.extend_from_slice(&bytes);
-    let replicas = &asker.messaging.replicas;
+    let replicas = &dispatch.messaging.replicas;
     replicas.start_kept();
     let mut state = replicas.kept.lock_open().ok_or(NotSent::Stopped)?;
-    state.machine.replica_mut().publish(&asker.name, value.into(), keep).map_err(NotSent::Full)
+    state.machine.replica_mut().publish(&dispatch.name, value.into(), keep).map_err(NotSent::Full)
 }
 
 /// Returns the message in an item; `None` if it is for other members, or invalid.
-pub(crate) fn open(shared: &Shared, item: &Item) -> Option<Published> {
+pub(crate) fn open(shared: &Shared, item: &Item) -> Option<TopicMessage> {
     let decode = || {
         let (Head { target, codec, plain }, bytes) = postcard::take_from_bytes(&item.value).ok()?;
         Some((
@@ -89,5 +89,5 @@ pub(crate) fn open(shared: &Shared, item: &Item) -> Option<Published> {
         return None;
     };
     let from = Arc::clone(&item.origin.node);
-    target.matches(&shared.published.local(), &from).then_some(Published { from, payload })
+    target.matches(&shared.published.local(), &from).then_some(TopicMessage { from, payload })
 }

@@ -11,14 +11,14 @@ use mingle_proto::RequestError;
 use mingle_wire::messaging::{Audience, Body, Publication, Purpose};
 use tokio::time::Instant;
 
-use super::topics::Published;
-use super::transfer::{self, Copy, Id};
+use super::topics::TopicMessage;
+use super::transfer::{self, Id, LocalCopy};
 use crate::Member;
 use crate::driver::{Command, Handle};
 use crate::messaging::codec::Payload;
 use crate::messaging::error::{CallError, NotSent, Unclear};
-use crate::messaging::requests::reply::Reply;
-use crate::messaging::requests::sending::Asker;
+use crate::messaging::requests::reply::ReplyTo;
+use crate::messaging::requests::sending::Dispatch;
 
 /// The numbers of the messages that this node publishes.
 #[derive(Debug)]
@@ -43,7 +43,7 @@ impl Numbers {
 #[derive(Debug)]
 #[must_use = "a message is only sent when it is awaited"]
 pub struct Publishing {
-    asker: Asker,
+    dispatch: Dispatch,
     keep: Option<Duration>,
 }
 
@@ -88,8 +88,8 @@ impl fmt::Display for Receipt {
 }
 
 impl Publishing {
-    pub(crate) const fn new(asker: Asker) -> Self {
-        Self { asker, keep: None }
+    pub(crate) const fn new(dispatch: Dispatch) -> Self {
+        Self { dispatch, keep: None }
     }
 
     /// Keeps the message for this time, for members that are cut off, join later or subscribe later.
@@ -124,7 +124,7 @@ impl Publishing {
 
     /// Sets how long it may take until all members have the message; 10 seconds by default.
     pub fn within(mut self, time: Duration) -> Self {
-        self.asker.within = time;
+        self.dispatch.within = time;
         self
     }
 }
@@ -135,27 +135,29 @@ impl IntoFuture for Publishing {
 
     fn into_future(self) -> Self::IntoFuture {
         match self.keep {
-            Some(time) => Box::pin(crate::messaging::publishing::kept::publish(self.asker, time)),
-            None => Box::pin(publish(self.asker)),
+            Some(time) => {
+                Box::pin(crate::messaging::publishing::kept::publish(self.dispatch, time))
+            }
+            None => Box::pin(publish(self.dispatch)),
         }
     }
 }
 
 /// Sends a message to all members of a target. The way depends on the length and the number of
 /// members.
-pub(crate) async fn publish(asker: Asker) -> Result<Receipt, CallError> {
-    let payload = asker.payload.clone();
+pub(crate) async fn publish(dispatch: Dispatch) -> Result<Receipt, CallError> {
+    let payload = dispatch.payload.clone();
     let payload = payload.map_err(|why| CallError::NotSent { member: None, why })?;
-    let target = &asker.target;
+    let target = &dispatch.target;
     let mut receipt = Receipt::default();
     if target.is_one() {
-        let (member, _) = asker.ask_one(Purpose::Message).await?;
+        let (member, _) = dispatch.call_one(Purpose::Message).await?;
         receipt.reached.push(member.name().into());
         return Ok(receipt);
     }
-    let (local, others) = recipients(&asker, &mut receipt);
+    let (local, others) = recipients(&dispatch, &mut receipt);
     for member in local {
-        deliver_here(&asker, payload.clone()).await;
+        deliver_here(&dispatch, payload.clone()).await;
         receipt.reached.push(member.name().into());
     }
     if others.is_empty() {
@@ -163,9 +165,9 @@ pub(crate) async fn publish(asker: Asker) -> Result<Receipt, CallError> {
     }
     let short = payload.bytes.len() <= MAX_DIRECT_BYTES;
     if others.len() <= MAX_DIRECT && short && !target.is_everybody() {
-        send_to_each(&asker, &others, &payload, &mut receipt).await;
+        send_to_each(&dispatch, &others, &payload, &mut receipt).await;
     } else {
-        spread(&asker, &others, payload, &mut receipt).await?;
+        spread(&dispatch, &others, payload, &mut receipt).await?;
     }
     Ok(receipt)
 }
@@ -173,11 +175,11 @@ pub(crate) async fn publish(asker: Asker) -> Result<Receipt, CallError> {
 /// Returns this node if it is in the target, and the other members that can receive the message.
 /// Adds the rest to the receipt as missing.
 pub(crate) fn recipients(
-    asker: &Asker,
+    dispatch: &Dispatch,
     receipt: &mut Receipt,
 ) -> (Vec<Arc<Member>>, Vec<Arc<Member>>) {
-    let (own_name, target) = (&asker.node.shared.published.name, &asker.target);
-    let members = asker.messaging.select(target);
+    let (own_name, target) = (&dispatch.node.shared.published.name, &dispatch.target);
+    let members = dispatch.messaging.select(target);
     for name in target.names_without(&members) {
         let why = NotSent::no_member(&(&*name).into());
         receipt.missing.push(CallError::not_sent(&name, why));
@@ -192,28 +194,28 @@ pub(crate) fn recipients(
     (local, others)
 }
 
-pub(crate) async fn deliver_here(asker: &Asker, payload: Payload) {
-    let shared = &asker.node.shared;
-    let (reply, delivered) = Reply::local();
+pub(crate) async fn deliver_here(dispatch: &Dispatch, payload: Payload) {
+    let shared = &dispatch.node.shared;
+    let (reply, delivered) = ReplyTo::local();
     let from = shared.published.name.as_str().into();
-    asker.messaging.topics.deliver(&asker.name, Published { from, payload }, Some(reply));
+    dispatch.messaging.topics.deliver(&dispatch.name, TopicMessage { from, payload }, Some(reply));
     // Waiting keeps a publisher from filling the memory. It cannot fail.
-    let _ = tokio::time::timeout(asker.within, delivered).await;
+    let _ = tokio::time::timeout(dispatch.within, delivered).await;
 }
 
 /// Sends the message to each member on its session.
 async fn send_to_each(
-    asker: &Asker,
+    dispatch: &Dispatch,
     members: &[Arc<Member>],
     payload: &Payload,
     receipt: &mut Receipt,
 ) {
-    let deadline = asker.node.shared.clock.now() + asker.within;
+    let deadline = dispatch.node.shared.clock.now() + dispatch.within;
     let mut running = tokio::task::JoinSet::new();
     for member in members {
-        let (asker, member, payload) = (asker.clone(), Arc::clone(member), payload.clone());
+        let (dispatch, member, payload) = (dispatch.clone(), Arc::clone(member), payload.clone());
         running.spawn(async move {
-            let result = asker.ask(&member, Purpose::Message, payload, deadline).await;
+            let result = dispatch.call(&member, Purpose::Message, payload, deadline).await;
             (member, result.map(drop))
         });
     }
@@ -224,34 +226,34 @@ async fn send_to_each(
 
 /// Lets the members pass the message on. A short message for everybody goes in packets.
 async fn spread(
-    asker: &Asker,
+    dispatch: &Dispatch,
     members: &[Arc<Member>],
     payload: Payload,
     receipt: &mut Receipt,
 ) -> Result<(), CallError> {
-    let node = &asker.node;
+    let node = &dispatch.node;
     let shared = &node.shared;
-    let is_for_all = asker.target.is_everybody();
+    let is_for_all = dispatch.target.is_everybody();
     let audience = if is_for_all { Audience::All } else { Audience::Selected };
-    let numbers = &asker.messaging.numbers;
+    let numbers = &dispatch.messaging.numbers;
     let (run, number) = (numbers.run, numbers.next(audience));
     let length = u32::try_from(payload.bytes.len()).unwrap_or(u32::MAX);
     let body = Body { length, plain: payload.plain, codec: payload.codec };
     let publisher: Arc<str> = shared.published.name.as_str().into();
-    let id = Id { publisher, run, audience, number, name: Arc::clone(&asker.name) };
+    let id = Id { publisher, run, audience, number, name: Arc::clone(&dispatch.name) };
     // The broadcast counts the members. With other members than before, the count says nothing
     // about each of them.
     if is_for_all
         && broadcast(node, &id.publication(body), &payload.bytes).await?
-        && is_still(asker, members)
+        && is_still(dispatch, members)
     {
         receipt.reached.extend(members.iter().map(|member| Arc::from(member.name())));
         return Ok(());
     }
     // The members that have it already only confirm that.
     let receivers: Vec<Arc<str>> = members.iter().map(|member| member.name().into()).collect();
-    let copy = Arc::new(Copy::whole(body, payload.bytes));
-    let deadline = Instant::now() + asker.within;
+    let copy = Arc::new(LocalCopy::whole(body, payload.bytes));
+    let deadline = Instant::now() + dispatch.within;
     let work = transfer::pass_on(Arc::clone(shared), Arc::new(id), copy, receivers, Some(deadline));
     let missing = node.run(work).await;
     let missing = missing.ok_or(CallError::NotSent { member: None, why: NotSent::Stopped })?;
@@ -271,9 +273,9 @@ pub(crate) fn supports_messages(member: &Member) -> bool {
 }
 
 /// Returns `true` if the target still consists of these members, besides this node.
-fn is_still(asker: &Asker, members: &[Arc<Member>]) -> bool {
-    let now = asker.messaging.select(&asker.target);
-    let is_remote = |member: &&Arc<Member>| member.name() != asker.node.shared.published.name;
+fn is_still(dispatch: &Dispatch, members: &[Arc<Member>]) -> bool {
+    let now = dispatch.messaging.select(&dispatch.target);
+    let is_remote = |member: &&Arc<Member>| member.name() != dispatch.node.shared.published.name;
     let now = now.iter().filter(is_remote).filter(|member| supports_messages(member));
     now.map(|member| member.name()).eq(members.iter().map(|member| member.name()))
 }

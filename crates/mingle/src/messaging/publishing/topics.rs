@@ -17,7 +17,7 @@ use tracing::debug;
 
 use crate::messaging::Messaging;
 use crate::messaging::codec::{Content, Payload};
-use crate::messaging::requests::reply::Reply;
+use crate::messaging::requests::reply::ReplyTo;
 use crate::queues::fanout::{Item, Queued, Subscription, Topic};
 use crate::replication::Reader;
 use crate::shared::Shared;
@@ -43,25 +43,25 @@ struct Channels {
 
 /// A published message, as all its subscribers share it.
 #[derive(Clone, Debug)]
-pub(crate) struct Published {
+pub(crate) struct TopicMessage {
     pub(crate) from: Arc<str>,
     pub(crate) payload: Payload,
 }
 
-impl Queued for Published {
+impl Queued for TopicMessage {
     const MISSED: Tally = Tally::PublishedMissed;
 }
 
 /// The subscribers to one name.
 struct Channel {
-    topic: Topic<Published>,
+    topic: Topic<TopicMessage>,
     /// Messages that wait for room in the queue of a subscriber. There is a list as long as a task
     /// delivers them.
-    waiting: Mutex<Option<Waiting>>,
+    waiting: Mutex<Option<Backlog>>,
 }
 
 /// Messages in order, each with its publisher if that waits.
-type Waiting = VecDeque<(Published, Option<Reply>)>;
+type Backlog = VecDeque<(TopicMessage, Option<ReplyTo>)>;
 
 /// The time after its last read at which publishers no longer wait for a slow subscriber.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -73,7 +73,7 @@ impl Topics {
         Self { shared, channels: Mutex::default(), seen: Mutex::default() }
     }
 
-    fn subscribe(&self, name: &str) -> Subscription<Published> {
+    fn subscribe(&self, name: &str) -> Subscription<TopicMessage> {
         let Channels { by_name, is_closed } = &mut *lock(&self.channels);
         by_name.retain(|_, channel| channel.topic.has_subscribers());
         let channel = by_name.entry(name.into()).or_insert_with(|| {
@@ -86,7 +86,7 @@ impl Topics {
     }
 
     /// Delivers a message. `reply` confirms it when all subscribers have it.
-    pub(crate) fn deliver(&self, name: &str, message: Published, reply: Option<Reply>) {
+    pub(crate) fn deliver(&self, name: &str, message: TopicMessage, reply: Option<ReplyTo>) {
         let channel = lock(&self.channels).by_name.get(name).cloned();
         match channel {
             Some(channel) => channel.deliver(&self.shared, message, reply),
@@ -104,7 +104,7 @@ impl Topics {
         // and the publisher's next message could overtake this one.
         let mut seen = lock(&self.seen);
         if seen.insert(&publisher, publication.number) {
-            self.deliver(publication.name, Published { from, payload }, None);
+            self.deliver(publication.name, TopicMessage { from, payload }, None);
         }
     }
 
@@ -133,7 +133,7 @@ fn publisher_of(publication: &Publication<'_>) -> (Publisher, Arc<str>) {
     (Publisher { name: Arc::clone(&name), run, audience }, name)
 }
 
-fn confirm(reply: Option<Reply>) {
+fn confirm(reply: Option<ReplyTo>) {
     if let Some(mut reply) = reply {
         reply.answer(Outcome::Done, Payload::default());
     }
@@ -145,7 +145,12 @@ pub(crate) fn payload(body: Body, bytes: bytes::Bytes) -> Payload {
 }
 
 impl Channel {
-    fn deliver(self: &Arc<Self>, shared: &Arc<Shared>, message: Published, reply: Option<Reply>) {
+    fn deliver(
+        self: &Arc<Self>,
+        shared: &Arc<Shared>,
+        message: TopicMessage,
+        reply: Option<ReplyTo>,
+    ) {
         let mut waiting = lock(&self.waiting);
         let is_full = self.topic.is_full();
         match &mut *waiting {
@@ -169,7 +174,7 @@ impl Channel {
         }
     }
 
-    fn publish(&self, shared: &Shared, message: Published) {
+    fn publish(&self, shared: &Shared, message: TopicMessage) {
         let tallies = &shared.traffic.tallies;
         let bytes = message.payload.bytes.len();
         if !self.topic.publish(tallies, bytes, || message) {
@@ -211,7 +216,7 @@ impl fmt::Debug for Channel {
 pub struct Subscriber<M> {
     shared: Arc<Shared>,
     name: Arc<str>,
-    messages: Subscription<Published>,
+    messages: Subscription<TopicMessage>,
     kept: Reader,
     kind: PhantomData<fn() -> M>,
 }
@@ -250,7 +255,7 @@ impl<M: Content> Subscriber<M> {
         std::future::poll_fn(|context| self.poll(context)).await
     }
 
-    fn poll_encoded(&mut self, context: &mut Context<'_>) -> Poll<Option<Item<Published>>> {
+    fn poll_encoded(&mut self, context: &mut Context<'_>) -> Poll<Option<Item<TopicMessage>>> {
         // Kept messages can wait, but the queue of the others may overflow.
         let live = Pin::new(&mut self.messages).poll_next(context);
         while live.is_pending()
@@ -272,7 +277,7 @@ impl<M: Content> Subscriber<M> {
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<Option<Item<Received<M>>>> {
         loop {
             let item = ready!(self.poll_encoded(context));
-            let Published { from, payload } = match item {
+            let TopicMessage { from, payload } = match item {
                 Some(Item::Item(message)) => message,
                 Some(Item::Gap { missed }) => return Poll::Ready(Some(Item::Gap { missed })),
                 None => return Poll::Ready(None),

@@ -30,7 +30,7 @@ const TARGET: &str = "mingle::messaging::transfer";
 /// The messages that are arriving, so that another member can continue to send them.
 #[derive(Debug)]
 pub(crate) struct Transfers {
-    copies: Mutex<BTreeMap<Id, Weak<Copy>>>,
+    copies: Mutex<BTreeMap<Id, Weak<LocalCopy>>>,
     /// KiB of memory for messages that are passed on.
     memory: Semaphore,
 }
@@ -47,14 +47,14 @@ pub(crate) struct Id {
 
 /// A message that is complete, or still growing.
 #[derive(Debug)]
-pub(crate) struct Copy {
+pub(crate) struct LocalCopy {
     body: Body,
-    held: Mutex<Held>,
+    buffer: Mutex<Buffer>,
     grown: Notify,
 }
 
 #[derive(Debug)]
-enum Held {
+enum Buffer {
     Part(Vec<u8>),
     Whole(Bytes),
 }
@@ -85,13 +85,13 @@ impl Default for Transfers {
 
 impl Transfers {
     /// Returns the copy of a message, with what has arrived of it before.
-    fn copy(&self, id: &Id, body: Body) -> Arc<Copy> {
+    fn copy(&self, id: &Id, body: Body) -> Arc<LocalCopy> {
         let mut copies = lock(&self.copies);
         copies.retain(|_, copy| copy.strong_count() > 0);
         if let Some(copy) = copies.get(id).and_then(Weak::upgrade) {
             return copy;
         }
-        let copy = Arc::new(Copy::new(body, Held::Part(Vec::new())));
+        let copy = Arc::new(LocalCopy::new(body, Buffer::Part(Vec::new())));
         copies.insert(id.clone(), Arc::downgrade(&copy));
         copy
     }
@@ -117,14 +117,14 @@ impl From<&Publication<'_>> for Id {
     }
 }
 
-impl Copy {
-    fn new(body: Body, held: Held) -> Self {
-        Self { body, held: Mutex::new(held), grown: Notify::new() }
+impl LocalCopy {
+    fn new(body: Body, buffer: Buffer) -> Self {
+        Self { body, buffer: Mutex::new(buffer), grown: Notify::new() }
     }
 
     /// Creates the copy of the publisher.
     pub(crate) fn whole(body: Body, bytes: Bytes) -> Self {
-        Self::new(body, Held::Whole(bytes))
+        Self::new(body, Buffer::Whole(bytes))
     }
 
     fn total(&self) -> usize {
@@ -132,17 +132,17 @@ impl Copy {
     }
 
     fn length(&self) -> usize {
-        match &*lock(&self.held) {
-            Held::Part(bytes) => bytes.len(),
-            Held::Whole(bytes) => bytes.len(),
+        match &*lock(&self.buffer) {
+            Buffer::Part(bytes) => bytes.len(),
+            Buffer::Whole(bytes) => bytes.len(),
         }
     }
 
     /// Adds bytes that arrived for this position. Several members may send the same ones. Returns the
     /// message when it has become complete.
     fn put(&self, position: usize, bytes: &[u8]) -> Option<Bytes> {
-        let mut held = lock(&self.held);
-        let Held::Part(part) = &mut *held else { return None };
+        let mut buffer = lock(&self.buffer);
+        let Buffer::Part(part) = &mut *buffer else { return None };
         let new = part.len().checked_sub(position).and_then(|known| bytes.get(known..))?;
         let room = self.total().saturating_sub(part.len());
         let new = new.get(..new.len().min(room)).unwrap_or_default();
@@ -153,9 +153,9 @@ impl Copy {
         part.extend_from_slice(new);
         let whole = (part.len() == self.total()).then(|| Bytes::from(std::mem::take(part)));
         if let Some(whole) = &whole {
-            *held = Held::Whole(whole.clone());
+            *buffer = Buffer::Whole(whole.clone());
         }
-        drop(held);
+        drop(buffer);
         self.grown.notify_waiters();
         whole
     }
@@ -166,10 +166,10 @@ impl Copy {
         loop {
             let grown = self.grown.notified();
             {
-                let held = lock(&self.held);
-                let bytes = match &*held {
-                    Held::Part(bytes) => bytes.get(position..),
-                    Held::Whole(bytes) => bytes.get(position..),
+                let buffer = lock(&self.buffer);
+                let bytes = match &*buffer {
+                    Buffer::Part(bytes) => bytes.get(position..),
+                    Buffer::Whole(bytes) => bytes.get(position..),
                 };
                 let bytes = bytes.unwrap_or_default();
                 if !bytes.is_empty() {
@@ -187,7 +187,7 @@ impl Copy {
 pub(crate) async fn pass_on(
     shared: Arc<Shared>,
     id: Arc<Id>,
-    copy: Arc<Copy>,
+    copy: Arc<LocalCopy>,
     receivers: Vec<Arc<str>>,
     deadline: Option<Instant>,
 ) -> Vec<Arc<str>> {
@@ -241,7 +241,7 @@ pub(crate) async fn pass_on(
 async fn give(
     shared: &Arc<Shared>,
     id: &Id,
-    copy: &Copy,
+    copy: &LocalCopy,
     member: &Arc<Member>,
     attempt: Attempt,
 ) -> io::Result<Vec<Arc<str>>> {
@@ -339,7 +339,7 @@ pub(crate) async fn receive(messaging: &Messaging, mut stream: ByteStream) -> io
     }
 }
 
-fn deliver(messaging: &Messaging, id: &Id, copy: &Copy, whole: Bytes) {
+fn deliver(messaging: &Messaging, id: &Id, copy: &LocalCopy, whole: Bytes) {
     let body = copy.body;
     messaging.topics.deliver_once(&id.publication(body), payload(body, whole));
 }

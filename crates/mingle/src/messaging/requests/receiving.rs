@@ -11,10 +11,10 @@ use futures_core::Stream;
 use mingle_wire::messaging::Outcome;
 use tracing::debug;
 
-use super::reply::{Arrival, Reply};
+use super::reply::{IncomingRequest, ReplyTo};
 use crate::messaging::Messaging;
 use crate::messaging::codec::{Exchange, Payload};
-use crate::queues::work::Reader;
+use crate::queues::work::Consumer;
 use crate::shared::Shared;
 use crate::stats::Tally;
 use crate::sync::lock;
@@ -30,14 +30,14 @@ const TARGET: &str = "mingle::messaging::incoming";
 pub struct Requests<R> {
     shared: Arc<Shared>,
     name: Arc<str>,
-    line: Reader<Arrival>,
+    queue: Consumer<IncomingRequest>,
     kind: PhantomData<fn() -> R>,
 }
 
 impl<R: Exchange> Requests<R> {
     pub(crate) fn new(messaging: &Messaging, name: &str) -> Self {
-        let line = messaging.requests.subscribe(name);
-        Self { shared: Arc::clone(&messaging.shared), name: name.into(), line, kind: PhantomData }
+        let queue = messaging.requests.subscribe(name);
+        Self { shared: Arc::clone(&messaging.shared), name: name.into(), queue, kind: PhantomData }
     }
 
     /// Waits for the next request. Returns `None` when the node leaves or stops.
@@ -49,18 +49,18 @@ impl<R: Exchange> Requests<R> {
 
     fn poll(&self, context: &mut Context<'_>) -> Poll<Option<Call<R>>> {
         loop {
-            let Some(arrival) = std::task::ready!(self.line.poll_next(context)) else {
+            let Some(incoming) = std::task::ready!(self.queue.poll_next(context)) else {
                 return Poll::Ready(None);
             };
-            if let Some(call) = self.open(arrival) {
+            if let Some(call) = self.open(incoming) {
                 return Poll::Ready(Some(call));
             }
         }
     }
 
     /// Decodes a request. Refuses it if nobody waits any longer, or if it is of another type.
-    fn open(&self, arrival: Arrival) -> Option<Call<R>> {
-        let Arrival { from, deadline, payload, mut reply } = arrival;
+    fn open(&self, incoming: IncomingRequest) -> Option<Call<R>> {
+        let IncomingRequest { from, deadline, payload, mut reply } = incoming;
         if self.shared.clock.until(deadline).is_zero() {
             reply.answer(Outcome::Expired, Payload::default());
             return None;
@@ -99,7 +99,7 @@ pub struct Call<R: Exchange> {
     from: Arc<str>,
     deadline: mingle_proto::Instant,
     shared: Arc<Shared>,
-    reply: Mutex<Option<Reply>>,
+    reply: Mutex<Option<ReplyTo>>,
 }
 
 /// The reason why an answer was not sent.

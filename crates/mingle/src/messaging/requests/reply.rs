@@ -12,16 +12,16 @@ use crate::messaging::sessions::serving::Served;
 
 /// A request for the application, with the means to answer it.
 #[derive(Debug)]
-pub(crate) struct Arrival {
+pub(crate) struct IncomingRequest {
     /// The name of the member that sent it.
     pub(crate) from: Arc<str>,
     pub(crate) deadline: Instant,
     pub(crate) payload: Payload,
-    pub(crate) reply: Reply,
+    pub(crate) reply: ReplyTo,
 }
 
 /// Answers a request. If it is dropped before, the caller learns that there is no answer.
-pub(crate) struct Reply {
+pub(crate) struct ReplyTo {
     to: Caller,
     is_taken: bool,
     is_answered: bool,
@@ -32,7 +32,7 @@ enum Caller {
     Local(Option<oneshot::Sender<(Outcome, Payload)>>),
 }
 
-impl Reply {
+impl ReplyTo {
     /// Creates the reply to a request of this node itself.
     pub(crate) fn local() -> (Self, oneshot::Receiver<(Outcome, Payload)>) {
         let (sender, answer) = oneshot::channel();
@@ -78,7 +78,7 @@ impl Reply {
     }
 }
 
-impl Drop for Reply {
+impl Drop for ReplyTo {
     fn drop(&mut self) {
         if !self.is_answered {
             let outcome = if self.is_taken { Outcome::Unanswered } else { Outcome::NoSubscriber };
@@ -87,7 +87,7 @@ impl Drop for Reply {
     }
 }
 
-impl fmt::Debug for Reply {
+impl fmt::Debug for ReplyTo {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Reply").field("is_taken", &self.is_taken).finish_non_exhaustive()
     }

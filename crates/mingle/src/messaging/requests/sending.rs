@@ -13,13 +13,13 @@ use mingle_proto::Instant;
 use mingle_wire::messaging::{Outcome, Purpose};
 use tokio::task::JoinSet;
 
-use super::reply::{Arrival, Reply};
+use super::reply::{IncomingRequest, ReplyTo};
 use crate::driver::Handle;
 use crate::messaging::Messaging;
 use crate::messaging::codec::{Exchange, Payload, check_name};
 use crate::messaging::error::{CallError, NotSent, Unclear};
 use crate::messaging::publishing::sending::deliver_here;
-use crate::messaging::sessions::calling::{Answered, Failure};
+use crate::messaging::sessions::calling::{CallFailure, Response};
 use crate::messaging::sessions::pool;
 use crate::{Member, Target};
 
@@ -29,14 +29,14 @@ const TIME_LIMIT: Duration = Duration::from_secs(10);
 /// A request to one member, which is sent when you `await` it: [`Cluster::request`](crate::Cluster::request).
 #[derive(Debug)]
 #[must_use = "a request is only sent when it is awaited"]
-pub struct Asking<R> {
-    asker: Asker,
+pub struct Requesting<R> {
+    dispatch: Dispatch,
     kind: PhantomData<fn() -> R>,
 }
 
-/// Everything that is needed to send a request.
+/// Everything that is needed to send a request or to publish a message.
 #[derive(Clone, Debug)]
-pub(crate) struct Asker {
+pub(crate) struct Dispatch {
     pub(crate) node: Handle,
     pub(crate) messaging: Arc<Messaging>,
     pub(crate) target: Target,
@@ -45,7 +45,7 @@ pub(crate) struct Asker {
     pub(crate) within: Duration,
 }
 
-impl Asker {
+impl Dispatch {
     pub(crate) fn new(
         node: &Handle,
         messaging: &Arc<Messaging>,
@@ -62,7 +62,7 @@ impl Asker {
 
     /// Sends the request to the best member. Tries the next one only if the request was certainly
     /// not carried out.
-    pub(crate) async fn ask_one(
+    pub(crate) async fn call_one(
         &self,
         purpose: Purpose,
     ) -> Result<(Arc<Member>, Payload), CallError> {
@@ -71,7 +71,7 @@ impl Asker {
         let deadline = self.node.shared.clock.now() + self.within;
         let mut last = None;
         for member in self.messaging.best(&self.target) {
-            match self.ask(&member, purpose, payload.clone(), deadline).await {
+            match self.call(&member, purpose, payload.clone(), deadline).await {
                 Ok(answer) => return Ok((member, answer)),
                 Err(error @ CallError::NotSent { .. }) => last = Some(error),
                 Err(error) => return Err(error),
@@ -85,7 +85,7 @@ impl Asker {
     }
 
     /// Sends the request to one member.
-    pub(crate) async fn ask(
+    pub(crate) async fn call(
         &self,
         member: &Arc<Member>,
         purpose: Purpose,
@@ -93,9 +93,9 @@ impl Asker {
         deadline: Instant,
     ) -> Result<Payload, CallError> {
         let name = member.name();
-        let answered = if name == self.node.shared.published.name {
+        let response = if name == self.node.shared.published.name {
             match purpose {
-                Purpose::Request => self.ask_locally(payload, deadline).await,
+                Purpose::Request => self.call_locally(payload, deadline).await,
                 _ => {
                     deliver_here(self, payload).await;
                     return Ok(Payload::default());
@@ -107,28 +107,32 @@ impl Asker {
             let message = Outgoing { name, purpose, codec, plain, payload: bytes };
             pool::call(&self.messaging.sessions, &self.node, member, message, deadline).await
         };
-        match answered {
-            Ok(Answered { outcome, payload }) => self.payload_of(name, outcome, payload),
-            Err(Failure::NotSent(why)) => Err(CallError::not_sent(name, why)),
-            Err(Failure::Unclear(why)) => Err(CallError::unclear(name, why)),
+        match response {
+            Ok(Response { outcome, payload }) => self.payload_of(name, outcome, payload),
+            Err(CallFailure::NotSent(why)) => Err(CallError::not_sent(name, why)),
+            Err(CallFailure::Unclear(why)) => Err(CallError::unclear(name, why)),
         }
     }
 
     /// Passes the request to a subscriber of this node.
-    async fn ask_locally(&self, payload: Payload, deadline: Instant) -> Result<Answered, Failure> {
+    async fn call_locally(
+        &self,
+        payload: Payload,
+        deadline: Instant,
+    ) -> Result<Response, CallFailure> {
         let shared = &self.node.shared;
         let no_subscriber = || NotSent::NoSubscriber { name: Arc::clone(&self.name) };
-        let line = self.messaging.requests.get(&self.name);
-        let line = line.ok_or_else(|| Failure::NotSent(no_subscriber()))?;
-        let (reply, answer) = Reply::local();
+        let queue = self.messaging.requests.get(&self.name);
+        let queue = queue.ok_or_else(|| CallFailure::NotSent(no_subscriber()))?;
+        let (reply, answer) = ReplyTo::local();
         let from = shared.published.name.as_str().into();
-        line.push(Arrival { from, deadline, payload, reply });
-        drop(line);
+        queue.push(IncomingRequest { from, deadline, payload, reply });
+        drop(queue);
         let answer = tokio::time::timeout(shared.clock.until(deadline), answer).await;
         match answer {
-            Ok(Ok((outcome, payload))) => Ok(Answered { outcome, payload }),
-            Ok(Err(_)) => Err(Failure::Unclear(Unclear::Stopped)),
-            Err(_) => Err(Failure::Unclear(Unclear::TimedOut)),
+            Ok(Ok((outcome, payload))) => Ok(Response { outcome, payload }),
+            Ok(Err(_)) => Err(CallFailure::Unclear(Unclear::Stopped)),
+            Err(_) => Err(CallFailure::Unclear(Unclear::TimedOut)),
         }
     }
 
@@ -165,29 +169,29 @@ fn undecodable(member: &str, reason: String) -> CallError {
     CallError::unclear(member, Unclear::Undecodable { reason: reason.into() })
 }
 
-impl<R: Exchange> Asking<R> {
-    pub(crate) fn new(asker: Asker) -> Self {
-        Self { asker, kind: PhantomData }
+impl<R: Exchange> Requesting<R> {
+    pub(crate) fn new(dispatch: Dispatch) -> Self {
+        Self { dispatch, kind: PhantomData }
     }
 
     /// Sets how long the request may take; 10 seconds by default.
     pub fn within(mut self, time: Duration) -> Self {
-        self.asker.within = time;
+        self.dispatch.within = time;
         self
     }
 
-    async fn ask(self) -> Result<R::Answer, CallError> {
-        let (member, payload) = self.asker.ask_one(Purpose::Request).await?;
+    async fn call(self) -> Result<R::Answer, CallError> {
+        let (member, payload) = self.dispatch.call_one(Purpose::Request).await?;
         R::decode_answer(&payload).map_err(|reason| undecodable(member.name(), reason))
     }
 }
 
-impl<R: Exchange> IntoFuture for Asking<R> {
+impl<R: Exchange> IntoFuture for Requesting<R> {
     type Output = Result<R::Answer, CallError>;
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 
     fn into_future(self) -> Self::IntoFuture {
-        Box::pin(self.ask())
+        Box::pin(self.call())
     }
 }
 
@@ -199,7 +203,7 @@ impl<R: Exchange> IntoFuture for Asking<R> {
 #[must_use = "the request is only sent when you wait for the first answer"]
 pub struct Answers<R> {
     /// `None` when the request has been sent.
-    asker: Option<Asker>,
+    dispatch: Option<Dispatch>,
     running: JoinSet<Answer<Payload>>,
     kind: PhantomData<fn() -> R>,
 }
@@ -215,15 +219,15 @@ pub struct Answer<T> {
 }
 
 impl<R: Exchange> Answers<R> {
-    pub(crate) fn new(asker: Asker) -> Self {
-        Self { asker: Some(asker), running: JoinSet::new(), kind: PhantomData }
+    pub(crate) fn new(dispatch: Dispatch) -> Self {
+        Self { dispatch: Some(dispatch), running: JoinSet::new(), kind: PhantomData }
     }
 
     /// Sets how long the request may take; 10 seconds by default. Has no effect after the first
     /// answer.
     pub fn within(mut self, time: Duration) -> Self {
-        if let Some(asker) = &mut self.asker {
-            asker.within = time;
+        if let Some(dispatch) = &mut self.dispatch {
+            dispatch.within = time;
         }
         self
     }
@@ -237,8 +241,8 @@ impl<R: Exchange> Answers<R> {
     }
 
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<Option<Answer<R::Answer>>> {
-        if let Some(asker) = self.asker.take() {
-            self.ask(&asker);
+        if let Some(dispatch) = self.dispatch.take() {
+            self.call(&dispatch);
         }
         match ready!(self.running.poll_join_next(context)) {
             Some(Ok(Answer { member, result })) => {
@@ -256,21 +260,24 @@ impl<R: Exchange> Answers<R> {
         }
     }
 
-    fn ask(&mut self, asker: &Asker) {
-        let deadline = asker.node.shared.clock.now() + asker.within;
-        let members = asker.messaging.select(&asker.target);
-        for name in asker.target.names_without(&members) {
+    fn call(&mut self, dispatch: &Dispatch) {
+        let deadline = dispatch.node.shared.clock.now() + dispatch.within;
+        let members = dispatch.messaging.select(&dispatch.target);
+        for name in dispatch.target.names_without(&members) {
             let why = NotSent::no_member(&(&*name).into());
             let result = Err(CallError::not_sent(&name, why));
             self.running.spawn(std::future::ready(Answer { member: name, result }));
         }
         for member in members {
-            let asker = asker.clone();
+            let dispatch = dispatch.clone();
             self.running.spawn(async move {
                 let name: Arc<str> = member.name().into();
-                let payload = asker.payload.clone().map_err(|why| CallError::not_sent(&name, why));
+                let payload =
+                    dispatch.payload.clone().map_err(|why| CallError::not_sent(&name, why));
                 let result = match payload {
-                    Ok(payload) => asker.ask(&member, Purpose::Request, payload, deadline).await,
+                    Ok(payload) => {
+                        dispatch.call(&member, Purpose::Request, payload, deadline).await
+                    }
                     Err(error) => Err(error),
                 };
                 Answer { member: name, result }

@@ -43,18 +43,18 @@ struct State {
 }
 
 /// The channel for the result of a call.
-type Waiter = oneshot::Sender<Result<Answered, Failure>>;
+type Waiter = oneshot::Sender<Result<Response, CallFailure>>;
 
 /// The member's answer to a call.
 #[derive(Debug)]
-pub(crate) struct Answered {
+pub(crate) struct Response {
     pub(crate) outcome: Outcome,
     pub(crate) payload: Payload,
 }
 
 /// The reason why a call has no answer.
 #[derive(Debug)]
-pub(crate) enum Failure {
+pub(crate) enum CallFailure {
     NotSent(NotSent),
     Unclear(Unclear),
 }
@@ -72,15 +72,15 @@ pub(crate) enum Cut {
 }
 
 impl Cut {
-    fn failure(&self, sent: bool) -> Failure {
+    fn failure(&self, sent: bool) -> CallFailure {
         match (self, sent) {
-            (Self::Refused(why), _) => Failure::NotSent(why.clone()),
-            (Self::Idle | Self::Disconnected, false) => Failure::NotSent(NotSent::Disconnected),
-            (Self::Idle | Self::Disconnected, true) => Failure::Unclear(Unclear::Disconnected),
-            (Self::MemberGone, false) => Failure::NotSent(NotSent::MemberGone),
-            (Self::MemberGone, true) => Failure::Unclear(Unclear::MemberGone),
-            (Self::Stopped, false) => Failure::NotSent(NotSent::Stopped),
-            (Self::Stopped, true) => Failure::Unclear(Unclear::Stopped),
+            (Self::Refused(why), _) => CallFailure::NotSent(why.clone()),
+            (Self::Idle | Self::Disconnected, false) => CallFailure::NotSent(NotSent::Disconnected),
+            (Self::Idle | Self::Disconnected, true) => CallFailure::Unclear(Unclear::Disconnected),
+            (Self::MemberGone, false) => CallFailure::NotSent(NotSent::MemberGone),
+            (Self::MemberGone, true) => CallFailure::Unclear(Unclear::MemberGone),
+            (Self::Stopped, false) => CallFailure::NotSent(NotSent::Stopped),
+            (Self::Stopped, true) => CallFailure::Unclear(Unclear::Stopped),
         }
     }
 }
@@ -90,15 +90,15 @@ impl Cut {
 pub(crate) struct Pending<'s> {
     session: &'s Session,
     id: u32,
-    answer: oneshot::Receiver<Result<Answered, Failure>>,
+    answer: oneshot::Receiver<Result<Response, CallFailure>>,
     is_done: bool,
 }
 
 impl Pending<'_> {
-    pub(crate) async fn wait(mut self) -> Result<Answered, Failure> {
+    pub(crate) async fn wait(mut self) -> Result<Response, CallFailure> {
         let answer = (&mut self.answer).await;
         self.is_done = true;
-        answer.unwrap_or_else(|_| Err(Failure::Unclear(Unclear::Stopped)))
+        answer.unwrap_or_else(|_| Err(CallFailure::Unclear(Unclear::Stopped)))
     }
 }
 
@@ -164,10 +164,10 @@ fn answer(waiter: Waiter, end: End, cut: &Cut) {
     let result = match end {
         End::Answered { outcome, body: Body { plain, codec, .. }, payload } => {
             let payload = Payload { codec, plain, bytes: Bytes::from(payload) };
-            Ok(Answered { outcome, payload })
+            Ok(Response { outcome, payload })
         }
-        End::TimedOut { sent: false } => Err(Failure::NotSent(NotSent::TimedOut)),
-        End::TimedOut { sent: true } => Err(Failure::Unclear(Unclear::TimedOut)),
+        End::TimedOut { sent: false } => Err(CallFailure::NotSent(NotSent::TimedOut)),
+        End::TimedOut { sent: true } => Err(CallFailure::Unclear(Unclear::TimedOut)),
         End::Closed { sent } => Err(cut.failure(sent)),
     };
     let _ = waiter.send(result);

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use mingle_messaging::Outgoing;
 use mingle_proto::Instant;
 
-use super::calling::{self, Answered, Cut, Failure, Session};
+use super::calling::{self, CallFailure, Cut, Response, Session};
 use crate::Member;
 use crate::driver::{Command, Handle};
 use crate::messaging::error::NotSent;
@@ -63,9 +63,9 @@ pub(crate) async fn call(
     member: &Arc<Member>,
     message: Outgoing,
     deadline: Instant,
-) -> Result<Answered, Failure> {
+) -> Result<Response, CallFailure> {
     if member.versions().dialect().is_none_or(|dialect| dialect == 0) {
-        return Err(Failure::NotSent(NotSent::Unsupported));
+        return Err(CallFailure::NotSent(NotSent::Unsupported));
     }
     for tries in 1.. {
         let (session, is_new) = sessions.get_or_add(member);
@@ -79,9 +79,9 @@ pub(crate) async fn call(
         }
         let Some(pending) = pending else { continue };
         match pending.wait().await {
-            Err(Failure::NotSent(NotSent::Disconnected)) if !is_new && tries < MAX_TRIES => {}
+            Err(CallFailure::NotSent(NotSent::Disconnected)) if !is_new && tries < MAX_TRIES => {}
             result => return result,
         }
     }
-    Err(Failure::NotSent(NotSent::Disconnected))
+    Err(CallFailure::NotSent(NotSent::Disconnected))
 }

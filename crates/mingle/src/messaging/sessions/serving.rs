@@ -13,8 +13,8 @@ use tokio::time::timeout;
 use super::frames::{Ended, FrameStream};
 use crate::messaging::Messaging;
 use crate::messaging::codec::Payload;
-use crate::messaging::publishing::topics::Published;
-use crate::messaging::requests::reply::{Arrival, Reply};
+use crate::messaging::publishing::topics::TopicMessage;
+use crate::messaging::requests::reply::{IncomingRequest, ReplyTo};
 use crate::messaging::streams::records::Records;
 use crate::sync::lock;
 
@@ -190,17 +190,18 @@ impl Peer {
         let Incoming { id, name, purpose, deadline, body, payload } = incoming;
         let Body { plain, codec, .. } = body;
         let payload = Payload { codec, plain, bytes: Bytes::from(payload) };
-        let reply = Reply::remote(Arc::clone(&self.session), id);
+        let reply = ReplyTo::remote(Arc::clone(&self.session), id);
         match purpose {
             Purpose::Request => {
-                let arrival = Arrival { from: Arc::clone(&self.name), deadline, payload, reply };
+                let request =
+                    IncomingRequest { from: Arc::clone(&self.name), deadline, payload, reply };
                 // Without a subscriber, dropping the request tells the caller.
-                if let Some(line) = self.messaging.requests.get(&name) {
-                    line.push(arrival);
+                if let Some(queue) = self.messaging.requests.get(&name) {
+                    queue.push(request);
                 }
             }
             _ => {
-                let message = Published { from: Arc::clone(&self.name), payload };
+                let message = TopicMessage { from: Arc::clone(&self.name), payload };
                 self.messaging.topics.deliver(&name, message, Some(reply));
             }
         }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use mingle_wire::messaging::{Accepted as Answered, Opening, SALT};
+use mingle_wire::messaging::{Accepted, Opening, SALT};
 use mingle_wire::{Ack, DecodeError, Parties, Side, StreamMessage, memberlist};
 use tokio::io::AsyncWriteExt;
 use tokio::sync::OwnedSemaphorePermit;
@@ -15,7 +15,7 @@ use super::records::Records;
 use crate::messaging::Messaging;
 use crate::messaging::publishing::transfer;
 use crate::messaging::sessions::serving::Serving;
-use crate::queues::work::Line;
+use crate::queues::work::WorkQueue;
 use crate::random::entropy;
 use crate::stats::Tally;
 use crate::streams::exchange::{Open, Stream};
@@ -33,21 +33,21 @@ pub(crate) async fn serve<S: Stream>(
     body: Vec<u8>,
     within: Duration,
 ) {
-    open.record_kept();
+    open.record_persistent();
     let accepted = timeout(within, accept(&messaging, &mut open, &body)).await;
     if let Ok(Some(accepted)) = accepted {
         drop(body);
-        let Accepted { purpose, sender, salts: [dialer, listener], slot } = accepted;
+        let Opened { service, sender, salts: [dialer, listener], slot } = accepted;
         let (peer, shared) = (open.peer, Arc::clone(&open.shared));
         let stream = Box::new(open.into_stream());
         let salts = [&dialer[..], &listener];
         let records = Records::new(stream, peer, Arc::clone(&shared), Side::Listener, salts);
-        match purpose {
-            Accept::Session => Serving::new(records, messaging, sender).run().await,
-            Accept::Bytes(line) => {
-                line.push(ByteStream::new(records, sender, &shared, Some(slot)));
+        match service {
+            Service::Session => Serving::new(records, messaging, sender).run().await,
+            Service::Bytes(queue) => {
+                queue.push(ByteStream::new(records, sender, &shared, Some(slot)));
             }
-            Accept::Transfer => {
+            Service::Transfer => {
                 let stream = ByteStream::new(records, sender, &shared, Some(slot));
                 if let Err(error) = transfer::receive(&messaging, stream).await {
                     debug!(target: TARGET, %peer, %error, "a transfer ended early");
@@ -58,8 +58,8 @@ pub(crate) async fn serve<S: Stream>(
 }
 
 /// A stream that this node accepted.
-struct Accepted {
-    purpose: Accept,
+struct Opened {
+    service: Service,
     /// The name of the peer.
     sender: Arc<str>,
     /// The random bytes of the dialer and of the listener.
@@ -67,9 +67,9 @@ struct Accepted {
     slot: OwnedSemaphorePermit,
 }
 
-enum Accept {
+enum Service {
     Session,
-    Bytes(Arc<Line<ByteStream>>),
+    Bytes(Arc<WorkQueue<ByteStream>>),
     Transfer,
 }
 
@@ -78,7 +78,7 @@ async fn accept<S: Stream>(
     messaging: &Messaging,
     open: &mut Open<S>,
     body: &[u8],
-) -> Option<Accepted> {
+) -> Option<Opened> {
     let shared = Arc::clone(&open.shared);
     let own: [u8; SALT] = entropy().ok()?;
     let Parties { recipient, sender, .. } = memberlist::parties(body).unwrap_or_default();
@@ -91,41 +91,41 @@ async fn accept<S: Stream>(
         return None;
     };
     let is_ours = recipient == shared.published.name && !sender.is_empty();
-    let decision = if is_ours { decide(messaging, opening) } else { Err(Answered::OtherNode) };
+    let decision = if is_ours { decide(messaging, opening) } else { Err(Accepted::OtherNode) };
     let (answer, payload) = match &decision {
-        Ok(_) => (Answered::Yes, &own[..]),
+        Ok(_) => (Accepted::Yes, &own[..]),
         Err(answer) => (*answer, shared.published.name.as_bytes()),
     };
-    if answer == Answered::OtherNode {
+    if answer == Accepted::OtherNode {
         shared.traffic.tallies.count(Tally::MessagesForOthers);
     }
     let mut ack = Vec::new();
     StreamMessage::Ack(Ack { seq: answer.number(), payload }).encode(&mut ack);
     let written = open.write(&ack).await;
-    let Ok((purpose, slot)) = decision else {
+    let Ok((service, slot)) = decision else {
         // The peer may be gone, which does not matter here.
         let _ = open.stream.shutdown().await;
         return None;
     };
-    written.is_ok().then(|| Accepted { purpose, sender: sender.into(), salts: [salt, own], slot })
+    written.is_ok().then(|| Opened { service, sender: sender.into(), salts: [salt, own], slot })
 }
 
 fn decide(
     messaging: &Messaging,
     opening: Opening<'_>,
-) -> Result<(Accept, OwnedSemaphorePermit), Answered> {
-    let (purpose, slots) = match opening {
-        Opening::Session => (Accept::Session, &messaging.served),
-        Opening::Transfer => (Accept::Transfer, &messaging.served),
+) -> Result<(Service, OwnedSemaphorePermit), Accepted> {
+    let (service, slots) = match opening {
+        Opening::Session => (Service::Session, &messaging.served),
+        Opening::Transfer => (Service::Transfer, &messaging.served),
         Opening::Bytes { name } => {
-            let line = messaging.streams.get(name).ok_or(Answered::NoSubscriber)?;
-            if line.len() >= MAX_WAITING {
-                return Err(Answered::TooMany);
+            let queue = messaging.streams.get(name).ok_or(Accepted::NoSubscriber)?;
+            if queue.len() >= MAX_WAITING {
+                return Err(Accepted::TooMany);
             }
-            (Accept::Bytes(line), &messaging.accepted)
+            (Service::Bytes(queue), &messaging.accepted)
         }
-        _ => return Err(Answered::NoSubscriber),
+        _ => return Err(Accepted::NoSubscriber),
     };
-    let slot = Arc::clone(slots).try_acquire_owned().map_err(|_| Answered::TooMany)?;
-    Ok((purpose, slot))
+    let slot = Arc::clone(slots).try_acquire_owned().map_err(|_| Accepted::TooMany)?;
+    Ok((service, slot))
 }

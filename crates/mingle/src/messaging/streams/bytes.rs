@@ -16,7 +16,7 @@ use super::records::{Broken, Records};
 use crate::driver::Handle;
 use crate::messaging::Messaging;
 use crate::messaging::error::{CallError, NotSent};
-use crate::queues::work::{Lines, Reader};
+use crate::queues::work::{Consumer, WorkQueues};
 use crate::shared::Shared;
 use crate::{Member, Target};
 
@@ -168,10 +168,10 @@ impl fmt::Debug for ByteStream {
 ///
 /// If there are several subscriptions, each stream goes to one of them.
 #[derive(Debug)]
-pub struct ByteStreams(Reader<ByteStream>);
+pub struct ByteStreams(Consumer<ByteStream>);
 
 impl ByteStreams {
-    pub(crate) fn new(streams: &Lines<ByteStream>, name: &str) -> Self {
+    pub(crate) fn new(streams: &WorkQueues<ByteStream>, name: &str) -> Self {
         Self(streams.subscribe(name))
     }
 

@@ -1,4 +1,4 @@
-//! Lanes: streams that are kept open for user messages.
+//! Lanes: streams that stay open for user messages.
 //!
 //! Two mingle nodes have one for each direction that is used. Its messages are numbered. The
 //! listener acknowledges the last one of those that arrived together, and the dialer closes the
@@ -33,11 +33,11 @@ pub(crate) const MAX_QUEUED: usize = 256;
 #[derive(Debug)]
 pub(crate) struct Outgoing {
     pub(crate) payload: Vec<u8>,
-    pub(crate) reply: Receipt,
+    pub(crate) reply: DeliverySender,
 }
 
 /// The channel for the result of a message.
-pub(crate) type Receipt = oneshot::Sender<Result<Delivery, SendError>>;
+pub(crate) type DeliverySender = oneshot::Sender<Result<Delivery, SendError>>;
 
 /// The result of passing a message to a lane.
 #[derive(Debug)]

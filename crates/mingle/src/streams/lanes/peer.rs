@@ -41,9 +41,9 @@ pub(crate) struct Peer {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Streams {
     /// It keeps the stream open, and refuses a first message for another name.
-    KeptByName,
+    PersistentByName,
     /// It keeps the stream open, but does not check names: mingle 0.1.
-    Kept,
+    Persistent,
     /// It accepts one message, and closes the stream: memberlist.
     Single,
 }
@@ -54,7 +54,7 @@ impl Peer {
         match (&self.name, self.streams) {
             // If an older mingle or memberlist has taken over the address, it refuses this
             // encoding.
-            (Some(name), Streams::KeptByName) => {
+            (Some(name), Streams::PersistentByName) => {
                 Parties::new(name, sender).encode_strict(FIRST, payload, out);
             }
             (name, _) => {
@@ -73,7 +73,7 @@ impl Peer {
     ) -> Result<(), SendError> {
         let is_proven = self.proven_until.is_some_and(|until| Instant::now() < until);
         let Some(name) = &self.name else { return Ok(()) };
-        if self.streams == Streams::KeptByName || is_proven {
+        if self.streams == Streams::PersistentByName || is_proven {
             return Ok(());
         }
         let _turn = shared.traffic.limits.calls.acquire().await;

@@ -33,7 +33,7 @@ pub(crate) async fn receive<S: Stream>(
     mut body: Vec<u8>,
     within: Duration,
 ) -> Outcome<S> {
-    open.record_kept();
+    open.record_persistent();
     let Parties { recipient, sender, .. } = memberlist::parties(&body).unwrap_or_default();
     if !recipient.is_empty() && recipient != open.shared.published.name {
         open.shared.traffic.tallies.count(Tally::MessagesForOthers);
@@ -44,7 +44,7 @@ pub(crate) async fn receive<S: Stream>(
         return refuse(open, within).await;
     }
     let sender = (!sender.is_empty()).then(|| sender.into());
-    let slot = Arc::clone(&open.shared.traffic.limits.kept).try_acquire_owned().ok();
+    let slot = Arc::clone(&open.shared.traffic.limits.their_lanes).try_acquire_owned().ok();
     let keeps = slot.is_some();
     slot.into_iter().for_each(|slot| open.move_to(slot));
     let mut last = SeqNo(0);
@@ -116,7 +116,7 @@ async fn take_all<S: Stream>(
             return Err(refused());
         }
         open.shared.published.messages.wait_for_room(until).await;
-        open.shared.traffic.tallies.count(Tally::KeptMessagesIn);
+        open.shared.traffic.tallies.count(Tally::LaneMessagesIn);
         open.shared.deliver_message(open.peer, sender, Via::Stream(open.peer), payload);
         next = open.decode().await?;
     }

@@ -19,7 +19,7 @@ use tokio::time::{Instant, timeout};
 use tracing::field::Empty;
 use tracing::info_span;
 
-use super::{Delivery, FIRST, KEEPS, Outgoing, Peer, REFUSED, Receipt, Streams};
+use super::{Delivery, DeliverySender, FIRST, KEEPS, Outgoing, Peer, REFUSED, Streams};
 use crate::SendError;
 use crate::shared::Shared;
 use crate::stats::Tally;
@@ -57,7 +57,7 @@ pub(crate) async fn run<T: Transport>(
         match passed {
             Ok((passed, stream)) => {
                 answer(reply, Ok(passed));
-                if let Some(Kept { open, _slot }) = stream {
+                if let Some(OpenLane { open, _slot }) = stream {
                     Sending::new(open, within).run(&mut queue).await;
                     peer.proven_until = None;
                 }
@@ -107,7 +107,7 @@ async fn next(queue: &mut mpsc::Receiver<Outgoing>) -> Option<Outgoing> {
 }
 
 /// Sends the result to the caller, which may be gone.
-fn answer(reply: Receipt, end: Result<Delivery, SendError>) {
+fn answer(reply: DeliverySender, end: Result<Delivery, SendError>) {
     let _ = reply.send(end);
 }
 
@@ -135,7 +135,7 @@ fn ended<S>(to: SocketAddr, outcome: &Outcome<S>) -> SendError {
 }
 
 /// A stream that the peer keeps open, and its slot.
-struct Kept<S> {
+struct OpenLane<S> {
     open: Open<S>,
     _slot: OwnedSemaphorePermit,
 }
@@ -147,17 +147,17 @@ async fn pass<T: Transport>(
     shared: &Arc<Shared>,
     peer: &mut Peer,
     payload: Vec<u8>,
-) -> Result<(Delivery, Option<Kept<T::Stream>>), SendError> {
+) -> Result<(Delivery, Option<OpenLane<T::Stream>>), SendError> {
     peer.identify(transport, shared).await?;
     if peer.streams == Streams::Single {
         return Ok((Delivery::Verified { payload, to: peer.address }, None));
     }
-    let slot = Arc::clone(&shared.traffic.limits.lanes).try_acquire_owned().ok();
+    let slot = Arc::clone(&shared.traffic.limits.our_lanes).try_acquire_owned().ok();
     let _turn =
         if slot.is_none() { Some(shared.traffic.limits.calls.acquire().await) } else { None };
     let (open, keeps) = begin(transport, shared, peer, &payload).await?;
-    let kept = slot.filter(|_| keeps).map(|slot| Kept { open, _slot: slot });
-    Ok((Delivery::Acknowledged, kept))
+    let lane = slot.filter(|_| keeps).map(|slot| OpenLane { open, _slot: slot });
+    Ok((Delivery::Acknowledged, lane))
 }
 
 /// Dials, and sends the first message. Returns whether the peer keeps the stream open.
@@ -189,7 +189,7 @@ async fn begin<T: Transport>(
     open.permit = None;
     match memberlist::decode_stream(&body) {
         Ok(StreamMessage::Ack(ack)) if ack.seq == FIRST => {
-            shared.traffic.tallies.count(Tally::KeptMessagesOut);
+            shared.traffic.tallies.count(Tally::LaneMessagesOut);
             Ok((open, ack.payload == KEEPS))
         }
         Ok(StreamMessage::Ack(ack)) if ack.seq == REFUSED => {
@@ -210,7 +210,7 @@ struct Sending<S> {
     /// The number of the next message.
     next: SeqNo,
     /// Messages without an ack, in order. The last one has the number before `next`.
-    waiting: VecDeque<Waiting>,
+    waiting: VecDeque<Unacknowledged>,
     /// A buffer to encode a message.
     message: Vec<u8>,
     /// A large message that another thread is sealing. Later messages wait for it.
@@ -225,8 +225,8 @@ struct Sending<S> {
 }
 
 /// A message without an ack, and the deadline for it.
-struct Waiting {
-    reply: Receipt,
+struct Unacknowledged {
+    reply: DeliverySender,
     due: Instant,
 }
 
@@ -328,7 +328,8 @@ impl<S: Stream> Sending<S> {
                 let message = std::mem::take(&mut self.message);
                 self.large = Some(Box::pin(self.open.seal_on_thread(message)));
             }
-            self.waiting.push_back(Waiting { reply: outgoing.reply, due: now + self.within });
+            self.waiting
+                .push_back(Unacknowledged { reply: outgoing.reply, due: now + self.within });
             self.busy = now;
         }
     }
@@ -370,7 +371,7 @@ impl<S: Stream> Sending<S> {
             };
             let after = self.next.0.wrapping_sub(1).wrapping_sub(ack.seq.0) as usize;
             let taken = self.waiting.len().checked_sub(after).ok_or(malformed)?;
-            self.open.shared.traffic.tallies.add(Tally::KeptMessagesOut, taken);
+            self.open.shared.traffic.tallies.add(Tally::LaneMessagesOut, taken);
             for waiting in self.waiting.drain(..taken) {
                 answer(waiting.reply, Ok(Delivery::Acknowledged));
             }

@@ -3,7 +3,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 /// Limits the log lines about one member, so that a member that changes all the time can't fill the
 /// log.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Lines {
+pub(crate) struct LogLimit {
     /// The current period, counted in [`PERIOD`] seconds since 1970.
     period: u32,
     written: u32,
@@ -26,7 +26,7 @@ pub(crate) enum Verdict {
     LeaveOut,
 }
 
-impl Lines {
+impl LogLimit {
     /// Decides about another line at this time.
     pub(crate) fn next(&mut self, now: SystemTime) -> Verdict {
         let seconds = now.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
@@ -52,8 +52,8 @@ mod tests {
 
     #[test]
     fn after_ten_lines_in_ten_seconds_the_rest_is_suppressed_and_counted() {
-        let mut lines = Lines::default();
-        let mut next = |second| lines.next(UNIX_EPOCH + Duration::from_secs(second));
+        let mut log_limit = LogLimit::default();
+        let mut next = |second| log_limit.next(UNIX_EPOCH + Duration::from_secs(second));
         for _ in 1..MAX_LINES {
             assert_eq!(next(100), Verdict::Write { left_out: 0 });
         }
