@@ -5,9 +5,10 @@
 
 use std::path::Path;
 
+use mingle::messaging::{Requests, Subscriber};
 use mingle::{
-    Change, Cluster, Config, EventKind, Events, Item, Key, Keyring, Request, Requests, StartError,
-    Subscriber, Target, TypedMessage,
+    Change, Cluster, Config, EventKind, Events, Item, Key, Keyring, Request, StartError, Target,
+    TypedMessage,
 };
 use serde::{Deserialize, Serialize};
 

@@ -2,7 +2,8 @@
 //!
 //! `cargo run -p mingle --example groups`
 
-use mingle::{Cluster, Group, GroupChange, Target};
+use mingle::messaging::{Group, GroupChange};
+use mingle::{Cluster, Target};
 
 /// The program's data about each cache.
 #[derive(Debug, Default)]

@@ -6,7 +6,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use mingle::{CallError, Cluster, Request, Requests, Target};
+use mingle::messaging::Requests;
+use mingle::{CallError, Cluster, Request, Target};
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 

@@ -4,7 +4,8 @@
 
 use std::time::Duration;
 
-use mingle::{Cluster, Item, Key, Rumors, Target, TypedMessage};
+use mingle::rumors::Rumors;
+use mingle::{Cluster, Item, Key, Target, TypedMessage};
 use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Serialize, Deserialize)]

@@ -2,7 +2,8 @@
 //!
 //! `cargo run -p mingle --example publish`
 
-use mingle::{Cluster, Item, Subscriber, Target, TypedMessage};
+use mingle::messaging::Subscriber;
+use mingle::{Cluster, Item, Target, TypedMessage};
 use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Serialize, Deserialize)]

@@ -4,7 +4,8 @@
 
 use std::time::Duration;
 
-use mingle::{CallError, Cluster, Request, Requests};
+use mingle::messaging::Requests;
+use mingle::{CallError, Cluster, Request};
 use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Serialize, Deserialize)]

@@ -1,11 +1,29 @@
+//! The errors of starting, leaving, setting tags and sending plain bytes.
+//!
+//! Each operation has its own error type, and its text says what to change. Other errors are next to
+//! their operations, such as [`CallError`](crate::CallError) and [`JoinError`](crate::join::JoinError).
+//! Invalid input from peers is never an error: the node counts it in [`Cluster::stats`].
+//!
+//! ```
+//! use mingle::{Cluster, StartError};
+//!
+//! let error = Cluster::builder("web-1").bind("127.0.0.1:http").validate().unwrap_err();
+//! assert!(matches!(error, StartError::BindAddress { .. }), "{error}");
+//! ```
+//!
+//! [`Cluster::stats`]: crate::Cluster::stats
+
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use mingle_proto::{ConfigError, RequestError};
+use mingle_proto::ConfigError;
+pub use mingle_proto::{ExchangeEnd, RequestError};
+pub use mingle_wire::StreamError;
 
-use crate::{AddressError, BindParseError};
+use crate::addresses::bind::BindParseError;
+use crate::addresses::host_port::AddressError;
 
 /// The reason a node did not start. After such an error, no socket is bound and no task runs.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

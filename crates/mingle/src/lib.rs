@@ -32,6 +32,32 @@
 //! # }
 //! ```
 //!
+//! Each module explains one topic with an example. Begin with [`join`], [`events`] and [`messaging`],
+//! and read [`config`] before you run a node on a network that you share with others.
+//!
+//! # Ways to send
+//!
+//! Take `request` if you need an answer, and `publish` if you do not.
+//!
+//! | I want to | call | and it guarantees |
+//! |---|---|---|
+//! | ask one member, or any one of a group | [`request`](Cluster::request) | It is carried out at most once. An error says whether it may have been. |
+//! | ask all members of a group | [`request_all`](Cluster::request_all) | There is one answer or error for each member. |
+//! | notify one, some or all members | [`publish`](Cluster::publish) | Each member gets it at most once. The receipt names those that have it, and those that may not. |
+//! | also notify members that come later | [`publish`](Cluster::publish) with [`keep`](messaging::Publishing::keep) | Members can pull it until it expires. Each gets it once in a run, in the publisher's order. |
+//! | do any of these with my own encoding | [`raw`](Cluster::raw) | The same holds as for typed messages. |
+//! | transfer a file, or run my own protocol | [`open`](Cluster::open) | Bytes arrive in order, in both directions. A stream that is cut off ends with an error. |
+//! | tell all members a fact about this node | [`set_tag`](Cluster::set_tag) | All members eventually see the last value, even those that join later. The limit is 512 bytes for all tags. |
+//! | send bytes reliably, to any kind of member | [`send_reliable`](Cluster::send_reliable) | A mingle member acknowledges it. For others, it was written to a stream. The limit is 13 MiB. |
+//! | send one packet, to any kind of member | [`send`](Cluster::send) | Nothing: the packet can get lost. The limit is about 1,400 bytes. |
+//! | notify all mingle members, even of version 0.1 | [`broadcast`](Cluster::broadcast) | Each member gets it at most once, in any order. The receipt counts those that have it. The limit is about 1,000 bytes. |
+//! | send state to memberlist programs | [`set_user_state`](Cluster::set_user_state) | Only the peers of this node's push/pulls get it, and they do not pass it on. The limit is 13 MiB. |
+//! | spread messages without a cluster | [`Rumors::publish`](rumors::Rumors::publish) | The same holds as for `keep`, among peers that you list. |
+//!
+//! Requests, answers and published messages can have 64 MiB. A node drops a message without a subscriber,
+//! unless it is kept, so subscribe first. [`messaging`] shows both sides. For data that all members
+//! share, use the crate `mingle-store`; for locks and elections, use `mingle-council`.
+//!
 //! # Guarantees
 //!
 //! * One task owns the node. A [`Cluster`] is a handle that sends commands to this task, and reads
@@ -42,75 +68,104 @@
 //! * Everything that peers can make a node store has a limit. [`Cluster::stats`] counts refusals.
 //!
 //! All futures must run in a tokio runtime with time and I/O enabled.
+//!
+//! # Features
+//!
+//! No feature is on by default.
+//!
+//! | feature | adds |
+//! |---|---|
+//! | `json`, `messagepack` | [codecs](messaging::Codec) for message types that change between versions |
+//! | `tls`, `quic`, `websocket` | the [transports](transport) with these names |
+//! | `passphrase` | keys from a passphrase, for [`rumors`] |
+
+#![cfg_attr(docsrs, feature(doc_cfg))]
+
+pub mod config;
+pub mod error;
+pub mod events;
+pub mod join;
+pub mod messaging;
+pub mod monitoring;
+pub mod replication;
+pub mod rumors;
+pub mod serf;
+pub mod tags;
+pub mod transport;
 
 mod addresses;
 mod clock;
 mod cluster;
 mod disk;
 mod driver;
-mod error;
-mod events;
 mod histogram;
 mod history;
 mod joining;
-mod messaging;
 mod packets;
 mod queues;
 mod random;
 mod refusals;
-pub mod replication;
-mod rumors;
 mod shared;
 mod stats;
 mod streams;
 mod sync;
-mod tags;
-pub mod transport;
 mod user_messages;
 
-pub use addresses::bind::{BindAddress, BindParseError, DEFAULT_PORT};
-pub use addresses::host_port::{AddressError, AddressFault, Host, HostPort};
-pub use addresses::join::{JoinAddress, ResolveError};
-pub use addresses::resolver::{IpVersion, Resolve, Resolver};
 pub use cluster::builder::Builder;
 pub use cluster::{Cluster, LeaveReceipt};
-pub use disk::state::StateFile;
-pub use error::{LeaveError, MetaError, SendError, StartError};
-pub use events::released::{
-    Decided, Decision, DecisionKind, Decisions, Diff, Notice, Notices, Update, Watch,
-};
-pub use events::subscription::Events;
-pub use events::why::Why;
-pub use histogram::{Bucket, Histogram};
-pub use history::conflicts::{NatMember, NatMember as Translated};
-pub use history::event::{Attempt, Conflict, Event, EventKind, LinkChange, MemberChange};
-pub use history::member::{DegradedLink, Member};
-pub use history::ring::{Dropped, History};
-pub use history::timeline::Snapshot;
-pub use joining::admission::{AppVersion, Joiner, Joiners};
-pub use joining::advertise::{Advertise, AdvertiseParseError};
-pub use joining::report::{JoinAttempt, JoinError, JoinReport, JoinTarget};
-pub use messaging::RawMessages;
-pub use messaging::{
-    Answer, Answers, ByteStream, ByteStreams, Call, CallError, Codec, Content, Exchange, Group,
-    GroupChange, NotSent, Publishing, Raw, Receipt, Received, Request, Requesting,
-    Requesting as Asking, Requests, RespondError, Selection, SelectionError, Subscriber, Target,
-    TypedMessage, Unclear,
-};
-pub use mingle_proto::{
-    Cause, Change, Cidr, CidrError, Config, ConfigError, Done, Evidence, ExchangeEnd, LinkKind,
-    Missing, ProbeReport, RequestError, Rules, Sought, StreamPing, TextError, Via, decode_text,
-};
-pub use mingle_wire::{
-    Capabilities, Delegate, Incarnation, Key, KeyError, Keyring, Label, MAX_META, Mark, State,
-    StreamError, Versions,
-};
+#[doc(no_inline)]
+pub use config::{Config, Key, Keyring};
+pub use error::StartError;
+#[doc(no_inline)]
+pub use events::Change;
+pub use events::{Event, EventKind, Events};
+pub use history::member::Member;
+pub use join::JoinReport;
+pub use messaging::{CallError, Request, Target, TypedMessage};
+pub use mingle_wire::State;
 pub use queues::fanout::{Item, Subscription};
-pub use refusals::Refused;
-pub use rumors::{PublishError, RumorSubscriber, Rumors, RumorsBuilder};
-pub use stats::{Kind, Stat, Stats};
-pub use tags::{TagError, TagValue};
-pub use user_messages::{
-    Broadcast, BroadcastReceipt, Broadcasts, Message, Messages, PeerState, PeerStates, Pong, Pongs,
-    Recipient,
+
+// Versions 0.1 and 0.2 had all names at the root, and programs that use them keep compiling.
+#[doc(hidden)]
+pub use {
+    addresses::bind::{BindAddress, BindParseError, DEFAULT_PORT},
+    addresses::host_port::{AddressError, AddressFault, Host, HostPort},
+    addresses::join::{JoinAddress, ResolveError},
+    addresses::resolver::{IpVersion, Resolve, Resolver},
+    disk::state::StateFile,
+    error::{LeaveError, MetaError, SendError},
+    events::released::{
+        Decided, Decision, DecisionKind, Decisions, Diff, Notice, Notices, Update, Watch,
+    },
+    events::why::Why,
+    histogram::{Bucket, Histogram},
+    history::conflicts::NatMember as Translated,
+    history::event::{Attempt, Conflict, LinkChange, MemberChange},
+    history::member::DegradedLink,
+    history::ring::{Dropped, History},
+    history::timeline::Snapshot,
+    joining::admission::{AppVersion, Joiner, Joiners},
+    joining::advertise::{Advertise, AdvertiseParseError},
+    joining::report::{JoinAttempt, JoinError, JoinTarget},
+    messaging::{
+        Answer, Answers, ByteStream, ByteStreams, Call, Codec, Content, Exchange, Group,
+        GroupChange, NotSent, Publishing, Raw, RawMessages, Receipt, Received,
+        Requesting as Asking, Requests, RespondError, Selection, SelectionError, Subscriber,
+        Unclear,
+    },
+    mingle_proto::{
+        Cause, Cidr, CidrError, ConfigError, Done, Evidence, ExchangeEnd, LinkKind, Missing,
+        ProbeReport, RequestError, Rules, Sought, StreamPing, TextError, Via, decode_text,
+    },
+    mingle_wire::{
+        Capabilities, Delegate, Incarnation, KeyError, Label, MAX_META, Mark, StreamError, Versions,
+    },
+    refusals::Refused,
+    rumors::{PublishError, RumorSubscriber, Rumors, RumorsBuilder},
+    stats::{Kind, Stat, Stats},
+    tags::{TagError, TagValue},
+    user_messages::{
+        Broadcast, BroadcastReceipt, Broadcasts, Message, Messages, PeerState, PeerStates, Pong,
+        Pongs, Recipient,
+    },
 };

@@ -1,6 +1,6 @@
 //! Random bytes from the operating system.
 
-use crate::StartError;
+use crate::error::StartError;
 
 /// Returns random bytes from the operating system.
 pub(crate) fn entropy<const N: usize>() -> Result<[u8; N], StartError> {

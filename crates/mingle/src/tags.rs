@@ -1,15 +1,42 @@
-//! Tags with types.
+//! Publish facts about a node, such as its role or the port of its service.
+//!
+//! Tags are pairs of texts that all members see. Together they take at most [`MAX_META`] bytes when
+//! encoded. Set them with [`Builder::tag`], change them with [`Cluster::set_tag`], and select members by
+//! them with [`Target::tag`](crate::Target::tag). A [`TagValue`] converts a number, a boolean or a time.
+//!
+//! ```
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! use mingle::{Cluster, Target};
+//!
+//! let db = Cluster::builder("db-1").bind("127.0.0.1:0").tag("role", "db").typed_tag("port", &5432);
+//! let db = db.start().await?;
+//! let web = Cluster::builder("web-1").bind("127.0.0.1:0").start().await?;
+//! assert!(web.join([db.local_addr()]).await.succeeded());
+//!
+//! let databases = web.select(&Target::tag("role", "db"));
+//! assert_eq!(databases[0].tag::<u16>("port")?, Some(5432));
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! Each change spreads to all members, so use tags for facts that rarely change.
+//!
+//! [`Builder::tag`]: crate::Builder::tag
+//! [`Cluster::set_tag`]: crate::Cluster::set_tag
 
 use std::time::{Duration, SystemTime};
 
-use crate::Member;
+pub use mingle_wire::MAX_META;
+
+use crate::history::member::Member;
 
 /// A value that can be written into a tag and read from it: text, numbers, booleans, durations and
 /// times.
 ///
 /// ```
 /// use std::time::Duration;
-/// use mingle::TagValue;
+/// use mingle::tags::TagValue;
 ///
 /// assert_eq!(true.to_tag(), "true");
 /// assert_eq!(Duration::from_millis(1500).to_tag(), "1s 500ms");

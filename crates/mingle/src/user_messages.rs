@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use mingle_proto::Via;
 
-use crate::Member;
+use crate::history::member::Member;
 use crate::queues::fanout::{Queued, Subscription};
 use crate::stats::Tally;
 

@@ -4,7 +4,7 @@ use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::str::FromStr;
 
-use crate::DEFAULT_PORT;
+use crate::addresses::bind::DEFAULT_PORT;
 
 /// A host and an optional port, as people write them: `10.0.0.1`, `10.0.0.1:7946`, `fd00::1`,
 /// `[fd00::1]:7946`, `web-1`, `web-1:7946` or `:7946`. Parsing does not resolve names.
@@ -13,7 +13,7 @@ use crate::DEFAULT_PORT;
 /// several addresses, and variables that were not replaced.
 ///
 /// ```
-/// use mingle::{AddressFault, Host, HostPort};
+/// use mingle::join::{AddressFault, Host, HostPort};
 ///
 /// let address = HostPort::parse("[fd00::1]:80", 7946)?;
 /// assert_eq!((address.host, address.port), (Host::Ip("fd00::1".parse()?), Some(80)));

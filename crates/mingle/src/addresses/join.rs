@@ -5,7 +5,7 @@ use std::str::FromStr;
 use super::canonical;
 use super::host_port::{AddressError, AddressFault, Host, HostPort, check_name, is_network};
 use super::resolver::Resolver;
-use crate::DEFAULT_PORT;
+use crate::addresses::bind::DEFAULT_PORT;
 
 /// An address to join: `IP`, `IP:port`, `[IPv6]:port`, `host`, `host:port`, or `srv+name` for a DNS
 /// service. A member's name and a slash may precede it, as in `web-1/10.0.0.1`.
@@ -13,7 +13,7 @@ use crate::DEFAULT_PORT;
 /// Parsing does not resolve names.
 ///
 /// ```
-/// use mingle::JoinAddress;
+/// use mingle::join::JoinAddress;
 ///
 /// assert!("10.0.0.1:7946".parse::<JoinAddress>().is_ok());
 /// assert!("srv+_mingle._tcp.example.org".parse::<JoinAddress>().is_ok());

@@ -30,7 +30,8 @@ pub trait Resolve: Send + Sync + 'static {
 /// use std::io;
 /// use std::net::IpAddr;
 ///
-/// use mingle::{Cluster, IpVersion, Resolve, Resolver};
+/// use mingle::Cluster;
+/// use mingle::join::{IpVersion, Resolve, Resolver};
 ///
 /// /// Asks the inventory of our data centre.
 /// struct Inventory;

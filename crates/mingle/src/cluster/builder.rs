@@ -13,10 +13,13 @@ use tracing::warn;
 
 use super::layers::Layers;
 use crate::addresses::bind::{BindAddress, DEFAULT_PORT};
+use crate::addresses::resolver::Resolver;
 use crate::clock::Clock;
+use crate::cluster::Cluster;
 use crate::disk::recorder::{self, Folder};
 use crate::disk::state::{Opened, Plan};
 use crate::driver::{self, Launch};
+use crate::error::StartError;
 use crate::joining::admission::{self, AppVersion};
 use crate::joining::advertise::{self, Advertise};
 use crate::joining::lookup::Lookup;
@@ -24,8 +27,8 @@ use crate::packets::PACKET_SIZE;
 use crate::packets::sealer::{Sealer, Verify};
 use crate::random::entropy;
 use crate::replication;
+use crate::tags::{self, TagValue};
 use crate::transport::{NetTransport, Transport, directory};
-use crate::{Cluster, Resolver, StartError, TagValue, tags};
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.
 const TARGET: &str = "mingle::builder";

@@ -183,7 +183,8 @@ impl Cluster {
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// use mingle::{Cluster, Raw};
+    /// use mingle::Cluster;
+    /// use mingle::messaging::Raw;
     ///
     /// let node = Cluster::builder("a").bind("127.0.0.1:0").start().await?;
     /// let mut requests = node.raw("upper").requests();

@@ -17,18 +17,27 @@ use mingle_wire::{Checksum, Key, KeyError, Keyring, MAX_META, TagsError, memberl
 use tokio::sync::oneshot;
 
 use self::layers::Layers;
+use crate::addresses::join::ResolveError;
+use crate::cluster::builder::Builder;
 use crate::disk::state;
+use crate::disk::state::StateFile;
 use crate::driver::{Command, Handle, join};
+use crate::error::{LeaveError, MetaError, SendError};
+use crate::events::Events;
+use crate::events::why::Why;
+use crate::history::conflicts::NatMember;
+use crate::history::event::Conflict;
+use crate::history::member::Member;
+use crate::history::ring::History;
 use crate::joining::admission::{self, Joiners};
 use crate::joining::report::JoinReport;
+use crate::refusals::Refused;
 use crate::shared::Shared;
+use crate::stats::Stats;
 use crate::streams::lanes::{Delivery, Lane, Outgoing};
+use crate::tags::TagValue;
 use crate::transport::{ReceiveBuffer, directory};
-use crate::{
-    BroadcastReceipt, Broadcasts, Builder, Conflict, Events, History, LeaveError, Member, Messages,
-    MetaError, NatMember, PeerStates, Pongs, Recipient, Refused, ResolveError, SendError,
-    StateFile, Stats, TagValue, Why,
-};
+use crate::user_messages::{BroadcastReceipt, Broadcasts, Messages, PeerStates, Pongs, Recipient};
 
 pub(crate) use builder::host_name;
 

@@ -7,12 +7,16 @@ use std::sync::{Arc, Mutex};
 
 use mingle_rumor::{Machine, Pieces};
 use mingle_wire::Checksum;
+use mingle_wire::State;
 use mingle_wire::messaging::Opening;
 use mingle_wire::native::Replicated;
 use tokio::sync::{Semaphore, mpsc};
 
 use super::Cluster;
-use crate::messaging::{self, supports_messages};
+use crate::events::Events;
+use crate::history::event::EventKind;
+use crate::history::member::Member;
+use crate::messaging::{self, ByteStream, ByteStreams, supports_messages};
 use crate::queues::work::WorkQueues;
 use crate::replication::{
     Core, Link, OpenError, Packet, Replicator, Server, check_name, read_all, read_request,
@@ -20,7 +24,6 @@ use crate::replication::{
 };
 use crate::shared::Shared;
 use crate::sync::lock;
-use crate::{ByteStream, ByteStreams, EventKind, Events, Member};
 
 impl Replicator {
     /// Opens a replica for up to `limit` bytes, with the content of its file in the state folder.
@@ -98,7 +101,7 @@ impl ClusterLink {
         let Some(member) = member else { return };
         let address = member.address();
         // A suspect must not displace the member that now answers at its address.
-        if member.state == crate::State::Alive || !listed.contains_key(&address) {
+        if member.state == State::Alive || !listed.contains_key(&address) {
             listed.insert(address, member);
         }
         addresses.insert(name, address);

@@ -4,7 +4,7 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-use crate::StartError;
+use crate::error::StartError;
 
 /// The most characters to use from a node's name, which may be too long for a file system.
 const LONGEST_STEM: usize = 64;

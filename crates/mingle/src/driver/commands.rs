@@ -11,11 +11,10 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::replies::Waiting;
 use super::{Driver, MAX_REMEMBERED, Reply, feed};
-use crate::BroadcastReceipt;
 use crate::stats::Stats;
 use crate::streams::lanes::{self, Lane, Peer, Streams};
 use crate::transport::Transport;
-use crate::user_messages::Recipient;
+use crate::user_messages::{BroadcastReceipt, Recipient};
 
 /// A command from a handle, with a channel for its result.
 pub(crate) enum Command {

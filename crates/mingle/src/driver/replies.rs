@@ -6,8 +6,8 @@ use mingle_proto::{Done, RequestError};
 use tokio::sync::oneshot;
 use tracing::error;
 
-use crate::BroadcastReceipt;
 use crate::streams::exchange::Detail;
+use crate::user_messages::BroadcastReceipt;
 
 /// The channel for the result of a request.
 pub(crate) type Reply<T> = oneshot::Sender<Result<T, Failed>>;

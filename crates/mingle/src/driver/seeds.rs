@@ -12,8 +12,8 @@ use tokio::task::JoinSet;
 use tracing::{debug, warn};
 
 use super::{Command, join};
+use crate::addresses::join::{JoinAddress, ResolveError};
 use crate::joining::lookup::Lookup;
-use crate::{JoinAddress, ResolveError};
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.
 const TARGET: &str = "mingle::seeds";

@@ -10,8 +10,8 @@ use mingle_proto::{Change, Evidence, LinkKind};
 use mingle_wire::Incarnation;
 
 use super::subscription::{Step, Synced};
-use crate::Member;
 use crate::history::event::{Attempt, Conflict, Event, EventKind, LinkChange, MemberChange};
+use crate::history::member::Member;
 use crate::history::timeline::Snapshot;
 use crate::queues::fanout::{Covered, Queue, Queued, Select, Subscription};
 use crate::shared::Shared;
@@ -20,7 +20,8 @@ use crate::user_messages::Pong;
 
 /// Events in the form of mingle 0.1: [`Cluster::decisions`](crate::Cluster::decisions).
 pub type Decisions = Subscription<Decision>;
-/// Events other than changes of members, in the form of mingle 0.1: [`Cluster::notices`](crate::Cluster::notices).
+/// Events other than changes of members, in the form of mingle 0.1:
+/// [`Cluster::notices`](crate::Cluster::notices).
 pub type Notices = Subscription<Notice>;
 
 /// One step of a [`Watch`].

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use super::released::Decision;
-use crate::Member;
 use crate::history::event::{Event, EventKind};
+use crate::history::member::Member;
 use crate::history::ring::{Dropped, History};
 use crate::shared::Shared;
 

@@ -4,7 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use crate::Conflict;
+use crate::history::event::Conflict;
 use crate::refusals::RECENT;
 use crate::sync::lock;
 

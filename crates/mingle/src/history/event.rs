@@ -6,7 +6,8 @@ use std::time::{Duration, SystemTime};
 use mingle_proto::{Cause, Change, Evidence, LinkKind, Sought};
 use mingle_wire::Incarnation;
 
-use crate::{DegradedLink, JoinError, Member};
+use crate::history::member::{DegradedLink, Member};
+use crate::joining::report::JoinError;
 
 /// Something that happened in the cluster or to this node, as this node sees it.
 ///

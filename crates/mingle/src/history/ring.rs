@@ -3,8 +3,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use crate::Member;
 use crate::history::event::{Conflict, Event, EventKind};
+use crate::history::member::Member;
 
 /// The last events of a node. Returned by [`crate::Cluster::history`].
 #[derive(Clone, Debug)]

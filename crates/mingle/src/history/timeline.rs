@@ -6,8 +6,8 @@ use std::time::SystemTime;
 
 use mingle_proto::Change;
 
-use crate::Member;
 use crate::history::event::{Event, EventKind, MemberChange};
+use crate::history::member::Member;
 use crate::history::ring::{History, Ring};
 use crate::queues::fanout::{Covered, Queue, Queued, Topic};
 use crate::stats::{Tallies, Tally};

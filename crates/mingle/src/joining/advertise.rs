@@ -5,8 +5,11 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::path::Path;
 use std::str::FromStr;
 
+use crate::addresses::bind::DEFAULT_PORT;
 use crate::addresses::host_port::{AddressError, AddressFault, Host, HostPort};
-use crate::{DEFAULT_PORT, IpVersion, JoinAddress, StartError};
+use crate::addresses::join::JoinAddress;
+use crate::addresses::resolver::IpVersion;
+use crate::error::StartError;
 
 /// The address that other members use to reach a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,7 +6,9 @@ use std::str::FromStr;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::{Advertise, BindAddress, JoinAddress};
+use crate::addresses::bind::BindAddress;
+use crate::addresses::join::JoinAddress;
+use crate::joining::advertise::Advertise;
 
 macro_rules! as_text {
     ($($address:ty),+) => {$(

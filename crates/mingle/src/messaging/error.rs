@@ -1,7 +1,7 @@
 use std::io;
 use std::sync::Arc;
 
-use crate::Target;
+use crate::messaging::Target;
 
 /// The reason why a request has no answer, or why a member did not confirm a message.
 ///

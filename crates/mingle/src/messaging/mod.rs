@@ -1,4 +1,85 @@
-//! Messages between members: typed messages, requests and byte streams of mingle nodes.
+//! Send requests, messages and byte streams to members.
+//!
+//! The [table on the first page](crate#ways-to-send) compares all ways to send. A message is a type with
+//! a name: a [`Request`] has an answer, and a [`TypedMessage`] has none. A [`Target`] selects the
+//! receivers by name or by tag.
+//!
+//! ```
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! use mingle::{Cluster, Item, Request, Target, TypedMessage};
+//! use serde::{Deserialize, Serialize};
+//!
+//! #[derive(Serialize, Deserialize)]
+//! struct Stock(String);
+//!
+//! impl Request for Stock {
+//!     const NAME: &'static str = "stock";
+//!     type Response = u32;
+//! }
+//!
+//! #[derive(Serialize, Deserialize)]
+//! struct SoldOut(String);
+//!
+//! impl TypedMessage for SoldOut {
+//!     const NAME: &'static str = "sold-out";
+//! }
+//!
+//! let depot = Cluster::builder("depot").bind("127.0.0.1:0").tag("role", "depot").start().await?;
+//! let shop = Cluster::builder("shop").bind("127.0.0.1:0").start().await?;
+//! assert!(shop.join([depot.local_addr()]).await.succeeded());
+//!
+//! // Subscribe first, because a node drops what arrives without a subscriber.
+//! let (mut requests, mut news) = (depot.requests::<Stock>(), depot.subscribe::<SoldOut>());
+//! tokio::spawn(async move {
+//!     while let Some(request) = requests.next().await {
+//!         request.respond(&0).ok(); // fails if the caller has given up
+//!     }
+//! });
+//!
+//! let stock = shop.request(Target::tag("role", "depot"), &Stock("pears".into())).await?;
+//! assert_eq!(stock, 0);
+//!
+//! let receipt = shop.publish(Target::others(), &SoldOut("pears".into())).await?;
+//! assert!(receipt.is_complete(), "{receipt}");
+//! let Some(Item::Item(sold_out)) = news.next().await else { panic!("no message") };
+//! assert_eq!(sold_out.message.0, "pears");
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! # Failed requests
+//!
+//! | error | the request was | you can |
+//! |---|---|---|
+//! | [`CallError::NotSent`] | not carried out | send it again |
+//! | [`CallError::Unclear`] | carried out once, or not at all | send it again only if it is safe to do twice |
+//!
+//! A request for several members goes to the one with the fewest open requests from this node. If that
+//! one certainly did not carry it out, the next one gets it. The time limit is 10 seconds, unless you
+//! set it with [`Requesting::within`].
+//!
+//! # Members that come late
+//!
+//! A published message is for the members of the moment. With [`Publishing::keep`], all members store it
+//! for some time, and those that were cut off or join later pull it from any other member.
+//!
+//! # Encoding
+//!
+//! The default [`Codec`] has no field names, so both sides need the same type. For types that change,
+//! choose JSON or MessagePack with the features `json` and `messagepack`. [`Cluster::raw`] sends bytes
+//! that your program encodes itself.
+//!
+//! # Older members
+//!
+//! Everything above needs mingle 0.2 or newer on both sides. [`Cluster::broadcast`] reaches all versions
+//! of mingle, and [`Cluster::send`] and [`Cluster::send_reliable`] also reach
+//! [memberlist and Serf](crate::serf). These three send plain bytes, without a name.
+//!
+//! [`Cluster::broadcast`]: crate::Cluster::broadcast
+//! [`Cluster::raw`]: crate::Cluster::raw
+//! [`Cluster::send`]: crate::Cluster::send
+//! [`Cluster::send_reliable`]: crate::Cluster::send_reliable
 
 pub(crate) mod codec;
 mod error;
@@ -21,6 +102,10 @@ pub use streams::bytes::{ByteStream, ByteStreams};
 pub use targets::group::{Group, GroupChange};
 pub use targets::selection::{Selection, SelectionError};
 pub use targets::target::Target;
+
+pub use crate::user_messages::{
+    Broadcast, BroadcastReceipt, Broadcasts, Message, Messages, Recipient,
+};
 
 pub(crate) use publishing::sending::supports_messages;
 pub(crate) use state::Messaging;

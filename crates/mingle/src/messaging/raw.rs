@@ -35,7 +35,8 @@ impl RawMessages {
         Requesting::new(self.dispatch(to, bytes))
     }
 
-    /// Sends a request to all members of a target, like [`Cluster::request_all`](crate::Cluster::request_all).
+    /// Sends a request to all members of a target, like
+    /// [`Cluster::request_all`](crate::Cluster::request_all).
     pub fn request_all(&self, to: impl Into<Target>, bytes: impl Into<Bytes>) -> Answers<Raw> {
         Answers::new(self.dispatch(to, bytes))
     }

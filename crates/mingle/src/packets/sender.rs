@@ -8,7 +8,7 @@ use std::sync::{Arc, Weak};
 
 use mingle_wire::Checksum;
 
-use crate::SendError;
+use crate::error::SendError;
 use crate::packets::buffers::Outbox;
 use crate::packets::sealer::Sealer;
 use crate::random::draw_nonce;

@@ -19,9 +19,10 @@ use tracing::warn;
 use super::watchers::Watchers;
 use super::{HoldError, file, writers};
 use crate::clock::Clock;
+use crate::error::StartError;
+use crate::queues::fanout::Item;
 use crate::random::entropy;
 use crate::sync::{Flag, lock};
-use crate::{Item, StartError};
 
 #[derive(Debug)]
 pub(crate) struct Core {

@@ -2,7 +2,8 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use crate::{ResolveError, StartError};
+use crate::addresses::join::ResolveError;
+use crate::error::StartError;
 
 /// The reason why a store or a set of rumors was not opened.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

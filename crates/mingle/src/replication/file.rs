@@ -9,8 +9,8 @@ use mingle_rumor::{Machine, Pieces, RestoreError, SharedSave};
 use tracing::{info, warn};
 
 use super::task::BUFFER;
-use crate::StartError;
 use crate::disk::files::{check_file, folder_of, refused, replace_with, set_aside};
+use crate::error::StartError;
 
 /// Restores a machine from its file. Returns the new path of the file if it was damaged.
 pub(super) fn load(file: &Path, machine: &mut Machine) -> Result<Option<PathBuf>, StartError> {

@@ -1,8 +1,34 @@
-//! Replicated data that members pull from each other.
+//! Build replicated data of your own, which members pull from each other.
 //!
-//! Kept messages, [`Rumors`](crate::Rumors) and the crate `mingle-store` are built on this module,
-//! and most programs use those. A [`Replicator`] keeps a [`Replica`] equal to those with the same name
-//! on other members, and saves it in the node's state folder.
+//! Most programs use something that is built on this module instead: the crate `mingle-store` for keys
+//! and values, [kept messages](crate::messaging::Publishing::keep), or [rumors](crate::rumors).
+//!
+//! A [`Replicator`] keeps a [`Replica`] equal to those with the same name on other members, and saves it
+//! in the folder of [`Builder::state`]. Reads and writes are local, so both sides of a partition continue.
+//! If two writes to one key conflict, the one with the later [`Stamp`] wins.
+//!
+//! ```
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! use std::time::Duration;
+//!
+//! use mingle::Cluster;
+//! use mingle::replication::{DEFAULT_LIMIT, Replicator};
+//!
+//! let a = Cluster::builder("a").bind("127.0.0.1:0").start().await?;
+//! let b = Cluster::builder("b").bind("127.0.0.1:0").start().await?;
+//! assert!(b.join([a.local_addr()]).await.succeeded());
+//! let here = Replicator::open(&a, "shop", "prices", DEFAULT_LIMIT).await?;
+//! let there = Replicator::open(&b, "shop", "prices", DEFAULT_LIMIT).await?;
+//!
+//! let write = here.lock().put("pears", "40".into(), None)?;
+//! here.held_by(write, 2, Duration::from_secs(30)).await?;
+//! assert_eq!(there.lock().get("pears").ok_or("no price")?.value, "40");
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! [`Builder::state`]: crate::Builder::state
 
 mod core;
 mod error;

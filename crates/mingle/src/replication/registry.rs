@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use super::core::HANDOVER;
 use super::{Core, DEFAULT_LIMIT, OpenError, Settings, Status};
-use crate::StartError;
+use crate::error::StartError;
 use crate::sync::lock;
 
 /// The name of the replica with the kept messages of a cluster.

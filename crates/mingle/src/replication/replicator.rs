@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mingle_rumor::Machine;
+use mingle_wire::State;
 use tokio::time::{Instant, timeout};
 
 use super::core::{Guard, HANDOVER};
 use super::{Change, Core, HoldError, Id, OpenError, Replica, Status};
-use crate::Subscription;
 use crate::driver::Handle;
-use crate::queues::fanout::Queue;
+use crate::queues::fanout::{Queue, Subscription};
 
 /// The handle of a running replica. It is cheap to clone, and the replica closes with the last one.
 #[derive(Clone, Debug)]
@@ -89,7 +89,7 @@ impl Replicator {
         let members = if peers.is_empty() { Vec::new() } else { published.live_others() };
         let name_at = |&peer: &SocketAddr| {
             let there = members.iter().filter(|member| member.address() == peer);
-            there.min_by_key(|member| member.state != crate::State::Alive).map(|it| it.name())
+            there.min_by_key(|member| member.state != State::Alive).map(|it| it.name())
         };
         let names = peers.iter().filter_map(name_at).chain(is_here.then_some(&*published.name));
         let mut names: Vec<Arc<str>> = names.map(Arc::from).collect();

@@ -7,13 +7,14 @@ use mingle_wire::{Envelope, Key, Keyring};
 use super::Rumors;
 use super::peers::PeerList;
 use super::sockets::Sockets;
-use crate::cluster::host_name;
+use crate::addresses::resolver::Resolver;
+use crate::cluster::{Cluster, host_name};
 use crate::disk::files::{create_folder, lock_file, refused};
+use crate::error::StartError;
 use crate::joining::lookup::Lookup;
 use crate::packets::PACKET_SIZE;
 use crate::replication::{Core, DEFAULT_LIMIT, OpenError, Replicator, Settings, check_name, spawn};
 use crate::transport::{NetTransport, Transport};
-use crate::{Cluster, Resolver, StartError};
 
 /// Configures a peer of [`Rumors`], and starts it.
 #[derive(Clone, Debug)]

@@ -1,4 +1,32 @@
-//! Messages that peers pull from each other, with or without a cluster.
+//! Spread messages among listed peers, without a cluster.
+//!
+//! [`Rumors`] needs no membership and detects no failures. Your program lists the peers, and they pull
+//! the messages that they lack from each other. Each peer keeps a message for some time, so a peer that
+//! was cut off or starts late still gets it:
+//!
+//! ```
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! use mingle::rumors::Rumors;
+//! use mingle::{Item, Key};
+//!
+//! let peer = Rumors::builder("prices").bind("127.0.0.1:0").key(Key::from_bytes(&[7; 32])?);
+//! let early = peer.clone().start().await?;
+//! early.publish("apples cost 30").await?;
+//!
+//! let late = peer.peers([early.local_addr()]).start().await?;
+//! let Some(Item::Item(rumor)) = late.subscribe().next().await else { panic!("no message") };
+//! assert_eq!(rumor.message, "apples cost 30");
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! Peers need a [key](RumorsBuilder::key), a passphrase (feature `passphrase`), or an explicit
+//! [`RumorsBuilder::unencrypted`]. With a [state folder](RumorsBuilder::state), messages survive a
+//! restart. If your program has a [`Cluster`], use [`Publishing::keep`](crate::messaging::Publishing::keep)
+//! or [`RumorsBuilder::among`].
+//!
+//! [`Cluster`]: crate::Cluster
 
 mod builder;
 mod peers;
@@ -14,28 +42,14 @@ use bytes::Bytes;
 use futures_core::Stream;
 
 use self::peers::PeerList;
+use crate::messaging::Received;
+use crate::queues::fanout::Item;
 use crate::replication::{Full, HoldError, OpenError, Reader, Replicator, Status};
-use crate::{Item, Received};
 
 /// Spreads messages among peers that the application lists, without membership.
 ///
 /// Peers keep each message for some time, so that those that were cut off or start late still get it.
-///
-/// ```
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// use mingle::{Item, Key, Rumors};
-///
-/// let peer = Rumors::builder("prices").bind("127.0.0.1:0").key(Key::from_bytes(&[7; 32])?);
-/// let early = peer.clone().start().await?;
-/// early.publish("apples cost 30").await?;
-///
-/// let late = peer.peers([early.local_addr()]).start().await?;
-/// let Some(Item::Item(rumor)) = late.subscribe().next().await else { panic!("no message") };
-/// assert_eq!(rumor.message, "apples cost 30");
-/// # Ok(())
-/// # }
-/// ```
+/// The [module](self) has an example.
 ///
 /// The handle is cheap to clone. The peer stops with [`Rumors::stop`], or with the last handle.
 #[derive(Clone, Debug)]

@@ -9,7 +9,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tracing::warn;
 
-use crate::ResolveError;
+use crate::addresses::join::ResolveError;
 use crate::joining::lookup::Lookup;
 use crate::replication::Core;
 

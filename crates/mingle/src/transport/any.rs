@@ -7,7 +7,7 @@ use std::sync::Arc;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::{Directory, ReceiveBuffer, Transport};
-use crate::Refused;
+use crate::refusals::Refused;
 
 /// A transport of any type, for programs that choose it at run time.
 ///

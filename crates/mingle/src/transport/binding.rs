@@ -6,8 +6,8 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use socket2::{Domain, Protocol, Socket, Type};
 use tracing::debug;
 
-use crate::StartError;
 use crate::addresses::bind::BindAddress;
+use crate::error::StartError;
 
 /// The most connections that wait to be accepted.
 const BACKLOG: i32 = 1024;
@@ -16,12 +16,12 @@ const BACKLOG: i32 = 1024;
 pub(super) const RECEIVE_BUFFER: usize = 2 << 20;
 
 /// An address that the system refused.
-pub(super) struct Refused {
+pub(super) struct BindFailure {
     pub(super) address: SocketAddr,
     pub(super) error: io::Error,
 }
 
-impl Refused {
+impl BindFailure {
     pub(super) fn into_start_error(self) -> StartError {
         let (address, kind) = (self.address, self.error.kind());
         match kind {
@@ -35,7 +35,7 @@ impl Refused {
 /// address of the other version is used.
 pub(super) fn bind<S>(
     bind: BindAddress,
-    bind_one: impl Fn(SocketAddr) -> Result<S, Refused>,
+    bind_one: impl Fn(SocketAddr) -> Result<S, BindFailure>,
 ) -> Result<S, StartError> {
     let mut last = None;
     for ip in candidates(bind.ip) {

@@ -2,7 +2,8 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::pin::Pin;
 
-use crate::{AddressError, ResolveError};
+use crate::addresses::host_port::AddressError;
+use crate::addresses::join::ResolveError;
 
 /// The knowledge of a transport about members, besides their IP addresses.
 ///

@@ -1,4 +1,43 @@
-//! Transports for packets and streams: UDP and TCP on one port, or a network inside one process.
+//! Run a node on TCP alone, on TLS, QUIC or WebSocket, or in memory.
+//!
+//! All members of a cluster need the same transport. Only the default reaches memberlist and Serf.
+//!
+//! | the network | transport | feature |
+//! |---|---|---|
+//! | passes UDP and TCP | [`NetTransport`], which [`Builder::start`] uses | |
+//! | passes only TCP | [`Framed`] over [`Tcp`] | |
+//! | passes only TCP, and members have certificates | [`Framed`] over `Tls` | `tls` |
+//! | passes UDP, and members have certificates | `Quic` | `quic` |
+//! | passes only HTTP, through proxies | [`Framed`] over `WebSocket` | `websocket` |
+//! | is an overlay of your own | [`Framed`] over your [`Dialer`], or your [`Transport`] | |
+//! | is a test, with links that you can cut | [`MemoryNetwork`] | |
+//!
+//! [`Builder::start_with`] creates a transport at the address of [`Builder::bind`], and
+//! [`Builder::start_on`] takes one that exists already:
+//!
+//! ```
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! use mingle::Cluster;
+//! use mingle::transport::{Framed, Tcp};
+//!
+//! let start = async |name| {
+//!     let node = Cluster::builder(name).bind("127.0.0.1:0");
+//!     node.start_with(async |address| Ok(Framed::new(Tcp::bind(address).await?))).await
+//! };
+//! let (a, b) = (start("a").await?, start("b").await?);
+//! assert!(b.join([a.local_addr()]).await.succeeded());
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! [`AnyTransport`] lets a program choose at run time. A transport that reaches members by names of its
+//! own needs a [`Directory`].
+//!
+//! [`Builder::bind`]: crate::Builder::bind
+//! [`Builder::start`]: crate::Builder::start
+//! [`Builder::start_on`]: crate::Builder::start_on
+//! [`Builder::start_with`]: crate::Builder::start_with
 
 mod any;
 mod binding;
@@ -27,7 +66,7 @@ use std::sync::Arc;
 use mingle_proto::SendFailure;
 use tokio::io::{AsyncRead, AsyncWrite};
 
-use crate::Refused;
+use crate::refusals::Refused;
 
 pub use any::AnyTransport;
 pub use dialer::Dialer;

@@ -5,11 +5,11 @@ use socket2::Socket;
 use tokio::net::{TcpStream, UdpSocket};
 use tracing::debug;
 
-use super::binding::{self, RECEIVE_BUFFER, Refused, packet_socket, stream_socket};
+use super::binding::{self, BindFailure, RECEIVE_BUFFER, packet_socket, stream_socket};
 use super::{Dialer as _, ReceiveBuffer, Tcp, Transport};
-use crate::StartError;
 use crate::addresses::bind::BindAddress;
 use crate::addresses::canonical;
+use crate::error::StartError;
 
 /// UDP for packets and TCP for streams, on one port.
 #[derive(Debug)]
@@ -33,7 +33,7 @@ impl NetTransport {
         let (packets, streams) = binding::bind(bind, bind_pair)?;
         let streams = Tcp::new(streams)?;
         let address = streams.local_addr();
-        let refused = |error| Refused { address, error }.into_start_error();
+        let refused = |error| BindFailure { address, error }.into_start_error();
         let receive_buffer = receive_buffer(&packets);
         let packets = UdpSocket::from_std(packets.into()).map_err(refused)?;
         // tokio reports a new socket as full until it has polled it once.
@@ -43,17 +43,17 @@ impl NetTransport {
 }
 
 /// Binds both sockets to one port. For port 0, the system chooses a free TCP port.
-fn bind_pair(address: SocketAddr) -> Result<(Socket, Socket), Refused> {
+fn bind_pair(address: SocketAddr) -> Result<(Socket, Socket), BindFailure> {
     let tries = if address.port() == 0 { PORT_TRIES } else { 1 };
     let mut last = None;
     for _ in 0..tries {
-        let refused = |error| Refused { address, error };
+        let refused = |error| BindFailure { address, error };
         let streams = stream_socket(address).map_err(refused)?;
         let chosen = streams.local_addr().map_err(refused)?.as_socket();
         let at = SocketAddr::new(address.ip(), chosen.map_or(0, |chosen| chosen.port()));
         match packet_socket(at) {
             Ok(packets) => return Ok((packets, streams)),
-            Err(error) => last = Some(Refused { address: at, error }),
+            Err(error) => last = Some(BindFailure { address: at, error }),
         }
     }
     Err(last.expect("there is at least one try"))

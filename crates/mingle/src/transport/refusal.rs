@@ -7,8 +7,7 @@ use std::{fmt, io, iter};
 
 use tracing::{debug, warn};
 
-use crate::Refused;
-use crate::refusals::{Refusals, TARGET};
+use crate::refusals::{Refusals, Refused, TARGET};
 
 /// The cause of a failed connection, and what to change.
 #[derive(Clone, Debug)]

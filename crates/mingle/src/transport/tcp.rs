@@ -6,10 +6,10 @@ use socket2::{SockRef, Socket, TcpKeepalive};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
 use super::Dialer;
-use super::binding::{self, Refused};
-use crate::StartError;
+use super::binding::{self, BindFailure};
 use crate::addresses::bind::BindAddress;
 use crate::addresses::canonical;
+use crate::error::StartError;
 
 /// Plain TCP. [`Framed`](super::Framed) makes a transport of it.
 #[derive(Debug)]
@@ -34,7 +34,7 @@ impl Tcp {
     #[expect(clippy::unused_async, reason = "the socket needs a tokio runtime")]
     pub async fn bind(bind: BindAddress) -> Result<Self, StartError> {
         let socket = binding::bind(bind, |address| {
-            binding::stream_socket(address).map_err(|error| Refused { address, error })
+            binding::stream_socket(address).map_err(|error| BindFailure { address, error })
         })?;
         let tcp = Self::new(socket)?;
         let source = Some(tcp.local_addr.ip()).filter(|ip| !ip.is_unspecified());
@@ -44,7 +44,7 @@ impl Tcp {
     pub(super) fn new(socket: Socket) -> Result<Self, StartError> {
         let address = socket.local_addr().ok().and_then(|address| address.as_socket());
         let local_addr = address.unwrap_or((Ipv4Addr::UNSPECIFIED, 0).into());
-        let refused = |error| Refused { address: local_addr, error }.into_start_error();
+        let refused = |error| BindFailure { address: local_addr, error }.into_start_error();
         let listener = TcpListener::from_std(socket.into()).map_err(refused)?;
         Ok(Self { listener, local_addr, source: None })
     }

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use tracing::warn;
 
 use super::saved::{Saved, Unreadable, VERSION};
-use crate::StartError;
 use crate::disk::files::{check_file, create_folder, lock_file, refused, replace, set_aside, stem};
+use crate::error::StartError;
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.
 const TARGET: &str = "mingle::state::folder";

@@ -19,7 +19,7 @@ use tracing::{debug, warn};
 use self::folder::Folder;
 use self::saved::Saved;
 use self::writer::{Changes, Retry, Writer};
-use crate::StartError;
+use crate::error::StartError;
 use crate::shared::Shared;
 use crate::stats::{Stats, Tally};
 use crate::sync::lock;

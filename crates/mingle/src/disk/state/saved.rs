@@ -6,7 +6,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use mingle_wire::{Incarnation, State};
 use serde::{Deserialize, Serialize};
 
-use crate::Member;
+use crate::history::member::Member;
 
 /// The content of a state file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

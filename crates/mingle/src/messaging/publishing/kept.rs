@@ -10,6 +10,8 @@ use tokio::time::timeout;
 
 use super::sending::{Receipt, recipients};
 use super::topics::TopicMessage;
+use crate::history::member::Member;
+use crate::messaging::Target;
 use crate::messaging::codec::Payload;
 use crate::messaging::error::{CallError, NotSent, Unclear};
 use crate::messaging::requests::sending::Dispatch;
@@ -17,7 +19,6 @@ use crate::messaging::targets::target::EncodedTarget;
 use crate::replication::{Id, Item};
 use crate::shared::Shared;
 use crate::stats::Tally;
-use crate::{Member, Target};
 
 /// The start of a kept message. The payload follows.
 #[derive(Serialize, Deserialize)]

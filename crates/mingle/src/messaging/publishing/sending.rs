@@ -13,8 +13,8 @@ use tokio::time::Instant;
 
 use super::topics::TopicMessage;
 use super::transfer::{self, Id, LocalCopy};
-use crate::Member;
 use crate::driver::{Command, Handle};
+use crate::history::member::Member;
 use crate::messaging::codec::Payload;
 use crate::messaging::error::{CallError, NotSent, Unclear};
 use crate::messaging::requests::reply::ReplyTo;
@@ -39,7 +39,8 @@ impl Numbers {
     }
 }
 
-/// A message to several members, which is sent when you `await` it: [`Cluster::publish`](crate::Cluster::publish).
+/// A message to several members, which is sent when you `await` it:
+/// [`Cluster::publish`](crate::Cluster::publish).
 #[derive(Debug)]
 #[must_use = "a message is only sent when it is awaited"]
 pub struct Publishing {

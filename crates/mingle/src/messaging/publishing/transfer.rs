@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tracing::debug;
 
 use super::topics::payload;
-use crate::Member;
+use crate::history::member::Member;
 use crate::messaging::Messaging;
 use crate::messaging::streams::bytes::ByteStream;
 use crate::messaging::streams::dialing;

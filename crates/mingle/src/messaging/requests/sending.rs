@@ -15,18 +15,19 @@ use tokio::task::JoinSet;
 
 use super::reply::{IncomingRequest, ReplyTo};
 use crate::driver::Handle;
-use crate::messaging::Messaging;
+use crate::history::member::Member;
 use crate::messaging::codec::{Exchange, Payload, check_name};
 use crate::messaging::error::{CallError, NotSent, Unclear};
 use crate::messaging::publishing::sending::deliver_here;
 use crate::messaging::sessions::calling::{CallFailure, Response};
 use crate::messaging::sessions::pool;
-use crate::{Member, Target};
+use crate::messaging::{Messaging, Target};
 
 /// The time that a request may take by default.
 const TIME_LIMIT: Duration = Duration::from_secs(10);
 
-/// A request to one member, which is sent when you `await` it: [`Cluster::request`](crate::Cluster::request).
+/// A request to one member, which is sent when you `await` it:
+/// [`Cluster::request`](crate::Cluster::request).
 #[derive(Debug)]
 #[must_use = "a request is only sent when it is awaited"]
 pub struct Requesting<R> {

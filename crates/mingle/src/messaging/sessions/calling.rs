@@ -16,7 +16,7 @@ use tokio::time::{Sleep, sleep_until};
 use tracing::debug;
 
 use super::frames::{Ended, FrameStream};
-use crate::Member;
+use crate::history::member::Member;
 use crate::messaging::codec::Payload;
 use crate::messaging::error::{NotSent, Unclear};
 use crate::messaging::streams::dialing;

@@ -7,8 +7,8 @@ use mingle_messaging::Outgoing;
 use mingle_proto::Instant;
 
 use super::calling::{self, CallFailure, Cut, Response, Session};
-use crate::Member;
 use crate::driver::{Command, Handle};
+use crate::history::member::Member;
 use crate::messaging::error::NotSent;
 use crate::sync::lock;
 

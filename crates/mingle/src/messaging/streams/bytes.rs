@@ -14,11 +14,11 @@ use tokio::sync::OwnedSemaphorePermit;
 use super::dialing;
 use super::records::{Broken, Records};
 use crate::driver::Handle;
-use crate::messaging::Messaging;
+use crate::history::member::Member;
 use crate::messaging::error::{CallError, NotSent};
+use crate::messaging::{Messaging, Target};
 use crate::queues::work::{Consumer, WorkQueues};
 use crate::shared::Shared;
-use crate::{Member, Target};
 
 /// A stream of bytes to another member, in both directions: [`Cluster::open`](crate::Cluster::open) and
 /// [`Cluster::streams`](crate::Cluster::streams).
@@ -163,7 +163,8 @@ impl fmt::Debug for ByteStream {
     }
 }
 
-/// Receives the streams that members open with one name: [`Cluster::streams`](crate::Cluster::streams). It is also a
+/// Receives the streams that members open with one name:
+/// [`Cluster::streams`](crate::Cluster::streams). It is also a
 /// [`Stream`].
 ///
 /// If there are several subscriptions, each stream goes to one of them.

@@ -10,7 +10,7 @@ use tracing::field::Empty;
 use tracing::info_span;
 
 use super::records::Records;
-use crate::Member;
+use crate::history::member::Member;
 use crate::messaging::error::NotSent;
 use crate::random::entropy;
 use crate::shared::Shared;

@@ -6,8 +6,11 @@ use std::task::{Context, Poll, ready};
 
 use futures_core::Stream;
 
+use crate::events::Events;
+use crate::history::event::{Event, EventKind};
+use crate::history::member::Member;
+use crate::messaging::Target;
 use crate::shared::Shared;
-use crate::{Event, EventKind, Events, Member, Target};
 
 /// The live members of a target, with a place for the program's own data about each:
 /// [`Cluster::group`](crate::Cluster::group).

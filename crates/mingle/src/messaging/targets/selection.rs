@@ -3,7 +3,7 @@ use std::fmt;
 
 use regex::{Regex, RegexBuilder};
 
-use crate::Member;
+use crate::history::member::Member;
 
 /// Selects members by their state, name and tags, with conditions that people can write.
 ///
@@ -11,12 +11,12 @@ use crate::Member;
 /// for the whole text. A member must match all conditions, but only one of several states.
 ///
 /// ```
-/// use mingle::Selection;
+/// use mingle::messaging::Selection;
 ///
 /// let selection = Selection::new([("tag", "role=db|cache"), ("name", "eu-.*")])?;
 /// assert_eq!(selection.to_string(), r#"tag "role=db|cache" name "eu-.*""#);
 /// assert!(Selection::new([("state", "ill")]).is_err());
-/// # Ok::<(), mingle::SelectionError>(())
+/// # Ok::<(), mingle::messaging::SelectionError>(())
 /// ```
 #[derive(Clone, Debug, Default)]
 pub struct Selection {

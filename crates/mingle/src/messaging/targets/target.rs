@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Member, Selection};
+use crate::history::member::Member;
+use crate::messaging::Selection;
 
 /// Selects live members.
 ///

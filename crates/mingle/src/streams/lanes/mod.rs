@@ -18,7 +18,7 @@ use std::sync::Mutex;
 use mingle_wire::{SeqNo, StreamMessage, memberlist};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::SendError;
+use crate::error::SendError;
 use crate::sync::lock;
 use crate::user_messages::Recipient;
 

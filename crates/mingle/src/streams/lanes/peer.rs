@@ -12,7 +12,7 @@ use tracing::{debug, info_span};
 
 use super::FIRST;
 use super::sending::{broken, failed, unanswered};
-use crate::SendError;
+use crate::error::SendError;
 use crate::shared::Shared;
 use crate::stats::Tally;
 use crate::streams::exchange::{Open, ReadError, connect};

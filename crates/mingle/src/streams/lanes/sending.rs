@@ -20,7 +20,7 @@ use tracing::field::Empty;
 use tracing::info_span;
 
 use super::{Delivery, DeliverySender, FIRST, KEEPS, Outgoing, Peer, REFUSED, Streams};
-use crate::SendError;
+use crate::error::SendError;
 use crate::shared::Shared;
 use crate::stats::Tally;
 use crate::streams::exchange::{MAX_DIRECT, MESSAGES, Open, Outcome, ReadError, Stream, connect};

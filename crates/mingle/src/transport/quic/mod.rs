@@ -15,16 +15,17 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::time::timeout;
 use tokio_rustls::rustls::{self, Side};
 
-use super::binding::{self, Refused};
+use super::binding::{self, BindFailure};
 use super::inbox::Inbox;
 use super::peers::Peers;
 use super::refusal::Failures;
 use super::tls::authority::Trust;
 use super::tls::names::Names;
 use super::{Directory, Identity, Transport};
-use crate::StartError;
 use crate::addresses::bind::BindAddress;
 use crate::addresses::canonical;
+use crate::error::StartError;
+use crate::refusals::Refused;
 use crate::sync::lock;
 use connection::{Link, Peer, Sent, WRONG_NAME, in_words};
 use stream::Stream;
@@ -119,11 +120,11 @@ impl Quic {
         names: Option<Arc<Names>>,
     ) -> Result<Self, StartError> {
         let socket = binding::bind(bind, |address| {
-            binding::packet_socket(address).map_err(|error| Refused { address, error })
+            binding::packet_socket(address).map_err(|error| BindFailure { address, error })
         })?;
         let socket = std::net::UdpSocket::from(socket);
         let address = SocketAddr::new(bind.ip, bind.port);
-        let refused = |error| Refused { address, error }.into_start_error();
+        let refused = |error| BindFailure { address, error }.into_start_error();
         let local_addr = socket.local_addr().map_err(refused)?;
         let config = EndpointConfig::default();
         let server = Some(identity.current().map_err(refused)?.quic.0.clone());
@@ -213,7 +214,7 @@ impl Transport for Quic {
         Some(self.inner.failures.count())
     }
 
-    fn refused(&self) -> Vec<crate::Refused> {
+    fn refused(&self) -> Vec<Refused> {
         self.inner.failures.hosts()
     }
 }

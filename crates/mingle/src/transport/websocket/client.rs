@@ -18,12 +18,13 @@ use super::route::{accept_of, upgrade};
 use super::stream::Socket;
 use super::trust::Trust;
 use super::{Tokens, Url};
+use crate::addresses::host_port::Host;
+use crate::addresses::resolver::Resolver;
 use crate::random::entropy;
 use crate::transport::any::Duplex;
 use crate::transport::refusal::Explained;
 use crate::transport::tcp;
 use crate::transport::tls::Secured;
-use crate::{Host, Resolver};
 
 /// Everything that is needed to dial a URL.
 #[derive(Clone, Debug, Default)]

@@ -28,7 +28,7 @@ pub use url::Url;
 use super::refusal::Explained;
 use super::tls::Authority;
 use super::{Dialer, Directory, Identity, IdentityError};
-use crate::Resolver;
+use crate::addresses::resolver::Resolver;
 use client::Client;
 use route::{Arrival, MAX_ARRIVALS};
 use stream::Socket;

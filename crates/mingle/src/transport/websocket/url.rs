@@ -4,7 +4,7 @@ use std::str::FromStr;
 
 use ring::digest::{SHA256, digest};
 
-use crate::{AddressError, AddressFault, Host, HostPort};
+use crate::addresses::host_port::{AddressError, AddressFault, Host, HostPort};
 
 /// The URL at which a node accepts gossip: `https://HOST/PATH`, with a port if it is not 443.
 ///

@@ -6,9 +6,10 @@ use std::sync::Mutex;
 use tracing::debug;
 
 use super::Url;
+use crate::addresses::host_port::{AddressError, AddressFault, Host};
+use crate::addresses::resolver::Resolver;
 use crate::sync::lock;
 use crate::transport::{Directory, Finding, Place};
-use crate::{AddressError, AddressFault, Host, Resolver};
 
 /// The URLs of the members, by the addresses that stand for them.
 #[derive(Debug)]
