@@ -1,6 +1,12 @@
 use std::sync::Arc;
 
-use super::Cluster;
+use mingle_proto::{MAX_STREAM_PAYLOAD, RequestError};
+use mingle_wire::Checksum;
+use tokio::sync::oneshot;
+
+use super::{Cluster, check_length};
+use crate::driver::Command;
+use crate::error::SendError;
 use crate::history::member::Member;
 use crate::messaging::codec::Payload;
 use crate::messaging::requests::sending::Dispatch;
@@ -8,6 +14,8 @@ use crate::messaging::{
     Answers, ByteStream, ByteStreams, CallError, Group, Publishing, RawMessages, Request,
     Requesting, Requests, Subscriber, Target, TypedMessage, streams,
 };
+use crate::streams::lanes::{Delivery, Lane, Outgoing};
+use crate::user_messages::{BroadcastReceipt, Broadcasts, Messages, Recipient};
 
 /// Typed messages between mingle nodes.
 impl Cluster {
@@ -204,5 +212,128 @@ impl Cluster {
 
     fn dispatch(&self, target: Target, name: &str, payload: Result<Payload, String>) -> Dispatch {
         Dispatch::new(&self.node, &self.layers.messaging, target, name, payload)
+    }
+}
+
+/// Plain bytes, for members without typed messages: memberlist, Serf and mingle 0.1.
+impl Cluster {
+    /// Sends a user message in one packet. Packets can get lost; [`Cluster::send_reliable`] reports
+    /// whether the message arrived.
+    ///
+    /// The packet goes to the last known address of the member. If another node has taken over that
+    /// address, that node receives the message.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the message does not fit into a packet, if no live member has that name, or if the
+    /// node has stopped.
+    pub async fn send(
+        &self,
+        to: impl Into<Recipient>,
+        payload: impl Into<Vec<u8>>,
+    ) -> Result<(), SendError> {
+        // A task that sends in a loop would otherwise never yield to others.
+        tokio::task::coop::consume_budget().await;
+        let to = match to.into() {
+            Recipient::Address(address) => (address, Checksum::Omit),
+            Recipient::Member(name) => {
+                let no_such = || RequestError::NoSuchMember { name: name.as_str().into() };
+                let member = self.node.shared.published.live_member(&name).ok_or_else(no_such)?;
+                (member.address(), member.checksum())
+            }
+        };
+        self.node.shared.traffic.send(to, &payload.into())
+    }
+
+    /// Sends a user message of up to 13 MiB on a stream.
+    ///
+    /// If the receiver runs mingle, this returns when the receiver has passed the message to its
+    /// subscribers, and messages that are sent one after another arrive in that order. If it runs
+    /// memberlist or Serf, this returns when the message is written.
+    ///
+    /// A message for a member reaches that member or fails, even if another node has taken over its
+    /// address. Members that run memberlist, Serf or mingle 0.1 accept messages for any name, so
+    /// this node first checks their name, unless they answered to it within the last
+    /// `probe_interval`. A message for an address reaches any node that is there.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the peer can't be reached, if another node is at the member's address
+    /// ([`SendError::OtherNode`]), if no live member has that name, or if the node has stopped. If
+    /// the stream was already open, the message may have arrived despite the error.
+    pub async fn send_reliable(
+        &self,
+        to: impl Into<Recipient>,
+        payload: impl Into<Vec<u8>>,
+    ) -> Result<(), SendError> {
+        let (mut to, mut payload) = (to.into(), payload.into());
+        check_length(payload.len(), MAX_STREAM_PAYLOAD, "split it")?;
+        while let Some(lane) = self.lane(&to).await? {
+            let (reply, answer) = oneshot::channel();
+            match lane.send(Outgoing { payload, reply }).await {
+                Ok(()) => match answer.await.map_err(|_| SendError::Stopped)?? {
+                    Delivery::Acknowledged => return Ok(()),
+                    Delivery::Verified { payload: cleared, to: address } => {
+                        (to, payload) = (Recipient::Address(address), cleared);
+                        break;
+                    }
+                },
+                // The lane has just closed: open a new one.
+                Err(unsent) => payload = unsent.0.payload,
+            }
+        }
+        let command = |reply| Command::SendStream { to, payload, reply };
+        Ok(self.node.order(command).await.ok_or(SendError::Stopped)??)
+    }
+
+    /// Sends a message to all other live members that run mingle.
+    ///
+    /// Members forward it to each other, so this node sends only eight packets, however large the
+    /// cluster is. Returns after a few round trips, when every member has acknowledged it or was
+    /// given up.
+    ///
+    /// Lost packets are sent again up to six times. Each member receives a broadcast once, in no
+    /// particular order. A member that joins or leaves at the same time may miss it.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the message and this node's name together exceed 1,001 bytes, or if the node is
+    /// leaving or has stopped.
+    pub async fn broadcast(
+        &self,
+        payload: impl Into<Vec<u8>>,
+    ) -> Result<BroadcastReceipt, SendError> {
+        let payload = payload.into();
+        let command = |reply| Command::Broadcast { payload, reply };
+        Ok(self.node.order(command).await.ok_or(SendError::Stopped)??)
+    }
+
+    /// Subscribes to user messages from other nodes.
+    #[must_use]
+    pub fn messages(&self) -> Messages {
+        self.node.shared.published.messages.subscribe()
+    }
+
+    /// Subscribes to broadcasts from other members.
+    #[must_use]
+    pub fn broadcasts(&self) -> Broadcasts {
+        self.node.shared.published.broadcasts.subscribe()
+    }
+
+    /// Returns the lane to a member, or to the mingle node at an address if there is one.
+    async fn lane(&self, to: &Recipient) -> Result<Option<Lane>, SendError> {
+        let address = match to {
+            Recipient::Address(address) => Some(*address),
+            Recipient::Member(name) => {
+                self.node.shared.published.live_member(name).map(|member| member.address())
+            }
+        };
+        let open = address.and_then(|address| self.node.shared.traffic.lanes.get(to, address));
+        if open.is_some() {
+            return Ok(open);
+        }
+        let (reply, answer) = oneshot::channel();
+        self.node.command(Command::Lane { to: to.clone(), reply }).await?;
+        Ok(answer.await.map_err(|_| SendError::Stopped)??)
     }
 }

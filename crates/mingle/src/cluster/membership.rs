@@ -1,0 +1,223 @@
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::Cluster;
+use super::builder::Builder;
+use crate::addresses::join::ResolveError;
+use crate::driver::{Command, join};
+use crate::error::{LeaveError, SendError};
+use crate::events::{Events, Why};
+use crate::history::member::Member;
+use crate::history::ring::History;
+use crate::joining::admission::{self, Joiners};
+use crate::joining::report::JoinReport;
+
+/// Starting a node, and reading its view of the cluster.
+impl Cluster {
+    /// Creates a builder for a node with this name, which must be unique in the cluster.
+    pub fn builder(name: impl Into<String>) -> Builder {
+        Builder::new(Some(name.into()))
+    }
+
+    /// Creates a builder for a node whose name is the name of the host and a random suffix.
+    pub fn builder_unnamed() -> Builder {
+        Builder::new(None)
+    }
+
+    /// Returns the name of this node.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        &self.node.shared.published.name
+    }
+
+    /// Returns the address on which this node receives packets and streams.
+    ///
+    /// This is the wildcard address if the node is bound to all addresses. Other members use the
+    /// [`Member::address`] of [`Cluster::local`].
+    #[must_use]
+    pub fn local_addr(&self) -> SocketAddr {
+        self.node.shared.published.local_addr
+    }
+
+    /// Returns the time since the node started, by a monotonic clock. On Linux it includes the time
+    /// that the machine was suspended.
+    #[must_use]
+    pub fn uptime(&self) -> Duration {
+        self.node.shared.clock.now().since(mingle_proto::Instant::ORIGIN)
+    }
+
+    /// Returns this node as a member.
+    #[must_use]
+    pub fn local(&self) -> Arc<Member> {
+        self.member(self.name())
+            .expect("the local member is there from the start, and never reaped")
+    }
+
+    /// Returns all known members, ordered by name. They include the local node, and members that
+    /// are dead or have left, until they are forgotten.
+    #[must_use]
+    pub fn members(&self) -> Vec<Arc<Member>> {
+        self.node.shared.published.timeline.members()
+    }
+
+    /// Returns the member with this name.
+    #[must_use]
+    pub fn member(&self, name: &str) -> Option<Arc<Member>> {
+        self.node.shared.published.timeline.member(name)
+    }
+
+    /// Returns the round trip time of the last direct ping to this member.
+    #[must_use]
+    pub fn rtt(&self, name: &str) -> Option<Duration> {
+        self.member(name)?.rtt()
+    }
+
+    /// Subscribes to events, beginning with a snapshot of all members. Further events are changes
+    /// of members with their evidence, degraded links, name conflicts, and this node's own health.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// use mingle::{Cluster, EventKind};
+    ///
+    /// let node = Cluster::builder("a").bind("127.0.0.1:0").start().await?;
+    /// let mut events = node.events();
+    /// node.set_tags([("role", "db")]).await?;
+    /// node.stop().await;
+    /// while let Some(event) = events.next().await {
+    ///     match &event.kind {
+    ///         EventKind::Snapshot(members) => println!("{} members", members.len()),
+    ///         EventKind::Member(change) => println!("{:?} {}", change.member.name(), change.change),
+    ///         _ => println!("{event}"),
+    ///     }
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn events(&self) -> Events {
+        Events::new(&self.node.shared)
+    }
+
+    /// Returns the last events, at most 256 of them and 256 KiB.
+    #[must_use]
+    pub fn history(&self) -> History {
+        self.node.shared.published.timeline.history()
+    }
+
+    /// Returns the events that explain this node's view of a member. It works for the local node
+    /// too, and returns `None` if nothing is known about the name.
+    #[must_use]
+    pub fn why(&self, name: &str) -> Option<Why> {
+        Why::of(&self.node.shared, name)
+    }
+}
+
+/// Joining and leaving.
+impl Cluster {
+    /// Joins the cluster of the nodes at these addresses. Exchanges views with one after another.
+    ///
+    /// Each address is text in the form of [`JoinAddress`](crate::JoinAddress), a URL if members are
+    /// reached by URL, or a value such as a [`SocketAddr`]. The default port is the port of this
+    /// node, or 7946 if the system chose that port. If a name resolves to several addresses, all are
+    /// tried. One success is enough to join the cluster. The report has the result of each address.
+    pub async fn join<I>(&self, addresses: I) -> JoinReport
+    where
+        I: IntoIterator,
+        I::Item: ToString,
+    {
+        let targets = addresses.into_iter().map(|address| address.to_string()).collect();
+        let commands = self.node.commands.downgrade();
+        join::join(&commands, targets, &self.node.shared.lifetime.lookup).await
+    }
+
+    /// Replaces the seeds of [`Builder::seeds`]. The node contacts them now, and again whenever no
+    /// live member is at one of them. It resolves names repeatedly.
+    ///
+    /// # Errors
+    ///
+    /// Fails if one of them is not an address. The node then keeps its old seeds.
+    pub fn set_seeds<I>(&self, addresses: I) -> Result<(), ResolveError>
+    where
+        I: IntoIterator,
+        I::Item: ToString,
+    {
+        let lifetime = &self.node.shared.lifetime;
+        let seeds: Vec<_> = addresses.into_iter().map(|address| address.to_string()).collect();
+        for seed in &seeds {
+            lifetime.lookup.check(seed)?;
+        }
+        lifetime.seeds.send_replace(seeds);
+        Ok(())
+    }
+
+    /// Subscribes to members that want to join through this node, so that the program can refuse them.
+    ///
+    /// Each join waits for the decision, but not longer than two seconds. A member that joins through
+    /// another node does not ask this one.
+    #[must_use]
+    pub fn joiners(&self) -> Joiners {
+        Joiners(self.node.shared.admission.joiners.subscribe(admission::JOINERS))
+    }
+
+    /// Waits until the node has joined a cluster: through a seed, a member from [`Builder::state`],
+    /// or [`Cluster::join`]. Returns `false` if the node stops first.
+    pub async fn joined(&self) -> bool {
+        self.node.shared.lifetime.joined.wait().await
+    }
+
+    /// Leaves the cluster, so that other members see this node as left and not as failed.
+    ///
+    /// Waits until three live members have acknowledged it, or all if there are fewer, but at most
+    /// for `leave_timeout` (5 s). They inform the others. If there are Serf agents in the cluster,
+    /// the node first sends them Serf's own leave message, which takes two more gossip intervals.
+    /// The node keeps answering pings until [`Cluster::stop`]. Requests that no subscriber has taken
+    /// are refused, so that their callers can ask another member. A node that has written to a store
+    /// or published kept messages first waits up to a second for a member to get them.
+    ///
+    /// # Errors
+    ///
+    /// Fails if no member has acknowledged it, not even on a stream, or if the node has stopped.
+    pub async fn leave(&self) -> Result<LeaveReceipt, LeaveError> {
+        self.layers.messaging.requests.close();
+        if !self.node.shared.published.live_others().is_empty() {
+            self.layers.replicas.hand_over().await;
+        }
+        let confirmed = self.node.order(Command::Leave).await.ok_or(LeaveError::Stopped)??;
+        Ok(LeaveReceipt { confirmed })
+    }
+
+    /// Marks a dead member as left, so that no member tries to reach it or counts it as failed. It
+    /// can still come back. Has no effect on a member that has left already.
+    ///
+    /// Members that run memberlist keep it as dead until they forget it.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the member is alive, suspect or unknown, or if this node is leaving or has stopped.
+    pub async fn force_leave(&self, name: impl Into<String>) -> Result<(), SendError> {
+        let name = name.into();
+        let command = |reply| Command::ForceLeave { name, reply };
+        Ok(self.node.order(command).await.ok_or(SendError::Stopped)??)
+    }
+
+    /// Stops the node, and returns when all its tasks have ended and its sockets are closed.
+    pub async fn stop(&self) {
+        self.node.shared.lifetime.stop.settle(true);
+        self.stopped().await;
+    }
+
+    /// Waits until the node has stopped.
+    pub async fn stopped(&self) {
+        self.node.shared.lifetime.stopped.wait().await;
+    }
+}
+
+/// The result of leaving.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LeaveReceipt {
+    /// The members that have acknowledged that this node leaves: three, or all if there are fewer.
+    pub confirmed: Vec<Arc<str>>,
+}

@@ -1,0 +1,164 @@
+use std::collections::BTreeMap;
+
+use mingle_proto::{MAX_ACK_PAYLOAD, MAX_STREAM_PAYLOAD};
+use mingle_wire::{Key, KeyError, Keyring, MAX_META, TagsError, memberlist};
+
+use super::{Cluster, check_length};
+use crate::driver::Command;
+use crate::error::{MetaError, SendError};
+use crate::joining::admission;
+use crate::tags::TagValue;
+use crate::transport::directory;
+use crate::user_messages::{PeerStates, Pongs};
+
+/// Data that this node publishes about itself.
+impl Cluster {
+    /// Replaces the tags of this node.
+    ///
+    /// # Errors
+    ///
+    /// Fails if they take more than 512 bytes, or if the node is leaving or has stopped.
+    pub async fn set_tags<K, V>(
+        &self,
+        tags: impl IntoIterator<Item = (K, V)>,
+    ) -> Result<(), MetaError>
+    where
+        K: Into<String>,
+        V: Into<String>,
+    {
+        let mut tags: BTreeMap<String, String> =
+            tags.into_iter().map(|(key, value)| (key.into(), value.into())).collect();
+        // These are not the program's own tags.
+        if let Some(app) = &self.node.shared.admission.app {
+            tags.insert(admission::TAG.to_owned(), app.to_string());
+        }
+        if let Some(place) = self.node.shared.lifetime.lookup.own_place() {
+            tags.insert(directory::TAG.to_owned(), place.text);
+        }
+        let meta = memberlist::tags::encode(&tags)
+            .map_err(|TagsError::TooLong { length, limit }| MetaError::TooLong { length, limit })?;
+        self.replace_meta(meta).await
+    }
+
+    /// Sets one tag of this node, and keeps the others. [`Member::tag`](crate::Member::tag) reads it.
+    ///
+    /// Do not call it from several tasks at once, because each replaces all tags.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the tags take more than 512 bytes, or if the node is leaving or has stopped.
+    pub async fn set_tag(&self, name: &str, value: &impl TagValue) -> Result<(), MetaError> {
+        let mut tags = self.local().tags();
+        tags.insert(name.to_owned(), value.to_tag());
+        self.set_tags(tags).await
+    }
+
+    /// Replaces the meta bytes of this node. If it uses Serf's delegate versions, which is the
+    /// default, call [`Cluster::set_tags`] instead.
+    ///
+    /// # Errors
+    ///
+    /// Fails if there are more than 512 bytes, if members reach this node by URL, or if the node is
+    /// leaving or has stopped.
+    pub async fn set_meta(&self, meta: impl Into<Vec<u8>>) -> Result<(), MetaError> {
+        if self.node.shared.lifetime.lookup.own_place().is_some() {
+            return Err(MetaError::HasUrl);
+        }
+        self.replace_meta(meta.into()).await
+    }
+
+    async fn replace_meta(&self, meta: Vec<u8>) -> Result<(), MetaError> {
+        if meta.len() > MAX_META {
+            return Err(MetaError::TooLong { length: meta.len(), limit: MAX_META });
+        }
+        let command = |reply| Command::SetMeta { meta, reply };
+        Ok(self.node.order(command).await.ok_or(MetaError::Stopped)??)
+    }
+
+    /// Sets the application state that this node sends with each push/pull, up to 13 MiB.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the state is longer, or if the node has stopped.
+    pub async fn set_user_state(&self, state: impl Into<Vec<u8>>) -> Result<(), SendError> {
+        let state = state.into();
+        check_length(state.len(), MAX_STREAM_PAYLOAD, "keep it smaller, or send it as messages")?;
+        self.node.command(Command::SetUserState(state)).await
+    }
+
+    /// Subscribes to the application state of peers, which arrives with push/pulls.
+    #[must_use]
+    pub fn user_states(&self) -> PeerStates {
+        self.node.shared.published.user_states.subscribe()
+    }
+
+    /// Sets the bytes that this node adds to each ack, at most 512. The member that sent the ping
+    /// receives them with [`Cluster::pongs`].
+    ///
+    /// # Errors
+    ///
+    /// Fails if there are more, or if the node has stopped.
+    pub async fn set_ack_payload(&self, payload: impl Into<Vec<u8>>) -> Result<(), SendError> {
+        let payload = payload.into();
+        check_length(payload.len(), MAX_ACK_PAYLOAD, "keep it smaller")?;
+        self.node.command(Command::SetAckPayload(payload)).await
+    }
+
+    /// Subscribes to answers to direct pings, with the members' ack payloads.
+    #[must_use]
+    pub fn pongs(&self) -> Pongs {
+        self.node.shared.published.pongs.subscribe()
+    }
+}
+
+/// Keys.
+impl Cluster {
+    /// Accepts messages that are encrypted with this key from now on. If the node had no key, it
+    /// starts to encrypt with this one.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the keyring is full.
+    pub fn install_key(&self, key: Key) -> Result<(), KeyError> {
+        self.node.shared.traffic.sealer.change_keys(|keyring| keyring.add(key))
+    }
+
+    /// Encrypts with this key from now on. It must be installed.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the key is not in the keyring.
+    pub fn use_key(&self, key: &Key) -> Result<(), KeyError> {
+        self.node.shared.traffic.sealer.change_keys(|keyring| keyring.use_key(key))
+    }
+
+    /// Refuses messages that are encrypted with this key from now on.
+    ///
+    /// # Errors
+    ///
+    /// Fails if this node encrypts with the key.
+    pub fn remove_key(&self, key: &Key) -> Result<(), KeyError> {
+        self.node.shared.traffic.sealer.change_keys(|keyring| keyring.remove(key))
+    }
+
+    /// Replaces the whole keyring. The node encrypts with its first key.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the new keyring is empty, because encryption can't be turned off while a node runs.
+    pub fn set_keyring(&self, keyring: Keyring) -> Result<(), KeyError> {
+        if keyring.is_empty() {
+            return Err(KeyError::PrimaryRemoved);
+        }
+        self.node.shared.traffic.sealer.change_keys(|held| {
+            *held = keyring;
+            Ok(())
+        })
+    }
+
+    /// Returns the accepted keys. This node encrypts with the first one.
+    #[must_use]
+    pub fn list_keys(&self) -> Vec<Key> {
+        self.node.shared.traffic.sealer.keys()
+    }
+}

@@ -1,0 +1,82 @@
+use std::net::SocketAddr;
+use std::time::Instant;
+
+use tokio::sync::oneshot;
+
+use super::Cluster;
+use crate::disk::state::StateFile;
+use crate::driver::Command;
+use crate::history::conflicts::NatMember;
+use crate::history::event::Conflict;
+use crate::refusals::{self, Refused};
+use crate::replication::Status;
+use crate::shared::Shared;
+use crate::stats::Stats;
+use crate::transport::ReceiveBuffer;
+
+/// Statistics and warnings for operators.
+impl Cluster {
+    /// Returns all counters, gauges and histograms. After a stop, they have their last values.
+    pub async fn stats(&self) -> Stats {
+        let Shared { traffic, lifetime, .. } = &*self.node.shared;
+        traffic.packets.count_dropped(&traffic.tallies).await;
+        let (reply, answer) = oneshot::channel();
+        if self.node.commands.send(Box::new(Command::Stats(reply))).await.is_ok()
+            && let Ok(stats) = answer.await
+        {
+            return stats;
+        }
+        lifetime.stopped.wait().await;
+        lifetime.last_stats()
+    }
+
+    /// Returns the address of another node that uses this node's name, if there is one. Members
+    /// that know both refuse the one that came second.
+    #[must_use]
+    pub fn conflicting_node(&self) -> Option<SocketAddr> {
+        self.node.shared.published.conflicts.conflicting_node()
+    }
+
+    /// Returns the size of the socket's receive buffer; `None` if the transport does not report it.
+    #[must_use]
+    pub fn receive_buffer(&self) -> Option<ReceiveBuffer> {
+        self.node.shared.published.receive_buffer
+    }
+
+    /// Returns members behind NAT that can't be reached at the address they advertise, although
+    /// their packets arrive from another address. They can't notice this themselves.
+    #[must_use]
+    pub fn behind_nat(&self) -> Vec<NatMember> {
+        self.node.shared.published.conflicts.behind_nat()
+    }
+
+    /// Returns up to 256 hosts whose packets or streams were refused within the last five minutes
+    /// because of another key, label or transport, or for their certificate or token. They are not
+    /// members, but their operators may think so.
+    #[must_use]
+    pub fn refused(&self) -> Vec<Refused> {
+        let mut refused = self.node.shared.traffic.refusals.recent();
+        refused.extend(self.node.shared.traffic.packets.refused());
+        refused.truncate(refusals::MAX_SOURCES);
+        refused
+    }
+
+    /// Returns up to 64 names that two nodes claimed within the last five minutes.
+    #[must_use]
+    pub fn conflicts(&self) -> Vec<Conflict> {
+        self.node.shared.published.conflicts.recent(Instant::now())
+    }
+
+    /// Returns the size and the condition of each open store, and of kept messages once there are any.
+    #[must_use]
+    pub fn replicas(&self) -> Vec<Status> {
+        self.layers.replicas.statuses()
+    }
+
+    /// Returns the file of [`Builder::state`](crate::Builder::state) and its condition; `None` for
+    /// a node without one.
+    #[must_use]
+    pub fn state_file(&self) -> Option<StateFile> {
+        self.state_file.as_ref().map(|state| state.get())
+    }
+}
