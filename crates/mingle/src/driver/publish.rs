@@ -48,7 +48,7 @@ pub(super) fn publish<S: 'static>(
             record(shared, at, EventKind::Health { before: published.timeline.health(), score });
         }
         NodeEvent::UserMessage { from, via, payload } => {
-            shared.deliver_message(from, None, via, &payload)
+            shared.deliver_message(from, None, via, &payload);
         }
         NodeEvent::Broadcast { origin, number, payload } => {
             if let Some((publication, message)) = Publication::of_broadcast(&payload) {
