@@ -11,11 +11,10 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::replies::Waiting;
 use super::{Driver, MAX_REMEMBERED, Reply, feed};
-use crate::BroadcastReceipt;
-use crate::messaging::Recipient;
 use crate::stats::Stats;
 use crate::streams::lanes::{self, Lane, Peer, Streams};
 use crate::transport::Transport;
+use crate::user_messages::{BroadcastReceipt, Recipient};
 
 /// A command from a handle, with a channel for its result.
 pub(crate) enum Command {
@@ -52,9 +51,12 @@ pub(crate) enum Command {
         reply: oneshot::Sender<Result<Option<Lane>, RequestError>>,
     },
     /// Runs a task as long as the node runs.
-    Run(Pin<Box<dyn Future<Output = ()> + Send>>),
+    Run(Task),
     Stats(oneshot::Sender<Stats>),
 }
+
+/// Work that the driver or one of its tasks awaits.
+pub(crate) type Task = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// The channel for commands.
 pub(crate) type Commands = mpsc::Sender<Box<Command>>;
@@ -143,15 +145,15 @@ impl<T: Transport> Driver<T> {
             within: config.tcp_timeout,
         };
         let Recipient::Member(name) = to else {
-            return Ok(keeps_streams.map(|address| peer(address, Streams::Kept)));
+            return Ok(keeps_streams.map(|address| peer(address, Streams::Persistent)));
         };
         let member = self.node.member(name).filter(|member| member.state.is_live());
         let member =
             member.ok_or_else(|| RequestError::NoSuchMember { name: name.as_str().into() })?;
         let versions = member.versions();
         let streams = match keeps_streams {
-            Some(_) if versions.dialect() >= Some(1) => Streams::KeptByName,
-            Some(_) => Streams::Kept,
+            Some(_) if versions.dialect() >= Some(1) => Streams::PersistentByName,
+            Some(_) => Streams::Persistent,
             None => Streams::Single,
         };
         // A member that does not support pings on streams can't be asked for its name.

@@ -2,8 +2,13 @@
 //! None of that waits for a peer or a disk.
 
 mod commands;
+mod handle;
+mod hooks;
+pub(crate) mod join;
 mod launch;
+mod publish;
 mod replies;
+mod seeds;
 mod serf;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,26 +25,26 @@ use mingle_serf::Serf;
 use mingle_wire::native::Replicated;
 use mingle_wire::{Checksum, Scratch, memberlist};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
-use tokio::task::{AbortHandle, JoinError, JoinSet};
+use tokio::task::{self, AbortHandle, JoinSet};
 use tracing::{debug, error, info, trace, warn};
 
 use crate::clock::Clock;
 use crate::disk::recorder::Recorder;
-use crate::disk::state::StateSaver;
-use crate::history::conflicts::Translated;
+use crate::disk::state::{self, StateSaver};
+use crate::history::conflicts::NatMember;
 use crate::history::event::{Attempt, EventKind};
-use crate::history::publish;
-use crate::history::queue::lock;
-use crate::joining::join;
+use crate::joining::report::JoinError;
 use crate::packets::buffers::{Inbox, Outbox};
 use crate::packets::nonces::Nonces;
-use crate::replication::Registry;
 use crate::shared::Shared;
 use crate::stats::{Stats, Tally};
 use crate::streams::exchange::{self, Detail, Dial, Finished, Held, Outcome};
+use crate::sync::lock;
 use crate::transport::{self, Transport};
 
-pub(crate) use commands::{Command, Commands};
+pub(crate) use commands::{Command, Commands, Task};
+pub(crate) use handle::Handle;
+pub(crate) use hooks::Hooks;
 use launch::OnEnd;
 pub(crate) use launch::{Launch, launch};
 use replies::Waiting;
@@ -55,9 +60,11 @@ struct Driver<T: Transport> {
     remembered: Vec<SocketAddr>,
     reported: Reported,
     state_saver: Option<StateSaver>,
+    state_file: Option<Arc<state::Status>>,
     clock: Clock,
     transport: Arc<T>,
     shared: Arc<Shared>,
+    hooks: Arc<dyn Hooks<T::Stream>>,
     commands: mpsc::Receiver<Box<Command>>,
     packet_size: usize,
     exchanges: BTreeMap<ExchangeId, Slot<T::Stream>>,
@@ -88,9 +95,9 @@ struct Reported {
     /// The addresses of each configured seed.
     seeds: Vec<BTreeSet<SocketAddr>>,
     /// The address of another node with this node's name.
-    namesake: Option<SocketAddr>,
+    conflicting_node: Option<SocketAddr>,
     /// Members behind NAT.
-    translated: Vec<Translated>,
+    behind_nat: Vec<NatMember>,
 }
 
 /// The stream of an exchange.
@@ -113,7 +120,7 @@ enum Wake<S> {
     Command(Option<Box<Command>>),
     Packets(io::Result<()>),
     Accepted(io::Result<(S, SocketAddr)>),
-    Step(Option<Result<Finished<S>, JoinError>>),
+    Step(Option<Result<Finished<S>, task::JoinError>>),
     Time,
 }
 
@@ -131,7 +138,7 @@ const MAX_REMEMBERED: usize = 1024;
 const MAX_ROUNDS: usize = 4;
 
 impl<T: Transport> Driver<T> {
-    async fn run(mut self: Box<Self>, on_end: OnEnd) {
+    async fn run(mut self: Box<Self>, on_end: OnEnd<T::Stream>) {
         self.remember();
         self.drain();
         loop {
@@ -156,8 +163,7 @@ impl<T: Transport> Driver<T> {
                 state_saver.update(&self.node);
             }
         }
-        // Replicas write to the state folder, so they end before it is unlocked.
-        self.shared.replicas.close().await;
+        self.hooks.save().await;
         if let Some(state_saver) = self.state_saver.take() {
             state_saver.stop().await;
         }
@@ -174,7 +180,7 @@ impl<T: Transport> Driver<T> {
         drop(self);
         while let Err(shared) = Arc::try_unwrap(transport) {
             transport = shared;
-            tokio::task::yield_now().await;
+            task::yield_now().await;
         }
         drop(on_end);
     }
@@ -203,7 +209,7 @@ impl<T: Transport> Driver<T> {
         // Yield, so that tokio polls the sockets and finds packets that arrived while the thread
         // was busy. Timers that expire in the meantime fire next time.
         if now.since(due) >= LATE {
-            tokio::task::yield_now().await;
+            task::yield_now().await;
         }
         self.take_packets();
         self.take_steps();
@@ -246,11 +252,11 @@ impl<T: Transport> Driver<T> {
         self.shared.traffic.tallies.count(Tally::DatagramsIn);
         self.shared.traffic.tallies.add(Tally::DatagramBytesIn, length);
         let sealing = self.shared.traffic.sealer.current();
-        let Self { node, recorder, shared, .. } = self;
+        let Self { node, recorder, hooks, .. } = self;
         let refused = node.counters().refused_in_all();
         let opened = sealing.envelope.open_packet(datagram, scratch, |body| {
             match Replicated::decode(body).filter(|_| node.config().allows(from.ip())) {
-                Some(packet) => Registry::deliver(shared, packet),
+                Some(packet) => hooks.on_replica_packet(packet),
                 None => {
                     feed(node, recorder.as_mut(), now, Input::Packet { from, received: now, body });
                 }
@@ -286,7 +292,7 @@ impl<T: Transport> Driver<T> {
                 self.record(EventKind::Reconnect(Box::new(Attempt { to, sought, error: None })));
                 return self.shared.lifetime.joined.settle(true);
             }
-            Err(error) => join::JoinError::from(Failed { error, detail }),
+            Err(error) => JoinError::from(Failed { error, detail }),
         };
         let attempt = Attempt { to, sought, error: Some(error.cut_off()) };
         self.record(EventKind::Reconnect(Box::new(attempt)));
@@ -336,8 +342,9 @@ impl<T: Transport> Driver<T> {
             }
         }
         let within = self.node.config().tcp_timeout;
-        let shared = Arc::clone(&self.shared);
-        self.run_step(exchange, exchange::accept(stream, from, shared, entry, within));
+        let (shared, hooks) = (Arc::clone(&self.shared), Arc::clone(&self.hooks));
+        let serve = move |open, body| hooks.serve(open, body, within);
+        self.run_step(exchange, exchange::accept(stream, from, shared, entry, within, serve));
     }
 
     /// Starts a task that takes an exchange to its next message or its end.
@@ -358,7 +365,7 @@ impl<T: Transport> Driver<T> {
         }
     }
 
-    fn on_step(&mut self, finished: Result<Finished<T::Stream>, JoinError>) {
+    fn on_step(&mut self, finished: Result<Finished<T::Stream>, task::JoinError>) {
         let Finished { exchange, outcome } = match finished {
             Ok(finished) => finished,
             Err(failed) if failed.is_panic() => return self.on_panic(&failed),
@@ -398,7 +405,7 @@ impl<T: Transport> Driver<T> {
     }
 
     /// Ends the exchange of a task that panicked, which is a bug. The node continues.
-    fn on_panic(&mut self, failed: &JoinError) {
+    fn on_panic(&mut self, failed: &task::JoinError) {
         error!(%failed, "a stream's task panicked");
         let of_task = |slot: &Slot<T::Stream>| match slot {
             Slot::Running(task) => task.id() == failed.id(),
@@ -413,34 +420,34 @@ impl<T: Transport> Driver<T> {
     }
 
     /// Warns the operator of each new member behind NAT.
-    fn report_translated(&mut self) {
-        let now = self.node.translated().map(|(member, from)| Translated {
+    fn report_behind_nat(&mut self) {
+        let now = self.node.translated().map(|(member, from)| NatMember {
             name: member.name().to_owned(),
             stated: member.address().socket_addr(),
             from,
         });
         let now: Vec<_> = now.collect();
-        if now == self.reported.translated {
+        if now == self.reported.behind_nat {
             return;
         }
         // A member is listed only after a failed probe, so forged packets can't fill the log.
         let is_listed =
-            |name: &str| self.reported.translated.iter().any(|member| member.name == name);
+            |name: &str| self.reported.behind_nat.iter().any(|member| member.name == name);
         for member in now.iter().filter(|member| !is_listed(&member.name)) {
             warn!("{member}");
         }
-        self.shared.published.conflicts.set_translated(now.clone());
-        self.reported.translated = now;
+        self.shared.published.conflicts.set_behind_nat(now.clone());
+        self.reported.behind_nat = now;
     }
 
     /// Carries out all outputs of the node, and reports immediate failures to it.
     fn drain(&mut self) {
-        let namesake = self.node.namesake();
-        if namesake != self.reported.namesake {
-            self.reported.namesake = namesake;
-            self.shared.published.conflicts.set_namesake(namesake);
+        let conflicting_node = self.node.namesake();
+        if conflicting_node != self.reported.conflicting_node {
+            self.reported.conflicting_node = conflicting_node;
+            self.shared.published.conflicts.set_conflicting_node(conflicting_node);
         }
-        self.report_translated();
+        self.report_behind_nat();
         for _ in 0..MAX_ROUNDS {
             Outbox::with(|outbox| self.drain_outputs(outbox));
             self.send_replies();
@@ -571,7 +578,7 @@ impl<T: Transport> Driver<T> {
             Event::Reconnect { to, sought, result } => self.on_reconnect(to, sought, result),
             event => {
                 self.forward_to_serf(&event);
-                publish::publish(&self.shared, &self.node, event, &self.clock);
+                publish::publish(&self.shared, &*self.hooks, &self.node, event, &self.clock);
             }
         }
     }
@@ -594,7 +601,7 @@ impl<T: Transport> Driver<T> {
             help,
             self.transport.streams_refused().unwrap_or_default(),
         );
-        if let Some(state) = &self.shared.published.state_file {
+        if let Some(state) = &self.state_file {
             state.add_to(&mut stats);
         }
         stats

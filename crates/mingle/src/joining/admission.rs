@@ -12,10 +12,8 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 use tracing::warn;
 
-use crate::history::queue::lock;
-use crate::messaging::{Line, Lines, Reader};
-use crate::shared::Shared;
-use crate::stats::Tally;
+use crate::queues::work::{Consumer, WorkQueue, WorkQueues};
+use crate::sync::lock;
 
 /// The conditions for joins through this node.
 #[derive(Debug, Default)]
@@ -23,7 +21,7 @@ pub(crate) struct Admission {
     /// The application of this node, if it has a version.
     pub(crate) app: Option<AppVersion>,
     /// The subscriptions of the application that decides, all with the name [`JOINERS`].
-    pub(crate) joiners: Lines<Joiner>,
+    pub(crate) joiners: WorkQueues<Joiner>,
 }
 
 /// The name of all subscriptions in [`Admission::joiners`].
@@ -110,7 +108,7 @@ impl Joiner {
 
 /// Receives the members that want to join through this node: [`crate::Cluster::joiners`].
 #[derive(Debug)]
-pub struct Joiners(pub(crate) Reader<Joiner>);
+pub struct Joiners(pub(crate) Consumer<Joiner>);
 
 impl Joiners {
     /// Waits for the next member. Returns `None` when the node has stopped.
@@ -122,11 +120,15 @@ impl Joiners {
 }
 
 /// Returns the reason if a join must be refused. `body` is the first message of the peer, which waits
-/// `within` for the whole exchange.
-pub(crate) async fn refusal(shared: &Shared, body: &[u8], within: Duration) -> Option<String> {
-    let admission = &shared.admission;
-    let line = admission.joiners.get(JOINERS);
-    if admission.app.is_none() && line.is_none() {
+/// `within` for the whole exchange. `is_live` checks whether a name belongs to a live member.
+pub(crate) async fn refusal(
+    admission: &Admission,
+    body: &[u8],
+    within: Duration,
+    is_live: impl Fn(&str) -> bool,
+) -> Option<String> {
+    let queue = admission.joiners.get(JOINERS);
+    if admission.app.is_none() && queue.is_none() {
         return None;
     }
     let Ok(StreamMessage::PushPull(view)) = memberlist::decode_stream(body) else { return None };
@@ -134,33 +136,35 @@ pub(crate) async fn refusal(shared: &Shared, body: &[u8], within: Duration) -> O
         return None;
     }
     // A peer also brings members that are in this cluster already.
-    let known = |name| shared.published.timeline.member(name).is_some_and(|m| m.state.is_live());
     let joining: Vec<NodeState<'_>> = view
         .records()
         .filter_map(Result::ok)
-        .filter(|record| record.state == State::Alive && !known(record.alive.node))
+        .filter(|record| record.state == State::Alive && !is_live(record.alive.node))
         .collect();
     let mut reason = joining
         .iter()
         .find_map(|record| admission.app.as_ref().and_then(|ours| unfit(ours, record)));
-    if let Some(line) = line.filter(|_| reason.is_none()) {
-        reason = ask(&line, &joining, TIME_TO_DECIDE.min(within / 4)).await;
+    if let Some(queue) = queue.filter(|_| reason.is_none()) {
+        reason = ask(&queue, &joining, TIME_TO_DECIDE.min(within / 4)).await;
     }
     if let Some(reason) = &reason {
-        shared.traffic.tallies.count(Tally::JoinsRefused);
         warn!(reason, "refused a join");
     }
     reason
 }
 
 /// Asks the application about all joining members at once. Returns its reason if it refuses one.
-async fn ask(line: &Line<Joiner>, joining: &[NodeState<'_>], time: Duration) -> Option<String> {
+async fn ask(
+    queue: &WorkQueue<Joiner>,
+    joining: &[NodeState<'_>],
+    time: Duration,
+) -> Option<String> {
     let until = Instant::now() + time;
-    let room = MAX_WAITING.saturating_sub(line.len());
+    let room = MAX_WAITING.saturating_sub(queue.len());
     let mut answers = Vec::new();
     for record in joining.iter().take(room) {
         let (reply, answer) = oneshot::channel();
-        line.push(Joiner {
+        queue.push(Joiner {
             name: record.alive.node.to_owned(),
             address: record.alive.address.socket_addr(),
             meta: record.alive.meta.to_vec(),

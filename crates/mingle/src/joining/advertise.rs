@@ -5,8 +5,11 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::path::Path;
 use std::str::FromStr;
 
-use crate::joining::host_port::{AddressError, AddressFault, Host, HostPort};
-use crate::{DEFAULT_PORT, IpVersion, JoinAddress, StartError};
+use crate::addresses::bind::DEFAULT_PORT;
+use crate::addresses::host_port::{AddressError, AddressFault, Host, HostPort};
+use crate::addresses::join::JoinAddress;
+use crate::addresses::resolver::IpVersion;
+use crate::error::StartError;
 
 /// The address that other members use to reach a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -76,7 +79,7 @@ impl Advertise {
 #[error(transparent)]
 pub struct AdvertiseParseError(AddressError);
 
-/// Returns the first of these that exists (spec section 3): the explicit address, the bound IP if
+/// Returns the first of these that exists: the explicit address, the bound IP if
 /// it is a specific one, the only address of this machine, or a private address with the default
 /// route. IPv4-mapped IPv6 addresses become IPv4.
 pub(crate) fn choose(

@@ -19,10 +19,10 @@ use tracing::warn;
 use super::watchers::Watchers;
 use super::{HoldError, file, writers};
 use crate::clock::Clock;
-use crate::flag::Flag;
-use crate::history::queue::lock;
-use crate::packets::sealer::entropy;
-use crate::{Item, StartError};
+use crate::error::StartError;
+use crate::queues::fanout::Item;
+use crate::random::entropy;
+use crate::sync::{Flag, lock};
 
 #[derive(Debug)]
 pub(crate) struct Core {

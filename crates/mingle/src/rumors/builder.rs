@@ -7,12 +7,14 @@ use mingle_wire::{Envelope, Key, Keyring};
 use super::Rumors;
 use super::peers::PeerList;
 use super::sockets::Sockets;
-use crate::builder::{PACKET_SIZE, host_name};
+use crate::addresses::resolver::Resolver;
+use crate::cluster::{Cluster, host_name};
 use crate::disk::files::{create_folder, lock_file, refused};
+use crate::error::StartError;
 use crate::joining::lookup::Lookup;
+use crate::packets::PACKET_SIZE;
 use crate::replication::{Core, DEFAULT_LIMIT, OpenError, Replicator, Settings, check_name, spawn};
 use crate::transport::{NetTransport, Transport};
-use crate::{Cluster, Resolver, StartError};
 
 /// Configures a peer of [`Rumors`], and starts it.
 #[derive(Clone, Debug)]
@@ -157,7 +159,7 @@ impl RumorsBuilder {
         });
         let (core, lock) = reading.await.map_err(|_| OpenError::Stopped)??;
         spawn(&core, Sockets::new(transport, envelope, &core.name, peers.clone(), lock));
-        let replicator = Replicator::alone(core);
+        let replicator = Replicator::new(core, None);
         Ok(Rumors { replicator, local_addr, keep: self.keep, peers: Some(peers) })
     }
 

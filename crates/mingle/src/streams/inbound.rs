@@ -9,9 +9,9 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use crate::history::queue::lock;
+use crate::sync::lock;
 
-/// The most open streams, apart from those kept open for messages. Further ones wait in the
+/// The most open streams, apart from those that stay open for messages. Further ones wait in the
 /// system's queue.
 const MAX_OPEN: usize = 512;
 /// The most streams that are being answered.

@@ -1,0 +1,131 @@
+//! The listener's side of streams of messages.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use mingle_wire::messaging::{Accepted, Opening, SALT};
+use mingle_wire::{Ack, DecodeError, Parties, Side, StreamMessage, memberlist};
+use tokio::io::AsyncWriteExt;
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::timeout;
+use tracing::debug;
+
+use super::bytes::ByteStream;
+use super::records::Records;
+use crate::messaging::Messaging;
+use crate::messaging::publishing::transfer;
+use crate::messaging::sessions::serving::Serving;
+use crate::queues::work::WorkQueue;
+use crate::random::entropy;
+use crate::stats::Tally;
+use crate::streams::exchange::{Open, Stream};
+
+/// The target of log lines. It stays when the module moves, because operators filter by it.
+const TARGET: &str = "mingle::messaging::arrival";
+
+/// The most streams of one name that wait for a subscriber.
+const MAX_WAITING: usize = 128;
+
+/// Serves a stream of messages that a peer opened. `body` is its first message.
+pub(crate) async fn serve<S: Stream>(
+    messaging: Arc<Messaging>,
+    mut open: Open<S>,
+    body: Vec<u8>,
+    within: Duration,
+) {
+    open.record_persistent();
+    let accepted = timeout(within, accept(&messaging, &mut open, &body)).await;
+    if let Ok(Some(accepted)) = accepted {
+        drop(body);
+        let Opened { service, sender, salts: [dialer, listener], slot } = accepted;
+        let (peer, shared) = (open.peer, Arc::clone(&open.shared));
+        let stream = Box::new(open.into_stream());
+        let salts = [&dialer[..], &listener];
+        let records = Records::new(stream, peer, Arc::clone(&shared), Side::Listener, salts);
+        match service {
+            Service::Session => Serving::new(records, messaging, sender).run().await,
+            Service::Bytes(queue) => {
+                queue.push(ByteStream::new(records, sender, &shared, Some(slot)));
+            }
+            Service::Transfer => {
+                let stream = ByteStream::new(records, sender, &shared, Some(slot));
+                if let Err(error) = transfer::receive(&messaging, stream).await {
+                    debug!(target: TARGET, %peer, %error, "a transfer ended early");
+                }
+            }
+        }
+    }
+}
+
+/// A stream that this node accepted.
+struct Opened {
+    service: Service,
+    /// The name of the peer.
+    sender: Arc<str>,
+    /// The random bytes of the dialer and of the listener.
+    salts: [[u8; SALT]; 2],
+    slot: OwnedSemaphorePermit,
+}
+
+enum Service {
+    Session,
+    Bytes(Arc<WorkQueue<ByteStream>>),
+    Transfer,
+}
+
+/// Answers the first message. Returns `None` if the stream was refused.
+async fn accept<S: Stream>(
+    messaging: &Messaging,
+    open: &mut Open<S>,
+    body: &[u8],
+) -> Option<Opened> {
+    let shared = Arc::clone(&open.shared);
+    let own: [u8; SALT] = entropy().ok()?;
+    let Parties { recipient, sender, .. } = memberlist::parties(body).unwrap_or_default();
+    let first = match memberlist::decode_stream(body) {
+        Ok(StreamMessage::Numbered { payload, .. }) => Opening::decode(payload),
+        _ => Err(DecodeError::UnsupportedType),
+    };
+    let Ok((opening, salt)) = first else {
+        shared.traffic.tallies.count(Tally::StreamMessagesRefused);
+        return None;
+    };
+    let is_ours = recipient == shared.published.name && !sender.is_empty();
+    let decision = if is_ours { decide(messaging, opening) } else { Err(Accepted::OtherNode) };
+    let (answer, payload) = match &decision {
+        Ok(_) => (Accepted::Yes, &own[..]),
+        Err(answer) => (*answer, shared.published.name.as_bytes()),
+    };
+    if answer == Accepted::OtherNode {
+        shared.traffic.tallies.count(Tally::MessagesForOthers);
+    }
+    let mut ack = Vec::new();
+    StreamMessage::Ack(Ack { seq: answer.number(), payload }).encode(&mut ack);
+    let written = open.write(&ack).await;
+    let Ok((service, slot)) = decision else {
+        // The peer may be gone, which does not matter here.
+        let _ = open.stream.shutdown().await;
+        return None;
+    };
+    written.is_ok().then(|| Opened { service, sender: sender.into(), salts: [salt, own], slot })
+}
+
+fn decide(
+    messaging: &Messaging,
+    opening: Opening<'_>,
+) -> Result<(Service, OwnedSemaphorePermit), Accepted> {
+    let (service, slots) = match opening {
+        Opening::Session => (Service::Session, &messaging.served),
+        Opening::Transfer => (Service::Transfer, &messaging.served),
+        Opening::Bytes { name } => {
+            let queue = messaging.streams.get(name).ok_or(Accepted::NoSubscriber)?;
+            if queue.len() >= MAX_WAITING {
+                return Err(Accepted::TooMany);
+            }
+            (Service::Bytes(queue), &messaging.accepted)
+        }
+        _ => return Err(Accepted::NoSubscriber),
+    };
+    let slot = Arc::clone(slots).try_acquire_owned().map_err(|_| Accepted::TooMany)?;
+    Ok((service, slot))
+}

@@ -1,0 +1,86 @@
+//! Opens streams of records to members.
+
+use std::io;
+use std::sync::Arc;
+
+use mingle_wire::messaging::{Accepted, Opening, SALT};
+use mingle_wire::{Parties, Side, StreamMessage, memberlist};
+use tokio::time::timeout;
+use tracing::field::Empty;
+use tracing::info_span;
+
+use super::records::Records;
+use crate::history::member::Member;
+use crate::messaging::error::NotSent;
+use crate::random::entropy;
+use crate::shared::Shared;
+use crate::stats::Tally;
+use crate::streams::exchange::{MESSAGES, Open, ReadError};
+
+/// The target of log lines. It stays when the module moves, because operators filter by it.
+const TARGET: &str = "mingle::messaging::dialing";
+
+/// Opens a stream to a member. Fails if another node is at its address.
+pub(crate) async fn open(
+    shared: &Arc<Shared>,
+    member: &Member,
+    opening: Opening<'_>,
+) -> Result<Records, NotSent> {
+    let within = shared.traffic.connector.within;
+    timeout(within, open_stream(shared, member, opening)).await.unwrap_or_else(|_| {
+        shared.traffic.tallies.count(Tally::StreamsTimedOut);
+        Err(NotSent::Unreachable { kind: io::ErrorKind::TimedOut })
+    })
+}
+
+async fn open_stream(
+    shared: &Arc<Shared>,
+    member: &Member,
+    opening: Opening<'_>,
+) -> Result<Records, NotSent> {
+    let to = member.address();
+    let stream = shared.traffic.connector.dial(to).await.map_err(|error| {
+        shared.traffic.tallies.count(Tally::DialsFailed);
+        NotSent::Unreachable { kind: error.kind() }
+    })?;
+    let side = "dialled";
+    let span =
+        info_span!(target: TARGET, "exchange", peer = %to, side, content = MESSAGES, error = Empty);
+    let mut open = Open::new(stream, to, Side::Dialer, Arc::clone(shared), None, span);
+    let salt: [u8; SALT] = entropy().map_err(|_| NotSent::Stopped)?;
+    let mut message = Vec::new();
+    let parties = Parties::new(member.name(), &shared.published.name);
+    parties.encode_strict(Opening::NUMBER, &opening.encode(&salt), &mut message);
+    open.write(&message).await.map_err(|error| {
+        open.broken(&error);
+        NotSent::Disconnected
+    })?;
+    let body = match open.read_message().await {
+        Ok(body) => body,
+        Err(ReadError::Closed) => return Err(NotSent::Disconnected),
+        Err(why) => {
+            open.on_read_error(why).await;
+            return Err(NotSent::Disconnected);
+        }
+    };
+    let Ok(StreamMessage::Ack(ack)) = memberlist::decode_stream(&body) else {
+        shared.traffic.tallies.count(Tally::StreamMessagesRefused);
+        return Err(NotSent::Disconnected);
+    };
+    match Accepted::of(ack.seq) {
+        Some(Accepted::Yes) if open.decoder.buffered() == 0 => {
+            let salts = [&salt[..], ack.payload];
+            Ok(Records::new(open.stream, to, Arc::clone(shared), Side::Dialer, salts))
+        }
+        Some(Accepted::OtherNode) => Err(NotSent::OtherNode),
+        Some(Accepted::NoSubscriber) => {
+            let name = if let Opening::Bytes { name } = opening { name } else { "" };
+            Err(NotSent::NoSubscriber { name: name.into() })
+        }
+        Some(Accepted::TooMany) => Err(NotSent::Busy),
+        _ => {
+            shared.traffic.tallies.count(Tally::StreamMessagesRefused);
+            Err(NotSent::Disconnected)
+        }
+    }
+}
