@@ -54,7 +54,7 @@ fn the_pages_of_the_http_interface_are_current() {
         for (name, _) in object(schemas).filter(|(name, _)| home(name) != page) {
             text = text.replace(&format!("[{name}](#"), &format!("[{name}]({}.md#", home(name)));
         }
-        check(&format!("http/{page}.md"), &text);
+        check(&format!("http/{page}.md"), &text.replace("](#errors)", "](../http.md#errors)"));
     }
 }
 
