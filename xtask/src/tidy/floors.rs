@@ -9,7 +9,7 @@ use super::tree::Tree;
 /// The top-level modules of a crate. Each may use those after it.
 struct Floors {
     src: &'static str,
-    order: &'static [&'static str],
+    order: &'static str,
     /// Pairs of modules of which the first may use the second, although that is above it.
     upward: &'static [(&'static str, &'static str)],
     /// Pairs of modules of which the first must not use the second, although that is below it.
@@ -18,40 +18,20 @@ struct Floors {
 
 const AGENT: Floors = Floors {
     src: "crates/agent/src/",
-    order: &[
-        "main", "demo", "commands", "daemon", "http", "agent", "process", "settings", "api",
-        "output", "exit", "error", "secrets",
-    ],
+    order: "main demo commands daemon http agent process settings api output exit error secrets",
     upward: &[],
     // The commands are a client of the HTTP interface.
     apart: &[("commands", "daemon"), ("commands", "http"), ("commands", "agent")],
 };
 
+/// Membership begins with `events`, so it knows neither messaging nor replication.
 const LIBRARY: Floors = Floors {
     src: "crates/mingle/src/",
-    order: &[
-        "lib",
-        "rumors",
-        "replication",
-        "messaging",
-        "builder",
-        "cluster",
-        "driver",
-        "streams",
-        "disk",
-        "joining",
-        "packets",
-        "shared",
-        "history",
-        "transport",
-        "tags",
-        "error",
-        "stats",
-        "histogram",
-        "flag",
-        "clock",
-    ],
-    upward: &[],
+    order: "rumors cluster messaging replication \
+            events tags driver disk streams shared packets user_messages history joining transport \
+            refusals random error addresses queues stats histogram clock sync",
+    // The state that all tasks share contains the limits and lanes of streams.
+    upward: &[("shared", "streams")],
     apart: &[],
 };
 
@@ -66,7 +46,7 @@ pub(super) fn hold(tree: &Tree) -> Vec<Finding> {
 
 impl Floors {
     fn check(&self, arrows: &[Arrow]) -> Vec<Finding> {
-        let floor = |module: &str| self.order.iter().position(|&it| it == module);
+        let floor = |module: &str| self.order.split(' ').position(|it| it == module);
         let finding = |arrow: &Arrow| {
             let pair @ (from, to) = (module(&arrow.from), module(&arrow.to));
             let remedy = match (floor(from), floor(to)) {

@@ -23,7 +23,7 @@ impl Agent {
     pub(crate) fn warnings(&self) -> Vec<String> {
         let mut warnings: Vec<_> = self.open_gossip().into_iter().collect();
         warnings.extend(self.own_warnings());
-        warnings.extend(self.cluster.translated().iter().map(ToString::to_string));
+        warnings.extend(self.cluster.behind_nat().iter().map(ToString::to_string));
         warnings.extend(self.cluster.replicas().iter().flat_map(mingle_store::Status::warnings));
         warnings.extend(self.council.local().warnings);
         warnings.extend(refused(&self.cluster));
@@ -45,13 +45,13 @@ impl Agent {
         let moved = self.own_ip.filter(|&ip| moved::is_gone(ip)).map(moved::warning);
         let now = SystemTime::now();
         let certificates = self.access.warning(now).into_iter().chain(self.transport.warning(now));
-        let namesake = self.cluster.namesake().map(|at| {
+        let conflict = self.cluster.conflicting_node().map(|at| {
             format!(
                 "the node at {at} has the name of this agent, so other members see only one of the \
                  two: give one of them another --name"
             )
         });
-        namesake.into_iter().chain(unwritten).chain(moved).chain(certificates).collect()
+        conflict.into_iter().chain(unwritten).chain(moved).chain(certificates).collect()
     }
 }
 

@@ -54,8 +54,8 @@ fn of_node(cluster: &Cluster, name: &str) -> Option<WhyView> {
     };
     let others = Others { local, witnesses, runs_mingle: &runs_mingle };
     let mut hints = hints::of(&why, &others);
-    let translated = cluster.translated().into_iter().find(|member| member.name == name);
-    hints.splice(..0, translated.map(|member| format!("{member}.")));
+    let behind_nat = cluster.behind_nat().into_iter().find(|member| member.name == name);
+    hints.splice(..0, behind_nat.map(|member| format!("{member}.")));
     let age = |member: &Arc<Member>| why.now.duration_since(member.since).unwrap_or_default();
     Some(WhyView {
         name: name.to_owned(),

@@ -183,5 +183,5 @@ impl Seat {
 
 /// Refuses while another node has this name, because it may have a copy of the file.
 fn check_name(node: &Node) -> Result<(), Problem> {
-    node.cluster.namesake().map(Problem::Namesake).map_or(Ok(()), Err)
+    node.cluster.conflicting_node().map(Problem::Namesake).map_or(Ok(()), Err)
 }

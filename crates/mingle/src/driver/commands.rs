@@ -134,7 +134,7 @@ impl<T: Transport> Driver<T> {
     /// Describes the node that a lane to this recipient leads to; `None` for an address without
     /// one.
     fn peer(&self, to: &Recipient) -> Result<Option<Peer>, RequestError> {
-        let keeps_streams = self.node.keeps_streams(to.into());
+        let persistent = self.node.persistent_stream_address(to.into());
         let config = self.node.config();
         let peer = |address, streams| Peer {
             address,
@@ -145,13 +145,13 @@ impl<T: Transport> Driver<T> {
             within: config.tcp_timeout,
         };
         let Recipient::Member(name) = to else {
-            return Ok(keeps_streams.map(|address| peer(address, Streams::Persistent)));
+            return Ok(persistent.map(|address| peer(address, Streams::Persistent)));
         };
         let member = self.node.member(name).filter(|member| member.state.is_live());
         let member =
             member.ok_or_else(|| RequestError::NoSuchMember { name: name.as_str().into() })?;
         let versions = member.versions();
-        let streams = match keeps_streams {
+        let streams = match persistent {
             Some(_) if versions.dialect() >= Some(1) => Streams::PersistentByName,
             Some(_) => Streams::Persistent,
             None => Streams::Single,

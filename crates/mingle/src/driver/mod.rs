@@ -421,7 +421,7 @@ impl<T: Transport> Driver<T> {
 
     /// Warns the operator of each new member behind NAT.
     fn report_behind_nat(&mut self) {
-        let now = self.node.translated().map(|(member, from)| NatMember {
+        let now = self.node.behind_nat().map(|(member, from)| NatMember {
             name: member.name().to_owned(),
             stated: member.address().socket_addr(),
             from,
@@ -442,7 +442,7 @@ impl<T: Transport> Driver<T> {
 
     /// Carries out all outputs of the node, and reports immediate failures to it.
     fn drain(&mut self) {
-        let conflicting_node = self.node.namesake();
+        let conflicting_node = self.node.name_conflict();
         if conflicting_node != self.reported.conflicting_node {
             self.reported.conflicting_node = conflicting_node;
             self.shared.published.conflicts.set_conflicting_node(conflicting_node);
