@@ -43,6 +43,7 @@ impl Council {
             rosters: Rosters::open(cluster).await?,
             seat: Seat::new(cluster),
             locator: Locator::default(),
+            releases: client::Releases::default(),
             reservation: founding::Reservation::default(),
             closing: watch::Sender::new(false),
             stopped: watch::Sender::new(false),

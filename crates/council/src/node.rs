@@ -8,7 +8,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use crate::client::Locator;
+use crate::client::{Locator, Releases};
 use crate::founding::{self, Reservation};
 use crate::messages::{Condition, Request, Response};
 use crate::roster::{Rosters, Voters};
@@ -20,6 +20,7 @@ pub(crate) struct Node {
     pub(crate) rosters: Rosters,
     pub(crate) seat: Seat,
     pub(crate) locator: Locator,
+    pub(crate) releases: Releases,
     pub(crate) reservation: Reservation,
     /// `true` when the council closes. The task of each lock has a receiver until it has released.
     pub(crate) closing: watch::Sender<bool>,
@@ -46,7 +47,8 @@ impl Node {
             tokio::join!(
                 self.serve(requests, rpcs),
                 self.seat.supervise(&self),
-                self.locator.run(&self)
+                self.locator.run(&self),
+                self.releases.run(&self)
             )
         };
         tokio::select! {

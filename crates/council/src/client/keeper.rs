@@ -74,9 +74,10 @@ impl Keeper {
             () = keep => {}
         }
         self.end(Error::Closed);
-        if self.state.borrow().needs_release {
-            // Without a majority, the lease expires.
-            let _ = self.release().await;
+        if self.state.borrow().needs_release
+            && let Err(Error::NoMajority { .. } | Error::TimedOut) = self.release().await
+        {
+            self.node.releases.add(self.state.borrow().claim.ticket());
         }
     }
 

@@ -5,9 +5,11 @@ mod election;
 mod keeper;
 mod locator;
 mod lock;
+mod releases;
 
 pub use election::{Election, Leaders};
 pub use lock::{Lock, Locking, Renewal};
 
 pub(crate) use calls::{DECISION, apply, check, find_leader, read};
 pub(crate) use locator::Locator;
+pub(crate) use releases::Releases;

@@ -85,6 +85,24 @@ async fn holders_waiters_and_candidates_all_end_when_their_leases_are_lost() {
 }
 
 #[tokio::test]
+async fn a_lock_that_is_given_up_without_a_majority_is_free_when_that_returns() {
+    let mut members = Members::founded().await;
+    let lock = members["d"].lock("job").ttl(HOUR).await.unwrap();
+    for voter in VOTERS {
+        members.stop(voter).await;
+    }
+    drop(lock);
+    // Two calls fail later than the release, which began before them.
+    for _ in 0..2 {
+        assert!(matches!(members["d"].lock("other").await, Err(Error::NoMajority { .. })));
+    }
+    for voter in VOTERS {
+        members.start(voter).await;
+    }
+    eventually(async || members["a"].lock("job").no_wait().await.is_ok()).await;
+}
+
+#[tokio::test]
 async fn each_group_has_its_own_leader_until_it_leaves_the_group_or_the_cluster() {
     let members = Members::founded().await;
     let (c, d) = (&members.running["c"].0, &members.running["d"].0);
