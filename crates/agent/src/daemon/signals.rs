@@ -44,7 +44,13 @@ impl Signal {
 pub(crate) struct Signals {
     interrupt: tokio::signal::unix::Signal,
     terminate: tokio::signal::unix::Signal,
+    last: Option<(Signal, std::time::Instant)>,
 }
+
+/// The time within which an equal signal is a copy. timeout(1) signals its command and then its whole
+/// process group, which must not look like a user who insists.
+#[cfg(unix)]
+const COPY: std::time::Duration = std::time::Duration::from_millis(50);
 
 #[cfg(unix)]
 impl Signals {
@@ -53,15 +59,34 @@ impl Signals {
         Ok(Self {
             interrupt: listen(SignalKind::interrupt())?,
             terminate: listen(SignalKind::terminate())?,
+            last: None,
         })
     }
 
     pub(crate) async fn next(&mut self) -> Signal {
-        tokio::select! {
-            _ = self.interrupt.recv() => Signal::Interrupt,
-            _ = self.terminate.recv() => Signal::Terminate,
+        loop {
+            let signal = tokio::select! {
+                _ = self.interrupt.recv() => Signal::Interrupt,
+                _ = self.terminate.recv() => Signal::Terminate,
+            };
+            if is_new(&mut self.last, signal, std::time::Instant::now()) {
+                return signal;
+            }
         }
     }
+}
+
+#[cfg(unix)]
+fn is_new(
+    last: &mut Option<(Signal, std::time::Instant)>,
+    signal: Signal,
+    now: std::time::Instant,
+) -> bool {
+    let is_copy = last.is_some_and(|(before, at)| before == signal && now - at < COPY);
+    if !is_copy {
+        *last = Some((signal, now));
+    }
+    !is_copy
 }
 
 #[cfg(unix)]
@@ -117,5 +142,20 @@ impl Hangups {
 
     pub(crate) async fn next(&mut self) {
         std::future::pending().await
+    }
+}
+
+#[cfg(unix)]
+#[cfg(test)]
+mod tests {
+    use super::Signal::{Interrupt, Terminate};
+    use super::*;
+
+    #[test]
+    fn only_an_equal_signal_right_after_the_first_is_a_copy() {
+        let (start, mut last) = (std::time::Instant::now(), None);
+        let signals = [(Terminate, 0), (Terminate, 1), (Terminate, 2), (Interrupt, 2)];
+        let news = signals.map(|(it, halves)| is_new(&mut last, it, start + COPY / 2 * halves));
+        assert_eq!(news, [true, false, true, true]);
     }
 }

@@ -143,14 +143,14 @@ fn a_stop_logs_what_it_drops_and_kills() {
         agent.signal("-TERM");
         if is_repeated {
             agent.wait_for_log("left the cluster");
-            agent.signal("-TERM");
+            agent.signal("-INT");
         }
         let line = agent.wait_for_log("events were dropped because the agent stops");
         assert!(line.contains("events=2") && line.contains("user:two, user:three"), "{line}");
         if !is_repeated {
             assert!(agent.wait_for_log("killed because the agent stops").contains("user:one"));
         }
-        assert_eq!(agent.exit_code(), Some(if is_repeated { 143 } else { 0 }));
+        assert_eq!(agent.exit_code(), Some(if is_repeated { 130 } else { 0 }));
         wait("the handler has ended", || !runs(&id));
     };
     std::thread::scope(|scope| {
