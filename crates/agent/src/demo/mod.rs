@@ -15,7 +15,7 @@ use std::sync::Arc;
 use self::agents::Agents;
 use self::progress::{Format, Progress};
 use self::screen::Screen;
-use crate::daemon::signals::Signals;
+use crate::daemon::signals::{Hangups, Signals};
 use crate::exit::Failure;
 use crate::settings::cli::DemoArgs;
 
@@ -38,6 +38,7 @@ async fn run_demo(args: &DemoArgs) -> Result<(), Failure> {
     };
     let progress = Arc::new(Progress::new(format));
     let mut signals = Signals::listen()?;
+    let mut hangups = Hangups::listen()?;
     let mut agents = Agents::new(args.nodes)?;
     let screen = match format {
         Format::Screen => Some(Screen::open(Arc::clone(&progress))?),
@@ -47,6 +48,7 @@ async fn run_demo(args: &DemoArgs) -> Result<(), Failure> {
     let result = tokio::select! {
         result = run_steps(args, &mut agents, &progress) => result,
         _ = signals.next() => Ok(()),
+        () = hangups.next() => Ok(()),
         () = quit.notified() => Ok(()),
     };
     if let Some(screen) = screen {

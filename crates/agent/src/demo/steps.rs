@@ -162,7 +162,7 @@ pub(super) async fn summarize(agents: &Agents, progress: &Progress) -> Result<()
     }
     let (detected, refuted) = (sum("deaths_declared"), sum("refutations"));
     progress.detail(&format!(
-        "{detected} agents detected the failure themselves; {refuted} false accusations"
+        "{detected} of them detected the failure themselves; {refuted} false accusations"
     ))
 }
 
