@@ -96,6 +96,7 @@ pub(crate) struct Timing {
     ///
     /// The agent tries to reach dead members for as long. Lower it if members come and go under new
     /// names. A partition that lasts longer heals only through seeds, such as those of --retry-join.
+    /// With 0s, a member is forgotten as soon as it is gone.
     #[arg(
         long,
         value_name = "TIME",

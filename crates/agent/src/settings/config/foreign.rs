@@ -18,7 +18,7 @@ enum Conversion {
 use Conversion::{Opposite, Same, This};
 
 /// The name in Serf or Consul, the name in mingle, and the value to suggest.
-const EQUAL: [(&str, &str, Conversion); 19] = [
+const EQUAL: [(&str, &str, Conversion); 21] = [
     ("node_name", "name", Same),
     ("bind_addr", "bind", Same),
     ("advertise_addr", "advertise", Same),
@@ -36,19 +36,20 @@ const EQUAL: [(&str, &str, Conversion); 19] = [
     ("disable_compression", "compress", Opposite),
     ("skip_leave_on_interrupt", "leave_on_interrupt", Opposite),
     ("skip_leave_on_terminate", "leave_on_terminate", Opposite),
+    ("reconnect_timeout", "reap_time", Same),
+    ("tombstone_timeout", "reap_time", Same),
     ("event_handlers", "on", Same),
     ("log_json", "log_format", This("\"json\"")),
 ];
 
 /// Settings without an equivalent in mingle.
-const NOTHING: [&str; 15] = [
+const NOTHING: [&str; 13] = [
     "broadcast_timeout",
     "datacenter",
     "discover",
     "enable_syslog",
     "protocol",
     "reconnect_interval",
-    "reconnect_timeout",
     "rejoin_after_leave",
     "replay_on_join",
     "retry_interval",
@@ -56,7 +57,6 @@ const NOTHING: [&str; 15] = [
     "retry_max_attempts",
     "server",
     "statsite_addr",
-    "tombstone_timeout",
 ];
 
 /// Returns the line to write for a setting of Serf or Consul.
