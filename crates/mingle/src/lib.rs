@@ -43,7 +43,7 @@
 //! |---|---|---|
 //! | ask one member, or any one of a group | [`request`](Cluster::request) | It is carried out at most once. An error says whether it may have been. |
 //! | ask all members of a group | [`request_all`](Cluster::request_all) | There is one answer or error for each member. |
-//! | notify one, some or all members | [`publish`](Cluster::publish) | Each member gets it at most once. The receipt names those that have it, and those that may not. |
+//! | notify one, some or all members | [`publish`](Cluster::publish) | Each member gets it at most once. The receipt names those that it has reached, with or without a subscriber, and those that it may not have. |
 //! | also notify members that come later | [`publish`](Cluster::publish) with [`keep`](messaging::Publishing::keep) | Members can pull it until it expires. Each gets it once in a run, in the publisher's order. |
 //! | do any of these with my own encoding | [`raw`](Cluster::raw) | The same holds as for typed messages. |
 //! | transfer a file, or run my own protocol | [`open`](Cluster::open) | Bytes arrive in order, in both directions. A stream that is cut off ends with an error. |
