@@ -84,8 +84,8 @@ const STEPS: [Step; 18] = [
     Step { name: "deny", command: "cargo xtask deny", work: deny::run },
 ];
 
-/// The first of the live tests. They mostly wait, which leaves time to compile.
-const FIRST_LIVE: &str = "interop";
+/// The first of the steps that run tests. Those often wait, which leaves time to compile.
+const FIRST_TEST: &str = "test";
 /// The steps that run beside those. They measure no time, and have target folders of their own.
 const MEANWHILE: [&str; 4] = ["guard", "downstream", "separate", "deny"];
 
@@ -130,7 +130,7 @@ fn perform(steps: &[&Step]) -> Result<()> {
     let mut report = Report::default();
     let (mut failure, mut meanwhile) = (None, None);
     for step in steps {
-        if step.name == FIRST_LIVE {
+        if step.name == FIRST_TEST {
             // apt refuses to run twice at once.
             tools::install(&[bench::guard::VALGRIND, separate::PROTOC]);
             let beside = steps.iter().filter(|step| MEANWHILE.contains(&step.name));
