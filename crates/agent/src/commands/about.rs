@@ -34,10 +34,17 @@ pub(crate) fn man(args: &ManArgs) -> Result<(), Failure> {
     output::print(&page)
 }
 
-fn page(command: clap::Command) -> io::Result<String> {
+fn page(mut command: clap::Command) -> io::Result<String> {
+    // The generated synopsis lists every flag, and leaves out their values.
+    let usage = command.render_usage().to_string().replace("Usage:", "");
     let mut page = Vec::new();
-    Man::new(command).render(&mut page)?;
-    Ok(String::from_utf8_lossy(&page).into_owned())
+    Man::new(command.override_usage(usage)).render(&mut page)?;
+    let page = String::from_utf8_lossy(&page);
+    let Some((start, rest)) = page.split_once(".SH EXTRA\n") else { return Ok(page.into_owned()) };
+    let (examples, end) = rest.split_at(rest.find(".SH ").unwrap_or(rest.len()));
+    // A formatter joins lines unless there is a break between them.
+    let examples = examples.trim_start_matches("Examples:\n").replace('\n', "\n.br\n");
+    Ok(format!("{start}.SH EXAMPLES\n{examples}{end}"))
 }
 
 /// The commit of this build. The build script or the package build sets it.

@@ -90,7 +90,10 @@ fn the_program_describes_itself() {
         assert!(run_fine(&["completions", shell]).contains("keygen"), "{shell}");
     }
     assert!(run_fine(&["man"]).contains(".TH mingle 1"));
-    assert!(run_fine(&["man", "members"]).contains("KEY=REGEX"));
+    let page = run_fine(&["man", "members"]);
+    assert!(page.contains("KEY=REGEX") && page.contains(" [OPTIONS]\n"), "{page}");
+    let examples = page.split_once(".SH EXAMPLES\n").unwrap().1;
+    assert_eq!(examples.lines().nth(1), Some(".br"), "{examples}");
     assert!(run_fine(&["version"]).starts_with(concat!(
         "mingle ",
         env!("CARGO_PKG_VERSION"),
