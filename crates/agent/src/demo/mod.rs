@@ -12,6 +12,8 @@ use std::io::{self, IsTerminal};
 use std::process::{Command, ExitCode, Stdio};
 use std::sync::Arc;
 
+use futures_util::future::OptionFuture;
+
 use self::agents::Agents;
 use self::progress::{Format, Progress};
 use self::screen::Screen;
@@ -38,7 +40,8 @@ async fn run_demo(args: &DemoArgs) -> Result<(), Failure> {
     };
     let progress = Arc::new(Progress::new(format));
     let mut signals = Signals::listen()?;
-    let mut hangups = Hangups::listen()?;
+    // A handler would undo `nohup`, which also takes the output away from the terminal.
+    let mut hangups = io::stdout().is_terminal().then(Hangups::listen).transpose()?;
     let mut agents = Agents::new(args.nodes)?;
     let screen = match format {
         Format::Screen => Some(Screen::open(Arc::clone(&progress))?),
@@ -48,7 +51,7 @@ async fn run_demo(args: &DemoArgs) -> Result<(), Failure> {
     let result = tokio::select! {
         result = run_steps(args, &mut agents, &progress) => result,
         _ = signals.next() => Ok(()),
-        () = hangups.next() => Ok(()),
+        Some(()) = OptionFuture::from(hangups.as_mut().map(Hangups::next)) => Ok(()),
         () = quit.notified() => Ok(()),
     };
     if let Some(screen) = screen {

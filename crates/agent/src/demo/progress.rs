@@ -82,9 +82,14 @@ impl Progress {
         let text_line = self.format_line(&line);
         self.contents().lines.push(line);
         match self.format {
-            Format::Screen => Ok(()),
-            Format::Lines | Format::Json => output::print(&text_line),
+            Format::Screen => {}
+            Format::Lines | Format::Json => {
+                if output::write(&text_line)? == output::Reader::Gone {
+                    self.quit.notify_one();
+                }
+            }
         }
+        Ok(())
     }
 
     /// Prints all lines so far.

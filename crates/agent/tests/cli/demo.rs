@@ -1,8 +1,10 @@
 //! `mingle demo`, from start to end.
 
+use std::process::Stdio;
+
 use serde_json::Value;
 
-use crate::process::{run, run_fine};
+use crate::process::{mingle, run, run_fine, wait};
 
 #[test]
 fn demo_prints_every_step_in_order() {
@@ -35,6 +37,15 @@ fn demo_prints_every_step_in_order() {
     }
     let times: Vec<_> = lines.iter().map(|line| line["at_ms"].as_f64().unwrap()).collect();
     assert!(times.is_sorted(), "{times:?}");
+}
+
+#[test]
+fn demo_ends_when_its_reader_is_gone() {
+    // With `--keep`, nothing else would end it.
+    let mut demo = mingle(&["demo", "--keep"]).stdout(Stdio::piped()).spawn().unwrap();
+    drop(demo.stdout.take());
+    wait("the demo ends", || demo.try_wait().unwrap().is_some());
+    assert_eq!(demo.wait().unwrap().code(), Some(0));
 }
 
 #[test]
