@@ -1,6 +1,7 @@
 //! The settings whose value is one of a few words.
 
 use clap::ValueEnum;
+use mingle::Config;
 use utoipa::ToSchema;
 
 /// Timing presets, from memberlist.
@@ -15,6 +16,14 @@ pub(crate) enum Profile {
 }
 
 impl Profile {
+    pub(crate) fn config(self) -> Config {
+        match self {
+            Self::Lan => Config::lan(),
+            Self::Wan => Config::wan(),
+            Self::Local => Config::local(),
+        }
+    }
+
     pub(crate) const fn as_str(self) -> &'static str {
         match self {
             Self::Lan => "lan",

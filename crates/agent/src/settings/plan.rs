@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use mingle::transport::Directory;
 use mingle::{
-    Advertise, BindAddress, Builder, Cluster, Config, DEFAULT_PORT, Delegate, JoinAddress, Keyring,
+    Advertise, BindAddress, Builder, Cluster, DEFAULT_PORT, Delegate, JoinAddress, Keyring,
     ResolveError, Resolver,
 };
 
@@ -167,11 +167,7 @@ impl Plan {
     pub(crate) fn builder(&self) -> Builder {
         let builder = Cluster::builder(&self.name)
             .bind(self.bind())
-            .config(self.timing.of(match self.profile {
-                Profile::Lan => Config::lan(),
-                Profile::Wan => Config::wan(),
-                Profile::Local => Config::local(),
-            }))
+            .config(self.timing.of(self.profile.config()))
             .label(&self.label)
             .resolver(self.resolver.clone())
             .seeds(self.join.iter().chain(&self.retry_join))
@@ -200,8 +196,16 @@ impl Plan {
 }
 
 /// Returns the default of a setting that the command line parser does not know.
-pub(crate) fn default_of(setting: &str) -> Option<String> {
+pub(crate) fn default_of(setting: &str, profile: Profile) -> Option<String> {
+    let config = profile.config();
+    let time = |time| Some(humantime::format_duration(time).to_string());
     match setting {
+        "probe_interval" => time(config.probe_interval),
+        "probe_timeout" => time(config.probe_timeout),
+        "gossip_interval" => time(config.gossip_interval),
+        "suspicion_mult" => Some(config.suspicion_mult.to_string()),
+        "restart_grace" => time(config.restart_grace),
+        "reap_time" => time(config.reap_time),
         "name" => Some(system_name()),
         "bind" => Some(DEFAULT_BIND.to_owned()),
         "http" => Some(endpoint::DEFAULT.to_owned()),

@@ -120,6 +120,13 @@ fn values_are_not_case_sensitive() {
     assert_eq!(output.status.code(), Some(0), "{output:?}");
 }
 
+#[test]
+fn config_print_shows_the_timing_of_the_profile() {
+    let table = run_fine(&["config", "print", "--profile", "wan"]);
+    let row = table.lines().find(|row| row.starts_with("probe_interval ")).unwrap();
+    assert_eq!(row.split_whitespace().collect::<Vec<_>>(), ["probe_interval", "5s", "default"]);
+}
+
 fn with_variable(name: &str, value: &str, args: &[&str]) -> Output {
     mingle(args).env(name, value).output().unwrap()
 }

@@ -53,7 +53,7 @@ fn row(arg: &Arg, matches: &ArgMatches, values: &Values) -> Effective {
     let id = arg.get_id().as_str();
     let mut texts = texts(arg, matches);
     if texts.is_empty() {
-        texts.extend(plan::default_of(id));
+        texts.extend(matches.get_one("profile").and_then(|profile| plan::default_of(id, *profile)));
     }
     let value = value(id, &texts);
     let from = match matches.value_source(id) {
