@@ -26,21 +26,17 @@ impl<S: Send + Sync> FromRequest<S> for Body {
             return Err(Error::new(Code::UnsupportedMediaType, detail));
         }
         let bytes = Bytes::from_request(request, state).await;
-        bytes.map(Self).map_err(|rejection| match code(&rejection) {
-            code @ Code::BodyTooLarge => {
-                Error::new(code, format!("the body is too large; send at most {MAX_BODY} bytes"))
-            }
-            code => Error::new(code, "the body is incomplete; send it again"),
-        })
+        bytes.map(Self).map_err(|rejection| error(&rejection, "body", MAX_BODY))
     }
 }
 
-/// Returns the code for a body that could not be read.
-pub(super) fn code(rejection: &BytesRejection) -> Code {
-    match rejection.status() {
-        StatusCode::PAYLOAD_TOO_LARGE => Code::BodyTooLarge,
-        _ => Code::InvalidBody,
+/// Returns the error for a body that could not be read. `what` is the client's word for it.
+pub(super) fn error(rejection: &BytesRejection, what: &str, limit: usize) -> Error {
+    if rejection.status() == StatusCode::PAYLOAD_TOO_LARGE {
+        let detail = format!("the {what} is too large; send at most {limit} bytes");
+        return Error::new(Code::BodyTooLarge, detail);
     }
+    Error::new(Code::InvalidBody, format!("the {what} is incomplete; send it again"))
 }
 
 impl Body {

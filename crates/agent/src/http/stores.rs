@@ -186,10 +186,7 @@ pub(super) async fn put(
 ) -> Result<Response, Error> {
     let (store, key) = place(&agent.stores, key)?;
     let [ttl, held_by] = parameters::read(query, ["ttl", "held_by"])?;
-    let value = body.map_err(|rejection| {
-        let detail = format!("the value is incomplete or too long; send at most {MAX_VALUE} bytes");
-        Error::new(body::code(&rejection), detail)
-    })?;
+    let value = body.map_err(|rejection| body::error(&rejection, "value", MAX_VALUE))?;
     let mut put = store.put(key, value);
     if let Some(ttl) = parameters::time("ttl", ttl.as_deref())? {
         put = put.ttl(ttl);
