@@ -10,13 +10,21 @@ use std::time::Duration;
 use mingle_leases::{Command, Ticket};
 use tokio::sync::watch;
 use tokio::time::sleep;
+use tracing::warn;
 
 use super::calls::apply;
 use crate::node::Node;
 
 /// The tickets that wait for their release, the oldest first.
 #[derive(Default)]
-pub(crate) struct Releases(watch::Sender<VecDeque<Ticket>>);
+pub(crate) struct Releases(watch::Sender<Queue>);
+
+#[derive(Default)]
+struct Queue {
+    tickets: VecDeque<Ticket>,
+    /// The number of tickets that found the queue full since the last release.
+    dropped: u64,
+}
 
 /// The most tickets. The oldest stay, because later requests in an outage reach no leader.
 const MAX_TICKETS: usize = 1024;
@@ -24,18 +32,38 @@ const PAUSE: Duration = Duration::from_secs(1);
 
 impl Releases {
     pub(super) fn add(&self, ticket: Ticket) {
-        self.0
-            .send_modify(|tickets| tickets.extend((tickets.len() < MAX_TICKETS).then_some(ticket)));
+        self.0.send_modify(|queue| {
+            if queue.tickets.len() < MAX_TICKETS {
+                queue.tickets.push_back(ticket);
+            } else {
+                queue.dropped += 1;
+            }
+        });
     }
 
     /// Never returns.
     pub(crate) async fn run(&self, node: &Arc<Node>) {
-        let mut tickets = self.0.subscribe();
-        while let Ok(ticket) = tickets.wait_for(|it| !it.is_empty()).await.map(|it| it[0]) {
+        let mut queue = self.0.subscribe();
+        while let Ok(ticket) =
+            queue.wait_for(|it| !it.tickets.is_empty()).await.map(|it| it.tickets[0])
+        {
             match apply(node, Command::Release(ticket)).await {
-                Ok(_) => self.0.send_modify(|tickets| _ = tickets.pop_front()),
+                Ok(_) => self.0.send_modify(Queue::advance),
                 Err(_) => sleep(PAUSE).await,
             }
+        }
+    }
+}
+
+impl Queue {
+    fn advance(&mut self) {
+        self.tickets.pop_front();
+        let leases = std::mem::take(&mut self.dropped);
+        if leases > 0 {
+            warn!(
+                leases,
+                "too many releases failed while the council had no majority; these leases end with their time to live"
+            );
         }
     }
 }
