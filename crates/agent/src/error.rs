@@ -120,6 +120,8 @@ codes! {
     NoCouncil = "no_council",
     /// The agent reaches no majority of the voters.
     NoMajority = "no_majority",
+    /// The voters answer, but have not decided in time. The request may still take effect.
+    Undecided = "undecided",
     /// Clusters with separate councils have merged.
     SeveralCouncils = "several_councils",
     /// The council has too many holders and waiters.

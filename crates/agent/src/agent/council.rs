@@ -2,11 +2,13 @@
 
 use futures_util::{Stream, stream};
 use mingle_council::{
-    Council, Error as CouncilError, Held, Holder, Locking, Name, NextPage, Status, Ticket,
+    Council, Error as CouncilError, Held, Holder, Lock, Locking, Name, NextPage, Status, Ticket,
     VoterStatus,
 };
 
-use crate::api::council::{CouncilView, HeldView, HolderState, HolderView, LeaseView, VoterView};
+use crate::api::council::{
+    CouncilView, HeldView, HolderState, HolderView, LeaseView, TurnEvent, VoterView,
+};
 use crate::error::{Code, Error};
 
 /// Returns the voters, their leader, and the first page of the holders. [`pages`] fetches the rest.
@@ -77,6 +79,14 @@ pub(crate) async fn try_acquire(council: &Council, request: Locking) -> Result<L
     renew(council, lock.ticket()).await.inspect(|_| _ = lock.detach())
 }
 
+/// Returns the end of a wait for a lock, and leaves its renewal to the client.
+pub(crate) fn turn(lock: Result<Lock, CouncilError>) -> TurnEvent {
+    match lock {
+        Ok(lock) => TurnEvent { ticket: Some(lock.detach().to_string()), problem: None },
+        Err(error) => TurnEvent { ticket: None, problem: Some(Error::from(error).into()) },
+    }
+}
+
 pub(crate) async fn renew(council: &Council, ticket: Ticket) -> Result<LeaseView, Error> {
     let renewal = council.renew(ticket).await?;
     let valid_ms = u64::try_from(renewal.valid_for.as_millis()).unwrap_or(0);
@@ -116,6 +126,7 @@ impl From<CouncilError> for Error {
             CouncilError::Closed => Code::Stopping,
             CouncilError::NoCouncil => Code::NoCouncil,
             CouncilError::NoMajority { .. } => Code::NoMajority,
+            CouncilError::TimedOut | CouncilError::Unfinished(_) => Code::Undecided,
             CouncilError::SeveralCouncils { .. } => Code::SeveralCouncils,
             CouncilError::Full => Code::CouncilFull,
             _ => Code::Unavailable,

@@ -17,7 +17,7 @@ use super::response::json;
 use super::slots::{Purpose, Slot};
 use super::{events, guard};
 use crate::agent::council;
-use crate::api::council::{HolderState, LeaseView, TurnEvent};
+use crate::api::council::{HolderState, LeaseView};
 use crate::api::{Nothing, StreamEvent};
 use crate::error::{Code, Error};
 
@@ -69,8 +69,9 @@ pub(super) async fn holder(
 /// renew the lease in time, and must stop its work when `valid_ms` are over.
 ///
 /// With `wait=true`, the client waits in line as long as it stays connected. The response is a stream
-/// of server-sent events: `still` once a second, and then `turn` with a `TurnEvent`. If too many
-/// clients wait already, the client gets only a lock that is free, and otherwise 503.
+/// of server-sent events: `still` once a second, and then `turn` with a `TurnEvent`. The stream has
+/// the status 200 even if the wait fails, so check `problem` in that event. If too many clients wait
+/// already, the client gets only a lock that is free, and otherwise 503.
 #[utoipa::path(
     post,
     path = "/v1/council/{kind}/{name}",
@@ -117,13 +118,8 @@ pub(super) async fn acquire(
             Err(error) => return Err(error.into()),
         },
     };
-    let turn = stream::once(lock.map(|lock| {
-        events::text(&StreamEvent::Turn(Box::new(match lock {
-            Ok(lock) => TurnEvent { ticket: Some(lock.detach().to_string()), problem: None },
-            Err(error) => TurnEvent { ticket: None, problem: Some(Error::from(error).into()) },
-        })))
-    }));
-    let events = events::with_keep_alive(&agent.followers, turn);
+    let turn = lock.map(|lock| events::text(&StreamEvent::Turn(Box::new(council::turn(lock)))));
+    let events = events::with_keep_alive(&agent.followers, stream::once(turn));
     Ok(events::answer(&agent, &headers, events))
 }
 

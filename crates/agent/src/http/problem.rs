@@ -63,6 +63,7 @@ const fn status(code: Code) -> StatusCode {
         | Code::TooManyRequests
         | Code::NoCouncil
         | Code::NoMajority
+        | Code::Undecided
         | Code::SeveralCouncils
         | Code::CouncilFull => StatusCode::SERVICE_UNAVAILABLE,
         Code::TimedOut | Code::Unconfirmed => StatusCode::GATEWAY_TIMEOUT,

@@ -52,6 +52,8 @@ fn the_pages_of_the_http_interface_are_current() {
             add_schema(&mut text, name, schema);
         }
         for (name, _) in object(schemas).filter(|(name, _)| home(name) != page) {
+            text =
+                text.replace(&format!("`{name}`"), &format!("[{name}](#{})", name.to_lowercase()));
             text = text.replace(&format!("[{name}](#"), &format!("[{name}]({}.md#", home(name)));
         }
         check(&format!("http/{page}.md"), &text.replace("](#errors)", "](../http.md#errors)"));
