@@ -11,10 +11,12 @@ export class Refusal extends Error {
   /**
    * @param {number} status
    * @param {string} detail
+   * @param {?string} code
    */
-  constructor(status, detail) {
+  constructor(status, detail, code) {
     super(detail);
     this.status = status;
+    this.code = code;
   }
 }
 
@@ -39,7 +41,7 @@ export async function get(path, options) {
   if (response.ok || response.status === 304) return response;
   // A proxy may answer with a page instead of a problem.
   const problem = await response.json().catch(() => null);
-  throw new Refusal(response.status, String(problem?.detail ?? `status ${response.status}`));
+  throw new Refusal(response.status, String(problem?.detail ?? `status ${response.status}`), problem?.code ?? null);
 }
 
 /**

@@ -1,7 +1,7 @@
 // The details of a member: hints about the cause of its state, and the agent's
 // decisions with their evidence.
 
-import { explain, getJson } from './api.js';
+import { Refusal, explain, getJson } from './api.js';
 import { byId, dated, element, factItems, mark, setText } from './dom.js';
 import { evidencePairs, foldAttempt, stateOf } from './decisions.js';
 import { counted, duration, legible, linkWords, milliseconds, placeOf, spell, tagList } from './text.js';
@@ -115,7 +115,8 @@ export class Detail {
  * Fetches the reasons for a member's state. If that fails, `error` is a sentence for the reader.
  */
 function why(name) {
-  return getJson(`/v1/members/${encodeURIComponent(name)}/why`).catch((error) => ({ error: explain(error) }));
+  const failed = (error) => ({ error: explain(error) + (error instanceof Refusal ? '' : ' The data above may be out of date.') });
+  return getJson(`/v1/members/${encodeURIComponent(name)}/why`).catch(failed);
 }
 
 function facts(member) {

@@ -63,6 +63,11 @@ export class Listing {
   setSearch(text) {
     if (this.#search.value === text) return;
     this.#search.value = text;
+    this.rewind();
+  }
+
+  /** Returns to the first page. */
+  rewind() {
     this.#page = 0;
   }
 

@@ -63,6 +63,7 @@ export class StoreView {
   show({ store, prefix, key }) {
     clearTimeout(this.#typing);
     if (this.#entries?.store !== store || this.#entries?.prefix !== prefix) {
+      if (this.#entries !== null) this.#listing.rewind();
       this.#entries?.close();
       this.#entries = new Entries(store, prefix, () => this.#model.now(), this.#renderSoon);
     }

@@ -84,7 +84,8 @@ export class Value {
       if (closed.aborted) return;
       const status = error instanceof Refusal ? error.status : null;
       this.hasFailed = status !== 400 && status !== 404;
-      this.#say(status === 404 ? 'The store does not have this key. It may have been removed, or have expired.' : explain(error));
+      const isMissing = error instanceof Refusal && error.code === 'unknown_key';
+      this.#say(isMissing ? 'The store does not have this key. It may have been removed, or have expired.' : explain(error));
     }
   }
 
