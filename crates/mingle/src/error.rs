@@ -213,6 +213,23 @@ pub enum StartError {
     /// The operating system provides no random numbers.
     #[error("the operating system provides no random numbers, which the node needs")]
     Entropy,
+    /// The smallest message to compress is longer than the longest one.
+    #[error(
+        "messages are compressed from {size} bytes on, but never above {high}; lower `min_size`, or \
+         use `Compression::off`"
+    )]
+    CompressionSize {
+        /// The size that was given, in bytes.
+        size: usize,
+        /// The length of the longest message that is compressed, in bytes.
+        high: usize,
+    },
+    /// The name of the compressor is empty or too long.
+    #[error("the name {name:?} of the compressor must have 1 to 255 bytes")]
+    CompressorName {
+        /// The name.
+        name: String,
+    },
 }
 
 impl StartError {

@@ -45,7 +45,7 @@
 //! | ask all members of a group | [`request_all`](Cluster::request_all) | There is one answer or error for each member. |
 //! | notify one, some or all members | [`publish`](Cluster::publish) | Each member gets it at most once. The receipt names those that it has reached, with or without a subscriber, and those that it may not have. |
 //! | also notify members that come later | [`publish`](Cluster::publish) with [`keep`](messaging::Publishing::keep) | Members can pull it until it expires. Each gets it once in a run, in the publisher's order. |
-//! | do any of these with my own encoding | [`raw`](Cluster::raw) | The same holds as for typed messages. |
+//! | do any of these with bytes instead of types | [`raw`](Cluster::raw) | The same holds as for typed messages. |
 //! | transfer a file, or run my own protocol | [`open`](Cluster::open) | Bytes arrive in order, in both directions. A stream that is cut off ends with an error. |
 //! | tell all members a fact about this node | [`set_tag`](Cluster::set_tag) | All members eventually see the last value, even those that join later. The limit is 512 bytes for all tags. |
 //! | send bytes reliably, to any kind of member | [`send_reliable`](Cluster::send_reliable) | A mingle member acknowledges it. For others, it was written to a stream. The limit is 13 MiB. |
@@ -76,6 +76,7 @@
 //! | feature | adds |
 //! |---|---|
 //! | `json`, `messagepack` | [codecs](messaging::Codec) for message types that change between versions |
+//! | `snappy` | a second [compressor](messaging::Compression) for messages |
 //! | `tls`, `quic`, `websocket` | the [transports](transport) with these names |
 //! | `passphrase` | keys from a passphrase, for [`rumors`] |
 

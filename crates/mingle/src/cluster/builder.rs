@@ -23,6 +23,7 @@ use crate::error::StartError;
 use crate::joining::admission::{self, AppVersion};
 use crate::joining::advertise::{self, Advertise};
 use crate::joining::lookup::Lookup;
+use crate::messaging::Compression;
 use crate::packets::PACKET_SIZE;
 use crate::packets::sealer::{Sealer, Verify};
 use crate::random::entropy;
@@ -53,6 +54,7 @@ pub struct Builder {
     keyring: Option<Keyring>,
     verify: Verify,
     compress: bool,
+    compression: Compression,
     packet_size: usize,
     seeds: Vec<String>,
     retry_interval: Duration,
@@ -93,6 +95,7 @@ impl Builder {
             keyring: None,
             verify: Verify::BOTH,
             compress: false,
+            compression: Compression::default(),
             packet_size: PACKET_SIZE,
             seeds: Vec::new(),
             retry_interval: RETRY_INTERVAL,
@@ -217,10 +220,21 @@ impl Builder {
         self
     }
 
-    /// Sets whether to compress outgoing messages. Default: `false`, because on a LAN that costs
-    /// more CPU time than it saves. Compressed messages from others are always accepted.
+    /// Sets whether to compress gossip and push/pulls with memberlist's LZW. Default: `false`, because
+    /// on a LAN that costs more CPU time than it saves. Compressed messages from others are always
+    /// accepted. Typed messages have a setting of their own, [`Builder::message_compression`].
     pub fn compress(mut self, compress: bool) -> Self {
         self.compress = compress;
+        self
+    }
+
+    /// Sets the compression of requests, answers and published messages. Default: LZ4 from 4 KiB on.
+    /// It is independent of [`Builder::compress`].
+    ///
+    /// Any other compressor takes up some bytes of the tags, so it excludes [`Builder::meta`].
+    pub fn message_compression(mut self, compression: Compression) -> Self {
+        compression.announce(&mut self.tags);
+        self.compression = compression;
         self
     }
 
@@ -386,6 +400,7 @@ impl Builder {
         if let Some(name) = &self.name {
             check_name(name)?;
         }
+        self.compression.check()?;
         self.meta_bytes()?;
         if let Some(AppVersion { versions, .. }) = &self.app
             && versions.is_empty()
@@ -460,7 +475,7 @@ impl Builder {
                 remembered: state.as_ref().map(Plan::remembered).unwrap_or_default(),
                 state,
             },
-            |shared| Layers::new(shared, replicas),
+            |shared| Layers::new(shared, replicas, self.compression),
         );
         Ok(Cluster { node, layers, state_file })
     }

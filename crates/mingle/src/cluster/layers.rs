@@ -8,7 +8,7 @@ use mingle_wire::native::Replicated;
 
 use super::replicas::ClusterLink;
 use crate::driver::{Hooks, Task};
-use crate::messaging::{self, Messaging};
+use crate::messaging::{self, Compression, Messaging};
 use crate::replication::{self, Registry};
 use crate::shared::Shared;
 use crate::stats::Tally;
@@ -21,7 +21,11 @@ pub(super) struct Layers {
 }
 
 impl Layers {
-    pub(super) fn new(shared: &Arc<Shared>, replicas: replication::Plan) -> Self {
+    pub(super) fn new(
+        shared: &Arc<Shared>,
+        replicas: replication::Plan,
+        compression: Compression,
+    ) -> Self {
         // Replicas pull on byte streams, and messaging keeps messages in a replica. The links get only
         // the queues of the streams, because a reference to all of messaging would be a cycle.
         let streams = Arc::default();
@@ -35,7 +39,8 @@ impl Layers {
                 );
             }),
         ));
-        let messaging = Messaging::new(Arc::clone(shared), streams, Arc::clone(&replicas));
+        let messaging =
+            Messaging::new(Arc::clone(shared), streams, Arc::clone(&replicas), compression);
         Self { messaging: Arc::new(messaging), replicas }
     }
 }

@@ -8,11 +8,12 @@ use super::{Cluster, check_length};
 use crate::driver::Command;
 use crate::error::SendError;
 use crate::history::member::Member;
-use crate::messaging::codec::Payload;
+use crate::messaging::codec::encode;
+use crate::messaging::payload::Payload;
 use crate::messaging::requests::sending::Dispatch;
 use crate::messaging::{
-    Answers, ByteStream, ByteStreams, CallError, Group, Publishing, RawMessages, Request,
-    Requesting, Requests, Subscriber, Target, TypedMessage, streams,
+    Answers, ByteStream, ByteStreams, CallError, CodecMessage, CodecRequest, Group, Publishing,
+    RawMessages, Requesting, Requests, Subscriber, Target, streams,
 };
 use crate::streams::lanes::{Delivery, Lane, Outgoing};
 use crate::user_messages::{BroadcastReceipt, Broadcasts, Messages, Recipient};
@@ -20,7 +21,8 @@ use crate::user_messages::{BroadcastReceipt, Broadcasts, Messages, Recipient};
 /// Typed messages between mingle nodes.
 impl Cluster {
     /// Sends a request to a member, and waits for the answer. If the target selects several members,
-    /// the request goes to one of them.
+    /// the request goes to one of them. Its type implements [`Request`](crate::Request), or
+    /// [`CodecRequest`] if it has a codec of its own.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -63,18 +65,18 @@ impl Cluster {
     ///
     /// [`CallError::NotSent`]: crate::CallError::NotSent
     /// [`CallError::Unclear`]: crate::CallError::Unclear
-    pub fn request<R: Request>(&self, to: impl Into<Target>, request: &R) -> Requesting<R> {
-        Requesting::new(self.dispatch(to.into(), R::NAME, Payload::of(R::CODEC, request)))
+    pub fn request<R: CodecRequest>(&self, to: impl Into<Target>, request: &R) -> Requesting<R> {
+        Requesting::new(self.dispatch(to.into(), R::NAME, encode::<R::Codec, R>(request)))
     }
 
     /// Sends a request to all members of a target, and returns their answers as they arrive.
-    pub fn request_all<R: Request>(&self, to: impl Into<Target>, request: &R) -> Answers<R> {
-        Answers::new(self.dispatch(to.into(), R::NAME, Payload::of(R::CODEC, request)))
+    pub fn request_all<R: CodecRequest>(&self, to: impl Into<Target>, request: &R) -> Answers<R> {
+        Answers::new(self.dispatch(to.into(), R::NAME, encode::<R::Codec, R>(request)))
     }
 
     /// Subscribes to requests of this type.
     #[must_use]
-    pub fn requests<R: Request>(&self) -> Requests<R> {
+    pub fn requests<R: CodecRequest>(&self) -> Requests<R> {
         Requests::new(&self.layers.messaging, R::NAME)
     }
 
@@ -85,7 +87,8 @@ impl Cluster {
     }
 
     /// Sends a message to all members of a target, and waits until they have it. A message can have
-    /// up to 64 MiB.
+    /// up to 64 MiB. Its type implements [`TypedMessage`](crate::TypedMessage), or [`CodecMessage`] if it
+    /// has a codec of its own.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -125,13 +128,13 @@ impl Cluster {
     ///
     /// Fails only if the message was not sent to anybody. The receipt has the members that did not
     /// confirm it.
-    pub fn publish<M: TypedMessage>(&self, to: impl Into<Target>, message: &M) -> Publishing {
-        Publishing::new(self.dispatch(to.into(), M::NAME, Payload::of(M::CODEC, message)))
+    pub fn publish<M: CodecMessage>(&self, to: impl Into<Target>, message: &M) -> Publishing {
+        Publishing::new(self.dispatch(to.into(), M::NAME, encode::<M::Codec, M>(message)))
     }
 
     /// Subscribes to published messages of this type.
     #[must_use]
-    pub fn subscribe<M: TypedMessage>(&self) -> Subscriber<M> {
+    pub fn subscribe<M: CodecMessage>(&self) -> Subscriber<M> {
         Subscriber::new(&self.layers.messaging, M::NAME)
     }
 

@@ -35,6 +35,7 @@ impl Cluster {
         if let Some(place) = self.node.shared.lifetime.lookup.own_place() {
             tags.insert(directory::TAG.to_owned(), place.text);
         }
+        self.layers.messaging.compression.announce(&mut tags);
         let meta = memberlist::tags::encode(&tags)
             .map_err(|TagsError::TooLong { length, limit }| MetaError::TooLong { length, limit })?;
         self.replace_meta(meta).await

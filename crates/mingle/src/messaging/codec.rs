@@ -1,133 +1,15 @@
-//! The encoding of typed messages.
+//! The codecs of typed messages: those for serde, and those of programs.
 
-use std::ops::RangeInclusive;
+use std::io;
+use std::marker::PhantomData;
 
 use bytes::Bytes;
-use mingle_messaging::MAX_MESSAGE;
 use mingle_wire::MAX_NAME;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::error::NotSent;
-
-/// A message type with a name. Subscribers choose messages by their name, so it must be the same in
-/// all programs of the cluster.
-///
-/// ```
-/// use mingle::TypedMessage;
-/// use serde::{Deserialize, Serialize};
-///
-/// #[derive(Serialize, Deserialize)]
-/// struct Reload {
-///     path: String,
-/// }
-///
-/// impl TypedMessage for Reload {
-///     const NAME: &'static str = "reload";
-/// }
-/// ```
-pub trait TypedMessage: Serialize + DeserializeOwned + Send + 'static {
-    /// The name of the message, at most 255 bytes.
-    const NAME: &'static str;
-    /// The encoding of the message.
-    const CODEC: Codec = Codec::Postcard;
-}
-
-/// A message type that has an answer.
-///
-/// ```
-/// use mingle::Request;
-/// use serde::{Deserialize, Serialize};
-///
-/// #[derive(Serialize, Deserialize)]
-/// struct PriceOf {
-///     item: String,
-/// }
-///
-/// impl Request for PriceOf {
-///     const NAME: &'static str = "price";
-///     type Response = u64;
-/// }
-/// ```
-pub trait Request: Serialize + DeserializeOwned + Send + 'static {
-    /// The name of the request, at most 255 bytes.
-    const NAME: &'static str;
-    /// The answer.
-    type Response: Serialize + DeserializeOwned + Send + 'static;
-    /// The encoding of the request and of its answer.
-    const CODEC: Codec = Codec::Postcard;
-}
-
-/// Raw bytes, for programs that encode their messages themselves: [`crate::Cluster::raw`].
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Raw(pub Bytes);
-
-/// A request and its answer: any [`Request`], or [`Raw`] bytes. Programs do not implement this trait.
-pub trait Exchange: Send + 'static {
-    /// The request.
-    type Question: Send + 'static;
-    /// The answer.
-    type Answer: Send + 'static;
-
-    #[doc(hidden)]
-    fn decode_question(payload: &Payload) -> Result<Self::Question, String>;
-    #[doc(hidden)]
-    fn encode_answer(answer: &Self::Answer) -> Result<Payload, String>;
-    #[doc(hidden)]
-    fn decode_answer(payload: &Payload) -> Result<Self::Answer, String>;
-}
-
-impl<R: Request> Exchange for R {
-    type Question = R;
-    type Answer = R::Response;
-
-    fn decode_question(payload: &Payload) -> Result<Self, String> {
-        payload.decode()
-    }
-
-    fn encode_answer(answer: &R::Response) -> Result<Payload, String> {
-        Payload::of(R::CODEC, answer)
-    }
-
-    fn decode_answer(payload: &Payload) -> Result<R::Response, String> {
-        payload.decode()
-    }
-}
-
-impl Exchange for Raw {
-    type Question = Self;
-    type Answer = Self;
-
-    fn decode_question(payload: &Payload) -> Result<Self, String> {
-        Ok(Self(payload.bytes.clone()))
-    }
-
-    fn encode_answer(answer: &Self) -> Result<Payload, String> {
-        Ok(Payload::raw(answer.0.clone()))
-    }
-
-    fn decode_answer(payload: &Payload) -> Result<Self, String> {
-        Ok(Self(payload.bytes.clone()))
-    }
-}
-
-/// A published message: any [`TypedMessage`], or [`Raw`] bytes. Programs do not implement this trait.
-pub trait Content: Sized + Send + 'static {
-    #[doc(hidden)]
-    fn decode_content(payload: &Payload) -> Result<Self, String>;
-}
-
-impl<M: TypedMessage> Content for M {
-    fn decode_content(payload: &Payload) -> Result<Self, String> {
-        payload.decode()
-    }
-}
-
-impl Content for Raw {
-    fn decode_content(payload: &Payload) -> Result<Self, String> {
-        Ok(Self(payload.bytes.clone()))
-    }
-}
+use super::error::{NotSent, catch_panic};
+use super::payload::{Format, JSON, MESSAGE_PACK, POSTCARD, Payload, RAW};
 
 /// The encoding of a message. Each message says which one it has, so a receiver can read all those
 /// that it was compiled with.
@@ -145,102 +27,190 @@ pub enum Codec {
     Json,
 }
 
-/// The number of each codec in messages. 0 means raw bytes.
-pub(crate) const RAW: u8 = 0;
-const POSTCARD: u8 = 1;
-const MESSAGE_PACK: u8 = 2;
-const JSON: u8 = 3;
+/// An encoding that a program supplies for values of type `T`.
+///
+/// A type names its codec in [`CodecMessage`](super::CodecMessage) or
+/// [`CodecRequest`](super::CodecRequest), and then works like any other message. This codec encodes
+/// all types of the crate `prost`:
+///
+/// ```
+/// use std::io;
+///
+/// use bytes::Bytes;
+/// use mingle::Cluster;
+/// use mingle::messaging::{CodecRequest, CustomCodec};
+///
+/// struct Protobuf;
+///
+/// impl<T: prost::Message + Default> CustomCodec<T> for Protobuf {
+///     const NAME: &'static str = "protobuf";
+///
+///     fn encode(value: &T) -> io::Result<Vec<u8>> {
+///         Ok(value.encode_to_vec())
+///     }
+///
+///     fn decode(bytes: Bytes) -> io::Result<T> {
+///         T::decode(bytes).map_err(io::Error::other)
+///     }
+/// }
+///
+/// #[derive(prost::Message)]
+/// struct PriceOf {
+///     #[prost(string, tag = "1")]
+///     item: String,
+/// }
+///
+/// impl CodecRequest for PriceOf {
+///     const NAME: &'static str = "price";
+///     type Response = u64;
+///     type Codec = Protobuf;
+/// }
+///
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// let shop = Cluster::builder("shop").bind("127.0.0.1:0").start().await?;
+/// let mut requests = shop.requests::<PriceOf>();
+/// tokio::spawn(async move {
+///     while let Some(request) = requests.next().await {
+///         request.respond(if request.item == "apple" { &30 } else { &100 }).ok();
+///     }
+/// });
+/// assert_eq!(shop.request("shop", &PriceOf { item: "apple".to_owned() }).await?, 30);
+/// # Ok(())
+/// # }
+/// ```
+///
+/// The codec runs in the task that sends or receives the message. If it fails or panics, only that
+/// message fails. Both sides need mingle 0.3 or newer.
+pub trait CustomCodec<T> {
+    /// The name of the format, of 1 to 255 bytes. Each message carries it, and a receiver whose codec
+    /// has another name refuses the message.
+    const NAME: &'static str;
 
-/// The bytes of a message, and their encoding.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Payload {
-    pub(crate) codec: u8,
-    /// The number of bytes after decompression; 0 if they are not compressed.
-    pub(crate) plain: u32,
-    pub(crate) bytes: Bytes,
+    /// Encodes a value.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the format cannot express the value.
+    fn encode(value: &T) -> io::Result<Vec<u8>>;
+
+    /// Decodes a value. The bytes come from a peer, so do not trust the lengths in them.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the bytes are not such a value.
+    fn decode(bytes: Bytes) -> io::Result<T>;
+
+    #[doc(hidden)]
+    fn encode_payload(value: &T) -> Result<Payload, String> {
+        const { assert!(is_name(Self::NAME), "the name of a codec must have 1 to 255 bytes") };
+        Ok(Payload::custom(Self::NAME, Self::encode(value).map_err(text)?))
+    }
+
+    #[doc(hidden)]
+    fn decode_payload(payload: Payload) -> Result<T, String> {
+        match payload.format()? {
+            Format::Custom(name) if name == Self::NAME => {
+                Self::decode(payload.into_value()?).map_err(text)
+            }
+            other => Err(mismatch(other, Self::NAME)),
+        }
+    }
 }
 
-/// The lengths of messages that are compressed. Shorter ones fit into a few packets anyway, and
-/// longer ones would delay the other tasks of this thread.
-const COMPRESSED: RangeInclusive<usize> = 4 << 10..=1 << 20;
+/// Encodes a value, and turns a panic of the codec into an error.
+pub(crate) fn encode<C: CustomCodec<T>, T>(value: &T) -> Result<Payload, String> {
+    catch_panic("codec", C::NAME, || C::encode_payload(value))
+}
 
-impl Payload {
-    /// Encodes a value.
-    pub(crate) fn of<T: Serialize>(codec: Codec, value: &T) -> Result<Self, String> {
-        let (codec, bytes) = match codec {
-            Codec::Postcard => (POSTCARD, postcard::to_stdvec(value).map_err(text)?),
+/// Decodes a payload that is not compressed, and turns a panic of the codec into an error.
+pub(crate) fn decode<C: CustomCodec<T>, T>(payload: Payload) -> Result<T, String> {
+    catch_panic("codec", C::NAME, || C::decode_payload(payload))
+}
+
+fn mismatch(sent: Format<'_>, expected: &str) -> String {
+    format!("the sender used {sent}, but the receiver uses the codec `{expected}`")
+}
+
+/// The codec of the types that use serde. It writes the [`Codec`] that `K` chooses, and reads all.
+pub struct Serde<K>(PhantomData<K>);
+
+/// A [`Codec`] as a type.
+pub trait Choice {
+    /// The chosen codec.
+    const CODEC: Codec;
+}
+
+impl<K: Choice, T: Serialize + DeserializeOwned> CustomCodec<T> for Serde<K> {
+    const NAME: &'static str = Format::name_of(K::CODEC.number());
+
+    fn encode(value: &T) -> io::Result<Vec<u8>> {
+        K::CODEC.serialize(value).map_err(io::Error::other)
+    }
+
+    fn decode(bytes: Bytes) -> io::Result<T> {
+        deserialize(K::CODEC.number(), &bytes).map_err(io::Error::other)
+    }
+
+    fn encode_payload(value: &T) -> Result<Payload, String> {
+        Ok(Payload::built_in(K::CODEC.number(), K::CODEC.serialize(value)?.into()))
+    }
+
+    fn decode_payload(payload: Payload) -> Result<T, String> {
+        match payload.format()? {
+            Format::BuiltIn(number) if number != RAW => deserialize(number, &payload.bytes),
+            other => Err(mismatch(other, <Self as CustomCodec<T>>::NAME)),
+        }
+    }
+}
+
+impl Codec {
+    const fn number(self) -> u8 {
+        match self {
+            Self::Postcard => POSTCARD,
             #[cfg(feature = "messagepack")]
-            Codec::MessagePack => (MESSAGE_PACK, rmp_serde::to_vec_named(value).map_err(text)?),
+            Self::MessagePack => MESSAGE_PACK,
             #[cfg(feature = "json")]
-            Codec::Json => (JSON, serde_json::to_vec(value).map_err(text)?),
-        };
-        Ok(Self { codec, plain: 0, bytes: bytes.into() })
+            Self::Json => JSON,
+        }
     }
 
-    pub(crate) fn raw(bytes: Bytes) -> Self {
-        Self { codec: RAW, plain: 0, bytes }
-    }
-
-    /// Decodes the value. It must be unpacked.
-    pub(crate) fn decode<T: DeserializeOwned>(&self) -> Result<T, String> {
-        match self.codec {
-            POSTCARD => match postcard::take_from_bytes(&self.bytes).map_err(text)? {
-                (value, []) => Ok(value),
-                (_, rest) => Err(format!("{} bytes are left over", rest.len())),
-            },
+    fn serialize<T: Serialize>(self, value: &T) -> Result<Vec<u8>, String> {
+        match self {
+            Self::Postcard => postcard::to_stdvec(value).map_err(text),
             #[cfg(feature = "messagepack")]
-            MESSAGE_PACK => rmp_serde::from_slice(&self.bytes).map_err(text),
+            Self::MessagePack => rmp_serde::to_vec_named(value).map_err(text),
             #[cfg(feature = "json")]
-            JSON => serde_json::from_slice(&self.bytes).map_err(text),
-            RAW => Err("it has raw bytes, and not a value".to_owned()),
-            #[cfg(not(feature = "messagepack"))]
-            MESSAGE_PACK => Err(missing("messagepack")),
-            #[cfg(not(feature = "json"))]
-            JSON => Err(missing("json")),
-            codec => Err(format!("its encoding {codec} is unknown; update mingle")),
+            Self::Json => serde_json::to_vec(value).map_err(text),
         }
     }
+}
 
-    /// Compresses the bytes if that makes them shorter.
-    ///
-    /// # Errors
-    ///
-    /// Fails if they are too long for a message.
-    pub(crate) fn pack(self) -> Result<Self, NotSent> {
-        let (length, limit) = (self.bytes.len(), MAX_MESSAGE);
-        if length > limit {
-            return Err(NotSent::TooLong { length, limit });
-        }
-        if !COMPRESSED.contains(&length) {
-            return Ok(self);
-        }
-        let bytes = lz4_flex::block::compress(&self.bytes);
-        let plain = u32::try_from(length).unwrap_or_default();
-        Ok(if bytes.len() < length { Self { plain, bytes: bytes.into(), ..self } } else { self })
-    }
-
-    /// Decompresses the bytes of a message that has arrived.
-    ///
-    /// # Errors
-    ///
-    /// Fails if they are damaged, or claim to be more than they can be.
-    pub(crate) fn unpack(self) -> Result<Self, String> {
-        let plain = self.plain as usize;
-        if plain == 0 {
-            return Ok(self);
-        }
-        if !COMPRESSED.contains(&plain) {
-            return Err(format!("{plain} bytes are never compressed"));
-        }
-        let bytes = lz4_flex::block::decompress(&self.bytes, plain).map_err(text)?;
-        Ok(Self { plain: 0, bytes: bytes.into(), ..self })
+fn deserialize<T: DeserializeOwned>(codec: u8, bytes: &[u8]) -> Result<T, String> {
+    match codec {
+        POSTCARD => match postcard::take_from_bytes(bytes).map_err(text)? {
+            (value, []) => Ok(value),
+            (_, rest) => Err(format!("{} bytes are left over", rest.len())),
+        },
+        #[cfg(feature = "messagepack")]
+        MESSAGE_PACK => rmp_serde::from_slice(bytes).map_err(text),
+        #[cfg(feature = "json")]
+        JSON => serde_json::from_slice(bytes).map_err(text),
+        #[cfg(not(feature = "messagepack"))]
+        MESSAGE_PACK => Err(missing("messagepack")),
+        #[cfg(not(feature = "json"))]
+        JSON => Err(missing("json")),
+        codec => Err(format!("its encoding {codec} is unknown; update mingle")),
     }
 }
 
 /// Checks the name of a message or of a stream.
 pub(crate) fn check_name(name: &str) -> Result<(), NotSent> {
-    let is_valid = (1..=MAX_NAME).contains(&name.len());
-    if is_valid { Ok(()) } else { Err(NotSent::Name { name: name.into() }) }
+    if is_name(name) { Ok(()) } else { Err(NotSent::Name { name: name.into() }) }
+}
+
+pub(super) const fn is_name(name: &str) -> bool {
+    !name.is_empty() && name.len() <= MAX_NAME
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "`map_err` passes errors by value")]

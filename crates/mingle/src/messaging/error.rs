@@ -1,4 +1,5 @@
 use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use crate::messaging::Target;
@@ -72,10 +73,10 @@ pub enum NotSent {
         /// The name.
         name: Arc<str>,
     },
-    /// The message cannot be encoded.
+    /// The message cannot be encoded or compressed.
     #[error("the message can't be encoded: {reason}")]
     Encoding {
-        /// The reason that the codec gave.
+        /// The reason that the codec or the compressor gave.
         reason: Arc<str>,
     },
     /// The member cannot decode the request.
@@ -102,6 +103,12 @@ pub enum NotSent {
     /// This node has stopped.
     #[error("this node has stopped")]
     Stopped,
+    /// The member only knows the built-in codecs.
+    #[error("the member must run mingle 0.3 or newer to read the codec {codec:?}")]
+    UnsupportedCodec {
+        /// The name of the message's codec.
+        codec: Arc<str>,
+    },
 }
 
 /// The reason why nobody knows whether a request was carried out.
@@ -134,6 +141,18 @@ pub enum Unclear {
     Stopped,
 }
 
+/// A published message that a subscriber cannot decode:
+/// [`Subscriber::next_checked`](super::Subscriber::next_checked).
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("a message from {from:?} can't be decoded: {reason:?}; use the same type on both sides")]
+#[non_exhaustive]
+pub struct DecodeError {
+    /// The name of the member that published the message.
+    pub from: Arc<str>,
+    /// The reason. It may quote the message, so escape it before you show it.
+    pub reason: Arc<str>,
+}
+
 impl NotSent {
     pub(crate) fn no_member(target: &Target) -> Self {
         Self::NoMember { target: target.to_string().into() }
@@ -164,6 +183,28 @@ impl CallError {
     pub(crate) fn unclear(member: &str, why: Unclear) -> Self {
         Self::Unclear { member: member.into(), why }
     }
+}
+
+/// Returns the beginning of a reason whose length a peer decides.
+pub(super) fn shortened(reason: &str) -> Arc<str> {
+    reason.chars().take(MAX_REASON).collect::<String>().into()
+}
+
+/// The most characters of such a reason.
+const MAX_REASON: usize = 500;
+
+/// Runs a codec or a compressor, and turns its panic into an error. Otherwise one message of a peer
+/// could end the task of a subscriber.
+pub(super) fn catch_panic<T>(
+    kind: &str,
+    name: &str,
+    work: impl FnOnce() -> Result<T, String>,
+) -> Result<T, String> {
+    catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|panic| {
+        let formatted = panic.downcast_ref::<String>().map(String::as_str);
+        let message = formatted.or_else(|| panic.downcast_ref::<&str>().copied());
+        Err(format!("the {kind} `{name}` panicked: {}", message.unwrap_or("no message")))
+    })
 }
 
 fn to(member: Option<&str>) -> String {

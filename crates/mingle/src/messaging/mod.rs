@@ -67,14 +67,17 @@
 //! # Encoding
 //!
 //! The default [`Codec`] has no field names, so both sides need the same type. For types that change,
-//! choose JSON or MessagePack with the features `json` and `messagepack`. [`Cluster::raw`] sends bytes
-//! that your program encodes itself.
+//! choose JSON or MessagePack with the features `json` and `messagepack`. A [`CustomCodec`] adds a format
+//! such as Protocol Buffers, and [`Cluster::raw`] sends bytes without a type.
+//!
+//! Long messages are compressed with LZ4. [`Compression`] chooses another compressor, or none.
 //!
 //! # Older members
 //!
-//! Everything above needs mingle 0.2 or newer on both sides. [`Cluster::broadcast`] reaches all versions
-//! of mingle, and [`Cluster::send`] and [`Cluster::send_reliable`] also reach
-//! [memberlist and Serf](crate::serf). These three send plain bytes, without a name.
+//! Everything above needs mingle 0.2 or newer on both sides, and a custom codec needs 0.3.
+//! [`Cluster::broadcast`] reaches all versions of mingle, and [`Cluster::send`] and
+//! [`Cluster::send_reliable`] also reach [memberlist and Serf](crate::serf). These three send plain bytes,
+//! without a name.
 //!
 //! [`Cluster::broadcast`]: crate::Cluster::broadcast
 //! [`Cluster::raw`]: crate::Cluster::raw
@@ -82,7 +85,9 @@
 //! [`Cluster::send_reliable`]: crate::Cluster::send_reliable
 
 pub(crate) mod codec;
+mod compression;
 mod error;
+pub(crate) mod payload;
 mod publishing;
 mod raw;
 pub(crate) mod requests;
@@ -90,9 +95,13 @@ mod sessions;
 mod state;
 pub(crate) mod streams;
 mod targets;
+mod typed;
 
-pub use codec::{Codec, Content, Exchange, Raw, Request, TypedMessage};
-pub use error::{CallError, NotSent, Unclear};
+pub use codec::{Codec, CustomCodec};
+#[cfg(feature = "snappy")]
+pub use compression::Snappy;
+pub use compression::{Compression, Compressor, Lz4};
+pub use error::{CallError, DecodeError, NotSent, Unclear};
 pub use publishing::sending::{Publishing, Receipt};
 pub use publishing::topics::{Received, Subscriber};
 pub use raw::RawMessages;
@@ -102,6 +111,7 @@ pub use streams::bytes::{ByteStream, ByteStreams};
 pub use targets::group::{Group, GroupChange};
 pub use targets::selection::{Selection, SelectionError};
 pub use targets::target::Target;
+pub use typed::{CodecMessage, CodecRequest, Content, Exchange, Raw, Request, TypedMessage};
 
 pub use crate::user_messages::{
     Broadcast, BroadcastReceipt, Broadcasts, Message, Messages, Recipient,

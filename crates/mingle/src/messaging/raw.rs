@@ -2,9 +2,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::codec::{Payload, Raw};
+use super::payload::Payload;
 use super::requests::sending::Dispatch;
-use super::{Answers, Messaging, Publishing, Requesting, Requests, Subscriber, Target};
+use super::{Answers, Messaging, Publishing, Raw, Requesting, Requests, Subscriber, Target};
 use crate::driver::Handle;
 
 /// Messages and requests with raw bytes: [`Cluster::raw`](crate::Cluster::raw).

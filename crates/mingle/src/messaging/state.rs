@@ -8,7 +8,7 @@ use super::publishing::topics::Topics;
 use super::publishing::transfer::Transfers;
 use super::requests::reply::IncomingRequest;
 use super::sessions::pool::Sessions;
-use super::{ByteStream, Target};
+use super::{ByteStream, Compression, Target};
 use crate::history::member::Member;
 use crate::queues::work::WorkQueues;
 use crate::random::entropy;
@@ -18,6 +18,7 @@ use crate::shared::Shared;
 /// The state of typed messages that handles and streams share. It does not keep the node running.
 pub(crate) struct Messaging {
     pub(crate) shared: Arc<Shared>,
+    pub(crate) compression: Compression,
     pub(crate) sessions: Sessions,
     /// Requests that wait for a subscriber.
     pub(crate) requests: WorkQueues<IncomingRequest>,
@@ -42,8 +43,10 @@ impl Messaging {
         shared: Arc<Shared>,
         streams: Arc<WorkQueues<ByteStream>>,
         replicas: Arc<Registry>,
+        compression: Compression,
     ) -> Self {
         Self {
+            compression,
             sessions: Sessions::default(),
             requests: WorkQueues::default(),
             streams,

@@ -4,8 +4,11 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use mingle::transport::MemoryNetwork;
+use mingle::transport::{MemoryNetwork, Transport};
 use mingle::{Builder, Cluster, Config, Event, EventKind, Events, State, Stats};
+use mingle_wire::memberlist::PushPullWriter;
+use mingle_wire::{Alive, Incarnation, NodeState, Versions};
+use tokio::io::AsyncWriteExt;
 
 /// Returns timing with which a failure is detected within a few seconds.
 pub(crate) fn quick() -> Config {
@@ -19,6 +22,11 @@ pub(crate) fn quick() -> Config {
         tcp_timeout: Duration::from_secs(2),
         ..Config::lan()
     }
+}
+
+/// Returns timing with which a silent member stays alive for longer than any test.
+pub(crate) fn patient() -> Config {
+    Config { probe_interval: Duration::from_secs(60), ..quick() }
 }
 
 /// Returns a builder for a node on the loopback interface.
@@ -41,6 +49,22 @@ pub(crate) async fn cluster(network: &MemoryNetwork, count: u8) -> Vec<Cluster> 
     }
     eventually("all see each other", 10, || all_see_alive(&nodes, count.into())).await;
     nodes
+}
+
+/// Makes a node believe in a member `old` that runs mingle 0.2. Nothing listens at its address,
+/// so all nodes should be [`patient`].
+pub(crate) async fn add_member_of_0_2(network: &MemoryNetwork, node: &Cluster) {
+    let (address, versions) = (memory_address(201).into(), Versions([1, 0x8d, 2, 2, 5, 5]));
+    let alive =
+        Alive { incarnation: Incarnation::FIRST, node: "old", address, meta: b"", versions };
+    let mut view = Vec::new();
+    let mut writer = PushPullWriter::new(&mut view, true, 1);
+    writer.record(&NodeState { state: State::Alive, alive });
+    writer.finish();
+    let sender = network.transport(memory_address(200)).unwrap();
+    let mut stream = sender.dial(node.local_addr()).await.unwrap();
+    stream.write_all(&view).await.unwrap();
+    eventually("the old node is a member", 10, || node.member("old").is_some()).await;
 }
 
 pub(crate) fn memory_address(n: u8) -> SocketAddr {

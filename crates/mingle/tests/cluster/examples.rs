@@ -87,6 +87,11 @@ fn publish_reaches_every_shop() {
 }
 
 #[test]
+fn protobuf_gets_an_answer_and_a_kept_message() {
+    assert_eq!(output("protobuf"), "apple: 30 cents\npear: 25 cents\n");
+}
+
+#[test]
 fn groups_follow_their_members() {
     let text = output("groups");
     assert!(text.contains("cache-3 is in the group"), "{text}");

@@ -9,7 +9,9 @@ mod admission;
 mod broadcasts;
 #[cfg(all(feature = "quic", feature = "websocket"))]
 mod certificates;
+mod codecs;
 mod common;
+mod compression;
 mod deprecated;
 mod examples;
 mod identity;

@@ -12,8 +12,8 @@ use super::sending::{Receipt, recipients};
 use super::topics::TopicMessage;
 use crate::history::member::Member;
 use crate::messaging::Target;
-use crate::messaging::codec::Payload;
 use crate::messaging::error::{CallError, NotSent, Unclear};
+use crate::messaging::payload::Payload;
 use crate::messaging::requests::sending::Dispatch;
 use crate::messaging::targets::target::EncodedTarget;
 use crate::replication::{Id, Item};
@@ -63,7 +63,9 @@ pub(crate) async fn publish(dispatch: Dispatch, keep: Duration) -> Result<Receip
 }
 
 fn write(dispatch: &Dispatch, keep: Duration) -> Result<Id, NotSent> {
-    let Payload { codec, plain, bytes } = dispatch.payload.clone()?;
+    // Members that this node does not know yet may pull the message.
+    let payload = dispatch.messaging.compression.pack(dispatch.payload.clone()?, [None]);
+    let Payload { codec, plain, bytes } = payload?;
     if dispatch.target.is_one() {
         return Err(NotSent::KeptForOne);
     }

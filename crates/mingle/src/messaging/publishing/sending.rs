@@ -15,8 +15,8 @@ use super::topics::TopicMessage;
 use super::transfer::{self, Id, LocalCopy};
 use crate::driver::{Command, Handle};
 use crate::history::member::Member;
-use crate::messaging::codec::Payload;
 use crate::messaging::error::{CallError, NotSent, Unclear};
+use crate::messaging::payload::Payload;
 use crate::messaging::requests::reply::ReplyTo;
 use crate::messaging::requests::sending::Dispatch;
 
@@ -147,8 +147,6 @@ impl IntoFuture for Publishing {
 /// Sends a message to all members of a target. The way depends on the length and the number of
 /// members.
 pub(crate) async fn publish(dispatch: Dispatch) -> Result<Receipt, CallError> {
-    let payload = dispatch.payload.clone();
-    let payload = payload.map_err(|why| CallError::NotSent { member: None, why })?;
     let target = &dispatch.target;
     let mut receipt = Receipt::default();
     if target.is_one() {
@@ -157,6 +155,7 @@ pub(crate) async fn publish(dispatch: Dispatch) -> Result<Receipt, CallError> {
         return Ok(receipt);
     }
     let (local, others) = recipients(&dispatch, &mut receipt);
+    let payload = dispatch.pack(&others).map_err(|why| CallError::NotSent { member: None, why })?;
     for member in local {
         deliver_here(&dispatch, payload.clone()).await;
         receipt.reached.push(member.name().into());
@@ -185,13 +184,13 @@ pub(crate) fn recipients(
         let why = NotSent::no_member(&(&*name).into());
         receipt.missing.push(CallError::not_sent(&name, why));
     }
-    let (local, others): (Vec<_>, Vec<_>) =
+    let (local, mut others): (Vec<_>, Vec<_>) =
         members.into_iter().partition(|member| member.name() == own_name);
-    let (others, unsupported): (Vec<_>, Vec<_>) =
-        others.into_iter().partition(|member| supports_messages(member));
-    for member in unsupported {
-        receipt.missing.push(CallError::not_sent(member.name(), NotSent::Unsupported));
-    }
+    others.retain(|member| {
+        let Err(why) = dispatch.check_version(member) else { return true };
+        receipt.missing.push(CallError::not_sent(member.name(), why));
+        false
+    });
     (local, others)
 }
 
@@ -277,7 +276,7 @@ pub(crate) fn supports_messages(member: &Member) -> bool {
 fn is_still(dispatch: &Dispatch, members: &[Arc<Member>]) -> bool {
     let now = dispatch.messaging.select(&dispatch.target);
     let is_remote = |member: &&Arc<Member>| member.name() != dispatch.node.shared.published.name;
-    let now = now.iter().filter(is_remote).filter(|member| supports_messages(member));
+    let now = now.iter().filter(is_remote).filter(|member| dispatch.check_version(member).is_ok());
     now.map(|member| member.name()).eq(members.iter().map(|member| member.name()))
 }
 

@@ -7,17 +7,19 @@ use std::ops::Deref;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, ready};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use futures_core::Stream;
 use mingle_messaging::{Publisher, Seen};
 use mingle_wire::messaging::{Body, Outcome, Publication};
 use tokio::time::Instant;
-use tracing::debug;
+use tracing::warn;
 
-use crate::messaging::Messaging;
-use crate::messaging::codec::{Content, Payload};
+use crate::history::log_limit::{LogLimit, Verdict};
+use crate::messaging::error::shortened;
+use crate::messaging::payload::Payload;
 use crate::messaging::requests::reply::ReplyTo;
+use crate::messaging::{Compression, Content, DecodeError, Messaging};
 use crate::queues::fanout::{Item, Queued, Subscription, Topic};
 use crate::replication::Reader;
 use crate::shared::Shared;
@@ -218,6 +220,9 @@ pub struct Subscriber<M> {
     name: Arc<str>,
     messages: Subscription<TopicMessage>,
     kept: Reader,
+    compression: Compression,
+    /// Limits the warnings about messages that cannot be decoded.
+    log_limit: LogLimit,
     kind: PhantomData<fn() -> M>,
 }
 
@@ -240,19 +245,32 @@ impl<M> Deref for Received<M> {
     }
 }
 
+type Checked<M> = Result<Item<Received<M>>, DecodeError>;
+
 impl<M: Content> Subscriber<M> {
     pub(crate) fn new(messaging: &Messaging, name: &str) -> Self {
-        let shared = &messaging.shared;
-        let messages = messaging.topics.subscribe(name);
-        let kept = Reader::new(&messaging.replicas.kept, name);
-        Self { shared: Arc::clone(shared), name: name.into(), messages, kept, kind: PhantomData }
+        Self {
+            shared: Arc::clone(&messaging.shared),
+            name: name.into(),
+            messages: messaging.topics.subscribe(name),
+            kept: Reader::new(&messaging.replicas.kept, name),
+            compression: messaging.compression.clone(),
+            log_limit: LogLimit::default(),
+            kind: PhantomData,
+        }
     }
 
     /// Waits for the next message. Returns `None` when the node has stopped.
     ///
-    /// Dropping the future loses nothing.
+    /// It skips a message that cannot be decoded, and logs a warning. Dropping the future loses nothing.
     pub async fn next(&mut self) -> Option<Item<Received<M>>> {
         std::future::poll_fn(|context| self.poll(context)).await
+    }
+
+    /// Waits for the next message like [`Subscriber::next`], but returns an error for a message that
+    /// cannot be decoded. The subscription goes on after it.
+    pub async fn next_checked(&mut self) -> Option<Result<Item<Received<M>>, DecodeError>> {
+        std::future::poll_fn(|context| self.poll_checked(context)).await
     }
 
     fn poll_encoded(&mut self, context: &mut Context<'_>) -> Poll<Option<Item<TopicMessage>>> {
@@ -274,19 +292,32 @@ impl<M: Content> Subscriber<M> {
         live
     }
 
+    fn poll_checked(&mut self, context: &mut Context<'_>) -> Poll<Option<Checked<M>>> {
+        Poll::Ready(ready!(self.poll_encoded(context)).map(|item| match item {
+            Item::Item(message) => self.decode(message).map(Item::Item),
+            Item::Gap { missed } => Ok(Item::Gap { missed }),
+        }))
+    }
+
+    fn decode(&self, message: TopicMessage) -> Result<Received<M>, DecodeError> {
+        let TopicMessage { from, payload } = message;
+        match self.compression.unpack(payload).and_then(M::decode_content) {
+            Ok(message) => Ok(Received { message, from }),
+            Err(reason) => {
+                self.shared.traffic.tallies.count(Tally::RequestsUndecodable);
+                Err(DecodeError { from, reason: shortened(&reason) })
+            }
+        }
+    }
+
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<Option<Item<Received<M>>>> {
         loop {
-            let item = ready!(self.poll_encoded(context));
-            let TopicMessage { from, payload } = match item {
-                Some(Item::Item(message)) => message,
-                Some(Item::Gap { missed }) => return Poll::Ready(Some(Item::Gap { missed })),
-                None => return Poll::Ready(None),
-            };
-            match payload.unpack().and_then(|payload| M::decode_content(&payload)) {
-                Ok(message) => return Poll::Ready(Some(Item::Item(Received { message, from }))),
-                Err(reason) => {
-                    debug!(target: TARGET, name = &*self.name, %from, %reason, "a message can't be decoded");
-                    self.shared.traffic.tallies.count(Tally::RequestsUndecodable);
+            match ready!(self.poll_checked(context)).transpose() {
+                Ok(item) => return Poll::Ready(item),
+                Err(error) => {
+                    if self.log_limit.next(SystemTime::now()) != Verdict::LeaveOut {
+                        warn!(target: TARGET, name = &*self.name, "{error}");
+                    }
                 }
             }
         }

@@ -1,5 +1,6 @@
 use std::fmt;
 use std::future::poll_fn;
+use std::iter;
 use std::marker::PhantomData;
 use std::ops::Deref;
 use std::pin::Pin;
@@ -12,8 +13,8 @@ use mingle_wire::messaging::Outcome;
 use tracing::debug;
 
 use super::reply::{IncomingRequest, ReplyTo};
-use crate::messaging::Messaging;
-use crate::messaging::codec::{Exchange, Payload};
+use crate::messaging::payload::Payload;
+use crate::messaging::{Compression, Exchange, Messaging};
 use crate::queues::work::Consumer;
 use crate::shared::Shared;
 use crate::stats::Tally;
@@ -29,6 +30,7 @@ const TARGET: &str = "mingle::messaging::incoming";
 #[derive(Debug)]
 pub struct Requests<R> {
     shared: Arc<Shared>,
+    compression: Compression,
     name: Arc<str>,
     queue: Consumer<IncomingRequest>,
     kind: PhantomData<fn() -> R>,
@@ -37,7 +39,8 @@ pub struct Requests<R> {
 impl<R: Exchange> Requests<R> {
     pub(crate) fn new(messaging: &Messaging, name: &str) -> Self {
         let queue = messaging.requests.subscribe(name);
-        Self { shared: Arc::clone(&messaging.shared), name: name.into(), queue, kind: PhantomData }
+        let (shared, compression) = (Arc::clone(&messaging.shared), messaging.compression.clone());
+        Self { shared, compression, name: name.into(), queue, kind: PhantomData }
     }
 
     /// Waits for the next request. Returns `None` when the node leaves or stops.
@@ -65,16 +68,17 @@ impl<R: Exchange> Requests<R> {
             reply.answer(Outcome::Expired, Payload::default());
             return None;
         }
-        match payload.unpack().and_then(|payload| R::decode_question(&payload)) {
+        match self.compression.unpack(payload).and_then(R::decode_question) {
             Ok(request) => {
                 if !reply.take() {
                     return None;
                 }
-                let shared = Arc::clone(&self.shared);
-                Some(Call { request, from, deadline, shared, reply: Mutex::new(Some(reply)) })
+                let (shared, compression) = (Arc::clone(&self.shared), self.compression.clone());
+                let reply = Mutex::new(Some(reply));
+                Some(Call { request, from, deadline, shared, compression, reply })
             }
             Err(reason) => {
-                debug!(target: TARGET, name = &*self.name, %from, %reason, "a request can't be decoded");
+                debug!(target: TARGET, name = &*self.name, ?from, ?reason, "a request can't be decoded");
                 self.shared.traffic.tallies.count(Tally::RequestsUndecodable);
                 reply.answer(Outcome::Undecodable, Payload::raw(reason.into()));
                 None
@@ -99,6 +103,7 @@ pub struct Call<R: Exchange> {
     from: Arc<str>,
     deadline: mingle_proto::Instant,
     shared: Arc<Shared>,
+    compression: Compression,
     reply: Mutex<Option<ReplyTo>>,
 }
 
@@ -146,8 +151,11 @@ impl<R: Exchange> Call<R> {
     ///
     /// Fails if the answer cannot be encoded, or if the caller does not wait for it any longer.
     pub fn respond(&self, response: &R::Answer) -> Result<(), RespondError> {
-        let payload = R::encode_answer(response);
-        let payload = payload.and_then(|payload| payload.pack().map_err(|why| why.to_string()));
+        let caller = iter::once_with(|| self.shared.published.live_member(&self.from));
+        let payload = R::encode_answer(response).and_then(|payload| {
+            let packed = payload.checked().and_then(|it| self.compression.pack(it, caller));
+            packed.map_err(|why| why.to_string())
+        });
         let payload = payload.map_err(|reason| RespondError::Encoding { reason })?;
         let reply = lock(&self.reply).take();
         let mut reply = reply.ok_or(RespondError::NotAwaited)?;

@@ -7,7 +7,7 @@ use mingle_proto::Instant;
 use mingle_wire::messaging::Outcome;
 use tokio::sync::oneshot;
 
-use crate::messaging::codec::Payload;
+use crate::messaging::payload::Payload;
 use crate::messaging::sessions::serving::Served;
 
 /// A request for the application, with the means to answer it.

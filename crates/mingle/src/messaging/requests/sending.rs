@@ -3,6 +3,7 @@
 use std::future::poll_fn;
 use std::marker::PhantomData;
 use std::pin::Pin;
+use std::slice;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
@@ -16,12 +17,13 @@ use tokio::task::JoinSet;
 use super::reply::{IncomingRequest, ReplyTo};
 use crate::driver::Handle;
 use crate::history::member::Member;
-use crate::messaging::codec::{Exchange, Payload, check_name};
-use crate::messaging::error::{CallError, NotSent, Unclear};
-use crate::messaging::publishing::sending::deliver_here;
+use crate::messaging::codec::check_name;
+use crate::messaging::error::{CallError, NotSent, Unclear, shortened};
+use crate::messaging::payload::{Format, Payload};
+use crate::messaging::publishing::sending::{deliver_here, supports_messages};
 use crate::messaging::sessions::calling::{CallFailure, Response};
 use crate::messaging::sessions::pool;
-use crate::messaging::{Messaging, Target};
+use crate::messaging::{Exchange, Messaging, Target};
 
 /// The time that a request may take by default.
 const TIME_LIMIT: Duration = Duration::from_secs(10);
@@ -42,6 +44,7 @@ pub(crate) struct Dispatch {
     pub(crate) messaging: Arc<Messaging>,
     pub(crate) target: Target,
     pub(crate) name: Arc<str>,
+    /// The message before compression, which depends on the receivers.
     pub(crate) payload: Result<Payload, NotSent>,
     pub(crate) within: Duration,
 }
@@ -56,9 +59,27 @@ impl Dispatch {
     ) -> Self {
         let encoding = |reason: String| NotSent::Encoding { reason: reason.into() };
         let payload =
-            check_name(name).and_then(|()| payload.map_err(encoding)).and_then(Payload::pack);
+            check_name(name).and_then(|()| payload.map_err(encoding)).and_then(Payload::checked);
         let (node, messaging, name) = (node.clone(), Arc::clone(messaging), name.into());
         Self { node, messaging, target, name, payload, within: TIME_LIMIT }
+    }
+
+    /// Returns the message as it is sent to these members.
+    pub(crate) fn pack(&self, members: &[Arc<Member>]) -> Result<Payload, NotSent> {
+        self.messaging.compression.pack(self.payload.clone()?, members.iter().cloned().map(Some))
+    }
+
+    /// Checks that the version of another member can read the message.
+    pub(crate) fn check_version(&self, member: &Member) -> Result<(), NotSent> {
+        if !supports_messages(member) {
+            return Err(NotSent::Unsupported);
+        }
+        if member.versions().dialect() < Some(2)
+            && let Ok(Ok(Format::Custom(codec))) = self.payload.as_ref().map(Payload::format)
+        {
+            return Err(NotSent::UnsupportedCodec { codec: codec.into() });
+        }
+        Ok(())
     }
 
     /// Sends the request to the best member. Tries the next one only if the request was certainly
@@ -67,12 +88,13 @@ impl Dispatch {
         &self,
         purpose: Purpose,
     ) -> Result<(Arc<Member>, Payload), CallError> {
-        let payload = self.payload.clone();
-        let payload = payload.map_err(|why| CallError::NotSent { member: None, why })?;
+        let not_sent = |why| CallError::NotSent { member: None, why };
+        self.payload.as_ref().map_err(|why| not_sent(why.clone()))?;
         let deadline = self.node.shared.clock.now() + self.within;
         let mut last = None;
         for member in self.messaging.best(&self.target) {
-            match self.call(&member, purpose, payload.clone(), deadline).await {
+            let payload = self.pack(slice::from_ref(&member)).map_err(not_sent)?;
+            match self.call(&member, purpose, payload, deadline).await {
                 Ok(answer) => return Ok((member, answer)),
                 Err(error @ CallError::NotSent { .. }) => last = Some(error),
                 Err(error) => return Err(error),
@@ -81,8 +103,7 @@ impl Dispatch {
                 break;
             }
         }
-        let why = NotSent::no_member(&self.target);
-        Err(last.unwrap_or(CallError::NotSent { member: None, why }))
+        Err(last.unwrap_or_else(|| not_sent(NotSent::no_member(&self.target))))
     }
 
     /// Sends the request to one member.
@@ -103,6 +124,7 @@ impl Dispatch {
                 }
             }
         } else {
+            self.check_version(member).map_err(|why| CallError::not_sent(name, why))?;
             let Payload { codec, plain, bytes } = payload;
             let name = Arc::clone(&self.name);
             let message = Outgoing { name, purpose, codec, plain, payload: bytes };
@@ -146,25 +168,20 @@ impl Dispatch {
     ) -> Result<Payload, CallError> {
         let why = match outcome {
             Outcome::Done => {
-                return payload.unpack().map_err(|reason| undecodable(member, reason));
+                let answer = self.messaging.compression.unpack(payload);
+                return answer.map_err(|reason| undecodable(member, reason));
             }
             Outcome::Unanswered => return Err(CallError::unclear(member, Unclear::Unanswered)),
             Outcome::NoSubscriber => NotSent::NoSubscriber { name: Arc::clone(&self.name) },
             Outcome::Expired => NotSent::TimedOut,
             Outcome::Undecodable => {
-                let reason = String::from_utf8_lossy(&payload.bytes);
-                NotSent::Undecodable {
-                    reason: reason.chars().take(MAX_REASON).collect::<String>().into(),
-                }
+                NotSent::Undecodable { reason: shortened(&String::from_utf8_lossy(&payload.bytes)) }
             }
             _ => NotSent::Busy,
         };
         Err(CallError::not_sent(member, why))
     }
 }
-
-/// The most characters of a reason that a member sent.
-const MAX_REASON: usize = 500;
 
 fn undecodable(member: &str, reason: String) -> CallError {
     CallError::unclear(member, Unclear::Undecodable { reason: reason.into() })
@@ -183,7 +200,7 @@ impl<R: Exchange> Requesting<R> {
 
     async fn call(self) -> Result<R::Answer, CallError> {
         let (member, payload) = self.dispatch.call_one(Purpose::Request).await?;
-        R::decode_answer(&payload).map_err(|reason| undecodable(member.name(), reason))
+        R::decode_answer(payload).map_err(|reason| undecodable(member.name(), reason))
     }
 }
 
@@ -248,7 +265,7 @@ impl<R: Exchange> Answers<R> {
         match ready!(self.running.poll_join_next(context)) {
             Some(Ok(Answer { member, result })) => {
                 let decode = |payload| {
-                    R::decode_answer(&payload).map_err(|reason| undecodable(&member, reason))
+                    R::decode_answer(payload).map_err(|reason| undecodable(&member, reason))
                 };
                 let result = result.and_then(decode);
                 Poll::Ready(Some(Answer { member, result }))
@@ -269,17 +286,16 @@ impl<R: Exchange> Answers<R> {
             let result = Err(CallError::not_sent(&name, why));
             self.running.spawn(std::future::ready(Answer { member: name, result }));
         }
+        let payload = dispatch.pack(&members);
         for member in members {
-            let dispatch = dispatch.clone();
+            let (dispatch, payload) = (dispatch.clone(), payload.clone());
             self.running.spawn(async move {
                 let name: Arc<str> = member.name().into();
-                let payload =
-                    dispatch.payload.clone().map_err(|why| CallError::not_sent(&name, why));
                 let result = match payload {
                     Ok(payload) => {
                         dispatch.call(&member, Purpose::Request, payload, deadline).await
                     }
-                    Err(error) => Err(error),
+                    Err(why) => Err(CallError::not_sent(&name, why)),
                 };
                 Answer { member: name, result }
             });

@@ -17,8 +17,8 @@ use tracing::debug;
 
 use super::frames::{Ended, FrameStream};
 use crate::history::member::Member;
-use crate::messaging::codec::Payload;
 use crate::messaging::error::{NotSent, Unclear};
+use crate::messaging::payload::Payload;
 use crate::messaging::streams::dialing;
 use crate::shared::Shared;
 use crate::sync::lock;

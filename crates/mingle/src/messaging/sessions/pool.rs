@@ -56,7 +56,7 @@ impl Sessions {
 /// The most sessions that a call tries. An idle session may end just before the call.
 const MAX_TRIES: usize = 3;
 
-/// Calls a member, and waits for the answer.
+/// Calls a member that supports typed messages, and waits for the answer.
 pub(crate) async fn call(
     sessions: &Sessions,
     node: &Handle,
@@ -64,9 +64,6 @@ pub(crate) async fn call(
     message: Outgoing,
     deadline: Instant,
 ) -> Result<Response, CallFailure> {
-    if member.versions().dialect().is_none_or(|dialect| dialect == 0) {
-        return Err(CallFailure::NotSent(NotSent::Unsupported));
-    }
     for tries in 1.. {
         let (session, is_new) = sessions.get_or_add(member);
         let pending = session.call(message.clone(), deadline);

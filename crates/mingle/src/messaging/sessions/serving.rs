@@ -12,7 +12,7 @@ use tokio::time::timeout;
 
 use super::frames::{Ended, FrameStream};
 use crate::messaging::Messaging;
-use crate::messaging::codec::Payload;
+use crate::messaging::payload::Payload;
 use crate::messaging::publishing::topics::TopicMessage;
 use crate::messaging::requests::reply::{IncomingRequest, ReplyTo};
 use crate::messaging::streams::records::Records;
