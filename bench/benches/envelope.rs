@@ -5,9 +5,11 @@ use std::hint::black_box;
 use std::time::Duration;
 
 use criterion::{BenchmarkGroup, BenchmarkId, Criterion, measurement::WallTime};
+use mingle::encryption::{Ciphers, XChaCha20Poly1305};
 use mingle_bench::{Ours, PACKET, Subject, chosen};
 use mingle_proto::Rules;
-use mingle_wire::{Checksum, Envelope, Key, Keyring, Scratch, lzw};
+use mingle_wire::messaging::{Keying, MAX_RECORD, RecordReader, RecordWriter};
+use mingle_wire::{Checksum, Envelope, Key, Keyring, Scratch, Side, lzw};
 
 fn main() {
     let mut criterion = Criterion::default()
@@ -20,6 +22,9 @@ fn main() {
             packets(&mut criterion.benchmark_group(name), &envelope, &body);
         }
         lzw(&mut criterion.benchmark_group("lzw"), &body);
+    }
+    for (name, envelope) in envelopes().iter().filter(|(_, envelope)| envelope.encrypts()) {
+        records(&mut criterion.benchmark_group(*name), envelope);
     }
     criterion.final_summary();
 }
@@ -34,18 +39,21 @@ fn bodies() -> (Vec<u8>, Vec<u8>) {
     (ping, packet.expect("one claim fits"))
 }
 
-fn envelopes() -> [(&'static str, Envelope); 5] {
+fn envelopes() -> [(&'static str, Envelope); 6] {
     let plain = Envelope { compress: false, ..Envelope::default() };
     let sealed = |bytes: &[u8]| {
         let key = Key::from_bytes(bytes).expect("16, 24 or 32 bytes");
         Envelope { keyring: Keyring::new(vec![key]), ..plain.clone() }
     };
+    let mut xchacha = sealed(&[1; 32]);
+    xchacha.set_ciphers(Ciphers::new::<XChaCha20Poly1305>()).expect("the key has 32 bytes");
     [
         ("plain", plain.clone()),
         ("compressed", Envelope::default()),
         ("aes-128", sealed(&[1; 16])),
         ("aes-192", sealed(&[1; 24])),
         ("aes-256", sealed(&[1; 32])),
+        ("xchacha20-poly1305", xchacha),
     ]
 }
 
@@ -65,6 +73,22 @@ fn packets(group: &mut BenchmarkGroup<'_, WallTime>, envelope: &Envelope, body: 
                 black_box(body);
             };
             envelope.open_packet(black_box(&datagram), &mut scratch, deliver)
+        });
+    });
+}
+
+/// Writes and reads the longest record of a stream.
+fn records(group: &mut BenchmarkGroup<'_, WallTime>, envelope: &Envelope) {
+    let salts: [&[u8]; 2] = [&[1; 16], &[2; 16]];
+    let mut writer = RecordWriter::new(Side::Dialer, salts, envelope).keying(Keying::Derived);
+    let mut reader = RecordReader::new(Side::Dialer, salts, envelope).keying(Keying::Derived);
+    let (mut content, mut record) = (vec![7; MAX_RECORD], Vec::new());
+    group.bench_function(BenchmarkId::new("record", MAX_RECORD), |bencher| {
+        bencher.iter(|| {
+            record.clear();
+            writer.write(envelope, [0; 12], &mut record, |out| out.append(&mut content));
+            reader.push(&record);
+            assert_eq!(reader.poll(envelope, &mut content), Ok(true));
         });
     });
 }

@@ -322,10 +322,14 @@ impl std::fmt::Debug for KeysRequest {
 pub(crate) struct KeysView {
     /// The keys that decrypt. The first one also encrypts. Empty if the agent does not encrypt.
     pub(crate) keys: Vec<KeyView>,
+    /// The ciphers that decrypt. The first one also encrypts.
+    #[serde(default)]
+    pub(crate) ciphers: Vec<String>,
     /// The keyring file, which stores every change; `null` if changes last only until the agent
     /// stops.
     pub(crate) file: Option<String>,
-    /// The number of messages that were encrypted with the first key since it became the first.
+    /// The number of messages that have worn out the first key since it became the first. It stays 0
+    /// with `xchacha20-poly1305`.
     pub(crate) sealed: u64,
 }
 

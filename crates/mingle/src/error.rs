@@ -20,6 +20,7 @@ use std::sync::Arc;
 
 use mingle_proto::ConfigError;
 pub use mingle_proto::{ExchangeEnd, RequestError};
+use mingle_wire::CipherError;
 pub use mingle_wire::StreamError;
 
 use crate::addresses::bind::BindParseError;
@@ -50,6 +51,18 @@ pub enum StartError {
         /// The longest possible label, in bytes.
         limit: usize,
     },
+    /// A cipher does not work with one of the keys.
+    #[error(transparent)]
+    Cipher(#[from] CipherError),
+    /// A cipher was chosen, but there is no key.
+    #[error(
+        "a cipher is set, but no key, so nothing would be encrypted; add a key or a passphrase"
+    )]
+    CipherWithoutKey,
+    /// A passphrase is empty.
+    #[cfg(feature = "passphrase")]
+    #[error(transparent)]
+    Passphrase(#[from] crate::encryption::EmptyPassphrase),
     /// The tags are too long.
     #[error(
         "the tags take {length} bytes when encoded; at most {limit} fit, so shorten or drop some"

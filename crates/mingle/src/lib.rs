@@ -33,7 +33,7 @@
 //! ```
 //!
 //! Each module explains one topic with an example. Begin with [`join`], [`events`] and [`messaging`],
-//! and read [`config`] before you run a node on a network that you share with others.
+//! and read [`encryption`] before you run a node on a network that you share with others.
 //!
 //! # Ways to send
 //!
@@ -50,7 +50,7 @@
 //! | tell all members a fact about this node | [`set_tag`](Cluster::set_tag) | All members eventually see the last value, even those that join later. The limit is 512 bytes for all tags. |
 //! | send bytes reliably, to any kind of member | [`send_reliable`](Cluster::send_reliable) | A mingle member acknowledges it. For others, it was written to a stream. The limit is 13 MiB. |
 //! | send one packet, to any kind of member | [`send`](Cluster::send) | Nothing: the packet can get lost. The limit is about 1,400 bytes. |
-//! | notify all mingle members, even of version 0.1 | [`broadcast`](Cluster::broadcast) | Each member gets it at most once, in any order. The receipt counts those that have it. The limit is about 1,000 bytes. |
+//! | notify all mingle members, even of version 0.1 | [`broadcast`](Cluster::broadcast) | Each member gets it at most once, in any order. The receipt counts those that have it. The limit is about 990 bytes. |
 //! | send state to memberlist programs | [`set_user_state`](Cluster::set_user_state) | Only the peers of this node's push/pulls get it, and they do not pass it on. The limit is 13 MiB. |
 //! | spread messages without a cluster | [`Rumors::publish`](rumors::Rumors::publish) | The same holds as for `keep`, among peers that you list. |
 //!
@@ -78,11 +78,13 @@
 //! | `json`, `messagepack` | [codecs](messaging::Codec) for message types that change between versions |
 //! | `snappy` | a second [compressor](messaging::Compression) for messages |
 //! | `tls`, `quic`, `websocket` | the [transports](transport) with these names |
-//! | `passphrase` | keys from a passphrase, for [`rumors`] |
+//! | `passphrase` | [keys](encryption) from a passphrase |
+//! | `xchacha` | the [cipher](encryption#ciphers) XChaCha20-Poly1305 |
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 pub mod config;
+pub mod encryption;
 pub mod error;
 pub mod events;
 pub mod join;
@@ -115,7 +117,9 @@ mod user_messages;
 pub use cluster::builder::Builder;
 pub use cluster::{Cluster, LeaveReceipt};
 #[doc(no_inline)]
-pub use config::{Config, Key, Keyring};
+pub use config::Config;
+#[doc(no_inline)]
+pub use encryption::{Key, Keyring};
 pub use error::StartError;
 #[doc(no_inline)]
 pub use events::Change;

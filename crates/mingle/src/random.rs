@@ -9,7 +9,7 @@ pub(crate) fn entropy<const N: usize>() -> Result<[u8; N], StartError> {
     Ok(bytes)
 }
 
-/// Returns a random nonce from the operating system.
-pub(crate) fn draw_nonce() -> [u8; 12] {
-    entropy().expect("the system provided entropy at the start, so it still does")
+/// Fills a nonce with random bytes from the operating system.
+pub(crate) fn fill_nonce(nonce: &mut [u8]) {
+    getrandom::fill(nonce).expect("the system provided entropy at the start, so it still does");
 }

@@ -3,7 +3,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use mingle_wire::{OpenError, StreamError};
+use mingle_wire::{Envelope, OTHER_CIPHER, OpenError, StreamError};
 use tracing::{debug, warn};
 
 use crate::sync::lock;
@@ -46,9 +46,18 @@ pub(crate) const MAX_SOURCES: usize = 256;
 const MIN_ENCRYPTED: usize = 29;
 
 impl Refusals {
-    pub(crate) fn log_packet(&self, from: SocketAddr, reason: OpenError) {
+    pub(crate) fn log_packet(
+        &self,
+        from: SocketAddr,
+        reason: OpenError,
+        envelope: &Envelope,
+        datagram: &[u8],
+    ) {
         debug!(target: TARGET, %from, reason = reason.as_str(), "packet refused");
-        if let Some(remedy) = remedy(reason)
+        // Most packets of other programs have an unknown version too.
+        let has_other_cipher =
+            reason == OpenError::VersionUnsupported && envelope.has_other_cipher(datagram);
+        if let Some(remedy) = remedy(reason).or(has_other_cipher.then_some(CIPHER))
             && self.should_log(remedy, from.ip())
         {
             warn!(target: TARGET, %from, reason = reason.as_str(), "packets are refused: {remedy}");
@@ -58,6 +67,7 @@ impl Refusals {
     pub(crate) fn log_stream(&self, from: SocketAddr, error: StreamError) {
         debug!(target: TARGET, %from, reason = error.as_str(), "stream refused");
         let remedy = match error {
+            StreamError::Envelope(OpenError::VersionUnsupported) => Some(CIPHER),
             StreamError::Envelope(reason) => remedy(reason),
             StreamError::RemotePlaintext => remedy(OpenError::NotEncrypted),
             StreamError::RemoteEncrypted => Some(ENCRYPTED),
@@ -82,7 +92,7 @@ impl Refusals {
 
     /// Logs a packet that could not be decoded on a node without a key. It may be encrypted.
     pub(crate) fn log_undecodable(&self, from: SocketAddr, datagram: &[u8]) {
-        let versioned = matches!(datagram.first(), Some(0 | 1));
+        let versioned = matches!(datagram.first(), Some(&(0 | 1 | OTHER_CIPHER)));
         if versioned && datagram.len() >= MIN_ENCRYPTED && self.should_log(ENCRYPTED, from.ip()) {
             warn!(
                 target: TARGET,
@@ -126,6 +136,10 @@ impl Refusals {
 const ENCRYPTED: &str = "the peer seems to encrypt and this node has no key; \
                          give this node the cluster's key, or keep the peer out of this cluster";
 
+const CIPHER: &str = "the peer encrypts with a cipher that this node does not accept; give all nodes \
+                      the same --cipher or Builder::ciphers, and note that Serf, memberlist and \
+                      mingle before 0.3 know only aes-gcm";
+
 /// Returns what the operator can change; `None` if only the authors of the peer's program can help.
 fn remedy(reason: OpenError) -> Option<&'static str> {
     match reason {
@@ -140,8 +154,8 @@ fn remedy(reason: OpenError) -> Option<&'static str> {
              or, in a program, turn Builder::verify_incoming off while encryption is rolled out",
         ),
         OpenError::Decrypt => Some(
-            "no key of this node decrypts them; compare the keys and labels of both nodes, and install the \
-             missing key",
+            "no key of this node decrypts them; compare the keys, passphrases, labels and ciphers of \
+             both nodes, and install the missing key",
         ),
         OpenError::Empty
         | OpenError::LabelMalformed
@@ -183,7 +197,7 @@ mod tests {
             (OpenError::Decrypt, StreamError::Envelope(OpenError::Decrypt)),
         ];
         for (lines, (in_packet, on_stream)) in (1..).zip(causes) {
-            refusals.log_packet(from, in_packet);
+            refusals.log_packet(from, in_packet, &Envelope::default(), &[]);
             refusals.log_stream(from, on_stream);
             assert_eq!(lock(&refusals.seen).len(), lines);
         }

@@ -1,18 +1,21 @@
 use std::fmt;
 use std::sync::Arc;
 
-use aes::cipher::consts::U12;
-use aes::{Aes128, Aes192, Aes256};
-use aes_gcm::aead::inout::InOutBuf;
-use aes_gcm::{AeadInOut, Aes128Gcm, Aes256Gcm, AesGcm, KeyInit, Nonce, Tag};
+use aes_gcm::KeyInit;
+use aes_gcm::aes::cipher::consts::U16;
+use aes_gcm::aes::cipher::{BlockCipherEncrypt, BlockSizeUser};
+use aes_gcm::aes::{Aes128, Aes192, Aes256, Block};
 use thiserror::Error;
 use zeroize::Zeroizing;
+
+use crate::cipher::{Algorithm, AnyCipher};
+use crate::{CipherError, Ciphers};
 
 /// Why a key, or a change to the keyring, was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum KeyError {
-    /// The key is not 16, 24 or 32 bytes long, as AES requires.
-    #[error("key size must be 16, 24 or 32 bytes, not {0}")]
+    /// The key is not 16, 24 or 32 bytes long, or a cipher of the node needs another of these lengths.
+    #[error("{}", wrong_length(*.0))]
     Length(usize),
     /// The key cannot become the primary one, because it is not in the keyring.
     #[error("requested key is not in the keyring; install it first")]
@@ -26,36 +29,43 @@ pub enum KeyError {
     TooMany,
 }
 
-/// A key of the cluster: 16, 24 or 32 bytes for AES-128, AES-192 or AES-256 in GCM mode.
-///
-/// The cipher's state is computed once and shared between clones. Dropping the last one wipes it.
+impl From<CipherError> for KeyError {
+    fn from(error: CipherError) -> Self {
+        let (CipherError::KeyLength { length, .. } | CipherError::SelfTest { length, .. }) = error;
+        Self::Length(length)
+    }
+}
+
+fn wrong_length(length: usize) -> String {
+    match length {
+        16 | 24 | 32 => format!(
+            "a cipher of this node does not work with keys of {length} bytes; make a key that is as \
+             long as the others"
+        ),
+        _ => format!("key size must be 16, 24 or 32 bytes, not {length}"),
+    }
+}
+
+/// A key of the cluster: 16, 24 or 32 bytes, which with the default cipher means AES-128, AES-192 or
+/// AES-256. Dropping the last clone wipes it.
 #[derive(Clone)]
 pub struct Key(Arc<KeyState>);
 
 struct KeyState {
     bytes: Zeroizing<Vec<u8>>,
-    cipher: Cipher,
     fingerprint: u32,
-}
-
-enum Cipher {
-    Aes128(Aes128Gcm),
-    Aes192(AesGcm<Aes192, U12>),
-    Aes256(Aes256Gcm),
 }
 
 impl Key {
     /// Creates a key from 16, 24 or 32 bytes.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, KeyError> {
-        let (cipher, fingerprint) = match bytes.len() {
-            16 => prepare::<Aes128, _>(bytes, Cipher::Aes128),
-            24 => prepare::<Aes192, _>(bytes, Cipher::Aes192),
-            32 => prepare::<Aes256, _>(bytes, Cipher::Aes256),
-            _ => None,
-        }
-        .ok_or(KeyError::Length(bytes.len()))?;
-        let bytes = Zeroizing::new(bytes.to_vec());
-        Ok(Self(Arc::new(KeyState { bytes, cipher, fingerprint })))
+        let fingerprint = match bytes.len() {
+            16 => fingerprint::<Aes128>(bytes),
+            24 => fingerprint::<Aes192>(bytes),
+            _ => fingerprint::<Aes256>(bytes),
+        };
+        let fingerprint = fingerprint.ok_or(KeyError::Length(bytes.len()))?;
+        Ok(Self(Arc::new(KeyState { bytes: Zeroizing::new(bytes.to_vec()), fingerprint })))
     }
 
     /// Returns the secret key itself. Never log it.
@@ -70,54 +80,16 @@ impl Key {
     pub fn fingerprint(&self) -> u32 {
         self.0.fingerprint
     }
-
-    /// Encrypts `buffer` in place and returns the authentication tag.
-    pub(crate) fn seal(&self, nonce: &[u8; 12], aad: &[u8], buffer: &mut [u8]) -> [u8; 16] {
-        let nonce = &Nonce::from(*nonce);
-        let buffer = InOutBuf::from(buffer);
-        let tag = match &self.0.cipher {
-            Cipher::Aes128(cipher) => cipher.encrypt_inout_detached(nonce, aad, buffer),
-            Cipher::Aes192(cipher) => cipher.encrypt_inout_detached(nonce, aad, buffer),
-            Cipher::Aes256(cipher) => cipher.encrypt_inout_detached(nonce, aad, buffer),
-        };
-        tag.expect("messages are shorter than 64 GiB").into()
-    }
-
-    /// Decrypts `buffer` in place. Returns false if the key does not match; `buffer` then has
-    /// unspecified contents.
-    pub(crate) fn open(
-        &self,
-        nonce: &[u8; 12],
-        aad: &[u8],
-        buffer: &mut [u8],
-        tag: &[u8; 16],
-    ) -> bool {
-        let (nonce, tag) = (&Nonce::from(*nonce), &Tag::from(*tag));
-        let buffer = InOutBuf::from(buffer);
-        let result = match &self.0.cipher {
-            Cipher::Aes128(cipher) => cipher.decrypt_inout_detached(nonce, aad, buffer, tag),
-            Cipher::Aes192(cipher) => cipher.decrypt_inout_detached(nonce, aad, buffer, tag),
-            Cipher::Aes256(cipher) => cipher.decrypt_inout_detached(nonce, aad, buffer, tag),
-        };
-        result.is_ok()
-    }
 }
 
-/// Computes the cipher's state and the key's fingerprint.
-fn prepare<Aes, Gcm: From<Aes>>(
-    bytes: &[u8],
-    cipher: impl FnOnce(Gcm) -> Cipher,
-) -> Option<(Cipher, u32)>
+fn fingerprint<Aes>(bytes: &[u8]) -> Option<u32>
 where
-    Aes: KeyInit
-        + aes::cipher::BlockCipherEncrypt
-        + aes::cipher::BlockSizeUser<BlockSize = aes::cipher::consts::U16>,
+    Aes: KeyInit + BlockCipherEncrypt + BlockSizeUser<BlockSize = U16>,
 {
-    let aes = Aes::new_from_slice(bytes).ok()?;
-    let mut block = aes::Block::from(*b"mingle key print");
-    aes.encrypt_block(&mut block);
+    let mut block = Block::from(*b"mingle key print");
+    Aes::new_from_slice(bytes).ok()?.encrypt_block(&mut block);
     let [a, b, c, d, ..] = <[u8; 16]>::from(block);
-    Some((cipher(Gcm::from(aes)), u32::from_be_bytes([a, b, c, d])))
+    Some(u32::from_be_bytes([a, b, c, d]))
 }
 
 impl PartialEq for Key {
@@ -136,9 +108,17 @@ impl fmt::Debug for Key {
 
 /// The keys of a cluster. The first one is the primary key, which encrypts. Decryption tries them
 /// all, in order.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Default, PartialEq, Eq)]
 pub struct Keyring {
-    keys: Vec<Key>,
+    keys: Vec<Prepared>,
+    ciphers: Ciphers,
+}
+
+/// A key, and each cipher of the keyring with that key.
+#[derive(Clone)]
+struct Prepared {
+    key: Key,
+    ciphers: Vec<Arc<dyn AnyCipher>>,
 }
 
 impl Keyring {
@@ -149,31 +129,37 @@ impl Keyring {
     /// Creates a keyring with the first key as the primary one. Duplicates are dropped.
     #[must_use]
     pub fn new(keys: Vec<Key>) -> Self {
-        let mut ring = Self::default();
-        for key in keys {
-            if !ring.keys.contains(&key) {
-                ring.keys.push(key);
-            }
-        }
-        ring
+        Self::with(keys, Ciphers::default()).expect("the default cipher works with every key")
+    }
+
+    pub(crate) fn with(
+        keys: impl IntoIterator<Item = Key>,
+        ciphers: Ciphers,
+    ) -> Result<Self, CipherError> {
+        let mut ring = Self { keys: Vec::new(), ciphers };
+        keys.into_iter().try_for_each(|key| ring.push(key))?;
+        Ok(ring)
     }
 
     /// Appends a key, which becomes the primary one if the keyring was empty. Does nothing if the
     /// key is already present.
     pub fn add(&mut self, key: Key) -> Result<(), KeyError> {
-        if self.keys.contains(&key) {
-            return Ok(());
-        }
-        if self.keys.len() >= Self::MAX_KEYS {
+        if self.keys.len() >= Self::MAX_KEYS && !self.contains(&key) {
             return Err(KeyError::TooMany);
         }
-        self.keys.push(key);
+        Ok(self.push(key)?)
+    }
+
+    fn push(&mut self, key: Key) -> Result<(), CipherError> {
+        if !self.contains(&key) {
+            self.keys.push(Prepared { ciphers: self.ciphers.prepare(&key)?, key });
+        }
         Ok(())
     }
 
     /// Makes a key of the keyring the primary one. The others keep their order.
     pub fn use_key(&mut self, key: &Key) -> Result<(), KeyError> {
-        let place = self.keys.iter().position(|other| other == key).ok_or(KeyError::NotInRing)?;
+        let place = self.iter().position(|other| other == key).ok_or(KeyError::NotInRing)?;
         if let Some(head) = self.keys.get_mut(..=place) {
             head.rotate_right(1);
         }
@@ -185,19 +171,19 @@ impl Keyring {
         if self.primary() == Some(key) {
             return Err(KeyError::PrimaryRemoved);
         }
-        self.keys.retain(|other| other != key);
+        self.keys.retain(|other| other.key != *key);
         Ok(())
     }
 
     /// Returns the primary key, which encrypts.
     #[must_use]
     pub fn primary(&self) -> Option<&Key> {
-        self.keys.first()
+        self.iter().next()
     }
 
     /// Iterates over the keys, primary key first.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = &Key> {
-        self.keys.iter()
+        self.keys.iter().map(|prepared| &prepared.key)
     }
 
     /// Returns `true` if there are no keys, which means that nothing is encrypted.
@@ -205,4 +191,36 @@ impl Keyring {
     pub const fn is_empty(&self) -> bool {
         self.keys.is_empty()
     }
+
+    pub(crate) fn contains(&self, key: &Key) -> bool {
+        self.iter().any(|other| other == key)
+    }
+
+    pub(crate) const fn ciphers(&self) -> &Ciphers {
+        &self.ciphers
+    }
+
+    /// Returns the first cipher with the primary key.
+    pub(crate) fn encrypting(&self) -> Option<&dyn AnyCipher> {
+        Some(&**self.keys.first()?.ciphers.first()?)
+    }
+
+    /// Returns each cipher with each key.
+    pub(crate) fn decrypting(&self) -> impl Iterator<Item = (Algorithm, &dyn AnyCipher)> {
+        self.keys.iter().flat_map(|key| self.ciphers.iter().zip(key.ciphers.iter().map(|it| &**it)))
+    }
 }
+
+impl fmt::Debug for Keyring {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Keyring").field("keys", &Vec::from_iter(self.iter())).finish()
+    }
+}
+
+impl PartialEq for Prepared {
+    fn eq(&self, other: &Self) -> bool {
+        self.key == other.key
+    }
+}
+
+impl Eq for Prepared {}

@@ -31,6 +31,7 @@
 //! ```
 
 mod address;
+mod cipher;
 mod envelope;
 mod keyring;
 pub mod lzw;
@@ -44,6 +45,7 @@ mod stream;
 mod versions;
 
 pub use address::{Address, Ip};
+pub use cipher::{AesGcm, Cipher, CipherError, Ciphers, MAX_NONCE, Nonce};
 pub use envelope::{
     Checksum, EncryptionVersion, Envelope, EnvelopeError, Label, MAX_DEPTH,
     MAX_PACKET_DECOMPRESSED, OpenError, Opened, Scratch, Side,
@@ -70,3 +72,6 @@ pub const MAX_LABEL: usize = 255;
 pub const SECOND_DIALECT: u8 = 0xd2;
 /// First envelope (encryption) version that is reserved for the second dialect.
 pub const SECOND_DIALECT_ENVELOPE: u8 = 2;
+/// The envelope version of all ciphers except AES-GCM. It differs from the first byte of every
+/// plaintext message, so that a node can tell its operator which setting is wrong.
+pub const OTHER_CIPHER: u8 = 0xd3;

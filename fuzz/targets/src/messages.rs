@@ -13,8 +13,8 @@ pub fn messages(record: &[u8]) {
         frame.encode(&mut encoded);
         assert!(frames(&encoded).eq([Ok(frame)]), "encoded as {encoded:02x?}");
     }
-    if let Ok((opening, salt)) = Opening::decode(record) {
-        assert_eq!(Opening::decode(&opening.encode(&salt)), Ok((opening, salt)));
+    if let Ok(decoded @ (opening, salt, keying)) = Opening::decode_with(record) {
+        assert_eq!(Opening::decode_with(&opening.encode_with(&salt, keying)), Ok(decoded));
     }
     if let Some((publication, message)) = Publication::of_broadcast(record) {
         let encoded = publication.to_broadcast(message);

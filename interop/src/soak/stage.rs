@@ -65,6 +65,11 @@ impl Stage {
             // With the default of a day, no run would see a member forgotten.
             "--reap-time=5m".to_owned(),
         ];
+        // Two agents are one step ahead in a change of the cipher, so that both ciphers are in use.
+        extra.push(match name {
+            "b" | "d" => "--cipher=xchacha20-poly1305,aes-gcm".to_owned(),
+            _ => "--cipher=aes-gcm,xchacha20-poly1305".to_owned(),
+        });
         extra.extend((name == RUNNER).then(|| "--on=user:run=cat".to_owned()));
         Ok(MingleOptions {
             bind: Some(loopback_v4()?),

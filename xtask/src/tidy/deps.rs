@@ -86,19 +86,20 @@ pub(super) fn direction(packages: &[Package]) -> Vec<Finding> {
 }
 
 /// The packages that the pure ones may depend on outside of tests.
-const TRUSTED: [&str; 14] = [
-    "aes",
+const TRUSTED: [&str; 15] = [
     "aes-gcm",
     "bytes",
     "crc32fast",
     "foldhash",
     "hashbrown",
+    "hkdf",
     "libm",
     "mingle-proto",
     "mingle-reconcile",
     "mingle-wire",
     "postcard",
     "serde",
+    "sha2",
     "thiserror",
     "zeroize",
 ];

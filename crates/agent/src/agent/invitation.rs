@@ -2,11 +2,15 @@
 
 use std::fmt::Write;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::Path;
+
+use mingle::encryption::Ciphers;
 
 use super::{Agent, Security};
 use crate::output::escape;
 use crate::settings::choices::Profile;
 use crate::settings::endpoint::{ListenAddress, next_port};
+use crate::settings::keys::KeySource;
 
 /// Returns a command that starts another agent and joins it to this one. The command is for this
 /// machine if other machines cannot reach this agent.
@@ -75,13 +79,15 @@ fn shared_flags(agent: &Agent) -> String {
     let mut flags = String::new();
     if agent.security == Security::Encrypted {
         let changing = agent.changing.try_lock().ok();
-        let file = changing.and_then(|changing| changing.keyring_file.clone());
-        match file {
-            Some(file) => {
-                let _ = write!(flags, " --keyring-file {}", quoted(&file.to_string_lossy()));
-            }
-            None => flags.push_str(" --encrypt KEY"),
-        }
+        let file = |flag, file: &Path| format!(" {flag} {}", quoted(&file.to_string_lossy()));
+        flags += &match changing.as_ref().map(|changing| &changing.key_source) {
+            Some(KeySource::KeyringFile(path)) => file("--keyring-file", path),
+            Some(KeySource::PassphraseFile(path)) => file("--passphrase-file", path),
+            Some(KeySource::Given) | None => " --encrypt KEY".to_owned(),
+        };
+    }
+    if agent.ciphers != Ciphers::default() {
+        let _ = write!(flags, " --cipher {}", Vec::from_iter(agent.ciphers.names()).join(","));
     }
     if !agent.label.is_empty() {
         let _ = write!(flags, " --label {}", quoted(&agent.label));

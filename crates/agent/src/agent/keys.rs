@@ -9,12 +9,15 @@ use super::Agent;
 use crate::api::{KeyView, KeysRequest, KeysView};
 use crate::error::Error;
 use crate::exit::Failure;
-use crate::settings::keys::{self, TARGET, fingerprint, fingerprints};
+use crate::settings::keys::{self, KeySource, TARGET, fingerprint, fingerprints};
 
 /// Returns the keys of an agent as fingerprints.
 pub(crate) async fn view(agent: &Agent) -> KeysView {
     let changing = agent.changing.lock().await;
-    let file = changing.keyring_file.as_ref().map(|path| path.display().to_string());
+    let file = match &changing.key_source {
+        KeySource::KeyringFile(path) => Some(path.display().to_string()),
+        KeySource::Given | KeySource::PassphraseFile(_) => None,
+    };
     drop(changing);
     let stats = agent.cluster.stats().await;
     let keys = agent.cluster.list_keys();
@@ -23,6 +26,7 @@ pub(crate) async fn view(agent: &Agent) -> KeysView {
             .iter()
             .map(|key| KeyView { fingerprint: fingerprint(key), bits: key.as_bytes().len() * 8 })
             .collect(),
+        ciphers: agent.ciphers.names().map(str::to_owned).collect(),
         file,
         sealed: stats.get("messages_sealed").unwrap_or_default(),
     }
@@ -48,13 +52,24 @@ async fn apply(agent: &Agent, request: &KeysRequest) -> Result<(), Failure> {
             "the agent does not encrypt; start it with --encrypt or --keyring-file".to_owned(),
         ));
     }
+    if let KeySource::PassphraseFile(_) = changing.key_source {
+        return Err(Failure::Failed(
+            "the keys come from --passphrase-file; change that file, and run \"mingle reload\""
+                .to_owned(),
+        ));
+    }
     let result = match request {
-        KeysRequest::Install(text) => ring.add(keys::given(text)?),
+        KeysRequest::Install(text) => {
+            let key = keys::given(text)?;
+            // The agent would not start again with such a key in its file.
+            agent.ciphers.check(&key).map_err(|error| Failure::Invalid(error.to_string()))?;
+            ring.add(key)
+        }
         KeysRequest::Use(text) => ring.use_key(&find(&ring, text)?),
         KeysRequest::Remove(text) => ring.remove(&find(&ring, text)?),
     };
     result.map_err(|error| Failure::Failed(error.to_string()))?;
-    if let Some(path) = changing.keyring_file.clone() {
+    if let KeySource::KeyringFile(path) = changing.key_source.clone() {
         let new = ring.clone();
         let writing = tokio::task::spawn_blocking(move || keys::replace(&path, &held, &new));
         writing.await.expect("writing the file does not panic")?;

@@ -33,6 +33,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::{Instant, SystemTime};
 
 use mingle::Cluster;
+use mingle::encryption::Ciphers;
 use mingle_council::Council;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
@@ -66,6 +67,7 @@ pub(crate) struct Agent {
     pub(crate) profile: Profile,
     pub(crate) timing: Timing,
     pub(crate) label: String,
+    pub(crate) ciphers: Ciphers,
     pub(crate) security: Security,
     pub(crate) recording: Option<Recording>,
     pub(crate) started: Instant,
@@ -135,6 +137,7 @@ impl Agent {
             profile,
             timing: Timing::default(),
             label: String::new(),
+            ciphers: Ciphers::default(),
             security,
             recording: None,
             started: Instant::now(),

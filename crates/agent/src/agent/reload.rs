@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -18,7 +17,7 @@ use crate::output;
 use crate::settings::cli::{AgentArgs, Command};
 use crate::settings::config::{self, Settings};
 use crate::settings::files;
-use crate::settings::keys;
+use crate::settings::keys::{self, KeySource};
 use crate::settings::plan::{self, Advertised, Plan};
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.
@@ -49,8 +48,7 @@ impl Source {
 pub(crate) struct Changing {
     /// `None` if the agent was not started from a command line.
     pub(crate) settings: Option<(Source, SetLevel)>,
-    /// The file for changed keys.
-    pub(crate) keyring_file: Option<PathBuf>,
+    pub(crate) key_source: KeySource,
 }
 
 /// Reloads the settings and applies those that can change at run time. An invalid setting leaves
@@ -78,8 +76,19 @@ async fn apply(agent: &Agent) -> Result<ReloadAnswer, Failure> {
     // unchanged.
     let keeps_place = !is_new("http") && !is_new("http_insecure");
     // An unchanged `--encrypt` key is older than the keys that were installed since, so ignore it.
-    let rereads_keys = plan.keyring_file.is_some() || is_new("encrypt") || is_new("keyring_file");
+    let rereads_keys = match plan.key_source {
+        KeySource::Given => {
+            is_new("encrypt") || is_new("keyring_file") || is_new("passphrase_file")
+        }
+        KeySource::KeyringFile(_) => true,
+        // The keys depend on the label, which only changes with a restart.
+        KeySource::PassphraseFile(_) => !is_new("label"),
+    };
     let keyring = keyring(agent, &plan, &source.current).filter(|_| rereads_keys);
+    // New ciphers need a restart too, so the keys must work with the running ones.
+    for key in keyring.iter().flat_map(|(ring, _)| ring.iter()) {
+        agent.ciphers.check(key).map_err(|error| Failure::Invalid(error.to_string()))?;
+    }
     let advertises_tags = agent.advertises_tags && matches!(plan.advertised, Advertised::Serf(_));
     let mut tags_change = None;
     if is_new("tag")
@@ -108,8 +117,10 @@ async fn apply(agent: &Agent) -> Result<ReloadAnswer, Failure> {
         changes.push(change);
     }
     changes.extend(agent.transport.reload()?.into_iter().map(new_secret));
-    if agent.security == Security::Encrypted && plan.keyring.is_some() {
-        changing.keyring_file = args.keyring_file;
+    let takes_keys =
+        agent.security == Security::Encrypted && plan.keyring.is_some() && rereads_keys;
+    if takes_keys {
+        changing.key_source = plan.key_source.clone();
     }
     let secrets = agent.access.differences(&plan.access).into_iter().map(new_secret);
     changes.extend(secrets.map(|change| SettingChange { applied: keeps_place, ..change }));
@@ -122,9 +133,7 @@ async fn apply(agent: &Agent) -> Result<ReloadAnswer, Failure> {
             "tag" => advertises_tags,
             "join" | "retry_join" | "log_level" | "on" | "on_timeout" => true,
             "http_token_file" | "http_tls_cert" | "http_tls_key" => keeps_place,
-            "encrypt" | "keyring_file" => {
-                agent.security == Security::Encrypted && plan.keyring.is_some()
-            }
+            "encrypt" | "keyring_file" | "passphrase_file" => takes_keys,
             _ => false,
         };
         // Keep the old value of a setting that needs a restart, so that each reload reports it
@@ -209,7 +218,7 @@ fn keyring(agent: &Agent, plan: &Plan, texts: &Texts) -> Option<(Keyring, Settin
     // A keyring file has the keys that were installed at run time. Without one, only the old
     // `--encrypt` key is replaced, because members may encrypt with the others.
     let old = texts.get("encrypt").and_then(|texts| keys::parse(texts.first()?).ok());
-    if let Some(old) = old.filter(|_| plan.keyring_file.is_none()) {
+    if let Some(old) = old.filter(|_| plan.key_source == KeySource::Given) {
         for key in current.iter().filter(|key| Some(*key) != old.primary()) {
             // If the ring is full, the report shows which key is missing.
             let _ = new.add(key.clone());

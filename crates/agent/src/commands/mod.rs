@@ -11,6 +11,7 @@ pub(crate) mod stores;
 pub(crate) mod top;
 pub(crate) mod why;
 
+use mingle::encryption::{AesGcm, Cipher as _};
 use std::fmt::Write;
 use std::io::Read;
 use std::time::Duration;
@@ -178,14 +179,15 @@ fn keys_text(view: &KeysView) -> String {
         return "the agent does not encrypt\n".to_owned();
     }
     let line = |(index, key): (usize, &KeyView)| {
-        let what = if index == 0 {
-            format!("encrypts, {} messages so far", view.sealed)
-        } else {
-            "decrypts".to_owned()
+        let what = match view.ciphers.first() {
+            _ if index > 0 => "decrypts".to_owned(),
+            Some(cipher) if cipher != AesGcm::NAME => format!("encrypts with {}", escape(cipher)),
+            _ => format!("encrypts, {} messages so far", view.sealed),
         };
         format!("{}  {} bits  {what}\n", escape(&key.fingerprint), key.bits)
     };
-    view.keys.iter().enumerate().map(line).collect()
+    let accepted = view.ciphers.iter().skip(1).map(|it| format!("also accepts {}\n", escape(it)));
+    view.keys.iter().enumerate().map(line).chain(accepted).collect()
 }
 
 /// Runs `mingle reload`.

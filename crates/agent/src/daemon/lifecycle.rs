@@ -46,7 +46,7 @@ pub(crate) fn run(args: &AgentArgs, source: Source) -> Result<ExitCode, Failure>
         warn!(target: TARGET, "{message}");
     }
     let changing =
-        Changing { settings: Some((source, set_level)), keyring_file: args.keyring_file.clone() };
+        Changing { settings: Some((source, set_level)), key_source: plan.key_source.clone() };
     // The node has its own thread, so that HTTP requests and event streams cannot delay its timers.
     let gossip = runtime("mingle gossip", Some(1))?;
     let others = runtime("mingle", None)?;
@@ -104,6 +104,7 @@ async fn serve(
     let agent = Arc::new(Agent {
         handlers: Handlers::new(cluster.clone(), Arc::clone(&base.messages), contact),
         label: plan.label.clone(),
+        ciphers: plan.ciphers.clone().unwrap_or_default(),
         transport: plan.transport.clone(),
         timing: plan.timing,
         has_seeds: AtomicBool::new(plan.has_seeds()),

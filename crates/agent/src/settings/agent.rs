@@ -3,6 +3,7 @@ use std::path::PathBuf;
 use clap::{ArgAction, Args};
 
 use crate::settings::choices::{Application, LogFormat, LogLevel, Profile};
+use crate::settings::ciphers::CipherName;
 use crate::settings::handlers::HandlerArgs;
 use crate::settings::heading;
 use crate::settings::http::HttpArgs;
@@ -165,6 +166,35 @@ pub(crate) struct AgentArgs {
         help_heading = heading::SECURITY
     )]
     pub(crate) keyring_file: Option<PathBuf>,
+    /// Encrypt gossip with a key that is derived from the passphrase in this file
+    ///
+    /// All members need the same passphrase and the same --label. Use at least six random words.
+    /// To change the passphrase, the file can have up to four lines: the first one encrypts, and all
+    /// of them decrypt. The agent refuses a file that every user can read.
+    #[arg(
+        long,
+        value_name = "FILE",
+        env = "MINGLE_PASSPHRASE_FILE",
+        help_heading = heading::SECURITY,
+        hide_short_help = true
+    )]
+    pub(crate) passphrase_file: Option<PathBuf>,
+    /// Encrypt with the first of these ciphers, and accept all of them (repeatable)
+    ///
+    /// Members never negotiate a cipher. To change it in a running cluster, restart the agents one
+    /// at a time with OLD,NEW, then with NEW,OLD, and then with NEW.
+    #[arg(
+        long,
+        value_enum,
+        value_name = "NAME",
+        default_value = "aes-gcm",
+        env = "MINGLE_CIPHER",
+        value_delimiter = ',',
+        ignore_case = true,
+        help_heading = heading::SECURITY,
+        hide_short_help = true
+    )]
+    pub(crate) cipher: Vec<CipherName>,
     /// Exchange gossip only with members that have the same label
     ///
     /// Labels separate clusters that share a network or reuse addresses. A label has at most 255

@@ -462,6 +462,12 @@ pub(crate) struct KeygenArgs {
     /// Only this user can read the file. An existing file is not replaced.
     #[arg(long, value_name = "FILE", conflicts_with = "json")]
     pub(crate) keyring_file: Option<PathBuf>,
+    /// Derive the key from the passphrase in this file, for members that need the key itself
+    #[arg(long, value_name = "FILE", conflicts_with = "bytes")]
+    pub(crate) passphrase_file: Option<PathBuf>,
+    /// The label of the cluster, on which the key of a passphrase depends
+    #[arg(long, requires = "passphrase_file")]
+    pub(crate) label: Option<String>,
 }
 
 fn key_length(text: &str) -> Result<u8, String> {

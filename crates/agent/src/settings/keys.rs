@@ -1,10 +1,11 @@
 use std::io::Write;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use base64::Engine;
 use base64::alphabet;
 use base64::engine::DecodePaddingMode;
 use base64::engine::general_purpose::{GeneralPurpose, GeneralPurposeConfig, STANDARD};
+use mingle::encryption::Passphrase;
 use mingle::{Key, Keyring};
 use serde_json::Value;
 use tempfile::NamedTempFile;
@@ -12,6 +13,7 @@ use tempfile::NamedTempFile;
 use crate::exit::Failure;
 use crate::output;
 use crate::settings::access;
+use crate::settings::agent::AgentArgs;
 use crate::settings::cli::KeygenArgs;
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.
@@ -19,6 +21,70 @@ pub(crate) const TARGET: &str = "mingle::keys";
 
 /// The remedy for an invalid key, for the end of sentences.
 const REMEDY: &str = "make one with \"mingle keygen\"";
+
+/// The setting from which an agent has its keys.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) enum KeySource {
+    /// `--encrypt`, or none.
+    #[default]
+    Given,
+    KeyringFile(PathBuf),
+    PassphraseFile(PathBuf),
+}
+
+/// Returns the keys that the settings of an agent give, and their source.
+pub(crate) fn of_agent(args: &AgentArgs) -> Result<(Option<Keyring>, KeySource), Failure> {
+    let exclusive = |flags| format!("{flags} exclude each other; remove one of them");
+    let (keyring, source) = match (&args.encrypt, &args.keyring_file, &args.passphrase_file) {
+        (None, None, None) => return Ok((None, KeySource::Given)),
+        (Some(key), None, None) => (parse(key)?, KeySource::Given),
+        (None, Some(path), None) => (read(path)?, KeySource::KeyringFile(path.clone())),
+        (None, None, Some(path)) => {
+            (derive(path, &args.label)?, KeySource::PassphraseFile(path.clone()))
+        }
+        (Some(_), Some(_), _) => {
+            return Err(Failure::Invalid(exclusive("--encrypt and --keyring-file")));
+        }
+        (Some(_), None, Some(_)) => {
+            return Err(Failure::Invalid(exclusive("--encrypt and --passphrase-file")));
+        }
+        (None, Some(_), Some(_)) => {
+            return Err(Failure::Invalid(exclusive("--keyring-file and --passphrase-file")));
+        }
+    };
+    Ok((Some(keyring), source))
+}
+
+/// The most lines of a passphrase file. Each takes time, and a longer file is probably a wrong one.
+const MAX_PASSPHRASES: usize = 4;
+
+/// Reads a file with a passphrase on each line, and derives their keys.
+fn derive(path: &Path, label: &str) -> Result<Keyring, Failure> {
+    let name = output::escape(&path.display().to_string());
+    let refuse = |reason: &str| Failure::Invalid(format!("the passphrase file {name} {reason}"));
+    let content = access::secret("passphrase", path)?;
+    let text = access::text("passphrase", path, &content)?;
+    let passphrases: Vec<_> =
+        text.lines().flat_map(Passphrase::new).take(MAX_PASSPHRASES + 1).collect();
+    // Each line is a key of its own, so a bracket of a keyring file or a comment must not be one.
+    let is_other =
+        |line: &str| line.trim_start().starts_with(['#', '[', '{']) || line.starts_with("-----");
+    if text.lines().any(is_other) {
+        return Err(refuse(
+            "has a line that begins like a comment, JSON or PEM; write only the passphrase into it, \
+             or use --keyring-file",
+        ));
+    }
+    match passphrases.len() {
+        0 => Err(refuse("is empty; write at least six random words into one line")),
+        1..=MAX_PASSPHRASES => {
+            Ok(Keyring::new(passphrases.iter().map(|it| it.key(label)).collect()))
+        }
+        _ => Err(refuse(&format!(
+            "has more than {MAX_PASSPHRASES} lines; write one passphrase on one line"
+        ))),
+    }
+}
 
 /// Parses the key of `--encrypt`. Errors do not repeat the key.
 pub(crate) fn parse(text: &str) -> Result<Keyring, Failure> {
@@ -141,17 +207,15 @@ fn key(text: &str) -> Result<Key, String> {
         .map_err(|_| format!("has {} bytes instead of 16, 24 or 32", bytes.len()))
 }
 
-/// Prints a new key, or writes it to a new keyring file.
+/// Prints a new key or that of a passphrase, or writes it to a new keyring file.
 pub(crate) fn generate(args: &KeygenArgs) -> Result<(), Failure> {
-    let mut bytes = [0; 32];
-    let bytes = bytes.get_mut(..args.bytes.into()).expect("no key is longer than 32 bytes");
-    getrandom::fill(bytes).map_err(|_| {
-        Failure::Failed(
-            "the operating system provides no random numbers, so no key can be generated"
-                .to_owned(),
-        )
-    })?;
-    let key = STANDARD.encode(bytes);
+    let key = match &args.passphrase_file {
+        None => random(args.bytes)?,
+        Some(path) => {
+            let ring = derive(path, args.label.as_deref().unwrap_or_default())?;
+            STANDARD.encode(ring.primary().expect("the file has a passphrase").as_bytes())
+        }
+    };
     if let Some(path) = &args.keyring_file {
         return make(path, &key);
     }
@@ -159,6 +223,17 @@ pub(crate) fn generate(args: &KeygenArgs) -> Result<(), Failure> {
         return output::print(&output::json_line(&serde_json::json!({ "key": key })));
     }
     output::print(&(key + "\n"))
+}
+
+fn random(length: u8) -> Result<String, Failure> {
+    let mut bytes = vec![0; length.into()];
+    getrandom::fill(&mut bytes).map_err(|_| {
+        Failure::Failed(
+            "the operating system provides no random numbers, so no key can be generated"
+                .to_owned(),
+        )
+    })?;
+    Ok(STANDARD.encode(bytes))
 }
 
 /// Creates a keyring file that only its owner can read.

@@ -4,6 +4,7 @@ pub(crate) mod access;
 pub(crate) mod agent;
 pub(crate) mod arguments;
 pub(crate) mod choices;
+pub(crate) mod ciphers;
 pub(crate) mod cli;
 pub(crate) mod config;
 pub(crate) mod council;

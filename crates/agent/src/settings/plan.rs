@@ -2,6 +2,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use mingle::encryption::Ciphers;
 use mingle::transport::Directory;
 use mingle::{
     Advertise, BindAddress, Builder, Cluster, DEFAULT_PORT, Delegate, JoinAddress, Keyring,
@@ -12,9 +13,10 @@ use crate::exit::Failure;
 use crate::settings::access::Access;
 use crate::settings::agent::AgentArgs;
 use crate::settings::choices::{Application, Profile};
+use crate::settings::ciphers;
 use crate::settings::endpoint::{self, ListenAddress};
 use crate::settings::handlers::HandlerArgs;
-use crate::settings::keys;
+use crate::settings::keys::{self, KeySource};
 use crate::settings::otel::Collector;
 use crate::settings::stores::StoreArgs;
 use crate::settings::timing::Timing;
@@ -35,8 +37,9 @@ pub(crate) struct Plan {
     pub(crate) retry_join: Vec<String>,
     pub(crate) advertised: Advertised,
     pub(crate) keyring: Option<Keyring>,
-    /// The file of the keyring, unless the key came from `--encrypt`.
-    pub(crate) keyring_file: Option<PathBuf>,
+    pub(crate) key_source: KeySource,
+    /// `None` for the default.
+    pub(crate) ciphers: Option<Ciphers>,
     pub(crate) label: String,
     pub(crate) profile: Profile,
     pub(crate) timing: Timing,
@@ -116,6 +119,7 @@ impl Plan {
         }
         let advertise = args.advertise.as_deref().map(|text| Advertise::parse(text, port));
         let mut warnings = Vec::new();
+        let (keyring, key_source) = keys::of_agent(args)?;
         let http = args.http.http.as_deref().map(str::parse).transpose()?;
         Ok(Self {
             access: Arc::new(Access::new(&args.http, http.as_ref().unwrap_or(&default_http()))?),
@@ -128,8 +132,9 @@ impl Plan {
             join: args.join.clone(),
             retry_join: args.retry_join.clone(),
             advertised: advertised(args)?,
-            keyring: keyring(args)?,
-            keyring_file: args.keyring_file.clone(),
+            keyring,
+            key_source,
+            ciphers: ciphers::chosen(&args.cipher),
             label: args.label.clone(),
             profile: args.profile,
             timing: args.timing,
@@ -188,6 +193,10 @@ impl Plan {
             Some(folder) => builder.state(folder),
             None => builder,
         };
+        let builder = match &self.ciphers {
+            Some(ciphers) => builder.ciphers(ciphers.clone()),
+            None => builder,
+        };
         match &self.keyring {
             Some(keyring) => builder.keyring(keyring.clone()),
             None => builder,
@@ -232,17 +241,6 @@ fn check_seed(
     match directory.and_then(|directory| directory.find(text)) {
         Some(found) => Ok(found.map(drop)?),
         None => text.parse::<JoinAddress>()?.check(port),
-    }
-}
-
-fn keyring(args: &AgentArgs) -> Result<Option<Keyring>, Failure> {
-    match (&args.encrypt, &args.keyring_file) {
-        (Some(_), Some(_)) => Err(Failure::Invalid(
-            "--encrypt and --keyring-file exclude each other; remove one of them".to_owned(),
-        )),
-        (Some(key), None) => keys::parse(key).map(Some),
-        (None, Some(path)) => keys::read(path).map(Some),
-        (None, None) => Ok(None),
     }
 }
 

@@ -11,6 +11,7 @@ mod config;
 #[cfg(unix)]
 mod council;
 mod demo;
+mod encryption;
 mod errors;
 #[cfg(target_os = "linux")]
 mod handlers;

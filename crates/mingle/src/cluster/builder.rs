@@ -6,8 +6,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use mingle_proto::{Config, ConfigError, Local, Node, Room, Rules, check_name};
 use mingle_wire::{
-    Address, Delegate, EnvelopeError, Incarnation, Keyring, Label, MAX_LABEL, MAX_META, Mark,
-    TagsError, Versions, memberlist,
+    Address, Ciphers, Delegate, Envelope, EnvelopeError, Incarnation, Keyring, Label, MAX_LABEL,
+    MAX_META, Mark, TagsError, Versions, memberlist,
 };
 use tracing::warn;
 
@@ -19,13 +19,15 @@ use crate::cluster::Cluster;
 use crate::disk::recorder::{self, Folder};
 use crate::disk::state::{Opened, Plan};
 use crate::driver::{self, Launch};
+#[cfg(feature = "passphrase")]
+use crate::encryption::{EmptyPassphrase, Passphrase};
 use crate::error::StartError;
 use crate::joining::admission::{self, AppVersion};
 use crate::joining::advertise::{self, Advertise};
 use crate::joining::lookup::Lookup;
 use crate::messaging::Compression;
 use crate::packets::PACKET_SIZE;
-use crate::packets::sealer::{Sealer, Verify};
+use crate::packets::sealer::Sealer;
 use crate::random::entropy;
 use crate::replication;
 use crate::tags::{self, TagValue};
@@ -51,9 +53,11 @@ pub struct Builder {
     app: Option<AppVersion>,
     meta: Option<Vec<u8>>,
     label: String,
-    keyring: Option<Keyring>,
-    verify: Verify,
-    compress: bool,
+    /// Everything about the envelope except its label, its ciphers and the keys of passphrases.
+    envelope: Envelope,
+    ciphers: Option<Ciphers>,
+    #[cfg(feature = "passphrase")]
+    passphrases: Vec<Result<Passphrase, EmptyPassphrase>>,
     compression: Compression,
     packet_size: usize,
     seeds: Vec<String>,
@@ -92,9 +96,10 @@ impl Builder {
             app: None,
             meta: None,
             label: String::new(),
-            keyring: None,
-            verify: Verify::BOTH,
-            compress: false,
+            envelope: Envelope { compress: false, ..Envelope::default() },
+            ciphers: None,
+            #[cfg(feature = "passphrase")]
+            passphrases: Vec::new(),
             compression: Compression::default(),
             packet_size: PACKET_SIZE,
             seeds: Vec::new(),
@@ -201,7 +206,22 @@ impl Builder {
 
     /// Encrypts with the first of these keys, and accepts all of them. Default: no encryption.
     pub fn keyring(mut self, keyring: Keyring) -> Self {
-        self.keyring = Some(keyring);
+        self.envelope.keyring = keyring;
+        self
+    }
+
+    /// Adds the key that a [`Passphrase`] and the label give, after those of [`Builder::keyring`] and
+    /// of earlier passphrases. The first key encrypts. The start fails if the passphrase is empty.
+    #[cfg(feature = "passphrase")]
+    pub fn passphrase(mut self, passphrase: &str) -> Self {
+        self.passphrases.push(Passphrase::new(passphrase));
+        self
+    }
+
+    /// Sets the cipher that encrypts, and others that are accepted. Default: AES-GCM alone. See
+    /// [`encryption`](crate::encryption#ciphers) for how to choose and to change it.
+    pub fn ciphers(mut self, ciphers: Ciphers) -> Self {
+        self.ciphers = Some(ciphers);
         self
     }
 
@@ -209,14 +229,14 @@ impl Builder {
     /// running cluster without downtime, first give every node the keys, with this option and
     /// [`Builder::verify_outgoing`] off. Then turn outgoing on everywhere, and incoming last.
     pub fn verify_incoming(mut self, verify: bool) -> Self {
-        self.verify.incoming = verify;
+        self.envelope.verify_incoming = verify;
         self
     }
 
     /// Sets whether a node with keys encrypts what it sends. Default: `true`. Turn it off only as
     /// described at [`Builder::verify_incoming`].
     pub fn verify_outgoing(mut self, verify: bool) -> Self {
-        self.verify.outgoing = verify;
+        self.envelope.verify_outgoing = verify;
         self
     }
 
@@ -224,7 +244,7 @@ impl Builder {
     /// on a LAN that costs more CPU time than it saves. Compressed messages from others are always
     /// accepted. Typed messages have a setting of their own, [`Builder::message_compression`].
     pub fn compress(mut self, compress: bool) -> Self {
-        self.compress = compress;
+        self.envelope.compress = compress;
         self
     }
 
@@ -417,7 +437,10 @@ impl Builder {
             Label::new(self.label.as_str()).map_err(|EnvelopeError::LabelTooLong { length }| {
                 StartError::LabelTooLong { length, limit: MAX_LABEL }
             })?;
-        let sealer = Sealer::new(label, self.keyring.clone(), self.verify, self.compress);
+        let envelope = Envelope { label, ..self.envelope.clone() };
+        #[cfg(feature = "passphrase")]
+        let envelope = Envelope { keyring: self.keyring_with_passphrases()?, ..envelope };
+        let sealer = Sealer::new(envelope, self.ciphers.clone())?;
         let low = Room::LEAST + sealer.largest_overhead();
         if self.packet_size < low || self.packet_size > MAX_PACKET_SIZE {
             return Err(StartError::PacketSize {
@@ -427,6 +450,15 @@ impl Builder {
             });
         }
         Ok(sealer)
+    }
+
+    #[cfg(feature = "passphrase")]
+    fn keyring_with_passphrases(&self) -> Result<Keyring, EmptyPassphrase> {
+        let mut keys: Vec<_> = self.envelope.keyring.iter().cloned().collect();
+        for passphrase in &self.passphrases {
+            keys.push(passphrase.clone()?.key(&self.label));
+        }
+        Ok(Keyring::new(keys))
     }
 
     fn launch<T: Transport>(

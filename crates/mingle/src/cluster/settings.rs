@@ -119,9 +119,10 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// Fails if the keyring is full.
+    /// Fails if the keyring is full, or if a cipher of this node needs a key of another length.
+    #[expect(clippy::needless_pass_by_value, reason = "the signature is released")]
     pub fn install_key(&self, key: Key) -> Result<(), KeyError> {
-        self.node.shared.traffic.sealer.change_keys(|keyring| keyring.add(key))
+        self.node.shared.traffic.sealer.change_keys(|keyring| keyring.add(key.clone()))
     }
 
     /// Encrypts with this key from now on. It must be installed.
@@ -147,12 +148,14 @@ impl Cluster {
     /// # Errors
     ///
     /// Fails if the new keyring is empty, because encryption can't be turned off while a node runs.
+    /// Also fails if a cipher of this node needs keys of another length.
+    #[expect(clippy::needless_pass_by_value, reason = "the signature is released")]
     pub fn set_keyring(&self, keyring: Keyring) -> Result<(), KeyError> {
         if keyring.is_empty() {
             return Err(KeyError::PrimaryRemoved);
         }
         self.node.shared.traffic.sealer.change_keys(|held| {
-            *held = keyring;
+            held.clone_from(&keyring);
             Ok(())
         })
     }

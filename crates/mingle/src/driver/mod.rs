@@ -274,7 +274,7 @@ impl<T: Transport> Driver<T> {
             }
             Err(reason) => {
                 self.shared.traffic.tallies.unopened(reason, 1);
-                self.shared.traffic.refusals.log_packet(from, reason);
+                self.shared.traffic.refusals.log_packet(from, reason, &sealing.envelope, datagram);
             }
         }
         self.drain();
@@ -505,8 +505,8 @@ impl<T: Transport> Driver<T> {
 
     fn send_packet(&mut self, to: SocketAddr, checksum: Checksum, outbox: &mut Outbox) {
         let sealing = self.shared.traffic.sealer.current();
-        let nonce = sealing.nonce(|| self.nonces.draw());
-        let packet = outbox.seal(&sealing.envelope, checksum, nonce);
+        let nonce = sealing.nonce(|nonce| self.nonces.fill(nonce));
+        let packet = outbox.seal(&sealing.envelope, checksum, &nonce);
         let sent = self.transport.try_send_to(packet, to);
         if let Err(error) = self.shared.traffic.tallies.sent(sent, packet.len(), to) {
             self.failures.push(Failure::Send { to, kind: transport::failure_of(&error) });

@@ -57,7 +57,7 @@ pub enum JoinError {
     },
     /// The peer closed the stream instead of answering.
     #[error(
-        "it closed the stream without an answer; compare the keys, labels and transports of both nodes"
+        "it closed the stream without an answer; compare the keys, ciphers, labels and transports of both nodes"
     )]
     Unanswered,
     /// The peer answered with an error.

@@ -4,7 +4,7 @@
 use std::cell::Cell;
 use std::thread::LocalKey;
 
-use mingle_wire::{Checksum, Envelope, Scratch};
+use mingle_wire::{Checksum, Envelope, Nonce, Scratch};
 
 /// Buffers to receive datagrams and parts of streams, and to open packets.
 pub(crate) struct Inbox {
@@ -63,14 +63,9 @@ impl Outbox {
     }
 
     /// Seals the body, and returns the packet.
-    pub(crate) fn seal(
-        &mut self,
-        envelope: &Envelope,
-        checksum: Checksum,
-        nonce: [u8; 12],
-    ) -> &[u8] {
+    pub(crate) fn seal(&mut self, envelope: &Envelope, checksum: Checksum, nonce: &Nonce) -> &[u8] {
         self.packet.clear();
-        envelope.seal_packet(&self.body, checksum, nonce, &mut self.scratch, &mut self.packet);
+        envelope.seal_packet_with(&self.body, checksum, nonce, &mut self.scratch, &mut self.packet);
         &self.packet
     }
 }

@@ -1,25 +1,24 @@
-use crate::random::draw_nonce;
+use crate::random::fill_nonce;
 
 /// Random nonces for packets, drawn from the operating system in batches to save system calls.
 #[derive(Debug, Default)]
 pub(crate) struct Nonces {
-    batch: Vec<[u8; 12]>,
+    batch: Vec<u8>,
 }
 
-const BATCH: usize = 64;
+/// The bytes of 64 nonces of AES-GCM.
+const BATCH: usize = 64 * 12;
 
 impl Nonces {
-    /// Returns a new nonce.
-    pub(crate) fn draw(&mut self) -> [u8; 12] {
-        if let Some(nonce) = self.batch.pop() {
-            return nonce;
+    /// Fills a nonce with new random bytes.
+    pub(crate) fn fill(&mut self, nonce: &mut [u8]) {
+        if self.batch.len() < nonce.len() {
+            self.batch.resize(BATCH, 0);
+            fill_nonce(&mut self.batch);
         }
-        let mut bytes = [[0; 12]; BATCH];
-        match getrandom::fill(bytes.as_flattened_mut()) {
-            Ok(()) => self.batch.extend(bytes),
-            Err(_) => return draw_nonce(),
-        }
-        self.batch.pop().unwrap_or_else(draw_nonce)
+        let rest = self.batch.len() - nonce.len();
+        nonce.copy_from_slice(&self.batch[rest..]);
+        self.batch.truncate(rest);
     }
 }
 
@@ -29,8 +28,15 @@ mod tests {
 
     #[test]
     fn nonces_do_not_repeat() {
-        let mut nonces = Nonces::default();
-        let drawn: std::collections::BTreeSet<_> = (0..1000).map(|_| nonces.draw()).collect();
-        assert_eq!(drawn.len(), 1000);
+        for length in [12, 24, 31] {
+            let mut nonces = Nonces::default();
+            let draw = |_| {
+                let mut nonce = vec![0; length];
+                nonces.fill(&mut nonce);
+                nonce
+            };
+            let drawn: std::collections::BTreeSet<_> = (0..1000).map(draw).collect();
+            assert_eq!(drawn.len(), 1000);
+        }
     }
 }

@@ -2,24 +2,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Instant;
 
-use mingle_wire::{EncryptionVersion, Envelope, Key, KeyError, Keyring, Label};
+use mingle_wire::{Ciphers, Envelope, Key, KeyError, Keyring, Nonce};
 use tracing::warn;
 
+use crate::error::StartError;
 use crate::stats::Stats;
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.
 const TARGET: &str = "mingle::sealer";
-
-/// The directions in which encryption is required.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Verify {
-    pub(crate) incoming: bool,
-    pub(crate) outgoing: bool,
-}
-
-impl Verify {
-    pub(crate) const BOTH: Self = Self { incoming: true, outgoing: true };
-}
 
 /// The current envelope. Callers take a snapshot of it to seal or open messages.
 #[derive(Debug)]
@@ -27,7 +17,7 @@ pub(crate) struct Sealer {
     current: RwLock<Arc<Sealing>>,
 }
 
-/// An envelope, and the number of messages that its primary key has encrypted.
+/// An envelope, and the number of messages that have worn out its primary key.
 #[derive(Debug)]
 pub(crate) struct Sealing {
     pub(crate) envelope: Envelope,
@@ -40,37 +30,56 @@ pub(crate) struct Sealing {
 /// with one key (NIST SP 800-38D, 8.3).
 const WARN_AT: u64 = 1 << 31;
 
+/// The length from which random nonces never repeat, in bytes.
+const LONG_NONCE: usize = 24;
+
 impl Sealing {
-    /// Returns the nonce of the next message. Calls `draw` only if the message is encrypted.
-    pub(crate) fn nonce(&self, draw: impl FnOnce() -> [u8; 12]) -> [u8; 12] {
+    /// Returns the nonce of the next message. Calls `fill` only if the message is encrypted.
+    pub(crate) fn nonce(&self, fill: impl FnOnce(&mut [u8])) -> Nonce {
+        let mut nonce = Nonce::default();
         if !self.envelope.encrypts() {
-            return [0; 12];
+            return nonce;
         }
-        if self.sealed.fetch_add(1, Ordering::Relaxed) + 1 == WARN_AT {
-            warn!(target: TARGET, "the primary key has encrypted half of the messages that are safe; install and use a new one"
+        let length = self.envelope.ciphers().nonce_length();
+        if length < LONG_NONCE && self.sealed.fetch_add(1, Ordering::Relaxed) + 1 == WARN_AT {
+            warn!(
+                target: TARGET,
+                "the primary key has encrypted half of the messages that are safe; install and use a new one"
             );
         }
-        draw()
+        fill(&mut nonce[..length]);
+        nonce
+    }
+
+    fn changed(
+        &self,
+        change: impl Fn(&mut Keyring) -> Result<(), KeyError>,
+    ) -> Result<Self, KeyError> {
+        let mut envelope = self.envelope.clone();
+        change(&mut envelope.keyring)?;
+        // The change may have replaced the whole keyring.
+        envelope.set_ciphers(self.envelope.ciphers().clone())?;
+        Ok(if envelope.keyring.primary() == self.envelope.keyring.primary() {
+            Self { envelope, sealed: Arc::clone(&self.sealed), began: self.began }
+        } else {
+            Self { envelope, sealed: Arc::default(), began: Instant::now() }
+        })
     }
 }
 
 impl Sealer {
+    /// `ciphers` is `None` if the program has not chosen any.
     pub(crate) fn new(
-        label: Label,
-        keyring: Option<Keyring>,
-        verify: Verify,
-        compress: bool,
-    ) -> Self {
-        let envelope = Envelope {
-            label,
-            keyring: keyring.unwrap_or_default(),
-            compress,
-            verify_incoming: verify.incoming,
-            verify_outgoing: verify.outgoing,
-            ..Envelope::default()
-        };
+        mut envelope: Envelope,
+        ciphers: Option<Ciphers>,
+    ) -> Result<Self, StartError> {
+        match ciphers {
+            None => {}
+            Some(_) if envelope.keyring.is_empty() => return Err(StartError::CipherWithoutKey),
+            Some(ciphers) => envelope.set_ciphers(ciphers)?,
+        }
         let sealing = Sealing { envelope, sealed: Arc::default(), began: Instant::now() };
-        Self { current: RwLock::new(Arc::new(sealing)) }
+        Ok(Self { current: RwLock::new(Arc::new(sealing)) })
     }
 
     pub(crate) fn current(&self) -> Arc<Sealing> {
@@ -80,26 +89,26 @@ impl Sealer {
     /// Returns the most bytes that the envelope can add to a packet, even if a key is installed
     /// later.
     pub(crate) fn largest_overhead(&self) -> usize {
-        let plain = Envelope { keyring: Keyring::default(), ..self.current().envelope.clone() };
-        plain.overhead() + EncryptionVersion::V1.overhead()
+        let envelope = &self.current().envelope;
+        envelope.overhead() + if envelope.encrypts() { 0 } else { envelope.encryption_overhead() }
     }
 
     /// Changes the keyring. Everything that is sealed or opened from now on uses the new one.
     pub(crate) fn change_keys(
         &self,
-        change: impl FnOnce(&mut Keyring) -> Result<(), KeyError>,
+        change: impl Fn(&mut Keyring) -> Result<(), KeyError>,
     ) -> Result<(), KeyError> {
-        let mut current = self.current.write().unwrap_or_else(PoisonError::into_inner);
-        let mut envelope = current.envelope.clone();
-        change(&mut envelope.keyring)?;
-        let same = envelope.keyring.primary() == current.envelope.keyring.primary();
-        let (sealed, began) = if same {
-            (Arc::clone(&current.sealed), current.began)
-        } else {
-            (Arc::default(), Instant::now())
-        };
-        *current = Arc::new(Sealing { envelope, sealed, began });
-        Ok(())
+        // A cipher is code of the program, so prepare it outside of the lock, and try again if
+        // another change came first.
+        loop {
+            let old = self.current();
+            let new = Arc::new(old.changed(&change)?);
+            let mut current = self.current.write().unwrap_or_else(PoisonError::into_inner);
+            if Arc::ptr_eq(&current, &old) {
+                *current = new;
+                return Ok(());
+            }
+        }
     }
 
     pub(crate) fn keys(&self) -> Vec<Key> {
@@ -108,7 +117,7 @@ impl Sealer {
 
     pub(crate) fn add_to(&self, stats: &mut Stats) {
         let current = self.current();
-        let help = "Messages encrypted with the primary key; replace the key well before 2^32.";
+        let help = "Messages encrypted with the primary key and a short random nonce; replace the key well before 2^32.";
         let sealed = current.sealed.load(Ordering::Relaxed);
         stats.counter("messages_sealed", help, sealed);
         let help = "Deprecated: use messages_sealed, which has the same value as a counter.";
@@ -125,7 +134,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::random::draw_nonce;
+    use crate::random::fill_nonce;
 
     fn key(byte: u8) -> Key {
         Key::from_bytes(&[byte; 16]).unwrap()
@@ -140,7 +149,7 @@ mod tests {
     #[test]
     fn the_key_age_belongs_to_the_primary_key() {
         let old = Instant::now().checked_sub(Duration::from_secs(100)).unwrap();
-        let sealer = Sealer::new(Label::default(), None, Verify::BOTH, false);
+        let sealer = Sealer::new(Envelope::default(), None).unwrap();
         assert_eq!(stat(&sealer, "primary_key_age_seconds"), None);
         sealer.change_keys(|keys| keys.add(key(1))).unwrap();
         let envelope = sealer.current().envelope.clone();
@@ -155,8 +164,8 @@ mod tests {
     #[test]
     fn the_count_of_sealed_messages_belongs_to_the_primary_key() {
         let keyring = Keyring::new(vec![key(1)]);
-        let sealer = Sealer::new(Label::default(), Some(keyring), Verify::BOTH, false);
-        let seal = || sealer.current().nonce(draw_nonce);
+        let sealer = Sealer::new(Envelope { keyring, ..Envelope::default() }, None).unwrap();
+        let seal = || sealer.current().nonce(fill_nonce);
         assert_ne!(seal(), seal());
         sealer.change_keys(|keys| keys.add(key(2))).unwrap();
         assert_eq!(stat(&sealer, "messages_sealed"), Some(2));

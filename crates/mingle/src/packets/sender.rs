@@ -11,7 +11,7 @@ use mingle_wire::Checksum;
 use crate::error::SendError;
 use crate::packets::buffers::Outbox;
 use crate::packets::sealer::Sealer;
-use crate::random::draw_nonce;
+use crate::random::fill_nonce;
 use crate::refusals::Refused;
 use crate::stats::{Tallies, Tally};
 use crate::transport::Transport;
@@ -79,7 +79,7 @@ impl PacketSender {
         Outbox::with(|outbox| {
             outbox.body.clear();
             write(&mut outbox.body);
-            let packet = outbox.seal(&sealing.envelope, checksum, sealing.nonce(draw_nonce));
+            let packet = outbox.seal(&sealing.envelope, checksum, &sealing.nonce(fill_nonce));
             // `sent` counts a failure, and a lost packet is no error.
             let _ = tallies.sent(transport.try_send(packet, to), packet.len(), to);
         });

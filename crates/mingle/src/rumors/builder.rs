@@ -2,7 +2,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mingle_wire::{Envelope, Key, Keyring};
+use mingle_wire::{Ciphers, Envelope, Key, Keyring};
 
 use super::Rumors;
 use super::peers::PeerList;
@@ -13,6 +13,7 @@ use crate::disk::files::{create_folder, lock_file, refused};
 use crate::error::StartError;
 use crate::joining::lookup::Lookup;
 use crate::packets::PACKET_SIZE;
+use crate::packets::sealer::Sealer;
 use crate::replication::{Core, DEFAULT_LIMIT, OpenError, Replicator, Settings, check_name, spawn};
 use crate::transport::{NetTransport, Transport};
 
@@ -26,6 +27,7 @@ pub struct RumorsBuilder {
     resolver: Option<Resolver>,
     /// `None` until the caller has decided, and empty for no encryption.
     keyring: Option<Keyring>,
+    ciphers: Option<Ciphers>,
     state: Option<PathBuf>,
     keep: Duration,
     limit: usize,
@@ -45,6 +47,7 @@ impl RumorsBuilder {
             peers: Vec::new(),
             resolver: None,
             keyring: None,
+            ciphers: None,
             state: None,
             keep: KEEP,
             limit: DEFAULT_LIMIT,
@@ -82,17 +85,17 @@ impl RumorsBuilder {
     /// milliseconds. An empty passphrase adds no key. Needs the feature `passphrase`.
     #[cfg(feature = "passphrase")]
     pub fn passphrase(self, passphrase: &str) -> Self {
-        use argon2::{Algorithm, Argon2, Params, Version};
         if passphrase.is_empty() {
             return self;
         }
-        // All versions must derive the same key, so these are not the library's defaults.
-        let params = Params::new(19 << 10, 2, 1, None).expect("the costs are in range");
-        let (salt, mut key) = (format!("mingle rumors {}", self.name), [0; 32]);
-        Argon2::new(Algorithm::Argon2id, Version::V0x13, params)
-            .hash_password_into(passphrase.as_bytes(), salt.as_bytes(), &mut key)
-            .expect("the lengths are in range");
-        self.key(Key::from_bytes(&key).expect("a key can have 32 bytes"))
+        let salt = format!("mingle rumors {}", self.name);
+        self.key(crate::encryption::passphrase::derive(passphrase, &salt))
+    }
+
+    /// Sets the ciphers, as [`Builder::ciphers`](crate::Builder::ciphers). Default: AES-GCM alone.
+    pub fn ciphers(mut self, ciphers: Ciphers) -> Self {
+        self.ciphers = Some(ciphers);
+        self
     }
 
     /// Turns encryption off, so that every host that reaches the port can read and publish.
@@ -143,6 +146,7 @@ impl RumorsBuilder {
         let keyring = self.keyring.or(transport.is_encrypted().then(Keyring::default));
         let keyring = keyring.ok_or(OpenError::NoKey)?;
         let envelope = Envelope { keyring, compress: false, ..Envelope::default() };
+        let sealing = Sealer::new(envelope, self.ciphers)?.current();
         let local_addr = transport.local_addr();
         let (default_port, resolver) = (local_addr.port(), self.resolver.unwrap_or_default());
         let peers = PeerList::new(Lookup { default_port, resolver, directory: None });
@@ -152,13 +156,14 @@ impl RumorsBuilder {
         } else {
             local_addr.to_string()
         };
-        let (name, room) = (format!("{KIND}.{}", self.name), PACKET_SIZE - envelope.overhead());
+        let (name, room) =
+            (format!("{KIND}.{}", self.name), PACKET_SIZE - sealing.envelope.overhead());
         let reading = tokio::task::spawn_blocking(move || {
             let folder = self.state.as_deref();
             open(&Settings { name: &name, node: &node, limit: self.limit, room, folder })
         });
         let (core, lock) = reading.await.map_err(|_| OpenError::Stopped)??;
-        spawn(&core, Sockets::new(transport, envelope, &core.name, peers.clone(), lock));
+        spawn(&core, Sockets::new(transport, sealing, &core.name, peers.clone(), lock));
         let replicator = Replicator::new(core, None);
         Ok(Rumors { replicator, local_addr, keep: self.keep, peers: Some(peers) })
     }
@@ -174,6 +179,7 @@ impl RumorsBuilder {
             ("peers", !self.peers.is_empty()),
             ("resolver", self.resolver.is_some()),
             ("key", self.keyring.is_some()),
+            ("ciphers", self.ciphers.is_some()),
             ("state", self.state.is_some()),
         ];
         if let Some((setting, _)) = settings.into_iter().find(|(_, is_set)| *is_set) {

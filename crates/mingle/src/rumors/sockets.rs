@@ -10,19 +10,20 @@ use std::time::Duration;
 
 use mingle_rumor::Pieces;
 use mingle_wire::native::Replicated;
-use mingle_wire::{Checksum, Envelope, Scratch};
+use mingle_wire::{Checksum, Scratch};
 use tokio::sync::Semaphore;
 
 use super::peers::PeerList;
 use crate::packets::buffers::Inbox;
-use crate::random::draw_nonce;
+use crate::packets::sealer::Sealing;
+use crate::random::fill_nonce;
 use crate::refusals::Refusals;
 use crate::replication::{Core, Link, Server, read_all, read_request, write_all};
 use crate::transport::{AnyTransport, Transport};
 
 pub(super) struct Sockets {
     transport: AnyTransport,
-    envelope: Envelope,
+    sealing: Arc<Sealing>,
     /// The name of the replica.
     name: String,
     peers: PeerList,
@@ -38,33 +39,33 @@ const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
 impl Sockets {
     pub(super) fn new(
         transport: impl Transport,
-        envelope: Envelope,
+        sealing: Arc<Sealing>,
         name: &str,
         peers: PeerList,
         lock: Option<File>,
     ) -> Self {
         let (transport, name) = (AnyTransport::new(transport), name.to_owned());
-        Self { transport, envelope, name, peers, refusals: Refusals::default(), _lock: lock }
+        Self { transport, sealing, name, peers, refusals: Refusals::default(), _lock: lock }
     }
 
     fn seal(&self, body: &[u8]) -> Vec<u8> {
         let (mut plain, mut sealed) = (Vec::new(), Vec::new());
         let port = self.transport.local_addr().port().to_string();
         Replicated::new(&self.name, &port, body).encode(&mut plain);
-        let scratch = &mut Scratch::default();
-        self.envelope.seal_packet(&plain, Checksum::Add, draw_nonce(), scratch, &mut sealed);
+        let (nonce, scratch) = (self.sealing.nonce(fill_nonce), &mut Scratch::default());
+        self.sealing.envelope.seal_packet_with(&plain, Checksum::Add, &nonce, scratch, &mut sealed);
         sealed
     }
 
     /// Returns the body, and the port at which its sender listens.
     fn open(&self, from: SocketAddr, sealed: &[u8]) -> Option<(Vec<u8>, u16)> {
-        let mut found = None;
-        let opened = self.envelope.open_packet(sealed, &mut Scratch::default(), |plain| {
+        let (envelope, mut found) = (&self.sealing.envelope, None);
+        let opened = envelope.open_packet(sealed, &mut Scratch::default(), |plain| {
             let packet = Replicated::decode(plain).filter(|packet| packet.replica == self.name);
             found = packet.and_then(|it| Some((it.body.to_vec(), it.sender.parse().ok()?)));
         });
         if let Err(reason) = opened {
-            self.refusals.log_packet(from, reason);
+            self.refusals.log_packet(from, reason, envelope, sealed);
         }
         found
     }

@@ -23,7 +23,7 @@ use tracing::{Instrument, Span, debug, info_span};
 use crate::joining::admission;
 use crate::packets::buffers::Inbox;
 use crate::packets::sealer::Sealing;
-use crate::random::draw_nonce;
+use crate::random::fill_nonce;
 use crate::shared::Shared;
 use crate::stats::Tally;
 use crate::streams::inbound::{Entry, Inbound};
@@ -394,11 +394,11 @@ impl<S: Stream> Open<S> {
 
     /// Returns a function that seals the next message, on any thread.
     fn next_seal(&mut self) -> impl FnOnce(&[u8], &mut Vec<u8>) + Send + use<S> {
-        let nonce = self.sealing.nonce(draw_nonce);
+        let nonce = self.sealing.nonce(fill_nonce);
         let side = if self.has_sent { Side::Listener } else { self.side };
         self.has_sent = true;
         let sealing = Arc::clone(&self.sealing);
-        move |message, out| sealing.envelope.seal_stream(message, side, nonce, out)
+        move |message, out| sealing.envelope.seal_stream_with(message, side, &nonce, out)
     }
 
     /// Seals a large message on another thread.

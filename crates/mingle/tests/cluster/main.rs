@@ -13,6 +13,8 @@ mod codecs;
 mod common;
 mod compression;
 mod deprecated;
+#[cfg(all(feature = "passphrase", feature = "xchacha"))]
+mod encryption;
 mod examples;
 mod identity;
 mod kept;

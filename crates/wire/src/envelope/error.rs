@@ -30,8 +30,10 @@ pub enum OpenError {
     /// The packet is plaintext, but this node requires encryption.
     #[error("the peer does not encrypt, but we require it")]
     NotEncrypted,
-    /// The encryption version is unknown.
-    #[error("the encryption version is not supported")]
+    /// The encryption version is unknown, or stands for a cipher that this node does not accept.
+    #[error(
+        "the cipher or the encryption version is not supported; compare the ciphers of both nodes"
+    )]
     VersionUnsupported,
     /// The payload is shorter than any encrypted message.
     #[error("the encrypted message is too short")]

@@ -1,19 +1,19 @@
 //! The wrapping around a body: label, encryption, checksum and compression, from the outside in.
 //! Streams have no checksum.
 
-mod cipher;
 mod error;
 mod open;
+mod payload;
 mod seal;
 
 use std::fmt;
 
-use crate::{Keyring, MAX_LABEL};
+use crate::{CipherError, Ciphers, Keyring, MAX_LABEL};
 
-pub(crate) use cipher::{Aad, encrypt};
 pub use error::{EnvelopeError, OpenError};
 pub(crate) use open::decompress;
 pub use open::{MAX_DEPTH, MAX_PACKET_DECOMPRESSED, Opened};
+pub(crate) use payload::Aad;
 
 /// The settings for wrapping packets and stream messages. A changed field applies to everything
 /// that is sealed or opened afterwards.
@@ -21,11 +21,12 @@ pub use open::{MAX_DEPTH, MAX_PACKET_DECOMPRESSED, Opened};
 pub struct Envelope {
     /// Separates clusters that share a network. Empty for no label.
     pub label: Label,
-    /// The encryption keys. Empty for plaintext.
+    /// The encryption keys. Empty for plaintext. A new keyring has the default cipher, so call
+    /// [`Envelope::set_ciphers`] after you replace it.
     pub keyring: Keyring,
     /// `true` to compress outgoing messages. Incoming ones are always decompressed.
     pub compress: bool,
-    /// Encryption version of outgoing messages. Both versions are always accepted.
+    /// Encryption version of outgoing messages. Both are accepted. It only applies to AES-GCM.
     pub encryption_version: EncryptionVersion,
     /// `true` to reject plaintext if there is a key. Turn it off only while introducing encryption.
     pub verify_incoming: bool,
@@ -59,7 +60,29 @@ impl Envelope {
     pub fn overhead(&self) -> usize {
         let label =
             if self.label.is_empty() { 0 } else { Label::HEAD + self.label.as_bytes().len() };
-        label + if self.encrypts() { self.encryption_version.overhead() } else { 0 }
+        label + if self.encrypts() { self.encryption_overhead() } else { 0 }
+    }
+
+    /// Returns the most bytes that encryption adds once there is a key.
+    #[must_use]
+    pub fn encryption_overhead(&self) -> usize {
+        self.payload_length(0)
+    }
+
+    /// Returns the ciphers with which the keys are used.
+    #[must_use]
+    pub const fn ciphers(&self) -> &Ciphers {
+        self.keyring.ciphers()
+    }
+
+    /// Uses the keys with these ciphers, and also those that are added to the keyring later.
+    ///
+    /// # Errors
+    ///
+    /// Fails if a cipher does not work with one of the keys. Nothing has changed then.
+    pub fn set_ciphers(&mut self, ciphers: Ciphers) -> Result<(), CipherError> {
+        self.keyring = Keyring::with(self.keyring.iter().cloned(), ciphers)?;
+        Ok(())
     }
 
     /// Returns `true` if outgoing messages are encrypted.

@@ -1,4 +1,4 @@
-use super::cipher::Aad;
+use super::payload::Aad;
 use super::{Envelope, OpenError, Scratch};
 use crate::lzw::{self, LzwError};
 use crate::memberlist::{self, Compressed, Part, decode_message, kind};

@@ -1,5 +1,6 @@
-use super::cipher::{Aad, encrypt};
+use super::payload::Aad;
 use super::{Checksum, Envelope, Label, Scratch, Side};
+use crate::cipher::{Nonce, widen};
 use crate::lzw;
 use crate::memberlist::{kind, write_compressed_head};
 
@@ -15,14 +16,26 @@ impl Envelope {
         scratch: &mut Scratch,
         out: &mut Vec<u8>,
     ) {
+        self.seal_packet_with(body, checksum, &widen(nonce), scratch, out);
+    }
+
+    /// Works like [`Envelope::seal_packet`], with a nonce that is long enough for any cipher.
+    pub fn seal_packet_with(
+        &self,
+        body: &[u8],
+        checksum: Checksum,
+        nonce: &Nonce,
+        scratch: &mut Scratch,
+        out: &mut Vec<u8>,
+    ) {
         let body = self.compress_if_shorter(body, &mut scratch.compressed);
         self.label.write(out);
         let write = |out: &mut Vec<u8>| write_checked(body, checksum, out);
-        match self.encryption_key() {
+        match self.encrypting() {
             None => write(out),
-            Some(key) => {
+            Some(cipher) => {
                 let aad = Aad::new(&[], self.label.as_bytes());
-                encrypt(self.encryption_version, key, aad.as_slice(), &nonce, out, write);
+                self.encrypt(cipher, aad.as_slice(), nonce, out, write);
             }
         }
     }
@@ -35,6 +48,15 @@ impl Envelope {
     ///
     /// Panics if the message has 4 GiB or more.
     pub fn seal_stream(&self, message: &[u8], side: Side, nonce: [u8; 12], out: &mut Vec<u8>) {
+        self.seal_stream_with(message, side, &widen(nonce), out);
+    }
+
+    /// Works like [`Envelope::seal_stream`], with a nonce that is long enough for any cipher.
+    ///
+    /// # Panics
+    ///
+    /// Panics if the message has 4 GiB or more.
+    pub fn seal_stream_with(&self, message: &[u8], side: Side, nonce: &Nonce, out: &mut Vec<u8>) {
         let mut compressed = Vec::new();
         let message = if self.compress {
             compress(message, &mut compressed);
@@ -45,19 +67,14 @@ impl Envelope {
         if side == Side::Dialer {
             self.label.write(out);
         }
-        let Some(key) = self.encryption_key() else { return out.extend_from_slice(message) };
-        let version = self.encryption_version;
-        let length = u32::try_from(version.payload_length(message.len()))
+        let Some(cipher) = self.encrypting() else { return out.extend_from_slice(message) };
+        let length = u32::try_from(self.payload_length(message.len()))
             .expect("messages are shorter than 4 GiB");
         let [a, b, c, d] = length.to_be_bytes();
         let head = [kind::ENCRYPT, a, b, c, d];
         out.extend_from_slice(&head);
         let aad = Aad::new(&head, self.label.as_bytes());
-        encrypt(version, key, aad.as_slice(), &nonce, out, |out| out.extend_from_slice(message));
-    }
-
-    fn encryption_key(&self) -> Option<&crate::Key> {
-        self.keyring.primary().filter(|_| self.verify_outgoing)
+        self.encrypt(cipher, aad.as_slice(), nonce, out, |out| out.extend_from_slice(message));
     }
 
     fn compress_if_shorter<'b>(&self, body: &'b [u8], buffer: &'b mut Vec<u8>) -> &'b [u8] {

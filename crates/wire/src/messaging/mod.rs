@@ -13,8 +13,9 @@ mod frame;
 mod opening;
 mod publication;
 mod record;
+mod stream_key;
 
 pub use frame::{Body, Call, Frame, Outcome, Purpose, frames};
-pub use opening::{Accepted, Opening, SALT};
+pub use opening::{Accepted, Keying, Opening, SALT};
 pub use publication::{Audience, Publication, Received, Transfer};
 pub use record::{MAX_RECORD, RecordReader, RecordWriter};

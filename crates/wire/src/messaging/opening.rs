@@ -28,7 +28,7 @@ impl<'a> Opening<'a> {
     /// The number of the first message on these streams.
     pub const NUMBER: SeqNo = SeqNo(0);
 
-    /// Encodes the opening with the dialer's random bytes.
+    /// Encodes the opening with the dialer's random bytes, for [`Keying::Shared`].
     ///
     /// # Panics
     ///
@@ -47,12 +47,31 @@ impl<'a> Opening<'a> {
         out
     }
 
+    /// Works like [`Opening::encode`], and proposes a keying.
+    ///
+    /// # Panics
+    ///
+    /// Panics if the name is longer than [`crate::MAX_NAME`].
+    #[must_use]
+    pub fn encode_with(self, salt: &[u8; SALT], keying: Keying) -> Vec<u8> {
+        [&self.encode(salt), keying.suffix()].concat()
+    }
+
     /// Decodes an opening and the random bytes.
     ///
     /// # Errors
     ///
     /// Fails if it is cut off, or has a purpose that this version does not know.
     pub fn decode(payload: &'a [u8]) -> Result<(Self, [u8; SALT]), DecodeError> {
+        Self::decode_with(payload).map(|(opening, salt, _)| (opening, salt))
+    }
+
+    /// Works like [`Opening::decode`], and also returns the keying that the dialer proposes.
+    ///
+    /// # Errors
+    ///
+    /// Fails if it is cut off, or has a purpose that this version does not know.
+    pub fn decode_with(payload: &'a [u8]) -> Result<(Self, [u8; SALT], Keying), DecodeError> {
         let mut reader = Reader(payload);
         let salt = reader.array()?;
         let opening = match reader.u8()? {
@@ -61,7 +80,58 @@ impl<'a> Opening<'a> {
             TRANSFER => Self::Transfer,
             _ => return Err(DecodeError::UnsupportedType),
         };
-        Ok((opening, salt))
+        Ok((opening, salt, Keying::of(reader.0)))
+    }
+}
+
+/// The key of the records of a stream. The dialer proposes it at the end of its [`Opening`], and the
+/// listener confirms it after its random bytes. Dialect 1 ignores the proposal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Keying {
+    /// The cluster's key, with a random nonce in each record.
+    Shared,
+    /// A key that is derived from the cluster's key and the random bytes of both sides, with the
+    /// position of a record as its nonce.
+    Derived,
+}
+
+/// The bit for [`Keying::Derived`]. The other bits of its byte are free.
+const DERIVED: u8 = 1;
+
+impl Keying {
+    /// The first version of the second dialect that knows [`Keying::Derived`].
+    pub const DIALECT: u8 = 2;
+
+    /// Returns the payload of [`Accepted::Yes`].
+    #[must_use]
+    pub fn encode_answer(self, salt: &[u8; SALT]) -> Vec<u8> {
+        [salt, self.suffix()].concat()
+    }
+
+    /// Decodes the payload of [`Accepted::Yes`] into the keying and the listener's random bytes.
+    ///
+    /// # Errors
+    ///
+    /// Fails if it is cut off.
+    pub fn decode_answer(payload: &[u8]) -> Result<(Self, [u8; SALT]), DecodeError> {
+        let mut reader = Reader(payload);
+        let salt = reader.array()?;
+        Ok((Self::of(reader.0), salt))
+    }
+
+    const fn suffix(self) -> &'static [u8] {
+        match self {
+            Self::Shared => &[],
+            Self::Derived => &[DERIVED],
+        }
+    }
+
+    const fn of(suffix: &[u8]) -> Self {
+        match suffix {
+            [flags, ..] if *flags & DERIVED != 0 => Self::Derived,
+            _ => Self::Shared,
+        }
     }
 }
 
@@ -71,7 +141,7 @@ impl<'a> Opening<'a> {
 pub enum Accepted {
     /// Another node is at this address. The payload is its name.
     OtherNode,
-    /// The stream is open. The payload is the listener's random bytes.
+    /// The stream is open. [`Keying::decode_answer`] reads the payload.
     Yes,
     /// Nobody on the listener waits for streams of this name.
     NoSubscriber,

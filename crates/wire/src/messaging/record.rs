@@ -1,5 +1,7 @@
-use crate::envelope::encrypt;
-use crate::{Envelope, OpenError, SECOND_DIALECT, Side, StreamError};
+use super::Keying;
+use super::stream_key::{Direction, StreamKey};
+use crate::cipher::{Nonce, widen};
+use crate::{Envelope, Key, OpenError, SECOND_DIALECT, Side, StreamError};
 
 /// The most bytes in a record, without encryption.
 pub const MAX_RECORD: usize = 64 << 10;
@@ -9,10 +11,15 @@ const ENCRYPTED: u32 = 1 << 31;
 /// The most bytes in an encrypted record.
 const MAX_SEALED: usize = MAX_RECORD + 64;
 
-/// The additional authenticated data of one direction of a stream. It contains the position of each
-/// record, so that records cannot be repeated, reordered, left out, or sent back.
+/// The state of one direction of a stream.
 #[derive(Debug)]
 struct Position {
+    direction: Direction,
+    keying: Keying,
+    /// The derived key of the last record.
+    key: Option<StreamKey>,
+    /// The additional authenticated data. It contains the position of each record, so that records
+    /// cannot be repeated, reordered, left out, or sent back.
     aad: Vec<u8>,
     next: u64,
 }
@@ -20,23 +27,73 @@ struct Position {
 impl Position {
     const NUMBER: std::ops::Range<usize> = 2..10;
 
-    /// `side` is the sender. `salts` are the random bytes of the dialer and of the listener.
-    fn new(side: Side, salts: [&[u8]; 2], label: &[u8]) -> Self {
-        let side = match side {
-            Side::Dialer => 0,
-            Side::Listener => 1,
-        };
-        let [dialer, listener] = salts;
-        let aad = [&[SECOND_DIALECT, side], &[0; 8][..], dialer, listener, label].concat();
-        Self { aad, next: 0 }
+    /// `salts` are the random bytes of the dialer and of the listener.
+    fn new(sender: Side, salts: [&[u8]; 2], label: &[u8]) -> Self {
+        let direction = Direction { sender, salt: salts.concat() };
+        let aad = [&[SECOND_DIALECT, direction.side()], &[0; 8][..], &direction.salt, label];
+        Self { aad: aad.concat(), direction, keying: Keying::Shared, key: None, next: 0 }
     }
 
-    fn advance(&mut self) -> &[u8] {
-        if let Some(number) = self.aad.get_mut(Self::NUMBER) {
-            number.copy_from_slice(&self.next.to_be_bytes());
-        }
+    /// Moves to the next encrypted record, and returns its position.
+    fn advance(&mut self) -> u64 {
+        let position = self.next;
         self.next += 1;
-        &self.aad
+        if let Some(number) = self.aad.get_mut(Self::NUMBER) {
+            number.copy_from_slice(&position.to_be_bytes());
+        }
+        if let Some(key) = &mut self.key {
+            self.direction.renew(key, position);
+        }
+        position
+    }
+
+    /// Appends the encrypted form of what `write` appends.
+    fn seal(
+        &mut self,
+        envelope: &Envelope,
+        nonce: impl FnOnce() -> Nonce,
+        out: &mut Vec<u8>,
+        write: impl FnOnce(&mut Vec<u8>),
+    ) {
+        let encrypting = envelope.keyring.primary().zip(envelope.encrypting());
+        let (primary, cipher) = encrypting.expect("the caller has checked that there is a key");
+        let position = self.advance();
+        if self.keying == Keying::Shared {
+            return envelope.encrypt(cipher, &self.aad, &nonce(), out, write);
+        }
+        self.key.take_if(|key| key.origin != *primary);
+        let derive = || self.direction.key(primary, envelope.ciphers().first(), position);
+        let (key, start) = (self.key.get_or_insert_with(derive), out.len());
+        write(out);
+        key.encrypt(position, &self.aad, out, start);
+    }
+
+    /// Appends the content of an encrypted record. `kept` is [`RecordReader::kept`].
+    fn open(
+        &mut self,
+        envelope: &Envelope,
+        kept: &[Key],
+        record: &[u8],
+        out: &mut Vec<u8>,
+    ) -> Result<(), OpenError> {
+        let position = self.advance();
+        if self.keying == Keying::Shared {
+            return open_shared(envelope, record, &self.aad, out);
+        }
+        let mut opens = |key: &StreamKey| key.decrypt(position, &self.aad, record, out);
+        let is_valid =
+            |key: &&StreamKey| !kept.is_empty() || envelope.keyring.contains(&key.origin);
+        if self.key.as_ref().filter(is_valid).is_some_and(&mut opens) {
+            return Ok(());
+        }
+        // The peer has changed its primary key. Records do not name their key, so try them all. That
+        // happens once for each change, because a record that no key opens ends the stream.
+        let direction = &self.direction;
+        let mut keys = envelope.keyring.iter().chain(kept).flat_map(|origin| {
+            envelope.ciphers().iter().map(move |cipher| direction.key(origin, cipher, position))
+        });
+        self.key = Some(keys.find(opens).ok_or(OpenError::Decrypt)?);
+        Ok(())
     }
 }
 
@@ -52,6 +109,13 @@ impl RecordWriter {
         Self(Position::new(side, salts, envelope.label.as_bytes()))
     }
 
+    /// Sets the keying that the listener has confirmed. Default: [`Keying::Shared`].
+    #[must_use]
+    pub const fn keying(mut self, keying: Keying) -> Self {
+        self.0.keying = keying;
+        self
+    }
+
     /// Appends a record. `write` appends its content, at most [`MAX_RECORD`] bytes. The nonce must be
     /// unique, as for [`Envelope::seal_packet`].
     ///
@@ -65,19 +129,29 @@ impl RecordWriter {
         out: &mut Vec<u8>,
         write: impl FnOnce(&mut Vec<u8>),
     ) {
+        self.write_with(envelope, || widen(nonce), out, write);
+    }
+
+    /// Works like [`RecordWriter::write`], but calls `nonce` only if the record needs a random one.
+    ///
+    /// # Panics
+    ///
+    /// Panics if the content is too long.
+    pub fn write_with(
+        &mut self,
+        envelope: &Envelope,
+        nonce: impl FnOnce() -> Nonce,
+        out: &mut Vec<u8>,
+        write: impl FnOnce(&mut Vec<u8>),
+    ) {
         let start = out.len();
         out.extend_from_slice(&[0; HEAD]);
-        let key = envelope.keyring.primary().filter(|_| envelope.verify_outgoing);
-        let mark = match key {
-            None => {
-                write(out);
-                0
-            }
-            Some(key) => {
-                let aad = self.0.advance();
-                encrypt(envelope.encryption_version, key, aad, &nonce, out, write);
-                ENCRYPTED
-            }
+        let mark = if envelope.encrypts() {
+            self.0.seal(envelope, nonce, out, write);
+            ENCRYPTED
+        } else {
+            write(out);
+            0
         };
         let length = out.len() - start - HEAD;
         assert!(length <= MAX_SEALED, "a record of {length} bytes is too long");
@@ -93,6 +167,8 @@ impl RecordWriter {
 #[derive(Debug)]
 pub struct RecordReader {
     position: Position,
+    /// The keys at the time of [`RecordReader::keep_keys`].
+    kept: Vec<Key>,
     buffer: Vec<u8>,
     /// The number of bytes at the start of `buffer` that belong to records already returned.
     taken: usize,
@@ -104,7 +180,20 @@ impl RecordReader {
     #[must_use]
     pub fn new(side: Side, salts: [&[u8]; 2], envelope: &Envelope) -> Self {
         let position = Position::new(side, salts, envelope.label.as_bytes());
-        Self { position, buffer: Vec::new(), taken: 0 }
+        Self { position, kept: Vec::new(), buffer: Vec::new(), taken: 0 }
+    }
+
+    /// Sets the keying that the listener has confirmed. Default: [`Keying::Shared`].
+    #[must_use]
+    pub const fn keying(mut self, keying: Keying) -> Self {
+        self.position.keying = keying;
+        self
+    }
+
+    /// Goes on accepting the envelope's keys, and the key of the last record, after they are removed.
+    /// This is for streams with [`Keying::Derived`] whose records may wait for a slow reader.
+    pub fn keep_keys(&mut self, envelope: &Envelope) {
+        self.kept = envelope.keyring.iter().cloned().collect();
     }
 
     /// Appends bytes that have arrived.
@@ -145,7 +234,7 @@ impl RecordReader {
         } else if envelope.keyring.is_empty() {
             return Err(StreamError::RemoteEncrypted);
         } else {
-            open(envelope, content, self.position.advance(), out)?;
+            self.position.open(envelope, &self.kept, content, out)?;
         }
         self.taken += HEAD + length;
         Ok(true)
@@ -164,7 +253,7 @@ impl RecordReader {
 /// The capacity that the buffer of an idle stream keeps.
 const IDLE_CAPACITY: usize = 1024;
 
-fn open(
+fn open_shared(
     envelope: &Envelope,
     content: &[u8],
     aad: &[u8],
@@ -177,4 +266,33 @@ fn open(
     envelope.decrypt(content, aad, &mut opened)?;
     out.append(&mut opened);
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Keyring;
+    use crate::messaging::stream_key::EPOCH;
+
+    #[test]
+    fn both_sides_derive_a_new_key_for_each_epoch() {
+        let keyring = Keyring::new(vec![Key::from_bytes(&[5; 32]).unwrap()]);
+        let envelope = Envelope { keyring, ..Envelope::default() };
+        let position = || Position {
+            keying: Keying::Derived,
+            next: EPOCH - 1,
+            ..Position::new(Side::Dialer, [b"d", b"l"], b"")
+        };
+        let (mut writer, mut reader, mut content) = (position(), position(), Vec::new());
+        let records = [b"last", b"next"].map(|text| {
+            let mut record = Vec::new();
+            writer.seal(&envelope, || unreachable!(), &mut record, |out| out.extend(text));
+            record
+        });
+        reader.open(&envelope, &[], &records[0], &mut content).unwrap();
+        let old = reader.key.as_ref().unwrap();
+        assert!(!old.decrypt(EPOCH, &writer.aad, &records[1], &mut content));
+        reader.open(&envelope, &[], &records[1], &mut content).unwrap();
+        assert_eq!(content, b"lastnext");
+    }
 }

@@ -1,6 +1,7 @@
 //! Tests the wire protocol with captured traffic, malicious input and random values.
 
 mod bodies;
+mod ciphers;
 mod envelopes;
 mod golden;
 mod hostile;

@@ -44,8 +44,14 @@ const TAGS: &str = "tags";
 
 /// Settings that must not be in `[tags]` by mistake. All members would see the secret, and the
 /// agent would run without it.
-const SECRETS: [&str; 5] =
-    ["encrypt", "encrypt_key", "keyring_file", "http_token_file", "http_tls_key"];
+const SECRETS: [&str; 6] = [
+    "encrypt",
+    "encrypt_key",
+    "keyring_file",
+    "passphrase_file",
+    "http_token_file",
+    "http_tls_key",
+];
 
 impl Values {
     /// Reads files. The last file that has a setting determines its value.

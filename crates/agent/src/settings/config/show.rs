@@ -115,6 +115,7 @@ fn example(arg: &Arg, id: &str) -> String {
         ("http", _) => "\"127.0.0.1:7374\"".to_owned(),
         ("encrypt", _) => "\"a key of mingle keygen\"".to_owned(),
         ("keyring_file", _) => "\"/etc/mingle/keys.json\"".to_owned(),
+        ("passphrase_file", _) => "\"/etc/mingle/passphrase\"".to_owned(),
         ("http_token_file", _) => "\"/etc/mingle/token\"".to_owned(),
         ("http_tls_cert", _) => "\"/etc/mingle/cert.pem\"".to_owned(),
         ("http_tls_key", _) => "\"/etc/mingle/key.pem\"".to_owned(),

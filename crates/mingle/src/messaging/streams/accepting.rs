@@ -11,7 +11,7 @@ use tokio::time::timeout;
 use tracing::debug;
 
 use super::bytes::ByteStream;
-use super::records::Records;
+use super::records::{Agreed, Records};
 use crate::messaging::Messaging;
 use crate::messaging::publishing::transfer;
 use crate::messaging::sessions::serving::Serving;
@@ -37,11 +37,10 @@ pub(crate) async fn serve<S: Stream>(
     let accepted = timeout(within, accept(&messaging, &mut open, &body)).await;
     if let Ok(Some(accepted)) = accepted {
         drop(body);
-        let Opened { service, sender, salts: [dialer, listener], slot } = accepted;
+        let Opened { service, sender, agreed, slot } = accepted;
         let (peer, shared) = (open.peer, Arc::clone(&open.shared));
         let stream = Box::new(open.into_stream());
-        let salts = [&dialer[..], &listener];
-        let records = Records::new(stream, peer, Arc::clone(&shared), Side::Listener, salts);
+        let records = Records::new(stream, peer, Arc::clone(&shared), Side::Listener, &agreed);
         match service {
             Service::Session => Serving::new(records, messaging, sender).run().await,
             Service::Bytes(queue) => {
@@ -62,8 +61,7 @@ struct Opened {
     service: Service,
     /// The name of the peer.
     sender: Arc<str>,
-    /// The random bytes of the dialer and of the listener.
-    salts: [[u8; SALT]; 2],
+    agreed: Agreed,
     slot: OwnedSemaphorePermit,
 }
 
@@ -83,17 +81,18 @@ async fn accept<S: Stream>(
     let own: [u8; SALT] = entropy().ok()?;
     let Parties { recipient, sender, .. } = memberlist::parties(body).unwrap_or_default();
     let first = match memberlist::decode_stream(body) {
-        Ok(StreamMessage::Numbered { payload, .. }) => Opening::decode(payload),
+        Ok(StreamMessage::Numbered { payload, .. }) => Opening::decode_with(payload),
         _ => Err(DecodeError::UnsupportedType),
     };
-    let Ok((opening, salt)) = first else {
+    let Ok((opening, salt, keying)) = first else {
         shared.traffic.tallies.count(Tally::StreamMessagesRefused);
         return None;
     };
     let is_ours = recipient == shared.published.name && !sender.is_empty();
     let decision = if is_ours { decide(messaging, opening) } else { Err(Accepted::OtherNode) };
+    let yes = keying.encode_answer(&own);
     let (answer, payload) = match &decision {
-        Ok(_) => (Accepted::Yes, &own[..]),
+        Ok(_) => (Accepted::Yes, &yes[..]),
         Err(answer) => (*answer, shared.published.name.as_bytes()),
     };
     if answer == Accepted::OtherNode {
@@ -107,7 +106,8 @@ async fn accept<S: Stream>(
         let _ = open.stream.shutdown().await;
         return None;
     };
-    written.is_ok().then(|| Opened { service, sender: sender.into(), salts: [salt, own], slot })
+    let agreed = Agreed { salts: [salt, own], keying };
+    written.is_ok().then(|| Opened { service, sender: sender.into(), agreed, slot })
 }
 
 fn decide(

@@ -48,11 +48,12 @@ struct End {
 
 impl ByteStream {
     pub(crate) fn new(
-        records: Records,
+        mut records: Records,
         member: Arc<str>,
         shared: &Arc<Shared>,
         slot: Option<OwnedSemaphorePermit>,
     ) -> Self {
+        records.keep_keys();
         let shared = Arc::clone(shared);
         let stopped = Box::pin(async move {
             shared.lifetime.stop.wait().await;

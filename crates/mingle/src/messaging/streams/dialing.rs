@@ -3,13 +3,13 @@
 use std::io;
 use std::sync::Arc;
 
-use mingle_wire::messaging::{Accepted, Opening, SALT};
+use mingle_wire::messaging::{Accepted, Keying, Opening, SALT};
 use mingle_wire::{Parties, Side, StreamMessage, memberlist};
 use tokio::time::timeout;
 use tracing::field::Empty;
 use tracing::info_span;
 
-use super::records::Records;
+use super::records::{Agreed, Records};
 use crate::history::member::Member;
 use crate::messaging::error::NotSent;
 use crate::random::entropy;
@@ -50,7 +50,9 @@ async fn open_stream(
     let salt: [u8; SALT] = entropy().map_err(|_| NotSent::Stopped)?;
     let mut message = Vec::new();
     let parties = Parties::new(member.name(), &shared.published.name);
-    parties.encode_strict(Opening::NUMBER, &opening.encode(&salt), &mut message);
+    let derives = member.versions().dialect() >= Some(Keying::DIALECT);
+    let proposal = if derives { Keying::Derived } else { Keying::Shared };
+    parties.encode_strict(Opening::NUMBER, &opening.encode_with(&salt, proposal), &mut message);
     open.write(&message).await.map_err(|error| {
         open.broken(&error);
         NotSent::Disconnected
@@ -68,9 +70,12 @@ async fn open_stream(
         return Err(NotSent::Disconnected);
     };
     match Accepted::of(ack.seq) {
-        Some(Accepted::Yes) if open.decoder.buffered() == 0 => {
-            let salts = [&salt[..], ack.payload];
-            Ok(Records::new(open.stream, to, Arc::clone(shared), Side::Dialer, salts))
+        Some(Accepted::Yes)
+            if open.decoder.buffered() == 0
+                && let Ok((keying, theirs)) = Keying::decode_answer(ack.payload) =>
+        {
+            let agreed = Agreed { salts: [salt, theirs], keying };
+            Ok(Records::new(open.stream, to, Arc::clone(shared), Side::Dialer, &agreed))
         }
         Some(Accepted::OtherNode) => Err(NotSent::OtherNode),
         Some(Accepted::NoSubscriber) => {

@@ -7,7 +7,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-use mingle_wire::messaging::{RecordReader, RecordWriter};
+use mingle_wire::messaging::{Keying, RecordReader, RecordWriter, SALT};
 use mingle_wire::{Side, StreamError};
 use tokio::io::{AsyncRead as _, AsyncWrite as _, ReadBuf};
 
@@ -33,7 +33,14 @@ impl From<io::Error> for Broken {
     }
 }
 
-/// Writes and reads records. Each is encrypted with the primary key of the moment.
+/// The values on which both sides of a stream have agreed.
+pub(crate) struct Agreed {
+    /// The random bytes of the dialer and of the listener.
+    pub(crate) salts: [[u8; SALT]; 2],
+    pub(crate) keying: Keying,
+}
+
+/// Writes and reads records. The key of each comes from the primary key of the moment.
 pub(crate) struct Records {
     stream: AnyStream,
     pub(crate) peer: SocketAddr,
@@ -50,31 +57,37 @@ pub(crate) struct Records {
 const IDLE_CAPACITY: usize = 1 << 10;
 
 impl Records {
-    /// `side` is this node's side. `salts` are the random bytes of the dialer and the listener.
+    /// `side` is this node's side.
     pub(crate) fn new(
         stream: AnyStream,
         peer: SocketAddr,
         shared: Arc<Shared>,
         side: Side,
-        salts: [&[u8]; 2],
+        agreed: &Agreed,
     ) -> Self {
+        let (salts, keying) = (agreed.salts.each_ref().map(|salt| &salt[..]), agreed.keying);
         let theirs = match side {
             Side::Dialer => Side::Listener,
             Side::Listener => Side::Dialer,
         };
         let sealing = shared.traffic.sealer.current();
-        let writer = RecordWriter::new(side, salts, &sealing.envelope);
-        let reader = RecordReader::new(theirs, salts, &sealing.envelope);
+        let writer = RecordWriter::new(side, salts, &sealing.envelope).keying(keying);
+        let reader = RecordReader::new(theirs, salts, &sealing.envelope).keying(keying);
         let (nonces, out) = (Nonces::default(), Vec::new());
         Self { stream, peer, shared, writer, reader, nonces, out, written: 0 }
+    }
+
+    /// Goes on accepting the current keys, because records may wait until the program reads them.
+    pub(crate) fn keep_keys(&mut self) {
+        self.reader.keep_keys(&self.shared.traffic.sealer.current().envelope);
     }
 
     /// Adds a record. The caller flushes first, so that the buffer stays small.
     pub(crate) fn put(&mut self, record: &[u8]) {
         let sealing = self.shared.traffic.sealer.current();
-        let nonce = sealing.nonce(|| self.nonces.draw());
+        let nonce = || sealing.nonce(|nonce| self.nonces.fill(nonce));
         let write = |out: &mut Vec<u8>| out.extend_from_slice(record);
-        self.writer.write(&sealing.envelope, nonce, &mut self.out, write);
+        self.writer.write_with(&sealing.envelope, nonce, &mut self.out, write);
     }
 
     /// Writes all records. Pending until the stream has accepted them.
