@@ -1,12 +1,13 @@
 //! `cargo xtask ci`: runs the checks in order and stops at the first failure.
 
+use std::process::Command;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, anyhow, bail};
+use anyhow::{Result, anyhow};
 use clap::Args;
 
 use crate::meanwhile::Meanwhile;
-use crate::shell::{cargo, run as shell};
+use crate::shell::{cargo, run as shell, target_folder};
 use crate::{
     bench, chaos, council, deny, downstream, e2e, features, interop, mutate, separate, soak, tidy,
     tools,
@@ -18,6 +19,9 @@ pub(crate) struct Options {
     /// Skip these steps.
     #[arg(long, value_name = "STEPS", value_delimiter = ',')]
     skip: Vec<String>,
+    /// Run only this step.
+    #[arg(long, value_name = "STEP", conflicts_with = "skip")]
+    only: Option<String>,
     /// List the steps without running them.
     #[arg(long)]
     list: bool,
@@ -84,10 +88,9 @@ const STEPS: [Step; 18] = [
     Step { name: "deny", command: "cargo xtask deny", work: deny::run },
 ];
 
-/// The first of the steps that run tests. Those often wait, which leaves time to compile.
-const FIRST_TEST: &str = "test";
-/// The steps that run beside those. They measure no time, and have target folders of their own.
-const MEANWHILE: [&str; 4] = ["guard", "downstream", "separate", "deny"];
+/// The steps that run beside the others, which often wait. They measure no time.
+const MEANWHILE: [&str; 7] =
+    ["clippy", "features", "doc", "guard", "downstream", "separate", "deny"];
 
 /// Selects the tests that need more than Rust and a C compiler, which `cargo test` leaves out.
 const SYSTEM_TESTS: [&str; 3] = ["--test=docs", "--test=namespaces", "--test=proxies"];
@@ -109,6 +112,9 @@ const FOR_SYSTEM_TESTS: [(&str, &str); 7] = [
 ///
 /// Returns the error of the first step that fails, with the command that repeats the step.
 pub(crate) fn run(options: &Options) -> Result<()> {
+    if let Some(name) = &options.only {
+        return (named(&STEPS, name)?.work)();
+    }
     let steps = wanted(&STEPS, &options.skip)?;
     if options.list {
         for step in steps {
@@ -116,41 +122,55 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         }
         return Ok(());
     }
-    perform(&steps)
+    let (beside, steps): (Vec<_>, Vec<_>) =
+        steps.into_iter().partition(|step| MEANWHILE.contains(&step.name));
+    // apt refuses to run twice at once.
+    tools::install(&[bench::guard::VALGRIND, separate::PROTOC]);
+    let meanwhile = Meanwhile::start(beside.iter().map(|step| alone(step)).collect());
+    let mut report = Report::default();
+    let result = perform(&steps, &beside, &meanwhile, &mut report);
+    println!("{}", report.text(steps.len() + beside.len()));
+    result
+}
+
+fn named<'a>(steps: &'a [Step], name: &str) -> Result<&'a Step> {
+    let step = steps.iter().find(|step| step.name == name);
+    step.ok_or_else(|| anyhow!("there is no step {name:?}; `cargo xtask ci --list` shows them"))
 }
 
 fn wanted<'a>(steps: &'a [Step], skip: &[String]) -> Result<Vec<&'a Step>> {
-    if let Some(unknown) = skip.iter().find(|name| steps.iter().all(|step| step.name != **name)) {
-        bail!("there is no step {unknown:?}; `cargo xtask ci --list` shows them");
-    }
+    skip.iter().try_for_each(|name| named(steps, name).map(drop))?;
     Ok(steps.iter().filter(|step| !skip.iter().any(|name| name == step.name)).collect())
 }
 
-fn perform(steps: &[&Step]) -> Result<()> {
-    let mut report = Report::default();
-    let (mut failure, mut meanwhile) = (None, None);
+/// Returns the command that runs a step at the lowest priority. It has a target folder of its own,
+/// because Cargo locks that during a build.
+fn alone(step: &Step) -> Command {
+    let mut command = Command::new("nice");
+    command.arg("-n19").arg(target_folder().join("debug/xtask")).args(["ci", "--only", step.name]);
+    command.env("CARGO_TARGET_DIR", target_folder().join("meanwhile"));
+    command
+}
+
+/// Runs `steps`, and collects the results of those that run `beside` them.
+fn perform(
+    steps: &[&Step],
+    beside: &[&Step],
+    meanwhile: &Meanwhile,
+    report: &mut Report,
+) -> Result<()> {
+    let mut beside = beside.iter().peekable();
     for step in steps {
-        if step.name == FIRST_TEST {
-            // apt refuses to run twice at once.
-            tools::install(&[bench::guard::VALGRIND, separate::PROTOC]);
-            let beside = steps.iter().filter(|step| MEANWHILE.contains(&step.name));
-            meanwhile = Some(Meanwhile::start(beside.map(|step| step.command).collect()));
-        }
-        println!("== {}: {}", step.name, step.command);
-        let began = Instant::now();
-        let result = match &meanwhile {
-            Some(meanwhile) if MEANWHILE.contains(&step.name) => meanwhile.next(),
-            _ => (step.work)(),
-        };
-        report.note(step.name, began.elapsed(), result.is_ok());
-        if let Err(error) = result {
-            failure =
-                Some(anyhow!("{error:#}\n{} failed; repeat it with: {}", step.name, step.command));
-            break;
+        report.run(step, || {
+            let began = Instant::now();
+            ((step.work)(), began.elapsed())
+        })?;
+        while let Some((step, ended)) = beside.peek().copied().zip(meanwhile.ended()) {
+            beside.next();
+            report.run(step, || ended.print())?;
         }
     }
-    println!("{}", report.text(steps.len()));
-    failure.map_or(Ok(()), Err)
+    beside.try_for_each(|step| report.run(step, || meanwhile.wait().print()))
 }
 
 #[derive(Default)]
@@ -161,6 +181,15 @@ struct Report {
 }
 
 impl Report {
+    fn run(&mut self, step: &Step, work: impl FnOnce() -> (Result<()>, Duration)) -> Result<()> {
+        println!("== {}: {}", step.name, step.command);
+        let (result, took) = work();
+        self.note(step.name, took, result.is_ok());
+        result.map_err(|error| {
+            anyhow!("{error:#}\n{} failed; repeat it with: {}", step.name, step.command)
+        })
+    }
+
     fn note(&mut self, name: &str, took: Duration, passed: bool) {
         let verdict = if passed { "passed" } else { "FAILED" };
         let line = format!("{name:10} {verdict} after {:.1} s", took.as_secs_f64());
@@ -182,6 +211,8 @@ impl Report {
 
 #[cfg(test)]
 mod tests {
+    use anyhow::bail;
+
     use super::*;
 
     fn names(steps: &[&Step]) -> Vec<&'static str> {
@@ -207,8 +238,20 @@ mod tests {
         let good = Step { name: "good", command: "true", work: || Ok(()) };
         let bad = Step { name: "bad", command: "false --again", work: || bail!("broken") };
         let unreached = Step { name: "late", command: "late", work: || panic!("must not run") };
-        let error = perform(&[&good, &bad, &unreached]).unwrap_err().to_string();
-        assert_eq!(error, "broken\nbad failed; repeat it with: false --again");
+        let (meanwhile, report) = (Meanwhile::start(Vec::new()), &mut Report::default());
+        let error = perform(&[&good, &bad, &unreached], &[], &meanwhile, report).unwrap_err();
+        assert_eq!(error.to_string(), "broken\nbad failed; repeat it with: false --again");
+    }
+
+    #[cfg(unix)]
+    #[test]
+    fn a_step_that_runs_beside_the_others_can_fail_the_run() {
+        let step = |name| Step { name, command: name, work: || Ok(()) };
+        let meanwhile = Meanwhile::start(["true", "false"].map(Command::new).into());
+        let (beside, report) = ([&step("good"), &step("bad")], &mut Report::default());
+        let error = perform(&[&step("first")], &beside, &meanwhile, report).unwrap_err();
+        assert!(error.to_string().ends_with("bad failed; repeat it with: bad"), "{error}");
+        assert_eq!((report.passed, report.failed), (2, 1));
     }
 
     #[test]
