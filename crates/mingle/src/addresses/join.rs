@@ -234,18 +234,7 @@ fn each_once(
 
 #[cfg(test)]
 mod tests {
-    use std::io;
-
-    use hickory_resolver::TokioResolver;
-    use hickory_resolver::config::{ConnectionConfig, NameServerConfig, ResolverConfig};
-    use hickory_resolver::net::runtime::TokioRuntimeProvider;
-    use hickory_resolver::proto::op::{Message, OpCode, ResponseCode};
-    use hickory_resolver::proto::rr::rdata::SRV;
-    use hickory_resolver::proto::rr::{Name, RData, Record, RecordType};
-    use tokio::net::UdpSocket;
-
     use super::*;
-    use crate::addresses::resolver::{IpVersion, Resolve, services};
 
     #[test]
     fn the_remedy_for_an_address_without_brackets_can_be_joined() {
@@ -327,112 +316,5 @@ mod tests {
         };
         assert_eq!(resolved("10.0.0.1").await, ["10.0.0.1:7946".parse().unwrap()]);
         assert_eq!(resolved("[fd00::1]:80").await, ["[fd00::1]:80".parse().unwrap()]);
-    }
-
-    /// Returns the records of the test's name server.
-    fn zone(name: &Name, kind: RecordType) -> Result<Vec<RData>, ResponseCode> {
-        let target = |text: &str| Name::from_ascii(text).unwrap();
-        let srv = |priority, port, host| RData::SRV(SRV::new(priority, 0, port, target(host)));
-        let ip = |text: &str| RData::from(text.parse::<IpAddr>().unwrap());
-        match (name.to_ascii().as_str(), kind) {
-            ("_mingle._tcp.example.test.", RecordType::SRV) => Ok(vec![
-                srv(30, 7001, "b.example.test."),
-                srv(10, 0, "a.example.test."),
-                srv(20, 7002, "gone.example.test."),
-                srv(40, 7001, "b.example.test."),
-            ]),
-            ("_gone._tcp.example.test.", RecordType::SRV) => {
-                Ok(vec![srv(1, 1, "gone.example.test.")])
-            }
-            ("a.example.test.", RecordType::A) => Ok(vec![ip("10.0.0.1"), ip("10.0.0.2")]),
-            ("a.example.test.", RecordType::AAAA) => Ok(vec![ip("fd00::1")]),
-            ("b.example.test.", RecordType::A) => Ok(vec![ip("10.0.0.3")]),
-            ("b.example.test.", RecordType::AAAA) => Ok(Vec::new()),
-            _ => Err(ResponseCode::NXDomain),
-        }
-    }
-
-    fn answer(question: &[u8]) -> Vec<u8> {
-        let question = Message::from_vec(question).unwrap();
-        let mut answer = Message::response(question.metadata.id, OpCode::Query);
-        let query = question.queries.first().unwrap().clone();
-        match zone(query.name(), query.query_type()) {
-            Ok(found) => {
-                let name = query.name().clone();
-                let record = |data| Record::from_rdata(name.clone(), 60, data);
-                answer.add_answers(found.into_iter().map(record));
-            }
-            Err(code) => answer.metadata.response_code = code,
-        }
-        answer.add_query(query);
-        answer.to_vec().unwrap()
-    }
-
-    struct NameServer(TokioResolver);
-
-    impl Resolve for NameServer {
-        async fn host(&self, name: &str) -> io::Result<Vec<IpAddr>> {
-            match self.0.lookup_ip(name).await {
-                Ok(found) => Ok(found.iter().collect()),
-                Err(error) if error.is_no_records_found() => Ok(Vec::new()),
-                Err(error) => Err(io::Error::other(error)),
-            }
-        }
-
-        async fn service(&self, name: &str) -> io::Result<Vec<(String, u16)>> {
-            services(&self.0, name).await
-        }
-    }
-
-    /// Returns a resolver that uses a local name server.
-    async fn resolver() -> Resolver {
-        let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
-        let at = socket.local_addr().unwrap();
-        tokio::spawn(async move {
-            let mut buffer = [0; 4096];
-            while let Ok((length, from)) = socket.recv_from(&mut buffer).await {
-                socket.send_to(&answer(&buffer[..length]), from).await.unwrap();
-            }
-        });
-        let mut server = NameServerConfig::udp(at.ip());
-        let mut udp = ConnectionConfig::udp();
-        udp.port = at.port();
-        server.connections = vec![udp];
-        let config = ResolverConfig::from_parts(None, Vec::new(), vec![server]);
-        let provider = TokioRuntimeProvider::default();
-        let servers = TokioResolver::builder_with_config(config, provider).build().unwrap();
-        Resolver::new(NameServer(servers))
-    }
-
-    #[tokio::test]
-    async fn a_service_resolves_to_all_addresses_of_its_hosts_by_priority() {
-        let resolver = resolver().await;
-        let found = look_up_service(&resolver, "_mingle._tcp.example.test.", 7946).await.unwrap();
-        let mut texts: Vec<_> = found.iter().map(ToString::to_string).collect();
-        assert_eq!(texts.pop().as_deref(), Some("10.0.0.3:7001"));
-        texts.sort();
-        assert_eq!(texts, ["10.0.0.1:7946", "10.0.0.2:7946", "[fd00::1]:7946"]);
-    }
-
-    #[tokio::test]
-    async fn the_preferred_ip_version_is_used_if_a_name_has_it() {
-        let found = async |host: &str, version| {
-            let address: JoinAddress = host.parse().unwrap();
-            let found = address.resolve_with(&resolver().await.prefer(version), 1).await.unwrap();
-            found.iter().map(ToString::to_string).collect::<Vec<_>>()
-        };
-        assert_eq!(found("a.example.test.", IpVersion::V6).await, ["[fd00::1]:1"]);
-        assert_eq!(found("a.example.test.", IpVersion::V4).await, ["10.0.0.1:1", "10.0.0.2:1"]);
-        assert_eq!(found("b.example.test.", IpVersion::V6).await, ["10.0.0.3:1"]);
-    }
-
-    #[tokio::test]
-    async fn a_service_without_addresses_is_an_error_with_the_missing_name() {
-        let resolver = resolver().await;
-        let empty = |host: &str| Err(ResolveError::Empty { host: host.to_owned() });
-        let name = "_nothing._tcp.example.test.";
-        assert_eq!(look_up_service(&resolver, name, 1).await, empty(name));
-        let name = "_gone._tcp.example.test.";
-        assert_eq!(look_up_service(&resolver, name, 1).await, empty("gone.example.test."));
     }
 }

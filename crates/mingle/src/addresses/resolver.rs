@@ -7,6 +7,8 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use hickory_resolver::TokioResolver;
+use hickory_resolver::config::{NameServerConfig, ResolverConfig};
+use hickory_resolver::net::runtime::TokioRuntimeProvider;
 use hickory_resolver::proto::rr::RData;
 use hickory_resolver::proto::rr::rdata::SRV;
 
@@ -87,6 +89,13 @@ impl Resolver {
         Self { source: Arc::new(source), preferred: None }
     }
 
+    /// Asks this DNS server instead of those of the system. Names must be complete, because the
+    /// system's search domains do not apply.
+    #[must_use]
+    pub fn name_server(address: SocketAddr) -> Self {
+        Self::new(NameServer(address))
+    }
+
     /// Uses only addresses of this version if a name has both.
     #[must_use]
     pub fn prefer(mut self, version: IpVersion) -> Self {
@@ -111,7 +120,10 @@ impl Resolver {
 
     /// Returns the hosts and ports of a service; at least one.
     pub(crate) async fn service(&self, name: &str) -> Result<Vec<(String, u16)>, ResolveError> {
-        found(name, self.source.service(name).await)
+        let records = self.source.service(name).await;
+        // A full stop as the host means that the service is not offered (RFC 2782).
+        let has_host = |(host, _): &(String, u16)| host != ".";
+        found(name, records.map(|all| all.into_iter().filter(has_host).collect()))
     }
 }
 
@@ -141,11 +153,35 @@ impl Resolve for System {
     }
 }
 
+/// A DNS server that the application has chosen.
+struct NameServer(SocketAddr);
+
+impl NameServer {
+    fn client(&self) -> io::Result<TokioResolver> {
+        let mut server = NameServerConfig::udp_and_tcp(self.0.ip());
+        server.connections.iter_mut().for_each(|connection| connection.port = self.0.port());
+        let config = ResolverConfig::from_parts(None, Vec::new(), vec![server]);
+        let builder = TokioResolver::builder_with_config(config, TokioRuntimeProvider::default());
+        builder.build().map_err(io::Error::other)
+    }
+}
+
+impl Resolve for NameServer {
+    async fn host(&self, name: &str) -> io::Result<Vec<IpAddr>> {
+        match self.client()?.lookup_ip(name).await {
+            Ok(found) => Ok(found.iter().collect()),
+            Err(error) if error.is_no_records_found() => Ok(Vec::new()),
+            Err(error) => Err(io::Error::other(error)),
+        }
+    }
+
+    async fn service(&self, name: &str) -> io::Result<Vec<(String, u16)>> {
+        services(&self.client()?, name).await
+    }
+}
+
 /// Returns the hosts and ports of a service by priority.
-pub(super) async fn services(
-    servers: &TokioResolver,
-    name: &str,
-) -> io::Result<Vec<(String, u16)>> {
+async fn services(servers: &TokioResolver, name: &str) -> io::Result<Vec<(String, u16)>> {
     let found = match servers.srv_lookup(name).await {
         Ok(found) => found,
         Err(error) if error.is_no_records_found() => return Ok(Vec::new()),

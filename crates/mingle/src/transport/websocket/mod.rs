@@ -41,6 +41,7 @@ use urls::Urls;
 /// learn the URL from a tag. In the list of members, a private IPv6 address stands for it.
 ///
 /// Addresses to join are URLs too: `https://HOST/PATH`, or `srv+https://NAME/PATH` for a DNS service.
+/// Each record of a service supplies a host and a port, and the certificate must be for that host.
 /// The URL of a load balancer, which leads to any of the members, is only good for joining.
 ///
 /// ```
@@ -102,9 +103,10 @@ impl WebSocket {
     #[must_use]
     pub fn new(url: Url) -> Self {
         let (sender, arrivals) = mpsc::channel(MAX_ARRIVALS);
+        let client = Client::default();
         Self {
-            client: Client::default(),
-            urls: Arc::new(Urls::new(url.clone(), Some(Resolver::default()))),
+            urls: Arc::new(Urls::new(url.clone(), &client)),
+            client,
             route: Route { tokens: Tokens::default(), arrivals: sender },
             arrivals: Mutex::new(arrivals),
             listener: None,
@@ -151,16 +153,15 @@ impl WebSocket {
     #[must_use]
     pub fn proxy(mut self, proxy: Url) -> Self {
         self.client.proxy = Some(proxy);
-        self.urls = Arc::new(Urls::new(self.url.clone(), None));
+        self.urls = Arc::new(Urls::new(self.url.clone(), &self.client));
         self
     }
 
-    /// Sets who looks up the hosts of URLs.
+    /// Sets the resolver for the hosts and services in URLs. Default: the system.
     #[must_use]
     pub fn resolver(mut self, resolver: Resolver) -> Self {
-        let looks_up = self.client.proxy.is_none().then(|| resolver.clone());
-        self.urls = Arc::new(Urls::new(self.url.clone(), looks_up));
         self.client.resolver = resolver;
+        self.urls = Arc::new(Urls::new(self.url.clone(), &self.client));
         self
     }
 

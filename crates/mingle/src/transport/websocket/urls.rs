@@ -6,7 +6,9 @@ use std::sync::Mutex;
 use tracing::debug;
 
 use super::Url;
+use super::client::Client;
 use crate::addresses::host_port::{AddressError, AddressFault, Host};
+use crate::addresses::join::ResolveError;
 use crate::addresses::resolver::Resolver;
 use crate::sync::lock;
 use crate::transport::{Directory, Finding, Place};
@@ -15,8 +17,9 @@ use crate::transport::{Directory, Finding, Place};
 #[derive(Debug)]
 pub(super) struct Urls {
     pub(super) own: Url,
-    /// Looks up the hosts in the URLs of users. Behind an HTTP proxy, only the proxy can do that.
-    pub(super) resolver: Option<Resolver>,
+    resolver: Resolver,
+    /// Behind an HTTP proxy, only the proxy can look up the hosts in URLs.
+    has_proxy: bool,
     /// The name and the URL of each member.
     members: Mutex<BTreeMap<SocketAddr, (String, Url)>>,
     /// URLs that users gave. Some are of load balancers, and belong to no member.
@@ -29,8 +32,9 @@ const MAX_GIVEN: usize = 4096;
 const SERVICE: &str = "srv+";
 
 impl Urls {
-    pub(super) fn new(own: Url, resolver: Option<Resolver>) -> Self {
-        Self { own, resolver, members: Mutex::default(), given: Mutex::default() }
+    pub(super) fn new(own: Url, client: &Client) -> Self {
+        let (resolver, has_proxy) = (client.resolver.clone(), client.proxy.is_some());
+        Self { own, resolver, has_proxy, members: Mutex::default(), given: Mutex::default() }
     }
 
     /// Returns the URL that an address stands for.
@@ -53,10 +57,26 @@ impl Urls {
         Ok(())
     }
 
+    /// Returns an address for each record of a service: that of `url` with its host and port.
+    async fn find_service(&self, name: &str, url: &Url) -> Result<Vec<SocketAddr>, ResolveError> {
+        let mut addresses = Vec::new();
+        for (host, port) in self.resolver.service(name).await? {
+            // The URL must be spelled like that of the member, which has no final full stop.
+            let host = host.trim_end_matches('.').to_lowercase();
+            let host = host.parse().map_or(Host::Name(host), Host::Ip);
+            let port = if port == 0 { url.port } else { port };
+            let address = self.give(Url { host, port, ..url.clone() });
+            if !addresses.contains(&address) {
+                addresses.push(address);
+            }
+        }
+        Ok(addresses)
+    }
+
     fn give(&self, url: Url) -> SocketAddr {
         let address = url.address();
         let mut given = lock(&self.given);
-        if given.len() >= MAX_GIVEN {
+        if given.len() >= MAX_GIVEN && !given.contains_key(&address) {
             given.clear();
         }
         given.insert(address, url);
@@ -80,18 +100,12 @@ impl Directory for Urls {
         Some(Ok(Box::pin(async move {
             let Host::Name(name) = &url.host else { return Ok(vec![self.give(url)]) };
             if service.is_none() {
-                if let Some(resolver) = &self.resolver {
-                    resolver.host(name).await?;
+                if !self.has_proxy {
+                    self.resolver.host(name).await?;
                 }
                 return Ok(vec![self.give(url)]);
             }
-            let found = self.resolver.clone().unwrap_or_default().service(name).await?;
-            let urls = found.into_iter().map(|(host, port)| {
-                let host = Host::Name(host.trim_end_matches('.').to_lowercase());
-                let port = if port == 0 { url.port } else { port };
-                Url { host, port, ..url.clone() }
-            });
-            Ok(urls.map(|url| self.give(url)).collect())
+            self.find_service(name, &url).await
         })))
     }
 
@@ -124,7 +138,7 @@ mod tests {
     fn a_member_keeps_its_url_when_the_last_one_there_is_forgotten() {
         let text = "https://a/x";
         let url: Url = text.parse().unwrap();
-        let (urls, at) = (Urls::new(url.clone(), None), url.address());
+        let (urls, at) = (Urls::new(url.clone(), &Client::default()), url.address());
         urls.learn(at, "old", Some(text), true);
         urls.learn(at, "new", Some(text), true);
         urls.learn(at, "old", Some(text), false);
