@@ -6,6 +6,7 @@
 //! |---|---|
 //! | join now, and see the result for each address | [`Cluster::join`] |
 //! | join in the background, and again after a partition | [`Builder::seeds`], then [`Cluster::joined`] |
+//! | take the seeds from a file or from my own inventory | a [`registry`](crate::registry) |
 //! | rejoin the members from before a restart | [`Builder::state`] |
 //! | be reachable behind NAT, or on a machine with several addresses | [`Builder::advertise`] |
 //! | look up names in my own directory | [`Builder::resolver`] |

@@ -90,6 +90,7 @@ pub mod events;
 pub mod join;
 pub mod messaging;
 pub mod monitoring;
+pub mod registry;
 pub mod replication;
 pub mod rumors;
 pub mod serf;

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use mingle_proto::{RequestError, Via};
 use mingle_wire::{Checksum, OpenError, StreamError};
-use tokio::sync::watch;
 
 use crate::clock::Clock;
 use crate::error::SendError;
@@ -16,6 +15,7 @@ use crate::history::repetitions::Repetitions;
 use crate::history::timeline::Timeline;
 use crate::joining::admission::Admission;
 use crate::joining::lookup::Lookup;
+use crate::joining::peers::Peers;
 use crate::packets::sealer::Sealer;
 use crate::packets::sender::PacketSender;
 use crate::queues::fanout::Topic;
@@ -69,7 +69,7 @@ pub(crate) struct Traffic {
 #[derive(Debug)]
 pub(crate) struct Lifetime {
     pub(crate) lookup: Arc<Lookup>,
-    pub(crate) seeds: watch::Sender<Vec<String>>,
+    pub(crate) seeds: Arc<Peers>,
     /// `true` from the first join that succeeds; `false` if the node stops before that.
     pub(crate) joined: Flag,
     /// Set when the node is asked to stop.
@@ -199,9 +199,9 @@ impl Traffic {
 }
 
 impl Lifetime {
-    pub(crate) fn new(lookup: Arc<Lookup>, seeds: watch::Sender<Vec<String>>) -> Self {
+    pub(crate) fn new(seeds: Arc<Peers>) -> Self {
         Self {
-            lookup,
+            lookup: Arc::clone(&seeds.lookup),
             seeds,
             joined: Flag::new(),
             stop: Flag::new(),

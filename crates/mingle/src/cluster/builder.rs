@@ -25,6 +25,9 @@ use crate::error::StartError;
 use crate::joining::admission::{self, AppVersion};
 use crate::joining::advertise::{self, Advertise};
 use crate::joining::lookup::Lookup;
+use crate::joining::peers::Peers;
+use crate::joining::registry::Registry;
+use crate::joining::registry::asking::AnyRegistry;
 use crate::messaging::Compression;
 use crate::packets::PACKET_SIZE;
 use crate::packets::sealer::Sealer;
@@ -61,6 +64,7 @@ pub struct Builder {
     compression: Compression,
     packet_size: usize,
     seeds: Vec<String>,
+    registries: Vec<AnyRegistry>,
     retry_interval: Duration,
     rng_seed: Option<u64>,
     incarnation: Option<Incarnation>,
@@ -103,6 +107,7 @@ impl Builder {
             compression: Compression::default(),
             packet_size: PACKET_SIZE,
             seeds: Vec::new(),
+            registries: Vec::new(),
             retry_interval: RETRY_INTERVAL,
             rng_seed: None,
             incarnation: None,
@@ -279,6 +284,13 @@ impl Builder {
         self
     }
 
+    /// Adds a [registry](crate::registry) that supplies seeds, besides those of [`Builder::seeds`] and
+    /// of other registries. A member that is removed from a registry stays in the cluster.
+    pub fn registry(mut self, registry: impl Registry) -> Self {
+        self.registries.push(AnyRegistry::new(registry));
+        self
+    }
+
     /// Sets how often the host names of seeds are resolved. Default: 30 s. After a failure, the
     /// node retries after 1 s, 2 s, 4 s and so on, up to this interval. If [`Rules::reconnects`]
     /// leaves reconnects to the application, it is the pause between attempts to join.
@@ -288,7 +300,7 @@ impl Builder {
     }
 
     /// Sets who looks up the names of seeds and of addresses to join, and which IP version to prefer.
-    /// Default: the system, and no preference.
+    /// Default: the system, and no preference. The names in URLs use `WebSocket::resolver` instead.
     pub fn resolver(mut self, resolver: Resolver) -> Self {
         self.resolver = resolver;
         self
@@ -492,16 +504,16 @@ impl Builder {
         // Nothing can fail after this, so a failed start leaves no empty recording.
         let record = self.record.as_ref().map(|record| record.open(&name)).transpose()?;
         let state_file = state.as_ref().map(Plan::status);
+        let lookup = Lookup { default_port, resolver: self.resolver, directory };
         let (node, layers) = driver::launch(
             transport,
             Launch {
                 node,
                 clock,
                 sealer,
-                lookup: Lookup { default_port, resolver: self.resolver, directory },
                 packet_size: self.packet_size,
                 app: self.app,
-                seeds: self.seeds,
+                seeds: Peers::new(lookup, self.seeds, self.registries),
                 retry_interval: self.retry_interval,
                 record,
                 remembered: state.as_ref().map(Plan::remembered).unwrap_or_default(),

@@ -133,7 +133,7 @@ impl Cluster {
     }
 
     /// Replaces the seeds of [`Builder::seeds`]. The node contacts them now, and again whenever no
-    /// live member is at one of them. It resolves names repeatedly.
+    /// live member is at one of them. It resolves names repeatedly. The seeds of registries stay.
     ///
     /// # Errors
     ///
@@ -143,13 +143,8 @@ impl Cluster {
         I: IntoIterator,
         I::Item: ToString,
     {
-        let lifetime = &self.node.shared.lifetime;
-        let seeds: Vec<_> = addresses.into_iter().map(|address| address.to_string()).collect();
-        for seed in &seeds {
-            lifetime.lookup.check(seed)?;
-        }
-        lifetime.seeds.send_replace(seeds);
-        Ok(())
+        let seeds = addresses.into_iter().map(|address| address.to_string()).collect();
+        self.node.shared.lifetime.seeds.set(seeds)
     }
 
     /// Subscribes to members that want to join through this node, so that the program can refuse them.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use mingle_proto::Node;
 use mingle_serf::Serf;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use super::seeds::{LocalAddresses, Seeds};
@@ -14,7 +14,7 @@ use crate::clock::Clock;
 use crate::disk::recorder::{self, Recorder};
 use crate::disk::state::{self, StateSaver};
 use crate::joining::admission::{Admission, AppVersion};
-use crate::joining::lookup::Lookup;
+use crate::joining::peers::Peers;
 use crate::packets::nonces::Nonces;
 use crate::packets::sealer::Sealer;
 use crate::shared::{Lifetime, Published, Shared, Traffic};
@@ -26,10 +26,9 @@ pub(crate) struct Launch {
     pub(crate) node: Node,
     pub(crate) clock: Clock,
     pub(crate) sealer: Sealer,
-    pub(crate) lookup: Lookup,
     pub(crate) packet_size: usize,
     pub(crate) app: Option<AppVersion>,
-    pub(crate) seeds: Vec<String>,
+    pub(crate) seeds: Peers,
     pub(crate) retry_interval: Duration,
     pub(crate) record: Option<recorder::Plan>,
     pub(crate) state: Option<state::Plan>,
@@ -63,15 +62,14 @@ pub(crate) fn launch<T: Transport, H: Hooks<T::Stream>>(
     launch: Launch,
     attach: impl FnOnce(&Arc<Shared>) -> H,
 ) -> (Handle, Arc<H>) {
-    let Launch { node, clock, sealer, lookup, packet_size, record, state, .. } = launch;
+    let Launch { node, clock, sealer, packet_size, record, state, .. } = launch;
     let local = node.local();
     transport.advertise(local.address().socket_addr());
     let transport = Arc::new(transport);
-    let (seeds, given) = watch::channel(launch.seeds);
+    let given = Arc::new(launch.seeds);
     let published = Published::new(&*transport, &local, &clock);
     let traffic = Traffic::new(sealer, &transport, packet_size, node.config().tcp_timeout);
-    let lookup = Arc::new(lookup);
-    let lifetime = Lifetime::new(Arc::clone(&lookup), seeds);
+    let lifetime = Lifetime::new(Arc::clone(&given));
     let admission = Admission { app: launch.app, ..Admission::default() };
     let shared = Arc::new(Shared { published, traffic, admission, lifetime, clock: clock.clone() });
     let hooks = Arc::new(attach(&shared));
@@ -79,7 +77,6 @@ pub(crate) fn launch<T: Transport, H: Hooks<T::Stream>>(
     let seeds = Seeds {
         given,
         remembered: &launch.remembered,
-        lookup,
         interval: launch.retry_interval,
         local_addresses: LocalAddresses::new(shared.published.local_addr, &local),
     };

@@ -601,6 +601,9 @@ impl<T: Transport> Driver<T> {
             help,
             self.transport.streams_refused().unwrap_or_default(),
         );
+        let help =
+            "Requests to a registry of seeds that failed, timed out or returned an invalid list.";
+        stats.counter("registry_failures", help, self.shared.lifetime.seeds.registry_failures());
         if let Some(state) = &self.state_file {
             state.add_to(&mut stats);
         }

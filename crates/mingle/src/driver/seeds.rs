@@ -1,19 +1,19 @@
-//! Resolves the seeds. Names are resolved repeatedly, because their addresses change while a
-//! cluster runs.
+//! Passes the addresses of the seeds to the node, or joins them if the node does not reconnect.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use mingle_proto::Reconnects;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tracing::{debug, warn};
 
 use super::{Command, join};
 use crate::addresses::join::{JoinAddress, ResolveError};
-use crate::joining::lookup::Lookup;
+use crate::joining::peers::{Entry, Follower, Peers};
+use crate::joining::registry::backoff;
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.
 const TARGET: &str = "mingle::seeds";
@@ -21,10 +21,9 @@ const TARGET: &str = "mingle::seeds";
 /// The addresses at which a node looks for others.
 pub(crate) struct Seeds<'a> {
     /// The configured seeds, which can change while the node runs.
-    pub(crate) given: watch::Receiver<Vec<String>>,
+    pub(crate) given: Arc<Peers>,
     /// The addresses of members from before the restart.
     pub(crate) remembered: &'a [SocketAddr],
-    pub(crate) lookup: Arc<Lookup>,
     pub(crate) interval: Duration,
     pub(crate) local_addresses: LocalAddresses,
 }
@@ -50,152 +49,95 @@ impl LocalAddresses {
 }
 
 impl Seeds<'_> {
-    /// Starts the task that resolves the seeds.
+    /// Starts the tasks that ask the registries and resolve the seeds.
     pub(crate) fn start(
         self,
         reconnects: Reconnects,
         commands: mpsc::WeakSender<Box<Command>>,
     ) -> JoinSet<()> {
-        let Self { given, remembered, lookup, interval, local_addresses } = self;
-        let mut tasks = JoinSet::new();
+        let Self { given, remembered, interval, local_addresses } = self;
+        let mut tasks = given.ask_registries();
         match reconnects {
             Reconnects::BuiltIn => {
-                tasks.spawn(resolve_repeatedly(commands, given, lookup, interval, local_addresses))
+                let local_addresses = given.lookup.directory.is_none().then_some(local_addresses);
+                let reporter = Reporter { commands, interval, local_addresses, reported: vec![] };
+                tasks.spawn(async move { given.resolve(interval, reporter).await })
             }
             Reconnects::LeftToUsers => {
                 let remembered = remembered.iter().map(ToString::to_string).collect();
-                tasks.spawn(join_once(commands, given, remembered, lookup, interval))
+                tasks.spawn(join_once(commands, given, remembered, interval))
             }
         };
         tasks
     }
 }
 
-/// The pause after a failed lookup. It doubles with each further failure, up to the interval. A
-/// name that appears together with the cluster is found soon, and one that never does costs little.
-const FIRST_RETRY: Duration = Duration::from_secs(1);
-
-/// Resolves the seeds repeatedly, and reports their addresses to the node when they change.
-async fn resolve_repeatedly(
+/// Reports the addresses of the seeds to the node when they change.
+struct Reporter {
     commands: mpsc::WeakSender<Box<Command>>,
-    mut given: watch::Receiver<Vec<String>>,
-    lookup: Arc<Lookup>,
     interval: Duration,
-    local_addresses: LocalAddresses,
-) {
-    let mut found: BTreeMap<String, BTreeSet<SocketAddr>> = BTreeMap::new();
-    let mut reported: Vec<BTreeSet<SocketAddr>> = Vec::new();
-    // The number of rounds in a row with a failed lookup.
-    let mut failures = 0_u32;
-    loop {
-        let texts = given.borrow_and_update().clone();
-        found.retain(|text, _| texts.contains(text));
-        let retry = interval.min(FIRST_RETRY * (1 << failures.min(16)));
-        let mut failed = false;
-        let mut lookups = JoinSet::new();
-        for text in texts.iter().cloned() {
-            let lookup = Arc::clone(&lookup);
-            lookups.spawn(async move {
-                let looked_up = look_up(&text, &lookup, local_addresses).await;
-                (text, looked_up)
-            });
-        }
-        // A name that the name server does not answer must not delay the others.
-        let mut next = lookups.join_next().await;
-        while let Some(Ok((text, looked_up))) = next {
-            match looked_up {
-                Ok(addresses) => {
-                    found.insert(text, addresses);
-                }
-                // The last known addresses remain. Warn of the first, second, fourth, ... failure.
-                Err(error) => {
-                    failed = true;
-                    if (failures + 1).is_power_of_two() {
-                        warn!(
-                            target: TARGET,
-                            seed = ?text, %error, again_in = ?retry, "a seed can't be looked up"
-                        );
-                    } else {
-                        debug!(target: TARGET, seed = ?text, %error, "a seed can't be looked up");
-                    }
-                }
-            }
-            next = lookups.try_join_next();
-            if next.is_none() && !lookups.is_empty() {
-                if !report(&commands, &texts, &found, &mut reported).await {
-                    return;
-                }
-                next = lookups.join_next().await;
-            }
-        }
-        if !report(&commands, &texts, &found, &mut reported).await {
-            return;
-        }
-        let pause = if failed { retry } else { interval };
-        failures = if failed { failures.saturating_add(1) } else { 0 };
-        tokio::select! {
-            () = tokio::time::sleep(pause), if !texts.is_empty() => {}
-            changed = given.changed() => match changed {
-                Ok(()) => failures = 0,
-                Err(_) => return,
-            },
+    /// `None` if the transport has a directory, whose addresses are used as they are.
+    local_addresses: Option<LocalAddresses>,
+    reported: Vec<BTreeSet<SocketAddr>>,
+}
+
+impl Reporter {
+    fn addresses(&self, entry: &Entry<'_>) -> BTreeSet<SocketAddr> {
+        // An IP is used as it is, because another node on this machine may listen on the loopback.
+        let is_host_name = entry.text.parse().is_ok_and(|it: JoinAddress| it.is_host_name());
+        let found = entry.addresses.iter().copied();
+        match self.local_addresses.filter(|_| is_host_name) {
+            Some(local) => found.map(|address| local.instead_of_loopback(address)).collect(),
+            None => found.collect(),
         }
     }
 }
 
-/// Reports the addresses of the seeds to the node if they have changed. Returns `false` if the node
-/// has stopped.
-async fn report(
-    commands: &mpsc::WeakSender<Box<Command>>,
-    texts: &[String],
-    found: &BTreeMap<String, BTreeSet<SocketAddr>>,
-    reported: &mut Vec<BTreeSet<SocketAddr>>,
-) -> bool {
-    let now: Vec<_> =
-        texts.iter().map(|text| found.get(text).cloned().unwrap_or_default()).collect();
-    if now == *reported {
-        return true;
+impl Follower for Reporter {
+    async fn update(&mut self, entries: Vec<Entry<'_>>) {
+        let now: Vec<_> = entries.iter().map(|entry| self.addresses(entry)).collect();
+        if now == self.reported {
+            return;
+        }
+        debug!(target: TARGET, seeds = ?now, "the addresses of the seeds have changed");
+        // A new list cancels this wait, so nothing counts as reported before it is sent.
+        if let Some(sender) = self.commands.upgrade()
+            && sender.send(Box::new(Command::Seeds(now.clone()))).await.is_ok()
+        {
+            self.reported = now;
+        }
     }
-    debug!(target: TARGET, seeds = ?now, "the addresses of the seeds have changed");
-    reported.clone_from(&now);
-    let Some(sender) = commands.upgrade() else { return false };
-    sender.send(Box::new(Command::Seeds(now))).await.is_ok()
+
+    /// Warns of the first, second, fourth, ... failure.
+    fn log_failure(&self, text: &str, error: &ResolveError, earlier: u32) {
+        if earlier.saturating_add(1).is_power_of_two() {
+            let again_in = backoff(earlier, self.interval);
+            warn!(target: TARGET, seed = ?text, %error, ?again_in, "a seed can't be looked up");
+        } else {
+            debug!(target: TARGET, seed = ?text, %error, "a seed can't be looked up");
+        }
+    }
 }
 
 /// Joins until one of the seeds answers, and again when the seeds are replaced.
 async fn join_once(
     commands: mpsc::WeakSender<Box<Command>>,
-    mut given: watch::Receiver<Vec<String>>,
+    given: Arc<Peers>,
     remembered: Vec<String>,
-    lookup: Arc<Lookup>,
     interval: Duration,
 ) {
     loop {
-        let seeds = given.borrow_and_update().iter().chain(&remembered).cloned().collect();
+        let (mut seeds, changed) = given.texts();
+        seeds.extend_from_slice(&remembered);
         let joining = async {
-            join::join_seeds(&commands, seeds, &lookup, interval).await;
+            join::join_seeds(&commands, seeds, &given.lookup, interval).await;
             std::future::pending::<()>().await;
         };
         tokio::select! {
             () = joining => {}
-            changed = given.changed() => if changed.is_err() { return },
+            () = changed => {}
         }
     }
-}
-
-async fn look_up(
-    text: &str,
-    lookup: &Lookup,
-    local_addresses: LocalAddresses,
-) -> Result<BTreeSet<SocketAddr>, ResolveError> {
-    let found = lookup.find(text).await?.into_iter();
-    // An IP is used as it is, because another node on this machine may listen on the loopback.
-    let is_host_name = || text.parse().is_ok_and(|address: JoinAddress| address.is_host_name());
-    Ok(if lookup.directory.is_none() && is_host_name() {
-        found.map(|address| local_addresses.instead_of_loopback(address)).collect()
-    } else {
-        found.collect()
-    })
 }
 
 #[cfg(test)]

@@ -3,5 +3,7 @@
 pub(crate) mod admission;
 pub(crate) mod advertise;
 pub(crate) mod lookup;
+pub(crate) mod peers;
+pub(crate) mod registry;
 pub(crate) mod report;
 mod text;

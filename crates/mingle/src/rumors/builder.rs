@@ -5,13 +5,15 @@ use std::time::Duration;
 use mingle_wire::{Ciphers, Envelope, Key, Keyring};
 
 use super::Rumors;
-use super::peers::PeerList;
 use super::sockets::Sockets;
 use crate::addresses::resolver::Resolver;
 use crate::cluster::{Cluster, host_name};
 use crate::disk::files::{create_folder, lock_file, refused};
 use crate::error::StartError;
 use crate::joining::lookup::Lookup;
+use crate::joining::peers::Peers;
+use crate::joining::registry::Registry;
+use crate::joining::registry::asking::AnyRegistry;
 use crate::packets::PACKET_SIZE;
 use crate::packets::sealer::Sealer;
 use crate::replication::{Core, DEFAULT_LIMIT, OpenError, Replicator, Settings, check_name, spawn};
@@ -24,6 +26,7 @@ pub struct RumorsBuilder {
     name: String,
     bind: Option<String>,
     peers: Vec<String>,
+    registries: Vec<AnyRegistry>,
     resolver: Option<Resolver>,
     /// `None` until the caller has decided, and empty for no encryption.
     keyring: Option<Keyring>,
@@ -45,6 +48,7 @@ impl RumorsBuilder {
             name,
             bind: None,
             peers: Vec::new(),
+            registries: Vec::new(),
             resolver: None,
             keyring: None,
             ciphers: None,
@@ -65,6 +69,13 @@ impl RumorsBuilder {
     /// are resolved again every 30 s. It is enough if one of two peers lists the other.
     pub fn peers(mut self, peers: impl IntoIterator<Item = impl ToString>) -> Self {
         self.peers.extend(peers.into_iter().map(|peer| peer.to_string()));
+        self
+    }
+
+    /// Adds a [registry](crate::registry) that supplies peers, besides those of
+    /// [`RumorsBuilder::peers`] and of other registries.
+    pub fn registry(mut self, registry: impl Registry) -> Self {
+        self.registries.push(AnyRegistry::new(registry));
         self
     }
 
@@ -149,7 +160,8 @@ impl RumorsBuilder {
         let sealing = Sealer::new(envelope, self.ciphers)?.current();
         let local_addr = transport.local_addr();
         let (default_port, resolver) = (local_addr.port(), self.resolver.unwrap_or_default());
-        let peers = PeerList::new(Lookup { default_port, resolver, directory: None });
+        let lookup = Lookup { default_port, resolver, directory: None };
+        let peers = Arc::new(Peers::new(lookup, Vec::new(), self.registries));
         peers.set(self.peers)?;
         let node = if local_addr.ip().is_unspecified() {
             format!("{:.60}:{default_port}", host_name())
@@ -163,7 +175,7 @@ impl RumorsBuilder {
             open(&Settings { name: &name, node: &node, limit: self.limit, room, folder })
         });
         let (core, lock) = reading.await.map_err(|_| OpenError::Stopped)??;
-        spawn(&core, Sockets::new(transport, sealing, &core.name, peers.clone(), lock));
+        spawn(&core, Sockets::new(transport, sealing, &core.name, Arc::clone(&peers), lock));
         let replicator = Replicator::new(core, None);
         Ok(Rumors { replicator, local_addr, keep: self.keep, peers: Some(peers) })
     }
@@ -177,6 +189,7 @@ impl RumorsBuilder {
         let settings = [
             ("bind", self.bind.is_some()),
             ("peers", !self.peers.is_empty()),
+            ("registry", !self.registries.is_empty()),
             ("resolver", self.resolver.is_some()),
             ("key", self.keyring.is_some()),
             ("ciphers", self.ciphers.is_some()),

@@ -1,8 +1,8 @@
 //! Spread messages among listed peers, without a cluster.
 //!
-//! [`Rumors`] needs no membership and detects no failures. Your program lists the peers, and they pull
-//! the messages that they lack from each other. Each peer keeps a message for some time, so a peer that
-//! was cut off or starts late still gets it:
+//! [`Rumors`] needs no membership and detects no failures. Your program or a
+//! [registry](crate::registry) lists the peers, and they pull the messages that they lack from each
+//! other. Each peer keeps a message for some time, so a peer that was cut off or starts late still gets it:
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
@@ -34,6 +34,7 @@ mod sockets;
 
 use std::net::SocketAddr;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -41,7 +42,7 @@ pub use builder::RumorsBuilder;
 use bytes::Bytes;
 use futures_core::Stream;
 
-use self::peers::PeerList;
+use crate::joining::peers::Peers;
 use crate::messaging::Received;
 use crate::queues::fanout::Item;
 use crate::replication::{Full, HoldError, OpenError, Reader, Replicator, Status};
@@ -58,7 +59,7 @@ pub struct Rumors {
     local_addr: SocketAddr,
     keep: Duration,
     /// `None` among a cluster.
-    peers: Option<PeerList>,
+    peers: Option<Arc<Peers>>,
 }
 
 /// The reason why [`Rumors::publish`] failed.
@@ -114,7 +115,7 @@ impl Rumors {
         self.replicator.core().lock().machine.pending()
     }
 
-    /// Replaces the list of [`RumorsBuilder::peers`].
+    /// Replaces the list of [`RumorsBuilder::peers`]. The peers of registries stay.
     ///
     /// # Errors
     ///
@@ -137,6 +138,13 @@ impl Rumors {
     #[must_use]
     pub fn status(&self) -> Status {
         self.replicator.status()
+    }
+
+    /// Returns the number of requests to [registries](RumorsBuilder::registry) that failed, timed out
+    /// or returned an invalid list.
+    #[must_use]
+    pub fn registry_failures(&self) -> u64 {
+        self.peers.as_deref().map_or(0, Peers::registry_failures)
     }
 
     /// Stops this peer, and returns when its state is saved and its own sockets are closed.

@@ -1,72 +1,39 @@
-//! Resolves the peers that the application lists.
+//! Passes the addresses of the listed peers to the machine.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::sync::Arc;
-use std::time::Duration;
 
-use tokio::sync::watch;
-use tokio::task::JoinSet;
 use tracing::warn;
 
 use crate::addresses::join::ResolveError;
-use crate::joining::lookup::Lookup;
+use crate::joining::peers::{Entry, Follower, Peers};
+use crate::joining::registry::INTERVAL;
 use crate::replication::Core;
 
-/// The peers as the application wrote them.
-#[derive(Clone, Debug)]
-pub(super) struct PeerList {
-    texts: watch::Sender<Vec<String>>,
-    lookup: Arc<Lookup>,
+/// Keeps the machine's list up to date. It never ends.
+pub(super) async fn follow(peers: &Peers, core: &Core, own: SocketAddr) {
+    let _asking = peers.ask_registries();
+    peers.resolve(INTERVAL, Listed { core, own, addresses: BTreeSet::new() }).await;
 }
 
-/// The pause between lookups.
-const REFRESH: Duration = Duration::from_secs(30);
-/// The first pause after a failed lookup. It doubles up to [`REFRESH`].
-const RETRY: Duration = Duration::from_secs(1);
+/// The peers that the machine has.
+struct Listed<'a> {
+    core: &'a Core,
+    own: SocketAddr,
+    addresses: BTreeSet<SocketAddr>,
+}
 
-impl PeerList {
-    pub(super) fn new(lookup: Lookup) -> Self {
-        Self { texts: watch::Sender::default(), lookup: Arc::new(lookup) }
+impl Follower for Listed<'_> {
+    async fn update(&mut self, entries: Vec<Entry<'_>>) {
+        let all = entries.iter().flat_map(|entry| entry.addresses).copied();
+        let new: BTreeSet<_> = all.filter(|&peer| peer != self.own).collect();
+        let (core, old) = (self.core, &self.addresses);
+        new.difference(old).for_each(|&peer| core.input().machine.add_peer(peer));
+        old.difference(&new).for_each(|&peer| core.input().machine.remove_peer(peer));
+        self.addresses = new;
     }
 
-    pub(super) fn set(&self, mut texts: Vec<String>) -> Result<(), ResolveError> {
-        texts.iter().try_for_each(|text| self.lookup.check(text))?;
-        texts.sort();
-        self.texts.send_replace(texts);
-        Ok(())
-    }
-
-    /// Keeps the machine's list up to date. A name keeps its last addresses while lookups fail.
-    pub(super) async fn follow(&self, core: &Core, own: SocketAddr) {
-        let (mut texts, mut retry) = (self.texts.subscribe(), RETRY);
-        let (mut found, mut listed) = (BTreeMap::new(), BTreeSet::new());
-        loop {
-            let wanted = texts.borrow_and_update().clone();
-            found.retain(|text, _| wanted.binary_search(text).is_ok());
-            let (mut lookups, mut pause) = (JoinSet::new(), REFRESH);
-            for (text, lookup) in wanted.into_iter().map(|text| (text, Arc::clone(&self.lookup))) {
-                lookups.spawn(async move { (lookup.find(&text).await, text) });
-            }
-            while let Some(Ok((result, text))) = lookups.join_next().await {
-                match result {
-                    Ok(mut peers) => {
-                        peers.retain(|&peer| peer != own);
-                        peers.iter().for_each(|&peer| core.input().machine.add_peer(peer));
-                        found.insert(text, peers);
-                    }
-                    Err(error) => {
-                        warn!(peer = text, %error, "a peer can't be resolved; still trying");
-                        pause = retry;
-                    }
-                }
-            }
-            let current: BTreeSet<SocketAddr> = found.values().flatten().copied().collect();
-            listed.difference(&current).for_each(|&peer| core.input().machine.remove_peer(peer));
-            listed = current;
-            retry = if pause == retry { (retry * 2).min(REFRESH) } else { RETRY };
-            // Both the timeout and a new list start the next round.
-            let _ = tokio::time::timeout(pause, texts.changed()).await;
-        }
+    fn log_failure(&self, text: &str, error: &ResolveError, _earlier: u32) {
+        warn!(peer = text, %error, "a peer can't be resolved; still trying");
     }
 }

@@ -13,7 +13,8 @@ use mingle_wire::native::Replicated;
 use mingle_wire::{Checksum, Scratch};
 use tokio::sync::Semaphore;
 
-use super::peers::PeerList;
+use super::peers;
+use crate::joining::peers::Peers;
 use crate::packets::buffers::Inbox;
 use crate::packets::sealer::Sealing;
 use crate::random::fill_nonce;
@@ -26,7 +27,7 @@ pub(super) struct Sockets {
     sealing: Arc<Sealing>,
     /// The name of the replica.
     name: String,
-    peers: PeerList,
+    peers: Arc<Peers>,
     refusals: Refusals,
     /// The lock of the replica's file, which must last as long as its task.
     _lock: Option<File>,
@@ -41,7 +42,7 @@ impl Sockets {
         transport: impl Transport,
         sealing: Arc<Sealing>,
         name: &str,
-        peers: PeerList,
+        peers: Arc<Peers>,
         lock: Option<File>,
     ) -> Self {
         let (transport, name) = (AnyTransport::new(transport), name.to_owned());
@@ -135,7 +136,7 @@ impl Link for Sockets {
         let mut server = Server::new();
         tokio::select! {
             () = core.closed() => {}
-            () = self.peers.follow(core, self.transport.local_addr()) => {}
+            () = peers::follow(&self.peers, core, self.transport.local_addr()) => {}
             () = self.receive(core) => {}
             () = self.accept(core, &mut server) => {}
         }

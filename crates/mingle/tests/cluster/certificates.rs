@@ -18,7 +18,7 @@ use crate::common::{eventually, soon};
 use crate::sidecar::receive;
 
 /// An authority, or an intermediate one.
-struct Signer {
+pub(crate) struct Signer {
     issuer: Issuer<'static, KeyPair>,
     pem: String,
 }
@@ -49,12 +49,12 @@ impl Signer {
         Self { pem: signed.unwrap().pem(), issuer: Issuer::new(params, key) }
     }
 
-    fn root(name: &str) -> Self {
+    pub(crate) fn root(name: &str) -> Self {
         Self::new(name, None, |_| {})
     }
 
     /// Returns the files of a member that trusts this authority.
-    fn issue(&self, change: impl Fn(&mut CertificateParams)) -> Files {
+    pub(crate) fn issue(&self, change: impl Fn(&mut CertificateParams)) -> Files {
         let (mut params, key) = (params("member"), KeyPair::generate().unwrap());
         change(&mut params);
         let files = Files(tempfile::tempdir().unwrap());
@@ -64,7 +64,7 @@ impl Signer {
     }
 }
 
-struct Files(tempfile::TempDir);
+pub(crate) struct Files(tempfile::TempDir);
 
 impl Files {
     fn path(&self, name: &str) -> PathBuf {
@@ -89,7 +89,7 @@ impl Files {
         self
     }
 
-    fn read(&self) -> Result<Identity, String> {
+    pub(crate) fn read(&self) -> Result<Identity, String> {
         let read = Identity::read(self.path("cert"), self.path("key"), self.path("authority"));
         read.map_err(|error| error.to_string())
     }
