@@ -119,6 +119,19 @@ pub(crate) struct AgentArgs {
         help_heading = heading::GOSSIP
     )]
     pub(crate) retry_join: Vec<String>,
+    /// Join the members that this file lists, and follow its changes
+    ///
+    /// The file has one address of --retry-join on each line, and # begins a comment. The agent
+    /// reads it every second. If the file is missing or has an invalid address, the agent logs a
+    /// warning and keeps the last good list.
+    #[arg(
+        long,
+        value_name = "FILE",
+        env = "MINGLE_RETRY_JOIN_FILE",
+        help_heading = heading::GOSSIP,
+        hide_short_help = true
+    )]
+    pub(crate) retry_join_file: Option<PathBuf>,
     /// Compress outgoing messages
     ///
     /// The agent always accepts both compressed and uncompressed messages.

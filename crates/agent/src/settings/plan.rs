@@ -3,6 +3,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use mingle::encryption::Ciphers;
+use mingle::registry::PeerFile;
 use mingle::transport::Directory;
 use mingle::{
     Advertise, BindAddress, Builder, Cluster, DEFAULT_PORT, Delegate, JoinAddress, Keyring,
@@ -35,6 +36,7 @@ pub(crate) struct Plan {
     pub(crate) access: Arc<Access>,
     pub(crate) join: Vec<String>,
     pub(crate) retry_join: Vec<String>,
+    pub(crate) retry_join_file: Option<PathBuf>,
     pub(crate) advertised: Advertised,
     pub(crate) keyring: Option<Keyring>,
     pub(crate) key_source: KeySource,
@@ -131,6 +133,7 @@ impl Plan {
             advertise: advertise.transpose().map_err(of("--advertise"))?,
             join: args.join.clone(),
             retry_join: args.retry_join.clone(),
+            retry_join_file: args.retry_join_file.clone(),
             advertised: advertised(args)?,
             keyring,
             key_source,
@@ -157,7 +160,7 @@ impl Plan {
 
     /// Returns `true` if the settings name members to join.
     pub(crate) fn has_seeds(&self) -> bool {
-        !self.join.is_empty() || !self.retry_join.is_empty()
+        !self.join.is_empty() || !self.retry_join.is_empty() || self.retry_join_file.is_some()
     }
 
     pub(crate) fn bind(&self) -> BindAddress {
@@ -180,6 +183,10 @@ impl Plan {
         let builder = match &self.advertised {
             Advertised::Serf(tags) => builder.delegate(Delegate::SERF).tags(tags),
             Advertised::Bare(meta) => builder.delegate(Delegate::NONE).meta(meta.as_slice()),
+        };
+        let builder = match &self.retry_join_file {
+            Some(path) => builder.registry(PeerFile::new(path)),
+            None => builder,
         };
         let builder = match self.advertise {
             Some(advertise) => builder.advertise(advertise),

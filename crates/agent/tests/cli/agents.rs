@@ -120,6 +120,19 @@ fn retry_join_does_not_delay_the_start() {
 }
 
 #[test]
+fn retry_join_file_may_appear_after_the_start() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("peers.txt");
+    let a = Agent::start("a", &[]);
+    let b = Agent::start("b", &["--retry-join-file", file.to_str().unwrap()]);
+    let line = b.wait_for_log("a registry has failed");
+    assert!(line.contains("peers.txt") && line.contains("the file can't be read"), "{line}");
+    assert!(b.request("GET /readyz HTTP/1.1\r\nHost: localhost", "").contains("not_joined"));
+    std::fs::write(&file, format!("# the first agent\r\n{}\r\n", a.gossip())).unwrap();
+    b.wait_for_state("a", "alive");
+}
+
+#[test]
 fn agents_without_the_key_cannot_join() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("keys.json");

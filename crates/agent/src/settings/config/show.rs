@@ -112,6 +112,7 @@ fn example(arg: &Arg, id: &str) -> String {
         ("name", _) => "\"web-1\"".to_owned(),
         ("label", _) => "\"blue\"".to_owned(),
         ("bind" | "advertise", _) => "\"10.0.0.7:7946\"".to_owned(),
+        ("retry_join_file", _) => "\"/etc/mingle/peers.txt\"".to_owned(),
         ("http", _) => "\"127.0.0.1:7374\"".to_owned(),
         ("encrypt", _) => "\"a key of mingle keygen\"".to_owned(),
         ("keyring_file", _) => "\"/etc/mingle/keys.json\"".to_owned(),
