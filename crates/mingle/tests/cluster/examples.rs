@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 
 /// Returns the program of an example. Builds it first if cargo has not, as with `cargo test
 /// --test`.
-fn path(name: &str) -> PathBuf {
+pub(crate) fn path(name: &str) -> PathBuf {
     let test = std::env::current_exe().unwrap();
     let target = test.parent().and_then(|deps| deps.parent()).unwrap();
     let path = target.join("examples").join(format!("{name}{}", std::env::consts::EXE_SUFFIX));
@@ -155,6 +155,6 @@ fn lock_refuses_a_paused_holder() {
 }
 
 #[test]
-fn leader_shows_both_candidates_in_turn() {
-    assert_eq!(output("leader"), "a leads at 10.0.0.1:80\nb leads at 10.0.0.2:80\n");
+fn registry_joins_through_an_inventory_and_a_file() {
+    assert_eq!(output("registry"), "db has joined\ncache has joined\n");
 }

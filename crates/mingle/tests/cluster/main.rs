@@ -23,6 +23,8 @@ mod loopback;
 mod memory;
 mod message_streams;
 mod names;
+#[cfg(unix)]
+mod processes;
 mod publish;
 mod recording;
 mod registry;
