@@ -182,6 +182,20 @@ pub enum Command<'a> {
         /// Opaque bytes, at most about 990.
         payload: &'a [u8],
     },
+    /// Announce that this node will leave, and continue as a member. The result is
+    /// [`Done::MetaSet`]. Nothing is sent if [`mingle_wire::Versions::leaving`] cannot express it.
+    AnnounceLeaving {
+        /// The command's number.
+        request: RequestId,
+    },
+    /// Remove a dead or left member here and at all other members, and keep its tombstone. Each of
+    /// them also reports an [`Event::Broadcast`] with a [`mingle_wire::native::Forget`].
+    Forget {
+        /// The command's number. The result is that of a broadcast.
+        request: RequestId,
+        /// The member's name.
+        name: &'a str,
+    },
 }
 
 /// The recipient of a user message.
@@ -465,7 +479,7 @@ pub enum Change {
     Failed,
     /// It left the cluster.
     Left,
-    /// It was removed from the table, some time after it died or left.
+    /// It was removed from the table: some time after it died or left, or by [`Command::Forget`].
     Reaped,
 }
 
@@ -542,7 +556,7 @@ pub enum Cause {
     Goodbye,
     /// The member was dead or left for so long that it was removed from the table.
     Expired,
-    /// An operator marked the dead member as left.
+    /// An operator marked the dead member as left or, with [`Change::Reaped`], removed it.
     Forced,
 }
 

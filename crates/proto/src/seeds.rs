@@ -64,6 +64,13 @@ impl Seeds {
         self.0.remove(&address);
     }
 
+    /// Removes an address from before the restart. A configured seed stays.
+    pub(crate) fn remove_remembered(&mut self, address: SocketAddr) {
+        if self.0.get(&address).is_some_and(|seed| seed.kind == SeedKind::Remembered) {
+            self.remove(address);
+        }
+    }
+
     pub(crate) fn contains(&self, address: SocketAddr) -> bool {
         self.0.contains_key(&address)
     }

@@ -4,6 +4,8 @@
 //! Most of them carry broadcasts. A member that receives one also receives a [`Part`], the range of
 //! members that it must forward the broadcast to. It answers when all of them have it.
 
+use std::net::{Ipv6Addr, SocketAddr};
+
 use serde::{Deserialize, Serialize};
 
 use crate::reader::{Reader, write_name};
@@ -71,6 +73,55 @@ impl<'a> UrgentClaim<'a> {
     pub fn of_broadcast(payload: &'a [u8]) -> Option<Self> {
         let (&closed, claim) = payload.strip_prefix(&URGENT)?.split_first()?;
         (closed <= 1).then_some(Self { port_closed: closed == 1, claim })
+    }
+}
+
+/// Asks all members to remove a member that is gone. It is the payload of a [`Spread`], for version
+/// 2 of the second dialect and above.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Forget<'a> {
+    /// The name of the member.
+    pub node: &'a str,
+    /// The member's last incarnation. Only a higher one brings it back.
+    pub incarnation: Incarnation,
+    /// The member's last address, for nodes that only remember it from before their restart.
+    pub address: SocketAddr,
+}
+
+/// The first bytes of a [`Forget`], which separate it from the broadcasts of applications.
+const FORGET: [u8; 6] = *b"\xd2mgf\x01\x00";
+
+impl<'a> Forget<'a> {
+    /// Creates the request. The name must have 1 to [`crate::MAX_NAME`] bytes.
+    #[must_use]
+    pub const fn new(node: &'a str, incarnation: Incarnation, address: SocketAddr) -> Self {
+        Self { node, incarnation, address }
+    }
+
+    /// Encodes the request as the payload of a broadcast.
+    #[must_use]
+    pub fn to_broadcast(&self) -> Vec<u8> {
+        let ip = match self.address {
+            SocketAddr::V4(address) => address.ip().to_ipv6_mapped(),
+            SocketAddr::V6(address) => *address.ip(),
+        };
+        let mut out = FORGET.to_vec();
+        out.extend_from_slice(&self.incarnation.get().to_be_bytes());
+        out.extend_from_slice(&ip.octets());
+        out.extend_from_slice(&self.address.port().to_be_bytes());
+        write_name(self.node, &mut out);
+        out
+    }
+
+    /// Decodes the payload of a broadcast. Returns `None` if it is something else.
+    #[must_use]
+    pub fn of_broadcast(payload: &'a [u8]) -> Option<Self> {
+        let mut reader = Reader(payload.strip_prefix(&FORGET)?);
+        let incarnation = Incarnation::new(reader.u32().ok()?)?;
+        let ip = Ipv6Addr::from(reader.array::<16>().ok()?).to_canonical();
+        let address = SocketAddr::new(ip, u16::from_be_bytes(reader.array().ok()?));
+        Some(Self { node: reader.name().ok()?, incarnation, address })
     }
 }
 

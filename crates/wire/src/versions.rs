@@ -54,6 +54,24 @@ impl Versions {
         if pmax & Self::MINGLE == 0 { None } else { Some((pmax & !Self::MINGLE) >> DIALECT_SHIFT) }
     }
 
+    /// Returns `true` if a mingle node has announced that it is leaving, with bit 1 of pmax.
+    ///
+    /// All nodes store and forward version bytes, so the announcement passes through those that do not
+    /// know the bit. It also needs no room in the meta.
+    #[must_use]
+    pub const fn is_leaving(&self) -> bool {
+        let [_, pmax, ..] = self.0;
+        matches!(self.dialect(), Some(2..)) && pmax & LEAVING != 0
+    }
+
+    /// Returns the version bytes that announce that the node is leaving. Returns `None` if they
+    /// cannot, because they are not those of version 2 of the second dialect or above.
+    #[must_use]
+    pub fn leaving(self) -> Option<Self> {
+        let Self([pmin, pmax, pcur, dmin, dmax, dcur]) = self;
+        Some(Self([pmin, pmax | LEAVING, pcur, dmin, dmax, dcur])).filter(Self::is_leaving)
+    }
+
     /// Returns `true` if an honest node could advertise this memberlist range: neither end is 0,
     /// and they are in order.
     #[must_use]
@@ -65,6 +83,8 @@ impl Versions {
 
 /// Position of the lowest of the pmax bits that contain the version of the second dialect.
 const DIALECT_SHIFT: u32 = 3;
+/// The pmax bit of a mingle node that is leaving. It is clear in memberlist's highest version, 5.
+const LEAVING: u8 = 0x02;
 
 impl fmt::Debug for Versions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -160,6 +180,21 @@ mod tests {
             [None; 3],
             "these are not mingle nodes"
         );
+    }
+
+    #[test]
+    fn the_leaving_bit_changes_neither_the_dialect_nor_the_capabilities() {
+        let ours = Versions::current(Delegate::SERF, Mark::Mingle);
+        let leaving = ours.leaving().unwrap();
+        assert_eq!(leaving.0, [1, 0x97, 2, 2, 5, 5]);
+        assert!(leaving.is_leaving() && !ours.is_leaving());
+        assert_eq!(leaving.dialect(), ours.dialect());
+        assert_eq!(Capabilities::of(leaving), Capabilities::of(ours));
+        // Old Go nodes have pmax 2 or 3, which contain the same bit.
+        for pmax in [2, 3, 5, 0x85, 0x8d] {
+            let other = Versions([1, pmax, 2, 2, 5, 5]);
+            assert_eq!((other.is_leaving(), other.leaving()), (false, None), "{pmax:#x}");
+        }
     }
 
     #[test]

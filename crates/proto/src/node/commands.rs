@@ -30,6 +30,8 @@ impl Node {
             Command::SendStream { request, to, payload } => self.send_stream(request, to, payload),
             Command::ForceLeave { request, name } => self.force_leave(request, name),
             Command::Broadcast { request, payload } => self.broadcast(request, payload),
+            Command::AnnounceLeaving { request } => self.announce_leaving(request),
+            Command::Forget { request, name } => self.forget(request, name),
         }
     }
 

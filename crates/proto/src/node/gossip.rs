@@ -104,12 +104,12 @@ impl Node {
     }
 
     /// Forgets a member that died or left, and keeps a tombstone.
-    pub(super) fn reap(&mut self, key: MemberKey) {
+    pub(super) fn reap(&mut self, key: MemberKey, cause: Cause) {
         let slot = self.members.get(key);
         let evidence = Evidence {
             incarnation: slot.incarnation,
             before: Some(slot.state),
-            cause: Cause::Expired,
+            cause,
             via: Via::Own,
             last_ack: slot.last_ack_age(self.now),
             lag: Duration::ZERO,
@@ -135,7 +135,7 @@ impl Node {
     pub(super) fn reap_early(&mut self) {
         if let Some(key) = self.timers.first_reaping() {
             self.counters.count(Counter::ReapedEarly);
-            self.reap(key);
+            self.reap(key, Cause::Expired);
         }
     }
 

@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use mingle_wire::State;
+use mingle_wire::{Alive, Message, State};
 use serde::{Deserialize, Serialize};
 
 use super::Node;
@@ -17,7 +17,7 @@ use super::writing::Intent;
 use crate::law::Belief;
 use crate::members::{MemberKey, Slot};
 use crate::timers::Timer;
-use crate::{Cause, Change, Done, Goodbyes, Instant, RequestError, RequestId, Via};
+use crate::{Cause, Change, Done, Goodbyes, Instant, Profile, RequestError, RequestId, Via};
 
 /// The number of members that have to confirm a goodbye.
 const CONFIRMATIONS: usize = 3;
@@ -47,6 +47,27 @@ pub(super) struct PendingGoodbye {
 }
 
 impl Node {
+    /// Sets the bit in our version bytes that asks others to send no new work.
+    pub(super) fn announce_leaving(&mut self, request: RequestId) {
+        if self.leaving != Leaving::No {
+            return self.complete(request, Err(RequestError::Leaving));
+        }
+        let held = self.members.local().profile.clone();
+        if let Some(versions) = held.versions().leaving().filter(|new| *new != held.versions()) {
+            let before = self.local_incarnation();
+            let incarnation = before.next();
+            let alive = Alive { versions, ..held.alive(incarnation) };
+            let evidence = self.evidence(MemberKey::LOCAL, incarnation, Cause::Announced, Via::Own);
+            let profile = Profile::of(&alive, alive.address.port);
+            self.members.set_profile(MemberKey::LOCAL, profile, before);
+            self.raise_incarnation(incarnation);
+            self.emit_change(Change::Updated, MemberKey::LOCAL, evidence);
+            // The goodbye may follow soon, and gossip would not get far ahead of it.
+            self.spread_at_once(Message::Alive(alive), false);
+        }
+        self.complete(request, Ok(Done::MetaSet));
+    }
+
     pub(super) fn leave(&mut self, request: RequestId) {
         if self.leaving != Leaving::No {
             return self.complete(request, Err(RequestError::Leaving));

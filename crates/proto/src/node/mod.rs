@@ -6,6 +6,7 @@ mod closed_ports;
 mod commands;
 mod corrections;
 mod exchanges;
+mod forgetting;
 mod gossip;
 mod inquiries;
 mod joining;
@@ -40,8 +41,8 @@ use crate::timers::{Activity, Timer, Timers};
 use crate::token_bucket::TokenBucket;
 use crate::tombstones::Tombstones;
 use crate::{
-    Change, Config, ConfigError, Counter, Counters, Event, Evidence, Input, Instant, Lateness,
-    Local, Member, Output, Profile, Room,
+    Cause, Change, Config, ConfigError, Counter, Counters, Event, Evidence, Input, Instant,
+    Lateness, Local, Member, Output, Profile, Room,
 };
 
 use closed_ports::ClosedPorts;
@@ -386,7 +387,7 @@ impl Node {
             Timer::Gossip => self.on_gossip_tick(),
             Timer::PushPull => self.on_push_pull_tick(),
             Timer::Leave => self.on_leave_timeout(),
-            Timer::Reap(key) => self.reap(key),
+            Timer::Reap(key) => self.reap(key, Cause::Expired),
             Timer::Tombstone => self.on_tombstone_timeout(),
             Timer::Reconnect => self.on_reconnect_tick(),
             Timer::Compare => self.on_compare_tick(),

@@ -10,11 +10,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mingle_wire::messaging::Publication;
-use mingle_wire::native::{Native, Part, SPREAD_OVERHEAD, Spread, UrgentClaim};
+use mingle_wire::native::{Forget, Native, Part, SPREAD_OVERHEAD, Spread, UrgentClaim};
 use serde::{Deserialize, Serialize};
 
 use super::writing::Intent;
-use super::{Leaving, Node};
+use super::{Leaving, Node, forgetting};
 use crate::hash_ring::{HashRing, Share};
 use crate::members::{MemberKey, Slot};
 use crate::rng::Rng;
@@ -46,10 +46,9 @@ pub(super) struct Spreading {
     deliveries: BTreeMap<Requester, Delivery>,
     /// Unfinished shares by their tickets.
     assignments: BTreeMap<u32, Assignment>,
-    /// The members that can pass on raw broadcasts, and those that can pass on typed messages and
-    /// claims.
+    /// For each version of the second dialect, the members that have at least that version.
     #[serde(skip)]
-    rings: [HashRing; 2],
+    rings: [HashRing; 3],
 }
 
 /// The origin of a request to pass on a broadcast.
@@ -118,8 +117,17 @@ impl Node {
     }
 
     pub(super) fn broadcast(&mut self, request: RequestId, payload: &[u8]) {
+        if let Some(error) = self.broadcast_refusal(payload) {
+            return self.complete(request, Err(error));
+        }
+        let number = self.next_broadcast();
+        self.start_requested_broadcast(request, number, payload);
+    }
+
+    /// Returns the reason why this payload cannot be broadcast now, if there is one.
+    pub(super) fn broadcast_refusal(&self, payload: &[u8]) -> Option<RequestError> {
         let (length, limit) = (payload.len(), self.longest_broadcast());
-        let refused = if self.leaving != Leaving::No {
+        if self.leaving != Leaving::No {
             Some(RequestError::Leaving)
         } else if length > limit {
             let remedy = "send it to each member on a stream";
@@ -128,11 +136,16 @@ impl Node {
             Some(RequestError::TooMany { limit: MAX_DELIVERIES })
         } else {
             None
-        };
-        if let Some(error) = refused {
-            return self.complete(request, Err(error));
         }
-        let number = self.next_broadcast();
+    }
+
+    /// Starts a broadcast whose end completes a request.
+    pub(super) fn start_requested_broadcast(
+        &mut self,
+        request: RequestId,
+        number: u64,
+        payload: &[u8],
+    ) {
         let of = u32::try_from(self.ring_for(payload).len()).unwrap_or(u32::MAX);
         self.start_broadcast(Requester::Local(request), number, payload, of);
     }
@@ -148,7 +161,7 @@ impl Node {
         }
     }
 
-    fn next_broadcast(&mut self) -> u64 {
+    pub(super) fn next_broadcast(&mut self) -> u64 {
         let number = match self.spreading.number {
             Some(last) => last.wrapping_add(1),
             None => self.rng.next(),
@@ -191,6 +204,9 @@ impl Node {
             if let Some(urgent) = UrgentClaim::of_broadcast(payload) {
                 self.on_urgent_claim(from, urgent);
             } else {
+                if let Some(forget) = Forget::of_broadcast(payload) {
+                    self.on_forget(from, &forget);
+                }
                 let (origin, payload) =
                     (Arc::clone(&broadcast.origin), Arc::clone(&broadcast.payload));
                 self.emit(Event::Broadcast { origin, number, payload });
@@ -352,12 +368,13 @@ impl Node {
         self.intents.push_back(Intent::Native { to, body });
     }
 
-    /// Returns the ring of the members that can pass this broadcast on. Only mingle nodes can, and
-    /// typed messages and claims need version 1 of the second dialect.
+    /// Returns the ring of the members that can pass this broadcast on. Only mingle nodes can. Typed
+    /// messages and claims need version 1 of the second dialect, and requests to forget version 2.
     fn ring_for(&mut self, payload: &[u8]) -> &HashRing {
         let is_raw = Publication::of_broadcast(payload).is_none()
             && UrgentClaim::of_broadcast(payload).is_none();
-        let needed = u8::from(!is_raw);
+        let is_forget = Forget::of_broadcast(payload).is_some();
+        let needed = if is_forget { forgetting::DIALECT } else { u8::from(!is_raw) };
         let ring = &mut self.spreading.rings[usize::from(needed)];
         if !ring.is_current(self.view_version) {
             let is_in = |(key, slot): &(MemberKey, &Slot)| {

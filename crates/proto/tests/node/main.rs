@@ -6,6 +6,7 @@ mod asking;
 mod bounds;
 mod cluster;
 mod crashes;
+mod departures;
 mod healing;
 mod joining;
 mod journal;

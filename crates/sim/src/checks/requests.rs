@@ -55,8 +55,11 @@ impl Requests {
             | Command::Send { .. }
             | Command::SendStream { .. }
             | Command::ForceLeave { .. }
+            | Command::AnnounceLeaving { .. }
+            | Command::Forget { .. }
             | Command::Broadcast { .. } => {
-                let is_broadcast = matches!(what, Command::Broadcast { .. });
+                let is_broadcast =
+                    matches!(what, Command::Broadcast { .. } | Command::Forget { .. });
                 let by = if is_broadcast { By::Everybody } else { By::Itself };
                 self.open.insert((host, request), Open { since: results.now(), by });
             }

@@ -295,6 +295,12 @@ impl Description {
             Command::ForceLeave { request, name } => {
                 self.say(format!("{}: mark as left:", request.0)).name(name)
             }
+            Command::AnnounceLeaving { request } => {
+                self.say(format!("{}: announce leaving", request.0))
+            }
+            Command::Forget { request, name } => {
+                self.say(format!("{}: forget", request.0)).name(name)
+            }
         }
     }
 

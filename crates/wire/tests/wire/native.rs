@@ -1,6 +1,6 @@
 //! The exact bytes of the packets that mingle nodes exchange among themselves.
 
-use mingle_wire::native::{Doubt, Native, Part, SPREAD_OVERHEAD, Spread, UrgentClaim};
+use mingle_wire::native::{Doubt, Forget, Native, Part, SPREAD_OVERHEAD, Spread, UrgentClaim};
 use mingle_wire::{DecodeError, Incarnation, SECOND_DIALECT};
 
 use crate::samples::hex;
@@ -75,4 +75,18 @@ fn urgent_claims_are_told_apart_from_broadcasts_of_applications() {
     {
         assert_eq!(UrgentClaim::of_broadcast(other), None, "{other:?}");
     }
+}
+
+#[test]
+fn a_request_to_forget_has_a_fixed_encoding_and_is_refused_if_cut_off() {
+    let seven = Incarnation::new(7).unwrap();
+    let forget = Forget::new("db", seven, "10.0.0.1:7946".parse().unwrap());
+    let payload = forget.to_broadcast();
+    assert_eq!(payload, hex("d26d67660100 00000007 00000000000000000000ffff0a000001 1f0a 026462"));
+    assert_eq!(Forget::of_broadcast(&payload), Some(forget));
+    for length in 0..payload.len() {
+        assert_eq!(Forget::of_broadcast(&payload[..length]), None, "{length}");
+    }
+    let forget = Forget::new("db", seven, "[fd00::1]:7946".parse().unwrap());
+    assert_eq!(Forget::of_broadcast(&forget.to_broadcast()), Some(forget));
 }

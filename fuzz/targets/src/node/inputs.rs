@@ -53,7 +53,8 @@ pub(super) fn source(choice: u8) -> SocketAddr {
 
 fn versions(choice: u8) -> Versions {
     Versions(match choice & 7 {
-        0 | 1 => [1, 0x8d, 2, 2, 5, 5],
+        0 => [1, 0x95, 2, 2, 5, 5],
+        1 => [1, 0x8d, 2, 2, 5, 5],
         2 => [1, 0x85, 2, 2, 5, 5],
         3 | 4 => [1, 5, 2, 2, 5, 5],
         5 => [1, 2, 2, 2, 5, 5],

@@ -197,6 +197,10 @@ impl Run {
         };
         let address = inputs::source(detail);
         let command = match choice & 0x0f {
+            1 if choice & 0x40 != 0 => Command::AnnounceLeaving { request },
+            2 if choice & 0x40 != 0 => {
+                Command::Forget { request, name: inputs::NAMES[usize::from(detail)] }
+            }
             0..=2 => Command::Join { request, to: inputs::source(detail) },
             3 => Command::SetMeta { request, meta: inputs::meta(detail) },
             4 => Command::SetAckPayload(inputs::meta(detail)),
