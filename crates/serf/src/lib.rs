@@ -10,11 +10,13 @@
 //! [`Serf`] is a state machine that runs next to [`mingle_proto::Node`]. Like the node, it has no
 //! clock, randomness or sockets. The driver passes it the messages that arrive. It calls
 //! [`Serf::advance`] after each input of the node and at [`Serf::poll_timeout`], and then sends
-//! what [`Serf::poll_output`] returns.
+//! what [`Serf::poll_output`] returns. [`Serf::poll_update`] and [`Serf::poll_pruned`] return what
+//! the agents have announced about members.
 //!
 //! The messages are those of Serf's protocol versions 2 to 5.
 
 mod clock;
+mod leavers;
 mod machine;
 mod message;
 mod recent;

@@ -2,10 +2,12 @@ use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use mingle_proto::{Instant, Node};
+use mingle_proto::{Cause, Change, Event, Evidence, Instant, Member, Node, Via};
+use mingle_wire::native::Forget;
 use mingle_wire::{Capabilities, State, Versions};
 
 use crate::clock::Clock;
+use crate::leavers::Leavers;
 use crate::message::{ConflictResponse, Intent, IntentKind, Message, Query, time_in_state};
 use crate::recent::Recent;
 
@@ -20,6 +22,9 @@ const LEAVE_INTENTS: u32 = 2;
 const MIN_JOIN_INTERVAL: Duration = Duration::from_secs(1);
 /// Number of agents that another node's leave intent is forwarded to. They forward it in turn.
 const FORWARD_COUNT: usize = 3;
+/// The lead of a prune intent over the clock. Agents advance the time of a member that has left with
+/// each push/pull between them, and ignore an intent that is not later.
+const PRUNE_LEAD: u64 = 16;
 /// The query that agents send if two nodes claim the same name (Serf's `resolveNodeConflict`).
 const CONFLICT: &str = "_serf_conflict";
 
@@ -54,6 +59,9 @@ pub struct Serf {
     answered: Recent<(u64, u32)>,
     /// Recently forwarded leave intents, by time and node.
     forwarded: Recent<(u64, Box<str>)>,
+    leavers: Leavers,
+    /// The members that agents have pruned, until the driver has taken them.
+    pruned: VecDeque<Box<str>>,
     outputs: VecDeque<Packets>,
 }
 
@@ -103,6 +111,8 @@ impl Serf {
             leaving: None,
             answered: Recent::default(),
             forwarded: Recent::default(),
+            leavers: Leavers::default(),
+            pruned: VecDeque::new(),
             outputs: VecDeque::new(),
         }
     }
@@ -133,21 +143,73 @@ impl Serf {
     /// Serf's `handleNodeLeaveIntent`.
     fn on_intent(&mut self, now: Instant, node: &Node, intent: Intent<'_>, payload: &[u8]) {
         self.clock.witness(intent.time);
-        if intent.kind != IntentKind::Leave {
+        if intent.kind == IntentKind::Join {
+            return self.leavers.join(intent.node, intent.time);
+        }
+        if intent.node == node.local().name() {
+            if self.leaving.is_none() {
+                self.join_soon(now);
+            }
             return;
         }
-        if intent.node != node.local().name() {
-            self.forward(now, node, intent, payload);
-        } else if self.leaving.is_none() {
-            self.join_soon(now);
+        let Some(member) = node.member(intent.node) else { return };
+        self.forward(now, node, intent, payload);
+        if member.state.is_live() && is_agent(member.versions()) {
+            self.leavers.leave(now, intent.node, intent.time);
+        } else if !member.state.is_live() && intent.kind == IntentKind::Prune {
+            self.pruned.push_back(intent.node.into());
         }
+    }
+
+    /// Handles a change of a member that the node has reported.
+    pub fn member_changed(&mut self, member: &Member) {
+        if !member.state.is_live() {
+            self.leavers.remove(member.name());
+        }
+    }
+
+    /// Returns `true` if this member is a Serf agent that has announced that it is leaving.
+    #[must_use]
+    pub fn is_leaving(&self, name: &str) -> bool {
+        self.leavers.contains(name)
+    }
+
+    /// Returns the event about the next member for which [`Serf::is_leaving`] has changed.
+    pub fn poll_update(&mut self, node: &Node) -> Option<Event> {
+        let mut changed = std::iter::from_fn(|| self.leavers.pop_changed());
+        let member = changed.find_map(|name| node.member(&name))?;
+        let evidence = Evidence {
+            incarnation: member.incarnation,
+            before: Some(member.state),
+            cause: Cause::Announced,
+            via: Via::Own,
+            last_ack: node.last_ack_age(member.name()),
+            lag: Duration::ZERO,
+        };
+        Some(Event::Member { change: Change::Updated, member, evidence })
+    }
+
+    /// Returns the next member that is gone and that an agent has pruned. The node should forget it.
+    pub fn poll_pruned(&mut self) -> Option<Box<str>> {
+        self.pruned.pop_front()
+    }
+
+    /// Asks the agents to erase a member that the node has forgotten (`serf force-leave -prune`).
+    pub fn prune(&mut self, node: &Node, forget: &Forget<'_>) {
+        if !self.has_agents {
+            return;
+        }
+        // The clock of a mingle node begins at its incarnation.
+        self.clock.witness(forget.incarnation.get().into());
+        let time = self.clock.tick().saturating_add(PRUNE_LEAD);
+        self.clock.witness(time);
+        self.send_to_agents(node, Intent { kind: IntentKind::Prune, time, node: forget.node });
     }
 
     /// Forwards a leave intent, because the agent sends it to only a few members itself. The others
     /// would report the agent as failed if memberlist's leave message reached them first.
     fn forward(&mut self, now: Instant, node: &Node, intent: Intent<'_>, payload: &[u8]) {
-        let is_member = node.member(intent.node).is_some();
-        if !is_member || !self.forwarded.admit(now, (intent.time, intent.node.into())) {
+        if !self.forwarded.admit(now, (intent.time, intent.node.into())) {
             return;
         }
         let mut to = agents(node);
@@ -207,6 +269,7 @@ impl Serf {
             self.view = Some(node.view_version());
             self.has_agents = speaks_serf(node.local().versions()) && node.versions().any(is_agent);
         }
+        self.leavers.expire(now);
         let has_real_agents = self.has_agents && self.has_received;
         if has_real_agents && !self.is_announced && self.leaving.is_none() {
             // The agents may remember that this node left before its restart.
@@ -233,20 +296,22 @@ impl Serf {
     }
 
     fn send_intent(&mut self, node: &Node, kind: IntentKind, time: u64) {
+        self.send_to_agents(node, Intent { kind, time, node: node.local().name() });
+    }
+
+    fn send_to_agents(&mut self, node: &Node, intent: Intent<'_>) {
         let mut to = agents(node);
         to.truncate(MAX_RECIPIENTS);
-        if to.is_empty() {
-            return;
+        if !to.is_empty() {
+            self.outputs.push_back(Packets { to, payload: intent.encode() });
         }
-        let payload = Intent { kind, time, node: node.local().name() }.encode();
-        self.outputs.push_back(Packets { to, payload });
     }
 
     /// Returns when [`Serf::advance`] must be called next.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Instant> {
         let leaving = self.leaving.and_then(|leaving| leaving.next);
-        self.next_join.into_iter().chain(leaving).min()
+        self.next_join.into_iter().chain(leaving).chain(self.leavers.next_expiry()).min()
     }
 
     /// Returns the next message to send, or `None` if all have been returned.
@@ -263,10 +328,11 @@ impl Serf {
 
 #[cfg(test)]
 mod tests {
-    use mingle_proto::{Config, Input, Local, Member};
+    use mingle_proto::{Config, Input, Local};
     use mingle_wire::{Delegate, Incarnation, Mark, msgpack::Writer};
 
     use super::*;
+    use crate::leavers::PATIENCE;
     use crate::recent::MAX_MESSAGES;
 
     const NOW: Instant = Instant::from_nanos(1_000_000_000);
@@ -411,6 +477,61 @@ mod tests {
         assert_ne!(first("m"), first("n"), "different nodes choose different agents");
         serf.receive(NOW, &node, &leaves("unknown", 1));
         assert_eq!(drain(&mut serf), []);
+    }
+
+    #[test]
+    fn an_agent_is_leaving_from_its_leave_intent_until_a_later_join_intent() {
+        use IntentKind::{Join, Leave};
+        let (node, mut serf, _) =
+            cluster_of(&[member("s", Mark::Plain), member("o", Mark::Mingle)]);
+        // Each row has the intent, whether the member is leaving afterwards, and the updates.
+        let table = [
+            (Leave, 5, "s", true, 1),
+            (Leave, 5, "s", true, 0),
+            (Join, 4, "s", true, 0),
+            (Join, 6, "s", false, 1),
+            (Leave, 5, "s", false, 0),
+            (Leave, 7, "s", true, 1),
+            (Leave, 8, "o", false, 0),
+            (Leave, 9, "unknown", false, 0),
+        ];
+        for (kind, time, name, is_leaving, updates) in table {
+            serf.receive(NOW, &node, &Intent { kind, time, node: name }.encode());
+            let polled = std::iter::from_fn(|| serf.poll_update(&node)).count();
+            assert_eq!((serf.is_leaving(name), polled), (is_leaving, updates), "{kind:?} {time}");
+        }
+    }
+
+    #[test]
+    fn a_leave_intent_ends_with_the_agent_or_expires() {
+        let agent = member("s", Mark::Plain);
+        let (node, mut serf, _) = cluster_of(std::slice::from_ref(&agent));
+        let leaves = |time| Intent { kind: IntentKind::Leave, time, node: "s" }.encode();
+        serf.receive(NOW, &node, &leaves(9));
+        serf.member_changed(&Member { state: State::Left, ..agent });
+        assert!(!serf.is_leaving("s") && serf.poll_update(&node).is_none());
+        serf.receive(NOW, &node, &leaves(1));
+        assert!(serf.is_leaving("s") && serf.poll_update(&node).is_some());
+        assert_eq!(serf.poll_timeout(), Some(NOW + PATIENCE));
+        serf.advance(NOW + PATIENCE, &node);
+        assert!(!serf.is_leaving("s") && serf.poll_update(&node).is_some());
+        assert_eq!(serf.poll_timeout(), None);
+    }
+
+    #[test]
+    fn only_a_prune_intent_about_a_member_that_is_gone_makes_the_node_forget() {
+        let members = [member("s", Mark::Plain), member("d", Mark::Plain)];
+        let (mut node, mut serf, _) = cluster_of(&members);
+        let mut dead = Vec::new();
+        let claim = mingle_wire::Dead { incarnation: members[1].incarnation, node: "d", from: "s" };
+        mingle_wire::Message::Dead(claim).encode(&mut dead);
+        let from = members[0].address().socket_addr();
+        node.handle(NOW, Input::Packet { from, received: NOW, body: &dead });
+        let (leave, prune) = (IntentKind::Leave, IntentKind::Prune);
+        for (kind, name) in [(leave, "d"), (prune, "s"), (prune, "m"), (prune, "x"), (prune, "d")] {
+            serf.receive(NOW, &node, &Intent { kind, time: 9, node: name }.encode());
+        }
+        assert_eq!([serf.poll_pruned(), serf.poll_pruned()], [Some("d".into()), None]);
     }
 
     #[test]

@@ -42,6 +42,8 @@ pub(crate) enum IntentKind {
     Join,
     /// The member leaves, or an operator removes it.
     Leave,
+    /// An operator removes the member, and agents erase it from their lists.
+    Prune,
 }
 
 /// A query to all members.
@@ -75,13 +77,18 @@ impl<'a> Message<'a> {
     }
 }
 
-fn intent(mut reader: Reader<'_>, kind: IntentKind) -> Option<Intent<'_>> {
+fn intent(mut reader: Reader<'_>, mut kind: IntentKind) -> Option<Intent<'_>> {
     let (mut time, mut node) = (0, "");
     let fields = ["LTime", "Node", "Prune"];
     let read = reader.structure(&fields, |reader, field| -> Result<(), ReadError> {
         match field {
             b"LTime" => time = reader.u64()?,
             b"Node" => node = reader.str()?,
+            b"Prune" if kind == IntentKind::Leave => {
+                if reader.bool()? {
+                    kind = IntentKind::Prune;
+                }
+            }
             _ => reader.skip()?,
         }
         Ok(())
@@ -146,14 +153,14 @@ impl Intent<'_> {
     /// Encodes the intent as a user message.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let (kind, fields) = match self.kind {
-            IntentKind::Leave => (kind::LEAVE, 3),
+            IntentKind::Leave | IntentKind::Prune => (kind::LEAVE, 3),
             IntentKind::Join => (kind::JOIN, 2),
         };
         let mut bytes = vec![kind];
         let mut writer = Writer::new(&mut bytes);
         writer.map(fields).str("LTime").u64(self.time).str("Node").str(self.node);
-        if self.kind == IntentKind::Leave {
-            writer.str("Prune").bool(false);
+        if self.kind != IntentKind::Join {
+            writer.str("Prune").bool(self.kind == IntentKind::Prune);
         }
         bytes
     }
@@ -259,9 +266,11 @@ mod tests {
 
     #[test]
     fn captured_intents_decode_and_encode_to_the_same_bytes() {
-        for (file, kind) in
-            [("crc-join.bin", IntentKind::Join), ("crc-leave.bin", IntentKind::Leave)]
-        {
+        for (file, kind) in [
+            ("crc-join.bin", IntentKind::Join),
+            ("crc-leave.bin", IntentKind::Leave),
+            ("crc-leave-prune.bin", IntentKind::Prune),
+        ] {
             let payload = captured(file);
             let Some(Message::Intent(intent)) = Message::decode(&payload) else { panic!("{file}") };
             assert_eq!(intent.kind, kind);
