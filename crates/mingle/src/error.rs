@@ -1,4 +1,4 @@
-//! The errors of starting, leaving, setting tags and sending plain bytes.
+//! The errors of starting, leaving, forgetting, setting tags and sending plain bytes.
 //!
 //! Each operation has its own error type, and its text says what to change. Other errors are next to
 //! their operations, such as [`CallError`](crate::CallError) and [`JoinError`](crate::join::JoinError).
@@ -21,6 +21,7 @@ use std::sync::Arc;
 use mingle_proto::ConfigError;
 pub use mingle_proto::{ExchangeEnd, RequestError};
 use mingle_wire::CipherError;
+use mingle_wire::State;
 pub use mingle_wire::StreamError;
 
 use crate::addresses::bind::BindParseError;
@@ -243,6 +244,9 @@ pub enum StartError {
         /// The name.
         name: String,
     },
+    /// The value of [`Builder::metadata`](crate::Builder::metadata) cannot be stored as tags.
+    #[error(transparent)]
+    Metadata(MetadataError),
 }
 
 impl StartError {
@@ -336,6 +340,69 @@ pub enum MetaError {
     /// The node has stopped.
     #[error("the node has stopped")]
     Stopped,
+    /// The metadata cannot be stored as tags.
+    #[error(transparent)]
+    Metadata(#[from] MetadataError),
+}
+
+/// The reason a value cannot be stored as tags, or read from those of a member.
+///
+/// Its text escapes everything that the member chose.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("invalid metadata{}{}: {reason}", part(" of member", .member.as_deref()), part(" in the field", .field.as_deref()))]
+#[non_exhaustive]
+pub struct MetadataError {
+    /// The member whose tags were read; `None` for a value that was to be stored.
+    pub member: Option<String>,
+    /// The field, by the name of its tag; `None` if the error is about the whole value.
+    pub field: Option<String>,
+    reason: String,
+}
+
+impl MetadataError {
+    pub(crate) fn new(reason: impl Into<String>) -> Self {
+        Self { member: None, field: None, reason: reason.into() }
+    }
+
+    pub(crate) fn in_field(self, field: &str) -> Self {
+        Self { field: Some(field.to_owned()), ..self }
+    }
+
+    pub(crate) fn of_member(self, member: &str) -> Self {
+        Self { member: Some(member.to_owned()), ..self }
+    }
+}
+
+fn part(words: &str, name: Option<&str>) -> String {
+    name.map(|name| format!("{words} {name:?}")).unwrap_or_default()
+}
+
+/// The reason a member was not forgotten.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum ForgetError {
+    /// The member is not gone.
+    #[error(
+        "{name:?} is {state}, and only a member that is dead or has left can be forgotten; stop it first"
+    )]
+    Live {
+        /// The member's name.
+        name: Arc<str>,
+        /// The member's state: alive or suspect.
+        state: State,
+    },
+    /// This node does not know the name, or has already forgotten the member.
+    #[error("no member is named {name:?}; if another node still lists it, forget it there")]
+    Unknown {
+        /// The name.
+        name: Arc<str>,
+    },
+    /// The node refused the request.
+    #[error(transparent)]
+    Request(RequestError),
+    /// The node has stopped.
+    #[error("the node has stopped")]
+    Stopped,
 }
 
 /// The reason leaving failed, or was not confirmed.
@@ -349,4 +416,9 @@ pub enum LeaveError {
     /// The node has stopped.
     #[error("the node has stopped")]
     Stopped,
+    /// The announcement needs the mark of mingle in the version bytes.
+    #[error(
+        "a node with Mark::Plain cannot announce that it is leaving; use Mark::Mingle, or leave without it"
+    )]
+    PlainMark,
 }

@@ -2,6 +2,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use mingle_proto::{Config, ConfigError, Local, Node, Room, Rules, check_name};
@@ -9,6 +10,8 @@ use mingle_wire::{
     Address, Ciphers, Delegate, Envelope, EnvelopeError, Incarnation, Keyring, Label, MAX_LABEL,
     MAX_META, Mark, TagsError, Versions, memberlist,
 };
+use serde::Serialize;
+use tokio::sync::Mutex;
 use tracing::warn;
 
 use super::layers::Layers;
@@ -21,7 +24,7 @@ use crate::disk::state::{Opened, Plan};
 use crate::driver::{self, Launch};
 #[cfg(feature = "passphrase")]
 use crate::encryption::{EmptyPassphrase, Passphrase};
-use crate::error::StartError;
+use crate::error::{MetadataError, StartError};
 use crate::joining::admission::{self, AppVersion};
 use crate::joining::advertise::{self, Advertise};
 use crate::joining::lookup::Lookup;
@@ -33,7 +36,7 @@ use crate::packets::PACKET_SIZE;
 use crate::packets::sealer::Sealer;
 use crate::random::entropy;
 use crate::replication;
-use crate::tags::{self, TagValue};
+use crate::tags::{self, Fields, TagValue};
 use crate::transport::{NetTransport, Transport, directory};
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.
@@ -53,6 +56,7 @@ pub struct Builder {
     delegate: Delegate,
     mark: Mark,
     tags: BTreeMap<String, String>,
+    metadata: Option<Result<Fields, MetadataError>>,
     app: Option<AppVersion>,
     meta: Option<Vec<u8>>,
     label: String,
@@ -97,6 +101,7 @@ impl Builder {
             delegate: Delegate::SERF,
             mark: Mark::Mingle,
             tags: BTreeMap::new(),
+            metadata: None,
             app: None,
             meta: None,
             label: String::new(),
@@ -175,6 +180,22 @@ impl Builder {
     /// Adds a tag with a number, a boolean, a time or another value. [`crate::Member::tag`] reads it.
     pub fn typed_tag(self, key: impl Into<String>, value: &impl TagValue) -> Self {
         self.tag(key, value.to_tag())
+    }
+
+    /// Adds a tag for each field of [a struct](crate::tags#metadata-as-a-type), instead of those
+    /// from an earlier call. [`crate::Member::metadata`] reads it. If the value cannot be stored as
+    /// tags, the node does not start.
+    pub fn metadata(mut self, value: &impl Serialize) -> Self {
+        let (earlier, fields) = (self.metadata_fields(), Fields::of(value));
+        if let Ok(fields) = &fields {
+            fields.replace(&earlier, &mut self.tags);
+        }
+        self.metadata = Some(fields);
+        self
+    }
+
+    fn metadata_fields(&self) -> Fields {
+        self.metadata.clone().and_then(Result::ok).unwrap_or_default()
     }
 
     /// Adds tags that describe this machine: `os`, `arch`, `cpus`, and on Linux `memory`, in MiB.
@@ -433,6 +454,10 @@ impl Builder {
             check_name(name)?;
         }
         self.compression.check()?;
+        if let Some(metadata) = &self.metadata {
+            let versions = Versions::current(self.delegate, self.mark);
+            metadata.clone().and(tags::require(versions)).map_err(StartError::Metadata)?;
+        }
         self.meta_bytes()?;
         if let Some(AppVersion { versions, .. }) = &self.app
             && versions.is_empty()
@@ -505,6 +530,7 @@ impl Builder {
         let record = self.record.as_ref().map(|record| record.open(&name)).transpose()?;
         let state_file = state.as_ref().map(Plan::status);
         let lookup = Lookup { default_port, resolver: self.resolver, directory };
+        let metadata = Arc::new(Mutex::new(self.metadata_fields()));
         let (node, layers) = driver::launch(
             transport,
             Launch {
@@ -521,7 +547,7 @@ impl Builder {
             },
             |shared| Layers::new(shared, replicas, self.compression),
         );
-        Ok(Cluster { node, layers, state_file })
+        Ok(Cluster { node, layers, state_file, metadata })
     }
 
     fn open_state(&self) -> Result<Option<Opened>, StartError> {

@@ -1,17 +1,22 @@
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
+
+use mingle_proto::RequestError;
+use tokio::time::timeout;
 
 use super::Cluster;
 use super::builder::Builder;
 use crate::addresses::join::ResolveError;
 use crate::driver::{Command, join};
-use crate::error::{LeaveError, SendError};
+use crate::error::{ForgetError, LeaveError, SendError};
 use crate::events::{Events, Why};
 use crate::history::member::Member;
 use crate::history::ring::History;
 use crate::joining::admission::{self, Joiners};
 use crate::joining::report::JoinReport;
+use crate::user_messages::BroadcastReceipt;
 
 /// Starting a node, and reading its view of the cluster.
 impl Cluster {
@@ -162,6 +167,46 @@ impl Cluster {
         self.node.shared.lifetime.joined.wait().await
     }
 
+    /// Tells all members that this node is on its way out, so that they stop sending it work. Call
+    /// [`Cluster::leave`] when the work in progress is done.
+    ///
+    /// The node stays a member and still takes requests. Others see [`Member::is_leaving`], and
+    /// choose it for a request to any one member only if no other member takes that. The
+    /// announcement lasts until the node stops, and needs no room in the tags. Members of mingle 0.2
+    /// or older, memberlist and Serf pass it on, but do not show it.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// use mingle::{Cluster, EventKind};
+    ///
+    /// let web = Cluster::builder("web-1").bind("127.0.0.1:0").start().await?;
+    /// let db = Cluster::builder("db-1").bind("127.0.0.1:0").start().await?;
+    /// assert!(db.join([web.local_addr()]).await.succeeded());
+    /// let mut events = web.events();
+    /// events.next().await; // the snapshot
+    ///
+    /// db.announce_leaving().await?;
+    /// while let Some(event) = events.next().await {
+    ///     if matches!(&event.kind, EventKind::Member(change) if change.member.is_leaving()) {
+    ///         println!("{event}"); // "db-1" updated: it is leaving
+    ///         break;
+    ///     }
+    /// }
+    /// // Finish the work in progress here.
+    /// db.leave().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// Fails if the node has left or stopped, or if it runs with [`Mark::Plain`](crate::serf::Mark).
+    pub async fn announce_leaving(&self) -> Result<(), LeaveError> {
+        self.local().versions().leaving().ok_or(LeaveError::PlainMark)?;
+        Ok(self.node.order(Command::AnnounceLeaving).await.ok_or(LeaveError::Stopped)??)
+    }
+
     /// Leaves the cluster, so that other members see this node as left and not as failed.
     ///
     /// Waits until three live members have acknowledged it, or all if there are fewer, but at most
@@ -171,16 +216,29 @@ impl Cluster {
     /// are refused, so that their callers can ask another member. A node that has written to a store
     /// or published kept messages first waits up to a second for a member to get them.
     ///
+    /// While it waits for Serf agents or for its writes, members see that it
+    /// [is leaving](Member::is_leaving). Call [`Cluster::announce_leaving`] to give them more time.
+    ///
     /// # Errors
     ///
     /// Fails if no member has acknowledged it, not even on a stream, or if the node has stopped.
     pub async fn leave(&self) -> Result<LeaveReceipt, LeaveError> {
         self.layers.messaging.requests.close();
         if !self.node.shared.published.live_others().is_empty() {
-            self.layers.replicas.hand_over().await;
+            self.hand_over().await;
         }
         let confirmed = self.node.order(Command::Leave).await.ok_or(LeaveError::Stopped)??;
         Ok(LeaveReceipt { confirmed })
+    }
+
+    /// Waits until a member has this node's last writes, and announces the leave if that takes long.
+    async fn hand_over(&self) {
+        let mut hand_over = pin!(self.layers.replicas.hand_over());
+        if timeout(QUICK_HANDOVER, &mut hand_over).await.is_err() {
+            // Leaving works without the announcement, and reports the errors that matter.
+            let _ = self.announce_leaving().await;
+            hand_over.await;
+        }
     }
 
     /// Marks a dead member as left, so that no member tries to reach it or counts it as failed. It
@@ -190,11 +248,50 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// Fails if the member is alive, suspect or unknown, or if this node is leaving or has stopped.
+    /// Fails if the member is alive, suspect or unknown, or if this node has left or stopped.
     pub async fn force_leave(&self, name: impl Into<String>) -> Result<(), SendError> {
         let name = name.into();
         let command = |reply| Command::ForceLeave { name, reply };
         Ok(self.node.order(command).await.ok_or(SendError::Stopped)??)
+    }
+
+    /// Removes a dead or left member from the views of all members now, instead of after
+    /// `reap_time`. They no longer try to reach it, unless it is one of their seeds, and remove it from
+    /// their state files.
+    ///
+    /// Each keeps a tombstone, so old gossip does not bring the member back, but a restart does.
+    /// The receipt counts the live members of mingle 0.3 or above that have confirmed it. Serf agents
+    /// are asked to prune the member. Older mingle nodes mark it as left, and a member that is cut
+    /// off now keeps it as it is.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// use mingle::Cluster;
+    ///
+    /// let web = Cluster::builder("web-1").bind("127.0.0.1:0").start().await?;
+    /// let db = Cluster::builder("db-1").bind("127.0.0.1:0").start().await?;
+    /// assert!(db.join([web.local_addr()]).await.succeeded());
+    /// assert!(web.forget("db-1").await.is_err(), "it is alive");
+    ///
+    /// db.leave().await?;
+    /// web.forget("db-1").await?;
+    /// assert!(web.member("db-1").is_none());
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// Fails if the member is alive, suspect or unknown, or if this node has left or stopped.
+    pub async fn forget(&self, name: impl Into<String>) -> Result<BroadcastReceipt, ForgetError> {
+        let name = name.into();
+        let command = |reply| Command::Forget { name, reply };
+        self.node.order(command).await.ok_or(ForgetError::Stopped)?.map_err(|error| match error {
+            RequestError::NotDead { name, state: Some(state) } => ForgetError::Live { name, state },
+            RequestError::NotDead { name, state: None } => ForgetError::Unknown { name },
+            error => ForgetError::Request(error),
+        })
     }
 
     /// Stops the node, and returns when all its tasks have ended and its sockets are closed.
@@ -208,6 +305,9 @@ impl Cluster {
         self.node.shared.lifetime.stopped.wait().await;
     }
 }
+
+/// The longest delay of a goodbye without an announcement. One would not be earlier by enough to help.
+const QUICK_HANDOVER: Duration = Duration::from_millis(100);
 
 /// The result of leaving.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -16,10 +16,12 @@ use std::sync::Arc;
 pub(crate) use builder::host_name;
 pub use membership::LeaveReceipt;
 use mingle_proto::RequestError;
+use tokio::sync::Mutex;
 
 use self::layers::Layers;
 use crate::disk::state;
 use crate::driver::Handle;
+use crate::tags::Fields;
 
 /// The handle of a running node. It is cheap to clone, and works from any thread.
 ///
@@ -39,6 +41,8 @@ pub struct Cluster {
     node: Handle,
     layers: Arc<Layers>,
     state_file: Option<Arc<state::Status>>,
+    /// The fields of the last metadata. It is locked while some tags change and the others stay.
+    metadata: Arc<Mutex<Fields>>,
 }
 
 fn check_length(length: usize, limit: usize, remedy: &'static str) -> Result<(), RequestError> {

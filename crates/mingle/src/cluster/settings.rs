@@ -2,12 +2,13 @@ use std::collections::BTreeMap;
 
 use mingle_proto::{MAX_ACK_PAYLOAD, MAX_STREAM_PAYLOAD};
 use mingle_wire::{Key, KeyError, Keyring, MAX_META, TagsError, memberlist};
+use serde::Serialize;
 
 use super::{Cluster, check_length};
 use crate::driver::Command;
 use crate::error::{MetaError, SendError};
 use crate::joining::admission;
-use crate::tags::TagValue;
+use crate::tags::{self, Fields, TagValue};
 use crate::transport::directory;
 use crate::user_messages::{PeerStates, Pongs};
 
@@ -17,7 +18,7 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// Fails if they take more than 512 bytes, or if the node is leaving or has stopped.
+    /// Fails if they take more than 512 bytes, or if the node has left or stopped.
     pub async fn set_tags<K, V>(
         &self,
         tags: impl IntoIterator<Item = (K, V)>,
@@ -43,15 +44,32 @@ impl Cluster {
 
     /// Sets one tag of this node, and keeps the others. [`Member::tag`](crate::Member::tag) reads it.
     ///
-    /// Do not call it from several tasks at once, because each replaces all tags.
-    ///
     /// # Errors
     ///
-    /// Fails if the tags take more than 512 bytes, or if the node is leaving or has stopped.
+    /// Fails if the tags take more than 512 bytes, or if the node has left or stopped.
     pub async fn set_tag(&self, name: &str, value: &impl TagValue) -> Result<(), MetaError> {
+        let _changing = self.metadata.lock().await;
         let mut tags = self.local().tags();
         tags.insert(name.to_owned(), value.to_tag());
         self.set_tags(tags).await
+    }
+
+    /// Replaces the [metadata](crate::tags#metadata-as-a-type) of this node, and keeps its other tags.
+    /// A field that is `None`, or that only the last value had, loses its tag.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the value cannot be stored as tags, if all tags take more than 512 bytes, or if the
+    /// node has left or stopped. The tags then stay as they were.
+    pub async fn set_metadata(&self, value: &impl Serialize) -> Result<(), MetaError> {
+        let fields = Fields::of(value)?;
+        tags::require(self.local().versions())?;
+        let mut earlier = self.metadata.lock().await;
+        let mut tags = self.local().tags();
+        fields.replace(&earlier, &mut tags);
+        self.set_tags(tags).await?;
+        *earlier = fields;
+        Ok(())
     }
 
     /// Replaces the meta bytes of this node. If it uses Serf's delegate versions, which is the
@@ -59,8 +77,8 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// Fails if there are more than 512 bytes, if members reach this node by URL, or if the node is
-    /// leaving or has stopped.
+    /// Fails if there are more than 512 bytes, if members reach this node by URL, or if the node has
+    /// left or stopped.
     pub async fn set_meta(&self, meta: impl Into<Vec<u8>>) -> Result<(), MetaError> {
         if self.node.shared.lifetime.lookup.own_place().is_some() {
             return Err(MetaError::HasUrl);

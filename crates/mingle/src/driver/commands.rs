@@ -27,6 +27,11 @@ pub(crate) enum Command {
         name: String,
         reply: Reply<()>,
     },
+    AnnounceLeaving(Reply<()>),
+    Forget {
+        name: String,
+        reply: Reply<BroadcastReceipt>,
+    },
     SetMeta {
         meta: Vec<u8>,
         reply: Reply<()>,
@@ -72,6 +77,10 @@ impl<T: Transport> Driver<T> {
                 let order = |request| Order::ForceLeave { request, name: &name };
                 self.submit(Waiting::Done(reply), order);
             }
+            Command::AnnounceLeaving(reply) => {
+                self.submit(Waiting::Done(reply), |request| Order::AnnounceLeaving { request });
+            }
+            Command::Forget { name, reply } => self.forget(&name, reply),
             Command::SetMeta { meta, reply } => {
                 let order = |request| Order::SetMeta { request, meta: &meta };
                 self.submit(Waiting::Done(reply), order);
@@ -95,6 +104,10 @@ impl<T: Transport> Driver<T> {
             Command::Run(task) => self.help(task),
             Command::Stats(reply) => drop(reply.send(self.stats())),
         }
+    }
+
+    pub(super) fn forget(&mut self, name: &str, reply: Reply<BroadcastReceipt>) {
+        self.submit(Waiting::Broadcast(reply), |request| Order::Forget { request, name });
     }
 
     /// Passes a request to the node, and stores the caller that waits for the result.

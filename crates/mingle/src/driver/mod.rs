@@ -22,7 +22,7 @@ use mingle_proto::{
     RequestError, RequestId, Room, SendFailure, Sought,
 };
 use mingle_serf::Serf;
-use mingle_wire::native::Replicated;
+use mingle_wire::native::{Forget, Replicated};
 use mingle_wire::{Checksum, Scratch, memberlist};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::task::{self, AbortHandle, JoinSet};
@@ -577,9 +577,25 @@ impl<T: Transport> Driver<T> {
             }
             Event::Reconnect { to, sought, result } => self.on_reconnect(to, sought, result),
             event => {
+                if let Event::Broadcast { origin, payload, .. } = &event
+                    && let Some(forget) = Forget::of_broadcast(payload)
+                {
+                    return self.on_forgotten(origin, &forget);
+                }
                 self.forward_to_serf(&event);
-                publish::publish(&self.shared, &*self.hooks, &self.node, event, &self.clock);
+                let machines = (&self.node, &self.serf);
+                publish::publish(&self.shared, &*self.hooks, machines, event, &self.clock);
             }
+        }
+    }
+
+    /// Removes a forgotten member from the places that the node does not know.
+    fn on_forgotten(&mut self, origin: &str, forget: &Forget<'_>) {
+        if let Some(state_saver) = &self.state_saver {
+            state_saver.forget(forget.node);
+        }
+        if origin == self.shared.published.name {
+            self.serf.prune(&self.node, forget);
         }
     }
 

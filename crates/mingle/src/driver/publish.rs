@@ -4,13 +4,14 @@ use std::sync::Arc;
 use std::time::{Instant, SystemTime};
 
 use mingle_proto::{Change, Event as NodeEvent, Evidence, Node};
+use mingle_serf::Serf;
 use mingle_wire::messaging::Publication;
 use mingle_wire::{Incarnation, State};
 use tracing::{debug, field, info, warn};
 
 use super::Hooks;
 use crate::clock::Clock;
-use crate::history::event::{Conflict, EventKind, LinkChange, MemberChange};
+use crate::history::event::{Conflict, EventKind, LinkChange, MemberChange, reason};
 use crate::history::log_limit::{LogLimit, Verdict};
 use crate::history::member::{DegradedLink, Member};
 use crate::shared::Shared;
@@ -25,7 +26,7 @@ const TARGET: &str = "mingle::events";
 pub(super) fn publish<S: 'static>(
     shared: &Shared,
     hooks: &dyn Hooks<S>,
-    node: &Node,
+    (node, serf): (&Node, &Serf),
     event: NodeEvent,
     clock: &Clock,
 ) {
@@ -37,7 +38,7 @@ pub(super) fn publish<S: 'static>(
                 hooks.on_member_gone(member.name());
             }
             let evidence = published.repetitions.share(evidence);
-            member_changed(shared, at, change, &member, node.port_closed(member.name()), evidence);
+            member_changed(shared, (node, serf), at, change, &member, evidence);
         }
         NodeEvent::Conflict { member, other } => {
             let (held, claimed) = (member.address().socket_addr(), other.socket_addr());
@@ -97,17 +98,18 @@ pub(super) fn record(shared: &Shared, at: SystemTime, kind: EventKind) {
 
 fn member_changed(
     shared: &Shared,
+    (node, serf): (&Node, &Serf),
     at: SystemTime,
     change: Change,
     member: &mingle_proto::Member,
-    port_closed: bool,
     evidence: Arc<Evidence>,
 ) {
     let timeline = &shared.published.timeline;
     shared.traffic.tallies.changed(change, evidence.before);
     let (before, version) = (timeline.member(member.name()), timeline.version() + 1);
     let mut next = Member::after(change, &evidence, (at, version), member, before.as_deref());
-    next.port_closed = port_closed;
+    next.port_closed = node.port_closed(member.name());
+    next.has_leave_intent = serf.is_leaving(member.name());
     if change == Change::Renewed {
         let incarnation = member.incarnation.get();
         debug!(target: TARGET, member = member.name(), incarnation, "renewed");
@@ -119,11 +121,11 @@ fn member_changed(
             address = %member.address(),
             incarnation = member.incarnation.get(),
             before = evidence.before.map_or("unknown", State::as_str),
-            why = %evidence.cause,
+            why = %reason(change, &next, &evidence.cause),
             via = %evidence.via,
             last_ack = evidence.last_ack.map(field::debug),
             lag = ?evidence.lag,
-            port_closed = port_closed.then_some(true),
+            port_closed = next.port_closed.then_some(true),
             left_out,
             "membership"
         );

@@ -45,13 +45,13 @@
 //! | [`Change`] | state afterwards | meaning |
 //! |---|---|---|
 //! | `Joined` | alive | The member is new, or has come back. |
-//! | `Updated` | unchanged | Its tags, address or versions changed. |
+//! | `Updated` | unchanged | Its tags, address or versions changed, or it [is leaving](crate::Member::is_leaving). |
 //! | `Renewed` | unchanged | Only its [`Incarnation`] rose. |
 //! | `Suspected` | suspect | It missed a probe. It still counts as live, and can refute the accusation. |
 //! | `Recovered` | alive | It refuted the accusation. |
 //! | `Failed` | dead | It did not refute the accusation in time. |
 //! | `Left` | left | It called [`Cluster::leave`], or another node called [`Cluster::force_leave`]. |
-//! | `Reaped` | unchanged | The node forgot it, some time after it failed or left. |
+//! | `Reaped` | unchanged | The node forgot it, some time after it failed or left, or because a node called [`Cluster::forget`]. |
 //!
 //! Each node has its own view. Views converge, but two nodes can disagree for a while, so do not derive
 //! exclusive ownership from them. The crate `mingle-council` has locks for that.
@@ -64,6 +64,7 @@
 //!
 //! [`Cluster::events`]: crate::Cluster::events
 //! [`Cluster::force_leave`]: crate::Cluster::force_leave
+//! [`Cluster::forget`]: crate::Cluster::forget
 //! [`Cluster::group`]: crate::Cluster::group
 //! [`Cluster::history`]: crate::Cluster::history
 //! [`Cluster::leave`]: crate::Cluster::leave

@@ -43,7 +43,7 @@ pub enum EventKind {
         /// The number of dropped events.
         missed: u64,
     },
-    /// A member joined, changed its state or its tags, or was forgotten.
+    /// A member joined, changed its state or its tags, began to leave, or was forgotten.
     Member(MemberChange),
     /// Another node claims the name of a member that is still alive.
     Conflict(Box<Conflict>),
@@ -203,6 +203,20 @@ fn evidence_bytes(evidence: &Evidence) -> usize {
     size_of::<Evidence>() + names
 }
 
+/// Returns the reason for a change in words. [`Cause`] gets no new variants, so two of them have a
+/// second meaning.
+pub(crate) fn reason<'a>(
+    change: Change,
+    member: &Member,
+    cause: &'a Cause,
+) -> &'a dyn fmt::Display {
+    match (change, cause) {
+        (Change::Updated, Cause::Announced) if member.is_leaving() => &"it is leaving",
+        (Change::Reaped, Cause::Forced) => &"an operator removed it",
+        _ => cause,
+    }
+}
+
 /// Writes one line: the member's name, if there is one, and a description of the event.
 impl fmt::Display for Event {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -221,8 +235,8 @@ impl fmt::Display for EventKind {
             Self::Snapshot(members) if members.len() == 1 => f.write_str("1 member"),
             Self::Snapshot(members) => write!(f, "{} members", members.len()),
             Self::Gap { missed } => write!(f, "{missed} events were dropped; a snapshot follows"),
-            Self::Member(MemberChange { change, evidence, .. }) => {
-                write!(f, "{}: {}", change.as_str(), evidence.cause)
+            Self::Member(MemberChange { change, member, evidence }) => {
+                write!(f, "{}: {}", change.as_str(), reason(*change, member, &evidence.cause))
             }
             Self::Conflict(conflict) => {
                 let Conflict { held, claimed, .. } = &**conflict;

@@ -28,6 +28,8 @@ pub struct Member {
     pub since: SystemTime,
     /// `true` if the member failed because its machine refused connections: its process has ended.
     pub port_closed: bool,
+    /// `true` for a Serf agent that has announced that it is leaving.
+    pub(crate) has_leave_intent: bool,
     /// The change that led to this state. It is stored here because the history is limited.
     change: Change,
     /// The version of the view after that change.
@@ -54,6 +56,12 @@ pub struct DegradedLink {
 
 /// The lowest delegate version of nodes that encode tags in their meta.
 const SERF_DELEGATE: u8 = 2;
+
+/// Returns `true` if the meta of a node with these version bytes contains tags, and is not opaque.
+pub(crate) const fn uses_tags(versions: Versions) -> bool {
+    let [.., delegate_max, _] = versions.0;
+    delegate_max >= SERF_DELEGATE
+}
 
 impl Member {
     /// Returns the member's name, which is unique in the cluster. Peers choose it, so escape it
@@ -83,8 +91,7 @@ impl Member {
     /// Returns the tags from the meta. They are empty for nodes that do not use Serf's encoding.
     #[must_use]
     pub fn tags(&self) -> BTreeMap<String, String> {
-        let [.., delegate_max, _] = self.versions().0;
-        if delegate_max >= SERF_DELEGATE {
+        if uses_tags(self.versions()) {
             memberlist::tags::decode(self.meta())
         } else {
             BTreeMap::new()
@@ -101,6 +108,17 @@ impl Member {
     #[must_use]
     pub fn versions(&self) -> Versions {
         self.profile.versions()
+    }
+
+    /// Returns `true` if the member is on its way out, and should get no new work. It is still alive
+    /// or suspect; this is `false` again once it has left or failed.
+    ///
+    /// A mingle node announces it with [`Cluster::announce_leaving`](crate::Cluster::announce_leaving),
+    /// or when [`Cluster::leave`](crate::Cluster::leave) has to wait. A Serf agent sends a leave intent.
+    /// Subscribers get a [`Change::Updated`].
+    #[must_use]
+    pub fn is_leaving(&self) -> bool {
+        self.state.is_live() && (self.has_leave_intent || self.versions().is_leaving())
     }
 
     /// Returns the round trip time of the last direct ping; `None` before the first answer, and for
@@ -128,6 +146,7 @@ impl Member {
             incarnation: member.incarnation,
             since,
             port_closed: false,
+            has_leave_intent: false,
             change: Change::Joined,
             version: 0,
             evidence: None,

@@ -72,12 +72,15 @@ impl Messaging {
     }
 
     /// Returns the live members of a target, the best for a request first: those with the fewest open
-    /// requests from this node, and the shortest round trip time among them.
+    /// requests from this node, and the shortest round trip time among them. Members that are leaving
+    /// come last.
     pub(crate) fn best(&self, target: &Target) -> Vec<Arc<Member>> {
         let mut members = self.select(target);
         if members.len() > 1 {
             let sessions = &self.sessions;
-            members.sort_by_cached_key(|member| (sessions.open_calls(member.name()), member.rtt()));
+            members.sort_by_cached_key(|member| {
+                (member.is_leaving(), sessions.open_calls(member.name()), member.rtt())
+            });
         }
         members
     }

@@ -22,14 +22,70 @@
 //!
 //! Each change spreads to all members, so use tags for facts that rarely change.
 //!
+//! # Metadata as a type
+//!
+//! A serde struct can describe a node. Each field is an ordinary tag, so `mingle members` and Serf show
+//! it, and a [`Target`](crate::Target) selects by it.
+//!
+//! ```
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! use mingle::Cluster;
+//! use serde::{Deserialize, Serialize};
+//!
+//! #[derive(Debug, PartialEq, Serialize, Deserialize)]
+//! #[serde(rename_all = "lowercase")]
+//! enum Role { Primary, Replica }
+//!
+//! #[derive(Debug, PartialEq, Serialize, Deserialize)]
+//! struct Database { role: Role, port: u16, follows: Option<String> }
+//!
+//! let replica = Database { role: Role::Replica, port: 5432, follows: Some("db-0".into()) };
+//! let db = Cluster::builder("db-1").bind("127.0.0.1:0").metadata(&replica).start().await?;
+//! let web = Cluster::builder("web-1").bind("127.0.0.1:0").start().await?;
+//! assert!(web.join([db.local_addr()]).await.succeeded());
+//! assert_eq!(web.member("db-1").unwrap().metadata::<Database>()?, replica);
+//!
+//! db.set_metadata(&Database { role: Role::Primary, port: 5432, follows: None }).await?;
+//! assert_eq!(format!("{:?}", db.local().tags()), r#"{"port": "5432", "role": "primary"}"#);
+//!
+//! let error = web.local().metadata::<Database>().unwrap_err();
+//! assert_eq!(error.field.as_deref(), Some("role"), "{error}");
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! | field | tag |
+//! |---|---|
+//! | text, a number, `bool`, `Duration`, `SystemTime` | the text of its [`TagValue`] |
+//! | an enum without data | the name of the variant, which is read in any case |
+//! | a type that serde writes as text, such as `SocketAddr` | that text |
+//! | `Option` | no tag for `None` |
+//! | a list, a map, another struct, an enum with data | none: this is an error |
+//!
+//! Tags without a field are ignored. Give a field that you add later an `Option` or `#[serde(default)]`,
+//! so that the tags of older members can still be read. Names that begin with `mingle.` are reserved.
+//! With `#[serde(flatten)]`, serde can read only the inner fields that are text or enums.
+//!
 //! [`Builder::tag`]: crate::Builder::tag
 //! [`Cluster::set_tag`]: crate::Cluster::set_tag
+
+mod read;
+mod write;
 
 use std::time::{Duration, SystemTime};
 
 pub use mingle_wire::MAX_META;
+use mingle_wire::Versions;
+use serde::de::DeserializeOwned;
 
-use crate::history::member::Member;
+pub(crate) use self::write::Fields;
+#[doc(no_inline)]
+pub use crate::error::MetadataError;
+use crate::history::member::{Member, uses_tags};
+
+/// The prefix of the tags that mingle sets itself.
+const RESERVED: &str = "mingle.";
 
 /// A value that can be written into a tag and read from it: text, numbers, booleans, durations and
 /// times.
@@ -171,6 +227,21 @@ impl Member {
             kind: T::KIND,
         })
     }
+
+    /// Reads the member's tags as [a struct](crate::tags#metadata-as-a-type).
+    ///
+    /// # Errors
+    ///
+    /// Fails if a tag is missing or has another type. The error names the field.
+    pub fn metadata<T: DeserializeOwned>(&self) -> Result<T, MetadataError> {
+        read::from_tags(self.tags()).map_err(|error| error.of_member(self.name()))
+    }
+}
+
+/// Fails if members would not read the meta of a node with these version bytes as tags.
+pub(crate) fn require(versions: Versions) -> Result<(), MetadataError> {
+    let reason = "it is stored as tags, and this node has opaque meta instead; use Delegate::SERF";
+    if uses_tags(versions) { Ok(()) } else { Err(MetadataError::new(reason)) }
 }
 
 /// Returns tags that describe this machine: `os`, `arch`, `cpus`, and on Linux `memory`, in MiB.

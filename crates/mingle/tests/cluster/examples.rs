@@ -99,6 +99,11 @@ fn groups_follow_their_members() {
 }
 
 #[test]
+fn metadata_is_read_and_its_member_leaves_in_two_steps() {
+    assert_eq!(output("metadata"), "db-1 listens on port 5432\ndb-1 is leaving: true\n");
+}
+
+#[test]
 fn jobs_are_shared_by_all_workers() {
     let text = output("jobs");
     let count = |line: &str| line.split(' ').nth(3)?.parse::<u32>().ok();

@@ -12,6 +12,7 @@ mod certificates;
 mod codecs;
 mod common;
 mod compression;
+mod departures;
 mod deprecated;
 #[cfg(all(feature = "passphrase", feature = "xchacha"))]
 mod encryption;
@@ -25,6 +26,7 @@ mod message_streams;
 mod names;
 #[cfg(unix)]
 mod processes;
+mod metadata;
 mod publish;
 mod recording;
 mod registry;

@@ -7,8 +7,9 @@ use mingle::transport::MemoryNetwork;
 use mingle::{Cluster, Item, Mark, Messages, State};
 
 use crate::common::{
-    all_see_alive, eventually, in_memory, memory_address, quick, states, stop_all,
+    all_see_alive, eventually, follow, in_memory, memory_address, quick, states, stop_all,
 };
+use crate::departures::next_change;
 
 /// Starts two mingle nodes, and one that the others take for a Serf agent.
 async fn with_agent(network: &MemoryNetwork) -> [Cluster; 3] {
@@ -40,8 +41,9 @@ async fn a_leaving_node_sends_its_intent_to_serf_agents_twice() {
     let network = MemoryNetwork::new();
     let nodes = with_agent(&network).await;
     let [_, leaving, agent] = &nodes;
-    let mut messages = agent.messages();
+    let (mut messages, mut events) = (agent.messages(), follow(&nodes[0]).await);
     leaving.leave().await.unwrap();
+    assert_eq!(next_change(&mut events, "node-2").await, ("updated: it is leaving".into(), true));
     let intent = next(&mut messages, b"\0\x83\xa5LTime").await;
     assert!(intent.ends_with(b"\xa4Node\xa6node-2\xa5Prune\xc2"), "{intent:?}");
     assert_eq!(next(&mut messages, b"\0").await, intent);
@@ -64,5 +66,44 @@ async fn a_conflict_query_is_answered_and_delivered_to_the_application() {
     let address = b"\xa4Addr\xa4\x0a\0\0\x02";
     assert!(response.windows(address.len()).any(|part| part == address), "{response:?}");
     assert_eq!(next(&mut queries, b"\x04").await, query);
+    stop_all(&nodes).await;
+}
+
+#[tokio::test]
+async fn a_serf_agent_is_leaving_from_its_leave_intent_until_it_refutes_that() {
+    let network = MemoryNetwork::new();
+    let nodes = with_agent(&network).await;
+    let [node, _, agent] = &nodes;
+    let mut events = follow(node).await;
+    let leave = b"\0\x83\xa5LTime\x05\xa4Node\xa5agent\xa5Prune\xc2";
+    agent.send("node-1", leave.to_vec()).await.unwrap();
+    assert_eq!(next_change(&mut events, "agent").await, ("updated: it is leaving".into(), true));
+    agent.set_tag("jobs", &0).await.unwrap();
+    assert!(next_change(&mut events, "agent").await.1, "new tags do not change it");
+    agent.send("node-1", b"\x01\x82\xa5LTime\x06\xa4Node\xa5agent".to_vec()).await.unwrap();
+    assert!(!next_change(&mut events, "agent").await.1);
+    stop_all(&nodes).await;
+}
+
+#[tokio::test]
+async fn serf_agents_and_mingle_nodes_prune_for_each_other() {
+    let network = MemoryNetwork::new();
+    let nodes = with_agent(&network).await;
+    let [node, other, agent] = &nodes;
+    for n in [4, 5] {
+        let gone = in_memory(&network, n);
+        assert!(gone.join([memory_address(1)]).await.succeeded());
+        eventually("all see it", 10, || all_see_alive(&nodes, 4)).await;
+        gone.leave().await.unwrap();
+        eventually("all see it leave", 10, || all_see_alive(&nodes, 3)).await;
+    }
+    let mut messages = agent.messages();
+    node.forget("node-4").await.unwrap();
+    let prune = b"\xa4Node\xa6node-4\xa5Prune\xc3";
+    while !next(&mut messages, b"\0\x83\xa5LTime").await.ends_with(prune) {}
+    let prune = b"\0\x83\xa5LTime\x05\xa4Node\xa6node-5\xa5Prune\xc3";
+    agent.send("node-1", prune.to_vec()).await.unwrap();
+    let has_forgotten = |node: &Cluster| node.member("node-5").is_none();
+    eventually("both forget it", 10, || has_forgotten(node) && has_forgotten(other)).await;
     stop_all(&nodes).await;
 }

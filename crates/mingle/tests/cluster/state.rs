@@ -318,3 +318,25 @@ async fn only_the_owner_can_read_the_state() {
     assert_eq!((mode(&folder), mode(&file)), (0o700, 0o600));
     assert_eq!(file, folder.join("a.state"));
 }
+
+#[tokio::test]
+async fn a_forgotten_member_is_removed_from_state_files_even_those_from_before_a_restart() {
+    let (network, folder) = (MemoryNetwork::new(), tempfile::tempdir().unwrap());
+    let mut nodes: Vec<_> = (1..=3).map(|n| with_state(&network, n, folder.path())).collect();
+    for node in &nodes[1..] {
+        assert!(node.join([memory_address(1)]).await.succeeded());
+    }
+    eventually("all see each other", 10, || all_see_alive(&nodes, 3)).await;
+    let remembers = |node: &Cluster| {
+        let bytes = fs::read(node.state_file().unwrap().path).unwrap();
+        bytes.windows(6).any(|part| part == b"node-3")
+    };
+    stop_all(&nodes[1..]).await;
+    assert!(remembers(&nodes[1]));
+    eventually("the first is alone", 20, || states(&nodes[0])["node-3"] == State::Dead).await;
+    nodes[1] = with_state(&network, 2, folder.path());
+    eventually("the second is back", 20, || all_see_alive(&nodes[..2], 2)).await;
+    assert_eq!(nodes[0].forget("node-3").await.unwrap().reached, 1);
+    stop_all(&nodes).await;
+    assert!(!nodes[..2].iter().any(remembers));
+}

@@ -236,6 +236,11 @@ impl StateSaver {
         }
     }
 
+    /// Removes a member from the file with the next write, unless it is in the view by then.
+    pub(crate) fn forget(&self, name: &str) {
+        self.changes.forget(name);
+    }
+
     /// Writes the last changes, and unlocks the folder.
     pub(crate) async fn stop(mut self) {
         self.changes.stop();

@@ -1,3 +1,4 @@
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
@@ -7,7 +8,7 @@ use tracing::{info, warn};
 
 use super::Status;
 use super::folder::Folder;
-use super::saved::{Saved, unix_seconds};
+use super::saved::{MAX_MEMBERS, Saved, unix_seconds};
 use crate::shared::Shared;
 use crate::stats::Tally;
 use crate::sync::lock;
@@ -20,6 +21,8 @@ const TARGET: &str = "mingle::state::writer";
 pub(super) struct Changes {
     pending: Mutex<Pending>,
     changed: Condvar,
+    /// The members that were forgotten since the last write; at most as many as the file has room for.
+    forgotten: Mutex<BTreeSet<String>>,
 }
 
 /// The changes that are not written yet.
@@ -47,7 +50,7 @@ enum Next {
 impl Changes {
     pub(super) fn new(incarnation: Incarnation) -> Self {
         let pending = Pending { incarnation, members: Members::Written, next: Next::Continue };
-        Self { pending: Mutex::new(pending), changed: Condvar::new() }
+        Self { pending: Mutex::new(pending), changed: Condvar::new(), forgotten: Mutex::default() }
     }
 
     pub(super) fn raise(&self, incarnation: Incarnation) {
@@ -60,6 +63,15 @@ impl Changes {
         if before == Members::Written {
             self.changed.notify_one();
         }
+    }
+
+    pub(super) fn forget(&self, name: &str) {
+        let mut forgotten = lock(&self.forgotten);
+        if forgotten.len() < MAX_MEMBERS {
+            forgotten.insert(name.to_owned());
+        }
+        drop(forgotten);
+        self.members_changed();
     }
 
     pub(super) fn stop(&self) {
@@ -160,6 +172,8 @@ impl Writer {
 
     fn write(&mut self, pending: Pending) {
         self.saved.incarnation = pending.incarnation;
+        let forgotten = std::mem::take(&mut *lock(&self.changes.forgotten));
+        self.saved.members.retain(|name, _| !forgotten.contains(name));
         let now = unix_seconds(SystemTime::now());
         self.saved.update(&self.shared.published.timeline.members(), now);
         let ready = match self.retry {

@@ -33,7 +33,7 @@ pub struct Group<T = ()> {
 pub enum GroupChange {
     /// A member joined the group.
     Added(Arc<Member>),
-    /// The tags, the address or the state of a member changed.
+    /// The tags, the address or the state of a member changed, or it began to leave.
     Updated(Arc<Member>),
     /// A member left the group, because it failed, left the cluster, or no longer matches.
     Removed(Arc<Member>),
@@ -85,7 +85,9 @@ impl<T: Default> Group<T> {
                 self.waiting.push_back(GroupChange::Removed(Arc::clone(member)));
             }
         } else if let Some((known, _)) = self.members.get_mut(name) {
-            let shown = |member: &Member| (member.state, member.address(), member.meta().to_vec());
+            let shown = |member: &Member| {
+                (member.state, member.is_leaving(), member.address(), member.meta().to_vec())
+            };
             let is_new = shown(known) != shown(member);
             *known = Arc::clone(member);
             if is_new {
@@ -131,7 +133,8 @@ impl<T> Group<T> {
     /// Returns the member that is responsible for a key. Nodes that see the same members agree, and
     /// when a member joins or leaves, only its own keys move.
     ///
-    /// This is a hint: for a moment, two nodes can see different members.
+    /// This is a hint: for a moment, two nodes can see different members. A member that
+    /// [is leaving](Member::is_leaving) keeps its keys until it has left.
     #[must_use]
     pub fn owner(&self, key: impl AsRef<[u8]>) -> Option<&Arc<Member>> {
         let key = crc32fast::hash(key.as_ref());

@@ -84,7 +84,8 @@ impl Target {
     }
 
     /// Selects any one of them: the one that has the fewest open requests from this node, and the
-    /// shortest round trip time among those.
+    /// shortest round trip time among those. A member that [is leaving](Member::is_leaving) is chosen
+    /// only if no other one takes the call.
     #[must_use]
     pub fn one(mut self) -> Self {
         self.one = true;
