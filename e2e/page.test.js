@@ -33,6 +33,8 @@ test('members that fail, come back and leave are shown with the reasons', async 
 
   await cluster.join('c');
   await expect(row(page, 'c')).toHaveAttribute('data-state', 'alive');
+  await cluster.run('d', 'leave', '--announce');
+  await expect(row(page, 'd')).toContainText('leaving');
   await cluster.leave('d');
   await expect(row(page, 'd')).toHaveAttribute('data-state', 'left');
   await expect(entries(page).filter({ hasText: /d left: / })).toHaveCount(1);

@@ -5,7 +5,7 @@ import { byId, drawing, element, mark, setAttribute, setText } from './dom.js';
 import { fittingLabels, HEIGHT, placeOf, Scale, UNKNOWN_RADIUS, WIDTH } from './places.js';
 import { shapeOf, sizeFor } from './shapes.js';
 import { STATES } from './model.js';
-import { linkWords, milliseconds, shorten, spell } from './text.js';
+import { linkWords, milliseconds, shorten, spell, statusOf } from './text.js';
 
 /** The most members that get labels. With more of them the labels would overlap. */
 const MAX_LABELS = 40;
@@ -231,5 +231,5 @@ function labelOf({ x, y, label }) {
 function describe(member) {
   const rtt = member.rtt_ms === null ? 'round-trip time unknown' : milliseconds(member.rtt_ms);
   const link = member.degraded ? `, ${linkWords(member.degraded)}` : '';
-  return `${spell(member.name)}: ${member.state}, ${rtt}${link}`;
+  return `${spell(member.name)}: ${statusOf(member)}, ${rtt}${link}`;
 }

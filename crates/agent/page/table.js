@@ -2,7 +2,7 @@
 
 import { arrange, byId, element, mark, setAttribute, setText, shortened } from './dom.js';
 import { Ordering } from './order.js';
-import { duration, fullTime, linkWords, milliseconds, placeOf, spell, tagList } from './text.js';
+import { duration, fullTime, linkWords, milliseconds, placeOf, spell, statusOf, tagList } from './text.js';
 
 const HEADINGS = [
   ['name', 'Name'], ['state', 'State'], ['address', 'Address'], ['tags', 'Tags'],
@@ -151,7 +151,7 @@ export class Table {
     setAttribute(row.node, 'aria-current', name === this.#selected ? 'true' : null);
     setAttribute(row.button, 'tabindex', isTabStop ? 0 : -1);
     if (row.member === member) return;
-    if (this.#flashes && row.member && row.member.state !== member.state) flash(row);
+    if (this.#flashes && row.member && statusOf(row.member) !== statusOf(member)) flash(row);
     fillRow(row, member, name === this.#own, this.#now());
   }
 
@@ -223,7 +223,7 @@ function fillRow(row, member, isOwn, now) {
   const { cells } = row;
   setAttribute(row.node, 'data-state', member.state);
   setAttribute(row.stateMark, 'data-state', member.state);
-  setText(row.word, member.state);
+  setText(row.word, statusOf(member));
   row.own.hidden = !isOwn;
   setText(cells.address, placeOf(member));
   setAttribute(cells.address, 'title', placeOf(member));

@@ -18,6 +18,11 @@ export function legible(text) {
   return text.replace(UNSEEN, (character) => `\\u{${character.codePointAt(0).toString(16)}}`);
 }
 
+/** Returns the state for people: `leaving` instead of `alive` for a member on its way out. */
+export function statusOf(member) {
+  return member.leaving && member.state === 'alive' ? 'leaving' : member.state;
+}
+
 /** Returns the URL at which a member is reached, or else its address. */
 export function placeOf(member) {
   const url = member.tags['mingle.url'];

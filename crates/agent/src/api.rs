@@ -39,6 +39,9 @@ pub(crate) struct MemberView {
     pub(crate) address: SocketAddr,
     /// `alive`, `suspect`, `dead` or `left`.
     pub(crate) state: String,
+    /// `true` while a member that is alive or suspect is on its way out, and should get no new work.
+    #[serde(default)]
+    pub(crate) leaving: bool,
     /// The tags, by key. Empty for nodes without Serf's tags, such as plain memberlist nodes.
     pub(crate) tags: BTreeMap<String, String>,
     /// The highest known incarnation. Only the member itself raises it, to refute a false
@@ -51,6 +54,13 @@ pub(crate) struct MemberView {
     pub(crate) rtt_ms: Option<f64>,
     /// Set while the member is alive but does not answer direct pings; otherwise `null`.
     pub(crate) degraded: Option<DegradedView>,
+}
+
+impl MemberView {
+    /// Returns the state for people: `leaving` instead of `alive` for a member on its way out.
+    pub(crate) fn status(&self) -> &str {
+        if self.leaving && self.state == "alive" { "leaving" } else { &self.state }
+    }
 }
 
 /// Returns the URL at which a member is reached, or else its address.
@@ -86,6 +96,9 @@ pub(crate) struct SelfView {
     pub(crate) version: String,
     /// `alive`, or `left` once the agent leaves the cluster.
     pub(crate) state: String,
+    /// `true` if the agent has announced that it is leaving, and has not left yet.
+    #[serde(default)]
+    pub(crate) leaving: bool,
     /// The agent's incarnation. The agent raises it to refute a false suspicion.
     pub(crate) incarnation: u32,
     /// The agent's own tags, by key.
@@ -281,6 +294,10 @@ pub(crate) struct Nothing {}
 pub(crate) struct ForceLeaveRequest {
     /// The name of the member.
     pub(crate) name: String,
+    /// `true` to also remove the member from the lists of all members.
+    // Agents of 0.2 refuse unknown fields.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) prune: bool,
 }
 
 /// The member that was marked as left.
@@ -290,6 +307,17 @@ pub(crate) struct ForceLeaveAnswer {
     pub(crate) name: String,
     /// The new state: always `left`.
     pub(crate) state: String,
+    /// The result of `prune`; `null` without it.
+    pub(crate) pruned: Option<PrunedView>,
+}
+
+/// The other members that were asked to remove a member. Only those of mingle 0.3 or above count.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub(crate) struct PrunedView {
+    /// The number of live members that were asked.
+    pub(crate) asked: u32,
+    /// The number of them that confirmed it. The others may still list the member.
+    pub(crate) confirmed: u32,
 }
 
 /// One change of the agent's keys.
@@ -623,7 +651,7 @@ pub(crate) struct EvidenceView {
     /// `accused` (another member suspected it), `heard_down` (it was suspect or dead in a peer's
     /// view), `suspicion_expired` (it did not refute in time), `declared` (its suspicion expired at
     /// another member), `superseded` (it moved to another address), `goodbye` (it left), `forced`
-    /// (an operator marked it as left) or `expired` (it was gone for so long that the agent forgot
+    /// (an operator marked it as left, or removed it) or `expired` (it was gone for so long that the agent forgot
     /// it).
     pub(crate) cause: String,
     /// The incarnation that the claim was about.

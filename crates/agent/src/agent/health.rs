@@ -45,7 +45,8 @@ impl HealthCheck {
 impl Agent {
     /// Fails unless the agent is in the cluster and its stores are current.
     pub(crate) fn check_ready(&self) -> Result<(), Error> {
-        if !self.cluster.local().state.is_live() {
+        let local = self.cluster.local();
+        if !local.state.is_live() || local.is_leaving() {
             return Err(Error::new(Code::Stopping, "the agent is leaving"));
         }
         let has_joined = self.cluster.joined().now_or_never() == Some(true);

@@ -1,10 +1,13 @@
-//! Joins a cluster, leaves it, and marks dead members as left.
+//! Joins a cluster, leaves it, and marks dead members as left or removes them.
 
 use mingle::{Cluster, JoinReport, ResolveError, State};
 use tokio::sync::oneshot;
 
-use super::{Agent, members};
-use crate::api::{Attempt, ForceLeaveAnswer, JoinAnswer, LeaveAnswer, MAX_JOIN};
+use super::{Agent, members, views};
+use crate::api::{
+    Attempt, ForceLeaveAnswer, ForceLeaveRequest, JoinAnswer, LeaveAnswer, MAX_JOIN, MemberView,
+    PrunedView,
+};
 use crate::error::{Code, Error};
 use crate::secrets;
 
@@ -54,13 +57,29 @@ impl Agent {
     }
 }
 
-/// Marks a dead member as left.
+/// Tells all members that the agent is on its way out. It keeps running.
+pub(crate) async fn announce_leaving(cluster: &Cluster) -> Result<MemberView, Error> {
+    let result = cluster.announce_leaving().await;
+    result.map_err(|error| Error::new(Code::AlreadyLeaving, error.to_string()))?;
+    Ok(views::member(&cluster.local()))
+}
+
+/// Marks a dead member as left, or removes a member that is gone from all views.
 pub(crate) async fn force_leave(
     cluster: &Cluster,
-    name: String,
+    ForceLeaveRequest { name, prune }: ForceLeaveRequest,
 ) -> Result<ForceLeaveAnswer, Error> {
     members::find(cluster, &name)?;
-    let result = cluster.force_leave(&name).await;
-    result.map_err(|error| Error::new(Code::Conflict, error.to_string()))?;
-    Ok(ForceLeaveAnswer { name, state: State::Left.as_str().to_owned() })
+    let pruned = if prune {
+        let receipt = cluster.forget(&name).await.map_err(conflict)?;
+        Some(PrunedView { asked: receipt.of, confirmed: receipt.reached })
+    } else {
+        cluster.force_leave(&name).await.map_err(conflict)?;
+        None
+    };
+    Ok(ForceLeaveAnswer { name, state: State::Left.as_str().to_owned(), pruned })
+}
+
+fn conflict(error: impl std::error::Error) -> Error {
+    Error::new(Code::Conflict, error.to_string())
 }

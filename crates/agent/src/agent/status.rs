@@ -23,6 +23,7 @@ impl Agent {
             address: local.address(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             state: local.state.as_str().to_owned(),
+            leaving: local.is_leaving(),
             incarnation: local.incarnation.get(),
             tags: local.tags(),
             health: number("health_score"),

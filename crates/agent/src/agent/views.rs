@@ -18,6 +18,7 @@ pub(crate) fn member(member: &Member) -> MemberView {
         name: member.name().to_owned(),
         address: member.address(),
         state: member.state.as_str().to_owned(),
+        leaving: member.is_leaving(),
         tags: member.tags(),
         incarnation: member.incarnation.get(),
         since: output::timestamp(member.since),

@@ -132,7 +132,7 @@ fn row(member: &MemberView, args: &MembersArgs) -> Vec<String> {
     let mut row = vec![
         cell(&member.name),
         place(member.address, &member.tags),
-        escape(&member.state),
+        escape(member.status()),
         tags(&member.tags),
         escape(&member.since),
         link(member),
@@ -175,7 +175,7 @@ impl Layout {
             widths[column] = widths[column].min(WIDEST);
         }
         if args.watch {
-            // Leave room for later changes: `suspect` is the longest state.
+            // Leave room for later changes: no state is longer than `suspect`.
             widths[STATE] = "suspect".len();
         }
         let Some(terminal) = terminal else { return Self { widths, free: None } };
@@ -219,8 +219,9 @@ fn coloured(text: &str, members: &[MemberView]) -> String {
     let mut lines = text.lines();
     let mut coloured = lines.next().map(|header| format!("\u{1b}[1m{header}\u{1b}[0m\n"));
     for (line, member) in lines.zip(members) {
-        let colour = match member.state.as_str() {
+        let colour = match member.status() {
             "alive" => None,
+            "leaving" => Some(36),
             "suspect" => Some(33),
             "dead" => Some(31),
             _ => Some(2),
@@ -283,6 +284,7 @@ mod tests {
             name: "evil\u{1b}[2J".to_owned(),
             address: "127.0.0.1:7946".parse().unwrap(),
             state: "alive".to_owned(),
+            leaving: false,
             tags: BTreeMap::from([("ro\nle".to_owned(), "w\u{202e}eb".to_owned())]),
             incarnation: 7,
             since: "2025-01-01T00:00:00Z".to_owned(),

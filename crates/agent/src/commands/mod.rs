@@ -18,8 +18,9 @@ use std::time::Duration;
 
 use crate::api::{
     Attempt, ForceLeaveAnswer, ForceLeaveRequest, JoinAnswer, JoinRequest, KeyView, KeysRequest,
-    KeysView, LeaveAnswer, Listening, MissingView, ReceiveBufferView, ReloadAnswer, SelfView,
-    SettingChange, StateFileView, StoreView, TagsAnswer, TagsRequest, ViewSummary, place,
+    KeysView, LeaveAnswer, Listening, MemberView, MissingView, PrunedView, ReceiveBufferView,
+    ReloadAnswer, SelfView, SettingChange, StateFileView, StoreView, TagsAnswer, TagsRequest,
+    ViewSummary, place,
 };
 use crate::commands::client::Client;
 use crate::exit::Failure;
@@ -89,6 +90,12 @@ pub(crate) fn attempts(attempts: &[Attempt]) -> String {
 /// Runs `mingle leave`.
 pub(crate) fn leave(args: &LeaveArgs) -> Result<(), Failure> {
     let client = Client::new(&args.agent, LONG_TIMEOUT)?;
+    if args.announce {
+        let member: MemberView = client.post("/v1/leaving", serde_json::json!({}))?;
+        let name = escape(&member.name);
+        let text = format!("{name} is leaving; run \"mingle leave\" when its work is done\n");
+        return output::print(&if args.json { output::json(&member) } else { text });
+    }
     let answer: LeaveAnswer = client.post("/v1/leave", serde_json::json!({}))?;
     if args.json {
         output::print(&output::json(&answer))?;
@@ -114,17 +121,23 @@ pub(crate) fn leave(args: &LeaveArgs) -> Result<(), Failure> {
 
 /// Runs `mingle force-leave`.
 pub(crate) fn force_leave(args: ForceLeaveArgs) -> Result<(), Failure> {
-    let client = Client::new(&args.agent, TIMEOUT)?;
-    let request = ForceLeaveRequest { name: args.name };
+    let client = Client::new(&args.agent, if args.prune { LONG_TIMEOUT } else { TIMEOUT })?;
+    let request = ForceLeaveRequest { name: args.name, prune: args.prune };
     let answer: ForceLeaveAnswer = client.post("/v1/force-leave", request)?;
-    output::print(&if args.json {
-        output::json(&answer)
-    } else {
-        format!(
-            "{} is marked as left; other members will learn this by gossip\n",
-            escape(&answer.name)
-        )
-    })
+    let name = escape(&answer.name);
+    output::print(&match answer.pruned {
+        _ if args.json => output::json(&answer),
+        Some(PrunedView { asked, confirmed }) => {
+            format!("{name} is removed here, and at {confirmed} of {asked} other members\n")
+        }
+        None => format!("{name} is marked as left; other members will learn this by gossip\n"),
+    })?;
+    if answer.pruned.is_some_and(|pruned| pruned.confirmed < pruned.asked) {
+        return Err(Failure::Failed(format!(
+            "not all members confirmed it; run the command again on an agent that still lists {name}"
+        )));
+    }
+    Ok(())
 }
 
 /// Runs `mingle keys`.

@@ -58,7 +58,7 @@ fn headline(view: &WhyView, clock: &Clock<'_>) -> String {
     let name = escape(&view.name);
     let Some(member) = &view.member else {
         return format!(
-            "{name} is no longer known: it was dead or left for so long that this agent forgot it\n"
+            "{name} is no longer known: this agent forgot it after it had died or left\n"
         );
     };
     let MemberView { address, incarnation, .. } = member;
@@ -66,6 +66,7 @@ fn headline(view: &WhyView, clock: &Clock<'_>) -> String {
     let ago = ago(view.state_seconds.unwrap_or_default());
     let state = match member.state.as_str() {
         "left" => "has left the cluster".to_owned(),
+        state if member.leaving => format!("is leaving, and has been {}", escape(state)),
         state => format!("is {}", escape(state)),
     };
     let who = if view.itself { ", this agent," } else { "" };

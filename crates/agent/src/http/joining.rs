@@ -9,7 +9,7 @@ use super::problem::Problems;
 use super::response::json;
 use crate::agent::joining;
 use crate::api::{
-    ForceLeaveAnswer, ForceLeaveRequest, JoinAnswer, JoinRequest, LeaveAnswer, Nothing,
+    ForceLeaveAnswer, ForceLeaveRequest, JoinAnswer, JoinRequest, LeaveAnswer, MemberView, Nothing,
 };
 use crate::error::Error;
 
@@ -52,12 +52,34 @@ pub(crate) async fn leave(State(agent): AgentState, body: Body) -> Result<Respon
     Ok(json(&agent.leave().await?))
 }
 
+/// Announces that the agent is leaving, so that other members stop sending it work.
+///
+/// The agent keeps running until `/v1/leave` or a signal. Members show it with `leaving`, and
+/// `/readyz` fails. Only a restart takes this back. Fails with 409 if the agent has already left. The
+/// body is empty or `{}`.
+#[utoipa::path(
+    post,
+    path = "/v1/leaving",
+    request_body = Nothing,
+    responses((status = 200, description = "The agent as a member", body = MemberView), Problems)
+)]
+pub(super) async fn announce_leaving(
+    State(agent): AgentState,
+    body: Body,
+) -> Result<Response, Error> {
+    body.is_empty_for("announce leaving")?;
+    Ok(json(&joining::announce_leaving(&agent.cluster).await?))
+}
+
 /// Marks a dead member as left, so that no member tries to reach it any longer.
 ///
 /// Use it for a machine that will not come back. If the member is still alive after all, it rejoins
 /// as soon as it learns of this. Members that run memberlist or Serf keep it as failed until they
 /// forget it. Fails with 404 if the member is unknown, and with 409 if it is alive or suspect. Has
 /// no effect on a member that has left.
+///
+/// With `prune`, all members also remove a dead or left member from their lists, and so do Serf
+/// agents. The response waits until they have confirmed it, or were given up.
 #[utoipa::path(
     post,
     path = "/v1/force-leave",
@@ -68,7 +90,9 @@ pub(crate) async fn leave(State(agent): AgentState, body: Body) -> Result<Respon
     )
 )]
 pub(super) async fn force_leave(State(agent): AgentState, body: Body) -> Result<Response, Error> {
-    let ForceLeaveRequest { name } =
-        body.read("the body has no member name; send {\"name\": \"db-3\"}")?;
-    Ok(json(&joining::force_leave(&agent.cluster, name).await?))
+    let request: ForceLeaveRequest = body.read(
+        "the body has no member name, or an invalid field; send {\"name\": \"db-3\"} or \
+         {\"name\": \"db-3\", \"prune\": true}",
+    )?;
+    Ok(json(&joining::force_leave(&agent.cluster, request).await?))
 }

@@ -56,6 +56,7 @@ use crate::settings::choices::LogLevel;
         itself::tags,
         joining::join,
         joining::leave,
+        joining::announce_leaving,
         joining::force_leave,
         settings::keys,
         settings::change_keys,

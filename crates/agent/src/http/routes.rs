@@ -51,6 +51,7 @@ pub(super) fn router(agent: Arc<Agent>) -> Router {
         .route("/v1/tags", post(itself::tags))
         .route("/v1/join", post(joining::join))
         .route("/v1/leave", post(joining::leave))
+        .route("/v1/leaving", post(joining::announce_leaving))
         .route("/v1/force-leave", post(joining::force_leave))
         .route("/v1/keys", get(settings::keys).post(settings::change_keys))
         .route("/v1/reload", post(settings::reload))

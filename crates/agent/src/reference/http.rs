@@ -11,7 +11,7 @@ const PAGES: [(&str, &str, &[&str]); 8] = [
     (
         "members",
         "Members",
-        &["/v1/members", "/v1/join", "/v1/leave", "/v1/force-leave", "/v1/tags"],
+        &["/v1/members", "/v1/join", "/v1/leave", "/v1/leaving", "/v1/force-leave", "/v1/tags"],
     ),
     ("history", "History", &["/v1/members/{name}/why", "/v1/recorder"]),
     ("events", "Events and queries", &["/v1/events", "/v1/queries", "/v1/answers"]),

@@ -46,6 +46,22 @@ pub(crate) struct AgentArgs {
     /// single tag. `mingle tags` changes the tags of a running agent.
     #[arg(long, value_name = "KEY=VALUE", env = "MINGLE_TAG", help_heading = heading::MEMBER)]
     pub(crate) tag: Vec<String>,
+    /// Add tags that describe this machine: os, arch, cpus, and on Linux memory in MiB
+    ///
+    /// A --tag with the same key takes precedence.
+    #[arg(
+        long,
+        value_name = "BOOL",
+        num_args = 0..=1,
+        require_equals = true,
+        default_value_t = false,
+        default_missing_value = "true",
+        action = ArgAction::Set,
+        env = "MINGLE_HOST_TAGS",
+        help_heading = heading::MEMBER,
+        hide_short_help = true
+    )]
+    pub(crate) host_tags: bool,
     /// Application protocol versions to advertise
     ///
     /// The default lets the agent join a Serf cluster. Use none in a cluster of plain memberlist

@@ -317,9 +317,16 @@ pub(crate) struct VersionArgs {
 /// Arguments of `mingle leave`.
 #[derive(Args)]
 #[command(after_help = "\
-Example:
-  mingle leave")]
+Examples:
+  mingle leave
+  mingle leave --announce")]
 pub(crate) struct LeaveArgs {
+    /// Only announce it, so that others stop sending work; the agent keeps running
+    ///
+    /// Members show the agent as leaving, and its /readyz fails. Run "mingle leave" when the work is
+    /// done. Only a restart takes the announcement back.
+    #[arg(long)]
+    pub(crate) announce: bool,
     #[command(flatten)]
     pub(crate) agent: AgentAddress,
     /// Print the API's answer as JSON
@@ -330,12 +337,19 @@ pub(crate) struct LeaveArgs {
 /// Arguments of `mingle force-leave`.
 #[derive(Args)]
 #[command(after_help = "\
-Example:
-  mingle force-leave db-3")]
+Examples:
+  mingle force-leave db-3
+  mingle force-leave --prune db-3")]
 pub(crate) struct ForceLeaveArgs {
     /// Name of the dead member
     #[arg(allow_hyphen_values = true, value_parser = NonEmptyStringValueParser::new())]
     pub(crate) name: String,
+    /// Also remove it from the lists of all members now; works for a member that has left too
+    ///
+    /// Serf agents remove it as well, and agents of mingle 0.2 or older show it as left. The exit code
+    /// is 1 if a member did not confirm it.
+    #[arg(long)]
+    pub(crate) prune: bool,
     #[command(flatten)]
     pub(crate) agent: AgentAddress,
     /// Print the API's answer as JSON

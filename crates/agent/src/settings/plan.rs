@@ -38,6 +38,8 @@ pub(crate) struct Plan {
     pub(crate) retry_join: Vec<String>,
     pub(crate) retry_join_file: Option<PathBuf>,
     pub(crate) advertised: Advertised,
+    /// `true` to add the tags that describe this machine.
+    pub(crate) host_tags: bool,
     pub(crate) keyring: Option<Keyring>,
     pub(crate) key_source: KeySource,
     /// `None` for the default.
@@ -135,6 +137,7 @@ impl Plan {
             retry_join: args.retry_join.clone(),
             retry_join_file: args.retry_join_file.clone(),
             advertised: advertised(args)?,
+            host_tags: args.host_tags,
             keyring,
             key_source,
             ciphers: ciphers::chosen(&args.cipher),
@@ -180,6 +183,7 @@ impl Plan {
             .resolver(self.resolver.clone())
             .seeds(self.join.iter().chain(&self.retry_join))
             .compress(self.compress);
+        let builder = if self.host_tags { builder.host_tags() } else { builder };
         let builder = match &self.advertised {
             Advertised::Serf(tags) => builder.delegate(Delegate::SERF).tags(tags),
             Advertised::Bare(meta) => builder.delegate(Delegate::NONE).meta(meta.as_slice()),
@@ -261,6 +265,9 @@ fn advertised(args: &AgentArgs) -> Result<Advertised, Failure> {
         (Application::None, _) if !args.tag.is_empty() => Err(Failure::Invalid(
             "--tag works only with --delegate serf; use --meta, or remove --delegate none"
                 .to_owned(),
+        )),
+        (Application::None, _) if args.host_tags => Err(Failure::Invalid(
+            "--host-tags works only with --delegate serf; remove it, or --delegate none".to_owned(),
         )),
         (Application::None, meta) => {
             Ok(Advertised::Bare(hex(meta.as_deref().unwrap_or_default())?))

@@ -39,6 +39,59 @@ fn force_leave_marks_dead_members_as_left_but_not_live_ones() {
     b.wait_for_state("c", "alive");
 }
 
+#[test]
+fn prune_removes_a_member_that_is_gone_from_all_agents() {
+    let a = Agent::start("a", &[]);
+    let b = Agent::start("b", &["--join", &a.gossip()]);
+    let mut c = Agent::start("c", &["--join", &a.gossip()]);
+    b.wait_for_state("c", "alive");
+    let error = refused(&a, &["force-leave", "--prune", "c"]);
+    assert!(
+        error.contains("\"c\" is alive, and only a member that is dead or has left"),
+        "{error}"
+    );
+    c.kill();
+    a.wait_for_state("c", "dead");
+    let answer = a.ask(&["force-leave", "--prune", "c"]);
+    assert_eq!(answer, "c is removed here, and at 1 of 1 other members\n");
+    assert_eq!(a.state_of("c"), None);
+    wait("b has removed c", || b.state_of("c").is_none());
+    assert!(b.ask(&["why", "c"]).contains("reaped: an operator removed it"));
+    assert!(refused(&a, &["force-leave", "c", "--prune"]).contains("nothing is known of \"c\""));
+    let _again = Agent::start("c", &["--join", &a.gossip()]);
+    b.wait_for_state("c", "alive");
+}
+
+#[test]
+fn an_agent_that_announces_its_leave_is_shown_as_leaving_until_it_has_left() {
+    let a = Agent::start("a", &[]);
+    let b = Agent::start("b", &["--join", &a.gossip()]);
+    let seen = || {
+        let text = a.ask(&["members", "--name", "b", "--json"]);
+        let member = &serde_json::from_str::<serde_json::Value>(&text).unwrap()[0];
+        format!("{} {}", member["state"], member["leaving"])
+    };
+    assert_eq!(seen(), "\"alive\" false");
+    assert!(b.ask(&["leave", "--announce"]).starts_with("b is leaving; "));
+    wait("a sees that b is leaving", || seen() == "\"alive\" true");
+    assert!(a.ask(&["members", "--name", "b"]).contains("  leaving  "));
+    assert!(a.ask(&["why", "b"]).contains("updated: it is leaving"));
+    let ready = b.request("GET /readyz HTTP/1.1\r\nHost: localhost", "");
+    assert!(ready.starts_with("HTTP/1.1 503") && ready.contains("is leaving"), "{ready}");
+    b.ask(&["leave"]);
+    wait("a sees that b has left", || seen() == "\"left\" false");
+}
+
+#[test]
+fn host_tags_describe_the_machine_unless_a_tag_has_the_same_key() {
+    let agent = Agent::start("a", &["--host-tags", "--tag", "os=custom"]);
+    let tags = agent.ask(&["tags"]);
+    let arch = format!("arch={}\n", std::env::consts::ARCH);
+    assert!([&arch, "cpus=", "os=custom\n"].iter().all(|tag| tags.contains(tag)), "{tags}");
+    let args = ["agent", "--bind", "127.0.0.1:0", "--host-tags", "--delegate", "none"];
+    assert!(run_refused(&args, 2).contains("--host-tags works only with --delegate serf"));
+}
+
 fn fingerprints(agent: &Agent) -> Vec<String> {
     let first = |line: &str| line.split(' ').next().unwrap().to_owned();
     agent.ask(&["keys", "list"]).lines().map(first).collect()

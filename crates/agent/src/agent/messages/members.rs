@@ -17,11 +17,17 @@ impl Members {
         match event {
             EventKind::Member(change) => {
                 let member = &change.member;
-                self.0.insert(member.name().to_owned(), Arc::clone(member));
+                let before = self.0.insert(member.name().to_owned(), Arc::clone(member));
                 let kind = match change.change {
                     Change::Joined => "member-join",
                     Change::Left => "member-leave",
                     Change::Failed => "member-failed",
+                    // Serf has no event for a member that begins to leave.
+                    Change::Updated
+                        if before.is_some_and(|it| only_leaving_differs(&it, member)) =>
+                    {
+                        return Vec::new();
+                    }
                     Change::Updated => "member-update",
                     Change::Reaped => {
                         self.0.remove(member.name());
@@ -58,12 +64,31 @@ impl Members {
     }
 }
 
+fn only_leaving_differs(before: &Member, after: &Member) -> bool {
+    let is_leaving = |member: &Member| (member.is_leaving(), member.versions().is_leaving());
+    is_leaving(before) != is_leaving(after)
+        && (before.meta(), before.address()) == (after.meta(), after.address())
+}
+
 #[cfg(test)]
 mod tests {
     use mingle::transport::MemoryNetwork;
     use mingle::{Cluster, Config};
 
     use super::*;
+
+    #[tokio::test]
+    async fn a_member_that_begins_to_leave_causes_no_update() {
+        let transport = MemoryNetwork::new().transport(([10, 0, 0, 1], 7946).into()).unwrap();
+        let node = Cluster::builder("a").start_on(transport).unwrap();
+        let (mut events, mut members) = (node.events(), Members::default());
+        members.take(&events.next().await.unwrap().kind);
+        node.announce_leaving().await.unwrap();
+        assert!(members.take(&events.next().await.unwrap().kind).is_empty());
+        node.set_tag("jobs", &3).await.unwrap();
+        let notices = members.take(&events.next().await.unwrap().kind);
+        assert!(matches!(notices[..], [Notice::Member("member-update", _)]), "{notices:?}");
+    }
 
     #[tokio::test]
     async fn a_snapshot_after_a_gap_is_compared_with_the_known_members() {

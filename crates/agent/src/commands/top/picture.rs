@@ -118,15 +118,16 @@ const COLUMNS: [(&str, Constraint); 6] = [
 const WIDE: u16 = 110;
 
 fn row(member: &MemberView, columns: usize, longest: usize) -> Row<'static> {
-    let colour = match member.state.as_str() {
+    let colour = match member.status() {
         "alive" => Color::Reset,
+        "leaving" => Color::Cyan,
         "suspect" => Color::Yellow,
         "dead" => Color::Red,
         _ => Color::DarkGray,
     };
     let cells = [
         shorten(&cell(&member.name), longest),
-        escape(&member.state),
+        escape(member.status()),
         place(member.address, &member.tags),
         members::link(member),
         escape(&member.since),
