@@ -246,6 +246,31 @@ impl MingleNode {
         self.wait(self.cluster.stop())
     }
 
+    /// Announces that the node is leaving.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the node has left.
+    pub fn announce_leaving(&self) -> Result<()> {
+        Ok(self.wait(self.cluster.announce_leaving())??)
+    }
+
+    /// Removes a member from all views.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the member is not gone.
+    pub fn forget(&self, name: &str) -> Result<()> {
+        Ok(self.wait(self.cluster.forget(name))?.map(drop)?)
+    }
+
+    /// Returns the events that explain the node's view of a member, as text.
+    #[must_use]
+    pub fn why(&self, name: &str) -> Vec<String> {
+        let events = self.cluster.why(name).into_iter().flat_map(|why| why.events);
+        events.map(|event| event.kind.to_string()).collect()
+    }
+
     /// Returns the node's current counters and gauges.
     ///
     /// # Errors

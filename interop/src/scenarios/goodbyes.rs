@@ -10,7 +10,7 @@ use super::cluster::{Kit, PeerKinds, Setting};
 use super::record::{ensure_clean_go_log, ensure_clean_mingle_log, ensure_clean_record};
 use super::timeouts;
 use crate::context::Context;
-use crate::peers::{GoEvent, GoPeer, SerfAgent, SerfVersion};
+use crate::peers::{GoEvent, GoPeer, MingleNode, SerfAgent, SerfVersion};
 use crate::poll::{Attempt, wait_until};
 use crate::view::{Expectation, MemberState, View, wait_until_views_agree};
 
@@ -47,10 +47,38 @@ fn serf_is_left_and_leaves(kit: &Kit<'_>, version: SerfVersion) -> Result<()> {
     let node = kit.node(&format!("node-beside-{version}"))?;
     node.join(serf.addr())?;
     wait_until_met(&[&node, &serf])?;
+    // Serf must keep working with the changed version bytes for the rest of the scenario.
+    node.announce_leaving()?;
+    both_prune(kit, &node, &serf)?;
+    wait_for(&serf, node.name(), MemberState::Alive)?;
     serf.leave()?;
     wait_for(&node, serf.name(), MemberState::Left)?;
+    let events = node.why(serf.name());
+    ensure!(events.iter().any(|text| text.contains("it is leaving")), "not leaving: {events:?}");
     ensure_clean_go_log(serf.name(), &serf.logs()?)?;
     ensure_clean_mingle_log(node.name(), &node.logs()?)
+}
+
+/// A mingle node and a Serf agent each remove a member that has left, and the other one follows.
+fn both_prune(kit: &Kit<'_>, node: &MingleNode, serf: &SerfAgent) -> Result<()> {
+    let by_mingle = |name: &str| node.forget(name);
+    let by_serf = |name: &str| serf.command("force-leave", &["-prune", name]).map(drop);
+    let ways: [&dyn Fn(&str) -> Result<()>; 2] = [&by_mingle, &by_serf];
+    for (number, prune) in ways.into_iter().enumerate() {
+        let gone = kit.node(&format!("pruned-{number}-{}", serf.name()))?;
+        gone.join(serf.addr())?;
+        wait_until_met(&[node, serf, &gone])?;
+        gone.leave()?;
+        wait_for(node, gone.name(), MemberState::Left)?;
+        wait_for(serf, gone.name(), MemberState::Left)?;
+        prune(gone.name())?;
+        wait_until("both to remove the member", timeouts::DETECTION, || {
+            let listed = [node.view()?, serf.view()?].map(|view| view.contains_key(gone.name()));
+            let is_listed = listed.contains(&true);
+            Ok(if is_listed { Attempt::NotYet(format!("{listed:?}")) } else { Attempt::Done(()) })
+        })?;
+    }
+    Ok(())
 }
 
 fn agent_leaves(kit: &Kit<'_>, go: &GoPeer, serfs: &[&SerfAgent]) -> Result<()> {

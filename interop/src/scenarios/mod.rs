@@ -160,7 +160,7 @@ pub const SCENARIOS: &[Scenario] = &[
     },
     Scenario {
         name: "serf-goodbyes",
-        shows: "both serfs see a leaving mingle agent as left and never as failed, and mingle sees them as left",
+        shows: "both serfs see a leaving mingle agent as left and never as failed, mingle sees them as leaving and left, and each prunes for the other",
         run: goodbyes::between_serf_and_mingle,
     },
     Scenario {
