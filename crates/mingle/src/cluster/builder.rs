@@ -529,8 +529,8 @@ impl Builder {
         // Nothing can fail after this, so a failed start leaves no empty recording.
         let record = self.record.as_ref().map(|record| record.open(&name)).transpose()?;
         let state_file = state.as_ref().map(Plan::status);
-        let lookup = Lookup { default_port, resolver: self.resolver, directory };
         let metadata = Arc::new(Mutex::new(self.metadata_fields()));
+        let lookup = Lookup { default_port, resolver: self.resolver, directory };
         let (node, layers) = driver::launch(
             transport,
             Launch {

@@ -23,10 +23,10 @@ mod links;
 mod loopback;
 mod memory;
 mod message_streams;
+mod metadata;
 mod names;
 #[cfg(unix)]
 mod processes;
-mod metadata;
 mod publish;
 mod recording;
 mod registry;
