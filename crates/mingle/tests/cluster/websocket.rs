@@ -82,10 +82,13 @@ async fn a_restarted_member_finds_the_others_without_seeds() {
         builder.start_on(Framed::new(WebSocket::new(url).listen(listener))).unwrap()
     };
     let b = begin(listener);
+    // A client that is silent must not keep the port in use.
+    let _silent = TcpStream::connect(at).await.unwrap();
     assert!(b.join([&a.url]).await.succeeded());
     b.stop().await;
     let b = begin(Tcp::bind(at.into()).await.unwrap());
-    timeout(Duration::from_secs(10), b.joined()).await.expect("it remembers the URL of a");
+    let joined = timeout(Duration::from_secs(10), b.joined()).await;
+    assert_eq!(joined, Ok(true), "it has forgotten the URL of a: {:?}", b.history());
     eventually("both see each other", 10, || all_see_alive(&[a.node.clone(), b.clone()], 2)).await;
 }
 

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
 use tokio::sync::{Mutex, Semaphore, mpsc};
-use tokio::task::JoinHandle;
+use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::timeout;
 use tokio_tungstenite::tungstenite::protocol::Role;
 use tracing::debug;
@@ -188,7 +188,10 @@ impl WebSocket {
 /// Accepts connections, and answers one request on each.
 async fn listen<D: Dialer>(listener: Arc<D>, route: Route) {
     let requests = Arc::new(Semaphore::new(MAX_REQUESTS));
+    // These end with this task, because they share the listener and would keep its port in use.
+    let mut tasks = JoinSet::new();
     loop {
+        while tasks.try_join_next().is_some() {}
         let Ok(slot) = Arc::clone(&requests).acquire_owned().await else { return };
         let (incoming, from) = match listener.accept().await {
             Ok(accepted) => accepted,
@@ -199,7 +202,7 @@ async fn listen<D: Dialer>(listener: Arc<D>, route: Route) {
             }
         };
         let (listener, route) = (Arc::clone(&listener), route.clone());
-        tokio::spawn(async move {
+        tasks.spawn(async move {
             let work =
                 async { route.clone().serve(listener.handshake(incoming).await?, from).await };
             match timeout(REQUEST_WITHIN, work).await.map_err(io::Error::from).flatten() {
