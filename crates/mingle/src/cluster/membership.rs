@@ -162,7 +162,8 @@ impl Cluster {
     }
 
     /// Waits until the node has joined a cluster: through a seed, a member from [`Builder::state`],
-    /// or [`Cluster::join`]. Returns `false` if the node stops first.
+    /// or [`Cluster::join`]. It also counts if a seed makes contact first. Returns `false` if the node
+    /// stops first.
     pub async fn joined(&self) -> bool {
         self.node.shared.lifetime.joined.wait().await
     }

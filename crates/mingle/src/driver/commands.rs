@@ -196,12 +196,28 @@ impl<T: Transport> Driver<T> {
         for order in removed.chain(added) {
             self.handle(self.clock.now(), Input::Command(order));
         }
+        if !self.shared.lifetime.joined.is_set() {
+            let members = self.shared.published.live_others();
+            members.iter().for_each(|member| self.note_live_member(member.address()));
+        }
+    }
+
+    /// Counts this node as joined if it was looking for the member at this address. The member may
+    /// have made contact first, and the node then never dials it.
+    pub(super) fn note_live_member(&self, address: SocketAddr) {
+        let joined = &self.shared.lifetime.joined;
+        let is_seed = || self.reported.seeds.iter().any(|seed| seed.contains(&address));
+        if !joined.is_set() && (self.remembered.contains(&address) || is_seed()) {
+            joined.settle(true);
+        }
     }
 
     /// Adds the members from before the restart as seeds, the most promising first.
     pub(super) fn remember(&mut self) {
         let kind = SeedKind::Remembered;
-        for address in std::mem::take(&mut self.remembered).into_iter().take(MAX_REMEMBERED) {
+        self.remembered.truncate(MAX_REMEMBERED);
+        self.remembered.shrink_to_fit();
+        for address in self.remembered.clone() {
             let order = Order::AddSeed { address, kind };
             self.handle(self.clock.now(), Input::Command(order));
         }

@@ -56,7 +56,7 @@ struct Driver<T: Transport> {
     /// Callers of `leave`, until Serf agents know that this node leaves.
     goodbyes: Vec<Reply<Vec<Arc<str>>>>,
     recorder: Option<Recorder>,
-    /// The addresses of members from before the restart, until the node has them.
+    /// The addresses of members from before the restart.
     remembered: Vec<SocketAddr>,
     reported: Reported,
     state_saver: Option<StateSaver>,
@@ -565,7 +565,7 @@ impl<T: Transport> Driver<T> {
     }
 
     fn on_event(&mut self, event: mingle_proto::Event) {
-        use mingle_proto::Event;
+        use mingle_proto::{Change, Event};
         match event {
             Event::Completed { request, result } => {
                 if let Ok(Done::Joined { .. }) = result {
@@ -584,7 +584,16 @@ impl<T: Transport> Driver<T> {
                 }
                 self.forward_to_serf(&event);
                 let machines = (&self.node, &self.serf);
+                let found = match &event {
+                    Event::Member { change: Change::Joined, member, .. }
+                        if member.name() != self.shared.published.name =>
+                    {
+                        Some(member.address().socket_addr())
+                    }
+                    _ => None,
+                };
                 publish::publish(&self.shared, &*self.hooks, machines, event, &self.clock);
+                found.into_iter().for_each(|address| self.note_live_member(address));
             }
         }
     }

@@ -245,6 +245,25 @@ async fn seeds_are_tried_until_one_answers() {
 }
 
 #[tokio::test]
+async fn a_node_has_joined_if_its_seed_makes_contact_first() {
+    for is_seed_before in [true, false] {
+        let network = MemoryNetwork::new();
+        // With these probes, the node's second attempt comes long after the seed's first.
+        let config = Config { probe_interval: Duration::from_secs(60), ..Config::lan() };
+        let seeds = is_seed_before.then(|| memory_address(1));
+        let builder = Cluster::builder("node-2").config(config).seeds(seeds);
+        let node = builder.start_on(network.transport(memory_address(2)).unwrap()).unwrap();
+        let has_tried =
+            |stats: &mingle::Stats| stats.get("reconnects") == Some(is_seed_before.into());
+        eventually_stats("the first attempt", 10, &node, has_tried).await;
+        let seed = in_memory(&network, 1);
+        assert!(seed.join([memory_address(2)]).await.succeeded());
+        node.set_seeds([memory_address(1)]).unwrap();
+        assert!(crate::common::soon(node.joined()).await);
+    }
+}
+
+#[tokio::test]
 async fn an_invalid_seed_counts_as_missing_and_is_never_dialled() {
     let network = MemoryNetwork::new();
     // A resolver would take the 28 for a host name.
