@@ -63,7 +63,7 @@ fn serf_is_left_and_leaves(kit: &Kit<'_>, version: SerfVersion) -> Result<()> {
 fn both_prune(kit: &Kit<'_>, node: &MingleNode, serf: &SerfAgent) -> Result<()> {
     let by_mingle = |name: &str| node.forget(name);
     let by_serf = |name: &str| serf.command("force-leave", &["-prune", name]).map(drop);
-    let ways: [&dyn Fn(&str) -> Result<()>; 2] = [&by_mingle, &by_serf];
+    let ways: [&dyn Fn(&str) -> _; 2] = [&by_mingle, &by_serf];
     for (number, prune) in ways.into_iter().enumerate() {
         let gone = kit.node(&format!("pruned-{number}-{}", serf.name()))?;
         gone.join(serf.addr())?;

@@ -75,20 +75,8 @@ async fn apply(agent: &Agent) -> Result<ReloadAnswer, Failure> {
     // The secrets were checked for the address in the settings, so use them only if it is
     // unchanged.
     let keeps_place = !is_new("http") && !is_new("http_insecure");
-    // An unchanged `--encrypt` key is older than the keys that were installed since, so ignore it.
-    let rereads_keys = match plan.key_source {
-        KeySource::Given => {
-            is_new("encrypt") || is_new("keyring_file") || is_new("passphrase_file")
-        }
-        KeySource::KeyringFile(_) => true,
-        // The keys depend on the label, which only changes with a restart.
-        KeySource::PassphraseFile(_) => !is_new("label"),
-    };
-    let keyring = keyring(agent, &plan, &source.current).filter(|_| rereads_keys);
-    // New ciphers need a restart too, so the keys must work with the running ones.
-    for key in keyring.iter().flat_map(|(ring, _)| ring.iter()) {
-        agent.ciphers.check(key).map_err(|error| Failure::Invalid(error.to_string()))?;
-    }
+    let takes_keys = takes_keys(agent, &plan, is_new)?;
+    let keyring = keyring(agent, &plan, &source.current).filter(|_| takes_keys);
     let advertises_tags = agent.advertises_tags && matches!(plan.advertised, Advertised::Serf(_));
     let mut tags_change = None;
     if is_new("tag")
@@ -117,8 +105,6 @@ async fn apply(agent: &Agent) -> Result<ReloadAnswer, Failure> {
         changes.push(change);
     }
     changes.extend(agent.transport.reload()?.into_iter().map(new_secret));
-    let takes_keys =
-        agent.security == Security::Encrypted && plan.keyring.is_some() && rereads_keys;
     if takes_keys {
         changing.key_source = plan.key_source.clone();
     }
@@ -211,10 +197,32 @@ fn differences(current: &Texts, new: &Texts) -> Vec<SettingChange> {
         .collect()
 }
 
+/// Returns whether the keys of the settings apply now.
+fn takes_keys<'a>(
+    agent: &Agent,
+    plan: &Plan,
+    is_new: impl Fn(&'a str) -> bool,
+) -> Result<bool, Failure> {
+    let is_current = match plan.key_source {
+        // An unchanged `--encrypt` key is older than the keys that were installed since.
+        KeySource::Given => ["encrypt", "keyring_file", "passphrase_file"].into_iter().any(is_new),
+        KeySource::KeyringFile(_) => true,
+        // The keys depend on the label, which only changes with a restart.
+        KeySource::PassphraseFile(_) => !is_new("label"),
+    };
+    let ring =
+        plan.keyring.as_ref().filter(|_| is_current && agent.security == Security::Encrypted);
+    // New ciphers need a restart too, so the keys must work with the running ones.
+    for key in ring.into_iter().flat_map(Keyring::iter) {
+        agent.ciphers.check(key).map_err(|error| Failure::Invalid(error.to_string()))?;
+    }
+    Ok(ring.is_some())
+}
+
 /// Returns the new keys and a description of the change, if they differ from the current ones.
 fn keyring(agent: &Agent, plan: &Plan, texts: &Texts) -> Option<(Keyring, SettingChange)> {
     let current = Keyring::new(agent.cluster.list_keys());
-    let mut new = plan.keyring.clone().filter(|_| agent.security == Security::Encrypted)?;
+    let mut new = plan.keyring.clone()?;
     // A keyring file has the keys that were installed at run time. Without one, only the old
     // `--encrypt` key is replaced, because members may encrypt with the others.
     let old = texts.get("encrypt").and_then(|texts| keys::parse(texts.first()?).ok());

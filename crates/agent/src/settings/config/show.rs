@@ -107,6 +107,7 @@ fn add_comment(text: &mut String, paragraph: &str) {
 fn example(arg: &Arg, id: &str) -> String {
     let default = arg.get_default_values().first().map(|value| value.to_string_lossy());
     match (id, default) {
+        ("cipher", Some(value)) => format!("[{value:?}]"),
         (_, Some(value)) if value == "true" || value == "false" => value.into_owned(),
         (_, Some(value)) if !value.is_empty() => format!("{value:?}"),
         ("name", _) => "\"web-1\"".to_owned(),
