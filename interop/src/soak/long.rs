@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use clap::{Args, ValueEnum as _};
+use serde_json::json;
 
 use super::heap::Heap;
 use super::operations::{OPERATIONS, fill_histories, repeat, stall};
@@ -123,6 +124,12 @@ fn soak(transport: Transport, time: Duration) -> Result<Record> {
         match round % 2 {
             0 => stage.restart_voter(end)?,
             _ => stage.replace_visitor(&format!("visitor-{round}"), end)?,
+        }
+        // Half of the visitors are removed long after their end, and the others expire.
+        if round > 8 && [1, 3].contains(&(round % 8)) {
+            let request = json!({ "name": format!("visitor-{}", round - 4), "prune": true });
+            record
+                .note("prune", stage.agents[0].call("POST", "/v1/force-leave", &request).map(drop));
         }
         if round % 20 == 0 {
             let (minutes, data) = (start.elapsed().as_secs() / 60, data(&stage.agents[0])?);

@@ -107,10 +107,13 @@ fn join(stage: &Stage, agent: &MingleAgent) -> Result<()> {
 }
 
 fn setting(agent: &MingleAgent, number: usize) -> Result<()> {
-    let key = Key::of_32_bytes(2).to_base64();
-    match number % 10 {
+    // Each change of the primary key makes all open streams derive a new one.
+    let key = Key::of_32_bytes(if number % 22 < 11 { 1 } else { 2 }).to_base64();
+    match number % 11 {
         0 => agent.call("POST", "/v1/reload", &json!({})),
-        _ => agent.call("POST", "/v1/keys", &json!({ "install": key })),
+        1 => agent.call("POST", "/v1/keys", &json!({ "use": key })),
+        2 => agent.call("POST", "/v1/keys", &json!({ "install": key })),
+        _ => agent.text("/v1/keys"),
     }
     .map(drop)
 }

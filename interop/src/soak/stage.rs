@@ -1,6 +1,7 @@
 //! The cluster of a soak test.
 
 use std::fs;
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use crate::peers::{Key, MingleAgent, MingleOptions, Peers, Profile, Transport, l
 use crate::poll::{Attempt, wait_until};
 use crate::view::{Expectation, View, wait_until_views_agree};
 
-/// Five agents with state folders, recordings, a key and handlers. The first three are voters.
+/// Five agents with state folders, recordings, two keys and handlers. The first three are voters.
 pub(super) struct Stage {
     pub(super) agents: Vec<MingleAgent>,
     options: Vec<MingleOptions>,
@@ -22,6 +23,7 @@ pub(super) struct Stage {
 }
 
 const NAMES: [&str; 5] = ["a", "b", "c", "d", "e"];
+const SEEDS: &str = "seeds";
 /// The agent that has a handler for the event `run`.
 pub(super) const RUNNER: &str = NAMES[3];
 /// The voter that [`Stage::restart_voter`] restarts.
@@ -38,6 +40,7 @@ impl Stage {
         let folder = tempfile::Builder::new().prefix("mingle-soak-").tempdir()?;
         let context = Context::new(Peers::from_env(), folder.path().to_owned()).over(transport);
         let mut stage = Self { agents: Vec::new(), options: Vec::new(), context, folder };
+        fs::write(stage.folder.path().join(SEEDS), "# Each agent reads this file every second.\n")?;
         for name in NAMES {
             let options = stage.options_for(name)?;
             stage.agents.push(MingleAgent::start(&stage.context, &options)?);
@@ -57,7 +60,13 @@ impl Stage {
 
     fn options_for(&self, name: &str) -> Result<MingleOptions> {
         let files = self.files_of(name);
+        let keyring = files.join("keys.json");
+        fs::create_dir_all(&files)?;
+        let file = fs::File::options().write(true).create_new(true).mode(0o600).open(&keyring)?;
+        serde_json::to_writer(file, &[1, 2].map(|seed| Key::of_32_bytes(seed).to_base64()))?;
         let mut extra = vec![
+            format!("--keyring-file={}", keyring.display()),
+            format!("--retry-join-file={}", self.folder.path().join(SEEDS).display()),
             format!("--state={}", files.join("state").display()),
             format!("--record={}", files.join("recording").display()),
             "--record-size=1MiB".to_owned(),
@@ -74,7 +83,6 @@ impl Stage {
         Ok(MingleOptions {
             bind: Some(loopback_v4()?),
             http: Some(loopback_v4()?),
-            key: Some(Key::of_32_bytes(1)),
             profile: Profile::Lan,
             join: self.agents.first().map(MingleAgent::addr).into_iter().collect(),
             extra,
@@ -109,6 +117,7 @@ impl Stage {
         match end {
             End::Kill => agent.kill()?,
             End::Terminate => {
+                agent.call("POST", "/v1/leaving", &json!({}))?;
                 agent.process().terminate()?;
                 agent.process().wait_for_exit(PATIENCE)?;
             }
