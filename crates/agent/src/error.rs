@@ -108,7 +108,7 @@ codes! {
     Unavailable = "unavailable",
     /// The thread that runs the protocol does not respond.
     Unresponsive = "unresponsive",
-    /// No address of `--join` or `--retry-join` has answered yet.
+    /// The agent has seeds, but none has answered yet, and no member has joined it.
     NotJoined = "not_joined",
     /// A store is behind, because other agents have far more data than fits here.
     StoreBehind = "store_behind",

@@ -49,10 +49,13 @@ impl Agent {
         if !local.state.is_live() || local.is_leaving() {
             return Err(Error::new(Code::Stopping, "the agent is leaving"));
         }
-        let has_joined = self.cluster.joined().now_or_never() == Some(true);
-        if self.has_seeds.load(Ordering::Relaxed) && !has_joined {
-            let detail =
-                "no address of --join or --retry-join has answered yet; see the agent's log";
+        // The only seed of a cluster never joins. It is ready when others have come.
+        let has_joined = || {
+            self.cluster.joined().now_or_never() == Some(true) || self.cluster.members().len() > 1
+        };
+        if self.has_seeds.load(Ordering::Relaxed) && !has_joined() {
+            let detail = "no address of --join or --retry-join has answered yet, nor one of \
+                          --retry-join-file, and no member has joined; see the agent's log";
             return Err(Error::new(Code::NotJoined, detail));
         }
         if self.stores.is_behind() {

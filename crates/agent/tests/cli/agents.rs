@@ -133,6 +133,19 @@ fn retry_join_file_may_appear_after_the_start() {
 }
 
 #[test]
+fn the_only_seed_is_ready_once_a_member_has_joined_it() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("peers.txt");
+    std::fs::write(&file, "").unwrap();
+    let a = Agent::start("a", &["--retry-join-file", file.to_str().unwrap()]);
+    let readiness = || a.request("GET /readyz HTTP/1.1\r\nHost: localhost", "");
+    assert!(readiness().contains("not_joined"));
+    let _b = Agent::start("b", &["--join", &a.gossip()]);
+    a.wait_for_state("b", "alive");
+    assert!(readiness().starts_with("HTTP/1.1 200"), "{}", readiness());
+}
+
+#[test]
 fn agents_without_the_key_cannot_join() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("keys.json");
