@@ -84,7 +84,7 @@ async fn apply(agent: &Agent) -> Result<ReloadAnswer, Failure> {
         && agent.advertises_tags
     {
         // This is the first change, because it is the only one that can be refused.
-        tags_change = Some(change_tags(agent, &source.current, tags).await?);
+        tags_change = Some(change_tags(agent, &plan, &source.current, tags).await?);
     }
     if is_new("join") || is_new("retry_join") {
         let seeds = plan.join.iter().chain(&plan.retry_join);
@@ -138,10 +138,15 @@ async fn apply(agent: &Agent) -> Result<ReloadAnswer, Failure> {
 /// run time stay. The result has the agent's tags before and after.
 async fn change_tags(
     agent: &Agent,
+    plan: &Plan,
     current: &Texts,
     new: &BTreeMap<String, String>,
 ) -> Result<SettingChange, Failure> {
     let old = plan::tags("--tag", current.get("tag").map(Vec::as_slice).unwrap_or_default())?;
+    // A tag of the host returns when the setting that replaced it is removed.
+    let of_host = if plan.host_tags { mingle::tags::of_host() } else { Vec::new() };
+    let [old, new] =
+        [old, new.clone()].map(|own| BTreeMap::from_iter(of_host.iter().cloned().chain(own)));
     let before = agent.cluster.local().tags();
     let mut tags = before.clone();
     tags.retain(|key, value| new.contains_key(key) || old.get(key) != Some(value));

@@ -92,6 +92,18 @@ fn host_tags_describe_the_machine_unless_a_tag_has_the_same_key() {
     assert!(run_refused(&args, 2).contains("--host-tags works only with --delegate serf"));
 }
 
+#[test]
+fn a_host_tag_returns_when_its_replacement_is_removed() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("mingle.toml");
+    std::fs::write(&file, "[tags]\nos = \"plan9\"\n").unwrap();
+    let agent = Agent::start("a", &["--host-tags", "--config", text(&file)]);
+    assert!(agent.ask(&["members"]).contains("os=plan9"));
+    std::fs::write(&file, "").unwrap();
+    agent.ask(&["reload"]);
+    assert!(agent.ask(&["members"]).contains(&format!("os={}", std::env::consts::OS)));
+}
+
 fn fingerprints(agent: &Agent) -> Vec<String> {
     let first = |line: &str| line.split(' ').next().unwrap().to_owned();
     agent.ask(&["keys", "list"]).lines().map(first).collect()

@@ -245,7 +245,8 @@ pub(crate) fn require(versions: Versions) -> Result<(), MetadataError> {
 }
 
 /// Returns tags that describe this machine: `os`, `arch`, `cpus`, and on Linux `memory`, in MiB.
-pub(crate) fn of_host() -> Vec<(String, String)> {
+#[must_use]
+pub fn of_host() -> Vec<(String, String)> {
     let cpus = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     let tag = |name: &str, value: String| (name.to_owned(), value);
     let mut tags = vec![
