@@ -57,6 +57,13 @@ pub(crate) fn hide_url(url: &str) -> &str {
     if url.contains(['@', '?']) { "(a URL with secrets)" } else { url }
 }
 
+/// Returns `true` if a text looks like a token or a passphrase. Users sometimes give the secret
+/// instead of the path of its file.
+pub(crate) fn is_no_path(text: &str) -> bool {
+    let is_of_secret = |character: char| character.is_ascii_digit() || character == ' ';
+    text.len() >= 20 && !text.contains(['/', '.']) && text.contains(is_of_secret)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

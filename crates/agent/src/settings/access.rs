@@ -19,6 +19,7 @@ use ureq::tls::{Certificate, RootCerts, TlsConfig};
 
 use crate::exit::Failure;
 use crate::output;
+use crate::secrets;
 use crate::settings::endpoint::ListenAddress;
 use crate::settings::files;
 use crate::settings::http::HttpArgs;
@@ -290,12 +291,8 @@ fn shown(path: &Path) -> String {
 }
 
 fn unreadable(what: &str, path: &Path, error: &io::Error) -> Failure {
-    // Users sometimes give the secret instead of its path, so do not repeat it.
-    let text = path.display().to_string();
-    let is_path = text.len() < 20
-        || text.contains(['/', '.'])
-        || !text.contains(|character: char| character.is_ascii_digit());
-    let name = if is_path { shown(path) } else { "(not a path)".to_owned() };
+    let is_secret = secrets::is_no_path(&path.display().to_string());
+    let name = if is_secret { "(not a path)".to_owned() } else { shown(path) };
     let reason = output::reason(error);
     Failure::Invalid(format!("the {what} file {name} can't be read: {reason}; check its path"))
 }

@@ -480,8 +480,8 @@ pub(crate) struct KeygenArgs {
     #[arg(long, value_name = "FILE", conflicts_with = "bytes")]
     pub(crate) passphrase_file: Option<PathBuf>,
     /// The label of the cluster, on which the key of a passphrase depends
-    #[arg(long, requires = "passphrase_file")]
-    pub(crate) label: Option<String>,
+    #[arg(long, default_value = "", hide_default_value = true, env = "MINGLE_LABEL")]
+    pub(crate) label: String,
 }
 
 fn key_length(text: &str) -> Result<u8, String> {

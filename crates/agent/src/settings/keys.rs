@@ -5,7 +5,6 @@ use base64::Engine;
 use base64::alphabet;
 use base64::engine::DecodePaddingMode;
 use base64::engine::general_purpose::{GeneralPurpose, GeneralPurposeConfig, STANDARD};
-use mingle::encryption::Passphrase;
 use mingle::{Key, Keyring};
 use serde_json::Value;
 use tempfile::NamedTempFile;
@@ -15,6 +14,7 @@ use crate::output;
 use crate::settings::access;
 use crate::settings::agent::AgentArgs;
 use crate::settings::cli::KeygenArgs;
+use crate::settings::passphrases;
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.
 pub(crate) const TARGET: &str = "mingle::keys";
@@ -33,15 +33,19 @@ pub(crate) enum KeySource {
 }
 
 /// Returns the keys that the settings of an agent give, and their source.
-pub(crate) fn of_agent(args: &AgentArgs) -> Result<(Option<Keyring>, KeySource), Failure> {
+pub(crate) fn of_agent(
+    args: &AgentArgs,
+    warnings: &mut Vec<String>,
+) -> Result<(Option<Keyring>, KeySource), Failure> {
     let exclusive = |flags| format!("{flags} exclude each other; remove one of them");
     let (keyring, source) = match (&args.encrypt, &args.keyring_file, &args.passphrase_file) {
         (None, None, None) => return Ok((None, KeySource::Given)),
         (Some(key), None, None) => (parse(key)?, KeySource::Given),
         (None, Some(path), None) => (read(path)?, KeySource::KeyringFile(path.clone())),
-        (None, None, Some(path)) => {
-            (derive(path, &args.label)?, KeySource::PassphraseFile(path.clone()))
-        }
+        (None, None, Some(path)) => (
+            passphrases::read(path, &args.label, warnings)?,
+            KeySource::PassphraseFile(path.clone()),
+        ),
         (Some(_), Some(_), _) => {
             return Err(Failure::Invalid(exclusive("--encrypt and --keyring-file")));
         }
@@ -53,37 +57,6 @@ pub(crate) fn of_agent(args: &AgentArgs) -> Result<(Option<Keyring>, KeySource),
         }
     };
     Ok((Some(keyring), source))
-}
-
-/// The most lines of a passphrase file. Each takes time, and a longer file is probably a wrong one.
-const MAX_PASSPHRASES: usize = 4;
-
-/// Reads a file with a passphrase on each line, and derives their keys.
-fn derive(path: &Path, label: &str) -> Result<Keyring, Failure> {
-    let name = output::escape(&path.display().to_string());
-    let refuse = |reason: &str| Failure::Invalid(format!("the passphrase file {name} {reason}"));
-    let content = access::secret("passphrase", path)?;
-    let text = access::text("passphrase", path, &content)?;
-    let passphrases: Vec<_> =
-        text.lines().flat_map(Passphrase::new).take(MAX_PASSPHRASES + 1).collect();
-    // Each line is a key of its own, so a bracket of a keyring file or a comment must not be one.
-    let is_other =
-        |line: &str| line.trim_start().starts_with(['#', '[', '{']) || line.starts_with("-----");
-    if text.lines().any(is_other) {
-        return Err(refuse(
-            "has a line that begins like a comment, JSON or PEM; write only the passphrase into it, \
-             or use --keyring-file",
-        ));
-    }
-    match passphrases.len() {
-        0 => Err(refuse("is empty; write at least six random words into one line")),
-        1..=MAX_PASSPHRASES => {
-            Ok(Keyring::new(passphrases.iter().map(|it| it.key(label)).collect()))
-        }
-        _ => Err(refuse(&format!(
-            "has more than {MAX_PASSPHRASES} lines; write one passphrase on one line"
-        ))),
-    }
 }
 
 /// Parses the key of `--encrypt`. Errors do not repeat the key.
@@ -212,7 +185,9 @@ pub(crate) fn generate(args: &KeygenArgs) -> Result<(), Failure> {
     let key = match &args.passphrase_file {
         None => random(args.bytes)?,
         Some(path) => {
-            let ring = derive(path, args.label.as_deref().unwrap_or_default())?;
+            let mut warnings = Vec::new();
+            let ring = passphrases::read(path, &args.label, &mut warnings)?;
+            warnings.iter().for_each(|text| drop(writeln!(std::io::stderr(), "warning: {text}")));
             STANDARD.encode(ring.primary().expect("the file has a passphrase").as_bytes())
         }
     };

@@ -19,6 +19,7 @@ pub(crate) mod otel;
 #[cfg(not(feature = "otel"))]
 #[path = "no_otel.rs"]
 pub(crate) mod otel;
+mod passphrases;
 pub(crate) mod plan;
 pub(crate) mod reconnect;
 pub(crate) mod size;

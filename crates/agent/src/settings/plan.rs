@@ -123,7 +123,7 @@ impl Plan {
         }
         let advertise = args.advertise.as_deref().map(|text| Advertise::parse(text, port));
         let mut warnings = Vec::new();
-        let (keyring, key_source) = keys::of_agent(args)?;
+        let (keyring, key_source) = keys::of_agent(args, &mut warnings)?;
         let http = args.http.http.as_deref().map(str::parse).transpose()?;
         Ok(Self {
             access: Arc::new(Access::new(&args.http, http.as_ref().unwrap_or(&default_http()))?),

@@ -44,6 +44,7 @@ pub(crate) fn value(id: &str, texts: &[String]) -> String {
         [] => "-".to_owned(),
         [text] if text.is_empty() => "-".to_owned(),
         _ if id == "encrypt" => "(a key)".to_owned(),
+        [text] if id == "passphrase_file" && secrets::is_no_path(text) => "(not a path)".to_owned(),
         [url] if id == "otlp_endpoint" => escape(secrets::hide_url(url)),
         texts => escape(&secrets::hide(&texts.join(" "))),
     }

@@ -75,8 +75,11 @@ pub(super) fn strange(variables: impl Iterator<Item = (OsString, OsString)>) -> 
     let strange = names.filter(|name| name.starts_with(PREFIX) && !known.contains(&name.as_str()));
     let sentence = |name: String| {
         let distance = |other: &&&str| strsim::damerau_levenshtein(&name, other);
+        // Secrets such as a passphrase only come from files.
+        let of_file = known.iter().find(|known| known.strip_suffix("_FILE") == Some(&name));
         let nearest =
-            known.iter().min_by_key(distance).filter(|known| distance(known) <= MISSPELLED)?;
+            known.iter().min_by_key(distance).filter(|known| distance(known) <= MISSPELLED);
+        let nearest = of_file.or(nearest)?;
         Some(format!("the variable {name} is not a setting; did you mean {nearest}?"))
     };
     strange.filter_map(sentence).collect()
@@ -109,8 +112,9 @@ mod tests {
         let expected = [
             "the variable MINGLE_PROFLE is not a setting; did you mean MINGLE_PROFILE?",
             "the variable MINGLE_TAGS is not a setting; did you mean MINGLE_TAG?",
+            "the variable MINGLE_PASSPHRASE is not a setting; did you mean MINGLE_PASSPHRASE_FILE?",
         ];
-        assert_eq!(told(&["MINGLE_PROFLE", "MINGLE_TAGS"]), expected);
+        assert_eq!(told(&["MINGLE_PROFLE", "MINGLE_TAGS", "MINGLE_PASSPHRASE"]), expected);
     }
 
     #[test]
