@@ -62,9 +62,9 @@ impl StreamError {
             Self::RemotePlaintext => {
                 Some("encryption is configured but remote state is not encrypted")
             }
-            Self::Envelope(OpenError::VersionUnsupported) => {
-                Some("remote state is encrypted with a cipher that is not configured")
-            }
+            Self::Envelope(OpenError::VersionUnsupported) => Some(
+                "remote state is encrypted with a cipher that is not configured; compare the ciphers of both nodes",
+            ),
             Self::Truncated
             | Self::FrameTooLong
             | Self::MessageTooLong

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use mingle::{Capabilities, Cluster, Dropped, Event, History, Member, State as MemberState};
+use mingle::{Capabilities, Cluster, Dropped, Event, History, Member, State, State as MemberState};
 
 use super::hints::{self, Others};
 use super::messages::Journal;
@@ -42,6 +42,18 @@ fn merge(events: Vec<DecisionView>, messages: Vec<DecisionView>) -> Vec<Decision
     merged
 }
 
+/// Returns a hint for each reason why the traffic of a suspect or dead member may have been refused.
+fn refusals(cluster: &Cluster, member: &Member) -> Vec<String> {
+    let has_failed = matches!(member.state, State::Suspect | State::Dead);
+    let refused = cluster.refused().into_iter();
+    refused
+        .filter(|refused| has_failed && refused.from.to_canonical() == member.address().ip())
+        .map(|it| {
+            format!("This agent has refused packets or streams from its address: {}.", it.remedy)
+        })
+        .collect()
+}
+
 /// Explains the state with the events of the node alone.
 fn of_node(cluster: &Cluster, name: &str) -> Option<WhyView> {
     let why = cluster.why(name)?;
@@ -56,6 +68,7 @@ fn of_node(cluster: &Cluster, name: &str) -> Option<WhyView> {
     let mut hints = hints::of(&why, &others);
     let behind_nat = cluster.behind_nat().into_iter().find(|member| member.name == name);
     hints.splice(..0, behind_nat.map(|member| format!("{member}.")));
+    hints.splice(..0, why.member.iter().flat_map(|member| refusals(cluster, member)));
     let age = |member: &Arc<Member>| why.now.duration_since(member.since).unwrap_or_default();
     Some(WhyView {
         name: name.to_owned(),

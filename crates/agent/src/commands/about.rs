@@ -41,10 +41,11 @@ fn page(mut command: clap::Command) -> io::Result<String> {
     Man::new(command.override_usage(usage)).render(&mut page)?;
     let page = String::from_utf8_lossy(&page);
     let Some((start, rest)) = page.split_once(".SH EXTRA\n") else { return Ok(page.into_owned()) };
-    let (examples, end) = rest.split_at(rest.find(".SH ").unwrap_or(rest.len()));
+    let (extra, end) = rest.split_at(rest.find(".SH ").unwrap_or(rest.len()));
     // A formatter joins lines unless there is a break between them.
-    let examples = examples.trim_start_matches("Examples:\n").replace('\n', "\n.br\n");
-    Ok(format!("{start}.SH EXAMPLES\n{examples}{end}"))
+    let extra = extra.trim_start_matches("Examples:\n").replace('\n', "\n.br\n");
+    let extra = extra.replace("\nExit codes", "\n.SH \"EXIT STATUS\"\nExit codes");
+    Ok(format!("{start}.SH EXAMPLES\n{extra}{end}"))
 }
 
 /// The commit of this build. The build script or the package build sets it.

@@ -11,10 +11,11 @@ pub(crate) mod stores;
 pub(crate) mod top;
 pub(crate) mod why;
 
-use mingle::encryption::{AesGcm, Cipher as _};
 use std::fmt::Write;
 use std::io::Read;
 use std::time::Duration;
+
+use mingle::encryption::{AesGcm, Cipher as _};
 
 use crate::api::{
     Attempt, ForceLeaveAnswer, ForceLeaveRequest, JoinAnswer, JoinRequest, KeyView, KeysRequest,
@@ -134,7 +135,7 @@ pub(crate) fn force_leave(args: ForceLeaveArgs) -> Result<(), Failure> {
     })?;
     if answer.pruned.is_some_and(|pruned| pruned.confirmed < pruned.asked) {
         return Err(Failure::Failed(format!(
-            "not all members confirmed it; run the command again on an agent that still lists {name}"
+            "not all members confirmed it in time; if one still lists {name}, run the command again there"
         )));
     }
     Ok(())
@@ -261,7 +262,7 @@ fn info_text(view: &SelfView) -> String {
         ("address", place(view.address, &view.tags)),
         ("gossip", gossip(&view.listening)),
         ("http", http(&view.listening)),
-        ("state", format!("{}, incarnation {}", escape(&view.state), view.incarnation)),
+        ("state", state(view)),
         ("health", format!("{} ({health})", view.health)),
         (
             "members",
@@ -305,6 +306,11 @@ fn store(StoreView { name, keys, bytes, limit_bytes, saved, .. }: &StoreView) ->
     let noun = if *keys == 1 { "key" } else { "keys" };
     let place = if *saved { "saved" } else { "in memory only" };
     format!("{name}: {keys} {noun}, {bytes} bytes of {limit}, {place}")
+}
+
+fn state(view: &SelfView) -> String {
+    let leaving = if view.leaving { " and leaving" } else { "" };
+    format!("{}{leaving}, incarnation {}", escape(&view.state), view.incarnation)
 }
 
 fn gossip(listening: &Listening) -> String {

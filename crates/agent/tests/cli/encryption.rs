@@ -2,7 +2,7 @@
 
 use tempfile::TempDir;
 
-use crate::process::{Agent, run, run_fine, run_refused, write_secret};
+use crate::process::{Agent, mingle, run, run_fine, run_refused, write_secret};
 
 const XCHACHA: &str = "xchacha20-poly1305";
 
@@ -22,7 +22,7 @@ fn agents_join_only_if_they_accept_each_others_cipher() {
     let start = |name, ciphers, more: &[&str]| {
         Agent::start(name, &[&["--encrypt", key.trim(), "--cipher", ciphers], more].concat())
     };
-    let a = start("a", "XChaCha20-Poly1305,aes-gcm", &[]);
+    let mut a = start("a", "XChaCha20-Poly1305,aes-gcm", &[]);
     let b = start("b", XCHACHA, &["--join", &a.gossip()]);
     a.wait_for_state("b", "alive");
     let keys = a.ask(&["keys", "list"]);
@@ -32,6 +32,10 @@ fn agents_join_only_if_they_accept_each_others_cipher() {
     let output = run(&["join", &b.gossip(), "--http", &c.http]);
     assert!(format!("{output:?}").contains("compare the ciphers") && !output.status.success());
     b.wait_for_log("give all nodes the same --cipher");
+    // All agents have one address here, so this refusal could be why a member has failed.
+    a.kill();
+    b.wait_for_state("a", "dead");
+    assert!(b.ask(&["why", "a"]).contains("has refused packets or streams from its address"));
 }
 
 #[test]
@@ -54,20 +58,33 @@ fn a_passphrase_gives_the_same_key_however_it_was_saved() {
     let folder = tempfile::tempdir().unwrap();
     for text in ["open sesame", "open sesame\n", "\u{feff}\r\n open sesame \r\n\r\n"] {
         let file = secret(&folder, "passphrase", text);
-        let key = run_fine(&["keygen", "--passphrase-file", &file, "--label", "blue"]);
-        assert_eq!(key, "D0OsvK6V05IR8cUlOlXaMJyjz/z/O6rmKZRYk/e62wo=\n", "{text:?}");
+        let mut keygen = mingle(&["keygen", "--passphrase-file", &file]);
+        let output = keygen.env("MINGLE_LABEL", "blue").output().unwrap();
+        assert!(String::from_utf8_lossy(&output.stderr).contains("short enough to guess"));
+        assert_eq!(
+            String::from_utf8_lossy(&output.stdout),
+            "D0OsvK6V05IR8cUlOlXaMJyjz/z/O6rmKZRYk/e62wo=\n",
+            "{text:?}"
+        );
     }
+    let long = "hunter2".repeat(200);
     let wrong = [
         ("", "is empty"),
         (" \r\n", "is empty"),
         ("# ours\nhunter2\n", "begins like a comment"),
         ("[\n\"hunter2\"\n]\n", "or use --keyring-file"),
+        ("\"hunter2\"\n", "has quotes"),
+        (long.as_str(), "more than 1024 bytes"),
         ("a\nb\nc\nd\nhunter2\n", "more than 4 lines"),
     ];
     for (text, reason) in wrong {
         let refusal = refused_start(&["--passphrase-file", &secret(&folder, "wrong", text)]);
         assert!(refusal.contains(reason) && !refusal.contains("hunter2"), "{refusal}");
     }
+    let no_path = ["--passphrase-file", "tundra pebble orbit lantern"];
+    let shown = refused_start(&no_path)
+        + &format!("{:?}", run(&[&["config", "print"], &no_path[..]].concat()));
+    assert!(shown.contains("not a path") && !shown.contains("tundra"), "{shown}");
 }
 
 #[test]
@@ -76,7 +93,8 @@ fn a_passphrase_is_changed_by_reloads() {
     let file = secret(&folder, "passphrase", "old words\n");
     let a = Agent::start("a", &["--passphrase-file", &file]);
     let b = Agent::start("b", &["--passphrase-file", &file, "--join", &a.gossip()]);
-    for text in ["old words\nnew words\n", "new words\nold words\n", "new words\n"] {
+    let new = "tundra pebble orbit lantern quartz meadow\n";
+    for text in [&format!("old words\n{new}"), &format!("{new}old words\n"), new] {
         secret(&folder, "passphrase", text);
         for agent in [&a, &b] {
             assert!(agent.ask(&["reload"]).starts_with("keys: "));
