@@ -41,7 +41,7 @@ pub enum CipherError {
     /// The cipher does not open what it has sealed, or opens a message that was changed.
     #[error(
         "the cipher {cipher} fails its self-test; its `open` must undo `seal`, and must refuse any \
-         change of the nonce, the associated data or the message"
+         change of the key, the nonce, the associated data or the message"
     )]
     #[non_exhaustive]
     SelfTest {
@@ -178,7 +178,9 @@ impl Algorithm {
             bytes.iter_mut().take(1).for_each(|byte| *byte ^= 1);
             bytes
         };
-        let is_sound = !sealed.starts_with(&plain)
+        let other = (self.new)(&changed(&vec![0; length]));
+        let is_sound = other.is_some_and(|it| !it.decrypt(&nonce, &[0], &sealed, &mut Vec::new()))
+            && !sealed.starts_with(&plain)
             && open(&nonce, &[0], &sealed).is_some_and(|opened| opened == plain)
             && open(&changed(&nonce), &[0], &sealed).is_none()
             && open(&nonce, &[1], &sealed).is_none()

@@ -21,7 +21,7 @@ pub type Nonce = [u8; MAX_NONCE];
 
 /// An algorithm for authenticated encryption with associated data (RFC 5116), with one key.
 ///
-/// A node calls it for every packet, on its own task, so it must neither block nor panic.
+/// A node calls it for every packet, on its own task, so it must not block. A panic stops the node.
 pub trait Cipher: Send + Sync + RefUnwindSafe + Sized + 'static {
     /// The name of the algorithm. Keys are derived with it, so it must be the same on all nodes.
     const NAME: &'static str;
