@@ -3,6 +3,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Instant;
 
 use mingle_wire::{Ciphers, Envelope, Key, KeyError, Keyring, Nonce};
+use tokio::sync::broadcast;
 use tracing::warn;
 
 use crate::error::StartError;
@@ -15,7 +16,12 @@ const TARGET: &str = "mingle::sealer";
 #[derive(Debug)]
 pub(crate) struct Sealer {
     current: RwLock<Arc<Sealing>>,
+    /// The keys that leave the keyring. They stay in memory only until each receiver has taken them.
+    removed: broadcast::Sender<Key>,
 }
+
+/// The most removed keys that wait for a stream whose reader is not reading.
+const MAX_REMOVED: usize = 16;
 
 /// An envelope, and the number of messages that have worn out its primary key.
 #[derive(Debug)]
@@ -79,7 +85,10 @@ impl Sealer {
             Some(ciphers) => envelope.set_ciphers(ciphers)?,
         }
         let sealing = Sealing { envelope, sealed: Arc::default(), began: Instant::now() };
-        Ok(Self { current: RwLock::new(Arc::new(sealing)) })
+        Ok(Self {
+            current: RwLock::new(Arc::new(sealing)),
+            removed: broadcast::Sender::new(MAX_REMOVED),
+        })
     }
 
     pub(crate) fn current(&self) -> Arc<Sealing> {
@@ -105,10 +114,21 @@ impl Sealer {
             let new = Arc::new(old.changed(&change)?);
             let mut current = self.current.write().unwrap_or_else(PoisonError::into_inner);
             if Arc::ptr_eq(&current, &old) {
+                // A reader that sees the new keyring must also find the keys that it lacks.
+                let is_removed = |key: &&Key| new.envelope.keyring.iter().all(|it| it != *key);
+                for key in old.envelope.keyring.iter().filter(is_removed) {
+                    // It fails if no stream is open.
+                    let _ = self.removed.send(key.clone());
+                }
                 *current = new;
                 return Ok(());
             }
         }
+    }
+
+    /// Subscribes to the keys that are removed from now on.
+    pub(crate) fn removed_keys(&self) -> broadcast::Receiver<Key> {
+        self.removed.subscribe()
     }
 
     pub(crate) fn keys(&self) -> Vec<Key> {

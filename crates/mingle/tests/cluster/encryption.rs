@@ -147,20 +147,20 @@ async fn requests_do_not_wear_out_the_key_of_the_cluster() {
 
 #[tokio::test]
 async fn a_transfer_and_requests_continue_across_key_changes() {
-    const PIECE: usize = 20_000;
+    const PIECE: usize = 2_000;
     for ciphers in [Ciphers::default(), xchacha()] {
         let nodes = pair(keyed("a", ciphers.clone()), keyed("b", ciphers)).await;
         let [a, b] = &nodes;
         let mut streams = b.streams("file");
         let mut writer = a.open("b", "file").await.unwrap();
         let mut reader = streams.next().await.unwrap();
-        for round in 1..4 {
+        let mut sent = Vec::new();
+        for round in 1..7 {
             let (old, new) = (key(round), key(round + 1));
             let steps: [&dyn Fn(&Cluster) -> _; 3] =
                 [&|node| node.install_key(new.clone()), &|node| node.use_key(&new), &|node| {
                     node.remove_key(&old)
                 }];
-            let mut sent = Vec::new();
             for (step, node) in steps.iter().flat_map(|step| nodes.iter().map(move |it| (step, it)))
             {
                 step(node).unwrap();
@@ -169,10 +169,14 @@ async fn a_transfer_and_requests_continue_across_key_changes() {
                 soon(writer.write_all(&piece)).await.unwrap();
                 sent.extend(piece);
             }
-            // The reader is so slow that the key of its first records is gone by now.
+            // The reader is so slow that the keys of its records are gone by now.
+            if round % 3 != 0 {
+                continue;
+            }
             let mut received = vec![0; sent.len()];
             let (flushed, read) = tokio::join!(writer.flush(), reader.read_exact(&mut received));
             assert!(flushed.is_ok() && read.is_ok() && received == sent, "{round}: {read:?}");
+            sent.clear();
         }
         assert_eq!(count(a, "streams_broken").await + count(b, "streams_broken").await, 0);
     }

@@ -1,7 +1,7 @@
 use super::Keying;
 use super::stream_key::{Direction, StreamKey};
 use crate::cipher::{Nonce, widen};
-use crate::{Envelope, Key, OpenError, SECOND_DIALECT, Side, StreamError};
+use crate::{Envelope, Key, Keyring, OpenError, SECOND_DIALECT, Side, StreamError};
 
 /// The most bytes in a record, without encryption.
 pub const MAX_RECORD: usize = 64 << 10;
@@ -82,7 +82,7 @@ impl Position {
         }
         let mut opens = |key: &StreamKey| key.decrypt(position, &self.aad, record, out);
         let is_valid =
-            |key: &&StreamKey| !kept.is_empty() || envelope.keyring.contains(&key.origin);
+            |key: &&StreamKey| envelope.keyring.contains(&key.origin) || kept.contains(&key.origin);
         if self.key.as_ref().filter(is_valid).is_some_and(&mut opens) {
             return Ok(());
         }
@@ -167,7 +167,7 @@ impl RecordWriter {
 #[derive(Debug)]
 pub struct RecordReader {
     position: Position,
-    /// The keys at the time of [`RecordReader::keep_keys`].
+    /// The keys of [`RecordReader::keep_key`], the latest first.
     kept: Vec<Key>,
     buffer: Vec<u8>,
     /// The number of bytes at the start of `buffer` that belong to records already returned.
@@ -190,10 +190,12 @@ impl RecordReader {
         self
     }
 
-    /// Goes on accepting the envelope's keys, and the key of the last record, after they are removed.
-    /// This is for streams with [`Keying::Derived`] whose records may wait for a slow reader.
-    pub fn keep_keys(&mut self, envelope: &Envelope) {
-        self.kept = envelope.keyring.iter().cloned().collect();
+    /// Goes on accepting a key that the envelope no longer has, and forgets the oldest such key beyond
+    /// [`Keyring::MAX_KEYS`]. This is for streams with [`Keying::Derived`] whose records may wait for
+    /// a slow reader.
+    pub fn keep_key(&mut self, key: Key) {
+        self.kept.insert(0, key);
+        self.kept.truncate(Keyring::MAX_KEYS);
     }
 
     /// Appends bytes that have arrived.
@@ -271,7 +273,6 @@ fn open_shared(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Keyring;
     use crate::messaging::stream_key::EPOCH;
 
     #[test]

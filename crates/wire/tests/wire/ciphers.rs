@@ -114,6 +114,31 @@ fn a_cipher_that_does_not_authenticate_is_refused() {
 }
 
 #[test]
+fn a_cipher_that_ignores_its_key_is_refused() {
+    struct Keyless(AesGcm);
+
+    impl Cipher for Keyless {
+        const NAME: &'static str = "keyless";
+        const NONCE: usize = 12;
+
+        fn new(_: &[u8]) -> Option<Self> {
+            AesGcm::new(&[0; 32]).map(Self)
+        }
+
+        fn seal(&self, nonce: &[u8], aad: &[u8], message: &mut [u8]) -> [u8; 16] {
+            self.0.seal(nonce, aad, message)
+        }
+
+        fn open(&self, nonce: &[u8], aad: &[u8], message: &mut [u8], tag: &[u8; 16]) -> bool {
+            self.0.open(nonce, aad, message, tag)
+        }
+    }
+
+    let result = Ciphers::new::<Keyless>().check(&k32());
+    assert!(matches!(result, Err(CipherError::SelfTest { .. })), "{result:?}");
+}
+
+#[test]
 fn the_keying_is_a_suffix_that_dialect_1_ignores() {
     let (salt, opening) = ([7; 16], Opening::Bytes { name: "a" });
     for (keying, suffix) in [(Keying::Shared, &[][..]), (Keying::Derived, &[1])] {
@@ -199,7 +224,7 @@ fn a_removed_key_is_refused_unless_the_reader_keeps_it() {
     for keeps in [false, true] {
         let (mut writer, mut reader) = stream(&old);
         if keeps {
-            reader.keep_keys(&old);
+            reader.keep_key(k32());
         }
         let [one, two] = ["one", "two"].map(|content| write(&mut writer, &old, content));
         assert_eq!(read(&mut reader, &old, &one).as_deref(), Ok("one"));

@@ -8,8 +8,10 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use mingle_wire::messaging::{Keying, RecordReader, RecordWriter, SALT};
-use mingle_wire::{Side, StreamError};
+use mingle_wire::{Key, Side, StreamError};
 use tokio::io::{AsyncRead as _, AsyncWrite as _, ReadBuf};
+use tokio::sync::broadcast::Receiver;
+use tokio::sync::broadcast::error::TryRecvError;
 
 use crate::packets::buffers::Inbox;
 use crate::packets::nonces::Nonces;
@@ -47,6 +49,7 @@ pub(crate) struct Records {
     shared: Arc<Shared>,
     writer: RecordWriter,
     reader: RecordReader,
+    removed_keys: Option<Receiver<Key>>,
     nonces: Nonces,
     /// Sealed records. The first `written` bytes of them have been sent.
     out: Vec<u8>,
@@ -74,12 +77,23 @@ impl Records {
         let writer = RecordWriter::new(side, salts, &sealing.envelope).keying(keying);
         let reader = RecordReader::new(theirs, salts, &sealing.envelope).keying(keying);
         let (nonces, out) = (Nonces::default(), Vec::new());
-        Self { stream, peer, shared, writer, reader, nonces, out, written: 0 }
+        Self { stream, peer, shared, writer, reader, removed_keys: None, nonces, out, written: 0 }
     }
 
-    /// Goes on accepting the current keys, because records may wait until the program reads them.
+    /// Goes on accepting the keys that are removed from now on, because records may wait until the
+    /// program reads them.
     pub(crate) fn keep_keys(&mut self) {
-        self.reader.keep_keys(&self.shared.traffic.sealer.current().envelope);
+        self.removed_keys = Some(self.shared.traffic.sealer.removed_keys());
+    }
+
+    fn take_removed_keys(&mut self) {
+        while let Some(removed) = &mut self.removed_keys {
+            match removed.try_recv() {
+                Ok(key) => self.reader.keep_key(key),
+                Err(TryRecvError::Lagged(_)) => {}
+                Err(TryRecvError::Empty | TryRecvError::Closed) => return,
+            }
+        }
     }
 
     /// Adds a record. The caller flushes first, so that the buffer stays small.
@@ -118,6 +132,7 @@ impl Records {
     ) -> Poll<Result<bool, Broken>> {
         loop {
             let sealing = self.shared.traffic.sealer.current();
+            self.take_removed_keys();
             match self.reader.poll(&sealing.envelope, out) {
                 Ok(true) => return Poll::Ready(Ok(true)),
                 Ok(false) => {}
