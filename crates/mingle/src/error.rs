@@ -76,7 +76,8 @@ pub enum StartError {
     },
     /// Both tags and opaque meta were given, although tags are stored in the meta.
     #[error(
-        "both tags and opaque meta were given; tags are stored in the meta, so give only one of them"
+        "both tags and opaque meta were given; tags are stored in the meta, so give only one of them \
+         (an application's version and a compressor besides LZ4 are tags too)"
     )]
     TagsAndMeta,
     /// The bind address is invalid.

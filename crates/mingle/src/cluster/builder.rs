@@ -238,6 +238,7 @@ impl Builder {
 
     /// Adds the key that a [`Passphrase`] and the label give, after those of [`Builder::keyring`] and
     /// of earlier passphrases. The first key encrypts. The start fails if the passphrase is empty.
+    /// For a file with several lines, as the agent takes it, call this once for each line.
     #[cfg(feature = "passphrase")]
     pub fn passphrase(mut self, passphrase: &str) -> Self {
         self.passphrases.push(Passphrase::new(passphrase));
@@ -279,7 +280,6 @@ impl Builder {
     ///
     /// Any other compressor takes up some bytes of the tags, so it excludes [`Builder::meta`].
     pub fn message_compression(mut self, compression: Compression) -> Self {
-        compression.announce(&mut self.tags);
         self.compression = compression;
         self
     }
@@ -576,16 +576,20 @@ impl Builder {
     /// Returns the opaque meta, or the encoded tags. Without either, the meta is empty, unless Serf
     /// expects an encoded empty map.
     fn meta_bytes(&self) -> Result<Vec<u8>, StartError> {
+        let mut tags = self.tags.clone();
+        self.compression.announce(&mut tags);
         match &self.meta {
-            Some(_) if !self.tags.is_empty() => Err(StartError::TagsAndMeta),
+            Some(_) if !tags.is_empty() => Err(StartError::TagsAndMeta),
             Some(meta) if meta.len() > MAX_META => {
                 Err(ConfigError::MetaTooLong { length: meta.len() }.into())
             }
             Some(meta) => Ok(meta.clone()),
-            None if self.tags.is_empty() && self.delegate == Delegate::NONE => Ok(Vec::new()),
-            None => memberlist::tags::encode(&self.tags).map_err(
-                |TagsError::TooLong { length, limit }| StartError::TagsTooLong { length, limit },
-            ),
+            None if tags.is_empty() && self.delegate == Delegate::NONE => Ok(Vec::new()),
+            None => {
+                memberlist::tags::encode(&tags).map_err(|TagsError::TooLong { length, limit }| {
+                    StartError::TagsTooLong { length, limit }
+                })
+            }
         }
     }
 }

@@ -176,7 +176,7 @@ impl Cluster {
         ByteStreams::new(&self.layers.messaging.streams, name)
     }
 
-    /// Follows the live members of a target.
+    /// Follows the live members of a target. The group is empty until its first [`Group::next`].
     #[must_use]
     pub fn group(&self, target: impl Into<Target>) -> Group {
         Group::new(&self.node.shared, target.into())

@@ -44,6 +44,9 @@ pub(super) struct OnEnd<S: 'static> {
 
 impl<S> Drop for OnEnd<S> {
     fn drop(&mut self) {
+        if std::thread::panicking() {
+            tracing::error!("the node has stopped because of a panic; its message has the cause");
+        }
         self.shared.published.close();
         self.hooks.close();
         self.shared.admission.joiners.close();

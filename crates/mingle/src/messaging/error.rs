@@ -80,7 +80,9 @@ pub enum NotSent {
         reason: Arc<str>,
     },
     /// The member cannot decode the request.
-    #[error("the member can't decode it: {reason:?}; use the same type on both sides")]
+    #[error(
+        "the member can't decode it: {reason:?}; use the same type on both sides, and check the codec and the compressor"
+    )]
     Undecodable {
         /// The reason that the member gave. Escape it before you show it.
         reason: Arc<str>,
@@ -131,7 +133,9 @@ pub enum Unclear {
     #[error("the application there took it, and did not answer")]
     Unanswered,
     /// The answer cannot be decoded.
-    #[error("its answer can't be decoded: {reason}; use the same type on both sides")]
+    #[error(
+        "its answer can't be decoded: {reason}; use the same type on both sides, and check the codec and the compressor"
+    )]
     Undecodable {
         /// The reason that the codec gave.
         reason: Arc<str>,
@@ -144,7 +148,9 @@ pub enum Unclear {
 /// A published message that a subscriber cannot decode:
 /// [`Subscriber::next_checked`](super::Subscriber::next_checked).
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a message from {from:?} can't be decoded: {reason:?}; use the same type on both sides")]
+#[error(
+    "a message from {from:?} can't be decoded: {reason:?}; use the same type on both sides, and check the codec and the compressor"
+)]
 #[non_exhaustive]
 pub struct DecodeError {
     /// The name of the member that published the message.
