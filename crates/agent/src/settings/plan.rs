@@ -217,15 +217,9 @@ impl Plan {
 
 /// Returns the default of a setting that the command line parser does not know.
 pub(crate) fn default_of(setting: &str, profile: Profile) -> Option<String> {
-    let config = profile.config();
-    let time = |time| Some(humantime::format_duration(time).to_string());
     match setting {
-        "probe_interval" => time(config.probe_interval),
-        "probe_timeout" => time(config.probe_timeout),
-        "gossip_interval" => time(config.gossip_interval),
-        "suspicion_mult" => Some(config.suspicion_mult.to_string()),
-        "restart_grace" => time(config.restart_grace),
-        "reap_time" => time(config.reap_time),
+        // Released versions show `-` for the other settings of the profile, and scripts may compare that.
+        "reap_time" => Some(humantime::format_duration(profile.config().reap_time).to_string()),
         "name" => Some(system_name()),
         "bind" => Some(DEFAULT_BIND.to_owned()),
         "http" => Some(endpoint::DEFAULT.to_owned()),

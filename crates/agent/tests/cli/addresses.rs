@@ -121,10 +121,10 @@ fn values_are_not_case_sensitive() {
 }
 
 #[test]
-fn config_print_shows_the_timing_of_the_profile() {
+fn config_print_shows_the_default_of_reap_time() {
     let table = run_fine(&["config", "print", "--profile", "wan"]);
-    let row = table.lines().find(|row| row.starts_with("probe_interval ")).unwrap();
-    assert_eq!(row.split_whitespace().collect::<Vec<_>>(), ["probe_interval", "5s", "default"]);
+    let row = table.lines().find(|row| row.starts_with("reap_time ")).unwrap();
+    assert_eq!(row.split_whitespace().collect::<Vec<_>>(), ["reap_time", "1day", "default"]);
 }
 
 fn with_variable(name: &str, value: &str, args: &[&str]) -> Output {
