@@ -27,17 +27,15 @@ pub struct Passphrase(String);
 pub struct EmptyPassphrase;
 
 impl Passphrase {
-    /// Creates a passphrase. White space at its ends does not count, because files and terminals add
-    /// line breaks. Everything else does, including capitals.
+    /// Creates a passphrase. Only its words count, because files, terminals and web pages change the
+    /// white space around them. Capitals count, and so does the encoding of accents.
     ///
     /// # Errors
     ///
-    /// Fails if nothing else is left.
+    /// Fails if it has no word.
     pub fn new(text: &str) -> Result<Self, EmptyPassphrase> {
-        match text.trim_start_matches('\u{feff}').trim() {
-            "" => Err(EmptyPassphrase),
-            text => Ok(Self(text.to_owned())),
-        }
+        let words: Vec<_> = text.trim_start_matches('\u{feff}').split_whitespace().collect();
+        if words.is_empty() { Err(EmptyPassphrase) } else { Ok(Self(words.join(" "))) }
     }
 
     /// Returns the key of 32 bytes for the cluster with this label, which may be empty. Argon2id takes

@@ -93,7 +93,7 @@ impl RumorsBuilder {
     }
 
     /// Adds the key that Argon2id derives from a passphrase and the name. It takes 19 MiB and some
-    /// milliseconds. An empty passphrase adds no key. Unlike with a cluster, white space at its ends
+    /// milliseconds. An empty passphrase adds no key. Unlike with a cluster, white space
     /// counts, so trim one that comes from a file. Needs the feature `passphrase`.
     #[cfg(feature = "passphrase")]
     pub fn passphrase(self, passphrase: &str) -> Self {

@@ -195,7 +195,7 @@ async fn a_session_ends_when_its_key_is_removed() {
 async fn a_passphrase_and_the_label_give_the_key() {
     // printf 'open sesame' | argon2 'mingle cluster blue' -id -t 2 -k 19456 -p 1 -r
     let expected = "0f43acbcae95d39211f1c5253a55da309ca3cffcff3baae629945893f7badb0a";
-    let derived = Passphrase::new("\u{feff}open sesame\r\n").unwrap().key("blue");
+    let derived = Passphrase::new("\u{feff}open\u{a0} sesame\r\n").unwrap().key("blue");
     assert_eq!(hex(derived.as_bytes()), expected);
     let builder = loopback("a").passphrase("open sesame").label("blue");
     assert!(!format!("{builder:?}").contains("sesame"));
