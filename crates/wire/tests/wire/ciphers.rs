@@ -212,8 +212,10 @@ fn a_stream_follows_each_change_of_the_primary_key() {
         let both = with(&[k32(), second_key()], Ciphers::default().accept::<Own<true>>());
         let (mut writer, mut reader) = stream(&both);
         for primary in [k32(), k32(), second_key(), second_key(), k32()] {
+            // The reader has no other key, so it refuses a writer that stays with an old one.
+            let receiver = with(std::slice::from_ref(&primary), both.ciphers().clone());
             let record = write(&mut writer, &with(&[primary], ciphers.clone()), "same");
-            assert_eq!(read(&mut reader, &both, &record).as_deref(), Ok("same"));
+            assert_eq!(read(&mut reader, &receiver, &record).as_deref(), Ok("same"));
         }
     }
 }
