@@ -40,6 +40,7 @@ mod message;
 pub mod messaging;
 pub mod msgpack;
 pub mod native;
+mod opinion;
 mod reader;
 mod stream;
 mod versions;
@@ -57,6 +58,7 @@ pub use message::{
     Ack, Alive, Dead, Incarnation, IndirectPing, Message, Nack, NodeState, Parties, Ping, PushPull,
     SeqNo, Source, State, StreamMessage, Suspect,
 };
+pub use opinion::Opinion;
 pub use stream::{MAX_DECOMPRESSED, MAX_FRAME, Polled, StreamDecoder, StreamError};
 pub use versions::{Capabilities, Delegate, Mark, Versions};
 
