@@ -5,16 +5,18 @@ use crate::node::Edition;
 use crate::{Cidr, Detection, Node};
 
 /// The start of every checkpoint: three fixed bytes, and the version of the encoding.
-const MAGIC: [u8; 4] = *b"mgl\x06";
+const MAGIC: [u8; 4] = *b"mgl\x07";
 /// The version of mingle 0.1.
-const RELEASED: u8 = 5;
+const OLDEST: u8 = 5;
 
-/// The fields of [`Config`] in version 5. The later ones come directly after them.
-type ReleasedConfig = (
+/// The fields of [`Config`] in version 5. Those of later versions come directly after them.
+type Settings5 = (
     (Duration, Duration, u32, bool, u32, u32, u32, u32, Duration, u32, Duration, Duration),
     (Duration, Duration, Duration, u32, Duration, Duration, Vec<Cidr>, u32, u32, Duration),
     [u8; 18],
 );
+type Settings6 = (Detection, Option<Duration>, Duration);
+type Settings7 = (Option<Duration>, Duration);
 
 impl Node {
     /// Encodes the complete state of the node. [`Node::restore`] continues exactly from there.
@@ -25,63 +27,88 @@ impl Node {
     #[must_use]
     pub fn checkpoint(&self) -> Vec<u8> {
         assert!(!self.has_outputs(), "drain the outputs before taking a checkpoint");
-        let mut bytes = MAGIC.to_vec();
-        let encodes = "every field of a node can be encoded";
-        let mut state = postcard::to_stdvec(self).expect(encodes);
-        let rest = (&self.views, &self.observing, &self.closed_ports, &self.urgent_budget);
-        state.extend(postcard::to_stdvec(&rest).expect(encodes));
-        bytes.extend_from_slice(&digest(&state).to_be_bytes());
-        bytes.extend_from_slice(&state);
-        bytes
+        let state = self.encode(MAGIC[3]).expect("every field of a node can be encoded");
+        [&MAGIC[..], &digest(&state).to_be_bytes(), &state].concat()
+    }
+
+    /// Encodes the fields of version 5, and then the parts that were added up to this version.
+    fn encode(&self, version: u8) -> postcard::Result<Vec<u8>> {
+        let mut state = postcard::to_stdvec(self)?;
+        if version >= 6 {
+            let part = (&self.views, &self.observing, &self.closed_ports, &self.urgent_budget);
+            state.extend(postcard::to_stdvec(&part)?);
+        }
+        if version >= 7 {
+            let part = (&self.surprises, &self.silences, &self.wellness);
+            state.extend(postcard::to_stdvec(&(part, &self.flapping, &self.rests))?);
+        }
+        Ok(state)
+    }
+
+    fn decode(version: u8, state: &[u8]) -> postcard::Result<Self> {
+        let (mut node, mut rest): (Self, _) = postcard::take_from_bytes(state)?;
+        if version >= 6 {
+            ((node.views, node.observing, node.closed_ports, node.urgent_budget), rest) =
+                postcard::take_from_bytes(rest)?;
+        }
+        if version >= 7 {
+            ((node.surprises, node.silences, node.wellness), node.flapping, node.rests) =
+                postcard::from_bytes(rest)?;
+        }
+        Ok(node)
     }
 
     /// Restores a node from the bytes of [`Node::checkpoint`].
     ///
     /// # Errors
     ///
-    /// Fails if another version wrote the bytes, or if they are damaged or incomplete.
+    /// Fails if a later version wrote the bytes, or if they are damaged or incomplete.
     pub fn restore(bytes: &[u8]) -> Result<Self, CheckpointError> {
-        let (magic, rest) = bytes.split_first_chunk::<4>().ok_or(CheckpointError::Damaged)?;
-        if magic[..3] != MAGIC[..3] {
-            return Err(CheckpointError::Foreign);
-        }
-        if *magic != MAGIC && magic[3] != RELEASED {
-            return Err(CheckpointError::Version { found: magic[3], known: MAGIC[3] });
-        }
-        let (expected, state) = rest.split_first_chunk().ok_or(CheckpointError::Damaged)?;
-        if digest(state) != u64::from_be_bytes(*expected) {
-            return Err(CheckpointError::Damaged);
-        }
-        let damaged = |_| CheckpointError::Damaged;
-        if magic[3] == RELEASED {
-            let state = with_later_settings(state).map_err(damaged)?;
-            let (mut node, _): (Self, _) = postcard::take_from_bytes(&state).map_err(damaged)?;
-            node.resume(Edition::default());
-            return Ok(node);
-        }
-        let (mut node, rest): (Self, _) = postcard::take_from_bytes(state).map_err(damaged)?;
-        (node.views, node.observing, node.closed_ports, node.urgent_budget) =
-            postcard::from_bytes(rest).map_err(damaged)?;
+        let (version, state) = open(bytes)?;
+        let mut node = Self::decode(version, &state).map_err(|_| CheckpointError::Damaged)?;
         node.resume(Edition::default());
         Ok(node)
     }
 
     /// Returns whether these bytes are exactly the checkpoint of this node, in their version.
     pub(crate) fn is_encoded_as(&self, bytes: &[u8]) -> bool {
-        if bytes.starts_with(&MAGIC) {
-            return self.checkpoint() == bytes;
-        }
-        let state = bytes.get(MAGIC.len() + size_of::<u64>()..).unwrap_or_default();
-        matches!((with_later_settings(state), postcard::to_stdvec(self)), (Ok(a), Ok(b)) if a == b)
+        open(bytes).is_ok_and(|(version, state)| self.encode(version) == Ok(state))
     }
 }
 
-/// Adds the settings that version 5 lacks, with the values that preserve its behaviour.
-fn with_later_settings(state: &[u8]) -> postcard::Result<Vec<u8>> {
-    let (_, rest) = postcard::take_from_bytes::<ReleasedConfig>(state)?;
-    let (config, rest) = state.split_at(state.len() - rest.len());
-    let later = (Detection::Random, None::<Duration>, Duration::ZERO);
-    Ok([config, &postcard::to_stdvec(&later)?, rest].concat())
+/// Verifies a checkpoint. Returns its version, and its state with all of today's settings.
+fn open(bytes: &[u8]) -> Result<(u8, Vec<u8>), CheckpointError> {
+    let (&[ref mark @ .., version], rest) =
+        bytes.split_first_chunk::<4>().ok_or(CheckpointError::Damaged)?;
+    if *mark != MAGIC[..3] {
+        return Err(CheckpointError::Foreign);
+    }
+    if !(OLDEST..=MAGIC[3]).contains(&version) {
+        return Err(CheckpointError::Version { found: version, known: MAGIC[3] });
+    }
+    let (expected, state) = rest.split_first_chunk().ok_or(CheckpointError::Damaged)?;
+    if digest(state) != u64::from_be_bytes(*expected) {
+        return Err(CheckpointError::Damaged);
+    }
+    let state = with_later_settings(version, state).map_err(|_| CheckpointError::Damaged)?;
+    Ok((version, state))
+}
+
+/// Adds the settings that a version lacks, with the values that preserve its behaviour.
+fn with_later_settings(version: u8, state: &[u8]) -> postcard::Result<Vec<u8>> {
+    let of_6: Settings6 = (Detection::Random, None, Duration::ZERO);
+    let of_7: Settings7 = (Some(Duration::ZERO), Duration::ZERO);
+    let (later, rest) = match version {
+        5 => {
+            (postcard::to_stdvec(&(of_6, of_7))?, postcard::take_from_bytes::<Settings5>(state)?.1)
+        }
+        6 => {
+            let (_, rest) = postcard::take_from_bytes::<(Settings5, Settings6)>(state)?;
+            (postcard::to_stdvec(&of_7)?, rest)
+        }
+        _ => return Ok(state.to_vec()),
+    };
+    Ok([&state[..state.len() - rest.len()], &later, rest].concat())
 }
 
 /// Why bytes cannot be restored as a checkpoint.

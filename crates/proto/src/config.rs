@@ -89,6 +89,21 @@ pub struct Config {
     /// It has an effect only with [`Detection::Observers`].
     #[serde(default = "restart_grace")]
     pub restart_grace: Duration,
+    /// The time between a suspicion and the death of a member whose machine reacts to no connection.
+    /// Frozen machines and outages of the network that last longer are reported as failures. `None`
+    /// means 2.5 probe intervals, unless `pause_tolerance` is set. With zero, such a member gets as
+    /// long as a paused one. It has an effect only with [`Detection::Observers`].
+    #[serde(default)]
+    pub silence_tolerance: Option<Duration>,
+    /// The time for which the network of a flapping node must work before the node returns to the
+    /// cluster. It doubles with each relapse, up to ten times this value. Zero switches resting off.
+    /// It has an effect only with [`Detection::Observers`].
+    #[serde(default = "rest_time")]
+    pub rest_time: Duration,
+}
+
+const fn rest_time() -> Duration {
+    Duration::from_secs(60)
 }
 
 const fn restart_grace() -> Duration {
@@ -117,7 +132,7 @@ pub struct Rules {
     pub agreement: Agreement,
     /// The reaction to a claim that a live member has moved to another address.
     pub names: Names,
-    /// The reaction to a peer's view in which a live member is suspect or dead.
+    /// The reaction to a peer's word that a member is down, if nothing here has pointed to that.
     pub hearsay: Hearsay,
     /// The last check before a suspect is declared dead.
     pub verdicts: Verdicts,
@@ -257,13 +272,14 @@ pub enum Names {
     Challenged,
 }
 
-/// The reaction to a peer's view in which a live member is suspect or dead.
+/// The reaction to a peer's view in which an alive member is suspect or dead, and to a verdict about
+/// a member that is not suspected here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Hearsay {
-    /// Accuse the member, as in Go.
+    /// Accuse the member, or believe the verdict, as in Go.
     Accused,
-    /// Ping the member first, with the accusation, so that it can refute it. Accuse it only if it
-    /// does not answer within `probe_timeout`.
+    /// Ping the member first, with the accusation, so that it can refute it. Do the same as Go
+    /// only if it does not answer within `probe_timeout`.
     Asked,
 }
 
@@ -423,6 +439,8 @@ impl Config {
             detection: Detection::Observers,
             pause_tolerance: None,
             restart_grace: restart_grace(),
+            silence_tolerance: None,
+            rest_time: rest_time(),
         }
     }
 
@@ -440,6 +458,7 @@ impl Config {
             gossip_to_the_dead_time: Duration::from_secs(60),
             reconnect_interval: Duration::from_secs(30),
             restart_grace: Duration::from_secs(5),
+            rest_time: Duration::from_secs(300),
             ..Self::lan()
         }
     }
@@ -526,6 +545,8 @@ impl Config {
         }
         let day = Duration::from_secs(24 * 60 * 60);
         within("restart_grace", self.restart_grace, Duration::ZERO, day)?;
+        within("silence_tolerance", self.silence_tolerance.unwrap_or(day), Duration::ZERO, day)?;
+        within("rest_time", self.rest_time, Duration::ZERO, day)?;
         if let Some(tolerance) = self.pause_tolerance {
             within("pause_tolerance", tolerance, self.probe_timeout, day)?;
         }

@@ -145,6 +145,12 @@ counters! {
     ReapedEarly = "reaped_early",
     /// Times when this node ran later than a probe interval.
     LateWakeups = "late_wakeups",
+    /// Verdicts that were checked first, because no suspicion had announced them.
+    VerdictsHeld = "verdicts_held",
+    /// Members declared dead early, because their machine reacted to no connection.
+    MachinesSilent = "machines_silent",
+    /// Times when this node began to rest, because it kept failing and returning.
+    Rests = "rests",
 }
 
 /// The value of each [`Counter`], and the number of refused messages for each reason.
@@ -164,7 +170,7 @@ impl Counters {
     /// Returns how often the event happened since the node was created.
     #[must_use]
     pub fn get(&self, counter: Counter) -> u64 {
-        self.counts[counter as usize]
+        self.counts.get(counter as usize).copied().unwrap_or(0)
     }
 
     /// Returns the number of messages refused for this reason.
@@ -180,11 +186,14 @@ impl Counters {
     }
 
     pub(crate) fn count(&mut self, counter: Counter) {
-        self.counts[counter as usize] += 1;
+        self.add(counter, 1);
     }
 
     pub(crate) fn add(&mut self, counter: Counter, times: u64) {
-        self.counts[counter as usize] += times;
+        // The checkpoint of an earlier version has fewer counters.
+        if let Some(count) = self.counts.get_mut(counter as usize) {
+            *count += times;
+        }
     }
 
     pub(crate) fn refuse(&mut self, reason: DecodeError) {

@@ -75,6 +75,15 @@ pub enum Input<'a> {
         /// The exchange's number.
         exchange: ExchangeId,
     },
+    /// The peer's machine did not react to the connection of an exchange that this node dialled.
+    /// Report it instead of [`Input::ExchangeEnded`], and only if the peer's system would have
+    /// accepted the connection for a process that is paused.
+    ConnectionUnanswered {
+        /// The exchange's number.
+        exchange: ExchangeId,
+        /// The outcome: the deadline passed, or the network reported that the machine is missing.
+        end: ExchangeEnd,
+    },
 }
 
 /// The outcome of an exchange.
@@ -112,7 +121,7 @@ pub const MAX_STREAM_PAYLOAD: usize = 13 << 20;
 /// A command from the application or the operator. [`Event::Completed`] reports the result.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub enum Command<'a> {
-    /// Join a cluster: exchange views with the node at `to`.
+    /// Join a cluster: exchange views with the node at `to`. This ends a [`crate::Rest`].
     Join {
         /// The command's number.
         request: RequestId,
@@ -196,6 +205,9 @@ pub enum Command<'a> {
         /// The member's name.
         name: &'a str,
     },
+    /// Allow or forbid this node to rest. At first it is allowed. Forbidding it ends a
+    /// [`crate::Rest`].
+    AllowRest(bool),
 }
 
 /// The recipient of a user message.
@@ -544,7 +556,7 @@ pub enum Cause {
     },
     /// The suspicion of the member expired at another node.
     Declared {
-        /// The name of that node.
+        /// The name of that node, or [`crate::Node::WITHDRAWN`] if the member rests.
         by: Arc<str>,
     },
     /// The member has moved: it no longer answers at its old address.

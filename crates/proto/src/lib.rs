@@ -25,6 +25,7 @@ mod member;
 mod members;
 mod node;
 mod probe;
+mod rest;
 mod rng;
 mod rtt;
 mod seeds;
@@ -56,6 +57,7 @@ pub use journal::{
 };
 pub use member::{Member, Profile};
 pub use node::Node;
+pub use rest::{Rest, RestReason};
 pub use seeds::SeedKind;
 pub use text::{TextError, decode_text};
 pub use time::Instant;

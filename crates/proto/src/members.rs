@@ -252,6 +252,11 @@ impl Members {
         self.fingerprint
     }
 
+    /// Returns the fingerprint of the same view without the local node.
+    pub(crate) fn fingerprint_of_others(&self) -> u64 {
+        self.fingerprint.wrapping_sub(self.local().fingerprint())
+    }
+
     /// Returns the versions of the members that count towards the size.
     pub(crate) fn stated(&self) -> &Stated {
         &self.stated

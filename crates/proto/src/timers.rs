@@ -41,6 +41,10 @@ pub(crate) enum Timer {
     View,
     /// The answer of a seed without a known member is too old to count.
     Seeds,
+    /// Try once more to reach a suspect whose machine is silent.
+    Silence(MemberKey),
+    /// A consultation ends, or a resting node asks the next member.
+    Rest,
 }
 
 /// A group of timers, to model processes that run each group on a thread of its own.
@@ -68,7 +72,7 @@ impl Activity {
             Timer::Probe | Timer::ProbeTimeout | Timer::ProbeDeadline => Self::Probing,
             Timer::Gossip => Self::Gossiping,
             Timer::PushPull | Timer::View => Self::Exchanging,
-            Timer::Suspicion(_) => Self::Suspecting,
+            Timer::Suspicion(_) | Timer::Silence(_) => Self::Suspecting,
             Timer::Relay(_)
             | Timer::Inquiry(_)
             | Timer::Leave
@@ -77,7 +81,8 @@ impl Activity {
             | Timer::Reconnect
             | Timer::Compare
             | Timer::Spread(_)
-            | Timer::Seeds => Self::Upkeep,
+            | Timer::Seeds
+            | Timer::Rest => Self::Upkeep,
         }
     }
 }
@@ -124,7 +129,9 @@ fn place(timer: Timer) -> Option<usize> {
         | Timer::Reap(_)
         | Timer::Spread(_)
         | Timer::View
-        | Timer::Seeds => return None,
+        | Timer::Seeds
+        | Timer::Silence(_)
+        | Timer::Rest => return None,
     })
 }
 

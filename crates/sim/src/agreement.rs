@@ -152,8 +152,8 @@ const OTHER_PROBES: u32 = 5;
 /// configuration.
 ///
 /// The time covers two rounds of probing and suspicion, because a first verdict may date from
-/// before the end of the faults. It also covers push/pulls with the members that gossip missed, and
-/// repeated joins.
+/// before the end of the faults. It also covers push/pulls with the members that gossip missed,
+/// repeated joins, and the longest rest.
 pub(crate) fn settling_time(world: &World) -> Duration {
     let config: &Config = world.config();
     let count = u32::try_from(world.hosts.len().max(2)).unwrap_or(u32::MAX);
@@ -171,7 +171,8 @@ pub(crate) fn settling_time(world: &World) -> Duration {
     let turns = if config.has_observers() { OTHER_PROBES } else { 1 };
     let search =
         if is_forgotten { config.probe_interval * count * turns * 2 } else { Duration::ZERO };
-    (probing + suspicion) * 2 + exchange * (2 + doublings) + joining + search
+    let longest_rest = if config.has_observers() { config.rest_time * 10 } else { Duration::ZERO };
+    (probing + suspicion) * 2 + exchange * (2 + doublings) + joining + search + longest_rest
 }
 
 /// Returns the extra time for worlds in which no node joins another after the faults, so that nodes

@@ -48,6 +48,10 @@ impl Transport for Link {
         self.net.refuses_only_if_closed()
     }
 
+    fn connects_to_paused(&self) -> bool {
+        self.net.connects_to_paused()
+    }
+
     fn try_send_to(&self, packet: &[u8], to: SocketAddr) -> io::Result<()> {
         if self.cuts.are_cut(self.local_addr(), to) {
             return Ok(());

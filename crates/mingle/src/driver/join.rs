@@ -99,7 +99,7 @@ impl From<Failed> for JoinError {
             }
             (RequestError::Remote { text, .. }, _) => Self::Remote { text },
             (_, Detail::Refused(reason)) => Self::Refused { reason },
-            (error, Detail::Io(_) | Detail::None) => Self::Request(error),
+            (error, Detail::Io(_) | Detail::None | Detail::NotConnected) => Self::Request(error),
         }
     }
 }

@@ -386,19 +386,23 @@ impl<T: Transport> Driver<T> {
                 self.handle(now, input);
             }
             Outcome::Ended(end, detail) => {
-                let was_refused = matches!(detail, Detail::Io(io::ErrorKind::ConnectionRefused));
+                let input = match (end, &detail) {
+                    (ExchangeEnd::Unreachable, Detail::Io(io::ErrorKind::ConnectionRefused))
+                        if self.transport.refuses_only_if_closed() =>
+                    {
+                        Input::ConnectionRefused { exchange }
+                    }
+                    // On a local network, the system reports a machine that ARP cannot find.
+                    (ExchangeEnd::Unreachable, Detail::Io(io::ErrorKind::HostUnreachable))
+                    | (_, Detail::NotConnected)
+                        if self.transport.connects_to_paused() =>
+                    {
+                        Input::ConnectionUnanswered { exchange, end }
+                    }
+                    _ => Input::ExchangeEnded { exchange, end },
+                };
                 self.detail = detail;
-                self.handle(
-                    now,
-                    match end {
-                        ExchangeEnd::Unreachable
-                            if was_refused && self.transport.refuses_only_if_closed() =>
-                        {
-                            Input::ConnectionRefused { exchange }
-                        }
-                        _ => Input::ExchangeEnded { exchange, end },
-                    },
-                );
+                self.handle(now, input);
                 self.detail = Detail::None;
             }
         }

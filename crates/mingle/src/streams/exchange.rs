@@ -134,6 +134,8 @@ pub(crate) enum Outcome<S> {
 pub(crate) enum Detail {
     /// No details.
     None,
+    /// The peer's machine did not react to the connection in time.
+    NotConnected,
     /// The system's error.
     Io(io::ErrorKind),
     /// The transport's own words about why a stream could not be opened, or has failed.
@@ -165,11 +167,13 @@ pub(crate) async fn dial<T: Transport>(
         "exchange", peer = %to, side = "dialled", content = name_of(content), error = Empty
     );
     let of_stream = span.clone();
+    let mut is_connected = false;
     let work = async {
         let stream = match connect(&*transport, &shared, to).await {
             Ok(stream) => stream,
             Err((end, detail)) => return Outcome::Ended(end, detail),
         };
+        is_connected = true;
         let mut open = Open::new(stream, to, Side::Dialer, shared, Some(slot), of_stream);
         if let Err(error) = open.write(message).await {
             return open.broken(&error);
@@ -182,7 +186,12 @@ pub(crate) async fn dial<T: Transport>(
             },
         }
     };
-    in_time(within, &tallies, span, work).await
+    match in_time(within, &tallies, span, work).await {
+        Outcome::Ended(end @ ExchangeEnd::TimedOut, _) if !is_connected => {
+            Outcome::Ended(end, Detail::NotConnected)
+        }
+        outcome => outcome,
+    }
 }
 
 /// Dials a peer, and counts a failure.
@@ -307,7 +316,9 @@ async fn in_time<S>(
         Outcome::Ended(_, Detail::Io(kind)) => drop(span.record("error", field::display(kind))),
         Outcome::Ended(_, Detail::Transport(why)) => drop(span.record("error", &**why)),
         Outcome::Ended(_, Detail::Refused(why)) => drop(span.record("error", field::display(why))),
-        Outcome::Ended(end, Detail::None) => drop(span.record("error", field::debug(end))),
+        Outcome::Ended(end, Detail::None | Detail::NotConnected) => {
+            span.record("error", field::debug(end));
+        }
     }
     outcome
 }

@@ -68,6 +68,7 @@ trait Erased: Send + Sync {
     fn accept(&self) -> Pending<'_, (AnyStream, SocketAddr)>;
     fn dial(&self, to: SocketAddr) -> Pending<'_, AnyStream>;
     fn refuses_only_if_closed(&self) -> bool;
+    fn connects_to_paused(&self) -> bool;
     fn is_encrypted(&self) -> bool;
     fn directory(&self) -> Option<Arc<dyn Directory>>;
     fn receive_buffer(&self) -> Option<ReceiveBuffer>;
@@ -107,6 +108,10 @@ impl<T: Transport> Erased for T {
 
     fn refuses_only_if_closed(&self) -> bool {
         Transport::refuses_only_if_closed(self)
+    }
+
+    fn connects_to_paused(&self) -> bool {
+        Transport::connects_to_paused(self)
     }
 
     fn is_encrypted(&self) -> bool {
@@ -167,6 +172,10 @@ impl Transport for AnyTransport {
 
     fn refuses_only_if_closed(&self) -> bool {
         self.0.refuses_only_if_closed()
+    }
+
+    fn connects_to_paused(&self) -> bool {
+        self.0.connects_to_paused()
     }
 
     fn is_encrypted(&self) -> bool {

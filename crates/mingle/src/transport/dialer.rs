@@ -37,6 +37,11 @@ pub trait Dialer: Send + Sync + 'static {
         false
     }
 
+    /// See [`Transport::connects_to_paused`](super::Transport::connects_to_paused).
+    fn connects_to_paused(&self) -> bool {
+        false
+    }
+
     /// See [`Transport::is_encrypted`](super::Transport::is_encrypted).
     fn is_encrypted(&self) -> bool {
         false

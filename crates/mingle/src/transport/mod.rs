@@ -137,6 +137,13 @@ pub trait Transport: Send + Sync + 'static {
         false
     }
 
+    /// Returns `true` if [`Self::dial`] succeeds while the peer's process is paused, because its
+    /// system accepts the connection and no handshake follows. If it is `true`, the node knows
+    /// sooner that a machine is gone.
+    fn connects_to_paused(&self) -> bool {
+        false
+    }
+
     /// Returns `true` if only nodes with a certificate or another secret can take part.
     fn is_encrypted(&self) -> bool {
         false

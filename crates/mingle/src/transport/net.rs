@@ -80,6 +80,10 @@ impl Transport for NetTransport {
         true
     }
 
+    fn connects_to_paused(&self) -> bool {
+        true
+    }
+
     fn try_send_to(&self, packet: &[u8], to: SocketAddr) -> io::Result<()> {
         let to = match (self.local_addr(), to) {
             (SocketAddr::V6(_), SocketAddr::V4(v4)) => {

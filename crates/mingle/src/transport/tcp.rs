@@ -105,4 +105,8 @@ impl Dialer for Tcp {
     fn refuses_only_if_closed(&self) -> bool {
         true
     }
+
+    fn connects_to_paused(&self) -> bool {
+        true
+    }
 }

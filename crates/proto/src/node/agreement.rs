@@ -60,7 +60,7 @@ impl Node {
     /// Compares our view with the one that a member reported. If both nodes consider gossip
     /// finished and still disagree, one of them has missed a claim. Exchanging views fixes that.
     pub(super) fn on_view_note(&mut self, key: MemberKey, note: ViewNote) {
-        let same = note.fingerprint == self.members.fingerprint();
+        let same = note.fingerprint == self.expected_fingerprint();
         self.members
             .note_reported_view(key, if same { ReportedView::Same } else { ReportedView::Other });
         // A suspicion does not change the fingerprint, but must still reach every member.

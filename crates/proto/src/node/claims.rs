@@ -106,10 +106,18 @@ impl Node {
     }
 
     fn on_alive_about(&mut self, key: MemberKey, alive: &Alive<'_>, port: u16, via: Via) {
+        let has_moved = !self.is_at(key, alive, port);
+        if has_moved {
+            self.on_return_elsewhere(key, alive.incarnation);
+        }
+        // Believing a death may have made room by reaping this member.
+        if !self.members.contains(key) {
+            return self.on_newcomer(alive, port, via);
+        }
         let claim = Belief { incarnation: alive.incarnation, state: State::Alive };
         let held = self.members.get(key).belief();
         let mut judgement = judge(self.config.rules.beliefs, held, claim);
-        if !self.is_at(key, alive, port) {
+        if has_moved {
             match self.judge_new_address(key, judgement) {
                 Some(admitted) => judgement = admitted,
                 None => return self.on_alive_elsewhere(key, alive, port, via),
@@ -218,6 +226,7 @@ impl Node {
         self.duplicates.forget(key);
         if !state.is_live() {
             self.forget_link(key);
+            self.forget_verdict(key);
         }
         if state != State::Suspect {
             self.forget_refusals(key);
@@ -330,6 +339,7 @@ impl Node {
         self.end_suspicion(key);
         self.suspicions.insert(key, suspicion);
         self.schedule_suspicion(key);
+        self.examine_silence(key);
         match before {
             State::Alive => self.emit_change(Change::Suspected, key, evidence),
             State::Suspect => self.emit_change(Change::Renewed, key, evidence),
@@ -392,6 +402,9 @@ impl Node {
             }
             return self.schedule_suspicion(key);
         }
+        if self.is_resting() {
+            return self.wait_for_others(key);
+        }
         let is_limited = self.is_limited(key);
         if is_limited && !self.is_still_closed(key) {
             return self.continue_suspicion(key);
@@ -409,6 +422,15 @@ impl Node {
             && let Some((_, seq)) = suspicion.asked.take()
         {
             self.last_pings.remove(&seq);
+        }
+        self.schedule_suspicion(key);
+    }
+
+    /// Extends a suspicion instead of ending it, because this node does not trust its own network.
+    fn wait_for_others(&mut self, key: MemberKey) {
+        self.continue_suspicion(key);
+        if let Some(suspicion) = self.suspicions.get_mut(&key) {
+            suspicion.extend(self.now);
         }
         self.schedule_suspicion(key);
     }
@@ -443,6 +465,7 @@ impl Node {
     pub(super) fn extend_suspicion(&mut self, key: MemberKey) {
         self.members.record_contact(key, self.now);
         self.forget_refusals(key);
+        self.forget_silence(key);
         if let Some(suspicion) = self.suspicions.get_mut(&key) {
             suspicion.extend(self.now);
             self.counters.count(Counter::Spared);
@@ -450,7 +473,7 @@ impl Node {
         }
     }
 
-    fn declare_dead(&mut self, key: MemberKey) {
+    pub(super) fn declare_dead(&mut self, key: MemberKey) {
         let Some(suspicion) = self.suspicions.get(&key) else { return };
         let cause = Cause::SuspicionExpired {
             accusers: suspicion.accusers().to_vec(),
@@ -486,6 +509,7 @@ impl Node {
 
     fn end_suspicion(&mut self, key: MemberKey) {
         if let Some(suspicion) = self.suspicions.remove(&key) {
+            self.forget_silence(key);
             self.timers.cancel(Timer::Suspicion(key));
             if let Some((_, seq)) = suspicion.asked {
                 self.last_pings.remove(&seq);
@@ -524,10 +548,6 @@ impl Node {
         let Dead { incarnation, node, from } = *dead;
         // memberlist has no message for a goodbye: it is a dead claim from the member itself.
         let state = if from == node { State::Left } else { State::Dead };
-        let cause = || match state {
-            State::Left => Cause::Goodbye,
-            State::Dead | State::Alive | State::Suspect => Cause::Declared { by: from.into() },
-        };
         let claim = Belief { incarnation, state };
         let Some(key) = self.members.find(node) else {
             self.counters.count(Counter::ClaimsAboutStrangers);
@@ -540,12 +560,17 @@ impl Node {
                 // This is not our goodbye, so the other node with our name has left.
                 self.name_conflict = None;
             }
-            self.on_declared_dead(incarnation, cause(), via);
+            self.on_declared_dead(incarnation, cause_of(state, from), via);
             return;
         }
         match judge(self.config.rules.beliefs, self.members.get(key).belief(), claim) {
+            Judgement::Adopt
+                if state == State::Dead && !port_closed && self.is_surprising(key, dead) =>
+            {
+                self.hold_verdict(key, dead, via);
+            }
             Judgement::Adopt => {
-                let evidence = self.evidence(key, incarnation, cause(), via);
+                let evidence = self.evidence(key, incarnation, cause_of(state, from), via);
                 if port_closed {
                     self.closed_ports.note_ended(key);
                 }
@@ -595,10 +620,8 @@ impl Node {
     fn on_declared_dead(&mut self, incarnation: Incarnation, cause: Cause, via: Via) {
         let before = self.local_incarnation();
         self.on_accused(incarnation, cause, via);
-        if let Via::Packet(from) = via
-            && self.local_incarnation() > before
-        {
-            self.send_refutation(from);
+        if let Via::Packet(from) = via {
+            self.show_refutation(from, before);
         }
     }
 
@@ -609,13 +632,25 @@ impl Node {
             self.counters.count(Counter::NewsOfLeaver);
         } else if incarnation < self.local_incarnation() {
             self.counters.count(Counter::ClaimsStale);
-        } else {
+        } else if incarnation > self.local_incarnation() || !self.weigh_claim(&cause, via) {
             self.refute(incarnation, cause, via);
         }
     }
 
-    /// Answers with an incarnation above the claimed one (SWIM, section 4.2).
-    fn refute(&mut self, claimed: Incarnation, cause: Cause, via: Via) {
+    /// Sends a node the refutation of its claim, if the incarnation has risen or is about to.
+    pub(super) fn show_refutation(&mut self, to: SocketAddr, before: Incarnation) {
+        if self.local_incarnation() > before {
+            self.send_refutation(to);
+        } else {
+            self.show_refutation_later(to);
+        }
+    }
+
+    /// Answers with an incarnation above the claimed one (SWIM, section 4.2), unless the node rests.
+    pub(super) fn refute(&mut self, claimed: Incarnation, cause: Cause, via: Via) {
+        if self.is_resting() {
+            return self.counters.count(Counter::ClaimsKnown);
+        }
         // An old announcement by an earlier process of this node does not mean that we are slow.
         let is_accusation =
             cause != Cause::Announced || self.config.rules.names == Names::FirstComes;
@@ -715,6 +750,11 @@ impl Node {
             lag: Duration::ZERO,
         }
     }
+}
+
+/// Returns the cause of a claim that a member is dead or has left.
+fn cause_of(state: State, from: &str) -> Cause {
+    if state == State::Left { Cause::Goodbye } else { Cause::Declared { by: from.into() } }
 }
 
 /// Returns whether the alive and the dead message about a member fit together into any packet.

@@ -23,7 +23,7 @@ use crate::{Counter, Instant};
 const COMPARED: usize = 12;
 /// With this many other members that refuse connections too, the reason is a firewall or a proxy.
 /// With the first member, they are three, and more than a tenth of those tried.
-const MOST_OTHERS: u32 = 2;
+pub(super) const MOST_OTHERS: u32 = 2;
 /// The most members that a node connects to at one probe tick.
 const EXPLORED: usize = 4;
 /// The pause between two attempts to connect to an observed member that never accepted one.
@@ -83,7 +83,8 @@ impl Node {
     /// Connects once to each member that this node observes, to a few at each call. Only a port that
     /// was open before can count as closed.
     pub(super) fn explore_paths(&mut self) {
-        if !self.has_observers() || self.config.restart_grace.is_zero() {
+        let is_needed = !self.config.restart_grace.is_zero() || self.silence_tolerance().is_some();
+        if !self.has_observers() || !is_needed {
             return;
         }
         let is_unknown = |&&key: &&MemberKey| {
@@ -103,7 +104,7 @@ impl Node {
         }
     }
 
-    fn try_port(&mut self, target: MemberKey, purpose: Purpose) {
+    pub(super) fn try_port(&mut self, target: MemberKey, purpose: Purpose) {
         if self.config.stream_pings
             && let Some(exchange) = self.open(purpose)
         {
@@ -118,6 +119,14 @@ impl Node {
         if let Some(path) = self.closed_ports.paths.get_mut(&key) {
             path.is_open = true;
         }
+        self.forget_silence(key);
+    }
+
+    /// Returns whether this node observes the member, and has had an answer on a stream from its
+    /// present address.
+    pub(super) fn was_open(&self, key: MemberKey) -> bool {
+        let to = self.members.get(key).profile.address().socket_addr();
+        self.closed_ports.paths.get(&key).is_some_and(|path| path.is_open && path.to == to)
     }
 
     pub(super) fn keep_paths_to_observed(&mut self) {
@@ -155,25 +164,27 @@ impl Node {
     /// Notes that a member refused this node, and tries a few others, because it may be a firewall.
     /// Returns `false` if this says nothing about the member.
     pub(super) fn note_refused(&mut self, key: MemberKey) -> bool {
-        let to = self.members.get(key).profile.address().socket_addr();
-        let path = self.closed_ports.paths.get(&key);
-        let was_open = path.is_some_and(|path| path.is_open && path.to == to);
         let is_enabled = self.has_observers() && !self.config.restart_grace.is_zero();
-        if !was_open || !is_enabled || !self.is_live(key) {
+        if !self.was_open(key) || !is_enabled || !self.is_live(key) {
             return false;
         }
         let refusal = self.closed_ports.refusals.entry(key).or_default();
         if !std::mem::replace(&mut refusal.is_ours, true) {
             self.counters.count(Counter::PortsClosed);
-            let mut chosen = std::mem::take(&mut self.scratch.chosen);
-            let pass = |other, _: &_| other != key;
-            self.members.pick(&mut self.rng, COMPARED, pass, &mut chosen);
-            for &other in &chosen {
-                self.try_port(other, Purpose::Compared { with: key });
-            }
-            self.scratch.chosen = chosen;
+            self.compare_ports(key);
         }
         true
+    }
+
+    /// Connects to a few other members, to see whether they behave like this one.
+    pub(super) fn compare_ports(&mut self, with: MemberKey) {
+        let mut chosen = std::mem::take(&mut self.scratch.chosen);
+        let pass = |other, _: &_| other != with;
+        self.members.pick(&mut self.rng, COMPARED, pass, &mut chosen);
+        for &other in &chosen {
+            self.try_port(other, Purpose::Compared { with });
+        }
+        self.scratch.chosen = chosen;
     }
 
     fn on_other_refused(&mut self, about: MemberKey) {

@@ -32,6 +32,7 @@ impl Node {
             Command::Broadcast { request, payload } => self.broadcast(request, payload),
             Command::AnnounceLeaving { request } => self.announce_leaving(request),
             Command::Forget { request, name } => self.forget(request, name),
+            Command::AllowRest(is_allowed) => self.allow_rest(is_allowed),
         }
     }
 
@@ -43,6 +44,7 @@ impl Node {
         if self.leaving != Leaving::No {
             return self.complete(request, Err(RequestError::Leaving));
         }
+        self.cut_rest_short();
         let ours = self.members.local().profile.address();
         if ours.same_endpoint(&to.into()) {
             return self.complete(request, Err(RequestError::Ourselves { to }));

@@ -127,6 +127,9 @@ impl Node {
             self.counters.count(Counter::PingsForOthers);
             return;
         }
+        if self.is_resting() {
+            return;
+        }
         let mut message = Vec::new();
         StreamMessage::Ack(Ack { seq: ping.seq, payload: &[] }).encode(&mut message);
         self.intents.push_back(Intent::Reply { exchange, message, content: Content::Whole });
@@ -200,6 +203,20 @@ impl Node {
         }
     }
 
+    /// Handles a connection to which the peer's machine did not react.
+    pub(super) fn on_connection_unanswered(&mut self, exchange: ExchangeId, end: ExchangeEnd) {
+        let ExchangeId::Ours(number) = exchange else { return };
+        match self.exchanges.get(&number) {
+            Some(&Purpose::Path { to }) => {
+                self.exchanges.remove(&number);
+                return self.on_no_connection(to);
+            }
+            Some(&Purpose::Compared { with }) => self.on_other_silent(with),
+            _ => {}
+        }
+        self.on_exchange_ended(exchange, end);
+    }
+
     pub(super) fn on_exchange_ended(&mut self, exchange: ExchangeId, end: ExchangeEnd) {
         let ExchangeId::Ours(number) = exchange else { return };
         let Some(purpose) = self.exchanges.remove(&number) else { return };
@@ -218,10 +235,10 @@ impl Node {
                 let outcome = if silent { StreamPing::Silent } else { StreamPing::Failed };
                 self.on_stream_ping(seq, outcome);
             }
+            Purpose::Path { to } => self.forget_silence(to),
             Purpose::PushPull { .. }
             | Purpose::Inquiry { .. }
             | Purpose::Goodbye { .. }
-            | Purpose::Path { .. }
             | Purpose::Compared { .. } => {}
         }
     }
@@ -288,6 +305,9 @@ impl Node {
 
     /// Handles a record that lists a member as suspect or dead.
     fn on_hearsay(&mut self, key: MemberKey, state: State, incarnation: Incarnation, via: Via) {
+        if self.is_resting() {
+            return self.follow_view(key, state, incarnation, via);
+        }
         let held = self.members.get(key).belief();
         let claim = Belief { incarnation, state: State::Suspect };
         let asked = self.config.rules.hearsay == Hearsay::Asked;
@@ -337,7 +357,7 @@ impl Node {
         }
     }
 
-    /// Writes our view: this node, live members, those that died or left recently, all others that
+    /// Writes our view: this node unless it rests, live members, those that died or left recently, all others that
     /// the peer's view still lists as alive, and old goodbyes.
     pub(super) fn write_view(
         &self,
@@ -350,7 +370,10 @@ impl Node {
         let recent = self.config.gossip_to_the_dead_time;
         let is_included = |(key, slot): &(MemberKey, &Slot)| {
             let is_recent = self.now.since(slot.since()) <= recent;
-            *key == MemberKey::LOCAL || slot.state.is_live() || is_recent || outdated.contains(key)
+            match *key {
+                MemberKey::LOCAL => !self.is_resting(),
+                _ => slot.state.is_live() || is_recent || outdated.contains(key),
+            }
         };
         let included = self.members.entries().filter(is_included);
         let count = u32::try_from(included.clone().count()).unwrap_or(u32::MAX);

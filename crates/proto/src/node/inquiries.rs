@@ -53,6 +53,8 @@ pub(super) enum Question {
     View,
     /// A claim places our name at another address. Does a node with our name answer there?
     OurName { at: SocketAddr, incarnation: Incarnation, via: Via },
+    /// The machine of a suspect reacts to no connection. Does the suspect answer?
+    Silent,
 }
 
 impl Inquiry {
@@ -240,7 +242,9 @@ impl Node {
             self.extend_suspicion(key);
             return true;
         }
-        let Some(Inquiry { about, question }) = self.inquiries.remove(&seq) else { return false };
+        let Some(Inquiry { about, question }) = self.inquiries.remove(&seq) else {
+            return self.on_held_ack(seq);
+        };
         self.timers.cancel(Timer::Inquiry(seq));
         match question {
             Question::StillThere { claimed, .. } => {
@@ -249,6 +253,10 @@ impl Node {
                 self.conflict_with(about, claimed.address());
             }
             Question::Hearsay { .. } => self.members.record_contact(about, self.now),
+            Question::Silent => {
+                self.members.record_contact(about, self.now);
+                self.forget_silence(about);
+            }
             Question::Goodbye => self.on_goodbye_confirmed(about),
             Question::View => {
                 self.members.record_contact(about, self.now);
@@ -265,11 +273,15 @@ impl Node {
 
     /// Handles an inquiry without an answer.
     pub(super) fn on_inquiry_timeout(&mut self, seq: SeqNo) {
-        let Some(Inquiry { about, question }) = self.inquiries.remove(&seq) else { return };
+        let Some(Inquiry { about, question }) = self.inquiries.remove(&seq) else {
+            return self.on_held_timeout(seq);
+        };
         match question {
             Question::StillThere { claimed, incarnation, via } => {
                 self.supersede(about, &claimed, incarnation, via);
             }
+            Question::Silent => self.on_silent_ping(about),
+            Question::Hearsay { .. } if self.is_resting() => {}
             Question::Hearsay { state, incarnation, via } => {
                 let cause = Cause::HeardDown { state };
                 self.accuse(about, incarnation, cause, via, Duration::ZERO);

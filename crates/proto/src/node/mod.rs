@@ -6,6 +6,7 @@ mod closed_ports;
 mod commands;
 mod corrections;
 mod exchanges;
+mod flapping;
 mod forgetting;
 mod gossip;
 mod inquiries;
@@ -13,11 +14,15 @@ mod joining;
 mod leaving;
 mod links;
 mod observers;
+mod opinions;
 mod origins;
 mod packets;
 mod probing;
 mod reconnecting;
+mod resting;
+mod silences;
 mod spreading;
+mod surprises;
 mod urgent;
 mod views;
 mod writing;
@@ -48,14 +53,19 @@ use crate::{
 use closed_ports::ClosedPorts;
 use corrections::Corrections;
 use exchanges::Purpose;
+use flapping::Flapping;
 use inquiries::{Inquiry, NameConflict};
 use joining::Comparison;
 use leaving::Leaving;
 use links::Link;
 use observers::Observing;
+use opinions::Wellness;
 use origins::Origin;
 use packets::Relay;
+use resting::Rests;
+use silences::Silences;
 use spreading::Spreading;
+use surprises::Surprises;
 use views::PendingView;
 use writing::Intent;
 
@@ -139,7 +149,7 @@ pub struct Node {
     /// `true` once a peer has sent application state along with its view.
     user_states: bool,
     spreading: Spreading,
-    /// Checkpoints append this and the next two separately.
+    /// Checkpoints append this and the fields up to `rests` separately.
     #[serde(skip)]
     pub(crate) observing: Observing,
     #[serde(skip)]
@@ -147,9 +157,19 @@ pub struct Node {
     /// Limits the claims that are broadcast.
     #[serde(skip)]
     pub(crate) urgent_budget: TokenBucket<10>,
-    /// Large views that are being merged. Checkpoints append them separately.
+    /// Large views that are being merged.
     #[serde(skip)]
     pub(crate) views: VecDeque<PendingView>,
+    #[serde(skip)]
+    pub(crate) surprises: Surprises,
+    #[serde(skip)]
+    pub(crate) silences: Silences,
+    #[serde(skip)]
+    pub(crate) wellness: Wellness,
+    #[serde(skip)]
+    pub(crate) flapping: Flapping,
+    #[serde(skip)]
+    pub(crate) rests: Rests,
     /// Always empty when a checkpoint is taken.
     #[serde(skip)]
     intents: VecDeque<Intent>,
@@ -241,6 +261,11 @@ impl Node {
             closed_ports: ClosedPorts::default(),
             urgent_budget: TokenBucket::new(now),
             views: VecDeque::new(),
+            surprises: Surprises::default(),
+            silences: Silences::default(),
+            wellness: Wellness::default(),
+            flapping: Flapping::default(),
+            rests: Rests::default(),
             intents: VecDeque::new(),
             edition: Edition::default(),
             view_version: 0,
@@ -321,15 +346,25 @@ impl Node {
             Input::ExchangeMessage { exchange, body } => self.on_exchange_message(exchange, body),
             Input::ExchangeEnded { exchange, end } => self.on_exchange_ended(exchange, end),
             Input::ConnectionRefused { exchange } => self.on_connection_refused(exchange),
+            Input::ConnectionUnanswered { exchange, end } => {
+                self.on_connection_unanswered(exchange, end);
+            }
             Input::SendFailed { to, kind } => self.on_send_failed(to, kind),
             Input::Timeout => self.on_timeout(),
             Input::Command(command) => self.on_command(command),
         }
-        self.schedule_gossip();
+        self.finish_step();
         #[cfg(debug_assertions)]
         if self.members.len() <= MAX_CHECKED_MEMBERS {
             self.check();
         }
+    }
+
+    /// Does what depends on the whole of an input.
+    fn finish_step(&mut self) {
+        self.conclude_consultation();
+        self.tend_rest();
+        self.schedule_gossip();
     }
 
     /// Advances the time, and excludes members that died or left long ago from the cluster size.
@@ -373,7 +408,7 @@ impl Node {
             self.timers.cancel(timer);
             self.fire(timer);
         }
-        self.schedule_gossip();
+        self.finish_step();
     }
 
     fn fire(&mut self, timer: Timer) {
@@ -394,6 +429,9 @@ impl Node {
             Timer::Spread(ticket) => self.on_spread_timeout(ticket),
             Timer::View => self.merge_piece(),
             Timer::Seeds => self.recheck_seeds(),
+            Timer::Silence(key) => self.on_silence_timeout(key),
+            // It only wakes the node for the end of the step.
+            Timer::Rest => {}
         }
     }
 
@@ -433,6 +471,7 @@ impl Node {
         self.last_pings.clear();
         let suspects: Vec<MemberKey> = self.suspicions.keys().copied().collect();
         for key in suspects {
+            self.forget_silence(key);
             self.timers.cancel(Timer::Suspicion(key));
             self.schedule_suspicion(key);
         }
@@ -608,8 +647,10 @@ impl Node {
         if !matches!(change, Change::Renewed | Change::Reaped) {
             self.note_ring_change(key);
         }
-        if change == Change::Joined {
-            self.compare_under_backlog();
+        match change {
+            Change::Joined => self.compare_under_backlog(),
+            Change::Failed => self.watch_for_outage(),
+            _ => {}
         }
         if matches!(change, Change::Joined | Change::Left | Change::Reaped) {
             self.closed_ports.forget_ended(key);

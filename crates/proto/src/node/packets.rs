@@ -96,6 +96,10 @@ impl Node {
             self.counters.count(Counter::PingsForOthers);
             return;
         }
+        // An answer would keep the sender from believing that this node is out.
+        if self.is_resting() {
+            return;
+        }
         let to = answer_address(&ping.source, from);
         let sender = self.members.find(ping.source.node);
         // Nearly all pings come from the address that they name, and need no lookup.

@@ -85,9 +85,10 @@ impl Node {
     /// already under suspicion.
     fn may_accuse(&mut self, target: MemberKey) -> bool {
         let refill = self.config.probe_interval.saturating_mul(ACCUSATION_INTERVALS);
-        self.config.rules.accusations == Accusations::Unlimited
-            || self.members.get(target).state != State::Alive
-            || self.accusation_budget.take(self.now, refill)
+        !self.is_resting()
+            && (self.config.rules.accusations == Accusations::Unlimited
+                || self.members.get(target).state != State::Alive
+                || self.accusation_budget.take(self.now, refill))
     }
 
     pub(super) fn is_live(&self, key: MemberKey) -> bool {
@@ -102,7 +103,9 @@ impl Node {
             if reports_view { ViewNote::split(ack.payload) } else { (ack.payload, None) };
         let place = self.members.get(target).profile.address().socket_addr();
         // A late ack from the member's own address still answers the direct ping.
-        if probe.phase == Phase::Direct || from == place {
+        let is_direct = probe.phase == Phase::Direct || from == place;
+        self.note_direct_ping(target, is_direct);
+        if is_direct {
             let rtt = received.since(probe.sent);
             self.members.rtt_mut(target).add(rtt);
             let member = self.members.member(target);
@@ -205,6 +208,7 @@ impl Node {
 
     pub(super) fn on_probe_deadline(&mut self) {
         let Some(probe) = self.probe.take() else { return };
+        self.note_direct_ping(probe.target, false);
         // The member is alive and only packets are lost. memberlist counts this as a success too.
         if probe.stream == StreamPing::Answered {
             self.counters.count(Counter::ProbesAnsweredOnStream);

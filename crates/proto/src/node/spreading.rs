@@ -9,6 +9,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use mingle_wire::DecodeError;
 use mingle_wire::messaging::Publication;
 use mingle_wire::native::{Forget, Native, Part, SPREAD_OVERHEAD, Spread, UrgentClaim};
 use serde::{Deserialize, Serialize};
@@ -185,6 +186,7 @@ impl Node {
             Ok(Native::Taken { ticket }) => self.on_taken(ticket),
             Ok(Native::Through { ticket, reached }) => self.on_through(ticket, reached),
             Ok(Native::Doubt(doubt)) => self.on_doubt(from, &doubt),
+            Err(DecodeError::UnsupportedType) => self.on_opinion(from, body),
             Err(reason) => self.counters.refuse(reason),
         }
     }

@@ -17,7 +17,8 @@ const REFILL: Duration = Duration::from_millis(100);
 impl Node {
     /// Broadcasts a claim, unless there were too many. In a split, gossip is cheaper.
     pub(super) fn spread_at_once(&mut self, message: Message<'_>, port_closed: bool) {
-        if !self.has_observers() || !self.urgent_budget.take(self.now, REFILL) {
+        if !self.has_observers() || self.is_resting() || !self.urgent_budget.take(self.now, REFILL)
+        {
             return;
         }
         let mut claim = Vec::new();

@@ -153,9 +153,7 @@ impl Node {
     /// the refutation directly.
     fn on_view_merged(&mut self, from: SocketAddr, live: u32, own: Option<OwnExchange>) {
         let Some(own) = own else { return };
-        if self.local_incarnation() > own.incarnation {
-            self.send_refutation(from);
-        }
+        self.show_refutation(from, own.incarnation);
         self.finish_exchange(own, Ok(live));
     }
 

@@ -157,9 +157,7 @@ impl Deadlines {
     pub(super) fn answered(&mut self, host: u32, about: NameId, shown: Instant) {
         let Some(host) = self.hosts.get_mut(host as usize) else { return };
         if let Some(suspicion) = host.suspicions.get_mut(&about) {
-            let least = suspicion.bounds.least(suspicion.bounds.wanted);
-            suspicion.spared_until = shown + least;
-            suspicion.set_end();
+            suspicion.spare(shown);
             host.first = None;
         }
     }
@@ -182,8 +180,7 @@ impl Deadlines {
         let repeated = due.take(times).map(|(&about, suspicion)| {
             suspicion.is_repeated = true;
             suspicion.pinged = None;
-            suspicion.spared_until = step.shown + suspicion.bounds.least(suspicion.bounds.wanted);
-            suspicion.set_end();
+            suspicion.spare(step.shown);
             (about, suspicion.incarnation)
         });
         repeated.collect()
@@ -197,6 +194,11 @@ impl Deadlines {
         }
         for accusation in self.accusations.drain(..) {
             host.confirm(accusation, self.steps);
+        }
+        if step.node.rest().is_some() {
+            // A resting node leaves verdicts to others, so its suspicions begin again each time.
+            host.suspicions.values_mut().for_each(|suspicion| suspicion.spare(step.shown));
+            host.first = None;
         }
         let due = step.node.poll_timeout();
         host.first = host.first.or_else(|| host.find_first());
@@ -290,6 +292,12 @@ impl Suspicion {
         let is_alone = self.is_own && self.accusers.len() == 1 && self.bounds.wanted > 0;
         let is_over = self.pinged.is_some() && self.ends <= shown + 2 * ROUNDING;
         is_alone && is_over && !self.is_repeated
+    }
+
+    /// Gives the suspect the shortest length once more.
+    fn spare(&mut self, shown: Instant) {
+        self.spared_until = shown + self.bounds.least(self.bounds.wanted);
+        self.set_end();
     }
 
     fn set_end(&mut self) {

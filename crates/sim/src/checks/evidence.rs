@@ -119,7 +119,11 @@ fn explains(change: Change, member: &Member, evidence: &Evidence) -> bool {
         },
         Change::Failed => {
             let moved = matches!(cause, Cause::Superseded { .. }) && !own;
-            declared || moved || (own && matches!(cause, Cause::SuspicionExpired { .. }))
+            let followed = stream && matches!(cause, Cause::HeardDown { state: State::Dead });
+            declared
+                || moved
+                || followed
+                || (own && matches!(cause, Cause::SuspicionExpired { .. }))
         }
         Change::Left => goodbye || (own && matches!(cause, Cause::Forced)),
         Change::Reaped => own && matches!(cause, Cause::Expired),

@@ -61,7 +61,9 @@ impl Exchanges {
                     *progress = Progress::Answered;
                 }
             }
-            Input::ExchangeEnded { exchange, .. } | Input::ConnectionRefused { exchange } => {
+            Input::ExchangeEnded { exchange, .. }
+            | Input::ConnectionRefused { exchange }
+            | Input::ConnectionUnanswered { exchange, .. } => {
                 self.end(host, exchange);
             }
             Input::Packet { .. }

@@ -19,6 +19,9 @@ pub(super) struct Inquiries {
     open: BTreeMap<(u32, SeqNo), Inquiry>,
     /// The inquiries that the node sends in this step.
     sent: Vec<Sent>,
+    /// The members of which the input of this step says more than a verdict: that their port is
+    /// closed, or that they have announced themselves since.
+    explained: Vec<NameId>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -65,6 +68,15 @@ impl Inquiries {
         }
     }
 
+    /// Records a received claim.
+    pub(super) fn received(&mut self, names: &mut Names, message: &Message<'_>, port_closed: bool) {
+        match message {
+            Message::Alive(claim) => self.explained.push(names.id(claim.node)),
+            Message::Dead(claim) if port_closed => self.explained.push(names.id(claim.node)),
+            _ => {}
+        }
+    }
+
     /// Handles an ack, and returns the member if the ack answers an inquiry.
     pub(super) fn acked(&mut self, host: u32, message: &Message<'_>) -> Option<NameId> {
         let Message::Ack(ack) = message else { return None };
@@ -80,6 +92,12 @@ impl Inquiries {
             (Cause::Superseded { .. }, Change::Failed) => true,
             (Cause::HeardDown { .. }, Change::Suspected) => {
                 config.rules.hearsay == Hearsay::Asked && evidence.before == Some(State::Alive)
+            }
+            (Cause::Declared { by }, Change::Failed) => {
+                config.rules.hearsay == Hearsay::Asked
+                    && evidence.before == Some(State::Alive)
+                    && **by != *Node::WITHDRAWN
+                    && !self.explained.contains(&about)
             }
             _ => return,
         };
@@ -101,6 +119,7 @@ impl Inquiries {
 
     /// Ends the step, and returns the members that the node asked whether they are alive.
     pub(super) fn handled(&mut self, host: u32, shown: Instant) -> Vec<NameId> {
+        self.explained.clear();
         if !self.sent.is_empty() {
             self.open.retain(|&(of, _), inquiry| of != host || shown.since(inquiry.at) < RETENTION);
         }

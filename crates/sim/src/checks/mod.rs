@@ -31,10 +31,12 @@ mod probing;
 mod progress;
 mod refutations;
 mod requests;
+mod rests;
 mod results;
 mod resurrection;
 mod shadows;
 mod shown;
+mod silences;
 #[cfg(test)]
 pub(crate) mod tests;
 mod transmits;
@@ -222,12 +224,12 @@ impl Observer for Checks {
         }
     }
 
-    fn sent_message(&mut self, now: Instant, host: u32, _to: SocketAddr, body: &[u8]) {
+    fn sent_message(&mut self, now: Instant, host: u32, to: SocketAddr, body: &[u8]) {
         self.results.at(now, host);
         if !self.is_large {
             let message = packets::sent_message(&mut self.results, body);
             if let Some(message) = message {
-                self.shadows.sent_message(&message, body);
+                self.shadows.sent_message((host, to), &message, body);
             }
         }
     }
@@ -235,7 +237,7 @@ impl Observer for Checks {
     fn exchange(&mut self, now: Instant, host: u32, exchange: ExchangeId, turn: Turn) {
         self.results.at(now, host);
         self.exchanges.turn(&mut self.results, host, exchange, turn);
-        self.shadows.turn(turn);
+        self.shadows.turn(exchange, turn);
     }
 
     fn event(&mut self, now: Instant, host: u32, shown: Instant, event: &Event) {

@@ -2,7 +2,7 @@
 //! others, and the claims in them are lost.
 
 use mingle_wire::native::{Doubt, Native, Spread, UrgentClaim};
-use mingle_wire::{Message, StreamMessage, Suspect, memberlist};
+use mingle_wire::{Message, Opinion, StreamMessage, Suspect, memberlist};
 
 use super::results::{Checker, Results};
 use crate::watch::Sent;
@@ -41,8 +41,9 @@ pub(super) fn read(results: &mut Results, packet: &Sent<'_>) {
 
 /// Checks a packet in the format that only mingle nodes use.
 pub(super) fn read_native(results: &mut Results, packet: &Sent<'_>) {
-    match Native::decode(packet.body) {
-        Ok(_) => results.check(Checker::Packets, true, String::new),
+    match Native::decode(packet.body).map(drop).or_else(|_| Opinion::decode(packet.body).map(drop))
+    {
+        Ok(()) => results.check(Checker::Packets, true, String::new),
         Err(why) => unreadable(results, packet, why),
     }
 }
@@ -58,6 +59,12 @@ pub(super) fn claim_in(body: &[u8]) -> Option<Message<'_>> {
         }
         _ => None,
     }
+}
+
+/// Returns whether a packet has a verdict with the evidence that the member's port is closed.
+pub(super) fn has_closed_port(body: &[u8]) -> bool {
+    let Ok(Native::Spread(Spread { payload, .. })) = Native::decode(body) else { return false };
+    UrgentClaim::of_broadcast(payload).is_some_and(|urgent| urgent.port_closed)
 }
 
 /// Reports a packet with a message that cannot be decoded.

@@ -1,4 +1,4 @@
-//! A node acks each ping at once. A helper pings the target of an indirect ping, and reports the
+//! A node that does not rest acks each ping at once. A helper pings the target of an indirect ping, and reports the
 //! result once and in time (SWIM, section 3.1; Lifeguard, section IV-A). Live members would fail
 //! their probes otherwise.
 
@@ -94,10 +94,11 @@ impl Pings {
         names: &mut Names,
         host: u32,
         from: SocketAddr,
-        first: &Message<'_>,
+        (first, is_resting): (&Message<'_>, bool),
     ) {
         let Some(here) = self.hosts.get_mut(host as usize) else { return };
         self.owed = match first {
+            Message::Ping(_) if is_resting => None,
             Message::Ping(ping) if ping.node.is_empty() || ping.node == &*here.name => {
                 let from = answer_address(&ping.source, from);
                 Some(Owed::Ack(Question { from, seq: ping.seq, nack: false }))

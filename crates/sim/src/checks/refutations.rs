@@ -1,10 +1,14 @@
 //! A node that receives a false claim about itself raises its incarnation above the claim's, in the
-//! same step (SWIM, section 4.2). Without a refutation, the other members declare it dead.
+//! same step (SWIM, section 4.2). Without a refutation, the other members declare it dead. If they
+//! have done so already, it may take `probe_timeout` to find out whether it should rest instead.
 
-use mingle_proto::Member;
+use std::collections::BTreeMap;
+
+use mingle_proto::{Instant, Member};
 use mingle_wire::{Alive, Incarnation, Message, State};
 
 use super::results::{Checker, Results};
+use super::shadows::Handled;
 use super::views::View;
 
 /// The false claims about a node in the input of this step.
@@ -12,6 +16,10 @@ use super::views::View;
 pub(super) struct Refutations {
     /// The highest incarnation among them.
     claimed: Option<Incarnation>,
+    /// The node's own incarnation, if one of them is a verdict about that.
+    verdict: Option<Incarnation>,
+    /// The verdict that each node has not refuted yet, and the time by which it must.
+    postponed: BTreeMap<u32, (Incarnation, Instant)>,
 }
 
 /// A node's belief about itself.
@@ -44,11 +52,42 @@ impl Refutations {
             Message::Dead(claim) if claim.node == name => claim.incarnation,
             _ => return,
         };
+        if matches!(message, Message::Dead(it) if it.from != name) && claimed == me.incarnation {
+            self.verdict = Some(claimed);
+        }
         self.claimed = self.claimed.max(Some(claimed));
     }
 
-    pub(super) fn handled(&mut self, results: &mut Results, own: Incarnation) {
-        let Some(claimed) = self.claimed.take() else { return };
+    pub(super) fn stopped(&mut self, host: u32) {
+        self.postponed.remove(&host);
+    }
+
+    pub(super) fn handled(&mut self, results: &mut Results, step: Handled<'_>, was_resting: bool) {
+        let Handled { host, shown, node, .. } = step;
+        let (claimed, verdict) = (self.claimed.take(), self.verdict.take());
+        let (own, config) = (node.local_incarnation(), node.config());
+        if was_resting || node.rest().is_some() {
+            return self.stopped(host);
+        }
+        let may_ask = config.has_observers() && !config.rest_time.is_zero();
+        if may_ask && verdict == Some(own) {
+            self.postponed.entry(host).or_insert((own, shown + config.probe_timeout));
+        }
+        let mut postponed = self.postponed.get(&host).copied();
+        if postponed.is_some_and(|(at, _)| own > at || node.local().state == State::Left) {
+            postponed = None;
+            self.stopped(host);
+        }
+        if let Some((at, until)) = postponed {
+            let is_over = step.is_woken && shown >= until;
+            let wakes = node.poll_timeout().is_some_and(|due| due <= until);
+            results.check(Checker::Refutations, wakes && !is_over, || {
+                format!("the node must refute its death at {at} by {until:?}, or rest")
+            });
+        }
+        let Some(claimed) = claimed.filter(|&it| postponed.is_none_or(|(at, _)| it > at)) else {
+            return;
+        };
         let above = own > claimed || own == Incarnation::LAST;
         results.check(Checker::Refutations, above, || {
             format!(

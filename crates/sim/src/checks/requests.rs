@@ -63,7 +63,10 @@ impl Requests {
                 let by = if is_broadcast { By::Everybody } else { By::Itself };
                 self.open.insert((host, request), Open { since: results.now(), by });
             }
-            Command::SetAckPayload(_) | Command::AddSeed { .. } | Command::RemoveSeed { .. } => {}
+            Command::SetAckPayload(_)
+            | Command::AddSeed { .. }
+            | Command::RemoveSeed { .. }
+            | Command::AllowRest(_) => {}
         }
     }
 

@@ -37,7 +37,8 @@ checkers! {
     /// A member is declared dead only after a suspicion that was gossiped and ran its time, and
     /// left only after it announced its leave.
     Verdicts = "verdicts", Real;
-    /// A node answers a false claim about itself with a higher incarnation, in the same step.
+    /// A node answers a false claim about itself with a higher incarnation: an accusation in the same
+    /// step, and a verdict after `probe_timeout` at the latest, unless it rests.
     Refutations = "refutations", Small;
     /// A dead or left member becomes live again only at a higher incarnation.
     Resurrection = "resurrection", Small;
@@ -92,6 +93,9 @@ checkers! {
     /// Dead and left members are reaped on time, and no suspicion runs longer than its accusers
     /// allow.
     Deadlines = "deadlines", Small;
+    /// A node rests only because it flapped, only while members that are well say so, and not for
+    /// long after its network works again.
+    Rests = "rests", Small;
     /// A node does not wake forever at the same instant, and one with queued claims wakes within a
     /// gossip interval.
     Progress = "progress", Any;

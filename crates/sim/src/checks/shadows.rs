@@ -5,8 +5,10 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use mingle_proto::{Change, Config, Event, Evidence, Input, Instant, Lateness, Member, Node};
-use mingle_wire::{Message, SECOND_DIALECT, StreamMessage, memberlist};
+use mingle_proto::{
+    Change, Config, Event, Evidence, ExchangeId, Input, Instant, Lateness, Member, Node,
+};
+use mingle_wire::{Message, Opinion, SECOND_DIALECT, StreamMessage, memberlist};
 
 use super::answers::Answers;
 use super::corrections::Corrections;
@@ -19,9 +21,11 @@ use super::names::{NameId, Names};
 use super::pings::Pings;
 use super::probing::Probing;
 use super::refutations::{Myself, Refutations};
+use super::rests::Rests;
 use super::results::{Checker, Results};
 use super::resurrection::Resurrection;
 use super::shown::Shown;
+use super::silences::Silences;
 use super::transmits::{Occasion, Transmits};
 use super::verdicts::{Case, Verdicts};
 use super::views::View;
@@ -49,6 +53,8 @@ pub(super) struct Shadows {
     corrections: Corrections,
     links: Links,
     shown: Shown,
+    silences: Silences,
+    rests: Rests,
     occasion: Occasion,
     /// The member that answered an inquiry on a stream in this step.
     answered_on_stream: Option<NameId>,
@@ -103,6 +109,7 @@ impl Shadows {
         self.pings.started(host, node);
         self.corrections.started(host, shown);
         self.links.started(host);
+        self.rests.started(host, node);
         let host = host as usize;
         if self.views.len() <= host {
             self.views.resize_with(host + 1, || None);
@@ -127,6 +134,8 @@ impl Shadows {
         self.inquiries.stopped(host);
         self.verdicts.stopped(host);
         self.resurrection.stopped(host);
+        self.refutations.stopped(host);
+        self.silences.stopped(host);
     }
 
     pub(super) fn before(&mut self, host: u32, input: &Input<'_>) {
@@ -138,6 +147,7 @@ impl Shadows {
         };
         self.answers.before(self.occasion == Occasion::Woken);
         self.shown.before(&mut self.names, input);
+        self.silences.before(host, input);
         if let Input::ConnectionRefused { .. } = input {
             self.verdicts.refused(host);
         }
@@ -151,17 +161,24 @@ impl Shadows {
         {
             self.answered_on_stream = Some(about);
         }
-        let Self { names, views, refutations, resurrection, corrections, .. } = self;
+        let Self { names, views, refutations, resurrection, corrections, inquiries, .. } = self;
         let Some(view) = views.get(host as usize).and_then(Option::as_ref) else { return };
         let Some(me) = Myself::of(view) else { return };
         view_claims::for_each(me.name, input, |message| {
             refutations.received(me, message);
             resurrection.received(names, view, message);
             corrections.received(names, None, message);
+            inquiries.received(names, message, false);
         });
     }
 
     fn packet(&mut self, host: u32, (from, received): (SocketAddr, Instant), body: &[u8]) {
+        if let Ok(opinion) = Opinion::decode(body) {
+            self.silences.received(&mut self.names, host, opinion);
+            return self.rests.received(host, opinion);
+        }
+        let (is_resting, port_closed) =
+            (self.rests.is_resting(host), packets::has_closed_port(body));
         let Self { names, views, answers, pings, deadlines, verdicts, inquiries, .. } = self;
         let Self { refutations, resurrection, corrections, probing, .. } = self;
         let view = views.get(host as usize).and_then(Option::as_ref);
@@ -180,13 +197,14 @@ impl Shadows {
                     probing.acked(host, ack.seq);
                 }
                 answers.packet(host, received, &message);
-                pings.packet(names, host, from, &message);
+                pings.packet(names, host, from, (&message, is_resting));
                 if let Message::IndirectPing(_) = message {
                     self.occasion = Occasion::Relaying;
                 }
             }
             deadlines.received(names, host, &message);
             corrections.received(names, Some(from), &message);
+            inquiries.received(names, &message, port_closed);
             if let (Some(view), Some(me)) = (view, me) {
                 refutations.received(me, &message);
                 resurrection.received(names, view, &message);
@@ -202,11 +220,14 @@ impl Shadows {
         if let Some(message) = packets::claim_in(packet.body) {
             self.verdicts.sent(&mut self.names, &message);
         }
+        if let Ok(opinion) = Opinion::decode(packet.body) {
+            self.rests.sent_opinion(opinion);
+        }
     }
 
     pub(super) fn sent(&mut self, results: &mut Results, packet: &Sent<'_>) {
         let Self { names, views, verdicts, transmits, answers, probing, .. } = self;
-        let Self { pings, gossip, corrections, inquiries, .. } = self;
+        let Self { pings, gossip, corrections, inquiries, rests, .. } = self;
         let view = views.get(packet.host as usize).and_then(Option::as_ref);
         let occasion = self.occasion;
         let messages = memberlist::part_count(packet.body);
@@ -224,6 +245,7 @@ impl Shadows {
             }
             let first = first.get_or_insert(message);
             verdicts.sent(names, &message);
+            rests.sent(packet.host, &message);
             inquiries.sent(names, first, &message);
             transmits.claim(names, &message, first, messages, occasion);
             if occasion != Occasion::Relaying {
@@ -259,6 +281,7 @@ impl Shadows {
         order::member_changed(results, view, step);
         let after = (change != Change::Reaped).then_some(member.state);
         self.probing.member_changed(host, view, id, after);
+        let silence = self.silences.member_changed(config, view, (host, id), (change, member));
         view.change(id, change, member, evidence);
         self.transmits.member_changed(&mut self.names, (me, id), change, member, evidence);
         self.corrections.member_changed((host, id), change);
@@ -266,7 +289,8 @@ impl Shadows {
         self.answers.late(host, lag, shown);
         self.answers.member_changed(results, (host, id), change, member, evidence, shown);
         let names = self.names.len();
-        let case = Case { host, me, about: id, change, member, evidence, shown, count, known };
+        let case =
+            Case { host, me, about: id, change, member, evidence, shown, count, known, silence };
         self.resurrection.member_changed(results, config, names, case);
         self.deadlines.member_changed(results, &mut self.names, config, case);
         self.inquiries.member_changed(results, config, case);
@@ -290,7 +314,12 @@ impl Shadows {
         }
         let Some(view) = self.views.get_mut(host as usize).and_then(Option::as_mut) else { return };
         let config = node.config();
-        self.refutations.handled(results, node.local_incarnation());
+        let (was_resting, is_resting) = (self.rests.is_resting(host), node.rest().is_some());
+        if is_resting && !was_resting {
+            self.verdicts.withdrew(&mut self.names, view.me(), node.local_incarnation());
+        }
+        self.refutations.handled(results, step, was_resting);
+        self.rests.handled(results, step);
         self.resurrection.handled(config, self.names.len(), view, (host, shown));
         for (about, incarnation) in self.deadlines.repeated(&step) {
             self.transmits.repeated(view.me(), about, incarnation);
@@ -305,7 +334,7 @@ impl Shadows {
         self.pings.handled(results, step);
         self.gossip.handled(results, node);
         self.corrections.handled(results, &self.names, host, shown);
-        self.shown.handled(results, &mut self.names, config, view, shown);
+        self.shown.handled(results, &mut self.names, config, view, (shown, is_resting));
         order::handled(results, view);
         view.handled(results, &mut self.names, node);
         self.fingerprints.handled(results, host, view.digest(), node);
@@ -322,17 +351,27 @@ impl Shadows {
     }
 
     /// Handles a message that a node wrote to a stream.
-    pub(super) fn sent_message(&mut self, message: &StreamMessage<'_>, body: &[u8]) {
+    pub(super) fn sent_message(
+        &mut self,
+        (host, to): (u32, SocketAddr),
+        message: &StreamMessage<'_>,
+        body: &[u8],
+    ) {
+        self.silences.sent_message(host, to);
         self.shown.sent_message(message, body);
     }
 
-    pub(super) fn turn(&mut self, turn: Turn) {
+    pub(super) fn turn(&mut self, exchange: ExchangeId, turn: Turn) {
+        if turn == Turn::Dial {
+            self.silences.dials(exchange);
+        }
         self.shown.turn(turn);
     }
 
     /// Handles any event. If it is about a member, [`member_changed`](Self::member_changed) comes
     /// first.
     pub(super) fn event(&mut self, results: &mut Results, host: u32, event: &Event) {
+        self.rests.event(results, host, event);
         if let Event::Refuted { evidence, .. } = event {
             self.answers.refuted(host, &evidence.cause);
         }

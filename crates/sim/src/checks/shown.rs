@@ -13,7 +13,7 @@ use crate::watch::Turn;
 
 /// The views that a node writes to streams in this step.
 ///
-/// Each view includes the node itself. Members that died or left more than
+/// Each view includes the node itself, unless it rests. Members that died or left more than
 /// `gossip_to_the_dead_time` ago are included only in replies, and only if the received view lists
 /// them as alive. In addition, a view has the goodbyes of mingle nodes, unless it is a reply to a view
 /// without another live member.
@@ -56,10 +56,11 @@ impl Shown {
         names: &mut Names,
         config: &Config,
         view: &View,
-        shown: Instant,
+        (shown, is_resting): (Instant, bool),
     ) {
         for (turn, body) in std::mem::take(&mut self.views) {
             let believed = |id| match turn {
+                _ if is_resting && id == view.me() => None,
                 Turn::Reply => view.before(id),
                 Turn::Dial | Turn::Close => view.get(id),
             };

@@ -167,6 +167,10 @@ impl Transmits {
                 host.set(about, claim);
             }
         }
+        // A resting node must not send any claim.
+        if node.rest().is_some() {
+            *host = Host::default();
+        }
         if !self.written.is_empty() {
             let limit = formulas::transmits(config, size);
             remove_first_parts(&mut self.written);

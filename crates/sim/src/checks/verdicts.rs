@@ -1,10 +1,11 @@
-//! A member is declared dead only after a suspicion that was gossiped and ran its time, and left
-//! only after it announced its leave. Otherwise a live member has no chance to refute.
+//! A member is declared dead only after a suspicion that was gossiped and ran its time, or after it
+//! withdrew itself, and left only after it announced its leave. Otherwise a live member has no
+//! chance to refute.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use mingle_proto::{Cause, Change, Config, Evidence, Instant, Lateness, Member};
+use mingle_proto::{Cause, Change, Config, Evidence, Instant, Lateness, Member, Node};
 use mingle_wire::{Incarnation, Message, State};
 
 use super::formulas::Bounds;
@@ -51,6 +52,8 @@ pub(super) struct Case<'a> {
     pub(super) count: usize,
     /// The number of members that the observer knew before, in any state.
     pub(super) known: usize,
+    /// The length that the suspicion needed because the member's machine was silent, if it was.
+    pub(super) silence: Option<Duration>,
 }
 
 /// Suspicion timeouts are rounded down to milliseconds, as in memberlist's
@@ -76,6 +79,11 @@ impl Verdicts {
             *held = claim.incarnation.max(*held);
             self.spread.insert((about, claim.incarnation));
         }
+    }
+
+    /// Records that a node withdraws itself to rest.
+    pub(super) fn withdrew(&mut self, names: &mut Names, me: NameId, incarnation: Incarnation) {
+        self.declared.insert((me, incarnation, names.id(Node::WITHDRAWN)));
     }
 
     /// Records a forged claim. Nodes may believe it.
@@ -152,7 +160,8 @@ impl Verdicts {
                 let accusers: Vec<NameId> = accusers.iter().map(|name| names.id(name)).collect();
                 self.expired(results, names, config, case, &accusers, *ran);
             }
-            Cause::Superseded { .. } => {}
+            // The checkers of inquiries and of rests look at these.
+            Cause::Superseded { .. } | Cause::HeardDown { .. } => {}
             Cause::Declared { by } => {
                 let declared = self.declared.contains(&(case.about, at, names.id(by)));
                 results.check(Checker::Verdicts, declared, || {
@@ -199,6 +208,7 @@ impl Verdicts {
         let confirmed = u32::try_from(accusers.len()).unwrap_or(u32::MAX).saturating_sub(1);
         let usual = bounds.least(confirmed);
         let least = if running.refused { config.restart_grace.min(usual) } else { usual };
+        let least = case.silence.map_or(least, |silence| silence.min(least));
         let long_enough = confirmed <= bounds.wanted && ran + ROUNDING >= least;
         results.check(Checker::Verdicts, long_enough, || {
             let (wanted, count) = (bounds.wanted, running.count);

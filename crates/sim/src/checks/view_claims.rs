@@ -21,6 +21,7 @@ pub(super) fn for_each(me: &str, input: &Input<'_>, mut take: impl FnMut(&Messag
         let (incarnation, node) = (alive.incarnation, alive.node);
         take(&match state {
             State::Alive => Message::Alive(alive),
+            State::Dead if node == me => Message::Dead(Dead { incarnation, node, from: "a peer" }),
             State::Suspect | State::Dead => {
                 Message::Suspect(Suspect { incarnation, node, from: me })
             }

@@ -387,6 +387,7 @@ impl<'s> Crowd<'s> {
             | Input::ExchangeMessage { body, .. } => self.transcript.add_bytes(body),
             Input::ExchangeEnded { .. }
             | Input::ConnectionRefused { .. }
+            | Input::ConnectionUnanswered { .. }
             | Input::SendFailed { .. }
             | Input::Timeout
             | Input::Command(_) => {}

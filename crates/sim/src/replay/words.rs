@@ -73,6 +73,9 @@ impl Description {
             Input::ConnectionRefused { exchange } => {
                 line("end", None).say(stream(*exchange)).say("the machine refused the connection")
             }
+            Input::ConnectionUnanswered { exchange, .. } => {
+                line("end", None).say(stream(*exchange)).say("the machine did not react")
+            }
             Input::SendFailed { to, kind } => line("unsent", Some(*to)).say(unsent(*kind)),
             Input::Timeout => line("timer", None),
             Input::Command(command) => line("command", None).command(command),
@@ -301,6 +304,8 @@ impl Description {
             Command::Forget { request, name } => {
                 self.say(format!("{}: forget", request.0)).name(name)
             }
+            Command::AllowRest(true) => self.say("allow the node to rest"),
+            Command::AllowRest(false) => self.say("forbid the node to rest"),
         }
     }
 

@@ -319,6 +319,9 @@ impl Observer for Tape {
                 let text = format!("its stream failed: {}", words::end(end));
                 self.here(now, host, Part::new(Topic::Streams, text));
             }
+            Input::ConnectionUnanswered { .. } => {
+                self.here(now, host, Part::new(Topic::Streams, "its connection got no reaction"));
+            }
             Input::ConnectionRefused { .. } => {
                 self.here(now, host, Part::new(Topic::Streams, "its connection was refused"));
             }

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use mingle_proto::{Cause, Change, Done, Event, Evidence, ExchangeEnd, LinkKind, Sought, Via};
+use mingle_wire::Opinion;
 use mingle_wire::native::{Native, Spread};
 use mingle_wire::{
     Address, Alive, Dead, IndirectPing, Message, Nack, NodeState, Ping, StreamMessage, Suspect,
@@ -60,7 +61,15 @@ pub(super) fn native(body: &[u8]) -> String {
         Ok(Native::Doubt(doubt)) => format!("{:?} does not answer: please check", doubt.node),
         Ok(Native::Taken { .. }) => "is forwarding the broadcast".to_owned(),
         Ok(Native::Through { reached, .. }) => format!("broadcast done: {reached} members reached"),
-        Err(reason) => format!("refused: {reason}"),
+        Err(reason) => match Opinion::decode(body) {
+            Ok(Opinion::NoConnection { node, .. }) => format!("could not connect to {node:?}"),
+            Ok(Opinion::Question { .. }) => "asks whether the trouble is its own".to_owned(),
+            Ok(Opinion::Answer { is_well, sees_dead, .. }) => {
+                let well = if is_well { "is well" } else { "is not well" };
+                format!("{well}, and sees the asker {}", if sees_dead { "dead" } else { "live" })
+            }
+            Ok(_) | Err(_) => format!("refused: {reason}"),
+        },
     }
 }
 

@@ -52,6 +52,7 @@ impl World {
             | Input::ExchangeMessage { .. }
             | Input::ExchangeEnded { .. }
             | Input::ConnectionRefused { .. }
+            | Input::ConnectionUnanswered { .. }
             | Input::SendFailed { .. }
             | Input::Command(_) => return,
         }

@@ -527,7 +527,8 @@ impl World {
                     let shown = self.host(to).clock.read(self.now);
                     self.streams.get(stream).is_some_and(|open| open.deadline > shown)
                 };
-                if !is_early && self.streams.close(stream).is_some() {
+                if !is_early && let Some(closed) = self.streams.close(stream) {
+                    let is_unanswered = closed.connects.is_none_or(|at| at > self.now);
                     if end != ExchangeEnd::Closed {
                         self.network.traffic.streams_failed += 1;
                     }
@@ -536,6 +537,9 @@ impl World {
                         to,
                         match end {
                             ExchangeEnd::Unreachable => Input::ConnectionRefused { exchange },
+                            ExchangeEnd::TimedOut if is_unanswered => {
+                                Input::ConnectionUnanswered { exchange, end }
+                            }
                             _ => Input::ExchangeEnded { exchange, end },
                         },
                     );

@@ -178,6 +178,7 @@ impl World {
         if !target_is_up {
             return;
         }
+        self.streams.connect(stream, self.now + open);
         let Some(after) = self.message_passage(host, target, stream, body) else { return };
         let at = self.now + open + after;
         let from = self.host(host).address;

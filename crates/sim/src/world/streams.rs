@@ -9,6 +9,8 @@ pub(super) struct Stream {
     /// The dialer's timeout, by its own clock.
     pub(super) deadline: Instant,
     pub(super) listener: Option<End>,
+    /// The time at which the peer's machine accepts the connection, if it ever does.
+    pub(super) connects: Option<Instant>,
 }
 
 /// One end of a stream: a process, and its number for the exchange.
@@ -31,12 +33,18 @@ pub(super) struct Streams {
 impl Streams {
     pub(super) fn dial(&mut self, dialer: End, deadline: Instant) -> u64 {
         self.next += 1;
-        self.open.insert(self.next, Stream { dialer, deadline, listener: None });
+        self.open.insert(self.next, Stream { dialer, deadline, listener: None, connects: None });
         self.next
     }
 
     pub(super) fn get(&self, stream: u64) -> Option<Stream> {
         self.open.get(&stream).copied()
+    }
+
+    pub(super) fn connect(&mut self, stream: u64, at: Instant) {
+        if let Some(open) = self.open.get_mut(&stream) {
+            open.connects = Some(at);
+        }
     }
 
     /// Records that the listener has received the first message.

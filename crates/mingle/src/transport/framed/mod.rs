@@ -157,6 +157,10 @@ impl<D: Dialer> Transport for Framed<D> {
         self.inner.dialer.refuses_only_if_closed()
     }
 
+    fn connects_to_paused(&self) -> bool {
+        self.inner.dialer.connects_to_paused()
+    }
+
     fn is_encrypted(&self) -> bool {
         self.inner.dialer.is_encrypted()
     }

@@ -46,6 +46,9 @@ pub(super) enum What {
         exchange: ExchangeId,
         end: ExchangeEnd,
     },
+    Unanswered {
+        exchange: ExchangeId,
+    },
     Woken,
     Commanded,
     Sent {
@@ -132,6 +135,10 @@ impl Call {
                 let input = Input::ExchangeMessage { exchange: *exchange, body };
                 onlooker.before(now, host, &input);
             }
+            &What::Unanswered { exchange } => {
+                let end = ExchangeEnd::TimedOut;
+                onlooker.before(now, host, &Input::ConnectionUnanswered { exchange, end });
+            }
             What::Ended { exchange, end } => {
                 let input = match *end {
                     ExchangeEnd::Unreachable => Input::ConnectionRefused { exchange: *exchange },
@@ -193,6 +200,7 @@ impl Observer for History {
             Input::ConnectionRefused { exchange } => {
                 What::Ended { exchange, end: ExchangeEnd::Unreachable }
             }
+            Input::ConnectionUnanswered { exchange, .. } => What::Unanswered { exchange },
             Input::Timeout => What::Woken,
             Input::Command(_) => What::Commanded,
             Input::SendFailed { .. } => unreachable!("the simulated network reports no failures"),

@@ -1,6 +1,7 @@
 //! Draws a scenario from a seed.
 
 mod faults;
+mod flapping;
 mod network;
 mod rare;
 
@@ -41,6 +42,7 @@ pub fn draw(seed: u64) -> Scenario {
     };
     scenario.faults = faults::draw(&mut rng, nodes, duration);
     rare::draw(&mut Rng::new(seed ^ 0x4a_4e5), &mut scenario);
+    flapping::draw(&mut Rng::new(seed ^ 0xf1_a99), &mut scenario);
     scenario.network.streams = Rng::new(seed ^ 0x57_4ea).chance(Chance::of(0.125));
     scenario
 }

@@ -1,0 +1,190 @@
+//! Finds out whether this node flaps: it dies again and again, or is accused all the time while its
+//! packets get lost. It asks other members before it believes either.
+
+use std::net::SocketAddr;
+
+use mingle_wire::{Incarnation, State};
+use serde::{Deserialize, Serialize};
+
+use super::Node;
+use super::resting::MEMORY;
+use crate::timers::Timer;
+use crate::{Cause, Instant, RestReason, Via};
+
+/// The number of questions in a consultation. In a small cluster, each member gets several.
+const QUESTIONS: usize = 16;
+/// With at most so many answers, the node loses its packets.
+const FEW_ANSWERS: u32 = 6;
+/// The node never relies on fewer members or answers.
+const LEAST_ANSWERS: u32 = 2;
+/// The number of accusations in a row that make a node check its own connection.
+const ACCUSATIONS: u32 = 3;
+
+/// The recent deaths and accusations of this node.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Flapping {
+    /// The last death that others confirmed, or the end of the last rest.
+    pub(super) died: Option<Instant>,
+    streak: Option<Streak>,
+    consultation: Option<Consultation>,
+}
+
+/// Accusations without a long pause between them.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+struct Streak {
+    first: Instant,
+    last: Instant,
+    count: u32,
+}
+
+/// Questions to several members at once.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct Consultation {
+    ends: Instant,
+    /// The numbers of the questions without an answer.
+    open: Vec<u32>,
+    answers: u32,
+    /// The number of answers from members that are well.
+    well: u32,
+    /// The number of those that consider this node dead.
+    dead: u32,
+    /// The address of the last member that answered.
+    witness: Option<SocketAddr>,
+    /// `true` if a streak of accusations was the reason to ask.
+    is_accused: bool,
+    verdict: Option<Verdict>,
+}
+
+/// A claim that this node is dead. Its refutation waits for the answers, because it would bring the
+/// node back into all views.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct Verdict {
+    incarnation: Incarnation,
+    cause: Cause,
+    via: Via,
+    /// A node that may not receive the refutation by gossip.
+    show_to: Option<SocketAddr>,
+}
+
+impl Node {
+    /// Looks at a claim against the present incarnation, and returns whether its refutation must
+    /// wait. Claims about earlier processes and goodbyes are no signs of flapping.
+    pub(super) fn weigh_claim(&mut self, cause: &Cause, via: Via) -> bool {
+        if self.is_resting() || self.postponed().is_some() {
+            return true;
+        }
+        match cause {
+            Cause::Declared { .. } | Cause::HeardDown { state: State::Dead } => {
+                let incarnation = self.local_incarnation();
+                let Some(consultation) = self.consult() else { return false };
+                let cause = cause.clone();
+                consultation.verdict = Some(Verdict { incarnation, cause, via, show_to: None });
+                true
+            }
+            Cause::Accused { .. } | Cause::HeardDown { .. } => {
+                if self.extend_streak()
+                    && let Some(consultation) = self.consult()
+                {
+                    consultation.is_accused = true;
+                }
+                false
+            }
+            _ => false,
+        }
+    }
+
+    fn postponed(&mut self) -> Option<&mut Verdict> {
+        let present = self.local_incarnation();
+        let verdict = self.flapping.consultation.as_mut()?.verdict.as_mut();
+        verdict.filter(|verdict| verdict.incarnation == present)
+    }
+
+    /// Notes a node that must get the refutation directly, if one is postponed.
+    pub(super) fn show_refutation_later(&mut self, to: SocketAddr) {
+        if let Some(verdict) = self.postponed() {
+            verdict.show_to.get_or_insert(to);
+        }
+    }
+
+    /// Counts an accusation, and returns whether they have come for long enough to be no accident.
+    fn extend_streak(&mut self) -> bool {
+        let (now, rest_time) = (self.now, self.config.rest_time);
+        let running = self.flapping.streak.filter(|it| now.since(it.last) <= rest_time / 2);
+        let Streak { first, count, .. } =
+            running.unwrap_or(Streak { first: now, last: now, count: 0 });
+        let count = count.saturating_add(1);
+        self.flapping.streak = Some(Streak { first, last: now, count });
+        count >= ACCUSATIONS && now.since(first) >= rest_time / 6
+    }
+
+    /// Returns the running consultation, or starts one. `None` if this node could not rest anyway.
+    fn consult(&mut self) -> Option<&mut Consultation> {
+        if self.flapping.consultation.is_none() && self.may_rest() {
+            let witnesses = self.pick_witnesses(QUESTIONS);
+            if witnesses.len() < LEAST_ANSWERS as usize {
+                return None;
+            }
+            let asked = witnesses.iter().cycle().take(QUESTIONS);
+            let open = asked.map(|&witness| self.ask_opinion(witness)).collect();
+            let ends = self.now + self.config.probe_timeout;
+            self.timers.set(Timer::Rest, ends);
+            self.flapping.consultation = Some(Consultation {
+                ends,
+                open,
+                answers: 0,
+                well: 0,
+                dead: 0,
+                witness: None,
+                is_accused: false,
+                verdict: None,
+            });
+        }
+        self.flapping.consultation.as_mut()
+    }
+
+    pub(super) fn on_consultation_answer(
+        &mut self,
+        from: SocketAddr,
+        number: u32,
+        is_well: bool,
+        sees_dead: bool,
+    ) {
+        let Some(consultation) = &mut self.flapping.consultation else { return };
+        let Some(index) = consultation.open.iter().position(|&open| open == number) else { return };
+        consultation.open.swap_remove(index);
+        consultation.answers += 1;
+        consultation.well += u32::from(is_well);
+        consultation.dead += u32::from(is_well && sees_dead);
+        consultation.witness = Some(from);
+    }
+
+    /// Decides as soon as most members have answered, or when the time is up.
+    pub(super) fn conclude_consultation(&mut self) {
+        let now = self.now;
+        let is_over = |it: &mut Consultation| it.open.len() < QUESTIONS / 2 || now >= it.ends;
+        let Some(consultation) = self.flapping.consultation.take_if(is_over) else { return };
+        self.timers.cancel(Timer::Rest);
+        let Consultation { answers, well, dead, witness, is_accused, verdict, .. } = consultation;
+        let verdict = verdict.filter(|verdict| verdict.incarnation == self.local_incarnation());
+        let most_say = |count: u32| answers >= LEAST_ANSWERS && 2 * count > answers;
+        let memory = self.config.rest_time.saturating_mul(MEMORY);
+        let died_again = verdict.is_some()
+            && most_say(dead)
+            && self.flapping.died.replace(now).is_some_and(|before| now.since(before) <= memory);
+        let loses_packets = is_accused && most_say(well) && answers <= FEW_ANSWERS;
+        let reason = match (died_again, loses_packets) {
+            (true, _) => Some(RestReason::Deaths),
+            (false, true) => Some(RestReason::Loss),
+            (false, false) => None,
+        };
+        if let Some((reason, witness)) = reason.zip(witness).filter(|_| self.may_rest()) {
+            self.flapping.streak = None;
+            self.begin_rest(reason, witness);
+        } else if let Some(verdict) = verdict.filter(|_| self.leaving == super::Leaving::No) {
+            self.refute(verdict.incarnation, verdict.cause, verdict.via);
+            if let Some(to) = verdict.show_to {
+                self.send_refutation(to);
+            }
+        }
+    }
+}
