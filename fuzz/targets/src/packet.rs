@@ -1,3 +1,4 @@
+use mingle_wire::Opinion;
 use mingle_wire::memberlist::{MAX_PART, MAX_PARTS, append_part, decode_message, messages};
 use mingle_wire::native::Native;
 
@@ -10,6 +11,11 @@ pub fn packet(body: &[u8]) {
         let mut encoded = Vec::new();
         native.encode(&mut encoded);
         assert_eq!(Native::decode(&encoded), Ok(native), "encoded as {encoded:02x?}");
+    }
+    if let Ok(opinion) = Opinion::decode(body) {
+        let mut encoded = Vec::new();
+        opinion.encode(&mut encoded);
+        assert_eq!(Opinion::decode(&encoded), Ok(opinion), "encoded as {encoded:02x?}");
     }
     let mut encoded = Vec::new();
     let mut again = Vec::new();

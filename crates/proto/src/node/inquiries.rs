@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::exchanges::Purpose;
 use super::writing::Intent;
-use super::{Edition, Leaving, Node};
+use super::{Edition, Leaving, Node, opinions};
 use crate::members::{MemberKey, Slot};
 use crate::timers::Timer;
 use crate::{Cause, Counter, Instant, Profile, Via};
@@ -201,7 +201,7 @@ impl Node {
     }
 
     /// Pings a member that a peer's view lists as suspect or dead while we consider it alive. The
-    /// ping includes the accusation, so that the member can refute it. We accuse it only if it is
+    /// ping includes that claim, so that the member can refute it. We accuse it only if it is
     /// silent. Returns the number of the ping, if one was sent.
     pub(super) fn check_hearsay(
         &mut self,
@@ -214,7 +214,16 @@ impl Node {
             return None;
         }
         let seq = self.inquire(key, Question::Hearsay { state, incarnation, via })?;
-        self.intents.push_back(Intent::Inquiry { to: key, seq, accused_at: Some(incarnation) });
+        // A member that may flap must not take the news of its death for a mere accusation.
+        let may_rest =
+            self.members.get(key).profile.versions().dialect() >= Some(opinions::DIALECT);
+        self.intents.push_back(
+            if state == State::Dead && may_rest && self.edition >= Edition::V6 {
+                Intent::Verdict { to: key, seq, incarnation }
+            } else {
+                Intent::Inquiry { to: key, seq, accused_at: Some(incarnation) }
+            },
+        );
         Some(seq)
     }
 

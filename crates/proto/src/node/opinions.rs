@@ -21,7 +21,7 @@ const MOST_MISSED: u32 = 1;
 /// last from it must not take their death for their own fault.
 const AFTERMATH: u32 = 60;
 
-/// What a node knows of its own connection to the cluster.
+/// The recent results of this node's own pings, and the last outage that it saw.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Wellness {
     /// One bit for each of the last direct pings, set if it got no answer.

@@ -60,6 +60,12 @@ pub(super) enum Intent {
         seq: SeqNo,
         accused_at: Option<Incarnation>,
     },
+    /// A ping together with the claim that its target is dead at this incarnation.
+    Verdict {
+        to: MemberKey,
+        seq: SeqNo,
+        incarnation: Incarnation,
+    },
     /// A ping together with our goodbye.
     Goodbye {
         to: MemberKey,
@@ -119,9 +125,10 @@ impl Intent {
         match *self {
             Self::Ping { target, .. } | Self::StreamPing { target, .. } => [Some(target), None],
             Self::IndirectPing { helper, target, .. } => [Some(helper), Some(target)],
-            Self::Gossip { to, .. } | Self::Inquiry { to, .. } | Self::Goodbye { to, .. } => {
-                [Some(to), None]
-            }
+            Self::Gossip { to, .. }
+            | Self::Inquiry { to, .. }
+            | Self::Verdict { to, .. }
+            | Self::Goodbye { to, .. } => [Some(to), None],
             Self::RelayPing { .. }
             | Self::Ack { .. }
             | Self::RelayAck { .. }
@@ -175,18 +182,13 @@ impl Node {
             Intent::Inquiry { to, seq, accused_at } => {
                 Some(self.write_ping(to, seq, accused_at, room, buffer))
             }
-            Intent::Goodbye { to, seq } => {
-                let (local, incarnation) =
-                    (self.members.local().profile.clone(), self.local_incarnation());
-                let (node, from) = (local.name(), local.name());
-                // The target may not know us, and passes on claims about known members only.
-                let claims = [
-                    Message::Alive(local.alive(incarnation)),
-                    Message::Dead(Dead { incarnation, node, from }),
-                ];
-                let claims = if self.goodbye_includes_alive() { &claims[..] } else { &claims[1..] };
-                Some(self.write_ping_beside(to, seq, claims, room, buffer))
+            Intent::Verdict { to, seq, incarnation } => {
+                let (node, from) = (self.members.get(to), self.members.local());
+                let (node, from) = (node.profile.clone(), from.profile.clone());
+                let dead = Dead { incarnation, node: node.name(), from: from.name() };
+                Some(self.write_ping_beside(to, seq, &[Message::Dead(dead)], room, buffer))
             }
+            Intent::Goodbye { to, seq } => Some(self.write_goodbye(to, seq, room, buffer)),
             Intent::Gossip { to, small } => self.write_gossip(to, small, room, buffer),
             Intent::Correction { to, claim } => {
                 buffer.clear();
@@ -283,6 +285,24 @@ impl Node {
         let (node, from) = (suspect.name(), local.name());
         let claim = Message::Suspect(Suspect { incarnation, node, from });
         self.write_ping_beside(target, seq, &[claim], room, buffer)
+    }
+
+    fn write_goodbye(
+        &mut self,
+        to: MemberKey,
+        seq: SeqNo,
+        room: Room,
+        buffer: &mut Vec<u8>,
+    ) -> Output {
+        let (local, incarnation) = (self.members.local().profile.clone(), self.local_incarnation());
+        let (node, from) = (local.name(), local.name());
+        // The target may not know us, and passes on claims about known members only.
+        let claims = [
+            Message::Alive(local.alive(incarnation)),
+            Message::Dead(Dead { incarnation, node, from }),
+        ];
+        let claims = if self.goodbye_includes_alive() { &claims[..] } else { &claims[1..] };
+        self.write_ping_beside(to, seq, claims, room, buffer)
     }
 
     /// Writes a ping with claims for its target: the last ones that fit, or queued ones if none do.

@@ -57,7 +57,7 @@ fn all_members_know_within_three_seconds_that_a_process_has_ended() {
 }
 
 #[test]
-fn a_silent_machine_gets_the_time_for_a_pause() {
+fn a_silent_process_whose_machine_accepts_connections_gets_the_time_for_a_pause() {
     let mut world = World::joined(20, &Config::lan());
     world.up[1] = false;
     let (took, port_closed) = run_until_death(&mut world, "n1");

@@ -33,6 +33,7 @@ enum Delivery {
     Answer { exchange: ExchangeId, body: Vec<u8> },
     Ended { exchange: ExchangeId, end: ExchangeEnd },
     Refused { exchange: ExchangeId },
+    Unanswered { exchange: ExchangeId },
 }
 
 pub(crate) struct World {
@@ -228,6 +229,10 @@ impl World {
             Delivery::Refused { exchange } => {
                 self.input(to, Input::ConnectionRefused { exchange });
             }
+            Delivery::Unanswered { exchange } => {
+                let end = ExchangeEnd::TimedOut;
+                self.input(to, Input::ConnectionUnanswered { exchange, end });
+            }
             Delivery::Ended { exchange, end } => {
                 self.input(to, Input::ExchangeEnded { exchange, end });
             }
@@ -260,7 +265,9 @@ impl World {
             Output::Dial { exchange, to, deadline, answer, content } => {
                 self.add_user_state(node, content, buffer);
                 let body = buffer.clone();
-                match self.reachable(node, to, Carrier::Stream) {
+                // A handshake needs both directions.
+                let answers = |&target: &usize| (self.rule)(target, node, Carrier::Stream);
+                match self.reachable(node, to, Carrier::Stream).filter(answers) {
                     Some(target) if self.refused.contains(&(node, target)) => {
                         let at = self.now + 2 * self.latency(node, target);
                         self.push(at, node, Delivery::Refused { exchange });
@@ -273,7 +280,9 @@ impl World {
                             self.push(at, node, Delivery::Ended { exchange, end });
                         }
                     }
-                    Some(_) | None => {
+                    None => self.push(deadline, node, Delivery::Unanswered { exchange }),
+                    // The machine accepts the connection, as for a process that is paused.
+                    Some(_) => {
                         let end = ExchangeEnd::TimedOut;
                         self.push(deadline, node, Delivery::Ended { exchange, end });
                     }

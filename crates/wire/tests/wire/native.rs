@@ -1,7 +1,7 @@
 //! The exact bytes of the packets that mingle nodes exchange among themselves.
 
 use mingle_wire::native::{Doubt, Forget, Native, Part, SPREAD_OVERHEAD, Spread, UrgentClaim};
-use mingle_wire::{DecodeError, Incarnation, SECOND_DIALECT};
+use mingle_wire::{DecodeError, Incarnation, Opinion, SECOND_DIALECT};
 
 use crate::samples::hex;
 
@@ -35,6 +35,28 @@ fn the_encoding_of_native_packets_does_not_change() {
         message.encode(&mut written);
         assert_eq!(written, encoded, "{message:?}");
         assert_eq!(Native::decode(&encoded), Ok(message));
+    }
+}
+
+#[test]
+fn the_encoding_of_opinions_does_not_change_and_every_truncation_is_rejected() {
+    let incarnation = Incarnation::FIRST.next();
+    let table = [
+        (
+            Opinion::NoConnection { incarnation, node: "web-1", from: "db" },
+            "d210 00000002 05 7765622d31 02 6462",
+        ),
+        (Opinion::Question { number: 7, from: "a" }, "d211 00000007 01 61"),
+        (Opinion::Answer { number: 7, is_well: true, sees_dead: false }, "d212 00000007 01"),
+        (Opinion::Answer { number: 7, is_well: false, sees_dead: true }, "d212 00000007 02"),
+    ];
+    for (opinion, encoded) in table {
+        let encoded = hex(&encoded.replace(' ', ""));
+        let mut written = Vec::new();
+        opinion.encode(&mut written);
+        assert_eq!(written, encoded, "{opinion:?}");
+        assert_eq!(Opinion::decode(&encoded), Ok(opinion));
+        assert!((0..encoded.len()).all(|length| Opinion::decode(&encoded[..length]).is_err()));
     }
 }
 

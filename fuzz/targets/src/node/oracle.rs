@@ -1,6 +1,7 @@
 use std::net::SocketAddr;
 
 use mingle_proto::{Content, Event, ExchangeId, Node, Output, RequestId, Room, Rules};
+use mingle_wire::Opinion;
 use mingle_wire::memberlist::{
     MAX_PARTS, PART_OVERHEAD, append_part, append_user_state, decode_stream, messages, part_count,
 };
@@ -149,7 +150,7 @@ impl Oracle {
         assert!(buffer.len() <= self.room_bytes, "{} bytes", buffer.len());
         if buffer.first() == Some(&SECOND_DIALECT) {
             assert!(
-                Native::decode(buffer).is_ok() && left == 0,
+                (Native::decode(buffer).is_ok() || Opinion::decode(buffer).is_ok()) && left == 0,
                 "the node sent a message that does not decode"
             );
             return;

@@ -1,0 +1,158 @@
+//! A flapping node stays out until its network has worked for a while.
+
+use std::cell::Cell;
+use std::time::Duration;
+
+use mingle_proto::{Change, Command, Config, Counter, Local, Node, RequestId, RestReason};
+use mingle_wire::State;
+
+use crate::world::{World, address, count, name};
+
+const SECOND: Duration = Duration::from_secs(1);
+/// The node that flaps.
+const SICK: usize = 1;
+
+/// Lets the sick node receive nothing for 15 s, and then everything for as long.
+fn flap(world: &mut World) {
+    world.set_rule(|_, to, _| to != SICK);
+    world.run(15 * SECOND);
+    world.heal();
+    world.run(15 * SECOND);
+}
+
+fn resting() -> World {
+    let mut world = World::joined(8, &Config::lan());
+    flap(&mut world);
+    assert!(world.all_see_all(), "the first death is forgiven");
+    flap(&mut world);
+    assert_eq!(world.nodes[SICK].rest().map(|rest| rest.reason), Some(RestReason::Deaths));
+    world
+}
+
+/// Returns how often the first node has seen the sick one come or go.
+fn flaps(world: &World) -> usize {
+    let is_flap = |change: &&Change| matches!(change, Change::Failed | Change::Joined);
+    world.changes(0, SICK).iter().filter(is_flap).count()
+}
+
+fn rests(world: &World) -> u64 {
+    (0..world.nodes.len()).map(|node| count(world, node, Counter::Rests)).sum()
+}
+
+#[test]
+fn a_node_stays_out_after_its_second_death_for_as_long_as_it_flaps() {
+    let mut world = resting();
+    (0..10).for_each(|_| flap(&mut world));
+    assert_eq!((flaps(&world), world.state(0, SICK)), (3, Some(State::Dead)));
+    world.run(40 * SECOND);
+    assert!(world.nodes[SICK].rest().is_some(), "its network has worked for less than a minute");
+    world.run(20 * SECOND);
+    assert!(world.all_see_all() && world.nodes[SICK].rest().is_none());
+}
+
+#[test]
+fn each_relapse_doubles_the_rest_up_to_ten_minutes() {
+    let mut world = resting();
+    for minutes in [1, 2, 4, 8, 10, 10] {
+        assert_eq!(world.nodes[SICK].rest().unwrap().needs, minutes * 60 * SECOND);
+        world.run(minutes * 60 * SECOND);
+        assert!(world.all_see_all());
+        flap(&mut world);
+    }
+    world.run(21 * 60 * SECOND);
+    flap(&mut world);
+    assert!(world.all_see_all(), "ten quiet minutes clear the record");
+}
+
+#[test]
+fn a_node_that_loses_most_of_its_packets_withdraws() {
+    let mut world = World::joined(8, &Config::lan());
+    let sent = Cell::new(0_u32);
+    world
+        .set_rule(move |from, _, _| from != SICK || sent.replace(sent.get() + 1).is_multiple_of(5));
+    world.run(120 * SECOND);
+    assert!(world.nodes[SICK].rest().is_some());
+    assert!((0..8).all(|node| node == SICK || world.state(node, SICK) == Some(State::Dead)));
+    assert!((0..8).all(|node| node == SICK || !world.changes(0, node).contains(&Change::Failed)));
+}
+
+#[test]
+fn a_join_and_a_ban_end_the_rest_at_once() {
+    let join = Command::Join { request: RequestId(9), to: address(0) };
+    for command in [join, Command::AllowRest(false)] {
+        let mut world = resting();
+        world.command(SICK, command);
+        world.run(SECOND / 10);
+        assert!(world.all_see_all(), "{command:?}");
+        flap(&mut world);
+        assert!(world.all_see_all(), "{command:?}");
+    }
+}
+
+#[test]
+fn new_tags_wait_for_the_end_of_the_rest_and_a_goodbye_does_not() {
+    let mut world = resting();
+    world.command(SICK, Command::SetMeta { request: RequestId(9), meta: b"new" });
+    world.run(30 * SECOND);
+    assert_eq!(flaps(&world), 3);
+    world.run(30 * SECOND);
+    assert!(world.all_see_all());
+    assert_eq!(world.nodes[0].member(&name(SICK)).unwrap().meta(), b"new");
+
+    let mut world = resting();
+    world.command(SICK, Command::Leave { request: RequestId(9) });
+    world.run(2 * SECOND);
+    assert_eq!((flaps(&world), world.state(0, SICK)), (3, Some(State::Left)));
+}
+
+#[test]
+fn a_resting_node_serves_as_a_seed_and_follows_the_cluster() {
+    let mut world = resting();
+    let new = world.add(&Config::lan(), Local::new(name(8), address(8).into()));
+    world.join(new, SICK);
+    world.run(2 * SECOND);
+    assert_eq!(
+        (world.state(0, new), world.state(new, 0)),
+        (Some(State::Alive), Some(State::Alive))
+    );
+    assert_eq!(world.state(new, SICK), None);
+    world.set_rule(|from, to, _| from != 5 && to != 5);
+    world.run(30 * SECOND);
+    assert!(world.nodes[SICK].rest().is_some());
+    assert_eq!((world.state(SICK, 5), flaps(&world)), (Some(State::Dead), 3));
+}
+
+#[test]
+fn a_checkpoint_keeps_the_rest() {
+    let mut world = resting();
+    let rest = world.nodes[SICK].rest();
+    world.nodes[SICK] = Node::restore(&world.nodes[SICK].checkpoint()).unwrap();
+    assert_eq!(world.nodes[SICK].rest(), rest);
+    world.run(60 * SECOND);
+    assert!(world.all_see_all());
+}
+
+#[test]
+fn nobody_rests_in_a_small_cluster_or_if_it_is_switched_off() {
+    for (size, rest_time) in [(4, 60 * SECOND), (8, Duration::ZERO)] {
+        let mut world = World::joined(size, &Config { rest_time, ..Config::lan() });
+        (0..3).for_each(|_| flap(&mut world));
+        assert_eq!((rests(&world), flaps(&world)), (0, 6), "{size}");
+    }
+}
+
+#[test]
+fn nobody_rests_after_general_outages() {
+    let halves: fn(usize, usize) -> bool = |from, to| from % 2 == to % 2;
+    for (passes, seconds) in [(halves, 8), (halves, 20), (halves, 70), (|_, _| false, 70)] {
+        let mut world = World::joined(20, &Config::lan());
+        for _ in 0..4 {
+            world.set_rule(move |from, to, _| passes(from, to));
+            world.run(seconds * SECOND);
+            world.heal();
+            world.run(30 * SECOND);
+        }
+        assert_eq!(rests(&world), 0, "after outages of {seconds} s");
+        assert!(world.all_see_all());
+    }
+}

@@ -1,0 +1,50 @@
+//! A verdict that no suspicion has announced is checked before it is believed.
+
+use std::time::Duration;
+
+use mingle_proto::{Change, Config, Counter, Hearsay, Rules};
+use mingle_wire::{Dead, Message, State};
+
+use crate::world::{World, address, count, name};
+
+const MS: Duration = Duration::from_millis(1);
+
+/// Tells all nodes from the third on that the first one has declared the second one dead.
+fn spread_verdict(world: &mut World) {
+    let incarnation = world.nodes[1].local_incarnation();
+    let mut body = Vec::new();
+    Message::Dead(Dead { incarnation, node: &name(1), from: &name(0) }).encode(&mut body);
+    for node in 2..world.nodes.len() {
+        world.inject(node, address(0), &body);
+    }
+}
+
+#[test]
+fn one_node_cannot_declare_a_healthy_member_dead_for_all() {
+    let mut world = World::joined(8, &Config::lan());
+    spread_verdict(&mut world);
+    world.run(5000 * MS);
+    for viewer in 2..8 {
+        assert_eq!(world.changes(viewer, 1), [Change::Renewed], "at {viewer}");
+        assert_eq!(count(&world, viewer, Counter::VerdictsHeld), 1);
+    }
+}
+
+#[test]
+fn a_true_verdict_is_believed_after_one_timeout() {
+    let mut world = World::joined(8, &Config::lan());
+    world.up[1] = false;
+    spread_verdict(&mut world);
+    world.run(499 * MS);
+    assert!((2..8).all(|viewer| world.state(viewer, 1) == Some(State::Alive)));
+    world.run(MS);
+    assert!((2..8).all(|viewer| world.state(viewer, 1) == Some(State::Dead)));
+}
+
+#[test]
+fn with_the_rule_of_memberlist_it_is_believed_at_once() {
+    let rules = Rules { hearsay: Hearsay::Accused, ..Rules::MINGLE };
+    let mut world = World::joined(8, &Config { rules, ..Config::lan() });
+    spread_verdict(&mut world);
+    assert_eq!(world.changes(2, 1), [Change::Failed]);
+}
