@@ -178,6 +178,7 @@ impl Outcome {
             ("failures_of_concerned", is.failures_of_concerned, expect.failures_of_concerned),
             ("suspicions", is.suspicions + is.suspicions_of_concerned, expect.suspicions),
             ("refutations", is.refutations, expect.refutations),
+            ("rests", is.rests, expect.rests),
             ("false_goodbyes", is.false_goodbyes, expect.false_goodbyes),
             ("returns_of_the_dead", is.returns_of_the_dead, expect.returns_of_the_dead),
             ("longest_queue", is.longest_queue, expect.longest_queue),
@@ -188,6 +189,7 @@ impl Outcome {
             }
         }
         for (name, count, least) in [
+            ("rests_at_least", is.rests, expect.rests_at_least),
             ("requests_refused_at_least", is.requests_refused, expect.requests_refused_at_least),
             ("messages_refused_at_least", is.messages_refused, expect.messages_refused_at_least),
         ] {

@@ -36,6 +36,7 @@ const ROWS: &[Row] = rows! {
     "  at concerned nodes" Count |o| count(o.measured.false_failures_at_concerned);
     "failures of concerned" Count |o| count(o.measured.failures_of_concerned);
     "late failures" Count |o| count(o.measured.late_failures);
+    "rests" Count |o| count(o.measured.rests);
     "false goodbyes" Count |o| count(o.measured.false_goodbyes);
     "suspicions" Count |o| count(o.measured.suspicions);
     "  of concerned" Count |o| count(o.measured.suspicions_of_concerned);

@@ -60,6 +60,8 @@ struct Suspicion {
     /// accusation once.
     is_own: bool,
     is_repeated: bool,
+    /// `true` if the observer has rested since, so that only its last ping shows when the end is.
+    has_rested: bool,
     /// The extra time that the suspect gets because the observer was late.
     extension: Duration,
     /// The time that the suspect has to answer a ping before the suspicion expires.
@@ -197,7 +199,10 @@ impl Deadlines {
         }
         if step.node.rest().is_some() {
             // A resting node leaves verdicts to others, so its suspicions begin again each time.
-            host.suspicions.values_mut().for_each(|suspicion| suspicion.spare(step.shown));
+            for suspicion in host.suspicions.values_mut() {
+                suspicion.has_rested = true;
+                suspicion.spare(step.shown);
+            }
             host.first = None;
         }
         let due = step.node.poll_timeout();
@@ -276,6 +281,7 @@ impl Suspicion {
             accusers: vec![by],
             is_own: by == case.me,
             is_repeated: false,
+            has_rested: false,
             extension: Duration::ZERO,
             ping_timeout: config.probe_timeout,
             pinged: None,
@@ -290,7 +296,8 @@ impl Suspicion {
     /// over, and no other member confirmed it although some could have.
     fn may_be_repeated(&self, shown: Instant) -> bool {
         let is_alone = self.is_own && self.accusers.len() == 1 && self.bounds.wanted > 0;
-        let is_over = self.pinged.is_some() && self.ends <= shown + 2 * ROUNDING;
+        let ends = |pinged| if self.has_rested { pinged + self.ping_timeout } else { self.ends };
+        let is_over = self.pinged.is_some_and(|pinged| ends(pinged) <= shown + 2 * ROUNDING);
         is_alone && is_over && !self.is_repeated
     }
 

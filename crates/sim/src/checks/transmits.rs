@@ -167,9 +167,12 @@ impl Transmits {
                 host.set(about, claim);
             }
         }
-        // A resting node must not send any claim.
         if node.rest().is_some() {
-            *host = Host::default();
+            results.check(Checker::Transmits, self.written.is_empty(), || {
+                format!("the node rests, but sent {:?}", self.written)
+            });
+            host.unfinished = 0;
+            host.sent.iter_mut().flatten().for_each(|sending| sending.is_enough = true);
         }
         if !self.written.is_empty() {
             let limit = formulas::transmits(config, size);
@@ -292,7 +295,7 @@ fn is_goodbye(body: &[u8]) -> bool {
 }
 
 /// Returns whether a claim is for one member only and does not count as a transmission. This
-/// applies to an accusation next to a ping of the accused, and to corrections.
+/// applies to an accusation or a verdict next to a ping of its subject, and to corrections.
 fn bypasses_queue(
     message: &Message<'_>,
     first: &Message<'_>,
@@ -303,6 +306,10 @@ fn bypasses_queue(
         (Message::Ping(ping), Message::Suspect(claim)) => {
             let own = is_inquiry(ping.seq) || occasion != Occasion::Relaying;
             messages == 2 && claim.node == ping.node && claim.from == ping.source.node && own
+        }
+        (Message::Ping(ping), Message::Dead(claim)) => {
+            let is_own = claim.from == ping.source.node && is_inquiry(ping.seq);
+            messages == 2 && claim.node == ping.node && is_own
         }
         (Message::Dead(_) | Message::Suspect(_) | Message::Alive(_), _) => {
             messages == 1 && occasion != Occasion::Woken

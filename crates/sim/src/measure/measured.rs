@@ -42,6 +42,8 @@ pub struct Measured {
     pub suspicions_of_concerned: u64,
     /// The number of times that nodes refuted an accusation with a higher incarnation.
     pub refutations: u64,
+    /// The number of times that a node began to rest.
+    pub rests: u64,
     /// The number of processes that ended without leaving the cluster.
     pub crashes: u64,
     /// Time from a crash until the first other node declares the member dead.

@@ -73,6 +73,7 @@ struct Subject {
     doubted: Option<Instant>,
     ill: Concern,
     cut: Concern,
+    is_resting: bool,
     health: u32,
     health_since: Option<Instant>,
     health_seconds: f64,
@@ -549,6 +550,10 @@ impl Observer for Measures {
     }
 
     fn handled(&mut self, _: Instant, host: u32, _: Instant, node: &Node) {
+        if let Some(is) = self.subjects.get_mut(host as usize) {
+            let was_resting = std::mem::replace(&mut is.is_resting, node.rest().is_some());
+            self.so_far.rests += u64::from(is.is_resting && !was_resting);
+        }
         let queued = node.queued() as u64;
         if queued > self.so_far.longest_queue {
             self.so_far.longest_queue = queued;

@@ -47,6 +47,12 @@ pub struct Expect {
     /// Maximum number of refutations.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub refutations: Option<u64>,
+    /// Maximum number of times that a node begins to rest.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rests: Option<u64>,
+    /// Minimum number of times that a node begins to rest.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rests_at_least: Option<u64>,
     /// Maximum number of times that a running node is seen to leave although it stays.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub false_goodbyes: Option<u64>,
@@ -90,6 +96,8 @@ impl Default for Expect {
             failures_of_concerned: None,
             suspicions: None,
             refutations: None,
+            rests: None,
+            rests_at_least: None,
             false_goodbyes: None,
             returns_of_the_dead: None,
             longest_queue: None,
