@@ -26,6 +26,7 @@
 //! | Two nodes have the same name. | [`Cluster::conflicts`], and [`Cluster::conflicting_node`] for this node's name |
 //! | A member advertises an address that is unreachable. | [`Cluster::behind_nat`] |
 //! | The disk is full or broken. | [`Cluster::state_file`], [`Cluster::replicas`] |
+//! | This node keeps failing, and stays out of the cluster. | [`Cluster::resting`] |
 //! | A member failed unexpectedly. | [`Cluster::why`] |
 //!
 //! The node logs through the crate `tracing`, with targets that begin with `mingle`.
@@ -35,12 +36,16 @@
 //! [`Cluster::conflicts`]: crate::Cluster::conflicts
 //! [`Cluster::refused`]: crate::Cluster::refused
 //! [`Cluster::replicas`]: crate::Cluster::replicas
+//! [`Cluster::resting`]: crate::Cluster::resting
 //! [`Cluster::state_file`]: crate::Cluster::state_file
 //! [`Cluster::stats`]: crate::Cluster::stats
 //! [`Cluster::why`]: crate::Cluster::why
 
+pub use mingle_proto::RestReason;
+
 pub use crate::disk::state::StateFile;
 pub use crate::histogram::{Bucket, Histogram};
 pub use crate::history::conflicts::NatMember;
+pub use crate::history::rest::{Rest, RestGuard};
 pub use crate::refusals::Refused;
 pub use crate::stats::{Kind, Stat, Stats};

@@ -12,6 +12,7 @@ use crate::error::SendError;
 use crate::history::conflicts::Conflicts;
 use crate::history::member::Member;
 use crate::history::repetitions::Repetitions;
+use crate::history::rest::Rests;
 use crate::history::timeline::Timeline;
 use crate::joining::admission::Admission;
 use crate::joining::lookup::Lookup;
@@ -46,6 +47,7 @@ pub(crate) struct Published {
     pub(crate) receive_buffer: Option<ReceiveBuffer>,
     pub(crate) timeline: Timeline,
     pub(crate) conflicts: Conflicts,
+    pub(crate) rests: Rests,
     pub(crate) messages: Topic<Message>,
     pub(crate) broadcasts: Topic<Broadcast>,
     pub(crate) user_states: Topic<PeerState>,
@@ -109,6 +111,7 @@ impl Published {
             receive_buffer: transport.receive_buffer(),
             timeline: Timeline::new(Member::new(local, clock.system_time(local.since))),
             conflicts: Conflicts::default(),
+            rests: Rests::default(),
             messages: Topic::new(),
             broadcasts: Topic::new(),
             user_states: Topic::new(),

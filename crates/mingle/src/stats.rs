@@ -333,6 +333,9 @@ impl Stats {
         self.gauge("view_fingerprint", help, node.view_fingerprint());
         let help = "Health score of this node; 0 is healthy.";
         self.gauge("health_score", help, node.health().into());
+        let help =
+            "1 while this node stays out of the cluster, because it kept failing and returning.";
+        self.gauge("resting", help, node.rest().is_some().into());
         let (agreeing, reporting) = node.agreement();
         let help = "Live members that reported the same view as this node's; only mingle nodes do.";
         self.gauge("view_agreeing", help, size(agreeing));

@@ -15,6 +15,7 @@ use std::io::Cursor;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use mingle::monitoring::RestGuard;
 use mingle_leases::{Command, Reply};
 use openraft::{BasicNode, Config, Membership, Raft, SnapshotPolicy};
 use tokio::sync::mpsc;
@@ -56,6 +57,8 @@ pub(crate) struct Voter {
     /// Locked during a change of voters.
     changing: tokio::sync::Mutex<()>,
     task: Mutex<Option<JoinHandle<()>>>,
+    /// Others look for voters among the live members, and an unreliable one is better than none.
+    _stays: RestGuard,
 }
 
 /// The milliseconds after a message from the leader in which a voter supports no other candidate.
@@ -105,6 +108,7 @@ impl Voter {
             proposals,
             changing,
             task,
+            _stays: node.cluster.prevent_rest(),
         };
         let voter = Arc::new(voter);
         let (own, node) = (Arc::clone(&voter), Arc::clone(node));

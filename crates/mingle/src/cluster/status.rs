@@ -8,6 +8,7 @@ use crate::disk::state::StateFile;
 use crate::driver::Command;
 use crate::history::conflicts::NatMember;
 use crate::history::event::Conflict;
+use crate::history::rest::{Rest, RestGuard};
 use crate::refusals::{self, Refused};
 use crate::replication::Status;
 use crate::shared::Shared;
@@ -35,6 +36,33 @@ impl Cluster {
     #[must_use]
     pub fn conflicting_node(&self) -> Option<SocketAddr> {
         self.node.shared.published.conflicts.conflicting_node()
+    }
+
+    /// Returns the present rest, if this node stays out of the cluster because it kept failing and
+    /// returning. It returns by itself when its network works again, or with [`Cluster::join`].
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// let cluster = mingle::Cluster::builder("web-1").bind("127.0.0.1:0").start().await?;
+    /// let readiness = match cluster.resting() {
+    ///     Some(rest) => format!("not ready: {rest}"),
+    ///     None => "ready".to_owned(),
+    /// };
+    /// assert_eq!(readiness, "ready");
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn resting(&self) -> Option<Rest> {
+        self.node.shared.published.rests.get(&self.node.shared.clock)
+    }
+
+    /// Keeps this node from resting until the guard is dropped, and ends a present rest within a
+    /// probe interval. Use it while the others need this node even if it is unreliable, as they need
+    /// a voter of the council.
+    pub fn prevent_rest(&self) -> RestGuard {
+        self.node.shared.published.rests.guard()
     }
 
     /// Returns the size of the socket's receive buffer; `None` if the transport does not report it.

@@ -8,6 +8,7 @@ pub(crate) mod join;
 mod launch;
 mod publish;
 mod replies;
+mod rest;
 mod seeds;
 mod serf;
 
@@ -98,6 +99,9 @@ struct Reported {
     conflicting_node: Option<SocketAddr>,
     /// Members behind NAT.
     behind_nat: Vec<NatMember>,
+    rest: Option<mingle_proto::Rest>,
+    /// `true` if the node has been told that it must not rest.
+    is_rest_prevented: bool,
 }
 
 /// The stream of an exchange.
@@ -452,6 +456,8 @@ impl<T: Transport> Driver<T> {
             self.shared.published.conflicts.set_conflicting_node(conflicting_node);
         }
         self.report_behind_nat();
+        self.apply_rest_guards();
+        self.report_rest();
         for _ in 0..MAX_ROUNDS {
             Outbox::with(|outbox| self.drain_outputs(outbox));
             self.send_replies();

@@ -7,6 +7,7 @@ use mingle_proto::{Cause, Change, Evidence, LinkKind, Sought};
 use mingle_wire::Incarnation;
 
 use crate::history::member::{DegradedLink, Member};
+use crate::history::rest::Rest;
 use crate::joining::report::JoinError;
 
 /// Something that happened in the cluster or to this node, as this node sees it.
@@ -74,6 +75,13 @@ pub enum EventKind {
     LinkDegraded(Box<LinkChange>),
     /// A member answers direct packets again.
     LinkRestored(Box<LinkChange>),
+    /// This node kept failing and returning, and now stays out of the cluster for a while.
+    RestBegan(Box<Rest>),
+    /// This node no longer rests.
+    RestEnded {
+        /// The length of the rest.
+        lasted: Duration,
+    },
 }
 
 /// A change of one member, and the evidence for it.
@@ -144,6 +152,8 @@ impl EventKind {
             Self::Reconnect(_) => "reconnect",
             Self::LinkDegraded(_) => "link_degraded",
             Self::LinkRestored(_) => "link_restored",
+            Self::RestBegan(_) => "rest_began",
+            Self::RestEnded { .. } => "rest_ended",
         }
     }
 
@@ -160,7 +170,14 @@ impl EventKind {
 
     /// Returns `true` if the event is about this node itself.
     pub(crate) const fn is_local(&self) -> bool {
-        matches!(self, Self::Refuted { .. } | Self::Health { .. } | Self::Late { .. })
+        matches!(
+            self,
+            Self::Refuted { .. }
+                | Self::Health { .. }
+                | Self::Late { .. }
+                | Self::RestBegan(_)
+                | Self::RestEnded { .. }
+        )
     }
 
     /// Returns the memory that the event takes, in bytes, including shared parts.
@@ -180,7 +197,10 @@ impl EventKind {
                 size_of::<Attempt>() + text
             }
             Self::Snapshot(members) => size_of_val(members.as_slice()),
-            Self::Health { .. } | Self::Late { .. } | Self::Gap { .. } => 0,
+            Self::RestBegan(_) => size_of::<Rest>(),
+            Self::Health { .. } | Self::Late { .. } | Self::RestEnded { .. } | Self::Gap { .. } => {
+                0
+            }
         };
         size_of::<Event>() + details
     }
@@ -248,6 +268,8 @@ impl fmt::Display for EventKind {
             Self::Health { before, score } => write!(f, "health score from {before} to {score}"),
             Self::Late { by } => write!(f, "late: this node could not run for {by:.1?}"),
             Self::Reconnect(attempt) => attempt.fmt(f),
+            Self::RestBegan(rest) => write!(f, "rest began: {rest}"),
+            Self::RestEnded { lasted } => write!(f, "rest ended after {lasted:.0?}"),
             Self::LinkDegraded(change) => {
                 f.write_str("link degraded: it is alive, but ")?;
                 f.write_str(match change.link.kind {

@@ -5,5 +5,6 @@ pub(crate) mod event;
 pub(crate) mod log_limit;
 pub(crate) mod member;
 pub(crate) mod repetitions;
+pub(crate) mod rest;
 pub(crate) mod ring;
 pub(crate) mod timeline;

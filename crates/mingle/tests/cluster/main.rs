@@ -32,6 +32,7 @@ mod recording;
 mod registry;
 mod released;
 mod requests;
+mod resting;
 mod reuse;
 mod rumors;
 mod serf;
