@@ -10,10 +10,12 @@ groups:
       # Agents with the same view have the same fingerprint. Fingerprints differ for seconds after
       # each change, and permanently if members change faster than agents are scraped. Only missing
       # members show that the cluster is split. Detecting and spreading a death takes up to 96 s in
-      # a cluster of 10,000 under `lan`; five minutes leave a margin.
+      # a cluster of 10,000 under `lan`; five minutes leave a margin. A resting agent differs on
+      # purpose.
       - alert: MingleSplitBrain
         expr: |
-          max without (instance) (mingle_view_fingerprint) != min without (instance) (mingle_view_fingerprint)
+          max without (instance) (mingle_view_fingerprint unless mingle_resting == 1)
+          != min without (instance) (mingle_view_fingerprint unless mingle_resting == 1)
           and max without (instance) (mingle_missing_failed + mingle_missing_seeds) > 0
         for: 5m
         labels:
@@ -112,6 +114,20 @@ groups:
             It is alive, but its answers reach other members too late. On its machine, "mingle why" without a name shows which
             members accuse it. Check its CPU (see MingleLoopLate and MinglePaused), and look for packet loss in both directions.
           runbook_url: https://github.com/mingle-rs/mingle/blob/main/docs/operating/troubleshooting/members.md#a-live-member-is-reported-dead
+
+      # The first rest ends after a minute without trouble, so a longer one means that the trouble
+      # goes on.
+      - alert: MingleResting
+        expr: mingle_resting == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} kept failing, and stays out of the cluster."
+          description: >-
+            Other members see it as dead until its network has worked for a while. On its machine, "mingle why" without a name
+            shows the reason and the progress. Look for packet loss in both directions, and for long pauses.
+          runbook_url: https://github.com/mingle-rs/mingle/blob/main/docs/operating/flapping.md#what-to-do
 
       # 0.25 s is half of the `probe_timeout` of `lan`, so answers that are processed this late can
       # miss it. If one deadline in ten is late, the cause is not temporary.

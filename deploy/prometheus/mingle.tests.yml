@@ -81,3 +81,28 @@ tests:
         exp_samples:
           - labels: ALERTS{alertname="MingleBoundReached", alertstate="firing", severity="warning", instance="b"}
             value: 1
+
+  # One agent rests, so it is missing in the view of the other. That is no split.
+  - interval: 1m
+    input_series:
+      - series: mingle_resting{instance="a"}
+        values: 0x30
+      - series: mingle_resting{instance="b"}
+        values: 0x10 1x20
+      - series: mingle_view_fingerprint{instance="a"}
+        values: 7x10 8x20
+      - series: mingle_view_fingerprint{instance="b"}
+        values: 7x30
+      - series: mingle_missing_failed{instance="a"}
+        values: 0x10 1x20
+      - series: mingle_missing_seeds{instance="a"}
+        values: 0x30
+    promql_expr_test:
+      - expr: ALERTS
+        eval_time: 10m
+        exp_samples: []
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 20m
+        exp_samples:
+          - labels: ALERTS{alertname="MingleResting", alertstate="firing", severity="warning", instance="b"}
+            value: 1

@@ -36,7 +36,7 @@ export function foldAttempt(entries, decision) {
 /** The state whose symbol is shown next to a decision. */
 export function stateOf(decision) {
   if (decision.member) return decision.member.change === 'reaped' ? 'left' : decision.member.state;
-  return { link_degraded: 'degraded', link_restored: 'alive', conflict: 'suspect', event_dropped: 'suspect', events_missed: 'suspect', handler_failed: 'suspect' }[decision.kind] ?? 'none';
+  return { link_degraded: 'degraded', link_restored: 'alive', rest_began: 'dead', rest_ended: 'alive', conflict: 'suspect', event_dropped: 'suspect', events_missed: 'suspect', handler_failed: 'suspect' }[decision.kind] ?? 'none';
 }
 
 /** Returns the evidence of a decision as pairs of label and value. */
@@ -64,7 +64,7 @@ function source({ via, peer }) {
 function optional(evidence) {
   const pairs = [];
   if (evidence.accusers?.length) pairs.push(['accused by', evidence.accusers.map(spell).join(', ')]);
-  if (evidence.declared_by !== undefined) pairs.push(['declared by', spell(evidence.declared_by)]);
+  if (evidence.declared_by !== undefined) pairs.push(['declared by', evidence.declared_by ? spell(evidence.declared_by) : 'the member itself, to rest']);
   if (evidence.ran_ms !== undefined) pairs.push(['suspected for', milliseconds(evidence.ran_ms)]);
   if (evidence.port_closed) pairs.push(['port', 'closed: the process has ended, or a firewall rejects connections']);
   if (evidence.heard !== undefined) pairs.push(['peer reported', evidence.heard]);

@@ -99,6 +99,9 @@ pub(crate) struct SelfView {
     /// `true` if the agent has announced that it is leaving, and has not left yet.
     #[serde(default)]
     pub(crate) leaving: bool,
+    /// The rest, while the agent stays out of the cluster because it kept failing; otherwise `null`.
+    #[serde(default)]
+    pub(crate) rest: Option<RestView>,
     /// The agent's incarnation. The agent raises it to refute a false suspicion.
     pub(crate) incarnation: u32,
     /// The agent's own tags, by key.
@@ -426,6 +429,9 @@ pub(crate) struct WhyView {
     pub(crate) name: String,
     /// `true` if the member is the agent itself.
     pub(crate) itself: bool,
+    /// The rest, if the member is the agent itself and stays out of the cluster; otherwise `null`.
+    #[serde(default)]
+    pub(crate) rest: Option<RestView>,
     /// The time of this answer.
     pub(crate) now: String,
     /// The member; `null` if the agent has forgotten it, some time after it died or left.
@@ -483,7 +489,8 @@ pub(crate) struct DecisionView {
     /// conflicts between the same two nodes, and delays within a minute are merged.
     pub(crate) times: u64,
     /// `member`, `conflict`, `refuted`, `health`, `late`, `reconnect`, `link_degraded`,
-    /// `link_restored`, `user_event`, `query`, `event_dropped`, `events_missed` or `handler_failed`.
+    /// `link_restored`, `rest_began`, `rest_ended`, `user_event`, `query`, `event_dropped`,
+    /// `events_missed` or `handler_failed`.
     pub(crate) kind: String,
     /// One sentence for people, without the member's name. Names in it are quoted and escaped. The
     /// text may change.
@@ -513,6 +520,10 @@ pub(crate) enum Details {
     LinkDegraded(LinkView),
     /// A member answers direct pings again.
     LinkRestored(LinkView),
+    /// The agent kept failing and returning, and now stays out of the cluster.
+    RestBegan(RestView),
+    /// The agent no longer rests. It did for this time, in milliseconds.
+    RestEndedMs(f64),
     /// A member sent a user event.
     UserEvent(ReceivedView),
     /// A member sent a query.
@@ -631,6 +642,20 @@ pub(crate) struct ReconnectView {
     pub(crate) sought: String,
     /// The reason for the failure; `null` if a node answered.
     pub(crate) error: Option<String>,
+}
+
+/// The time in which the agent stays out of the cluster. Other members see it as dead.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub(crate) struct RestView {
+    /// `deaths` (it was declared dead again soon after it had returned) or `loss` (it was accused
+    /// again and again, and most of its packets get lost).
+    pub(crate) reason: String,
+    /// The time when the rest began.
+    pub(crate) since: String,
+    /// The time for which other members must answer the agent before it returns, in seconds.
+    pub(crate) needs_seconds: u64,
+    /// The time for which they have done so, in seconds.
+    pub(crate) calm_seconds: u64,
 }
 
 /// A link between the agent and a member that loses packets, or did until now.

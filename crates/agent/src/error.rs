@@ -112,6 +112,8 @@ codes! {
     NotJoined = "not_joined",
     /// A store is behind, because other agents have far more data than fits here.
     StoreBehind = "store_behind",
+    /// The agent kept failing and returning, and stays out of the cluster until its network works.
+    Resting = "resting",
     /// The agent is leaving or stopping.
     Stopping = "stopping",
     /// Too many requests or streams of this kind are in progress.

@@ -26,7 +26,7 @@ pub(super) struct Case {
 /// The cluster without a fault, in which no alert may fire.
 pub(super) const HEALTHY: &str = "healthy";
 
-pub(super) const CASES: [Case; 17] = [
+pub(super) const CASES: [Case; 18] = [
     Case {
         cluster: HEALTHY,
         agents: 3,
@@ -40,6 +40,7 @@ pub(super) const CASES: [Case; 17] = [
     Case { agents: 3, fault: streams_only, ..one("streams_only", &["MingleLinksDegraded"]) },
     Case { agents: 3, fault: lossy, ..one("lossy", &["MingleDoubtsItself"]) },
     Case { agents: 3, fault: flapping, ..one("flapping", &["MingleFlapping"]) },
+    Case { agents: 6, fault: half_connected, ..one("half_connected", &["MingleResting"]) },
     Case { agents: 2, fault: paused, ..one("paused", &["MinglePaused"]) },
     Case { agents: 2, fault: starved, ..one("starved", &["MingleLoopLate", "MingleAccused"]) },
     Case {
@@ -202,6 +203,11 @@ fn lossy(ground: &mut Ground) -> Result<()> {
     let to = ground.ip(1);
     ground.lose(&format!("ip daddr {to} udp dport 7946 numgen random mod 3 < 2"))?;
     ground.lose_streams()
+}
+
+/// One agent loses most of what it sends, while the others are well.
+fn half_connected(ground: &mut Ground) -> Result<()> {
+    ground.lose(&format!("ip saddr {} numgen random mod 10 < 8", ground.ip(6)))
 }
 
 /// Repeatedly pauses an agent until it is suspected, and lets it run until it has

@@ -49,6 +49,9 @@ impl Agent {
         if !local.state.is_live() || local.is_leaving() {
             return Err(Error::new(Code::Stopping, "the agent is leaving"));
         }
+        if let Some(detail) = self.resting() {
+            return Err(Error::new(Code::Resting, detail));
+        }
         // The only seed of a cluster never joins. It is ready when others have come.
         let has_joined = || {
             self.cluster.joined().now_or_never() == Some(true) || self.cluster.members().len() > 1

@@ -14,6 +14,11 @@ const SLOW: Duration = Duration::from_millis(250);
 /// The number of recorded suspicions that is no longer chance.
 const OFTEN: usize = 3;
 
+/// The hint for an agent that rests.
+pub(crate) const OWN_REST: &str = "This agent kept failing while the others were well. Check the \
+    network of this machine for lost packets in both directions, and its load for long pauses. \
+    To return at once, run \"mingle join\" with the address of any member.";
+
 /// The other members of the cluster.
 pub(crate) struct Others<'a> {
     /// The name of this agent.
@@ -39,6 +44,15 @@ impl Others<'_> {
 pub(crate) fn of(why: &Why, others: &Others<'_>) -> Vec<String> {
     let mut hints = Vec::new();
     about_the_name(why, &mut hints);
+    if is_resting(why) {
+        hints.push(
+            "The member's process runs, but it kept failing and returning, so it has withdrawn. It \
+             returns by itself when its network has worked for a while. To see its progress, run \
+             \"mingle why\" on that agent."
+                .to_owned(),
+        );
+        return hints;
+    }
     let suspected = last(why, Change::Suspected);
     let failed = last(why, Change::Failed);
     if why.member.as_ref().is_some_and(|member| member.port_closed) {
@@ -79,6 +93,13 @@ fn changes(why: &Why) -> impl DoubleEndedIterator<Item = &MemberChange> {
     why.events.iter().filter_map(|event| match &event.kind {
         EventKind::Member(change) => Some(change),
         _ => None,
+    })
+}
+
+fn is_resting(why: &Why) -> bool {
+    changes(why).next_back().is_some_and(|last| {
+        let is_withdrawal = matches!(&last.evidence.cause, Cause::Declared { by } if by.is_empty());
+        is_withdrawal && last.member.state == State::Dead
     })
 }
 

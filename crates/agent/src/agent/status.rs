@@ -24,6 +24,7 @@ impl Agent {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             state: local.state.as_str().to_owned(),
             leaving: local.is_leaving(),
+            rest: self.cluster.resting().as_ref().map(views::rest),
             incarnation: local.incarnation.get(),
             tags: local.tags(),
             health: number("health_score"),

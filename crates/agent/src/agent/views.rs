@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use mingle::monitoring::Rest;
 use mingle::{
     Cause, Change, Cluster, Conflict, DegradedLink, Event, EventKind, Evidence, Kind, LinkChange,
     Member, ProbeReport, Stat, State as MemberState, StreamPing, Via,
@@ -9,7 +10,7 @@ use mingle::{
 
 use crate::api::{
     ChangeView, ConflictView, DecisionView, DegradedView, Details, EvidenceView, HealthView,
-    LinkView, MemberCounts, MemberView, ProbeView, ReconnectView, RefutedView, StatView,
+    LinkView, MemberCounts, MemberView, ProbeView, ReconnectView, RefutedView, RestView, StatView,
 };
 use crate::output::{self, timestamp_millis};
 
@@ -107,8 +108,19 @@ fn details(kind: &EventKind) -> Option<Details> {
         }),
         EventKind::LinkDegraded(change) => Details::LinkDegraded(link(change)),
         EventKind::LinkRestored(change) => Details::LinkRestored(link(change)),
+        EventKind::RestBegan(began) => Details::RestBegan(rest(began)),
+        EventKind::RestEnded { lasted } => Details::RestEndedMs(milliseconds(*lasted)),
         _ => return None,
     })
+}
+
+pub(super) fn rest(rest: &Rest) -> RestView {
+    RestView {
+        reason: rest.reason.as_str().to_owned(),
+        since: timestamp_millis(rest.since),
+        needs_seconds: rest.needs.as_secs(),
+        calm_seconds: rest.calm.as_secs(),
+    }
 }
 
 fn link(change: &LinkChange) -> LinkView {

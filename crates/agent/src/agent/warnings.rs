@@ -19,9 +19,19 @@ impl Agent {
         })
     }
 
+    /// Warns while the agent stays out of the cluster.
+    pub(super) fn resting(&self) -> Option<String> {
+        self.cluster.resting().map(|rest| {
+            format!(
+                "this agent rests, so other members see it as dead: {rest}; check the network and \
+                 the load of this machine, or end the rest with \"mingle join ADDRESS\""
+            )
+        })
+    }
+
     /// Returns the problems that an operator should fix.
     pub(crate) fn warnings(&self) -> Vec<String> {
-        let mut warnings: Vec<_> = self.open_gossip().into_iter().collect();
+        let mut warnings: Vec<_> = self.resting().into_iter().chain(self.open_gossip()).collect();
         warnings.extend(self.own_warnings());
         warnings.extend(self.cluster.behind_nat().iter().map(ToString::to_string));
         warnings.extend(self.cluster.replicas().iter().flat_map(mingle_store::Status::warnings));

@@ -69,10 +69,13 @@ fn of_node(cluster: &Cluster, name: &str) -> Option<WhyView> {
     let behind_nat = cluster.behind_nat().into_iter().find(|member| member.name == name);
     hints.splice(..0, behind_nat.map(|member| format!("{member}.")));
     hints.splice(..0, why.member.iter().flat_map(|member| refusals(cluster, member)));
+    let rest = cluster.resting().filter(|_| name == local);
+    hints.splice(..0, rest.map(|_| hints::OWN_REST.to_owned()));
     let age = |member: &Arc<Member>| why.now.duration_since(member.since).unwrap_or_default();
     Some(WhyView {
         name: name.to_owned(),
         itself: name == local,
+        rest: rest.as_ref().map(views::rest),
         now: timestamp_millis(why.now),
         member: why.member.as_deref().map(views::member),
         state_seconds: why.member.as_ref().map(|member| age(member).as_secs()),

@@ -75,10 +75,18 @@ fn headline(view: &WhyView, clock: &Clock<'_>) -> String {
         let (since, how) = (clock.time(&link.since), words(&link.kind));
         format!("link degraded since {since} UTC ({how}): packets to or from it get lost\n")
     });
+    let rest = view.rest.as_ref().map(|rest| {
+        let (calm, needs) = (self::ago(rest.calm_seconds), self::ago(rest.needs_seconds));
+        format!(
+            "resting since {} UTC, so others see it as dead: its network has worked for {calm} of \
+             the {needs} that it needs\n",
+            clock.time(&rest.since)
+        )
+    });
     format!(
         "{name}{who} {state} since {since} UTC ({ago} ago)\n\
          address {address}, incarnation {incarnation}{rtt}\n{}",
-        link.unwrap_or_default()
+        link.or(rest).unwrap_or_default()
     )
 }
 
@@ -208,6 +216,7 @@ mod tests {
         let view = WhyView {
             name: hostile.clone(),
             itself: false,
+            rest: None,
             now: hostile.clone(),
             member: None,
             state_seconds: None,

@@ -59,6 +59,7 @@ const fn status(code: Code) -> StatusCode {
         | Code::Unresponsive
         | Code::NotJoined
         | Code::StoreBehind
+        | Code::Resting
         | Code::Stopping
         | Code::TooManyRequests
         | Code::NoCouncil

@@ -66,7 +66,7 @@ pub(crate) struct Timing {
     pub(crate) suspicion_mult: Option<u32>,
     /// Longest pause of a member that is tolerated [default: from --suspicion-mult]
     ///
-    /// A member that answers nobody for this long is declared dead. With 10 members the default is
+    /// A paused member that answers nobody for this long is declared dead. With 10 members the default is
     /// 4s, and with 100 members 8s (lan). A shorter time detects failures sooner, but counts members
     /// as dead that pause for longer. Use the same value on all members.
     #[arg(
@@ -92,6 +92,36 @@ pub(crate) struct Timing {
         help_heading = heading::TIMING
     )]
     pub(crate) restart_grace: Option<Duration>,
+    /// Time for a member whose machine reacts to nothing [default: 2.5 probe intervals]
+    ///
+    /// The machine of a paused process still accepts connections. If no observer can connect, the
+    /// member is declared dead after this time, and not after --pause-tolerance. Frozen virtual
+    /// machines and longer outages of the network then count as failures. With 0s, or if only
+    /// --pause-tolerance is set, they get as long as a paused process. Use the same value on all
+    /// members.
+    #[arg(
+        long,
+        value_name = "TIME",
+        env = "MINGLE_SILENCE_TOLERANCE",
+        value_parser = time,
+        hide_short_help = true,
+        help_heading = heading::TIMING
+    )]
+    pub(crate) silence_tolerance: Option<Duration>,
+    /// Time for which the network of a flapping agent must work [default: the profile's]
+    ///
+    /// An agent that keeps failing and returning stays out of the cluster until its network has
+    /// worked for this time. It doubles with each relapse, up to ten times. The profiles have 1m
+    /// (lan, local) and 5m (wan). With 0s the agent never rests.
+    #[arg(
+        long,
+        value_name = "TIME",
+        env = "MINGLE_REST_TIME",
+        value_parser = time,
+        hide_short_help = true,
+        help_heading = heading::TIMING
+    )]
+    pub(crate) rest_time: Option<Duration>,
     /// Time for which dead and left members stay in the list [default: 1day]
     ///
     /// The agent tries to reach dead members for as long. Lower it if members come and go under new
@@ -123,6 +153,8 @@ impl Timing {
             suspicion_mult: self.suspicion_mult.unwrap_or(profile.suspicion_mult),
             pause_tolerance: self.pause_tolerance.or(profile.pause_tolerance),
             restart_grace: self.restart_grace.unwrap_or(profile.restart_grace),
+            silence_tolerance: self.silence_tolerance.or(profile.silence_tolerance),
+            rest_time: self.rest_time.unwrap_or(profile.rest_time),
             reap_time: self.reap_time.unwrap_or(profile.reap_time),
             ..profile
         }
@@ -137,6 +169,8 @@ impl Timing {
             ("gossip-interval", self.gossip_interval),
             ("pause-tolerance", self.pause_tolerance),
             ("restart-grace", self.restart_grace),
+            ("silence-tolerance", self.silence_tolerance),
+            ("rest-time", self.rest_time),
             ("reap-time", self.reap_time),
         ];
         for (flag, time) in times {

@@ -27,6 +27,8 @@ mod process;
 mod reconnect;
 mod recording;
 mod replicas;
+#[cfg(unix)]
+mod resting;
 mod state;
 mod stores;
 #[cfg(unix)]

@@ -137,6 +137,8 @@ fn example(arg: &Arg, id: &str) -> String {
         ("suspicion_mult", _) => "4".to_owned(),
         ("pause_tolerance", _) => "\"5s\"".to_owned(),
         ("restart_grace", _) => "\"1s\"".to_owned(),
+        ("silence_tolerance", _) => "\"2500ms\"".to_owned(),
+        ("rest_time", _) => "\"1m\"".to_owned(),
         ("reap_time", _) => "\"1day\"".to_owned(),
         ("on", _) => "[\"user:deploy=/usr/local/bin/deploy\"]".to_owned(),
         ("store", _) => "[\"routes\"]".to_owned(),
