@@ -7,7 +7,7 @@ use anyhow::Result;
 use super::cluster::{Composition, Memory};
 use super::network::Traffic;
 use super::trial::Trial;
-use super::{disk, dns};
+use super::{disk, dns, flapping};
 
 /// One disturbance of a cluster.
 #[derive(Debug, Clone, Copy)]
@@ -81,6 +81,14 @@ pub(super) const CASES: &[Case] = &[
         why_texts: &[why_text("a1", "a2", "failed: ")],
     },
     Case {
+        name: "one-way-loss",
+        shows: "an agent loses 80 % of what it sends, rests in all views, and returns by itself",
+        composition: Composition { agents: 8, ..EVERYBODY },
+        run: flapping::loss,
+        why_texts: &[why_text("a1", "a3", "withdrew to rest"), why_text("a3", "a3", "rest ended")],
+        ..PLAIN
+    },
+    Case {
         name: "new-address",
         shows: "a killed agent restarts at once with the same name at another address",
         run: new_address,
@@ -139,6 +147,15 @@ pub(super) const CASES: &[Case] = &[
         composition: Composition { memory: Memory::State, ..EVERYBODY },
         run: |trial| mass_restart(trial, Memory::State),
         why_texts: &[why_text("a1", "a2", "renewed: ")],
+        ..PLAIN
+    },
+    Case {
+        name: "silent-machine",
+        shows: "a machine falls silent and is known within seconds, but a process that pauses as long is not declared dead",
+        composition: Composition { serfs: 0, gopeers: 0, ..EVERYBODY },
+        needs_udp: true,
+        run: flapping::silence,
+        why_texts: &[why_text("a1", "a3", "failed: ")],
         ..PLAIN
     },
     Case {
@@ -307,7 +324,7 @@ fn mass_restart(trial: &mut Trial, memory: Memory) -> Result<()> {
     trial.one_view("one view after the restart", restarted, SOON)
 }
 
-fn others(trial: &Trial, without: &[&str]) -> Vec<String> {
+pub(super) fn others(trial: &Trial, without: &[&str]) -> Vec<String> {
     let names = trial.cluster.names().into_iter();
     names.filter(|name| !without.contains(&name.as_str())).collect()
 }

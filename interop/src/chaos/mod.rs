@@ -16,6 +16,7 @@ mod council;
 mod disk;
 mod dns;
 mod evidence;
+mod flapping;
 mod machine;
 mod namespace;
 mod network;

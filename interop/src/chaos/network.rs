@@ -99,6 +99,8 @@ pub(super) enum Traffic {
     Udp,
     /// All IP packets.
     All,
+    /// This percentage of all IP packets, at random.
+    Percent(u8),
 }
 
 /// Returns an `nft` script that replaces the earlier rules. It first adds an empty table, because
@@ -110,8 +112,9 @@ fn ruleset(cuts: &[Cut]) -> String {
     );
     for Cut { from, to, traffic } in cuts {
         let kind = match traffic {
-            Traffic::Udp => "meta l4proto udp ",
-            Traffic::All => "",
+            Traffic::Udp => "meta l4proto udp ".to_owned(),
+            Traffic::All => String::new(),
+            Traffic::Percent(share) => format!("numgen random mod 100 < {share} "),
         };
         let (from, to) = (set(from), set(to));
         let _ = writeln!(rules, "    ip saddr {from} ip daddr {to} {kind}counter drop");
