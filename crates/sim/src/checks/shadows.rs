@@ -334,7 +334,7 @@ impl Shadows {
         self.pings.handled(results, step);
         self.gossip.handled(results, node);
         self.corrections.handled(results, &self.names, host, shown);
-        self.shown.handled(results, &mut self.names, config, view, (shown, is_resting));
+        self.shown.handled(results, &mut self.names, config, view, (shown, [was_resting, is_resting]));
         order::handled(results, view);
         view.handled(results, &mut self.names, node);
         self.fingerprints.handled(results, host, view.digest(), node);

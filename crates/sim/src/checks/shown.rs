@@ -56,11 +56,12 @@ impl Shown {
         names: &mut Names,
         config: &Config,
         view: &View,
-        (shown, is_resting): (Instant, bool),
+        (shown, [was_resting, is_resting]): (Instant, [bool; 2]),
     ) {
         for (turn, body) in std::mem::take(&mut self.views) {
+            let is_out = if turn == Turn::Reply { was_resting } else { is_resting };
             let believed = |id| match turn {
-                _ if is_resting && id == view.me() => None,
+                _ if is_out && id == view.me() => None,
                 Turn::Reply => view.before(id),
                 Turn::Dial | Turn::Close => view.get(id),
             };
