@@ -226,7 +226,6 @@ impl Node {
         self.duplicates.forget(key);
         if !state.is_live() {
             self.forget_link(key);
-            self.forget_verdict(key);
         }
         if state != State::Suspect {
             self.forget_refusals(key);

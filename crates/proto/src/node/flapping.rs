@@ -55,7 +55,7 @@ struct Consultation {
     verdict: Option<Verdict>,
 }
 
-/// A claim that this node is dead. Its refutation waits for the answers, because it would bring the
+/// A claim that this node is or may be dead. Its refutation waits for the answers, because it would bring the
 /// node back into all views.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Verdict {
@@ -73,24 +73,29 @@ impl Node {
         if self.is_resting() || self.postponed().is_some() {
             return true;
         }
-        match cause {
-            Cause::Declared { .. } | Cause::HeardDown { state: State::Dead } => {
-                let incarnation = self.local_incarnation();
-                let Some(consultation) = self.consult() else { return false };
-                let cause = cause.clone();
-                consultation.verdict = Some(Verdict { incarnation, cause, via, show_to: None });
-                true
-            }
-            Cause::Accused { .. } | Cause::HeardDown { .. } => {
-                if self.extend_streak()
-                    && let Some(consultation) = self.consult()
-                {
-                    consultation.is_accused = true;
-                }
-                false
-            }
-            _ => false,
+        let may_be_dead = match cause {
+            Cause::Declared { .. } | Cause::HeardDown { state: State::Dead } => true,
+            // After a pause, the accusation waits in the socket in front of the verdict.
+            Cause::Accused { .. } | Cause::HeardDown { .. } => self.has_overslept(),
+            _ => return false,
+        };
+        if !may_be_dead && !self.extend_streak() {
+            return false;
         }
+        let incarnation = self.local_incarnation();
+        let Some(consultation) = self.consult() else { return false };
+        if may_be_dead {
+            let cause = cause.clone();
+            consultation.verdict = Some(Verdict { incarnation, cause, via, show_to: None });
+        } else {
+            consultation.is_accused = true;
+        }
+        may_be_dead
+    }
+
+    /// Returns whether this node wakes from a pause in which a whole suspicion may have passed.
+    fn has_overslept(&self) -> bool {
+        self.timers.next().is_some_and(|due| self.now.since(due) >= self.suspicion_bounds().min)
     }
 
     fn postponed(&mut self) -> Option<&mut Verdict> {

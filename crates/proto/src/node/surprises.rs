@@ -16,7 +16,7 @@ use crate::members::MemberKey;
 use crate::timers::Timer;
 use crate::{Cause, Counter, Hearsay, Via};
 
-/// The verdicts that are being checked, at most one for each live member.
+/// The verdicts that are being checked, at most one for each member.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Surprises {
     held: BTreeMap<MemberKey, Verdict>,
@@ -94,7 +94,7 @@ impl Node {
         }
     }
 
-    /// Forgets the verdict about a member that is gone anyway.
+    /// Forgets the verdict about a member that is being reaped.
     pub(super) fn forget_verdict(&mut self, key: MemberKey) {
         self.take_verdict(key);
     }

@@ -298,6 +298,7 @@ fn cluster_with_a_reported_death() -> World {
     let held = world.nodes[1].member("n2").unwrap().incarnation;
     let death = Dead { incarnation: held, node: "n2", from: "n9" };
     world.inject(1, address(9), &encoded(Message::Dead(death)));
+    world.run(config.probe_timeout);
     assert_eq!(world.state(1, 2), Some(State::Dead));
     world
 }

@@ -101,6 +101,9 @@ fn a_node_sends_at_most_32_corrections_per_second() {
         let (incarnation, node) = (incarnation(5), &name(gone));
         inject(&mut world, 0, &Message::Dead(Dead { incarnation, node, from: "n1" }));
     }
+    // Node 1 must not hear of the deaths by gossip.
+    world.set_rule(|_, _, carrier| carrier == Carrier::Stream);
+    world.run(SECOND / 2);
     world.join(1, 0);
     world.run(SECOND / 2);
     assert_eq!(count(&world, 0, Counter::Corrections), 32);
@@ -138,6 +141,7 @@ fn a_node_with_a_long_name_can_correct_one_with_a_short_name() {
     let node = &name(1);
     let dead = Dead { incarnation: Incarnation::FIRST, node, from: &long };
     inject(&mut world, 0, &Message::Dead(dead));
+    world.run(SECOND);
     world.packets.clear();
     let versions = world.nodes[0].local().versions();
     let (incarnation, address) = (Incarnation::FIRST, address(1));

@@ -182,7 +182,7 @@ fn a_live_node_refutes_an_accusation_everywhere() {
 #[test]
 fn pings_inform_a_suspect_of_the_suspicion() {
     let mut world = World::joined(3, &Config::lan());
-    world.set_rule(|from, to, _| from != 2 && to != 2);
+    world.up[2] = false;
     world.run(4 * SECOND);
     assert_eq!(world.state(0, 2), Some(State::Suspect));
     world.packets.clear();

@@ -45,6 +45,8 @@ fn believe(config: &Config, claims: &[Claim]) -> (State, u32, Vec<u8>) {
         );
         while node.poll_output(Room::of_packet(1400), &mut buffer).is_some() {}
     }
+    // A verdict about an alive member counts when its ping has got no answer.
+    node.handle(Instant::ORIGIN + config.probe_timeout, Input::Timeout);
     let member = node.member(&name(1)).unwrap();
     (member.state, member.incarnation.get(), member.meta().to_vec())
 }

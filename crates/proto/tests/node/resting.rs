@@ -6,7 +6,7 @@ use std::time::Duration;
 use mingle_proto::{Change, Command, Config, Counter, Local, Node, RequestId, RestReason};
 use mingle_wire::State;
 
-use crate::world::{World, address, count, name};
+use crate::world::{Carrier, World, address, count, name};
 
 const SECOND: Duration = Duration::from_secs(1);
 /// The node that flaps.
@@ -14,7 +14,7 @@ const SICK: usize = 1;
 
 /// Lets the sick node receive nothing for 15 s, and then everything for as long.
 fn flap(world: &mut World) {
-    world.set_rule(|_, to, _| to != SICK);
+    world.set_rule(|from, to, carrier| to != SICK && (from != SICK || carrier == Carrier::Packet));
     world.run(15 * SECOND);
     world.heal();
     world.run(15 * SECOND);
@@ -68,12 +68,25 @@ fn each_relapse_doubles_the_rest_up_to_ten_minutes() {
 fn a_node_that_loses_most_of_its_packets_withdraws() {
     let mut world = World::joined(8, &Config::lan());
     let sent = Cell::new(0_u32);
-    world
-        .set_rule(move |from, _, _| from != SICK || sent.replace(sent.get() + 1).is_multiple_of(5));
+    world.set_rule(move |from, to, carrier| {
+        (from != SICK && (to != SICK || carrier == Carrier::Packet))
+            || sent.replace(sent.get() + 1).is_multiple_of(5)
+    });
     world.run(120 * SECOND);
     assert!(world.nodes[SICK].rest().is_some());
     assert!((0..8).all(|node| node == SICK || world.state(node, SICK) == Some(State::Dead)));
     assert!((0..8).all(|node| node == SICK || !world.changes(0, node).contains(&Change::Failed)));
+}
+
+#[test]
+fn a_process_that_is_paused_twice_rests_although_it_reads_the_accusations_first() {
+    let mut world = World::joined(8, &Config::lan());
+    for is_second in [false, true] {
+        world.run_without(SICK, 15 * SECOND);
+        world.run(15 * SECOND);
+        assert_eq!(world.nodes[SICK].rest().is_some(), is_second);
+    }
+    assert_eq!(flaps(&world), 3);
 }
 
 #[test]

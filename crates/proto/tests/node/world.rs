@@ -265,9 +265,7 @@ impl World {
             Output::Dial { exchange, to, deadline, answer, content } => {
                 self.add_user_state(node, content, buffer);
                 let body = buffer.clone();
-                // A handshake needs both directions.
-                let answers = |&target: &usize| (self.rule)(target, node, Carrier::Stream);
-                match self.reachable(node, to, Carrier::Stream).filter(answers) {
+                match self.reachable(node, to, Carrier::Stream) {
                     Some(target) if self.refused.contains(&(node, target)) => {
                         let at = self.now + 2 * self.latency(node, target);
                         self.push(at, node, Delivery::Refused { exchange });

@@ -1,6 +1,6 @@
 //! A node that receives a false claim about itself raises its incarnation above the claim's, in the
 //! same step (SWIM, section 4.2). Without a refutation, the other members declare it dead. If they
-//! have done so already, it may take `probe_timeout` to find out whether it should rest instead.
+//! may have done so already, it can take `probe_timeout` to find out whether it should rest instead.
 
 use std::collections::BTreeMap;
 
@@ -62,7 +62,12 @@ impl Refutations {
         self.postponed.remove(&host);
     }
 
-    pub(super) fn handled(&mut self, results: &mut Results, step: Handled<'_>, was_resting: bool) {
+    pub(super) fn handled(
+        &mut self,
+        results: &mut Results,
+        step: Handled<'_>,
+        (was_resting, has_overslept): (bool, bool),
+    ) {
         let Handled { host, shown, node, .. } = step;
         let (claimed, verdict) = (self.claimed.take(), self.verdict.take());
         let (own, config) = (node.local_incarnation(), node.config());
@@ -70,7 +75,7 @@ impl Refutations {
             return self.stopped(host);
         }
         let may_ask = config.has_observers() && !config.rest_time.is_zero();
-        if may_ask && verdict == Some(own) {
+        if may_ask && (verdict == Some(own) || has_overslept && claimed == Some(own)) {
             self.postponed.entry(host).or_insert((own, shown + config.probe_timeout));
         }
         let mut postponed = self.postponed.get(&host).copied();

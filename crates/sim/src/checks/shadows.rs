@@ -14,6 +14,7 @@ use super::answers::Answers;
 use super::corrections::Corrections;
 use super::deadlines::Deadlines;
 use super::fingerprints::Fingerprints;
+use super::formulas::Bounds;
 use super::gossip::Gossip;
 use super::inquiries::Inquiries;
 use super::links::Links;
@@ -318,13 +319,15 @@ impl Shadows {
         if is_resting && !was_resting {
             self.verdicts.withdrew(&mut self.names, view.me(), node.local_incarnation());
         }
-        self.refutations.handled(results, step, was_resting);
+        let size = view.size(config, shown);
+        let slept = self.due[host as usize].map_or(Duration::ZERO, |due| shown.since(due));
+        let has_overslept = slept >= Bounds::of(config, size).least(u32::MAX);
+        self.refutations.handled(results, step, (was_resting, has_overslept));
         self.rests.handled(results, step);
         self.resurrection.handled(config, self.names.len(), view, (host, shown));
         for (about, incarnation) in self.deadlines.repeated(&step) {
             self.transmits.repeated(view.me(), about, incarnation);
         }
-        let size = view.size(config, shown);
         self.transmits.handled(results, &self.names, config, host, (node, size));
         self.answers.handled(results, config, step);
         for about in self.inquiries.handled(host, shown) {
@@ -334,7 +337,13 @@ impl Shadows {
         self.pings.handled(results, step);
         self.gossip.handled(results, node);
         self.corrections.handled(results, &self.names, host, shown);
-        self.shown.handled(results, &mut self.names, config, view, (shown, [was_resting, is_resting]));
+        self.shown.handled(
+            results,
+            &mut self.names,
+            config,
+            view,
+            (shown, [was_resting, is_resting]),
+        );
         order::handled(results, view);
         view.handled(results, &mut self.names, node);
         self.fingerprints.handled(results, host, view.digest(), node);
