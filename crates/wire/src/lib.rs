@@ -32,6 +32,7 @@
 
 mod address;
 mod cipher;
+pub mod differences;
 mod envelope;
 mod keyring;
 pub mod lzw;

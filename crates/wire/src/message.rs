@@ -2,6 +2,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::differences::Differences;
 use crate::{Address, DecodeError, Versions, memberlist};
 
 /// A version number of a node's state, which only the node itself raises, to refute a false claim.
@@ -215,13 +216,16 @@ pub struct NodeState<'a> {
     pub alive: Alive<'a>,
 }
 
-/// A node's complete view and the state of its application (type 6).
+/// A node's view and the state of its application (type 6). The view is complete unless the message
+/// has [`PushPull::differences`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PushPull<'a> {
     /// `true` if the exchange is part of a join.
     pub join: bool,
     /// Number of records.
     pub nodes: u32,
+    /// The encoded step of an exchange of differences, or nothing.
+    pub(crate) differences: &'a [u8],
     /// The encoded records. Only their structure has been checked.
     pub(crate) records: &'a [u8],
     /// The application's state.
@@ -233,6 +237,12 @@ impl<'a> PushPull<'a> {
     /// others.
     pub fn records(&self) -> impl Iterator<Item = Result<NodeState<'a>, DecodeError>> + 'a {
         memberlist::records(self.records, self.nodes)
+    }
+
+    /// Decodes the step, if the message is part of an exchange of differences.
+    #[must_use]
+    pub fn differences(&self) -> Option<Result<Differences, DecodeError>> {
+        (!self.differences.is_empty()).then(|| Differences::decode(self.differences))
     }
 
     /// Copies the encoded records, so that they can be decoded later.

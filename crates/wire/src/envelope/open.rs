@@ -93,7 +93,9 @@ fn split_label(bytes: &[u8]) -> Result<(Option<&[u8]>, &[u8]), OpenError> {
 /// an indirect ping could also be an encryption version, so these count only if they decode.
 fn looks_plain(payload: &[u8]) -> bool {
     match payload.first() {
-        Some(&kind::PING | &kind::INDIRECT_PING) => decode_message(payload).is_ok(),
+        Some(&kind::PING | &kind::INDIRECT_PING | &kind::SHORT_PING) => {
+            decode_message(payload).is_ok()
+        }
         Some(&kind) => (kind::ACK..=kind::CHECKSUM).contains(&kind),
         None => false,
     }

@@ -1,4 +1,4 @@
-use super::{MAX_NODES, MAX_USER_MESSAGE, MAX_USER_STATE, kind};
+use super::{MAX_NODES, MAX_USER_MESSAGE, MAX_USER_STATE, kind, short};
 use crate::msgpack::{ReadError, Reader, Short};
 use crate::{
     Ack, Address, Alive, Dead, DecodeError, Incarnation, IndirectPing, Ip, MAX_META, MAX_NAME,
@@ -31,6 +31,8 @@ pub fn decode_message(part: &[u8]) -> Result<Message<'_>, DecodeError> {
         kind::DEAD => dead(reader).map(Message::Dead),
         kind::USER => Ok(Message::User(body)),
         kind::NACK => nack(reader).map(Message::Nack),
+        kind::SHORT_PING => short::ping(body).map(Message::Ping),
+        kind::SHORT_ACK => short::ack(body).map(Message::Ack),
         kind::COMPOUND | kind::COMPRESS => Err(DecodeError::Nested),
         _ => Err(DecodeError::UnsupportedType),
     }
@@ -389,24 +391,27 @@ fn push_pull(mut reader: Reader<'_>) -> Result<PushPull<'_>, DecodeError> {
     let tail = reader.rest();
     let records = start.get(..start.len() - tail.len()).ok_or(DecodeError::Truncated)?;
     let user_state = tail.get(..head.user_state).ok_or(DecodeError::Truncated)?;
-    Ok(PushPull { join: head.join, nodes: head.nodes, records, user_state })
+    let PushPullHead { join, nodes, differences, .. } = head;
+    Ok(PushPull { join, nodes, differences, records, user_state })
 }
 
 /// The head of a push/pull (memberlist's `pushPullHeader`), within `MAX_NODES` and
 /// `MAX_USER_STATE`.
-pub(super) struct PushPullHead {
+pub(super) struct PushPullHead<'a> {
     pub(super) join: bool,
     pub(super) nodes: u32,
     pub(super) user_state: usize,
+    differences: &'a [u8],
 }
 
-pub(super) fn push_pull_head(reader: &mut Reader<'_>) -> Result<PushPullHead, DecodeError> {
-    let mut head = PushPullHead { join: false, nodes: 0, user_state: 0 };
+pub(super) fn push_pull_head<'a>(reader: &mut Reader<'a>) -> Result<PushPullHead<'a>, DecodeError> {
+    let mut head = PushPullHead { join: false, nodes: 0, user_state: 0, differences: &[] };
     reader.structure(&["Nodes", "UserStateLen", "Join"], |reader, field| {
         match field {
             b"Nodes" => head.nodes = node_count(reader)?,
             b"UserStateLen" => head.user_state = length(reader, MAX_USER_STATE)?,
             b"Join" => head.join = reader.bool()?,
+            b"Differences" => head.differences = reader.bytes()?,
             _ => reader.skip()?,
         }
         Ok::<_, DecodeError>(())

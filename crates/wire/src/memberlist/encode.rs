@@ -152,12 +152,21 @@ impl PushPull<'_> {
     fn encode(&self, out: &mut Vec<u8>) {
         let nodes = self.records().filter(Result::is_ok).count();
         let mut writer = start(out, kind::PUSH_PULL);
-        writer.map(3).str("Join").bool(self.join).str("Nodes").u64(nodes as u64);
+        writer.map(3 + usize::from(!self.differences.is_empty()));
+        writer.str("Join").bool(self.join).str("Nodes").u64(nodes as u64);
         writer.str("UserStateLen").u64(self.user_state.len() as u64);
+        write_differences(self.differences, &mut writer);
         for record in self.records().flatten() {
             record.encode(&mut writer);
         }
         writer.raw(self.user_state);
+    }
+}
+
+/// Writes the last field in the head of a push/pull, unless it is empty.
+pub(super) fn write_differences(differences: &[u8], writer: &mut Writer<'_>) {
+    if !differences.is_empty() {
+        writer.str("Differences").bytes(differences);
     }
 }
 

@@ -10,6 +10,7 @@ mod error;
 mod note;
 mod push_pull;
 mod scan;
+mod short;
 pub mod tags;
 
 pub use compound::{
@@ -25,6 +26,7 @@ pub use note::ViewNote;
 pub(crate) use push_pull::records;
 pub use push_pull::{PushPullWriter, Records, append_user_state};
 pub(crate) use scan::{Progress, Scan};
+pub use short::is_short;
 
 /// Maximum number of records in a push/pull (memberlist's `maxPushStateNodes`).
 pub const MAX_NODES: u32 = 1_048_576;
@@ -50,5 +52,8 @@ pub(crate) mod kind {
     pub(crate) const NACK: u8 = 11;
     pub(crate) const CHECKSUM: u8 = 12;
     pub(crate) const ERROR: u8 = 13;
+    /// This and the next one belong to the second dialect.
+    pub(crate) const SHORT_PING: u8 = 0xd4;
+    pub(crate) const SHORT_ACK: u8 = 0xd5;
     pub(crate) const LABEL: u8 = 244;
 }

@@ -1,8 +1,9 @@
 use serde::{Deserialize, Serialize};
 
 use super::decode::node_state;
-use super::encode::start;
+use super::encode::{start, write_differences};
 use super::kind;
+use crate::differences::Differences;
 use crate::msgpack::{Reader, Writer};
 use crate::{DecodeError, NodeState};
 
@@ -65,9 +66,21 @@ impl<'a> PushPullWriter<'a> {
     /// Begins a message with `nodes` records at the end of `out`.
     #[must_use]
     pub fn new(out: &'a mut Vec<u8>, join: bool, nodes: u32) -> Self {
+        Self::with_head(out, join, nodes, &[])
+    }
+
+    /// Begins a step of an exchange of differences, with `nodes` records.
+    #[must_use]
+    pub fn of_differences(out: &'a mut Vec<u8>, differences: &Differences, nodes: u32) -> Self {
+        Self::with_head(out, false, nodes, &differences.encode())
+    }
+
+    fn with_head(out: &'a mut Vec<u8>, join: bool, nodes: u32, differences: &[u8]) -> Self {
         let mut writer = start(out, kind::PUSH_PULL);
-        writer.map(3).str("Join").bool(join).str("Nodes").u64(nodes.into());
+        writer.map(3 + usize::from(!differences.is_empty()));
+        writer.str("Join").bool(join).str("Nodes").u64(nodes.into());
         writer.str("UserStateLen").raw(&[FIXED_U32]).raw(&[0; 4]);
+        write_differences(differences, &mut writer);
         Self { writer, missing: nodes }
     }
 

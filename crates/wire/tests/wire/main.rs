@@ -2,6 +2,7 @@
 
 mod bodies;
 mod ciphers;
+mod differences;
 mod envelopes;
 mod golden;
 mod hostile;
