@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use foldhash::quality::FixedState;
 use hashbrown::HashTable;
+use mingle_wire::differences::{BUCKETS, Ranges};
+use mingle_wire::native::Part;
 use mingle_wire::{Incarnation, State, Versions};
 use serde::{Deserialize, Serialize};
 
@@ -111,6 +113,11 @@ impl Slot {
     /// Returns the time of its last change of state, to a tenth of a second.
     pub(crate) fn since(&self) -> Instant {
         self.since.get().unwrap_or(Instant::ORIGIN)
+    }
+
+    /// Returns its position on the ring of hashed names.
+    pub(crate) fn place(&self) -> u32 {
+        Part::place_of(self.profile.name())
     }
 
     fn member(&self) -> Member {
@@ -248,6 +255,13 @@ impl Members {
         self.dead.range(from..).next().or_else(|| self.dead.first()).copied()
     }
 
+    /// Returns all dead members, or `most` consecutive ones from a random start.
+    pub(crate) fn pick_many_dead(&self, rng: &mut Rng, most: usize) -> impl Iterator<Item = &Slot> {
+        let skipped = if self.dead.len() > most { rng.index(self.dead.len()) } else { 0 };
+        let keys = self.dead.iter().cycle().skip(skipped).take(most.min(self.dead.len()));
+        keys.map(|&key| self.get(key))
+    }
+
     pub(crate) fn fingerprint(&self) -> u64 {
         self.fingerprint
     }
@@ -255,6 +269,18 @@ impl Members {
     /// Returns the fingerprint of the same view without the local node.
     pub(crate) fn fingerprint_of_others(&self) -> u64 {
         self.fingerprint.wrapping_sub(self.local().fingerprint())
+    }
+
+    /// Returns a hash of the live members in each bucket of the ranges. Unlike the fingerprint, it
+    /// tells suspects from alive members, because views carry suspicions too.
+    pub(crate) fn sums(&self, ranges: &Ranges) -> Vec<u64> {
+        let mut sums = vec![0_u64; ranges.len() * BUCKETS];
+        for slot in self.iter() {
+            let Some(bucket) = ranges.bucket_of(slot.place()) else { continue };
+            let share = slot.fingerprint().rotate_left(u32::from(slot.state == State::Suspect));
+            sums[bucket] = sums[bucket].wrapping_add(share);
+        }
+        sums
     }
 
     /// Returns the versions of the members that count towards the size.

@@ -3,8 +3,6 @@
 use mingle_wire::memberlist::ViewNote;
 use mingle_wire::{Capabilities, Versions};
 
-use super::exchanges::Purpose;
-use super::writing::Intent;
 use super::{Leaving, Node};
 use crate::members::{MemberKey, ReportedView};
 use crate::{Agreement, Counter, Gossip};
@@ -102,9 +100,6 @@ impl Node {
             Some(_) | None => shortest,
         };
         self.reconciled = Some((self.now, self.view_version, pause));
-        let to = self.members.get(with).profile.address().socket_addr();
-        if let Some(exchange) = self.open(Purpose::PushPull { with: to }) {
-            self.intents.push_back(Intent::PushPull { exchange, to, join: false });
-        }
+        self.exchange_views(with);
     }
 }

@@ -4,12 +4,14 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use mingle_wire::memberlist::PushPullWriter;
 use mingle_wire::{
     Ack, Capabilities, Dead, Incarnation, NodeState, Ping, PushPull, SeqNo, State, StreamMessage,
     memberlist,
 };
 use serde::{Deserialize, Serialize};
 
+use super::differences::Excerpt;
 use super::writing::Intent;
 use super::{Edition, Node};
 use crate::law::{Belief, Judgement, judge};
@@ -67,6 +69,11 @@ pub(super) enum Purpose {
     Compared {
         with: MemberKey,
     },
+    /// To learn which buckets differ, in ranges of this depth.
+    Sums {
+        with: SocketAddr,
+        depth: u8,
+    },
 }
 
 /// The live members in a view, apart from this node.
@@ -97,7 +104,7 @@ impl Node {
     pub(super) fn on_exchange(&mut self, exchange: ExchangeId, from: SocketAddr, body: &[u8]) {
         match memberlist::decode_stream(body) {
             Ok(StreamMessage::Ping(ping)) => self.answer_ping(exchange, &ping),
-            Ok(StreamMessage::PushPull(view)) => self.answer_view(exchange, from, &view),
+            Ok(StreamMessage::PushPull(view)) => self.on_view_request(exchange, from, &view),
             Ok(StreamMessage::Numbered { .. }) if self.names_another(body) => {
                 self.counters.count(Counter::ExchangesRefused);
             }
@@ -136,10 +143,15 @@ impl Node {
     }
 
     /// Answers with our view as it was before merging the peer's, like memberlist's `handleConn`.
-    fn answer_view(&mut self, exchange: ExchangeId, from: SocketAddr, view: &PushPull<'_>) {
+    pub(super) fn answer_view(
+        &mut self,
+        exchange: ExchangeId,
+        from: SocketAddr,
+        view: &PushPull<'_>,
+    ) {
         self.counters.count(Counter::PushPullsReceived);
         let mut message = Vec::new();
-        self.write_view(view.join, Some(view), &mut message);
+        self.write_view(view.join, Some(view), None, &mut message);
         let content = Content::PushPull { join: view.join };
         self.intents.push_back(Intent::Reply { exchange, message, content });
         // An incompatible view is only counted, because the peer finds the same problem in ours.
@@ -160,6 +172,9 @@ impl Node {
                 Purpose::Join { .. } | Purpose::Reconnect { .. } | Purpose::PushPull { .. },
                 Ok(StreamMessage::PushPull(view)),
             ) => self.on_view_answer(exchange, purpose, &view),
+            (Purpose::Sums { with, depth }, Ok(StreamMessage::PushPull(view))) => {
+                self.on_sums_answer(exchange, with, depth, &view);
+            }
             (Purpose::Join { request, to }, message) => {
                 self.complete(request, Err(no_view(to, message.ok())));
             }
@@ -180,6 +195,7 @@ impl Node {
             (Purpose::Compared { .. }, _) => {}
             (
                 Purpose::PushPull { .. }
+                | Purpose::Sums { .. }
                 | Purpose::Inquiry { .. }
                 | Purpose::Goodbye { .. }
                 | Purpose::Path { .. }
@@ -237,6 +253,7 @@ impl Node {
             }
             Purpose::Path { to } => self.forget_silence(to),
             Purpose::PushPull { .. }
+            | Purpose::Sums { .. }
             | Purpose::Inquiry { .. }
             | Purpose::Goodbye { .. }
             | Purpose::Compared { .. } => {}
@@ -275,9 +292,10 @@ impl Node {
             return;
         }
         self.refutation_sent = Some(self.now);
-        if let Some(exchange) = self.open(Purpose::PushPull { with: to }) {
-            self.intents.push_back(Intent::PushPull { exchange, to, join: false });
-        }
+        match self.members.find_live_at(to) {
+            Some(member) => self.exchange_views(member),
+            None => self.exchange_whole_views(to),
+        };
     }
 
     /// Applies one record of a peer's view. A member that is dead there is only suspected here, so
@@ -314,6 +332,11 @@ impl Node {
         if asked && (held.state, state) == (State::Dead, State::Dead) && self.edition >= Edition::V5
         {
             // Both nodes consider it dead, only at different incarnations.
+            return self.counters.count(Counter::ClaimsKnown);
+        }
+        if asked && (held.state, state) == (State::Left, State::Dead) && self.edition >= Edition::V6
+        {
+            // A suspicion at the higher incarnation would revive a member that is gone in both views.
             return self.counters.count(Counter::ClaimsKnown);
         }
         match judge(self.config.rules.beliefs, held, claim) {
@@ -357,27 +380,37 @@ impl Node {
         }
     }
 
-    /// Writes our view: this node unless it rests, live members, those that died or left recently, all others that
-    /// the peer's view still lists as alive, and old goodbyes.
+    /// Writes our view: this node unless it rests, live members, those that died or left recently,
+    /// all others that the peer's view still lists as alive, and old goodbyes. An excerpt leaves out
+    /// the other members that it does not cover.
     pub(super) fn write_view(
         &self,
         join: bool,
         answered: Option<&PushPull<'_>>,
+        excerpt: Option<&Excerpt>,
         out: &mut Vec<u8>,
     ) {
+        let is_covered = |slot: &Slot| excerpt.is_none_or(|excerpt| excerpt.covers(slot));
         let mut outdated = self.gone_but_alive_in(answered);
-        outdated.extend(self.old_goodbyes(answered));
+        // A node recognises its own view by the lack of other members.
+        if excerpt.is_some() || answered.is_none_or(|view| self.others_in(view) == Others::Some) {
+            outdated.extend(self.old_goodbyes(is_covered));
+        }
         let recent = self.config.gossip_to_the_dead_time;
         let is_included = |(key, slot): &(MemberKey, &Slot)| {
             let is_recent = self.now.since(slot.since()) <= recent;
+            let is_news = slot.state.is_live() || is_recent || outdated.contains(key);
             match *key {
                 MemberKey::LOCAL => !self.is_resting(),
-                _ => slot.state.is_live() || is_recent || outdated.contains(key),
+                _ => is_news && is_covered(slot),
             }
         };
         let included = self.members.entries().filter(is_included);
         let count = u32::try_from(included.clone().count()).unwrap_or(u32::MAX);
-        let mut writer = memberlist::PushPullWriter::new(out, join, count);
+        let mut writer = match excerpt {
+            Some(excerpt) => PushPullWriter::of_differences(out, &excerpt.head, count),
+            None => PushPullWriter::new(out, join, count),
+        };
         for (key, slot) in included {
             let alive = slot.profile.alive(slot.incarnation);
             let is_doubted = slot.state == State::Left && self.may_be_back(key, slot);
@@ -389,18 +422,13 @@ impl Node {
 
     /// Returns members that have left, for a peer that was cut off then and considers them dead.
     /// Fingerprints cover only live members, so nothing else would reveal that difference.
-    fn old_goodbyes(&self, answered: Option<&PushPull<'_>>) -> Vec<MemberKey> {
+    fn old_goodbyes(&self, is_covered: impl Fn(&Slot) -> bool) -> Vec<MemberKey> {
         let left = self.members.gone().saturating_sub(self.members.dead());
-        // A node recognises its own view by the lack of other members.
-        if left == 0
-            || self.config.rules.goodbyes == Goodbyes::Sent
-            || self.edition < Edition::V6
-            || answered.is_some_and(|view| self.others_in(view) != Others::Some)
-        {
+        if left == 0 || self.config.rules.goodbyes == Goodbyes::Sent || self.edition < Edition::V6 {
             return Vec::new();
         }
         let has_left = |(key, slot): &(MemberKey, &Slot)| {
-            slot.state == State::Left && !self.may_be_back(*key, slot)
+            slot.state == State::Left && !self.may_be_back(*key, slot) && is_covered(slot)
         };
         let mut keys: Vec<_> = self.members.entries().filter(has_left).map(|it| it.0).collect();
         if keys.len() > MAX_OLD_GOODBYES {

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use super::exchanges::Purpose;
 use super::writing::Intent;
 use super::{Leaving, Node};
 use crate::formulas;
@@ -95,10 +94,7 @@ impl Node {
         let alive = |_, slot: &crate::members::Slot| slot.state == mingle_wire::State::Alive;
         self.members.pick(&mut self.rng, 1, alive, &mut chosen);
         if let Some(&with) = chosen.first() {
-            let to = self.members.get(with).profile.address().socket_addr();
-            if let Some(exchange) = self.open(Purpose::PushPull { with: to }) {
-                self.intents.push_back(Intent::PushPull { exchange, to, join: false });
-            }
+            self.exchange_views(with);
         }
         self.scratch.chosen = chosen;
     }

@@ -11,7 +11,6 @@ use mingle_wire::State;
 use mingle_wire::memberlist::ViewNote;
 use serde::{Deserialize, Serialize};
 
-use super::exchanges::Purpose;
 use super::inquiries::Question;
 use super::writing::Intent;
 use super::{Leaving, Node};
@@ -118,12 +117,19 @@ impl Node {
             return self.end_comparison();
         }
         if comparison.exchange.is_none() {
-            let to = self.members.get(with).profile.address().socket_addr();
-            let exchange = self.open(Purpose::PushPull { with: to });
-            if let (Some(exchange), Some(comparison)) = (exchange, &mut self.comparison) {
-                comparison.exchange = Some(exchange);
-                self.intents.push_back(Intent::PushPull { exchange, to, join: false });
+            let exchange = self.exchange_views(with);
+            if let Some(comparison) = &mut self.comparison {
+                comparison.exchange = exchange;
             }
+        }
+    }
+
+    /// Lets the comparison wait for the next step of its exchange of differences.
+    pub(super) fn continue_comparison(&mut self, exchange: ExchangeId, next: ExchangeId) {
+        if let Some(comparison) = &mut self.comparison
+            && comparison.exchange == Some(exchange)
+        {
+            comparison.exchange = Some(next);
         }
     }
 

@@ -5,6 +5,7 @@ mod claims;
 mod closed_ports;
 mod commands;
 mod corrections;
+mod differences;
 mod exchanges;
 mod flapping;
 mod forgetting;
@@ -188,7 +189,7 @@ pub(crate) enum Edition {
     /// Mingle 0.1.0. All known members count towards the cluster size, a goodbye is sent without
     /// the announcement of its member, and large views are merged at once.
     V4,
-    /// Mingle 0.2.0. A view has no old goodbyes.
+    /// Mingle 0.2.0. Views are whole and have no old goodbyes, and pings have no short form.
     V5,
     /// The current version.
     #[default]

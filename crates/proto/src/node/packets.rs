@@ -3,13 +3,13 @@
 use std::net::SocketAddr;
 
 use mingle_wire::{
-    Ack, Address, IndirectPing, Message, Nack, Ping, SECOND_DIALECT, SeqNo, Source, State,
-    memberlist,
+    Ack, Address, DecodeError, IndirectPing, Message, Nack, Ping, SECOND_DIALECT, SeqNo, Source,
+    State, memberlist,
 };
 use serde::{Deserialize, Serialize};
 
-use super::Node;
-use super::writing::Intent;
+use super::writing::{Form, Intent};
+use super::{Edition, Node};
 use crate::members::hash_of;
 use crate::timers::Timer;
 use crate::{Counter, Event, Instant, Nacks, Via};
@@ -36,8 +36,13 @@ impl Node {
             if part.is_ok_and(|part| self.is_duplicate(from, part)) {
                 continue;
             }
+            let form = if part.is_ok_and(memberlist::is_short) { Form::Short } else { Form::Long };
+            if form == Form::Short && self.edition < Edition::V6 {
+                self.counters.refuse(DecodeError::UnsupportedType);
+                continue;
+            }
             match part.and_then(memberlist::decode_message) {
-                Ok(message) => self.on_message(from, received, message),
+                Ok(message) => self.on_message(from, received, message, form),
                 Err(reason) => self.counters.refuse(reason),
             }
         }
@@ -64,9 +69,15 @@ impl Node {
         true
     }
 
-    fn on_message(&mut self, from: SocketAddr, received: Instant, message: Message<'_>) {
+    fn on_message(
+        &mut self,
+        from: SocketAddr,
+        received: Instant,
+        message: Message<'_>,
+        form: Form,
+    ) {
         match message {
-            Message::Ping(ping) => self.on_ping(from, &ping),
+            Message::Ping(ping) => self.on_ping(from, &ping, form),
             Message::IndirectPing(ping) => self.on_indirect_ping(from, &ping),
             Message::Ack(ack) => self.on_ack(from, &ack, received),
             Message::Nack(nack) => self.on_nack(nack),
@@ -90,7 +101,7 @@ impl Node {
         }
     }
 
-    fn on_ping(&mut self, from: SocketAddr, ping: &Ping<'_>) {
+    fn on_ping(&mut self, from: SocketAddr, ping: &Ping<'_>, form: Form) {
         self.counters.count(Counter::PingsReceived);
         if self.is_for_another(ping.node) || self.is_from_ourselves(&ping.source) {
             self.counters.count(Counter::PingsForOthers);
@@ -110,7 +121,7 @@ impl Node {
         }
         let with_view = sender
             .is_some_and(|key| self.shares_views_with(self.members.get(key).profile.versions()));
-        self.intents.push_back(Intent::Ack { to, seq: ping.seq, with_view });
+        self.intents.push_back(Intent::Ack { to, seq: ping.seq, with_view, form });
     }
 
     /// Returns whether a ping names another node. A node that takes over an address must not answer

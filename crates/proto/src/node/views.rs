@@ -61,6 +61,7 @@ impl Node {
             | Purpose::Goodbye { .. }
             | Purpose::Path { .. }
             | Purpose::Compared { .. }
+            | Purpose::Sums { .. }
             | Purpose::User { .. } => return,
         };
         let (known, incarnation) = (self.members.live_others(), self.local_incarnation());
@@ -104,13 +105,21 @@ impl Node {
     /// Merges the next piece of the first queued view.
     pub(super) fn merge_piece(&mut self) {
         let Some(mut view) = self.views.pop_front() else { return };
+        // The cluster knows all that a new node learns from it. To gossip 100,000 members would take
+        // half an hour, in which real news has to wait.
+        let is_first = self.edition >= Edition::V6 && view.own.is_some_and(|own| own.known == 0);
         let mut is_over = false;
         for _ in 0..PIECE_RECORDS {
             let Some(record) = view.records.next_record() else {
                 is_over = true;
                 break;
             };
+            let name = record.ok().map(|record| record.alive.node).filter(|_| is_first);
+            let newcomer = name.filter(|name| self.members.find(name).is_none());
             view.live += self.merge_record(view.from, record);
+            if let Some(key) = newcomer.and_then(|name| self.members.find(name)) {
+                self.broadcasts.remove(key);
+            }
         }
         if is_over {
             self.emit_user_state(view.from, view.join, view.user_state);
@@ -175,6 +184,7 @@ impl Node {
             | Purpose::Goodbye { .. }
             | Purpose::Path { .. }
             | Purpose::Compared { .. }
+            | Purpose::Sums { .. }
             | Purpose::User { .. } => {}
         }
     }

@@ -10,6 +10,7 @@ use mingle_wire::{
 
 use super::Node;
 use super::commands::checksum_for;
+use super::differences::Request;
 use crate::members::MemberKey;
 use crate::{
     Answer, Buddies, Content, Counter, Done, Event, ExchangeId, Instant, Output, RequestError,
@@ -21,6 +22,13 @@ const MAX_PARTS: usize = 255;
 
 /// The largest payload that every IPv4 path delivers: 576 bytes less the longest headers.
 const SMALL_PACKET: usize = 508;
+
+/// The encoding of a ping or an ack.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Form {
+    Long,
+    Short,
+}
 
 /// An output that is not written yet. Writing it late lets it include the newest claims.
 #[derive(Clone, Debug)]
@@ -45,6 +53,8 @@ pub(super) enum Intent {
         seq: SeqNo,
         /// `true` if the ack reports our view.
         with_view: bool,
+        /// The form of the ping, which its sender is sure to understand.
+        form: Form,
     },
     RelayAck {
         to: SocketAddr,
@@ -96,6 +106,11 @@ pub(super) enum Intent {
         to: SocketAddr,
         join: bool,
     },
+    Differences {
+        exchange: ExchangeId,
+        to: SocketAddr,
+        request: Box<Request>,
+    },
     StreamPing {
         exchange: ExchangeId,
         to: SocketAddr,
@@ -137,6 +152,7 @@ impl Intent {
             | Self::Native { .. }
             | Self::User { .. }
             | Self::PushPull { .. }
+            | Self::Differences { .. }
             | Self::UserStream { .. }
             | Self::Reply { .. }
             | Self::Close { .. }
@@ -168,8 +184,8 @@ impl Node {
             Intent::IndirectPing { helper, target, seq, nack } => {
                 Some(self.write_indirect_ping(helper, target, seq, nack, room, buffer))
             }
-            Intent::Ack { to, seq, with_view } => {
-                Some(self.write_ack(to, seq, with_view, room, buffer))
+            Intent::Ack { to, seq, with_view, form } => {
+                Some(self.write_ack(to, seq, with_view, form, room, buffer))
             }
             Intent::RelayAck { to, seq } => {
                 Some(self.write_with_claims(to, room, buffer, |_, out| {
@@ -205,6 +221,7 @@ impl Node {
             }
             Intent::Event(event) => Some(Output::Event(*event)),
             Intent::PushPull { .. }
+            | Intent::Differences { .. }
             | Intent::StreamPing { .. }
             | Intent::UserStream { .. }
             | Intent::Reply { .. }
@@ -223,9 +240,14 @@ impl Node {
         buffer.clear();
         match intent {
             Intent::PushPull { exchange, to, join } => {
-                self.write_view(join, None, buffer);
+                self.write_view(join, None, None, buffer);
                 let deadline = self.now + self.config.tcp_timeout;
                 let content = Content::PushPull { join };
+                self.dial(exchange, to, deadline, Answer::Expected, content)
+            }
+            Intent::Differences { exchange, to, request } => {
+                let content = self.write_request(*request, buffer);
+                let deadline = self.now + self.config.tcp_timeout;
                 self.dial(exchange, to, deadline, Answer::Expected, content)
             }
             Intent::StreamPing { exchange, to, deadline, target, seq } => {
@@ -318,8 +340,11 @@ impl Node {
         let (to, checksum) = (profile.address().socket_addr(), checksum_for(profile.versions()));
         let mut message = std::mem::take(&mut self.scratch.message);
         message.clear();
-        let (node, source) = (profile.name(), self.source());
-        Message::Ping(Ping { seq, node, source }).encode(&mut message);
+        let ping = Ping { seq, node: profile.name(), source: self.source() };
+        match self.form_of_ping(target, seq) {
+            Form::Long => Message::Ping(ping).encode(&mut message),
+            Form::Short => ping.encode_short(&mut message),
+        }
         while let [_, fewer @ ..] = claims {
             buffer.clear();
             buffer.extend_from_slice(&message);
@@ -339,11 +364,26 @@ impl Node {
         output
     }
 
+    /// Chooses the short form for periodic probes of a member that answers them. One that is in
+    /// doubt may have restarted with an older version, so it gets the form that all nodes know.
+    fn form_of_ping(&self, target: MemberKey, seq: SeqNo) -> Form {
+        let slot = self.members.get(target);
+        let is_routine = seq.0 & Self::INQUIRIES == 0
+            && slot.state == State::Alive
+            && !self.links.contains_key(&target);
+        if is_routine && self.is_brief_with(slot.profile.versions()) {
+            Form::Short
+        } else {
+            Form::Long
+        }
+    }
+
     fn write_ack(
         &mut self,
         to: SocketAddr,
         seq: SeqNo,
         with_view: bool,
+        form: Form,
         room: Room,
         buffer: &mut Vec<u8>,
     ) -> Output {
@@ -352,8 +392,10 @@ impl Node {
         if with_view {
             self.view_note().append(&mut payload);
         }
-        let output = self.write_with_claims(to, room, buffer, |_, out| {
-            Message::Ack(Ack { seq, payload: &payload }).encode(out);
+        let ack = Ack { seq, payload: &payload };
+        let output = self.write_with_claims(to, room, buffer, |_, out| match form {
+            Form::Long => Message::Ack(ack).encode(out),
+            Form::Short => ack.encode_short(out),
         });
         self.scratch.payload = payload;
         output

@@ -7,6 +7,7 @@ mod bounds;
 mod cluster;
 mod crashes;
 mod departures;
+mod differences;
 mod healing;
 mod joining;
 mod journal;
