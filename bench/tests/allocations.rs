@@ -4,7 +4,9 @@ use allocation_counter::measure;
 use std::time::Duration;
 
 use mingle_bench::{CLAIMS, META, Ours, Subject, chosen};
-use mingle_proto::{Config, Event, Input, Instant, Node, Output, Room, Rules};
+use mingle_proto::{
+    Command, Config, Event, ExchangeId, Input, Instant, Local, Node, Output, RequestId, Room, Rules,
+};
 use mingle_wire::memberlist::{ViewNote, messages};
 use mingle_wire::{Ack, Dead, Incarnation, Message};
 
@@ -42,6 +44,36 @@ fn a_known_member_costs_little_beyond_its_name_and_meta() {
         println!("{members} members: {each} bytes each beyond name and meta");
         assert!(each <= MAX_MEMBER_BYTES, "{each} bytes for each of {members} members");
     }
+}
+
+/// The peak includes the seed's message, and the node's copy of it.
+#[test]
+fn a_node_that_joins_100_000_members_needs_less_than_30_mb() {
+    const MEMBERS: usize = 100_000;
+    let seed = Ours::new(MEMBERS, Rules::MINGLE);
+    let (local, mut buffer) = (seed.node().local(), Vec::new());
+    let mut joined = None;
+    let info = measure(|| {
+        let local = Local { meta: META.into(), ..Local::new(local.name(), local.address()) };
+        let mut now = Instant::ORIGIN;
+        let mut node = Node::new(Config::lan(), local, 1, now).expect("the defaults are valid");
+        let mut step = |node: &mut Node, now, input: Input<'_>| {
+            node.handle(now, input);
+            while node.poll_output(Room::of_packet(1400), &mut buffer).is_some() {}
+        };
+        let join = Command::Join { request: RequestId(1), to: ([10, 255, 0, 1], 7946).into() };
+        step(&mut node, now, Input::Command(join));
+        let exchange = ExchangeId::Ours(0);
+        step(&mut node, now, Input::ExchangeMessage { exchange, body: &seed.view() });
+        while node.is_taking_view() {
+            now = node.poll_timeout().expect("a piece is due");
+            step(&mut node, now, Input::Timeout);
+        }
+        joined = Some(node);
+    });
+    assert_eq!(joined.map(|node| node.live_count()), Some(MEMBERS));
+    println!("{} bytes at the peak, {} afterwards", info.bytes_max, info.bytes_current);
+    assert!(info.bytes_max < 30_000_000, "{info:?}");
 }
 
 /// Fires the due timers. If the node sends a ping, returns the pinged address and the body of the

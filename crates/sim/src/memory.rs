@@ -15,7 +15,7 @@ const BYTES_PER_PAIR_LEARNED: u64 = 460;
 /// Bytes per node that do not depend on the number of members: queues, buffers and packets in
 /// flight.
 const BYTES_PER_NODE: u64 = 16 * 1024;
-/// Bytes per modelled peer of a crowd.
+/// Bytes per modelled peer of a crowd, with its entry in the view that the peers share.
 const BYTES_PER_PEER: u64 = 1024;
 
 impl Scenario {

@@ -13,6 +13,7 @@ mod bounds;
 mod broadcasts;
 mod corrections;
 mod deadlines;
+mod differences;
 mod evidence;
 mod exchanges;
 mod fingerprints;
@@ -58,6 +59,7 @@ use crate::network::Traffic;
 use crate::scenario::{Fault, Scenario};
 use crate::watch::{Observer, Sent, Stop, Turn};
 use broadcasts::Broadcasts;
+use differences::Differences;
 use exchanges::Exchanges;
 use incarnations::Incarnations;
 use progress::Progress;
@@ -93,6 +95,7 @@ pub(crate) struct Checks {
     progress: Progress,
     requests: Requests,
     exchanges: Exchanges,
+    differences: Differences,
     shadows: Shadows,
     broadcasts: Broadcasts,
     /// `true` if the node is handling a timeout.
@@ -205,6 +208,7 @@ impl Observer for Checks {
         self.exchanges.before(host, input);
         if !self.is_large {
             self.shadows.before(host, input);
+            self.differences.before(input);
         }
     }
 
@@ -231,6 +235,7 @@ impl Observer for Checks {
             if let Some(message) = message {
                 self.shadows.sent_message((host, to), &message, body);
             }
+            self.differences.sent_message(body);
         }
     }
 
@@ -238,6 +243,9 @@ impl Observer for Checks {
         self.results.at(now, host);
         self.exchanges.turn(&mut self.results, host, exchange, turn);
         self.shadows.turn(exchange, turn);
+        if turn == Turn::Dial {
+            self.differences.dialled(exchange);
+        }
     }
 
     fn event(&mut self, now: Instant, host: u32, shown: Instant, event: &Event) {
@@ -277,6 +285,7 @@ impl Observer for Checks {
         self.exchanges.handled(&mut self.results, host, node);
         if !self.is_large {
             self.shadows.handled(&mut self.results, host, shown, node);
+            self.differences.handled(&mut self.results, shown, node);
         }
     }
 

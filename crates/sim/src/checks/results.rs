@@ -81,6 +81,8 @@ checkers! {
     Links = "links", Small;
     /// A view on a stream is complete, and a reply shows the view before the merge.
     Shown = "shown views", Small;
+    /// An exchange of differences ends in the same views as an exchange of whole views.
+    Differences = "differences", Real;
     /// Every request completes once, and in time.
     Requests = "requests", Any;
     /// Each process receives a broadcast once, and a receipt counts only members that received it.

@@ -4,8 +4,11 @@
 use std::collections::BTreeSet;
 
 use mingle_proto::{Config, Goodbyes, Input, Instant, Member};
+use mingle_wire::differences::{Differences, Step};
+use mingle_wire::native::Part;
 use mingle_wire::{Capabilities, NodeState, State, StreamMessage, memberlist};
 
+use super::differences::step_of;
 use super::names::{NameId, Names};
 use super::results::{Checker, Results};
 use super::views::View;
@@ -17,18 +20,27 @@ use crate::watch::Turn;
 /// `gossip_to_the_dead_time` ago are included only in replies, and only if the received view lists
 /// them as alive. In addition, a view has the goodbyes of mingle nodes, unless it is a reply to a view
 /// without another live member.
+///
+/// A step of an exchange of differences has the node itself, and those of these members that the
+/// step is about.
 #[derive(Debug, Default)]
 pub(super) struct Shown {
     turn: Option<Turn>,
     views: Vec<(Turn, Vec<u8>)>,
     /// The live members of the received view to which the node replies.
     received_live: BTreeSet<NameId>,
+    /// The step of an exchange of differences that the node has received.
+    received_step: Option<Differences>,
 }
 
 impl Shown {
     /// Records the live members of a received view.
     pub(super) fn before(&mut self, names: &mut Names, input: &Input<'_>) {
         self.received_live.clear();
+        self.received_step = match input {
+            Input::Exchange { body, .. } | Input::ExchangeMessage { body, .. } => step_of(body),
+            _ => None,
+        };
         let Input::Exchange { body, .. } = input else { return };
         let Ok(StreamMessage::PushPull(view)) = memberlist::decode_stream(body) else { return };
         let live = view.records().flatten().filter(|record| record.state.is_live());
@@ -60,10 +72,14 @@ impl Shown {
     ) {
         for (turn, body) in std::mem::take(&mut self.views) {
             let is_out = if turn == Turn::Reply { was_resting } else { is_resting };
-            let believed = |id| match turn {
-                _ if is_out && id == view.me() => None,
-                Turn::Reply => view.before(id),
-                Turn::Dial | Turn::Close => view.get(id),
+            // The request decides what a reply must have, whatever the reply says about itself.
+            let step =
+                if turn == Turn::Reply { self.received_step.clone() } else { step_of(&body) };
+            let believed = |id| {
+                let member = if turn == Turn::Reply { view.before(id) } else { view.get(id) };
+                let is_covered =
+                    |it: &&Member| step.as_ref().is_none_or(|by| self.covers(turn, by, it));
+                member.filter(|member| if id == view.me() { !is_out } else { is_covered(member) })
             };
             let recent = config.gossip_to_the_dead_time;
             let is_expected = |id: NameId, member: &Member| {
@@ -73,7 +89,9 @@ impl Shown {
                     || turn == Turn::Reply && self.received_live.contains(&id)
             };
             let has_goodbyes = config.rules.goodbyes == Goodbyes::Receipted
-                && (turn != Turn::Reply || self.received_live.iter().any(|&id| id != view.me()));
+                && (turn != Turn::Reply
+                    || step.is_some()
+                    || self.received_live.iter().any(|&id| id != view.me()));
             let is_goodbye = |member: &Member| {
                 has_goodbyes
                     && member.state == State::Left
@@ -89,6 +107,16 @@ impl Shown {
                 format!("the view of a {turn:?} lacks {missing:?}")
             });
         }
+    }
+
+    /// Returns whether a step is about this member: it is in the ranges whose records are exchanged,
+    /// or it has left and the peer has listed it as dead.
+    fn covers(&self, turn: Turn, step: &Differences, member: &Member) -> bool {
+        let place = Part::place_of(member.name());
+        let responds = turn == Turn::Reply || !step.is_first();
+        let received = self.received_step.as_ref().filter(|_| responds);
+        step.step == Step::Records && step.ranges.contains(place)
+            || member.state == State::Left && received.is_some_and(|it| it.dead.contains(&place))
     }
 }
 

@@ -14,7 +14,7 @@ pub(super) fn for_each(me: &str, input: &Input<'_>, mut take: impl FnMut(&Messag
     };
     let Ok(StreamMessage::PushPull(view)) = memberlist::decode_stream(body) else { return };
     // A node takes a reply without other live members for its own view, and ignores it.
-    if is_answer && !has_others(me, &view) {
+    if is_answer && view.differences().is_none() && !has_others(me, &view) {
         return;
     }
     for NodeState { state, alive } in view.records().flatten() {

@@ -1,36 +1,38 @@
 //! Simulates one real node among modelled peers, for clusters that would not fit into memory.
 //!
-//! The model of a peer is its incarnation and whether it is up. Peers answer pings and exchange the
-//! true state of the cluster. Together they probe the node, gossip and exchange views with it as
+//! The model of a peer is its incarnation and whether it is up. Peers answer pings, and share one
+//! view that has all claims at once. Together they probe the node, gossip and exchange views with it as
 //! often as in a real cluster of this size. Their gossip comes from the queue of an average peer,
 //! in full packets.
 
 mod news;
+mod view;
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use mingle_proto::{
-    Answer, Change, Config, Event, ExchangeEnd, ExchangeId, Input, Instant, Local, Member, Node,
-    Output, Room,
+    Agreement, Answer, Change, Command, Config, Event, ExchangeEnd, ExchangeId, Input, Instant,
+    Local, Member, Node, Output, RequestId, Room,
 };
-use mingle_wire::memberlist::{self, PushPullWriter};
+use mingle_wire::memberlist::{self, ViewNote};
 use mingle_wire::{
-    Ack, Alive, Dead, Delegate, Incarnation, Mark, Message, Nack, NodeState, Ping, SeqNo, Source,
-    State, StreamMessage, Suspect, Versions,
+    Ack, Alive, Dead, Delegate, Incarnation, Mark, Message, Nack, Ping, SeqNo, Source, State,
+    StreamMessage, Suspect, Versions,
 };
 
 use crate::agreement::Disagreement;
-use crate::measure::Measured;
+use crate::measure::{Distribution, Measured};
 use crate::network::{Link, Network};
 use crate::outcome::{Outcome, RawOutcome};
 use crate::repeat::Progress;
 use crate::rng::{Chance, Rng};
-use crate::scenario::{Crowd as Size, Scenario, ScenarioError};
+use crate::scenario::{Crowd as Size, Scenario, ScenarioError, Start};
 use crate::watch::{Observer as _, Sent, Turn, Watch};
 use crate::world::Transcript;
 use news::News;
+use view::{SharedView, Written};
 
 /// The world of one real node.
 #[derive(Debug)]
@@ -42,6 +44,7 @@ struct Crowd<'s> {
     node: Node,
     peers: Vec<Peer>,
     news: News,
+    view: SharedView,
     schedule: BTreeMap<(Instant, u64), Planned>,
     order: u64,
     network: Network,
@@ -49,7 +52,8 @@ struct Crowd<'s> {
     watch: Watch,
     transcript: Transcript,
     inputs: u64,
-    next_theirs: u64,
+    /// The time at which the node had the view of its seed.
+    joined: Option<Instant>,
     buffer: Vec<u8>,
     false_failures: u64,
     churns: bool,
@@ -74,8 +78,8 @@ enum Planned {
     Probe,
     /// A peer gossips to the node.
     Gossip,
-    /// A peer exchanges views with the node.
-    PushPull,
+    /// A view arrives on an exchange that a peer dialled.
+    Request(Written),
     /// Some peers crash. Happens once a second.
     Churn,
     /// A peer becomes suspect, if it is still down at this incarnation.
@@ -89,6 +93,7 @@ enum Planned {
 /// The node's name. Peers are called p0, p1 and so on.
 const NAME: &str = "n0";
 const PORT: u16 = 7946;
+const JOIN: RequestId = RequestId(1);
 /// The interval at which the node's view is compared with the truth after the faults.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The maximum number of disagreements that are listed.
@@ -128,11 +133,7 @@ impl<'s> Crowd<'s> {
         let mut rng = Rng::new(seed);
         let node_seed = rng.next();
         let peers = vec![Peer { up: true, incarnation: Incarnation::FIRST }; size.peers as usize];
-        let members: Vec<Member> =
-            (0..size.peers).map(|peer| member(&config, peer)).collect::<Result<_, _>>()?;
-        let local = Local::new(NAME, address_of_node().into());
-        let node = Node::among(config.clone(), local, node_seed, Instant::ORIGIN, &members)
-            .map_err(|error| ScenarioError::Config { what: error.to_string() })?;
+        let (node, view) = views(&config, size, scenario.start, [node_seed, rng.next()])?;
         let count = f64::from(size.peers) + 2.0;
         let digits = rounded_up(libm::log10(count));
         let mut crowd = Self {
@@ -142,6 +143,7 @@ impl<'s> Crowd<'s> {
             node,
             peers,
             news: News::new(config.retransmit_mult.saturating_mul(digits)),
+            view,
             schedule: BTreeMap::new(),
             order: 0,
             network: scenario.network.build(1),
@@ -149,7 +151,7 @@ impl<'s> Crowd<'s> {
             watch,
             transcript: Transcript::default(),
             inputs: 0,
-            next_theirs: 0,
+            joined: None,
             buffer: Vec::new(),
             false_failures: 0,
             churns: true,
@@ -157,8 +159,13 @@ impl<'s> Crowd<'s> {
         };
         crowd.watch.started(Instant::ORIGIN, 0, Instant::ORIGIN, &crowd.node);
         crowd.drain();
-        for periodic in [Planned::Probe, Planned::Gossip, Planned::PushPull, Planned::Churn] {
+        for periodic in [Planned::Probe, Planned::Gossip, Planned::Churn] {
             crowd.schedule_next(periodic);
+        }
+        if scenario.start == Start::Joining {
+            let join = Command::Join { request: JOIN, to: address(0) };
+            crowd.watch.asked(Instant::ORIGIN, 0, JOIN, &join);
+            crowd.input(Input::Command(join));
         }
         Ok(crowd)
     }
@@ -169,14 +176,11 @@ impl<'s> Crowd<'s> {
         let mean = match what {
             Planned::Probe => config.probe_interval,
             Planned::Gossip => config.gossip_interval / config.gossip_nodes.max(1),
-            Planned::PushPull => {
-                let doublings = libm::log2(f64::from(self.size.peers.max(32)) / 32.0);
-                config.push_pull_interval.saturating_mul(1 + rounded_up(doublings))
-            }
             Planned::Churn => return self.schedule(Duration::from_secs(1), what),
             Planned::Packet { .. }
             | Planned::Answer { .. }
             | Planned::End { .. }
+            | Planned::Request(_)
             | Planned::Suspected { .. }
             | Planned::Declared { .. }
             | Planned::Returned { .. } => unreachable!("the event is not periodic"),
@@ -196,14 +200,17 @@ impl<'s> Crowd<'s> {
         while !self.watch.wants_to_stop() {
             let next = self.schedule.first_key_value().map(|(&(at, _), _)| at);
             let due = self.node.poll_timeout();
-            let Some(at) = next.into_iter().chain(due).min().filter(|&at| at <= end) else { break };
+            let first = [next, due, self.view.due()].into_iter().flatten().min();
+            let Some(at) = first.filter(|&at| at <= end) else { break };
             self.now = self.now.max(at);
             // Handle arrivals before timers, as the driver does.
             if next == Some(at) {
                 let (_, what) = self.schedule.pop_first().expect("the queue has a first event");
                 self.happen(what);
-            } else {
+            } else if due == Some(at) {
                 self.input(Input::Timeout);
+            } else if let Some(request) = self.view.wake(self.now) {
+                self.dial(request);
             }
         }
         self.now = self.now.max(end);
@@ -221,7 +228,10 @@ impl<'s> Crowd<'s> {
             Planned::End { exchange, end } => self.input(Input::ExchangeEnded { exchange, end }),
             Planned::Probe => self.probe(),
             Planned::Gossip => self.gossip(),
-            Planned::PushPull => self.push_pull(),
+            Planned::Request(Written { exchange, body }) => {
+                let (exchange, from) = (at_other_end(exchange), address(0));
+                self.input(Input::Exchange { exchange, from, body: &body });
+            }
             Planned::Churn => self.churn(),
             Planned::Suspected { peer, incarnation } => {
                 if self.is_down_at(peer, incarnation) {
@@ -259,9 +269,9 @@ impl<'s> Crowd<'s> {
     }
 
     fn announce(&mut self, peer: u32, message: &Message<'_>) {
-        let mut spelling = Vec::new();
-        message.encode(&mut spelling);
-        self.news.add(peer, spelling);
+        let claim = spelled(message);
+        self.view.learn(self.now, &claim);
+        self.news.add(peer, claim);
     }
 
     fn churn(&mut self) {
@@ -270,7 +280,8 @@ impl<'s> Crowd<'s> {
             return;
         }
         let each = Chance::of(self.size.percent_per_minute / 100.0 / 60.0);
-        for peer in 0..self.size.peers {
+        // The first peer stays up, because the shared view is its own.
+        for peer in 1..self.size.peers {
             if self.peers[peer as usize].up && self.rng.chance(each) {
                 self.crash(peer);
             }
@@ -308,8 +319,12 @@ impl<'s> Crowd<'s> {
         let from = self.live_peer();
         let node = name(from);
         let source = Source { address: Some(address(from).into()), node: &node };
-        let ping = Message::Ping(Ping { seq: SeqNo(1), node: NAME, source });
-        self.send(from, &ping);
+        let (ping, mut body) = (Ping { seq: SeqNo(1), node: NAME, source }, Vec::new());
+        match self.config.rules.agreement {
+            Agreement::Told => ping.encode_short(&mut body),
+            Agreement::Untold => Message::Ping(ping).encode(&mut body),
+        }
+        self.send(from, body);
     }
 
     fn gossip(&mut self) {
@@ -323,9 +338,7 @@ impl<'s> Crowd<'s> {
     }
 
     /// Sends a message to the node, and fills the packet with gossip.
-    fn send(&mut self, from: u32, message: &Message<'_>) {
-        let mut body = Vec::new();
-        message.encode(&mut body);
+    fn send(&mut self, from: u32, mut body: Vec<u8>) {
         self.news.fill(&mut body, self.scenario.network.packet_room as usize);
         self.send_body(from, body);
     }
@@ -346,36 +359,11 @@ impl<'s> Crowd<'s> {
         Some(self.network.message(link, bytes, self.now, &mut self.rng)?.after)
     }
 
-    fn push_pull(&mut self) {
-        self.schedule_next(Planned::PushPull);
-        let from = address(self.live_peer());
-        self.next_theirs += 1;
-        let exchange = ExchangeId::Theirs(self.next_theirs);
-        let body = self.view();
-        self.input(Input::Exchange { exchange, from, body: &body });
-    }
-
-    /// Encodes the true state of the cluster as a peer's view.
-    fn view(&self) -> Vec<u8> {
-        let mut view = Vec::new();
-        let mut writer = PushPullWriter::new(&mut view, false, self.size.peers + 1);
-        let me = self.node.local();
-        let alive_of_node = Alive {
-            incarnation: me.incarnation,
-            node: me.name(),
-            address: me.address(),
-            meta: me.meta(),
-            versions: me.versions(),
-        };
-        writer.record(&NodeState { state: State::Alive, alive: alive_of_node });
-        for (number, peer) in (0..).zip(&self.peers) {
-            let node = name(number);
-            let state = if peer.up { State::Alive } else { State::Dead };
-            writer.record(&NodeState { state, alive: alive(&node, number, peer.incarnation) });
+    /// Sends a view of the peers to the node.
+    fn dial(&mut self, request: Written) {
+        if let Some(after) = self.message_takes(request.body.len()) {
+            self.schedule(after, Planned::Request(request));
         }
-        writer.finish();
-        memberlist::append_user_state(&mut view, &[]);
-        view
     }
 
     fn input(&mut self, input: Input<'_>) {
@@ -426,10 +414,13 @@ impl<'s> Crowd<'s> {
             }
             Output::Reply { exchange, .. } => {
                 self.watch.exchange(self.now, 0, exchange, Turn::Reply);
-                memberlist::append_user_state(buffer, &[]);
                 self.transcript.add_bytes(buffer);
                 self.network.traffic.stream_bytes += buffer.len() as u64;
                 self.watch.sent_message(self.now, 0, address(0), buffer);
+                let answer = Written { exchange: at_other_end(exchange), body: buffer.clone() };
+                if let Some(next) = self.view.on_answer(self.now, &answer) {
+                    self.dial(next);
+                }
             }
             Output::Close { exchange } => {
                 self.watch.exchange(self.now, 0, exchange, Turn::Close);
@@ -449,13 +440,22 @@ impl<'s> Crowd<'s> {
         for message in memberlist::messages(body).flatten() {
             match message {
                 Message::Ping(ping) => {
-                    self.send(peer, &Message::Ack(Ack { seq: ping.seq, payload: &[] }));
+                    let (fingerprint, settled) = (self.view.fingerprint(), self.news.is_empty());
+                    let mut payload = Vec::new();
+                    ViewNote { fingerprint, settled }.append(&mut payload);
+                    self.send(
+                        peer,
+                        spelled(&Message::Ack(Ack { seq: ping.seq, payload: &payload })),
+                    );
                 }
                 Message::IndirectPing(ping) => {
                     let target = number(ping.target.socket_addr(), self.size.peers);
                     let up = target.is_some_and(|target| self.peers[target as usize].up);
                     if up {
-                        self.send(peer, &Message::Ack(Ack { seq: ping.seq, payload: &[] }));
+                        self.send(
+                            peer,
+                            spelled(&Message::Ack(Ack { seq: ping.seq, payload: &[] })),
+                        );
                     } else if ping.nack {
                         let body = spelled(&Message::Nack(Nack { seq: ping.seq }));
                         self.schedule(
@@ -467,6 +467,9 @@ impl<'s> Crowd<'s> {
                 Message::Suspect(Suspect { incarnation, node, .. })
                 | Message::Dead(Dead { incarnation, node, .. }) => {
                     self.refute(node, incarnation);
+                }
+                Message::Alive(alive) if alive.node == NAME => {
+                    self.view.learn(self.now, &spelled(&message));
                 }
                 Message::Ack(_) | Message::Nack(_) | Message::Alive(_) | Message::User(_) => {}
             }
@@ -485,24 +488,21 @@ impl<'s> Crowd<'s> {
         }
     }
 
-    fn stream(&mut self, to: SocketAddr, exchange: ExchangeId, answer: Answer, body: &mut Vec<u8>) {
+    fn stream(&mut self, to: SocketAddr, exchange: ExchangeId, answer: Answer, body: &[u8]) {
+        let up = number(to, self.size.peers).is_some_and(|peer| self.peers[peer as usize].up);
         let answers = match memberlist::decode_stream(body) {
             Ok(StreamMessage::Ping(ping)) => {
                 let mut spelling = Vec::new();
                 StreamMessage::Ack(Ack { seq: ping.seq, payload: &[] }).encode(&mut spelling);
                 Some(spelling)
             }
-            _ if answer == Answer::Expected => {
-                memberlist::append_user_state(body, &[]);
-                Some(self.view())
-            }
+            _ if up && answer == Answer::Expected => self.view.answer(self.now, body),
             _ => None,
         };
         self.network.traffic.streams += 1;
         self.network.traffic.stream_bytes += body.len() as u64;
         self.watch.sent_message(self.now, 0, to, body);
         self.transcript.add_bytes(body);
-        let up = number(to, self.size.peers).is_some_and(|peer| self.peers[peer as usize].up);
         let bytes = answers.as_ref().map_or(0, Vec::len);
         let takes = self.message_takes(bytes.max(body.len())).filter(|_| up);
         match (takes, answers) {
@@ -520,6 +520,9 @@ impl<'s> Crowd<'s> {
 
     fn on_event(&mut self, event: &Event) {
         self.watch.event(self.now, 0, self.now, event);
+        if let Event::Completed { request: JOIN, result: Ok(_) } = event {
+            self.joined = Some(self.now);
+        }
         let Event::Member { change: Change::Failed, member, .. } = event else { return };
         let peer = number(member.address().socket_addr(), self.size.peers);
         let is = peer.and_then(|peer| self.peers.get(peer as usize));
@@ -562,8 +565,13 @@ impl<'s> Crowd<'s> {
         let refused = self.node.counters().refused_in_all();
         let traffic = self.network.traffic;
         let Watch { checks, measures, tape, story, .. } = self.watch;
-        let measured =
-            Measured { false_failures: self.false_failures, ..measures.finish(self.now, refused) };
+        let joined = self.joined.map(|at| at.since(Instant::ORIGIN));
+        let measured = Measured {
+            false_failures: self.false_failures,
+            joined_everywhere: Distribution::of(joined.as_slice()),
+            missed_joins: u64::from(self.scenario.start == Start::Joining && joined.is_none()),
+            ..measures.finish(self.now, refused)
+        };
         let events = tape.map(|mut tape| tape.take()).unwrap_or_default();
         let came = RawOutcome {
             events,
@@ -577,6 +585,39 @@ impl<'s> Crowd<'s> {
             story,
         };
         Outcome::of(self.scenario, seed, came, agreed)
+    }
+}
+
+/// Creates the node, and the view of its peers.
+fn views(
+    config: &Config,
+    size: Size,
+    start: Start,
+    seeds: [u64; 2],
+) -> Result<(Node, SharedView), ScenarioError> {
+    let among = |local, seed, members: &[Member]| {
+        Node::among(config.clone(), local, seed, Instant::ORIGIN, members)
+            .map_err(|error| ScenarioError::Config { what: error.to_string() })
+    };
+    let peer = |peer| Local::new(name(peer), address(peer).into());
+    let announced = |number| among(peer(number), 0, &[]).map(|node| node.local());
+    let mut members: Vec<Member> = (0..size.peers).map(announced).collect::<Result<_, _>>()?;
+    let local = Local::new(NAME, address_of_node().into());
+    let node = if start == Start::Joining {
+        among(local, seeds[0], &[])?
+    } else {
+        let node = among(local, seeds[0], &members)?;
+        members.push(node.local());
+        node
+    };
+    Ok((node, SharedView::new(among(peer(0), seeds[1], &members)?, address_of_node())))
+}
+
+/// Returns the number that an exchange has at its other end.
+const fn at_other_end(exchange: ExchangeId) -> ExchangeId {
+    match exchange {
+        ExchangeId::Ours(number) => ExchangeId::Theirs(number),
+        ExchangeId::Theirs(number) => ExchangeId::Ours(number),
     }
 }
 
@@ -607,14 +648,6 @@ fn number(address: SocketAddr, count: u32) -> Option<u32> {
 fn alive(node: &str, peer: u32, incarnation: Incarnation) -> Alive<'_> {
     let versions = Versions::current(Delegate::SERF, Mark::Mingle);
     Alive { incarnation, node, address: address(peer).into(), meta: &[], versions }
-}
-
-/// Returns a peer as a member, as a node with the same configuration would announce it.
-fn member(config: &Config, peer: u32) -> Result<Member, ScenarioError> {
-    let local = Local::new(name(peer), address(peer).into());
-    Node::new(config.clone(), local, 0, Instant::ORIGIN)
-        .map(|node| node.local())
-        .map_err(|error| ScenarioError::Config { what: error.to_string() })
 }
 
 #[expect(

@@ -122,7 +122,7 @@ pub struct Distribution {
 }
 
 impl Distribution {
-    pub(super) fn of(times: &[Duration]) -> Self {
+    pub(crate) fn of(times: &[Duration]) -> Self {
         let mut sorted = times.to_vec();
         sorted.sort_unstable();
         // Nearest rank: the smallest value that at least `percent` of all values do not exceed.

@@ -1,7 +1,7 @@
 //! Records a run line by line, for transcripts.
 
 mod book;
-mod words;
+pub(crate) mod words;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;

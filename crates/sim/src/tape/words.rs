@@ -4,10 +4,11 @@ use std::net::SocketAddr;
 
 use mingle_proto::{Cause, Change, Done, Event, Evidence, ExchangeEnd, LinkKind, Sought, Via};
 use mingle_wire::Opinion;
+use mingle_wire::differences::{Differences, Step};
 use mingle_wire::native::{Native, Spread};
 use mingle_wire::{
-    Address, Alive, Dead, IndirectPing, Message, Nack, NodeState, Ping, StreamMessage, Suspect,
-    memberlist,
+    Address, Alive, Dead, IndirectPing, Message, Nack, NodeState, Ping, PushPull, StreamMessage,
+    Suspect, memberlist,
 };
 
 use super::book::AddressBook;
@@ -73,6 +74,20 @@ pub(super) fn native(body: &[u8]) -> String {
     }
 }
 
+/// Describes a push/pull that is a step of an exchange of differences.
+pub(crate) fn differences(view: &PushPull<'_>) -> Option<String> {
+    let Differences { step, ranges, .. } = match view.differences()? {
+        Ok(differences) => differences,
+        Err(reason) => return Some(format!("differences (refused: {reason})")),
+    };
+    let what = match step {
+        Step::Compare(_) => "sums of",
+        Step::Differ => "differences in",
+        Step::Records => "records of",
+    };
+    Some(format!("{what} {} of {} ranges", ranges.len(), ranges.possible()))
+}
+
 pub(super) fn stream_message(body: &[u8], book: &AddressBook) -> String {
     match memberlist::decode_stream(body) {
         Ok(StreamMessage::Ping(ping)) => format!("ping {:?}", ping.seq),
@@ -87,7 +102,8 @@ pub(super) fn stream_message(body: &[u8], book: &AddressBook) -> String {
                 .collect();
             records.sort();
             let join = if view.join { "join" } else { "push/pull" };
-            format!("{join}: {}", records.join(", "))
+            let kind = differences(&view).unwrap_or_else(|| join.to_owned());
+            format!("{kind}: {}", records.join(", "))
         }
         Ok(StreamMessage::User(payload) | StreamMessage::Numbered { payload, .. }) => {
             format!("user message of {} bytes", payload.len())

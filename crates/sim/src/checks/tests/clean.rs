@@ -19,9 +19,13 @@ fn check(name: &str, text: &str, nothing: &[&str]) {
 
 #[test]
 fn the_real_protocol_passes_all_checkers_and_each_has_something_to_check() {
-    check("busy", BUSY, &["corruption", "broadcasts"]);
+    check("busy", BUSY, &["corruption", "broadcasts", "differences"]);
     check("joining", JOINING, &[]);
-    check("memberlist's rules", MEMBERLIST, &["corrections", "corruption", "broadcasts"]);
+    check(
+        "memberlist's rules",
+        MEMBERLIST,
+        &["corrections", "corruption", "broadcasts", "differences"],
+    );
 }
 
 /// A leaving node asks members whether they received its goodbye. At the same time it pings
