@@ -6,6 +6,7 @@
 
 use std::path::{Path, PathBuf};
 
+use mingle_wire::differences::{BUCKETS, Differences, Ranges, Step};
 use mingle_wire::memberlist::{PushPullWriter, append_part, append_user_state};
 use mingle_wire::messaging::{
     Audience, Body, Call, Frame, Opening, Outcome, Publication, Purpose, Transfer,
@@ -45,6 +46,7 @@ fn main() {
         seeds.write("envelope", &[&[3], file].concat());
     }
     seeds.histories();
+    seeds.differences();
     println!("{} seeds in {}", seeds.count, seeds.corpus.display());
 }
 
@@ -147,6 +149,29 @@ impl Seeds {
             ] {
                 self.write("node", &[&[settings | 0x80], parts.concat().as_slice()].concat());
             }
+        }
+    }
+
+    /// Writes short pings and acks, steps of an exchange of differences, and histories in which the
+    /// node has enough members to dial such an exchange.
+    fn differences(&mut self) {
+        let (seq, mut ping, mut ack) = (SeqNo(7), Vec::new(), Vec::new());
+        let source = Source { address: Some(address()), node: "b" };
+        Ping { seq, node: "self", source }.encode_short(&mut ping);
+        Ack { seq, payload: b"payload" }.encode_short(&mut ack);
+        self.packet(&compound(&[ping, ack]));
+        for step in [Step::Compare(vec![1; BUCKETS]), Step::Records] {
+            let (step, mut view) = (Differences::new(step, Ranges::all(), vec![1]), Vec::new());
+            PushPullWriter::of_differences(&mut view, &step, 0).finish();
+            self.write("stream", &[&[0, 2, 6, 0], view.as_slice()].concat());
+        }
+        let come: &[u8] =
+            &[0x34, 1, 0, 0, 2, 0, 0, 3, 0, 0, 4, 0, 0, 0x24, 5, 0, 0, 6, 0, 0, 7, 0, 0];
+        for choice in [0x00, 0x02, 0x05, 0x0d] {
+            let step = [3, choice, 0, 0x06, 0, 0x18];
+            let answers = (0..4).flat_map(|back| [&[back << 4 | 0x0c], &step[..]].concat());
+            let history = [&[0xc0], come, &[0xc2, 0x1a], &step, &answers.collect::<Vec<_>>()];
+            self.write("node", &history.concat());
         }
     }
 }

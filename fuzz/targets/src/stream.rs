@@ -78,6 +78,7 @@ fn check_encoding(bytes: &[u8]) {
     match (message, again) {
         (StreamMessage::PushPull(before), StreamMessage::PushPull(after)) => {
             assert_eq!((before.join, before.user_state), (after.join, after.user_state));
+            assert_eq!(before.differences(), after.differences());
             let valid = before.records().filter(Result::is_ok);
             assert!(after.records().eq(valid), "encoding changed the valid records");
         }

@@ -1,8 +1,11 @@
 //! Builds input from other nodes out of the fuzzer's choices.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
+use mingle_wire::differences::{BUCKETS, Differences, MAX_DEPTH, Ranges, Step};
 use mingle_wire::memberlist::{PushPullWriter, append_part, append_user_state};
+use mingle_wire::native::Part;
 use mingle_wire::{
     Ack, Address, Alive, Dead, Incarnation, IndirectPing, Ip, Message, Nack, NodeState, Ping,
     SeqNo, Source, State, StreamMessage, Suspect, Versions,
@@ -137,7 +140,8 @@ pub(super) fn answer(choice: u8, seq: u32, bytes: &mut Bytes<'_>, body: &mut Vec
     body.clear();
     let seq = SeqNo(seq);
     match choice {
-        0..=3 => Message::Ack(Ack { seq, payload: b"" }).encode(body),
+        0..=2 => Message::Ack(Ack { seq, payload: b"" }).encode(body),
+        3 => Ack { seq, payload: b"" }.encode_short(body),
         4 => Message::Ack(Ack { seq, payload: bytes.slice() }).encode(body),
         5 | 6 => Message::Nack(Nack { seq }).encode(body),
         _ => ping(bytes.byte() & 0x0f, bytes).encode(body),
@@ -149,7 +153,8 @@ pub(super) fn stream_message(bytes: &mut Bytes<'_>, seq: u32, body: &mut Vec<u8>
     body.clear();
     let choice = bytes.byte();
     match choice & 7 {
-        0..=3 => view(choice >> 3, bytes, body),
+        0..=2 => view(choice >> 3, None, bytes, body),
+        3 => view(choice >> 3, Some(&step(bytes)), bytes, body),
         4 => match ping(choice >> 4, bytes) {
             Message::Ping(ping) => StreamMessage::Ping(ping).encode(body),
             _ => StreamMessage::Error("no").encode(body),
@@ -160,10 +165,34 @@ pub(super) fn stream_message(bytes: &mut Bytes<'_>, seq: u32, body: &mut Vec<u8>
     }
 }
 
+/// Builds a step of an exchange of differences about some of the members.
+fn step(bytes: &mut Bytes<'_>) -> Differences {
+    let choice = bytes.byte();
+    let mut places = || {
+        let chosen = u16::from_be_bytes([bytes.byte(), bytes.byte()]);
+        let names = NAMES.iter().enumerate().filter(move |(who, _)| chosen >> who & 1 == 1);
+        names.map(|(_, name)| Part::place_of(name))
+    };
+    let (inside, dead) = (places(), places().collect());
+    let depth = choice & 3;
+    let prefix = |place: u32| place.checked_shr(32 - 6 * u32::from(depth)).unwrap_or(0);
+    let prefixes: BTreeSet<u32> = inside.map(prefix).collect();
+    let ranges = Ranges::new(depth, prefixes.into_iter().collect()).expect("the ranges exist");
+    let step = match choice >> 2 & 3 {
+        0 if depth < MAX_DEPTH => Step::Compare(vec![(choice >> 7).into(); ranges.len() * BUCKETS]),
+        1 | 2 => Step::Differ,
+        _ => Step::Records,
+    };
+    Differences::new(step, ranges, dead)
+}
+
 /// Builds a push/pull of up to seven records.
-fn view(choice: u8, bytes: &mut Bytes<'_>, body: &mut Vec<u8>) {
+fn view(choice: u8, step: Option<&Differences>, bytes: &mut Bytes<'_>, body: &mut Vec<u8>) {
     let count = choice & 7;
-    let mut writer = PushPullWriter::new(body, choice & 8 != 0, count.into());
+    let mut writer = match step {
+        Some(step) => PushPullWriter::of_differences(body, step, count.into()),
+        None => PushPullWriter::new(body, choice & 8 != 0, count.into()),
+    };
     for _ in 0..count {
         let who = bytes.byte();
         let state = match who >> 4 {

@@ -183,8 +183,13 @@ impl Oracle {
             };
             assert_eq!((view.join, view.user_state), (join, USER));
             assert!(view.records().all(|record| record.is_ok()), "the node sent an invalid record");
-        } else {
-            assert!(decode_stream(buffer).is_ok(), "the node sent a message that does not decode");
+        }
+        let message = decode_stream(buffer).expect("the node sent a message that does not decode");
+        if let StreamMessage::PushPull(view) = message {
+            assert!(
+                view.differences().is_none_or(|it| it.is_ok()),
+                "the node sent an invalid step"
+            );
         }
     }
 
