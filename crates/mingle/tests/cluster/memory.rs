@@ -117,6 +117,20 @@ async fn push_pulls_carry_user_state_and_acks_carry_a_payload() {
     while states.next().await.is_some() {}
 }
 
+/// Ten members are enough to exchange differences instead of whole views.
+#[tokio::test]
+async fn user_state_travels_between_members_with_equal_views() {
+    let network = MemoryNetwork::new();
+    let nodes = cluster(&network, 10).await;
+    let mut states = nodes[0].user_states();
+    for node in &nodes[1..] {
+        node.set_user_state("user state").await.unwrap();
+    }
+    let Some(Item::Item(state)) = states.next().await else { panic!("no state") };
+    assert_eq!((&*state.state, state.join), (b"user state".as_slice(), false));
+    stop_all(&nodes).await;
+}
+
 #[tokio::test]
 async fn events_begin_with_a_snapshot_and_each_change_has_its_evidence() {
     let network = MemoryNetwork::new();
