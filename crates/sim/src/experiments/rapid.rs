@@ -557,11 +557,13 @@ mod tests {
     }
 
     #[test]
-    fn nodes_return_after_a_one_way_fault() {
-        let experiment = Experiment { lasts: 4 * FLIP, ..small() };
-        let course =
-            experiment.trouble(System::Mingle, Trouble::OneWay, 3, &Progress::default()).unwrap();
-        assert!(course.first.is_some(), "{course:?}");
-        assert_eq!(course.most.last(), Some(&40), "the last 20 s have no fault: {course:?}");
+    fn half_connected_nodes_stay_out_and_take_nobody_with_them() {
+        let experiment = Experiment { lasts: Duration::from_secs(400), ..small() };
+        for (trouble, changes) in [(Trouble::Loss, 2.0), (Trouble::OneWay, 6.0)] {
+            let course =
+                experiment.trouble(System::Mingle, trouble, 3, &Progress::default()).unwrap();
+            assert_eq!((course.benign, course.changes), (0, changes), "{course:?}");
+            assert!(course.exact <= Some(40.0) && course.exact_for >= 360, "{course:?}");
+        }
     }
 }

@@ -19,13 +19,22 @@ fn check(name: &str, text: &str, nothing: &[&str]) {
 
 #[test]
 fn the_real_protocol_passes_all_checkers_and_each_has_something_to_check() {
-    check("busy", BUSY, &["corruption", "broadcasts", "differences"]);
-    check("joining", JOINING, &[]);
+    check("busy", BUSY, &["corruption", "broadcasts", "differences", "rests"]);
+    check("joining", JOINING, &["rests"]);
     check(
         "memberlist's rules",
         MEMBERLIST,
-        &["corrections", "corruption", "broadcasts", "differences"],
+        &["corrections", "corruption", "broadcasts", "differences", "rests"],
     );
+}
+
+#[test]
+fn the_checker_of_rests_has_something_to_check_if_a_node_flaps() {
+    let text = "nodes = 8\nduration = \"90s\"\nrejoin = false\n[[fault]]\nat = \"5s\"\nfor = \"15s\"\n\
+                again = \"30s\"\ndo = \"link\"\nto = \"4\"\neffect = \"cut\"";
+    let outcome = Scenario::from_toml(text).unwrap().run(1).unwrap();
+    assert_eq!((&outcome.findings[..], outcome.measured.rests), (&[][..], 1));
+    assert!(outcome.checks.iter().any(|tally| tally.checker == "rests" && tally.checked > 0));
 }
 
 /// A leaving node asks members whether they received its goodbye. At the same time it pings

@@ -22,6 +22,7 @@ nodes = 6
 duration = "150s"
 [config]
 reap_time = "8s"
+silence_tolerance = "0s"
 [network]
 disturbance = [{ effect = "loss", share = 0.15 }]
 [[fault]]
