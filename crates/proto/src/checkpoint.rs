@@ -41,6 +41,7 @@ impl Node {
         if version >= 7 {
             let part = (&self.surprises, &self.silences, &self.wellness);
             state.extend(postcard::to_stdvec(&(part, &self.flapping, &self.rests))?);
+            state.extend(postcard::to_stdvec(&self.neighbours)?);
         }
         Ok(state)
     }
@@ -52,8 +53,9 @@ impl Node {
                 postcard::take_from_bytes(rest)?;
         }
         if version >= 7 {
-            ((node.surprises, node.silences, node.wellness), node.flapping, node.rests) =
-                postcard::from_bytes(rest)?;
+            (((node.surprises, node.silences, node.wellness), node.flapping, node.rests), rest) =
+                postcard::take_from_bytes(rest)?;
+            node.neighbours = postcard::from_bytes(rest)?;
         }
         Ok(node)
     }

@@ -208,6 +208,9 @@ pub enum Command<'a> {
     /// Allow or forbid this node to rest. At first it is allowed. Forbidding it ends a
     /// [`crate::Rest`].
     AllowRest(bool),
+    /// Send most packets to a dozen neighbours from now on, because each peer costs a connection.
+    /// [`Node::neighbours`](crate::Node::neighbours) lists them. A node without observers ignores it.
+    KeepNeighbours,
 }
 
 /// The recipient of a user message.

@@ -17,10 +17,11 @@ const FIRST_PAUSE: u32 = 2;
 
 impl Node {
     /// Returns how many live members had our view when they last answered, and how many reported a
-    /// view at all. Only mingle nodes do.
+    /// view at all. Only mingle nodes do. If the node keeps neighbours, only those count.
     #[must_use]
     pub fn agreement(&self) -> (usize, usize) {
-        let live = self.members.iter().skip(1).filter(|slot| slot.state.is_live());
+        let near = self.members.entries().skip(1).filter(|&(key, _)| self.is_near(key));
+        let live = near.map(|(_, slot)| slot).filter(|slot| slot.state.is_live());
         live.fold((0, 0), |(same, all), slot| match slot.reported_view {
             ReportedView::Nothing => (same, all),
             ReportedView::Same => (same + 1, all + 1),

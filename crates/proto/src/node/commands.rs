@@ -33,6 +33,7 @@ impl Node {
             Command::AnnounceLeaving { request } => self.announce_leaving(request),
             Command::Forget { request, name } => self.forget(request, name),
             Command::AllowRest(is_allowed) => self.allow_rest(is_allowed),
+            Command::KeepNeighbours => self.keep_neighbours(),
         }
     }
 

@@ -25,6 +25,7 @@ impl Node {
         let mut chosen = std::mem::take(&mut self.scratch.chosen);
         let count = self.config.gossip_nodes as usize * if self.is_busy() { 2 } else { 1 };
         match self.leaving {
+            Leaving::No if self.prefers_neighbours() => self.pick_neighbours(count, &mut chosen),
             Leaving::No => {
                 let dead_for = self.config.gossip_to_the_dead_time;
                 let since = u64::try_from(dead_for.as_nanos()).unwrap_or(u64::MAX);

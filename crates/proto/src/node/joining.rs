@@ -104,7 +104,7 @@ impl Node {
         let mut chosen = std::mem::take(&mut self.scratch.chosen);
         let alive = |_, slot: &Slot| slot.state == State::Alive;
         self.members.pick(&mut self.rng, 1, alive, &mut chosen);
-        let one = chosen.first().copied();
+        let one = self.random_neighbour().or(chosen.first().copied());
         self.scratch.chosen = chosen;
         one.filter(|&key| self.shares_views_with(self.members.get(key).profile.versions()))
     }

@@ -14,6 +14,7 @@ mod inquiries;
 mod joining;
 mod leaving;
 mod links;
+mod neighbours;
 mod observers;
 mod opinions;
 mod origins;
@@ -59,6 +60,7 @@ use inquiries::{Inquiry, NameConflict};
 use joining::Comparison;
 use leaving::Leaving;
 use links::Link;
+use neighbours::Neighbours;
 use observers::Observing;
 use opinions::Wellness;
 use origins::Origin;
@@ -158,6 +160,9 @@ pub struct Node {
     /// Limits the claims that are broadcast.
     #[serde(skip)]
     pub(crate) urgent_budget: TokenBucket<10>,
+    /// `None` unless each peer costs a connection.
+    #[serde(skip)]
+    pub(crate) neighbours: Option<Box<Neighbours>>,
     /// Large views that are being merged.
     #[serde(skip)]
     pub(crate) views: VecDeque<PendingView>,
@@ -261,6 +266,7 @@ impl Node {
             observing: Observing::default(),
             closed_ports: ClosedPorts::default(),
             urgent_budget: TokenBucket::new(now),
+            neighbours: None,
             views: VecDeque::new(),
             surprises: Surprises::default(),
             silences: Silences::default(),
@@ -365,6 +371,7 @@ impl Node {
     fn finish_step(&mut self) {
         self.conclude_consultation();
         self.tend_rest();
+        self.find_neighbours();
         self.schedule_gossip();
     }
 
@@ -648,6 +655,9 @@ impl Node {
         if !matches!(change, Change::Renewed | Change::Reaped) {
             self.note_ring_change(key);
         }
+        if change != Change::Renewed {
+            self.note_neighbour_change(key);
+        }
         match change {
             Change::Joined => self.compare_under_backlog(),
             Change::Failed => self.watch_for_outage(),
@@ -681,6 +691,7 @@ impl Node {
     #[cfg(debug_assertions)]
     fn check(&self) {
         self.members.check();
+        self.check_neighbours();
         for (&key, suspicion) in &self.suspicions {
             assert_eq!(self.members.get(key).state, mingle_wire::State::Suspect);
             let deadline = self.timers.deadline(Timer::Suspicion(key));

@@ -80,7 +80,8 @@ impl Node {
                 return members.get(*probes).copied();
             }
         }
-        self.next_degraded().or_else(|| self.members.next_to_probe(&mut self.rng))
+        let next = self.next_degraded().or_else(|| self.next_neighbour());
+        next.or_else(|| self.members.next_to_probe(&mut self.rng))
     }
 
     fn next_degraded(&mut self) -> Option<MemberKey> {

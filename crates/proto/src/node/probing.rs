@@ -172,6 +172,7 @@ impl Node {
             |key, slot: &crate::members::Slot| key != probe.target && slot.state == State::Alive;
         let helpers = self.config.indirect_checks as usize;
         self.members.pick(&mut self.rng, helpers, pass, &mut chosen);
+        self.prefer_neighbours(&mut chosen, probe.target);
         for &helper in &chosen {
             let nack = self.config.rules.nacks != Nacks::Never
                 && Capabilities::of(self.members.get(helper).profile.versions()).nack;

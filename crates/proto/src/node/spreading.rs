@@ -173,8 +173,13 @@ impl Node {
 
     fn start_broadcast(&mut self, requester: Requester, number: u64, payload: &[u8], of: u32) {
         let origin = self.members.local().profile.name().into();
-        // A random start spreads the work over all members.
-        let first = u32::try_from(self.rng.below(1 << 32)).unwrap_or_default();
+        let first = if self.keeps_neighbours() {
+            // The same tree each time finds its connections open, and each origin has another one.
+            Part::place_of(self.members.local().profile.name())
+        } else {
+            // A random start spreads the work over all members.
+            u32::try_from(self.rng.below(1 << 32)).unwrap_or_default()
+        };
         let part = Part { first, last: first.wrapping_sub(1) };
         let broadcast = Broadcast { origin, number, payload: payload.into() };
         self.start_delivery(requester, broadcast, part, of);

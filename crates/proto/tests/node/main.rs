@@ -14,6 +14,7 @@ mod journal;
 mod law;
 mod lifeguard;
 mod links;
+mod neighbours;
 mod origins;
 mod replay;
 mod resting;

@@ -25,6 +25,7 @@ mod inquiries;
 mod lags;
 mod links;
 mod names;
+mod neighbours;
 mod order;
 mod packets;
 mod pings;

@@ -3,11 +3,12 @@
 
 use std::collections::VecDeque;
 
-use mingle_proto::Config;
+use mingle_proto::{Config, Node};
 use mingle_wire::{Message, SeqNo, State};
 
 use super::inquiries::is_inquiry;
 use super::names::{NameId, Names};
+use super::neighbours::MAX_NEIGHBOURS;
 use super::results::{Checker, Results};
 use super::views::View;
 
@@ -36,11 +37,15 @@ struct Host {
     /// since.
     order: VecDeque<(NameId, Turn)>,
     has_observers: bool,
+    /// `true` if the node has preferred its neighbours to other members.
+    has_neighbours: bool,
 }
 
 /// With observers, one ping in five goes to another member than the observed ones, and every second
 /// of them checks a degraded link.
-const MOST_OTHERS: u64 = 10;
+pub(super) const MOST_OTHERS: u64 = 10;
+/// With neighbours, one in twelve of the remaining pings goes to any member.
+const MOST_NEAR: u64 = 12;
 
 /// The counters of a node when it last pinged a member, or when the member became live.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -96,7 +101,14 @@ impl Probing {
         }
     }
 
-    /// Handles a message that the node sends on its own initiative.
+    pub(super) fn handled(&mut self, host: u32, view: &View, node: &Node) {
+        if let Some(host) = self.hosts.get_mut(host as usize) {
+            host.has_neighbours |= node.keeps_neighbours() && view.live_others() > MAX_NEIGHBOURS;
+        }
+    }
+
+    /// Handles a message that the node sends on its own initiative. If it is the ping of a probe,
+    /// returns its target and the number of pings so far.
     pub(super) fn sent(
         &mut self,
         results: &mut Results,
@@ -104,12 +116,9 @@ impl Probing {
         view: &View,
         host: u32,
         message: &Message<'_>,
-    ) {
-        let Message::Ping(ping) = message else { return };
-        if is_inquiry(ping.seq) {
-            return;
-        }
-        let Some(host) = self.hosts.get_mut(host as usize) else { return };
+    ) -> Option<(NameId, u64)> {
+        let Message::Ping(ping) = message else { return None };
+        let host = self.hosts.get_mut(host as usize).filter(|_| !is_inquiry(ping.seq))?;
         let target = names.id(ping.node);
         // A member that answers only helpers or streams is pinged again at once, out of turn.
         let latest = host.latest.replace((ping.seq, target));
@@ -120,6 +129,7 @@ impl Probing {
             host.take_turn(target, view.live_others() as u64);
         }
         host.check_longest(results, names);
+        Some((target, host.pings))
     }
 }
 
@@ -146,6 +156,7 @@ impl Host {
         let entries = self.entries - turn.entries;
         let turns = 2 * (turn.ring + entries) - 1;
         let most = if self.has_observers { MOST_OTHERS * (turns + 2) } else { turns };
+        let most = if self.has_neighbours { MOST_NEAR * most } else { most };
         results.check(Checker::Probing, others < most, || {
             let (name, ring) = (names.name(id), turn.ring);
             format!(

@@ -66,7 +66,8 @@ impl Requests {
             Command::SetAckPayload(_)
             | Command::AddSeed { .. }
             | Command::RemoveSeed { .. }
-            | Command::AllowRest(_) => {}
+            | Command::AllowRest(_)
+            | Command::KeepNeighbours => {}
         }
     }
 

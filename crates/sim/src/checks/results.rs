@@ -92,6 +92,8 @@ checkers! {
     Exchanges = "exchanges", Any;
     /// Each live member is pinged within two rounds.
     Probing = "probing", Small;
+    /// A node that keeps neighbours has the right ones, and pings each of them in time.
+    Neighbours = "neighbours", Small;
     /// Dead and left members are reaped on time, and no suspicion runs longer than its accusers
     /// allow.
     Deadlines = "deadlines", Small;

@@ -19,6 +19,7 @@ use super::gossip::Gossip;
 use super::inquiries::Inquiries;
 use super::links::Links;
 use super::names::{NameId, Names};
+use super::neighbours::Neighbours;
 use super::pings::Pings;
 use super::probing::Probing;
 use super::refutations::{Myself, Refutations};
@@ -47,6 +48,7 @@ pub(super) struct Shadows {
     transmits: Transmits,
     answers: Answers,
     probing: Probing,
+    neighbours: Neighbours,
     deadlines: Deadlines,
     pings: Pings,
     gossip: Gossip,
@@ -107,6 +109,7 @@ impl Shadows {
         self.deadlines.started(host);
         let view = View::of(node, &mut self.names);
         self.probing.started(host, &view, node.config());
+        self.neighbours.started(host);
         self.pings.started(host, node);
         self.corrections.started(host, shown);
         self.links.started(host);
@@ -228,7 +231,7 @@ impl Shadows {
 
     pub(super) fn sent(&mut self, results: &mut Results, packet: &Sent<'_>) {
         let Self { names, views, verdicts, transmits, answers, probing, .. } = self;
-        let Self { pings, gossip, corrections, inquiries, rests, .. } = self;
+        let Self { pings, gossip, corrections, inquiries, rests, neighbours, .. } = self;
         let view = views.get(packet.host as usize).and_then(Option::as_ref);
         let occasion = self.occasion;
         let messages = memberlist::part_count(packet.body);
@@ -252,8 +255,10 @@ impl Shadows {
             if occasion != Occasion::Relaying {
                 let known = |id| Some(view?.get(id)?.incarnation);
                 answers.sent(names, packet.host, &message, known);
-                if let Some(view) = view {
-                    probing.sent(results, names, view, packet.host, &message);
+                if let Some(view) = view
+                    && let Some(ping) = probing.sent(results, names, view, packet.host, &message)
+                {
+                    neighbours.pinged(results, names, packet.host, ping);
                 }
             }
         }
@@ -346,6 +351,8 @@ impl Shadows {
         );
         order::handled(results, view);
         view.handled(results, &mut self.names, node);
+        self.probing.handled(host, view, node);
+        self.neighbours.handled(results, &mut self.names, view, (host, node));
         self.fingerprints.handled(results, host, view.digest(), node);
         let due = node.poll_timeout();
         let before = std::mem::replace(&mut self.due[host as usize], due);

@@ -110,6 +110,10 @@ impl Network {
         self.persistent = Some(LastArrivals::default());
     }
 
+    pub(crate) const fn has_persistent_streams(&self) -> bool {
+        self.persistent.is_some()
+    }
+
     /// Adds a rule, and returns the id to remove it with.
     pub(crate) fn add(&mut self, rule: Rule) -> RuleId {
         let id = RuleId(self.next);

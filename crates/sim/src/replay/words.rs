@@ -307,6 +307,7 @@ impl Description {
             }
             Command::AllowRest(true) => self.say("allow the node to rest"),
             Command::AllowRest(false) => self.say("forbid the node to rest"),
+            Command::KeepNeighbours => self.say("keep neighbours"),
         }
     }
 

@@ -21,7 +21,7 @@ pub struct Standing {
     /// checksum.
     pub packet_room: u32,
     /// Sends packets on persistent streams, as over TCP or WebSocket: in order, and late instead of
-    /// lost.
+    /// lost. Nodes keep neighbours, as they do there.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub streams: bool,
 }

@@ -227,6 +227,9 @@ impl World {
         self.watch.started(now, host, shown, &node);
         self.host_mut(host).node = Some(node);
         self.drain(host);
+        if self.network.has_persistent_streams() {
+            self.input(host, Input::Command(Command::KeepNeighbours));
+        }
         self.plan_wake(host);
     }
 

@@ -19,12 +19,13 @@ fn check(name: &str, text: &str, nothing: &[&str]) {
 
 #[test]
 fn the_real_protocol_passes_all_checkers_and_each_has_something_to_check() {
-    check("busy", BUSY, &["corruption", "broadcasts", "differences", "rests"]);
-    check("joining", JOINING, &["rests"]);
+    check("busy", BUSY, &["corruption", "broadcasts", "differences", "neighbours", "rests"]);
+    check("joining", JOINING, &["neighbours", "rests"]);
+    check("streams", &JOINING.replace("[network]", "[network]\nstreams = true"), &["rests"]);
     check(
         "memberlist's rules",
         MEMBERLIST,
-        &["corrections", "corruption", "broadcasts", "differences", "rests"],
+        &["corrections", "corruption", "broadcasts", "differences", "neighbours", "rests"],
     );
 }
 

@@ -43,7 +43,9 @@ pub fn draw(seed: u64) -> Scenario {
     scenario.faults = faults::draw(&mut rng, nodes, duration);
     rare::draw(&mut Rng::new(seed ^ 0x4a_4e5), &mut scenario);
     flapping::draw(&mut Rng::new(seed ^ 0xf1_a99), &mut scenario);
-    scenario.network.streams = Rng::new(seed ^ 0x57_4ea).chance(Chance::of(0.125));
+    // Neighbours only matter in a cluster that has more members than those.
+    let streams = Chance::of(if nodes > 13 { 0.33 } else { 0.125 });
+    scenario.network.streams = Rng::new(seed ^ 0x57_4ea).chance(streams);
     scenario
 }
 
