@@ -6,6 +6,7 @@ mod handle;
 mod hooks;
 pub(crate) mod join;
 mod launch;
+mod neighbours;
 mod publish;
 mod replies;
 mod rest;
@@ -97,6 +98,8 @@ struct Reported {
     seeds: Vec<BTreeSet<SocketAddr>>,
     /// The address of another node with this node's name.
     conflicting_node: Option<SocketAddr>,
+    /// The version of the view whose neighbours the transport has.
+    neighbours: Option<u64>,
     /// Members behind NAT.
     behind_nat: Vec<NatMember>,
     rest: Option<mingle_proto::Rest>,
@@ -143,6 +146,7 @@ const MAX_ROUNDS: usize = 4;
 
 impl<T: Transport> Driver<T> {
     async fn run(mut self: Box<Self>, on_end: OnEnd<T::Stream>) {
+        self.request_neighbours();
         self.remember();
         self.drain();
         loop {
@@ -160,6 +164,7 @@ impl<T: Transport> Driver<T> {
             }
             self.fire().await;
             self.serve_serf();
+            self.report_neighbours();
             if let Some(recorder) = &mut self.recorder {
                 recorder.tick();
             }

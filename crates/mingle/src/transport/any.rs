@@ -76,6 +76,8 @@ trait Erased: Send + Sync {
     fn streams_refused(&self) -> Option<u64>;
     fn refused(&self) -> Vec<Refused>;
     fn advertise(&self, address: SocketAddr);
+    fn has_connections(&self) -> bool;
+    fn keep_connections(&self, neighbours: &[SocketAddr]);
 }
 
 impl<T: Transport> Erased for T {
@@ -141,6 +143,14 @@ impl<T: Transport> Erased for T {
     fn advertise(&self, address: SocketAddr) {
         Transport::advertise(self, address);
     }
+
+    fn has_connections(&self) -> bool {
+        Transport::has_connections(self)
+    }
+
+    fn keep_connections(&self, neighbours: &[SocketAddr]) {
+        Transport::keep_connections(self, neighbours);
+    }
 }
 
 impl Transport for AnyTransport {
@@ -204,5 +214,13 @@ impl Transport for AnyTransport {
 
     fn advertise(&self, address: SocketAddr) {
         self.0.advertise(address);
+    }
+
+    fn has_connections(&self) -> bool {
+        self.0.has_connections()
+    }
+
+    fn keep_connections(&self, neighbours: &[SocketAddr]) {
+        self.0.keep_connections(neighbours);
     }
 }

@@ -53,6 +53,7 @@ mod peers;
 #[cfg(feature = "quic")]
 mod quic;
 pub(crate) mod refusal;
+mod retention;
 mod tcp;
 #[cfg(feature = "tls")]
 mod tls;
@@ -129,6 +130,16 @@ pub trait Transport: Send + Sync + 'static {
     /// Notes the address at which other members reach this node. The node calls it once, before it
     /// sends anything. A transport that wraps another one must pass it on.
     fn advertise(&self, _address: SocketAddr) {}
+
+    /// Returns `true` if packets need a connection to each peer. The node then sends most of them to
+    /// a dozen neighbours. A transport that wraps another one should pass it on.
+    fn has_connections(&self) -> bool {
+        false
+    }
+
+    /// Notes the neighbours, whose connections should stay open. Others may close as soon as they are
+    /// idle. The node calls it whenever its view changes, if [`Self::has_connections`].
+    fn keep_connections(&self, _neighbours: &[SocketAddr]) {}
 
     /// Returns `true` if [`Self::dial`] fails with `ConnectionRefused` only because no process
     /// listens at the peer's address. A proxy in between may refuse for other reasons. If it is

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 #[derive(Debug)]
 pub(super) struct Peers<T>(BTreeMap<SocketAddr, (T, Instant)>);
 
-const MAX_PEERS: usize = 256;
+pub(super) const MAX_PEERS: usize = 256;
 /// The time for which a failure to connect is remembered at least.
 const UNUSED: Duration = Duration::from_secs(30);
 

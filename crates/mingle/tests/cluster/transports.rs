@@ -3,12 +3,14 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::net::SocketAddr;
+use std::pin::Pin;
 use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll};
 use std::time::Duration;
 
-use mingle::transport::{Dialer, Framed, Tcp, Transport};
+use mingle::transport::{AnyTransport, Dialer, Framed, Tcp, Transport};
 use mingle::{Change, Cluster, Event, EventKind, Item, State};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, ReadBuf};
 use tokio::net::TcpStream;
 
 use crate::common::{all_see_alive, eventually, quick};
@@ -116,6 +118,81 @@ async fn a_cut_between_two_of_six_nodes_is_no_death() {
         let failed = |event: &Event| matches!(&event.kind, EventKind::Member(it) if it.change == Change::Failed);
         assert!(!node.history().events.iter().any(failed));
     }
+}
+
+/// A dialer or a stream. Each open stream has a clone of its dialer's `Arc`.
+struct Counted<T>(T, Arc<()>);
+
+impl Dialer for Counted<Tcp> {
+    type Incoming = TcpStream;
+    type Stream = Counted<TcpStream>;
+
+    fn local_addr(&self) -> SocketAddr {
+        self.0.local_addr()
+    }
+
+    async fn accept(&self) -> io::Result<(TcpStream, SocketAddr)> {
+        self.0.accept().await
+    }
+
+    async fn handshake(&self, incoming: TcpStream) -> io::Result<Self::Stream> {
+        Ok(Counted(incoming, Arc::clone(&self.1)))
+    }
+
+    async fn dial(&self, to: SocketAddr) -> io::Result<Self::Stream> {
+        self.handshake(self.0.dial(to).await?).await
+    }
+}
+
+impl AsyncRead for Counted<TcpStream> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_read(cx, buffer)
+    }
+}
+
+impl AsyncWrite for Counted<TcpStream> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.0).poll_write(cx, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_shutdown(cx)
+    }
+}
+
+#[tokio::test]
+async fn a_node_that_has_sent_to_all_members_keeps_only_its_neighbours() {
+    const SIZE: usize = 20;
+    let (mut nodes, counts) = (Vec::<Cluster>::new(), [(); SIZE].map(Arc::new));
+    for (n, count) in counts.iter().enumerate() {
+        let transport = AnyTransport::new(Framed::new(Counted(tcp().await, Arc::clone(count))));
+        nodes.push(Cluster::builder(format!("node-{n}")).start_on(transport).unwrap());
+        assert!(n == 0 || nodes[n].join([nodes[0].local_addr()]).await.succeeded());
+    }
+    eventually("all see each other", 20, || all_see_alive(&nodes, SIZE)).await;
+    for node in &nodes[1..] {
+        let mut messages = node.messages();
+        nodes[0].send(node.local_addr(), b"hello".to_vec()).await.unwrap();
+        assert!(matches!(messages.next().await, Some(Item::Item(_))));
+    }
+    // This test and the dialer have a clone too.
+    let open = |count| Arc::strong_count(count) - 2;
+    eventually("a dozen connections are left", 100, || {
+        counts.iter().all(|count| (4..=12).contains(&open(count)))
+    })
+    .await;
 }
 
 #[tokio::test]

@@ -3,24 +3,30 @@
 //! Each packet follows its length in two bytes. A length of 0 only says that the packets before it
 //! have arrived. Without that, a node would not notice for minutes that a connection is dead.
 
+use std::future::poll_fn;
 use std::io;
+use std::mem::MaybeUninit;
+use std::pin::{Pin, pin};
 use std::sync::Mutex;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadBuf};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::outbox::{Link, Outbox};
 use crate::sync::lock;
+use crate::transport::retention::{LINGER, Need, Tenure};
 
-/// The time after which a stream without packets is closed.
+/// The time after which a stream without packets is closed, if its peer is needed repeatedly.
 const IDLE: Duration = Duration::from_secs(60);
 /// The time after which a packet is confirmed, unless a packet goes back anyway.
 const CONFIRM_AFTER: Duration = Duration::from_millis(250);
 /// The longest time without a sign of life after a packet was sent.
 const SILENCE: Duration = Duration::from_secs(2);
-const BUFFER: usize = 2 << 10;
+/// The most bytes to read at once.
+const BUFFER: usize = 8 << 10;
 const CONFIRMATION: [u8; 2] = [0; 2];
 
 /// The news of the receiving half of a stream for the sending half.
@@ -38,55 +44,102 @@ struct News {
     unconfirmed: Option<Instant>,
 }
 
+/// The reason why a stream that works is no longer used.
+enum Unused {
+    Idle,
+    /// Another stream has replaced it, or the node has too many peers.
+    Displaced,
+}
+
 /// Moves packets until the stream fails, has nothing to do, or is no longer needed.
 pub(super) async fn run<S>(
     stream: S,
     link: Link,
     outbox: &Outbox,
+    tenure: Tenure<'_>,
     deliver: impl Fn(Vec<u8>),
 ) -> io::Result<()>
 where
     S: AsyncRead + AsyncWrite,
 {
-    let (reader, writer) = tokio::io::split(stream);
+    let (reader, mut writer) = tokio::io::split(stream);
     let heard = Heard::default();
-    tokio::select! {
-        ended = receive(reader, &heard, deliver) => ended,
-        ended = send(writer, link, outbox, &heard) => ended,
+    let mut receiving = pin!(receive(reader, &heard, deliver));
+    let unused = tokio::select! {
+        ended = &mut receiving => return ended,
+        unused = send(&mut writer, link, outbox, tenure, &heard) => unused?,
+    };
+    if matches!(unused, Unused::Idle) {
+        // The peer may be sending a packet right now, so read on until it has closed its half too.
+        outbox.end(link);
+        let closed = async {
+            writer.shutdown().await?;
+            receiving.await
+        };
+        let _ = timeout(SILENCE, closed).await;
     }
+    Ok(())
 }
 
 async fn receive(
-    stream: impl AsyncRead + Unpin,
+    mut stream: impl AsyncRead + Unpin,
     heard: &Heard,
     deliver: impl Fn(Vec<u8>),
 ) -> io::Result<()> {
-    let mut stream = BufReader::with_capacity(BUFFER, stream);
-    loop {
-        let length = match stream.read_u16().await {
-            Ok(length) => usize::from(length),
-            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(()),
-            Err(error) => return Err(error),
-        };
-        let mut packet = vec![0; length];
-        stream.read_exact(&mut packet).await?;
+    let mut unread = Vec::new();
+    while poll_fn(|cx| poll_append(Pin::new(&mut stream), cx, &mut unread)).await? > 0 {
+        let mut rest = &unread[..];
         let mut news = lock(&heard.news);
         news.is_alive = true;
-        if !packet.is_empty() {
-            news.unconfirmed.get_or_insert_with(Instant::now);
-            deliver(packet);
+        while let Some((packet, after)) = split_packet(rest) {
+            if !packet.is_empty() {
+                news.unconfirmed.get_or_insert_with(Instant::now);
+                deliver(packet.to_vec());
+            }
+            rest = after;
         }
         drop(news);
+        if rest.len() < unread.len() {
+            unread = rest.to_vec();
+        }
         heard.changed.notify_one();
     }
+    if unread.is_empty() { Ok(()) } else { Err(io::ErrorKind::UnexpectedEof.into()) }
+}
+
+/// Appends the bytes that have arrived, and returns their number, or 0 at the end. It reads on the
+/// stack, so that a stream that waits has no buffer.
+fn poll_append(
+    stream: Pin<&mut impl AsyncRead>,
+    cx: &mut Context<'_>,
+    bytes: &mut Vec<u8>,
+) -> Poll<io::Result<usize>> {
+    let mut buffer = [MaybeUninit::uninit(); BUFFER];
+    let mut buffer = ReadBuf::uninit(&mut buffer);
+    stream.poll_read(cx, &mut buffer).map(|read| match read {
+        // TLS reports this if the peer has closed the connection without a notice.
+        Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(0),
+        Err(error) => Err(error),
+        Ok(()) => {
+            bytes.extend_from_slice(buffer.filled());
+            Ok(buffer.filled().len())
+        }
+    })
+}
+
+/// Returns the first packet and the bytes after it, if it is complete.
+fn split_packet(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (length, rest) = bytes.split_first_chunk()?;
+    rest.split_at_checked(u16::from_be_bytes(*length).into())
 }
 
 async fn send(
     mut stream: impl AsyncWrite + Unpin,
     link: Link,
     outbox: &Outbox,
+    mut tenure: Tenure<'_>,
     heard: &Heard,
-) -> io::Result<()> {
+) -> io::Result<Unused> {
     // The times at which the last packet and the first unconfirmed one were sent.
     let (mut used, mut sent) = (Instant::now(), None);
     loop {
@@ -95,10 +148,17 @@ async fn send(
         used = unconfirmed.map_or(used, |received| received.max(used));
         let confirm = unconfirmed.map(|received| received + CONFIRM_AFTER);
         let lost = sent.map(|sent| sent + SILENCE);
-        let due = confirm.into_iter().chain(lost).fold(used + IDLE, Instant::min);
+        let idle = match tenure.need() {
+            Need::Lasting if !outbox.is_spare(link) => None,
+            Need::Lasting | Need::Passing => Some(used + LINGER),
+            Need::Repeated => Some(used + IDLE),
+        };
+        // A lasting stream wakes up too, to notice if it has become spare.
+        let latest = idle.unwrap_or_else(|| Instant::now() + IDLE);
+        let due = confirm.into_iter().chain(lost).fold(latest, Instant::min);
         let frames = tokio::select! {
             packets = outbox.take(link) => {
-                let Some(packets) = packets else { return Ok(()) };
+                let Some(packets) = packets else { return Ok(Unused::Displaced) };
                 used = Instant::now();
                 if sent.is_none() {
                     sent = Some(used);
@@ -107,10 +167,12 @@ async fn send(
                 packets
             }
             () = heard.changed.notified() => continue,
+            () = tenure.changed() => continue,
             () = sleep_until(due) => match () {
                 () if lost == Some(due) => return Err(io::ErrorKind::TimedOut.into()),
                 () if confirm == Some(due) => CONFIRMATION.to_vec(),
-                () => return Ok(()),
+                () if idle == Some(due) => return Ok(Unused::Idle),
+                () => continue,
             },
         };
         lock(&heard.news).unconfirmed = None;
@@ -124,18 +186,31 @@ async fn send(
 
 #[cfg(test)]
 mod tests {
-    use tokio::io::DuplexStream;
+    use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+
+    use tokio::io::{AsyncReadExt as _, DuplexStream};
+    use tokio::time::sleep;
 
     use super::super::outbox::{Origin, Pushed};
     use super::*;
+    use crate::transport::retention::Retention;
 
     const LINK: Link = Link { origin: Origin::Dialled, number: 1 };
+    const PEER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 1);
 
     /// Runs a stream, and returns how it ended and how long that took.
     async fn run_on(stream: DuplexStream, outbox: &Outbox) -> (Result<(), io::ErrorKind>, u64) {
+        run_with(stream, outbox, &Retention::default()).await
+    }
+
+    async fn run_with(
+        stream: DuplexStream,
+        outbox: &Outbox,
+        retention: &Retention,
+    ) -> (Result<(), io::ErrorKind>, u64) {
         let began = Instant::now();
         outbox.begin(LINK);
-        let ended = run(stream, LINK, outbox, drop).await;
+        let ended = run(stream, LINK, outbox, retention.begin(PEER), drop).await;
         (ended.map_err(|error| error.kind()), began.elapsed().as_secs())
     }
 
@@ -161,8 +236,60 @@ mod tests {
         let higher = Link { origin: Origin::Accepted, number: 7 };
         outbox.begin(higher);
         outbox.push(b"ping");
-        assert_eq!(run_on(ours, &outbox).await, (Ok(()), 60));
+        let retention = Retention::default();
+        retention.keep(&[PEER]);
+        // The peer does not close its half, which costs two more seconds.
+        assert_eq!(run_with(ours, &outbox, &retention).await, (Ok(()), 4));
         assert!(outbox.take(higher).await.is_some());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stream_lasts_while_its_peer_is_a_neighbour() {
+        let (ours, theirs) = tokio::io::duplex(64 << 10);
+        let (outbox, other, retention) =
+            (Outbox::default(), Outbox::default(), Retention::default());
+        retention.keep(&[PEER]);
+        let replaced = async {
+            sleep(Duration::from_secs(1000)).await;
+            retention.keep(&[]);
+        };
+        let (first, second, ()) = tokio::join!(
+            run_with(ours, &outbox, &retention),
+            run_with(theirs, &other, &retention),
+            replaced
+        );
+        assert_eq!([first, second], [(Ok(()), 1000), (Ok(()), 1000)]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stream_to_another_peer_closes_soon_and_the_next_one_stays() {
+        let retention = Retention::default();
+        retention.keep(&[]);
+        for expected in [2, 60] {
+            let (ours, theirs) = tokio::io::duplex(64 << 10);
+            let (outbox, other) = (Outbox::default(), Outbox::default());
+            outbox.push(b"ping");
+            // The peer keeps no neighbours, like a node of 0.2.0.
+            let ended = tokio::join!(run_with(ours, &outbox, &retention), run_on(theirs, &other));
+            assert_eq!(ended, ((Ok(()), expected), (Ok(()), expected)));
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn packets_that_cross_the_end_of_an_idle_stream_arrive_whole() {
+        // The small buffer splits each length and each packet.
+        let ((ours, mut theirs), outbox) = (tokio::io::duplex(3), Outbox::default());
+        let (retention, arrived) = (Retention::default(), Mutex::new(Vec::new()));
+        outbox.begin(LINK);
+        let late = async {
+            assert_eq!(theirs.read(&mut [0]).await.unwrap(), 0);
+            assert_eq!(outbox.push(b"next"), Pushed::MustDial);
+            theirs.write_all(b"\0\0\0\x04ping\0\x03ack").await.unwrap();
+            drop(theirs);
+        };
+        let deliver = |packet| lock(&arrived).push(packet);
+        tokio::join!(run(ours, LINK, &outbox, retention.begin(PEER), deliver), late).0.unwrap();
+        assert_eq!(*lock(&arrived), [&b"ping"[..], b"ack"]);
     }
 
     #[tokio::test(start_paused = true)]

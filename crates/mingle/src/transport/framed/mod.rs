@@ -1,7 +1,8 @@
 //! A complete transport over streams alone, for networks that do not let UDP through.
 //!
-//! Packets to one peer share a stream that stays open. Everything else gets a stream of its own, as
-//! on other transports. If a peer is slow, its oldest packets are dropped, as a network would do,
+//! Packets to one peer share a stream, which stays open if the peer is a neighbour. Everything else
+//! gets a stream of its own, as on other transports.
+//! If a peer is slow, its oldest packets are dropped, as a network would do,
 //! and no other peer notices.
 //!
 //! Each stream names the address of its dialer, because behind a proxy all come from the same one.
@@ -23,6 +24,7 @@ use tracing::debug;
 use super::inbox::Inbox;
 use super::peers::Peers;
 use super::refusal::{Explained, Failures};
+use super::retention::Retention;
 use super::{Dialer, Directory, Transport};
 use crate::random::entropy;
 use crate::refusals::Refused;
@@ -63,6 +65,7 @@ struct Inner<D: Dialer> {
     failures: Failures,
     /// The packets that wait for each peer.
     peers: Mutex<Peers<Arc<Outbox>>>,
+    retention: Retention,
     inbox: Inbox,
     running: watch::Receiver<()>,
 }
@@ -94,6 +97,7 @@ impl<D: Dialer> Framed<D> {
             own: place.map_or_else(OnceLock::new, |place| place.address.into()),
             failures: Failures::default(),
             peers,
+            retention: Retention::default(),
             inbox,
             running: stopped,
         });
@@ -153,6 +157,14 @@ impl<D: Dialer> Transport for Framed<D> {
         self.inner.own.get_or_init(|| address);
     }
 
+    fn has_connections(&self) -> bool {
+        true
+    }
+
+    fn keep_connections(&self, neighbours: &[SocketAddr]) {
+        self.inner.retention.keep(neighbours);
+    }
+
     fn refuses_only_if_closed(&self) -> bool {
         self.inner.dialer.refuses_only_if_closed()
     }
@@ -185,7 +197,8 @@ impl<D: Dialer> Transport for Framed<D> {
 impl<D: Dialer> Inner<D> {
     /// Runs a task until the transport is dropped.
     fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
-        let mut running = self.running.clone();
+        // Boxed, because the task would reserve memory for it twice.
+        let (mut running, work) = (self.running.clone(), Box::pin(work));
         tokio::spawn(async move {
             tokio::select! {
                 _ = running.changed() => {}
@@ -244,7 +257,8 @@ impl<D: Dialer> Inner<D> {
         outbox.begin(link);
         // From the real source, the node can tell that a member behind NAT names a wrong address.
         let from = || if seen != peer && outbox.is_unreachable() { seen } else { peer };
-        let ended = link::run(stream, link, outbox, |packet| self.inbox.push(from(), packet)).await;
+        let deliver = |packet| self.inbox.push(from(), packet);
+        let ended = link::run(stream, link, outbox, self.retention.begin(peer), deliver).await;
         outbox.end(link);
         if let Err(error) = ended {
             // With TLS 1.3, the dialer only learns after its handshake that it is refused.
@@ -270,7 +284,8 @@ impl<D: Dialer> Inner<D> {
 
 /// Dials a peer for which packets wait.
 async fn dial<D: Dialer>(inner: Arc<Inner<D>>, outbox: Arc<Outbox>, to: SocketAddr) {
-    let opened = timeout(OPEN_WITHIN, inner.open(to, Content::Packets)).await;
+    // Boxed, so that an open stream does not keep the memory of its handshake.
+    let opened = Box::pin(timeout(OPEN_WITHIN, inner.open(to, Content::Packets))).await;
     match opened.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
         Ok((stream, number)) => {
             inner.carry((stream, Link { origin: Origin::Dialled, number }), &outbox, to, to).await;
@@ -307,7 +322,7 @@ async fn receive<D: Dialer>(
     slot: OwnedSemaphorePermit,
     sender: mpsc::Sender<(D::Stream, SocketAddr)>,
 ) {
-    let opened = timeout(OPEN_WITHIN, inner.complete(incoming, from)).await;
+    let opened = Box::pin(timeout(OPEN_WITHIN, inner.complete(incoming, from))).await;
     let opened = opened.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
     drop(slot);
     let (stream, Opening { content, own: peer, number }) = match opened {

@@ -111,6 +111,11 @@ impl Outbox {
         queue.links.iter().all(Option::is_none) && !queue.is_dialling
     }
 
+    /// Returns `true` if both nodes send on another stream than this one.
+    pub(super) fn is_spare(&self, link: Link) -> bool {
+        link.origin != Origin::Relayed && lock(&self.queue).carrier() != Some(link)
+    }
+
     /// Notes that a stream is open. It ends the previous one of the same origin.
     pub(super) fn begin(&self, link: Link) {
         let mut queue = lock(&self.queue);
@@ -173,7 +178,7 @@ impl Queue {
     fn take(&mut self) -> Vec<u8> {
         let mut frames = Vec::with_capacity(self.bytes + 2 * self.packets.len());
         self.bytes = 0;
-        for packet in self.packets.drain(..) {
+        for packet in std::mem::take(&mut self.packets) {
             let length = u16::try_from(packet.len()).expect("`try_send_to` checks the length");
             frames.extend(length.to_be_bytes());
             frames.extend(packet);

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quinn::{Connection, ConnectionError, SendDatagramError, TransportErrorCode, VarInt};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 use tokio_rustls::rustls::AlertDescription;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 
@@ -74,8 +74,6 @@ const PAUSE: Duration = Duration::from_millis(500);
 const MAX_WAITING: usize = 64;
 /// The most packets that wait for a stream on one connection.
 const MAX_LARGE: usize = 256;
-/// The pause between two signs of life on a connection with streams; a quarter of its idle time.
-const KEEP_ALIVE: Duration = Duration::from_secs(5);
 
 impl Watched {
     /// Returns `true` if the peer is there, as far as this node can know.
@@ -136,9 +134,16 @@ impl Peer {
         self.waiting.clear();
     }
 
-    /// Forgets a connection that has ended, unless another one has replaced it.
+    /// Returns `true` if packets and new streams use this connection.
+    pub(super) fn uses(&self, link: &Arc<Link>) -> bool {
+        self.connection.as_ref().is_some_and(|watched| Arc::ptr_eq(&watched.link, link))
+    }
+
+    /// Forgets a connection that has ended or is about to, unless another one has replaced it.
     pub(super) fn end(&mut self, link: &Arc<Link>) {
-        self.connection.take_if(|watched| Arc::ptr_eq(&watched.link, link));
+        if self.uses(link) {
+            self.connection = None;
+        }
     }
 
     /// Returns `true` if no connection is open or being opened.
@@ -188,20 +193,15 @@ impl Link {
         Arc::strong_count(&self.streams) - 1
     }
 
-    fn has_streams(&self) -> bool {
+    pub(super) fn has_streams(&self) -> bool {
         self.open_streams() > 0
     }
 
-    /// Keeps the connection from timing out while it has streams. quinn's own setting for that would
-    /// keep those without streams too.
+    /// Sends something that the peer acknowledges, which keeps the connection from timing out.
     pub(super) async fn keep_alive(&self) {
-        loop {
-            sleep(KEEP_ALIVE).await;
-            if self.has_streams() {
-                // Peers of all versions ignore a stream that is reset.
-                let Ok(mut stream) = self.connection.open_uni().await else { return };
-                let _ = stream.reset(VarInt::default());
-            }
+        // Peers of all versions ignore a stream that is reset.
+        if let Ok(mut stream) = self.connection.open_uni().await {
+            let _ = stream.reset(VarInt::default());
         }
     }
 

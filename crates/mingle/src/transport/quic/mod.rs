@@ -1,7 +1,8 @@
-//! QUIC: one encrypted connection for each pair of members, with datagrams for packets.
+//! QUIC: one encrypted connection for each pair of members that talk, with datagrams for packets.
 
 mod connection;
 mod stream;
+mod upkeep;
 
 use std::fmt;
 use std::io;
@@ -19,7 +20,8 @@ use super::binding::{self, BindFailure};
 use super::inbox::Inbox;
 use super::peers::Peers;
 use super::refusal::Failures;
-use super::tls::authority::Trust;
+use super::retention::Retention;
+use super::tls::authority::Handshake;
 use super::tls::names::Names;
 use super::{Directory, Identity, Transport};
 use crate::addresses::bind::BindAddress;
@@ -61,6 +63,7 @@ struct Inner {
     identity: Identity,
     names: Option<Arc<Names>>,
     peers: Mutex<Peers<Peer>>,
+    retention: Retention,
     inbox: Inbox,
     failures: Failures,
     streams: mpsc::Sender<(Stream, SocketAddr)>,
@@ -137,6 +140,7 @@ impl Quic {
             identity,
             names,
             peers: Mutex::default(),
+            retention: Retention::default(),
             inbox: Inbox::default(),
             failures: Failures::default(),
             streams,
@@ -198,6 +202,14 @@ impl Transport for Quic {
         Ok(Stream::new(&link, link.connection.open_bi().await.map_err(in_words)?))
     }
 
+    fn has_connections(&self) -> bool {
+        true
+    }
+
+    fn keep_connections(&self, neighbours: &[SocketAddr]) {
+        self.inner.retention.keep(neighbours);
+    }
+
     fn is_encrypted(&self) -> bool {
         true
     }
@@ -222,7 +234,8 @@ impl Transport for Quic {
 impl Inner {
     /// Runs a task until the transport is dropped.
     fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
-        let mut running = self.running.clone();
+        // Boxed, because the task would reserve memory for it twice.
+        let (mut running, work) = (self.running.clone(), Box::pin(work));
         tokio::spawn(async move {
             tokio::select! {
                 _ = running.changed() => {}
@@ -271,7 +284,7 @@ impl Inner {
         let silent = |_| Err(io::Error::new(io::ErrorKind::TimedOut, SILENT));
         let link =
             connected.await.unwrap_or_else(silent).inspect_err(|error| self.fail(to, error))?;
-        self.begin(&link, handshake.trust(&link.peer_certificates(), Side::Server), to);
+        self.begin(&link, handshake, Side::Server, to);
         Ok(link)
     }
 
@@ -289,8 +302,15 @@ impl Inner {
         checked.inspect_err(|_| link.connection.close(VarInt::default(), WRONG_NAME))
     }
 
-    /// Sends the packets that waited for a connection, and receives until it ends.
-    fn begin(self: &Arc<Self>, link: &Arc<Link>, trust: Trust, peer: SocketAddr) {
+    /// Sends the packets that waited for a connection, and receives until it ends. `side` is the peer's.
+    fn begin(
+        self: &Arc<Self>,
+        link: &Arc<Link>,
+        handshake: Handshake,
+        side: Side,
+        peer: SocketAddr,
+    ) {
+        let trust = handshake.trust(&link.peer_certificates(), side);
         for packet in self.peer(peer, |it| it.connected(Arc::clone(link))) {
             // A new connection has room for all of them.
             let _ = link.send(packet).map(|sent| self.follow_up(sent, peer));
@@ -301,6 +321,7 @@ impl Inner {
                 biased;
                 why = trust.lost() => Some(why.into_error(io::ErrorKind::PermissionDenied)),
                 ended = inner.receive(&link, peer) => ended.err().or_else(|| link.refusal()),
+                () = upkeep::run(&link, side, &inner.retention, &inner.peers, peer) => link.refusal(),
             };
             link.close();
             inner.end(&link, peer, refusal);
@@ -332,7 +353,6 @@ impl Inner {
             ended = self.receive_datagrams(link, peer) => ended,
             ended = self.receive_packets(link, peer) => ended,
             () = self.receive_streams(link, peer) => Ok(()),
-            () = link.keep_alive() => Ok(()),
         }
     }
 
@@ -402,9 +422,7 @@ async fn accept(inner: Arc<Inner>, incoming: Incoming, _slot: OwnedSemaphorePerm
         io::Result::Ok(Arc::new(link))
     });
     match accepted.await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
-        Ok(link) => {
-            inner.begin(&link, handshake.trust(&link.peer_certificates(), Side::Client), from);
-        }
+        Ok(link) => inner.begin(&link, handshake, Side::Client, from),
         Err(error) => inner.failures.refuse(from, &error),
     }
 }
@@ -432,4 +450,56 @@ pub(super) fn configs(
     server.transport_config(Arc::clone(&transport));
     client.transport_config(transport);
     Ok((server, client))
+}
+
+#[cfg(test)]
+mod tests {
+    use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    use tokio::time::sleep;
+
+    use super::*;
+
+    fn identity(folder: &std::path::Path) -> Identity {
+        let write = |name, text: String| {
+            std::fs::write(folder.join(name), text).unwrap();
+            folder.join(name)
+        };
+        let mut params = CertificateParams::new(Vec::new()).unwrap();
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        let [key, own] = [(); 2].map(|()| KeyPair::generate().unwrap());
+        let authority = write("ca.pem", params.self_signed(&key).unwrap().pem());
+        let member = CertificateParams::new(["node".to_owned()]).unwrap();
+        let member = member.signed_by(&own, &Issuer::new(params, key)).unwrap();
+        let key = write("key.pem", own.serialize_pem());
+        Identity::read(write("cert.pem", member.pem()), key, authority).unwrap()
+    }
+
+    #[tokio::test]
+    async fn only_connections_to_neighbours_and_those_with_streams_stay() {
+        let folder = tempfile::tempdir().unwrap();
+        let identity = identity(folder.path());
+        let quic = async || Quic::bind("127.0.0.1:0".parse().unwrap(), identity.clone()).await;
+        let node = quic().await.unwrap();
+        // They keep no neighbours, like nodes of 0.2.0.
+        let peers = [quic().await.unwrap(), quic().await.unwrap(), quic().await.unwrap()];
+        let [near, busy, far] = [0, 1, 2].map(|index| peers[index].local_addr());
+        node.keep_connections(&[near]);
+        let lasting = node.inner.connect(near).await.unwrap();
+        let mut stream = node.dial(busy).await.unwrap();
+        let passing = node.inner.connect(far).await.unwrap();
+        timeout(IDLE / 2, passing.connection.closed()).await.expect("it is closed early");
+        assert_eq!(lasting.connection.close_reason(), None);
+        stream.write_u8(7).await.unwrap();
+        assert_eq!(peers[1].accept().await.unwrap().0.read_u8().await.unwrap(), 7);
+
+        let heard = lasting.connection.stats().frame_tx.reset_stream;
+        let signed = async {
+            while lasting.connection.stats().frame_tx.reset_stream == heard {
+                sleep(Duration::from_millis(100)).await;
+            }
+        };
+        timeout(IDLE, signed).await.expect("a neighbour gets a sign of life");
+        assert_eq!(lasting.connection.close_reason(), None);
+    }
 }

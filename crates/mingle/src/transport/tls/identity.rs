@@ -4,6 +4,7 @@ use std::time::SystemTime;
 use std::{fmt, io};
 
 use tokio::time::sleep;
+use tokio_rustls::rustls::server::NoServerSessionStorage;
 use tokio_rustls::rustls::{AlertDescription, ClientConfig, Error, ServerConfig, Side};
 
 use super::authority::{LAST_SECOND, Roots};
@@ -264,10 +265,13 @@ impl Current {
         expires: SystemTime,
     ) -> Result<Self, IdentityError> {
         let unusable = |error: Error| chain.unusable(&error);
-        let server = ServerConfig::builder_with_provider(Arc::new(fast_provider()))
+        let mut server = ServerConfig::builder_with_provider(Arc::new(fast_provider()))
             .with_safe_default_protocol_versions()
             .and_then(|it| chain.serve(it.with_client_cert_verifier(Arc::clone(&roots.clients))))
             .map_err(unusable)?;
+        // Members never resume a session, and each stored one would keep a peer's certificates.
+        server.session_storage = Arc::new(NoServerSessionStorage {});
+        server.send_tls13_tickets = 0;
         let client_by_name = roots.client(Some(&chain)).map_err(unusable)?;
         let mut client = client_by_name.clone();
         client.dangerous().set_certificate_verifier(Arc::new(AnyName(Arc::clone(&roots.servers))));

@@ -20,7 +20,8 @@ use crate::transport::refusal::Explained;
 /// An encrypted stream. It fails once the peer's certificate has expired, or its authority is no
 /// longer trusted.
 pub struct Secured<S> {
-    stream: TlsStream<S>,
+    /// Boxed, because it has more than a kilobyte, and tasks and channels reserve room for many.
+    stream: Box<TlsStream<S>>,
     /// One for reading and one for writing, because two tasks may wait for them.
     distrust: [Pin<Box<dyn Future<Output = Explained> + Send + Sync>>; 2],
     ended: Option<Explained>,
@@ -76,7 +77,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Secured<S> {
     fn new(stream: TlsStream<S>, handshake: Handshake, peer: Side) -> Self {
         let trust = handshake.trust(stream.get_ref().1.peer_certificates().unwrap_or(&[]), peer);
         Self {
-            stream,
+            stream: Box::new(stream),
             distrust: [Box::pin(trust.clone().lost()), Box::pin(trust.lost())],
             ended: None,
         }
@@ -103,7 +104,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Secured<S> {
         write: impl FnOnce(Pin<&mut TlsStream<S>>, &mut Context<'_>) -> Poll<io::Result<T>>,
     ) -> Poll<io::Result<T>> {
         self.check(WRITING, cx)?;
-        let written = ready!(write(Pin::new(&mut self.stream), cx));
+        let written = ready!(write(Pin::new(&mut *self.stream), cx));
         Poll::Ready(written.map_err(|error| {
             // The peer may have sent the reason before it closed the stream.
             match Pin::new(&mut self.stream).poll_read(cx, &mut ReadBuf::new(&mut [])) {
