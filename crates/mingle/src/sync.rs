@@ -1,8 +1,8 @@
 //! Small tools for data that tasks share.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
-use tokio::sync::watch;
+use tokio::sync::Notify;
 
 /// Locks a mutex whose data is changed in single steps, so that a panic elsewhere can't leave it
 /// broken.
@@ -12,32 +12,35 @@ pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 /// A value that is set once, and that any number of tasks can wait for.
 #[derive(Debug)]
-pub(crate) struct Flag(watch::Sender<Option<bool>>);
+pub(crate) struct Flag {
+    value: OnceLock<bool>,
+    settled: Notify,
+}
 
 impl Flag {
     pub(crate) fn new() -> Self {
-        Self(watch::Sender::new(None))
+        Self { value: OnceLock::new(), settled: Notify::new() }
     }
 
     /// Sets the value, unless it is set already.
     pub(crate) fn settle(&self, value: bool) {
-        self.0.send_if_modified(|state| {
-            let open = state.is_none();
-            state.get_or_insert(value);
-            open
-        });
+        if self.value.set(value).is_ok() {
+            self.settled.notify_waiters();
+        }
     }
 
     pub(crate) fn is_set(&self) -> bool {
-        self.0.borrow().is_some()
+        self.value.get().is_some()
     }
 
     /// Waits until the value is set, and returns it.
     pub(crate) async fn wait(&self) -> bool {
-        let mut receiver = self.0.subscribe();
-        let settled = receiver.wait_for(Option::is_some).await;
-        // `self` owns the sender, so the wait can't fail.
-        settled.is_ok_and(|value| *value == Some(true))
+        // From its creation on, this future misses no notification.
+        let settled = self.settled.notified();
+        if !self.is_set() {
+            settled.await;
+        }
+        self.value.get() == Some(&true)
     }
 }
 

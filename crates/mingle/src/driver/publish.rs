@@ -30,7 +30,8 @@ pub(super) fn publish<S: 'static>(
     event: NodeEvent,
     clock: &Clock,
 ) {
-    let at = clock.system_time(clock.now());
+    // The most frequent events need no time.
+    let at = SystemTime::now;
     let (published, tallies) = (&shared.published, &shared.traffic.tallies);
     match event {
         NodeEvent::Member { change, member, evidence } => {
@@ -38,15 +39,15 @@ pub(super) fn publish<S: 'static>(
                 hooks.on_member_gone(member.name());
             }
             let evidence = published.repetitions.share(evidence);
-            member_changed(shared, (node, serf), at, change, &member, evidence);
+            member_changed(shared, (node, serf), at(), change, &member, evidence);
         }
         NodeEvent::Conflict { member, other } => {
             let (held, claimed) = (member.address().socket_addr(), other.socket_addr());
-            conflict(shared, at, Conflict { name: member.name().into(), held, claimed });
+            conflict(shared, at(), Conflict { name: member.name().into(), held, claimed });
         }
         NodeEvent::Health { score } => {
             debug!(target: TARGET, score, "health");
-            record(shared, at, EventKind::Health { before: published.timeline.health(), score });
+            record(shared, at(), EventKind::Health { before: published.timeline.health(), score });
         }
         NodeEvent::UserMessage { from, via, payload } => {
             shared.deliver_message(from, None, via, &payload);
@@ -68,23 +69,21 @@ pub(super) fn publish<S: 'static>(
         }
         NodeEvent::Pong { member, rtt, payload } => {
             tallies.answered(rtt);
-            if let Some(known) = published.timeline.member(member.name()) {
-                known.set_rtt(rtt);
-            }
             let (name, bytes) = (member.name(), payload.as_slice());
+            published.repetitions.set_rtt(&published.timeline, name, rtt);
             let pong = || Pong { name: name.into(), rtt, payload: bytes.into() };
             published.pongs.publish(tallies, bytes.len(), pong);
         }
         NodeEvent::Refuted { incarnation, evidence } => {
-            refuted(shared, at, incarnation, Arc::new(evidence));
+            refuted(shared, at(), incarnation, Arc::new(evidence));
         }
         NodeEvent::LinkDegraded { member, kind, since } => {
             let link = DegradedLink { kind, since: clock.system_time(since) };
-            link_degraded(shared, at, LinkChange { name: member.name().into(), link });
+            link_degraded(shared, at(), LinkChange { name: member.name().into(), link });
         }
         NodeEvent::LinkRestored { member, kind, since } => {
             let link = DegradedLink { kind, since: clock.system_time(since) };
-            link_restored(shared, at, LinkChange { name: member.name().into(), link });
+            link_restored(shared, at(), LinkChange { name: member.name().into(), link });
         }
         // The driver itself replies to requests, and publishes the results of reconnects.
         NodeEvent::Completed { .. } | NodeEvent::Reconnect { .. } => {}
@@ -143,6 +142,7 @@ fn member_changed(
         }
     }
     let member = Arc::new(next);
+    shared.published.repetitions.member_changed();
     record(shared, at, EventKind::Member(MemberChange { change, member, evidence }));
 }
 

@@ -87,10 +87,8 @@ fn addresses(member: Option<&Member>, events: &[Event], name: &str) -> BTreeSet<
 
 /// Adds the event that led to the member's present state, unless the history still has it.
 fn add_reason(events: &mut Vec<Event>, reason: Event) {
-    let EventKind::Member(last) = &reason.kind else { return };
-    let is_same = |event: &Event| match &event.kind {
-        EventKind::Member(change) => Arc::ptr_eq(&change.evidence, &last.evidence),
-        _ => false,
+    let is_same = |event: &Event| {
+        matches!(event.kind, EventKind::Member(_)) && event.version == reason.version
     };
     if !events.iter().any(is_same) {
         events.push(reason);

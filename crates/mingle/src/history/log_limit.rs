@@ -1,3 +1,4 @@
+use std::cmp::Ordering;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Limits the log lines about one member, so that a member that changes all the time can't fill the
@@ -6,8 +7,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 pub(crate) struct LogLimit {
     /// The current period, counted in [`PERIOD`] seconds since 1970.
     period: u32,
-    written: u32,
-    left_out: u32,
+    /// The number of lines in that period, including suppressed ones.
+    lines: u32,
 }
 
 /// The length of a period, in seconds.
@@ -31,16 +32,17 @@ impl LogLimit {
     pub(crate) fn next(&mut self, now: SystemTime) -> Verdict {
         let seconds = now.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
         let period = u32::try_from(seconds / PERIOD).unwrap_or(u32::MAX);
-        let left_out = if period == self.period { 0 } else { self.left_out };
+        let mut left_out = 0;
         if period != self.period {
-            *self = Self { period, written: 0, left_out: 0 };
+            left_out = self.lines.saturating_sub(MAX_LINES);
+            *self = Self { period, lines: 0 };
         }
-        if self.written >= MAX_LINES {
-            self.left_out = self.left_out.saturating_add(1);
-            return Verdict::LeaveOut;
+        self.lines = self.lines.saturating_add(1);
+        match self.lines.cmp(&MAX_LINES) {
+            Ordering::Less => Verdict::Write { left_out },
+            Ordering::Equal => Verdict::WriteLast,
+            Ordering::Greater => Verdict::LeaveOut,
         }
-        self.written += 1;
-        if self.written == MAX_LINES { Verdict::WriteLast } else { Verdict::Write { left_out } }
     }
 }
 

@@ -1,7 +1,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
 use mingle_proto::{Change, Evidence, LinkKind, Profile};
@@ -9,7 +9,7 @@ use mingle_wire::{Capabilities, Checksum, Incarnation, State, Versions, memberli
 
 use crate::history::event::{Event, EventKind, MemberChange};
 use crate::history::log_limit::LogLimit;
-use crate::sync::lock;
+use crate::history::reason::Reason;
 
 /// A member of the cluster, as this node sees it. This node is itself a member.
 ///
@@ -35,10 +35,11 @@ pub struct Member {
     /// The version of the view after that change.
     version: u64,
     /// The evidence for that change; `None` for the local node until it leaves.
-    evidence: Option<Arc<Evidence>>,
+    reason: Option<Reason>,
     /// The last round trip time in nanoseconds; 0 before the first.
     rtt: AtomicU64,
-    link: Mutex<Option<Box<DegradedLink>>>,
+    /// The result of [`DegradedLink::to_bits`]; 0 while the link works.
+    link: AtomicU64,
     /// Limits the log lines about the member.
     pub(crate) log_limit: LogLimit,
 }
@@ -52,6 +53,25 @@ pub struct DegradedLink {
     pub kind: LinkKind,
     /// The time when the link degraded, by this machine's clock.
     pub since: SystemTime,
+}
+
+impl DegradedLink {
+    /// Returns the nanoseconds since 1970, and the kind in the lowest bit. It is never 0.
+    fn to_bits(self) -> u64 {
+        let nanos =
+            self.since.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_nanos();
+        let nanos = u64::try_from(nanos).unwrap_or(u64::MAX).clamp(1, u64::MAX >> 1);
+        match self.kind {
+            LinkKind::StreamsOnly => nanos << 1,
+            LinkKind::HelpersOnly => nanos << 1 | 1,
+        }
+    }
+
+    fn from_bits(bits: u64) -> Option<Self> {
+        let kind = if bits & 1 == 0 { LinkKind::StreamsOnly } else { LinkKind::HelpersOnly };
+        let since = SystemTime::UNIX_EPOCH + Duration::from_nanos(bits >> 1);
+        (bits != 0).then_some(Self { kind, since })
+    }
 }
 
 /// The lowest delegate version of nodes that encode tags in their meta.
@@ -135,7 +155,7 @@ impl Member {
     /// always `None` for a member that is dead or has left, and for the local node.
     #[must_use]
     pub fn degraded(&self) -> Option<DegradedLink> {
-        lock(&self.link).as_deref().copied()
+        DegradedLink::from_bits(self.link.load(Ordering::Relaxed))
     }
 
     /// Converts the node's record of a member that has been in its state since this time.
@@ -149,9 +169,9 @@ impl Member {
             has_leave_intent: false,
             change: Change::Joined,
             version: 0,
-            evidence: None,
+            reason: None,
             rtt: AtomicU64::new(0),
-            link: Mutex::new(None),
+            link: AtomicU64::new(0),
             log_limit: LogLimit::default(),
         }
     }
@@ -167,13 +187,13 @@ impl Member {
     ) -> Self {
         let mut next = Self::new(member, at);
         (next.change, next.version) = (change, version);
-        next.evidence = Some(Arc::clone(evidence));
+        next.reason = Some(Reason::new(evidence, next.incarnation));
         let Some(before) = before else { return next };
         next.log_limit = before.log_limit;
         if !is_of_state(change) {
             next.since = before.since;
             (next.change, next.version) = (before.change, before.version);
-            next.evidence.clone_from(&before.evidence);
+            next.reason = before.evidence().map(|it| Reason::new(&it, next.incarnation));
         }
         if next.address() == before.address() {
             next.rtt = AtomicU64::new(before.rtt.load(Ordering::Relaxed));
@@ -191,22 +211,26 @@ impl Member {
     }
 
     pub(crate) fn set_degraded(&self, link: Option<DegradedLink>) {
-        *lock(&self.link) = link.map(Box::new);
+        self.link.store(link.map_or(0, DegradedLink::to_bits), Ordering::Relaxed);
     }
 
     /// Returns the event that led to the member's state; `None` for the local node until it leaves.
     pub(crate) fn reason(self: &Arc<Self>) -> Option<Event> {
-        let evidence = Arc::clone(self.evidence.as_ref()?);
+        let evidence = self.evidence()?;
         let change = MemberChange { change: self.change, member: Arc::clone(self), evidence };
         Some(Event::once(EventKind::Member(change), self.since, self.version))
     }
 
     /// Returns `true` if [`Member::reason`] returns exactly this event.
     pub(crate) fn is_reason(&self, change: &MemberChange, event: &Event) -> bool {
-        let is_same = |evidence| Arc::ptr_eq(evidence, &change.evidence);
+        // Each change has a version of its own, so the evidence is the same too.
         self.change == change.change
             && (self.since, self.version) == (event.at, event.version)
-            && self.evidence.as_ref().is_some_and(is_same)
+            && self.reason.is_some()
+    }
+
+    fn evidence(&self) -> Option<Arc<Evidence>> {
+        Some(self.reason.as_ref()?.evidence(self.incarnation))
     }
 
     /// Returns the memory that the member takes, in bytes.
@@ -238,6 +262,36 @@ pub(crate) mod tests {
     use mingle_proto::{Config, Instant, Local, Node};
 
     use super::*;
+
+    #[test]
+    fn a_degraded_link_reads_back_whole() {
+        let (member, since) = (member("a", State::Alive, SystemTime::now()), SystemTime::now());
+        let kinds = [Some(LinkKind::StreamsOnly), Some(LinkKind::HelpersOnly), None];
+        for link in kinds.map(|kind| kind.map(|kind| DegradedLink { kind, since })) {
+            member.set_degraded(link);
+            assert_eq!(member.degraded(), link);
+        }
+    }
+
+    #[test]
+    fn the_evidence_of_a_join_outlasts_a_higher_incarnation() {
+        let address = SocketAddr::from(([10, 0, 0, 1], 1));
+        let node = Node::new(Config::lan(), Local::new("a", address.into()), 0, Instant::ORIGIN);
+        let (first, now) = (node.unwrap().local(), SystemTime::now());
+        let evidence =
+            Reason::JoinInPacket("10.0.0.2:1".parse().unwrap()).evidence(first.incarnation);
+        let joined = Member::after(Change::Joined, &evidence, (now, 1), &first, None);
+        let next = mingle_proto::Member { incarnation: first.incarnation.next(), ..first };
+        let renewed = Member::after(Change::Renewed, &evidence, (now, 2), &next, Some(&joined));
+        assert_eq!(renewed.evidence(), Some(evidence));
+    }
+
+    /// Each node has one for each member, and eight more bytes need the next size of allocation.
+    #[cfg(all(target_os = "linux", target_pointer_width = "64"))]
+    #[test]
+    fn a_member_has_88_bytes() {
+        assert_eq!(size_of::<Member>(), 88);
+    }
 
     /// Creates a member with incarnation 7 and a port that equals the length of its name.
     pub(crate) fn member(name: &str, state: State, since: SystemTime) -> Member {

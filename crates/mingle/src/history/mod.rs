@@ -4,6 +4,7 @@ pub(crate) mod conflicts;
 pub(crate) mod event;
 pub(crate) mod log_limit;
 pub(crate) mod member;
+mod reason;
 pub(crate) mod repetitions;
 pub(crate) mod rest;
 pub(crate) mod ring;

@@ -1,5 +1,5 @@
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 use std::time::Instant;
 
 use mingle_wire::{Ciphers, Envelope, Key, KeyError, Keyring, Nonce};
@@ -17,7 +17,8 @@ const TARGET: &str = "mingle::sealer";
 pub(crate) struct Sealer {
     current: RwLock<Arc<Sealing>>,
     /// The keys that leave the keyring. They stay in memory only until each receiver has taken them.
-    removed: broadcast::Sender<Key>,
+    /// The channel is made for the first receiver.
+    removed: OnceLock<broadcast::Sender<Key>>,
 }
 
 /// The most removed keys that wait for a stream whose reader is not reading.
@@ -85,10 +86,7 @@ impl Sealer {
             Some(ciphers) => envelope.set_ciphers(ciphers)?,
         }
         let sealing = Sealing { envelope, sealed: Arc::default(), began: Instant::now() };
-        Ok(Self {
-            current: RwLock::new(Arc::new(sealing)),
-            removed: broadcast::Sender::new(MAX_REMOVED),
-        })
+        Ok(Self { current: RwLock::new(Arc::new(sealing)), removed: OnceLock::new() })
     }
 
     pub(crate) fn current(&self) -> Arc<Sealing> {
@@ -118,7 +116,7 @@ impl Sealer {
                 let is_removed = |key: &&Key| new.envelope.keyring.iter().all(|it| it != *key);
                 for key in old.envelope.keyring.iter().filter(is_removed) {
                     // It fails if no stream is open.
-                    let _ = self.removed.send(key.clone());
+                    let _ = self.removed.get().map(|removed| removed.send(key.clone()));
                 }
                 *current = new;
                 return Ok(());
@@ -128,7 +126,7 @@ impl Sealer {
 
     /// Subscribes to the keys that are removed from now on.
     pub(crate) fn removed_keys(&self) -> broadcast::Receiver<Key> {
-        self.removed.subscribe()
+        self.removed.get_or_init(|| broadcast::Sender::new(MAX_REMOVED)).subscribe()
     }
 
     pub(crate) fn keys(&self) -> Vec<Key> {

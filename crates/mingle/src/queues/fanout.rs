@@ -219,7 +219,7 @@ const MAX_BYTES: usize = 16 << 20;
 /// The default of [`Topic::patience`].
 const ABANDONED: Duration = Duration::from_secs(10);
 /// The capacity that an empty queue keeps.
-const MIN_CAPACITY: usize = 16;
+const MIN_CAPACITY: usize = 4;
 
 /// A bounded queue with one reader. When it is full, the oldest items are dropped.
 #[derive(Debug)]
