@@ -109,7 +109,6 @@ pub(crate) fn launch<T: Transport, H: Hooks<T::Stream>>(
         requests: BTreeMap::new(),
         next_request: 0,
         next_theirs: 0,
-        is_full: false,
         open_permits: Vec::new(),
         detail: Detail::None,
         user_state: Vec::new(),

@@ -2,6 +2,7 @@
 //! None of that waits for a peer or a disk.
 
 mod commands;
+mod gate;
 mod handle;
 mod hooks;
 pub(crate) mod join;
@@ -12,6 +13,7 @@ mod replies;
 mod rest;
 mod seeds;
 mod serf;
+mod wakes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -79,8 +81,6 @@ struct Driver<T: Transport> {
     requests: BTreeMap<RequestId, Waiting>,
     next_request: u64,
     next_theirs: u64,
-    /// Set if the limit of open streams was reached at the last check.
-    is_full: bool,
     /// Permits of large messages that the node is processing. They delay the next ones.
     open_permits: Vec<OwnedSemaphorePermit>,
     /// Details for callers about the exchange whose end the node is processing.
@@ -121,22 +121,10 @@ enum Failure {
     Exchange(ExchangeId, ExchangeEnd),
 }
 
-/// The reason why the driver woke up.
-enum Wake<S> {
-    Stop,
-    Command(Option<Box<Command>>),
-    Packets(io::Result<()>),
-    Accepted(io::Result<(S, SocketAddr)>),
-    Step(Option<Result<Finished<S>, task::JoinError>>),
-    Time,
-}
-
-/// The most datagrams to process before anything else has its turn.
+/// The most datagrams to process before timers fire.
 const DATAGRAMS_AT_ONCE: usize = 256;
 /// The most finished tasks of streams to process before anything else has its turn.
 const STEPS_AT_ONCE: usize = 256;
-/// The longest sleep. tokio's clock stops while the machine is suspended; the node's does not.
-const LONGEST_SLEEP: Duration = Duration::from_secs(1);
 /// A delay after which packets may be waiting unnoticed. tokio's timers are up to 2 ms late.
 const LATE: Duration = Duration::from_millis(5);
 /// The most members from before a restart to look for. It leaves room for configured seeds.
@@ -149,29 +137,7 @@ impl<T: Transport> Driver<T> {
         self.request_neighbours();
         self.remember();
         self.drain();
-        loop {
-            if !self.node.is_taking_view() {
-                self.open_permits.clear();
-            }
-            match self.wait().await {
-                Wake::Stop | Wake::Command(None) => break,
-                Wake::Command(Some(command)) => self.on_command(*command),
-                Wake::Packets(Ok(())) => self.take_packets(),
-                Wake::Packets(Err(error)) => self.on_receive_error(&error),
-                Wake::Accepted(accepted) => self.on_accepted(accepted),
-                Wake::Step(Some(finished)) => self.on_step(finished),
-                Wake::Step(None) | Wake::Time => {}
-            }
-            self.fire().await;
-            self.serve_serf();
-            self.report_neighbours();
-            if let Some(recorder) = &mut self.recorder {
-                recorder.tick();
-            }
-            if let Some(state_saver) = &mut self.state_saver {
-                state_saver.update(&self.node);
-            }
-        }
+        self.serve().await;
         self.hooks.save().await;
         if let Some(state_saver) = self.state_saver.take() {
             state_saver.stop().await;
@@ -194,19 +160,19 @@ impl<T: Transport> Driver<T> {
         drop(on_end);
     }
 
-    async fn wait(&mut self) -> Wake<T::Stream> {
-        let due = self.node.poll_timeout().into_iter().chain(self.serf.poll_timeout()).min();
-        let until_tick = self.recorder.as_ref().and_then(Recorder::until_tick);
-        let longest = until_tick.unwrap_or(LONGEST_SLEEP).min(LONGEST_SLEEP);
-        let sleep = due.map_or(longest, |due| self.clock.until(due)).min(longest);
-        let has_room = self.has_room_for_streams();
-        tokio::select! {
-            _ = self.shared.lifetime.stop.wait() => Wake::Stop,
-            command = self.commands.recv() => Wake::Command(command),
-            ready = self.transport.readable() => Wake::Packets(ready),
-            accepted = self.transport.accept(), if has_room => Wake::Accepted(accepted),
-            step = self.steps.join_next(), if !self.steps.is_empty() => Wake::Step(step),
-            () = tokio::time::sleep(sleep) => Wake::Time,
+    /// Does what is due after any wake-up.
+    async fn catch_up(&mut self) {
+        self.fire().await;
+        self.serve_serf();
+        self.report_neighbours();
+        if let Some(recorder) = &mut self.recorder {
+            recorder.tick();
+        }
+        if let Some(state_saver) = &mut self.state_saver {
+            state_saver.update(&self.node);
+        }
+        if !self.node.is_taking_view() {
+            self.open_permits.clear();
         }
     }
 
@@ -220,7 +186,7 @@ impl<T: Transport> Driver<T> {
         if now.since(due) >= LATE {
             task::yield_now().await;
         }
-        self.take_packets();
+        self.take_packets(DATAGRAMS_AT_ONCE);
         self.take_steps();
         let lag = now.since(due);
         self.shared.traffic.tallies.fired(lag);
@@ -237,16 +203,18 @@ impl<T: Transport> Driver<T> {
         self.drain();
     }
 
-    fn take_packets(&mut self) {
+    /// Processes at most this many datagrams. Returns `true` if more may be waiting.
+    fn take_packets(&mut self, most: usize) -> bool {
         Inbox::with(|Inbox { received, scratch }| {
-            for _ in 0..DATAGRAMS_AT_ONCE {
+            for _ in 0..most {
                 match self.transport.try_recv_from(received) {
                     Ok((length, from)) => self.on_datagram(&received[..length], from, scratch),
-                    Err(error) if error.kind() == io::ErrorKind::WouldBlock => return,
+                    Err(error) if error.kind() == io::ErrorKind::WouldBlock => return false,
                     Err(error) => self.on_receive_error(&error),
                 }
             }
-        });
+            true
+        })
     }
 
     /// Counts an error that is usually an ICMP message about an earlier packet.
@@ -318,18 +286,6 @@ impl<T: Transport> Driver<T> {
 
     fn record(&self, kind: EventKind) {
         publish::record(&self.shared, self.clock.system_time(self.clock.now()), kind);
-    }
-
-    /// Returns `true` if another stream may be accepted. Otherwise peers wait in the system's
-    /// queue, for example when a thousand nodes join at once.
-    fn has_room_for_streams(&mut self) -> bool {
-        let has_room = self.shared.traffic.limits.theirs.has_room();
-        if !has_room && !self.is_full {
-            debug!("the limit of open streams is reached; new ones wait");
-            self.shared.traffic.tallies.count(Tally::StreamsDelayed);
-        }
-        self.is_full = !has_room;
-        has_room
     }
 
     fn on_accepted(&mut self, accepted: io::Result<(T::Stream, SocketAddr)>) {

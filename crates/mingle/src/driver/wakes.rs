@@ -1,0 +1,120 @@
+//! Waits for the driver's next piece of work.
+
+use std::future::poll_fn;
+use std::io;
+use std::net::SocketAddr;
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
+
+use mingle_proto::Instant;
+use tokio::task::{self, JoinError};
+use tokio::time::{Sleep, sleep};
+use tracing::debug;
+
+use super::gate::Gate;
+use super::{Command, Driver};
+use crate::disk::recorder::Recorder;
+use crate::shared::Shared;
+use crate::stats::Tally;
+use crate::streams::exchange::Finished;
+use crate::transport::Transport;
+
+/// The reason why the driver woke up.
+enum Wake<S> {
+    Stop,
+    Command(Option<Box<Command>>),
+    Packets(io::Result<()>),
+    Accepted(io::Result<(S, SocketAddr)>),
+    Step(Option<Result<Finished<S>, JoinError>>),
+    Time,
+}
+
+/// The most datagrams to process before other tasks have their turn. With seven messages in each,
+/// they still fit into the queue of a subscriber.
+const DATAGRAMS_IN_A_ROW: usize = 128;
+/// The longest sleep. tokio's clock stops while the machine is suspended; the node's does not. It is
+/// above the longest pause between probes on a LAN, so that it causes no wake-ups there.
+const LONGEST_SLEEP: Duration = Duration::from_millis(1500);
+
+impl<T: Transport> Driver<T> {
+    /// Runs the node until it is asked to stop. The futures outlive a round, because registering
+    /// them again would cost more than handling a ping.
+    pub(super) async fn serve(&mut self) {
+        let (shared, transport) = (Arc::clone(&self.shared), Arc::clone(&self.transport));
+        let (mut stop, mut accept) = (pin!(shared.lifetime.stop.wait()), pin!(transport.accept()));
+        let (mut timer, mut armed) = (pin!(sleep(Duration::ZERO)), None);
+        let (gate, mut has_room) = (Gate::new().await, true);
+        loop {
+            self.arm(timer.as_mut(), &mut armed);
+            if !has_room {
+                // A stream that ends or gets old makes room without waking the gate.
+                gate.open();
+            }
+            let Self { commands, steps, .. } = self;
+            let rare = poll_fn(|_| {
+                if !gate.is_open() {
+                    return Poll::Pending;
+                }
+                has_room = has_room_for_streams(&shared, has_room);
+                gate.poll(async {
+                    tokio::select! {
+                        _ = &mut stop => Wake::Stop,
+                        command = poll_fn(|context| commands.poll_recv(context)) => Wake::Command(command),
+                        accepted = &mut accept, if has_room => Wake::Accepted(accepted),
+                    }
+                })
+            });
+            let wake = tokio::select! {
+                wake = rare => wake,
+                ready = transport.readable() => Wake::Packets(ready),
+                step = steps.join_next(), if !steps.is_empty() => Wake::Step(step),
+                () = &mut timer => Wake::Time,
+            };
+            match wake {
+                Wake::Stop | Wake::Command(None) => return,
+                Wake::Command(Some(command)) => self.on_command(*command),
+                Wake::Packets(Ok(())) => {
+                    if self.take_packets(DATAGRAMS_IN_A_ROW) {
+                        task::yield_now().await;
+                    }
+                }
+                Wake::Packets(Err(error)) => self.on_receive_error(&error),
+                Wake::Accepted(accepted) => {
+                    accept.set(transport.accept());
+                    self.on_accepted(accepted);
+                }
+                Wake::Step(Some(finished)) => self.on_step(finished),
+                Wake::Step(None) => {}
+                Wake::Time => armed = None,
+            }
+            self.catch_up().await;
+        }
+    }
+
+    /// Sets the timer to the next deadline, unless it is `armed` for that one.
+    fn arm(&self, mut timer: Pin<&mut Sleep>, armed: &mut Option<Instant>) {
+        let until_tick = self.recorder.as_ref().and_then(Recorder::until_tick);
+        let tick = until_tick.map(|until_tick| self.clock.now() + until_tick);
+        let due = [self.node.poll_timeout(), self.serf.poll_timeout(), tick];
+        let due = due.into_iter().flatten().min();
+        if due.is_none() || due != *armed {
+            *armed = due;
+            // With `reset`, tokio would still wake up at an earlier deadline.
+            let pause = due.map_or(LONGEST_SLEEP, |due| self.clock.until(due));
+            timer.set(sleep(pause.min(LONGEST_SLEEP)));
+        }
+    }
+}
+
+/// Returns `true` if another stream may be accepted. Otherwise peers wait in the system's queue, for
+/// example when a thousand nodes join at once.
+fn has_room_for_streams(shared: &Shared, had_room: bool) -> bool {
+    let has_room = shared.traffic.limits.theirs.has_room();
+    if had_room && !has_room {
+        debug!("the limit of open streams is reached; new ones wait");
+        shared.traffic.tallies.count(Tally::StreamsDelayed);
+    }
+    has_room
+}
