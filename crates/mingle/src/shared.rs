@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use mingle_proto::{RequestError, Via};
-use mingle_wire::{Checksum, OpenError, StreamError};
+use mingle_wire::{OpenError, StreamError};
 
 use crate::clock::Clock;
 use crate::error::SendError;
@@ -17,6 +17,7 @@ use crate::history::timeline::Timeline;
 use crate::joining::admission::Admission;
 use crate::joining::lookup::Lookup;
 use crate::joining::peers::Peers;
+use crate::packets::bundles::{BUNDLE_SIZE, Bundle, Bundler, Destination};
 use crate::packets::sealer::Sealer;
 use crate::packets::sender::PacketSender;
 use crate::queues::fanout::Topic;
@@ -60,6 +61,7 @@ pub(crate) struct Published {
 pub(crate) struct Traffic {
     pub(crate) sealer: Sealer,
     pub(crate) packets: PacketSender,
+    bundler: Bundler,
     pub(crate) connector: Connector,
     pub(crate) lanes: Lanes,
     pub(crate) limits: Limits,
@@ -159,6 +161,7 @@ impl Traffic {
             sealer,
             connector: Connector::new(transport, within),
             packets: PacketSender::new(transport, packet_size),
+            bundler: Bundler::default(),
             lanes: Lanes::default(),
             limits: Limits::new(),
             refusals: Refusals::default(),
@@ -167,7 +170,7 @@ impl Traffic {
     }
 
     /// Sends a user message in one packet. If the system does not accept it, it counts as lost.
-    pub(crate) fn send(&self, to: (SocketAddr, Checksum), payload: &[u8]) -> Result<(), SendError> {
+    pub(crate) fn send(&self, to: Destination, payload: &[u8]) -> Result<(), SendError> {
         let overhead = self.sealer.current().envelope.overhead();
         let limit = self.packets.packet_size.saturating_sub(overhead + 1);
         if payload.len() > limit {
@@ -177,10 +180,29 @@ impl Traffic {
         self.send_body(to, |body| mingle_wire::Message::User(payload).encode(body))
     }
 
+    /// Like [`Self::send`], but the message may share its packet with those of concurrent tasks.
+    pub(crate) async fn send_bundled(
+        &self,
+        to: Destination,
+        payload: &[u8],
+    ) -> Result<(), SendError> {
+        let room = BUNDLE_SIZE.saturating_sub(self.sealer.current().envelope.overhead());
+        let send = |bundle: &Bundle| {
+            // It fails only if the node has stopped, which each sender checks below.
+            let _ = self.send_body(bundle.to, |body| body.extend_from_slice(&bundle.body));
+        };
+        let Some(pending) = self.bundler.add(to, payload, room, send) else {
+            return self.send(to, payload);
+        };
+        tokio::task::yield_now().await;
+        drop(pending);
+        self.packets.check_running()
+    }
+
     /// Sends the packet that `write` encodes.
     pub(crate) fn send_body(
         &self,
-        to: (SocketAddr, Checksum),
+        to: Destination,
         write: impl FnOnce(&mut Vec<u8>),
     ) -> Result<(), SendError> {
         self.packets.send(&self.sealer, &self.tallies, to, write)

@@ -226,6 +226,8 @@ impl Cluster {
     /// The packet goes to the last known address of the member. If another node has taken over that
     /// address, that node receives the message.
     ///
+    /// Short messages that several tasks send to one member at the same moment share a packet.
+    ///
     /// # Errors
     ///
     /// Fails if the message does not fit into a packet, if no live member has that name, or if the
@@ -245,7 +247,8 @@ impl Cluster {
                 (member.address(), member.checksum())
             }
         };
-        self.node.shared.traffic.send(to, &payload.into())
+        let payload: Vec<u8> = payload.into();
+        self.node.shared.traffic.send_bundled(to, &payload).await
     }
 
     /// Sends a user message of up to 13 MiB on a stream.

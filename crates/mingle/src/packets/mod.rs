@@ -1,6 +1,7 @@
 //! Packets: sealing, opening and sending them.
 
 pub(crate) mod buffers;
+pub(crate) mod bundles;
 pub(crate) mod nonces;
 pub(crate) mod sealer;
 pub(crate) mod sender;

@@ -6,10 +6,9 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
 
-use mingle_wire::Checksum;
-
 use crate::error::SendError;
 use crate::packets::buffers::Outbox;
+use crate::packets::bundles::Destination;
 use crate::packets::sealer::Sealer;
 use crate::random::fill_nonce;
 use crate::refusals::Refused;
@@ -66,12 +65,17 @@ impl PacketSender {
         self.transport.upgrade().map(|transport| transport.refused_hosts()).unwrap_or_default()
     }
 
+    /// Fails if the node has stopped.
+    pub(crate) fn check_running(&self) -> Result<(), SendError> {
+        if self.transport.strong_count() > 0 { Ok(()) } else { Err(SendError::Stopped) }
+    }
+
     /// Sends the packet that `write` encodes.
     pub(crate) fn send(
         &self,
         sealer: &Sealer,
         tallies: &Tallies,
-        (to, checksum): (SocketAddr, Checksum),
+        (to, checksum): Destination,
         write: impl FnOnce(&mut Vec<u8>),
     ) -> Result<(), SendError> {
         let transport = self.transport.upgrade().ok_or(SendError::Stopped)?;

@@ -34,6 +34,11 @@ pub(crate) fn loopback(name: &str) -> Builder {
     Cluster::builder(name).bind("127.0.0.1:0").config(quick())
 }
 
+/// Starts a node on some transport, for tests that run on several.
+pub(crate) trait Start: AsyncFn(Builder) -> Result<Cluster, mingle::StartError> {}
+
+impl<F: AsyncFn(Builder) -> Result<Cluster, mingle::StartError>> Start for F {}
+
 /// Starts `node-N` at [`memory_address`] N.
 pub(crate) fn in_memory(network: &MemoryNetwork, n: u8) -> Cluster {
     let transport = network.transport(memory_address(n)).unwrap();

@@ -7,6 +7,7 @@
 
 mod admission;
 mod broadcasts;
+mod bundles;
 #[cfg(all(feature = "quic", feature = "websocket"))]
 mod certificates;
 mod codecs;
