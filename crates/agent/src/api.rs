@@ -215,7 +215,7 @@ pub(crate) struct Listening {
     /// The address for gossip, as `ip:port`.
     #[schema(value_type = String)]
     pub(crate) gossip: SocketAddr,
-    /// The protocols that carry gossip: `udp` (with TCP for streams), `tcp`,
+    /// The protocols that carry gossip: `udp` (with TCP for streams), `io-uring` (the same), `tcp`,
     /// `tls`, `quic` or `websocket`.
     #[serde(default = "udp")]
     pub(crate) transport: String,

@@ -104,6 +104,17 @@ pub enum StartError {
         /// The system's error.
         kind: io::ErrorKind,
     },
+    /// The kernel lacks io_uring or forbids it.
+    #[cfg(feature = "io-uring")]
+    #[error(
+        "can't use io_uring: {kind}; it needs Linux 6.0, and containers or kernel.io_uring_disabled \
+         may forbid it; use the ordinary transport (--transport udp, or Builder::start), which \
+         reaches the same members"
+    )]
+    IoUring {
+        /// The system's error.
+        kind: io::ErrorKind,
+    },
     /// The node is bound to all addresses, but other machines can use none of them.
     #[error(
         "this machine has no address that other members can use, only those of bridges, loopback and \

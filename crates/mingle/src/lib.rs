@@ -77,7 +77,7 @@
 //! |---|---|
 //! | `json`, `messagepack` | [codecs](messaging::Codec) for message types that change between versions |
 //! | `snappy` | a second [compressor](messaging::Compression) for messages |
-//! | `tls`, `quic`, `websocket` | the [transports](transport) with these names |
+//! | `tls`, `quic`, `websocket`, `io-uring` | the [transports](transport) with these names |
 //! | `passphrase` | [keys](encryption) from a passphrase |
 //! | `xchacha` | the [cipher](encryption#ciphers) XChaCha20-Poly1305 |
 

@@ -316,6 +316,7 @@ fn state(view: &SelfView) -> String {
 fn gossip(listening: &Listening) -> String {
     let protocols = match &*listening.transport {
         "udp" => "UDP and TCP".to_owned(),
+        "io-uring" => "UDP through io_uring, and TCP".to_owned(),
         "websocket" => "WebSocket".to_owned(),
         other => escape(other).to_uppercase(),
     };

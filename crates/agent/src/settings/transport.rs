@@ -22,7 +22,8 @@ pub(crate) struct TransportArgs {
     /// Protocols that carry gossip
     ///
     /// All members need the same. Use tcp or tls if a firewall or a service mesh does not let UDP
-    /// through, and websocket if only HTTP passes. Serf and memberlist need udp.
+    /// through, and websocket if only HTTP passes. Serf and memberlist need udp. Only udp and
+    /// io-uring can be mixed.
     #[arg(
         long,
         value_enum,
@@ -116,6 +117,8 @@ enum Version {
 enum Protocol {
     /// UDP for packets, and TCP for streams
     Udp,
+    /// Like udp, through io_uring; needs Linux 6.0 and a build with the feature io-uring
+    IoUring,
     /// TCP for everything
     Tcp,
     /// TLS for everything, with a certificate for each member
@@ -132,6 +135,7 @@ enum Protocol {
 pub(crate) enum Transport {
     #[default]
     Udp,
+    IoUring,
     Tcp,
     Tls(Certified),
     Quic(Certified),
@@ -202,7 +206,14 @@ impl Transport {
             return only_for(flag, "websocket");
         }
         match args.transport {
-            Protocol::Udp | Protocol::Tcp => {
+            Protocol::IoUring if cfg!(not(all(feature = "io-uring", target_os = "linux"))) => {
+                Err(Failure::Invalid(
+                    "this agent was built without io_uring; use --transport udp, or build for Linux \
+                     with --features io-uring"
+                        .to_owned(),
+                ))
+            }
+            Protocol::Udp | Protocol::IoUring | Protocol::Tcp => {
                 let files = args.files();
                 if let Some((flag, _)) = files.iter().find(|(_, file)| file.is_some()) {
                     return only_for(flag, "tls");
@@ -210,7 +221,11 @@ impl Transport {
                 if args.tls_names {
                     return only_for("--tls-names", "tls");
                 }
-                Ok(if args.transport == Protocol::Udp { Self::Udp } else { Self::Tcp })
+                Ok(match args.transport {
+                    Protocol::Udp => Self::Udp,
+                    Protocol::IoUring => Self::IoUring,
+                    _ => Self::Tcp,
+                })
             }
             Protocol::Tls => args.certified("--transport tls", name).map(Self::Tls),
             Protocol::Quic if cfg!(not(feature = "quic")) => Err(Failure::Invalid(
@@ -239,6 +254,10 @@ impl Transport {
     async fn bind(self, at: BindAddress) -> Result<AnyTransport, StartError> {
         Ok(match self {
             Self::Udp => AnyTransport::new(NetTransport::bind(at).await?),
+            #[cfg(not(all(feature = "io-uring", target_os = "linux")))]
+            Self::IoUring => unreachable!("`Transport::new` refuses it"),
+            #[cfg(all(feature = "io-uring", target_os = "linux"))]
+            Self::IoUring => AnyTransport::new(mingle::transport::IoUring::bind(at).await?),
             Self::Tcp => AnyTransport::new(Framed::new(Tcp::bind(at).await?)),
             Self::Tls(Certified { identity, by_name }) => {
                 let tls = Tls::new(Tcp::bind(at).await?, identity);
@@ -268,6 +287,7 @@ impl Transport {
     pub(crate) const fn as_str(&self) -> &'static str {
         match self {
             Self::Udp => "udp",
+            Self::IoUring => "io-uring",
             Self::Tcp => "tcp",
             Self::Tls(_) => "tls",
             Self::Quic(_) => "quic",
@@ -278,7 +298,7 @@ impl Transport {
     /// Returns the protocols for people.
     pub(crate) const fn protocols(&self) -> &'static str {
         match self {
-            Self::Udp => "UDP and TCP",
+            Self::Udp | Self::IoUring => "UDP and TCP",
             Self::Tcp => "TCP",
             Self::Tls(_) => "TLS",
             Self::Quic(_) => "QUIC",
@@ -296,7 +316,7 @@ impl Transport {
         const FILES: &str = " --tls-cert CERT --tls-key KEY --tls-authority AUTHORITY";
         let files = if self.identity().is_some() { FILES } else { "" };
         match self {
-            Self::Udp => String::new(),
+            Self::Udp | Self::IoUring => String::new(),
             Self::Tcp | Self::Tls(_) | Self::Quic(_) => {
                 format!(" --transport {}{files}", self.as_str())
             }
@@ -309,7 +329,7 @@ impl Transport {
 
     pub(crate) fn is_encrypted(&self) -> bool {
         match self {
-            Self::Udp | Self::Tcp => false,
+            Self::Udp | Self::IoUring | Self::Tcp => false,
             Self::Tls(_) | Self::Quic(_) => true,
             Self::WebSocket(websocket) => websocket.transport().is_encrypted(),
         }
@@ -317,7 +337,7 @@ impl Transport {
 
     fn identity(&self) -> Option<&Identity> {
         match self {
-            Self::Udp | Self::Tcp => None,
+            Self::Udp | Self::IoUring | Self::Tcp => None,
             Self::Tls(certified) | Self::Quic(certified) => Some(&certified.identity),
             Self::WebSocket(websocket) => websocket.identity.as_ref(),
         }

@@ -71,6 +71,26 @@ fn agents_without_udp_join_and_notice_a_crash() {
 }
 
 #[test]
+fn an_agent_on_io_uring_joins_an_ordinary_one_if_it_has_the_feature() {
+    let flags = ["--transport", "io-uring"];
+    #[cfg(all(feature = "io-uring", target_os = "linux"))]
+    {
+        let runtime = tokio::runtime::Runtime::new().unwrap();
+        let bind = mingle::transport::IoUring::bind("127.0.0.1:0".parse().unwrap());
+        if runtime.block_on(bind).is_ok() {
+            let a = Agent::start("a", &[]);
+            let b = Agent::start("b", &[&flags[..], &["--join", &a.gossip()]].concat());
+            a.wait_for_state("b", "alive");
+            assert!(b.ask(&["info"]).contains("(UDP through io_uring, and TCP)"));
+            drop(a);
+            return b.wait_for_state("a", "dead");
+        }
+    }
+    let error = run_refused(&[&["agent", "--bind", "127.0.0.1:0"], &flags[..]].concat(), 2);
+    assert!(error.contains("io_uring") && error.contains("--transport udp"), "{error}");
+}
+
+#[test]
 fn the_files_of_tls_are_checked_before_the_start() {
     let folder = tempfile::tempdir().unwrap();
     let flags = certificate(folder.path(), "tls");

@@ -1,10 +1,11 @@
 //! Run a node on TCP alone, on TLS, QUIC or WebSocket, or in memory.
 //!
-//! All members of a cluster need the same transport. Only the default reaches memberlist and Serf.
+//! All members of a cluster need the same transport. Only the first two reach memberlist and Serf.
 //!
 //! | the network | transport | feature |
 //! |---|---|---|
 //! | passes UDP and TCP | [`NetTransport`], which [`Builder::start`] uses | |
+//! | passes UDP and TCP, and Linux allows io_uring | `IoUring`, which mixes with the default | `io-uring` |
 //! | passes only TCP | [`Framed`] over [`Tcp`] | |
 //! | passes only TCP, and members have certificates | [`Framed`] over `Tls` | `tls` |
 //! | passes UDP, and members have certificates | `Quic` | `quic` |
@@ -57,6 +58,9 @@ mod retention;
 mod tcp;
 #[cfg(feature = "tls")]
 mod tls;
+mod udp;
+#[cfg(all(feature = "io-uring", target_os = "linux"))]
+mod uring;
 #[cfg(feature = "websocket")]
 mod websocket;
 
@@ -80,6 +84,8 @@ pub use quic::Quic;
 pub use tcp::Tcp;
 #[cfg(feature = "tls")]
 pub use tls::{Identity, IdentityError, Tls};
+#[cfg(all(feature = "io-uring", target_os = "linux"))]
+pub use uring::IoUring;
 #[cfg(feature = "websocket")]
 pub use websocket::{Route, Tokens, Url, WebSocket};
 

@@ -1,11 +1,12 @@
 use std::io;
-use std::net::SocketAddr;
+use std::net::{SocketAddr, UdpSocket};
 
 use socket2::Socket;
-use tokio::net::{TcpStream, UdpSocket};
+use tokio::net::TcpStream;
 use tracing::debug;
 
 use super::binding::{self, BindFailure, RECEIVE_BUFFER, packet_socket, stream_socket};
+use super::udp::Udp;
 use super::{Dialer as _, ReceiveBuffer, Tcp, Transport};
 use crate::addresses::bind::BindAddress;
 use crate::addresses::canonical;
@@ -14,7 +15,7 @@ use crate::error::StartError;
 /// UDP for packets and TCP for streams, on one port.
 #[derive(Debug)]
 pub struct NetTransport {
-    packets: UdpSocket,
+    packets: Udp,
     streams: Tcp,
     receive_buffer: Option<ReceiveBuffer>,
 }
@@ -30,15 +31,25 @@ impl NetTransport {
     ///
     /// Fails if the port is in use, or if the system refuses the address.
     pub async fn bind(bind: BindAddress) -> Result<Self, StartError> {
-        let (packets, streams) = binding::bind(bind, bind_pair)?;
-        let streams = Tcp::new(streams)?;
-        let address = streams.local_addr();
-        let refused = |error| BindFailure { address, error }.into_start_error();
-        let receive_buffer = receive_buffer(&packets);
-        let packets = UdpSocket::from_std(packets.into()).map_err(refused)?;
-        // tokio reports a new socket as full until it has polled it once.
-        packets.writable().await.map_err(refused)?;
+        let Sockets { packets, streams, receive_buffer } = Sockets::bind(bind)?;
+        let refused = |error| BindFailure { address: streams.local_addr(), error };
+        let packets = Udp::new(packets).await.map_err(|error| refused(error).into_start_error())?;
         Ok(Self { packets, streams, receive_buffer })
+    }
+}
+
+/// A UDP socket and a TCP listener on one port.
+pub(super) struct Sockets {
+    pub(super) packets: UdpSocket,
+    pub(super) streams: Tcp,
+    pub(super) receive_buffer: Option<ReceiveBuffer>,
+}
+
+impl Sockets {
+    pub(super) fn bind(bind: BindAddress) -> Result<Self, StartError> {
+        let (packets, streams) = binding::bind(bind, bind_pair)?;
+        let receive_buffer = receive_buffer(&packets);
+        Ok(Self { packets: packets.into(), streams: Tcp::new(streams)?, receive_buffer })
     }
 }
 
@@ -69,6 +80,16 @@ fn receive_buffer(socket: &Socket) -> Option<ReceiveBuffer> {
     Some(buffer)
 }
 
+/// Returns an address in the form that a socket at `local` can send to.
+pub(super) fn destination(local: SocketAddr, to: SocketAddr) -> SocketAddr {
+    match (local, to) {
+        (SocketAddr::V6(_), SocketAddr::V4(v4)) => {
+            SocketAddr::new(v4.ip().to_ipv6_mapped().into(), v4.port())
+        }
+        (SocketAddr::V6(_), SocketAddr::V6(_)) | (SocketAddr::V4(_), _) => to,
+    }
+}
+
 impl Transport for NetTransport {
     type Stream = TcpStream;
 
@@ -85,13 +106,7 @@ impl Transport for NetTransport {
     }
 
     fn try_send_to(&self, packet: &[u8], to: SocketAddr) -> io::Result<()> {
-        let to = match (self.local_addr(), to) {
-            (SocketAddr::V6(_), SocketAddr::V4(v4)) => {
-                SocketAddr::new(v4.ip().to_ipv6_mapped().into(), v4.port())
-            }
-            (SocketAddr::V6(_), SocketAddr::V6(_)) | (SocketAddr::V4(_), _) => to,
-        };
-        self.packets.try_send_to(packet, to).map(|_| ())
+        self.packets.try_send_to(packet, destination(self.local_addr(), to)).map(drop)
     }
 
     fn try_recv_from(&self, buffer: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
@@ -117,7 +132,7 @@ impl Transport for NetTransport {
 
     #[cfg(target_os = "linux")]
     fn packets_dropped(&self) -> Option<u64> {
-        super::drops::count(&self.packets)
+        super::drops::count(self.packets.socket())
     }
 }
 
@@ -134,7 +149,7 @@ mod tests {
     #[tokio::test]
     async fn both_sockets_have_one_port() {
         let transport = bind("127.0.0.1:0").await.unwrap();
-        let port = transport.packets.local_addr().unwrap().port();
+        let port = transport.packets.socket().local_addr().unwrap().port();
         assert_eq!(transport.local_addr().port(), port);
         assert_ne!(port, 0);
     }

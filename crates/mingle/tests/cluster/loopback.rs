@@ -9,7 +9,7 @@ use mingle::{
 };
 
 use crate::common::{
-    all_see_alive, eventually, eventually_stats, loopback, quick, states, stop_all,
+    Start, all_see_alive, eventually, eventually_stats, loopback, quick, states, stop_all,
 };
 
 fn key(byte: u8) -> Key {
@@ -22,7 +22,10 @@ fn keyring(byte: u8) -> Keyring {
 
 /// Starts two nodes, and waits until they see each other.
 async fn pair(first: mingle::Builder, second: mingle::Builder) -> [Cluster; 2] {
-    let nodes = [first.start().await.unwrap(), second.start().await.unwrap()];
+    joined([first.start().await.unwrap(), second.start().await.unwrap()]).await
+}
+
+async fn joined(nodes: [Cluster; 2]) -> [Cluster; 2] {
     let report = nodes[1].join([nodes[0].local_addr()]).await;
     assert!(report.succeeded(), "{report}");
     eventually("both see each other", 5, || all_see_alive(&nodes, 2)).await;
@@ -44,8 +47,13 @@ async fn refused_join(
 
 #[tokio::test]
 async fn three_nodes_join_exchange_messages_and_leave() {
-    let nodes = pair(loopback("a"), loopback("b").tag("role", "db")).await;
-    let third = loopback("c").seeds([nodes[0].local_addr()]).start().await.unwrap();
+    join_exchange_messages_and_leave(mingle::Builder::start).await;
+}
+
+pub(crate) async fn join_exchange_messages_and_leave(start: impl Start) {
+    let nodes = [start(loopback("a")).await, start(loopback("b").tag("role", "db")).await];
+    let nodes = joined(nodes.map(Result::unwrap)).await;
+    let third = start(loopback("c").seeds([nodes[0].local_addr()])).await.unwrap();
     assert!(third.joined().await);
     let nodes = [nodes[0].clone(), nodes[1].clone(), third];
     eventually("all see each other", 5, || all_see_alive(&nodes, 3)).await;
@@ -70,9 +78,13 @@ async fn three_nodes_join_exchange_messages_and_leave() {
 
 #[tokio::test]
 async fn ipv6_works_if_the_host_supports_it() {
+    use_ipv6(mingle::Builder::start).await;
+}
+
+pub(crate) async fn use_ipv6(start: impl Start) {
     let bind = |name| loopback(name).bind("[::1]:0");
-    let Ok(first) = bind("a").start().await else { return };
-    let second = bind("b").start().await.unwrap();
+    let Ok(first) = start(bind("a")).await else { return };
+    let second = start(bind("b")).await.unwrap();
     let address = first.local_addr().to_string();
     assert!(address.starts_with("[::1]:"));
     assert!(second.join([address]).await.succeeded());
@@ -84,13 +96,17 @@ async fn ipv6_works_if_the_host_supports_it() {
 
 #[tokio::test]
 async fn a_node_bound_to_all_addresses_accepts_ipv4_and_ipv6() {
+    bind_all_addresses(mingle::Builder::start).await;
+}
+
+pub(crate) async fn bind_all_addresses(start: impl Start) {
     let any =
         loopback("any").bind(":0").advertise("127.0.0.1".parse::<std::net::IpAddr>().unwrap());
-    let any = any.start().await.unwrap();
+    let any = start(any).await.unwrap();
     let port = any.local_addr().port();
-    let v4 = loopback("v4").start().await.unwrap();
+    let v4 = start(loopback("v4")).await.unwrap();
     assert!(v4.join([format!("127.0.0.1:{port}")]).await.succeeded());
-    if let Ok(v6) = loopback("v6").bind("[::1]:0").start().await {
+    if let Ok(v6) = start(loopback("v6").bind("[::1]:0")).await {
         assert!(v6.join([format!("[::1]:{port}")]).await.succeeded());
         v6.leave().await.unwrap();
         v6.stop().await;

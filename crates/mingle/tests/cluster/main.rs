@@ -42,6 +42,8 @@ mod state;
 mod streams;
 mod subscribers;
 mod transports;
+#[cfg(all(feature = "io-uring", target_os = "linux"))]
+mod uring;
 #[cfg(feature = "websocket")]
 mod websocket;
 mod why;

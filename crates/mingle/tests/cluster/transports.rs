@@ -23,7 +23,7 @@ async fn start<D: Dialer>(dialers: Vec<D>) -> Vec<Cluster> {
     start_on(dialers.into_iter().map(Framed::new).collect()).await
 }
 
-async fn start_on<T: Transport>(transports: Vec<T>) -> Vec<Cluster> {
+pub(crate) async fn start_on<T: Transport>(transports: Vec<T>) -> Vec<Cluster> {
     let mut nodes: Vec<Cluster> = Vec::new();
     for (n, transport) in transports.into_iter().enumerate() {
         let builder = Cluster::builder(format!("node-{n}")).config(quick());
@@ -47,7 +47,7 @@ async fn a_crash_and_a_leave_are_noticed_over_tcp_alone() {
     crash_and_leave(start(vec![tcp().await, tcp().await, tcp().await, tcp().await]).await).await;
 }
 
-async fn crash_and_leave(mut nodes: Vec<Cluster>) {
+pub(crate) async fn crash_and_leave(mut nodes: Vec<Cluster>) {
     let crashed = nodes.pop().unwrap();
     crashed.stop().await;
     eventually("the crash is known", 20, || {
