@@ -47,6 +47,7 @@ def peers(path: Path) -> Table:
         "memberlist (Go)": "memberlist-go",
         "memberlist (Rust)": "memberlist",
         "chitchat": "chitchat",
+        "kinship": "kinship",
     }
     rows = [
         ("all joined within 128 ms: all see each other, ms", 128, "join/all_ms", 1),

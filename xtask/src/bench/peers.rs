@@ -24,7 +24,7 @@ use crate::tools;
   cargo xtask bench peers                                     # everything; takes hours
   cargo xtask bench peers --nodes 16,128 --runs 1 --parts rest
   cargo xtask bench peers --parts pour --systems mingle,memberlist
-  cargo xtask bench peers --nodes 128 --systems mingle --parts rest --transports udp,tcp,quic
+  cargo xtask bench peers --nodes 128 --systems mingle --parts rest --transports udp,io-uring,tcp,quic
   cargo xtask bench peers --from target/bench/peers.jsonl     # print the tables of earlier runs")]
 pub(super) struct Options {
     /// The numbers of nodes, each of which is a separate experiment.
@@ -70,6 +70,8 @@ enum System {
     Memberlist,
     /// chitchat, in Rust
     Chitchat,
+    /// kinship, in Rust
+    Kinship,
     /// hashicorp/memberlist, in Go, in each available version
     MemberlistGo,
     /// Two plain UDP sockets, to show the limits of the machine
@@ -167,8 +169,7 @@ fn rates(mut record: Value) -> Value {
 
 /// Returns the plans: one for each size, and one for messages between two nodes.
 fn plans(options: &Options) -> Vec<Plan> {
-    let all = [Part::Rest, Part::Broadcast, Part::Kill, Part::Pour];
-    let parts = if options.parts.is_empty() { all.to_vec() } else { options.parts.clone() };
+    let parts = if options.parts.is_empty() { Part::value_variants() } else { &options.parts };
     let plan = |nodes, pace_ms, parts: Vec<Part>| Plan {
         nodes,
         pace_ms,
@@ -213,8 +214,8 @@ fn recipes(options: &Options) -> Vec<Recipe> {
     let is_wanted =
         |system: System| options.systems.is_empty() || options.systems.contains(&system);
     let mut recipes = Vec::new();
-    let ours = [System::Mingle, System::Foca, System::Memberlist, System::Chitchat, System::Raw];
-    let wanted: Vec<_> = ours.into_iter().filter(|&system| is_wanted(system)).collect();
+    let in_rust = System::value_variants().iter().copied().filter(|&it| it != System::MemberlistGo);
+    let wanted: Vec<_> = in_rust.filter(|&system| is_wanted(system)).collect();
     if !wanted.is_empty() {
         match build_rust() {
             Ok(program) => {
@@ -328,6 +329,18 @@ mod tests {
         let firsts: Vec<_> =
             (1..=3).map(|number| rotated(&all, number)[0].system.clone()).collect();
         assert_eq!(firsts, ["b", "c", "a"]);
+    }
+
+    #[test]
+    fn all_parts_run_by_default() {
+        use clap::FromArgMatches as _;
+
+        let matches =
+            Options::augment_args(clap::Command::new("peers")).get_matches_from(["peers"]);
+        let plans = plans(&Options::from_arg_matches(&matches).unwrap());
+        for part in Part::value_variants() {
+            assert!(plans.iter().any(|plan| plan.parts.contains(part)), "{part:?}");
+        }
     }
 
     #[test]

@@ -16,6 +16,7 @@ use std::io;
 use clap::{Parser, ValueEnum};
 use systems::chitchat::Chitchat;
 use systems::foca::Foca;
+use systems::kinship::Kinship;
 use systems::memberlist::Memberlist;
 use systems::mingle::Mingle;
 use systems::raw::Raw;
@@ -42,6 +43,7 @@ enum Name {
     Foca,
     Memberlist,
     Chitchat,
+    Kinship,
     /// Two plain sockets, to measure the limits of the machine.
     Raw,
 }
@@ -55,6 +57,7 @@ fn main() -> anyhow::Result<()> {
         Name::Foca => serve::<Foca>(&runtime, network),
         Name::Memberlist => serve::<Memberlist>(&runtime, network),
         Name::Chitchat => serve::<Chitchat>(&runtime, network),
+        Name::Kinship => serve::<Kinship>(&runtime, network),
         Name::Raw => serve::<Raw>(&runtime, network),
     }
 }

@@ -105,10 +105,7 @@ fn check_none(answer: &Value) {
 #[test]
 fn mingle_answers() {
     let mut crowd = check_members("mingle", 201);
-    let broadcast = json!({
-        "do": "broadcast", "count": 1, "per_second": 1, "bytes": 64, "limit_s": 1,
-    });
-    check_none(&crowd.request(broadcast));
+    check_broadcasts(&mut crowd);
     check_pour(&mut crowd, "best_effort");
     check_pour(&mut crowd, "reliable");
     crowd.end();
@@ -142,6 +139,15 @@ fn chitchat_answers() {
 }
 
 #[test]
+fn kinship_answers() {
+    let mut crowd = check_members("kinship", 211);
+    check_broadcasts(&mut crowd);
+    check_pour(&mut crowd, "best_effort");
+    check_none(&pour(&mut crowd, "reliable"));
+    crowd.end();
+}
+
+#[test]
 fn raw_sockets_only_pour() {
     let mut crowd = Crowd::start("raw", 205);
     assert_eq!(crowd.request(json!({ "do": "hello" }))["system"], "raw");
@@ -160,7 +166,7 @@ fn raw_sockets_only_pour() {
 #[test]
 fn equal_constants_are_taken() {
     for (system, network) in
-        [("mingle", 206), ("foca", 207), ("memberlist", 208), ("chitchat", 209)]
+        [("mingle", 206), ("foca", 207), ("memberlist", 208), ("chitchat", 209), ("kinship", 212)]
     {
         let mut crowd = Crowd::start(system, network);
         let create = crowd.request(json!({ "do": "create", "nodes": 3, "equal": true }));

@@ -2,6 +2,7 @@
 
 pub(crate) mod chitchat;
 pub(crate) mod foca;
+pub(crate) mod kinship;
 pub(crate) mod memberlist;
 pub(crate) mod mingle;
 pub(crate) mod raw;

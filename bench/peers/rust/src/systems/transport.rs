@@ -4,7 +4,9 @@ use std::sync::OnceLock;
 
 use anyhow::Result;
 use clap::ValueEnum;
-use mingle::transport::{AnyTransport, Framed, Identity, Quic, Tcp, Tls, Tokens, WebSocket};
+use mingle::transport::{
+    AnyTransport, Framed, Identity, IoUring, Quic, Tcp, Tls, Tokens, WebSocket,
+};
 use mingle::{Builder, Cluster, StartError};
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair, PKCS_ED25519};
 
@@ -15,6 +17,7 @@ use crate::place::Place;
 pub(crate) enum Transport {
     #[default]
     Udp,
+    IoUring,
     Tcp,
     Tls,
     Quic,
@@ -55,6 +58,7 @@ pub(crate) async fn start(builder: Builder, place: Place) -> Result<Cluster> {
     let started = builder.start_with(async |at| {
         Ok::<_, StartError>(match transport {
             Transport::Udp | Transport::Tcp => AnyTransport::new(Framed::new(Tcp::bind(at).await?)),
+            Transport::IoUring => AnyTransport::new(IoUring::bind(at).await?),
             Transport::Tls => {
                 AnyTransport::new(Framed::new(Tls::new(Tcp::bind(at).await?, identity)))
             }
