@@ -33,7 +33,6 @@ impl<T: Transport> Driver<T> {
             self.submit(unheeded, |request| Order::AnnounceLeaving { request });
         }
         self.serve_serf();
-        self.report_neighbours();
     }
 
     /// Applies what Serf agents have announced, and sends them the pending packets. Once they know
