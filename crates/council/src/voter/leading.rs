@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use mingle_leases::{Command, Reply};
 use tokio::sync::{mpsc, oneshot};
+use tokio::time::{Instant, timeout_at};
 
 use super::Voter;
 use crate::client::check;
@@ -52,9 +53,8 @@ impl Voter {
 
     /// Writes one entry at a time. The commands that arrive meanwhile share the next one.
     pub(super) async fn write_proposals(&self, mut queue: mpsc::Receiver<Proposal>) {
-        let mut batch = Vec::new();
-        while queue.recv_many(&mut batch, MAX_BATCH).await > 0 {
-            let awaited = batch.drain(..).filter(|(_, caller)| !caller.is_closed());
+        while let Some(batch) = next_batch(&mut queue, |it| self.state.only_queues(it)).await {
+            let awaited = batch.into_iter().filter(|(_, caller)| !caller.is_closed());
             let (commands, callers): (Vec<_>, Vec<_>) = awaited.unzip();
             for (caller, reply) in callers.into_iter().zip(self.write(commands).await) {
                 // The caller may have given up.
@@ -79,9 +79,69 @@ impl Voter {
         }
         let mut metrics = self.raft.server_metrics();
         let vote = metrics.borrow().vote;
+        // This heartbeat takes the entry ahead. If openraft has stopped, the write fails too.
+        let _ = self.raft.trigger().heartbeat().await;
         tokio::select! {
             written = self.raft.client_write(commands) => written.map(|it| it.data).unwrap_or_default(),
             _ = metrics.wait_for(|now| now.vote != vote || !now.state.is_leader()) => Vec::new(),
         }
+    }
+}
+
+/// Returns the commands for the next entry, in the order of their arrival.
+///
+/// A new waiter gains nothing before the next release, so it waits a moment to share that entry. An
+/// entry of its own would delay the release.
+async fn next_batch(
+    queue: &mut mpsc::Receiver<Proposal>,
+    can_wait: impl Fn(&Command) -> bool,
+) -> Option<Vec<Proposal>> {
+    let mut batch = vec![queue.recv().await?];
+    let deadline = Instant::now() + LINGER;
+    while let room @ 1.. = MAX_BATCH - batch.len()
+        && (!queue.is_empty() || batch.iter().all(|(command, _)| can_wait(command)))
+    {
+        if timeout_at(deadline, queue.recv_many(&mut batch, room)).await.unwrap_or(0) == 0 {
+            break;
+        }
+    }
+    Some(batch)
+}
+
+/// The longest time for which new waiters wait for another command.
+const LINGER: Duration = Duration::from_millis(5);
+
+#[cfg(test)]
+mod tests {
+    use mingle_leases::Ticket;
+    use tokio::time::sleep_until;
+
+    use super::*;
+
+    /// Returns the length of the first batch, and its time in milliseconds. Each command has its time
+    /// of arrival, and `true` if it can wait.
+    async fn first_batch(commands: &[(u64, bool)]) -> (usize, u128) {
+        let ((sender, mut queue), start) = (mpsc::channel(2 * MAX_BATCH), Instant::now());
+        let clients = async {
+            for &(time, can_wait) in commands {
+                sleep_until(start + Duration::from_millis(time)).await;
+                let command = if can_wait { Command::Renew } else { Command::Release };
+                sender.send((command(Ticket(1)), oneshot::channel().0)).await.unwrap();
+            }
+        };
+        let leader = async {
+            let batch = next_batch(&mut queue, |it| matches!(it, Command::Renew(_))).await;
+            (batch.unwrap().len(), start.elapsed().as_millis())
+        };
+        tokio::join!(clients, leader).1
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_waiters_wait_for_other_commands_and_only_for_a_moment() {
+        assert_eq!(first_batch(&[(0, false), (1, true)]).await, (1, 0));
+        assert_eq!(first_batch(&[(0, false), (0, true), (1, true)]).await, (2, 0));
+        assert_eq!(first_batch(&[(0, true), (1, true), (2, false), (3, true)]).await, (3, 2));
+        assert_eq!(first_batch(&[(0, true), (4, true), (7, false)]).await, (2, 5));
+        assert_eq!(first_batch(&[(0, true); MAX_BATCH + 1]).await, (MAX_BATCH, 0));
     }
 }

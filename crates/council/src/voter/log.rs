@@ -8,13 +8,15 @@ use openraft::storage::{LogFlushed, RaftLogStorage};
 use openraft::{Entry, LogId, LogState, RaftLogReader, StorageError, Vote};
 
 use super::Types;
-use super::disk::encode;
-use super::disk::{Disk, Entries, Write};
+use super::ahead::Ahead;
+use super::disk::{Disk, Entries, Header, Write, encode};
 use super::state::State;
 use crate::node::lock;
 
 #[derive(Clone)]
 pub(super) struct Log {
+    pub(super) ahead: Ahead,
+    voter: u64,
     disk: Disk,
     entries: Arc<Mutex<Entries>>,
     state: State,
@@ -28,9 +30,23 @@ const MESSAGE_BYTES: usize = 64 << 10;
 pub(super) type Stored<T> = Result<T, StorageError<u64>>;
 
 impl Log {
-    pub(super) fn new(disk: &Disk, entries: Entries, state: &State) -> Self {
-        let entries = Arc::new(Mutex::new(entries));
-        Self { disk: disk.clone(), entries, state: state.clone(), writing: Arc::default() }
+    pub(super) fn new(disk: &Disk, header: &Header, entries: Entries, state: &State) -> Self {
+        Self {
+            ahead: Ahead::default(),
+            voter: header.id,
+            disk: disk.clone(),
+            entries: Arc::new(Mutex::new(entries)),
+            state: state.clone(),
+            writing: Arc::default(),
+        }
+    }
+
+    /// Turns this voter's own lead into a candidacy, so that it needs an election after a restart.
+    ///
+    /// Its log may lack an entry that it has sent ahead, or may have gone back. In the same term, it
+    /// would then write different entries under ids that the other voters have already.
+    const fn without_lead(&self, vote: Vote<u64>) -> Vote<u64> {
+        Vote { committed: vote.committed && vote.leader_id.node_id != self.voter, ..vote }
     }
 
     async fn write(&self, write: Write) -> Stored<()> {
@@ -86,13 +102,14 @@ impl RaftLogStorage<Types> for Log {
     }
 
     async fn save_vote(&mut self, vote: &Vote<u64>) -> Stored<()> {
-        self.write(Write::Vote(*vote)).await?;
+        // mingle 0.2 may open the file next, and it takes the vote as it is.
+        self.write(Write::Vote(self.without_lead(*vote))).await?;
         lock(&self.entries).vote = Some(*vote);
         Ok(())
     }
 
     async fn read_vote(&mut self) -> Stored<Option<Vote<u64>>> {
-        Ok(lock(&self.entries).vote)
+        Ok(lock(&self.entries).vote.map(|vote| self.without_lead(vote)))
     }
 
     async fn append<I>(&mut self, entries: I, callback: LogFlushed<Types>) -> Stored<()>
@@ -100,6 +117,7 @@ impl RaftLogStorage<Types> for Log {
         I: IntoIterator<Item = Entry<Types>> + Send,
     {
         let new = Vec::from_iter(entries);
+        self.ahead.offer(self.last(), &new);
         self.write(Write::Append(new.clone())).await?;
         lock(&self.entries).by_index.extend(new.into_iter().map(|it| (it.log_id.index, it)));
         callback.log_io_completed(Ok(()));

@@ -1,5 +1,6 @@
 //! The side of a member that votes: openraft with a file, a table of leases, and mingle's requests.
 
+mod ahead;
 mod changes;
 mod disk;
 mod elections;
@@ -81,15 +82,10 @@ impl Voter {
             max_in_snapshot_log_to_keep: 100,
             ..Config::default()
         };
-        let Contents { header, mut log, snapshot } = contents;
-        // openraft would lead again without an election. If the log has gone back, it would then
-        // write different entries under ids that the other voters have already.
-        if let Some(vote) = log.vote.as_mut().filter(|vote| vote.leader_id.node_id == header.id) {
-            vote.committed = false;
-        }
+        let Contents { header, log, snapshot } = contents;
         let state = State::new(&node.cluster, &disk, &header, snapshot);
-        let (log, receipts) = (Log::new(&disk, log, &state), Receipts::default());
-        let network = network::Network::new(node, &header, &receipts);
+        let (log, receipts) = (Log::new(&disk, &header, log, &state), Receipts::default());
+        let network = network::Network::new(node, &header, &receipts, &log.ahead);
         let raft = Raft::new(header.id, Arc::new(config), network, log.clone(), state.clone());
         let failure = |error| disk.failure().unwrap_or_else(|| disk.place.problem(&error));
         let raft = Box::pin(raft).await.map_err(failure)?;

@@ -9,11 +9,12 @@ use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, InstallSnapshotRequest, InstallSnapshotResponse,
     VoteRequest, VoteResponse,
 };
-use openraft::{AnyError, BasicNode, RaftNetwork, RaftNetworkFactory, Vote};
+use openraft::{AnyError, BasicNode, LogId, RaftNetwork, RaftNetworkFactory, Vote};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use tracing::warn;
 
+use super::ahead::Ahead;
 use super::receipts::Receipts;
 use super::{Header, Types, Voter};
 use crate::node::{Node, lock};
@@ -93,11 +94,13 @@ pub(super) struct Network {
     cluster: Cluster,
     council: u64,
     receipts: Receipts,
+    ahead: Ahead,
 }
 
 impl Network {
-    pub(super) fn new(node: &Node, header: &Header, receipts: &Receipts) -> Self {
-        Self { cluster: node.cluster.clone(), council: header.council, receipts: receipts.clone() }
+    pub(super) fn new(node: &Node, header: &Header, receipts: &Receipts, ahead: &Ahead) -> Self {
+        let (receipts, ahead) = (receipts.clone(), ahead.clone());
+        Self { cluster: node.cluster.clone(), council: header.council, receipts, ahead }
     }
 }
 
@@ -157,6 +160,11 @@ impl Peer {
     }
 }
 
+/// Returns the entry with which the receiver's log matches the leader's after this request.
+fn last_of(request: &AppendEntriesRequest<Types>) -> Option<LogId<u64>> {
+    request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id)
+}
+
 fn unreachable<E: std::error::Error>() -> Failure<E> {
     Unreachable::new(&AnyError::error("the voter does not answer")).into()
 }
@@ -164,7 +172,7 @@ fn unreachable<E: std::error::Error>() -> Failure<E> {
 impl RaftNetwork<Types> for Peer {
     async fn append_entries(
         &mut self,
-        request: AppendEntriesRequest<Types>,
+        mut request: AppendEntriesRequest<Types>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<u64>, Failure> {
         let AppendEntriesRequest { vote, prev_log_id, leader_commit, .. } = request;
@@ -172,7 +180,16 @@ impl RaftNetwork<Types> for Peer {
             self.check_log(vote, &option).await.ok_or_else(unreachable)?;
             self.audit = Audit::Passed;
         }
-        let last = request.entries.last().map(|entry| entry.log_id).or(prev_log_id);
+        let confirmed = self.network.receipts.confirmed(self.voter, vote);
+        if last_of(&request) <= confirmed {
+            // The voter has confirmed an entry that was sent ahead, and the commit waits for that.
+            if prev_log_id.max(leader_commit) < confirmed {
+                return Ok(AppendEntriesResponse::Success);
+            }
+            request.prev_log_id = confirmed;
+            request.entries = self.network.ahead.after(vote, confirmed).await;
+        }
+        let last = last_of(&request);
         let Some(RpcResponse::Append(response)) = self.send(Body::Append(request), option).await
         else {
             return Err(unreachable());

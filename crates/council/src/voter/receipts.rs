@@ -36,11 +36,15 @@ impl Receipts {
         }
     }
 
+    /// Returns the last entry that a voter has confirmed to this leader.
+    pub(super) fn confirmed(&self, voter: u64, leader: Vote<u64>) -> Option<LogId<u64>> {
+        lock(&self.0).get(&voter).filter(|receipt| receipt.leader == leader)?.last
+    }
+
     /// Returns the last entry that this leader knows to be in the log of a voter.
     pub(super) fn owed(&self, voter: u64, leader: Vote<u64>) -> Option<LogId<u64>> {
-        let all = lock(&self.0);
-        let receipt = all.get(&voter)?;
-        receipt.committed.max(receipt.last.filter(|_| receipt.leader == leader))
+        let committed = lock(&self.0).get(&voter)?.committed;
+        committed.max(self.confirmed(voter, leader))
     }
 
     /// Forgets voters that were removed.
@@ -65,5 +69,6 @@ mod tests {
         receipts.note(9, first, entry(2), entry(4));
         assert_eq!([first, later].map(|leader| receipts.owed(8, leader)), [entry(5), entry(4)]);
         assert_eq!(receipts.owed(9, later), entry(2));
+        assert_eq!([first, later].map(|leader| receipts.confirmed(8, leader)), [entry(5), None]);
     }
 }

@@ -136,6 +136,13 @@ impl State {
         lock(&self.live).timers.due(self.cluster.uptime()).take(most).collect()
     }
 
+    /// Returns `true` if the command would only put a client in line behind another holder.
+    pub(super) fn only_queues(&self, command: &Command) -> bool {
+        let Command::Acquire(ticket, request) = command else { return false };
+        let holder = lock(&self.live).applied.table.first(&request.name);
+        request.waits && holder.is_some_and(|holder| holder != *ticket)
+    }
+
     pub(super) fn forget_gone_clients(&self) {
         lock(&self.live).waiting.retain(|_, clients| !clients.is_closed());
     }

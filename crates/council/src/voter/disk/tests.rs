@@ -1,16 +1,19 @@
 use std::time::Duration;
 
 use mingle::Cluster;
-use mingle_leases::{Command, Name};
+use mingle::transport::MemoryNetwork;
+use mingle_leases::{Command, Name, Request, Ticket};
 use openraft::LeaderId;
 use tempfile::TempDir;
 use tokio::time::{sleep, timeout};
 
 use super::*;
 use crate::Council;
+use crate::messages::{Order, Response};
 
 const PAGE: usize = 4096;
 const ENTRIES: u64 = 12;
+const HOUR: Duration = Duration::from_secs(3600);
 
 fn entry(index: u64) -> Entry<Types> {
     let payload = EntryPayload::Normal(vec![Command::Read(Name::lock("x".repeat(1000)))]);
@@ -99,16 +102,64 @@ async fn a_leader_whose_disk_hangs_stops_claiming_to_lead_and_then_says_why() {
     let voter = council.node().seat.voter().unwrap();
     let hanging = lock(&voter.disk.open);
     tokio::spawn(council.lock("x").into_future());
-    let until = async |condition: &dyn Fn() -> bool| {
-        let waiting = async {
-            while !condition() {
-                sleep(Duration::from_millis(20)).await;
-            }
-        };
-        timeout(Duration::from_secs(60), waiting).await.unwrap();
-    };
-    until(&|| !voter.leads()).await;
-    until(&|| council.local().warnings.concat().contains("a write to it has taken more")).await;
+    until(|| !voter.leads()).await;
+    until(|| council.local().warnings.concat().contains("a write to it has taken more")).await;
     drop(hanging);
     council.lock("y").await.unwrap().release().await.unwrap();
+}
+
+#[tokio::test]
+#[expect(clippy::await_holding_lock, reason = "the lock is what makes the disk hang")]
+async fn followers_get_an_entry_during_the_leaders_sync_and_a_crash_then_does_no_harm() {
+    let (network, folder) = (MemoryNetwork::new(), tempfile::tempdir().unwrap());
+    let address = |name: &str| std::net::SocketAddr::from(([10, 0, 0, name.as_bytes()[0]], 1));
+    let names = ["a", "b", "c"];
+    let start = async |name: &str| {
+        let node = Cluster::builder(name).state(folder.path().join(name));
+        let node = node.start_on(network.transport(address(name)).unwrap()).unwrap();
+        _ = node.join(names.into_iter().filter(|&it| it != name).map(address)).await;
+        Council::join(&node).await.unwrap()
+    };
+    let mut councils = vec![start("a").await, start("b").await, start("c").await];
+    let voter_of = |council: &Council| council.node().seat.voter().unwrap();
+    councils[0].create(names).await.unwrap();
+    _ = councils[0].lock("x").ttl(HOUR).await.unwrap().detach();
+    until(|| {
+        councils.iter().all(|it| it.local().holders == 1)
+            && councils.iter().any(|it| it.local().leads)
+    })
+    .await;
+    let leader = councils.remove(councils.iter().position(|it| it.local().leads).unwrap());
+    let (voter, node) = (voter_of(&leader), Arc::clone(leader.node()));
+
+    let hanging = lock(&voter.disk.open);
+    let files = [voter.disk.place.path.clone(), voter.disk.place.path.with_extension("mark")];
+    let at_the_crash = files.map(|path| (fs::read(&path).unwrap(), path));
+    let acquire = Command::Acquire(Ticket(1), Request::new(Name::lock("y"), "a", HOUR));
+    // Only this leader has the command, so its successor can only have it from the unfinished write.
+    tokio::select! {
+        Response::Reply(reply) = voter.lead(&node, Order::Apply(acquire)) => panic!("{reply:?}"),
+        () = until(|| councils.iter().all(|it| it.local().holders == 2)) => {}
+    }
+    assert_eq!(voter.state.counts(), (1, 0));
+    node.cluster.stop().await;
+    drop(hanging);
+    leader.close().await;
+
+    at_the_crash.iter().for_each(|(bytes, path)| fs::write(path, bytes).unwrap());
+    let (disk, Contents { log, .. }) = voter.disk.place.open().await.unwrap().unwrap();
+    assert!(!log.vote.unwrap().committed, "mingle 0.2 would lead again without an election");
+    disk.close().await;
+    let restarted = start(node.cluster.name()).await;
+    until(|| restarted.local().holders == 2).await;
+    assert_eq!(restarted.local().problem, None);
+}
+
+async fn until(condition: impl Fn() -> bool) {
+    let waiting = async {
+        while !condition() {
+            sleep(Duration::from_millis(20)).await;
+        }
+    };
+    timeout(Duration::from_secs(60), waiting).await.unwrap();
 }
