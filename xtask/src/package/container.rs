@@ -11,7 +11,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 
 use super::agent::Agent;
 use super::room::{Room, in_network_of};
-use super::{BUILD, container_file, fresh, manifests, static_binary};
+use super::{BUILD, LINK, container_file, fresh, manifests, static_binary};
 use crate::notices;
 use crate::shell::{output, root, run as shell};
 
@@ -24,7 +24,7 @@ pub(super) fn check() -> Result<()> {
     let text = fs::read_to_string(container_file())?;
     let image = Image::parse(&text)?;
     ensure!(
-        text.contains(&format!("cargo {} ", BUILD.join(" "))),
+        text.contains(&format!("cargo {} ", BUILD.join(" "))) && text.contains(&LINK.join(" ")),
         "the Containerfile does not compile the agent as `cargo xtask package` does"
     );
     ensure!(

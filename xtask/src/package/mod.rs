@@ -113,14 +113,18 @@ fn container_file() -> PathBuf {
 }
 
 /// The Cargo arguments for released binaries.
-const BUILD: [&str; 6] = ["build", "--locked", "--profile", "dist", "-p", "mingle-agent"];
+const BUILD: [&str; 7] =
+    ["rustc", "--locked", "--profile", "dist", "-p", "mingle-agent", "--bin=mingle"];
+/// The last arguments, which save memory. Each start reads all relocations, so they are packed, which
+/// needs glibc 2.36 or musl 1.2.4. The script keeps the code that an idle agent runs on few pages.
+const LINK: [&str; 2] = ["--", "-Clink-arg=-Wl,-z,pack-relative-relocs,-T,crates/agent/idle.ld"];
 
 /// Compiles the agent for a target, or for this machine by default.
 fn build(target: Option<&str>) -> Result<PathBuf> {
     let mut build = cargo(BUILD);
     build.env("MINGLE_COMMIT", commit()?);
     build.args(target.map(|target| ["--target", target]).into_iter().flatten());
-    shell(&mut build)?;
+    shell(build.args(LINK))?;
     Ok(target_folder().join(target.unwrap_or_default()).join("dist/mingle"))
 }
 
