@@ -131,6 +131,23 @@ const BANS: [&str; 7] = [
     "crates/rumor/clippy.toml",
 ];
 
+/// Checks that the benchmark of locks builds the council as the agent does. It has a workspace of its
+/// own, so it cannot inherit the profile.
+pub(super) fn profiles_agree(tree: &Tree) -> Vec<Finding> {
+    const BENCH: &str = "bench/data/Cargo.toml";
+    let profile = |path| {
+        let lines = sections(tree.get(path).map_or("", File::text));
+        let lines = lines.filter(|(_, section, _)| section.starts_with("profile.release"));
+        let lines = lines.map(|(_, _, line)| line);
+        Vec::from_iter(lines.filter(|line| !line.starts_with("mingle-agent ")))
+    };
+    if profile("Cargo.toml") == profile(BENCH) {
+        return Vec::new();
+    }
+    let what = "the release profile differs from the workspace's";
+    vec![Finding::new(BENCH, 1, what, "copy it, without the line of mingle-agent")]
+}
+
 /// Returns the numbered lines of each `[section]`, without empty lines and comment lines.
 fn sections(manifest: &str) -> impl Iterator<Item = (usize, &str, &str)> {
     let mut section = "";
@@ -175,6 +192,20 @@ mod tests {
                 "c/Cargo.toml:1: [lints] does not inherit workspace; add [lints] with workspace = true",
             ]
         );
+    }
+
+    #[test]
+    fn a_benchmark_with_another_profile_is_found() {
+        let small = "[profile.release.package]\nopenraft = { opt-level = \"s\" }\n";
+        let workspace = format!("{small}mingle-agent = {{ opt-level = \"s\" }}\n");
+        let found = |bench| {
+            profiles_agree(&Tree::of(&[
+                ("Cargo.toml", &workspace),
+                ("bench/data/Cargo.toml", bench),
+            ]))
+            .len()
+        };
+        assert_eq!([found(small), found("")], [0, 1]);
     }
 
     #[test]
