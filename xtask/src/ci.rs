@@ -71,7 +71,7 @@ const STEPS: [Step; 18] = [
         },
     },
     Step { name: "tidy", command: "cargo xtask tidy", work: tidy::check },
-    Step { name: "types", command: "cargo xtask types", work: e2e::check_types },
+    Step { name: "types", command: "cargo xtask types", work: crate::types::check },
     Step { name: "mutate", command: "cargo xtask mutate --some 1", work: mutate::run_some },
     Step {
         name: "interop",

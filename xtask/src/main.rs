@@ -24,6 +24,7 @@ mod shell;
 mod soak;
 mod tidy;
 mod tools;
+mod types;
 
 use std::process::ExitCode;
 
@@ -63,7 +64,7 @@ enum Command {
     Bench(bench::Options),
     /// Test the web page of real agents in Chromium.
     E2e(e2e::Options),
-    /// Check the types of the web page's JavaScript.
+    /// Check the types of the web page's JavaScript, and of Python programs.
     Types,
     /// Test the alert rules and the dashboard with real agents, induced faults
     /// and a real Prometheus.
@@ -127,7 +128,7 @@ fn perform(command: Command) -> Result<ExitCode> {
         Command::Otel(options) => otel::run(&options),
         Command::Book(options) => book::run(&options),
         Command::E2e(options) => e2e::run(&options),
-        Command::Types => e2e::check_types(),
+        Command::Types => types::check(),
         Command::Bench(options) => bench::run(&options),
         Command::Ci(options) => ci::run(&options),
         Command::Tidy(options) => tidy::run(options),
