@@ -169,6 +169,8 @@ pub(crate) fn settling_time(world: &World) -> Duration {
     // can find that.
     let is_forgotten = config.max_gone < count || config.reap_time < exchange * 2;
     let turns = if config.has_observers() { OTHER_PROBES } else { 1 };
+    // Every second one of these still goes to a neighbour.
+    let turns = if world.network.has_persistent_streams() { 2 * turns } else { turns };
     let search =
         if is_forgotten { config.probe_interval * count * turns * 2 } else { Duration::ZERO };
     let longest_rest = if config.has_observers() { config.rest_time * 10 } else { Duration::ZERO };

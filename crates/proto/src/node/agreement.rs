@@ -86,6 +86,12 @@ impl Node {
         skip
     }
 
+    /// Returns whether others report another view, although the last exchange changed nothing here.
+    pub(super) fn has_lasting_disagreement(&self) -> bool {
+        self.matching_acks == 0
+            && self.reconciled.is_some_and(|(_, version, _)| version == self.view_version)
+    }
+
     /// Exchanges views with a member that disagrees. The pauses double while this changes nothing.
     fn reconcile(&mut self, with: MemberKey) {
         let longest = self.push_pull_interval();

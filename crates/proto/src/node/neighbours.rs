@@ -115,9 +115,11 @@ impl Node {
     /// Returns the neighbour to probe now, or `None` if any member has its turn.
     pub(super) fn next_neighbour(&mut self) -> Option<MemberKey> {
         self.find_neighbours();
+        // Only a probe finds a member that is gone, and that all others have forgotten.
+        let far = if self.has_lasting_disagreement() { 2 } else { FAR_PROBE };
         let neighbours = self.neighbours.as_mut().filter(|_| !is_small(&self.members))?;
         neighbours.probes = (neighbours.probes + 1) % FAR_PROBE;
-        if neighbours.probes == 0 {
+        if neighbours.probes.is_multiple_of(far) {
             return None;
         }
         let next = neighbours.alive.pop_front()?;

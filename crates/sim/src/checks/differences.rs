@@ -66,7 +66,7 @@ impl Differences {
     pub(super) fn handled(&mut self, results: &mut Results, shown: Instant, node: &Node) {
         let twin = || Twin { node: node.clone(), now: shown, doubted: BTreeSet::new() };
         if let Some((first, dialer)) = self.arrived.take() {
-            compare(results, first, [dialer, twin()]);
+            compare(results, first, &[dialer, twin()]);
         }
         if let Some(first) = self.written.take() {
             let dialer = twin();
@@ -81,7 +81,7 @@ pub(super) fn step_of(body: &[u8]) -> Option<differences::Differences> {
     view.differences()?.ok()
 }
 
-fn compare(results: &mut Results, first: View, pair: [Twin; 2]) {
+fn compare(results: &mut Results, first: View, pair: &[Twin; 2]) {
     let (mut whole, mut partial) = (pair.clone(), pair.clone());
     // An answer without a step, as older nodes give it, makes the dialer send its whole view.
     let mut empty = Vec::new();

@@ -11,9 +11,9 @@ use super::results::{Checker, Results};
 use super::views::View;
 
 pub(super) const MAX_NEIGHBOURS: usize = 12;
-/// The most pings between two of one neighbour: a round of all neighbours, two probes of other
-/// members, and the turns at both ends.
-const MOST_PINGS: u64 = MOST_OTHERS * (MAX_NEIGHBOURS as u64 + 4);
+/// The most pings between two of one neighbour: a round of all neighbours, as many probes of other
+/// members while views disagree, and the turns at both ends.
+const MOST_PINGS: u64 = MOST_OTHERS * (2 * MAX_NEIGHBOURS as u64 + 2);
 
 #[derive(Debug, Default)]
 pub(super) struct Neighbours {
