@@ -527,6 +527,8 @@ mod tests {
         mingle_wire::Message::Dead(claim).encode(&mut dead);
         let from = members[0].address().socket_addr();
         node.handle(NOW, Input::Packet { from, received: NOW, body: &dead });
+        // The node believes a verdict that nothing announced when its ping has got no answer.
+        node.handle(NOW + node.config().probe_timeout, Input::Timeout);
         let (leave, prune) = (IntentKind::Leave, IntentKind::Prune);
         for (kind, name) in [(leave, "d"), (prune, "s"), (prune, "m"), (prune, "x"), (prune, "d")] {
             serf.receive(NOW, &node, &Intent { kind, time: 9, node: name }.encode());
