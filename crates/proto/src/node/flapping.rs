@@ -40,7 +40,9 @@ struct Streak {
 /// Questions to several members at once.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Consultation {
-    ends: Instant,
+    /// `true` once its timer has fired. The time alone does not end it, because a node that was
+    /// paused must first read the answers that wait.
+    is_due: bool,
     /// The numbers of the questions without an answer.
     open: Vec<u32>,
     answers: u32,
@@ -131,10 +133,9 @@ impl Node {
             }
             let asked = witnesses.iter().cycle().take(QUESTIONS);
             let open = asked.map(|&witness| self.ask_opinion(witness)).collect();
-            let ends = self.now + self.config.probe_timeout;
-            self.timers.set(Timer::Rest, ends);
+            self.timers.set(Timer::Rest, self.now + self.config.probe_timeout);
             self.flapping.consultation = Some(Consultation {
-                ends,
+                is_due: false,
                 open,
                 answers: 0,
                 well: 0,
@@ -163,10 +164,18 @@ impl Node {
         consultation.witness = Some(from);
     }
 
+    /// Marks the consultation as over. It is concluded at the end of the step, where a resting node
+    /// does its work too.
+    pub(super) fn on_rest_timeout(&mut self) {
+        if let Some(consultation) = &mut self.flapping.consultation {
+            consultation.is_due = true;
+        }
+    }
+
     /// Decides as soon as most members have answered, or when the time is up.
     pub(super) fn conclude_consultation(&mut self) {
         let now = self.now;
-        let is_over = |it: &mut Consultation| it.open.len() < QUESTIONS / 2 || now >= it.ends;
+        let is_over = |it: &mut Consultation| it.open.len() < QUESTIONS / 2 || it.is_due;
         let Some(consultation) = self.flapping.consultation.take_if(is_over) else { return };
         self.timers.cancel(Timer::Rest);
         let Consultation { answers, well, dead, witness, is_accused, verdict, .. } = consultation;

@@ -438,8 +438,7 @@ impl Node {
             Timer::View => self.merge_piece(),
             Timer::Seeds => self.recheck_seeds(),
             Timer::Silence(key) => self.on_silence_timeout(key),
-            // It only wakes the node for the end of the step.
-            Timer::Rest => {}
+            Timer::Rest => self.on_rest_timeout(),
         }
     }
 

@@ -81,21 +81,20 @@ impl Node {
         }
     }
 
-    /// Picks up to `count` random members that can answer questions.
-    pub(super) fn pick_witnesses(&mut self, count: usize) -> Vec<MemberKey> {
+    /// Returns the addresses of up to `count` random members that can answer questions.
+    pub(super) fn pick_witnesses(&mut self, count: usize) -> Vec<SocketAddr> {
         let can_answer = |versions: mingle_wire::Versions| versions.dialect() >= Some(DIALECT);
         let pass = |_, slot: &crate::members::Slot| {
             slot.state == State::Alive && can_answer(slot.profile.versions())
         };
         let mut chosen = Vec::new();
         self.members.pick(&mut self.rng, count, pass, &mut chosen);
-        chosen
+        chosen.iter().map(|&key| self.members.get(key).profile.address().socket_addr()).collect()
     }
 
     /// Asks a member for its opinion, and returns the number of the question.
-    pub(super) fn ask_opinion(&mut self, of: MemberKey) -> u32 {
+    pub(super) fn ask_opinion(&mut self, to: SocketAddr) -> u32 {
         let number = self.next_inquiry().0;
-        let to = self.members.get(of).profile.address().socket_addr();
         let local = self.members.local().profile.clone();
         self.send_opinion(to, Opinion::Question { number, from: local.name() });
         number

@@ -41,6 +41,8 @@ struct Resting {
     next: Instant,
     /// The number of the last question, until it is answered.
     asked: Option<u32>,
+    /// `true` if that question went to the member that had answered last.
+    is_repeated: bool,
     /// One bit for each of the last questions, set if it got no answer.
     missed: u16,
     /// One bit for each of the last answers, set if its member was not well.
@@ -94,8 +96,15 @@ impl Node {
         self.counters.count(Counter::Rests);
         let rest = Rest { reason, since: now, calm_since: now, needs };
         let heard = (now, witness);
-        self.rests.present =
-            Some(Resting { rest, next: now, asked: None, missed: 0, unwell: 0, heard });
+        self.rests.present = Some(Resting {
+            rest,
+            next: now,
+            asked: None,
+            is_repeated: false,
+            missed: 0,
+            unwell: 0,
+            heard,
+        });
     }
 
     /// Does the work of a resting node at the end of a step, when all claims of the step are known.
@@ -120,9 +129,14 @@ impl Node {
         }
     }
 
-    /// Asks one more member, after looking at the answers so far.
+    /// Asks one more member, after looking at the answers so far. If a random one was silent, it asks
+    /// one that has answered: its view may list members that all others have long forgotten.
     fn check_connection(&mut self) {
-        let asked = self.pick_witnesses(1).first().map(|&witness| self.ask_opinion(witness));
+        let Some(resting) = &mut self.rests.present else { return };
+        resting.is_repeated = resting.asked.is_some() && !resting.is_repeated;
+        let known = resting.is_repeated.then_some(resting.heard.1);
+        let witness = known.or_else(|| self.pick_witnesses(1).pop());
+        let asked = witness.map(|witness| self.ask_opinion(witness));
         let (now, interval) = (self.now, self.config.probe_interval);
         let Some(resting) = &mut self.rests.present else { return };
         let is_missed = std::mem::replace(&mut resting.asked, asked).is_some();

@@ -15,7 +15,7 @@ use mingle_wire::native::{Forget, Native, Part, SPREAD_OVERHEAD, Spread, UrgentC
 use serde::{Deserialize, Serialize};
 
 use super::writing::Intent;
-use super::{Leaving, Node, forgetting};
+use super::{Edition, Leaving, Node, forgetting};
 use crate::hash_ring::{HashRing, Share};
 use crate::members::{MemberKey, Slot};
 use crate::rng::Rng;
@@ -191,7 +191,9 @@ impl Node {
             Ok(Native::Taken { ticket }) => self.on_taken(ticket),
             Ok(Native::Through { ticket, reached }) => self.on_through(ticket, reached),
             Ok(Native::Doubt(doubt)) => self.on_doubt(from, &doubt),
-            Err(DecodeError::UnsupportedType) => self.on_opinion(from, body),
+            Err(DecodeError::UnsupportedType) if self.edition >= Edition::V6 => {
+                self.on_opinion(from, body)
+            }
             Err(reason) => self.counters.refuse(reason),
         }
     }

@@ -3,8 +3,8 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use mingle_proto::{Change, Command, Config, Counter, Local, Node, RequestId, RestReason};
-use mingle_wire::State;
+use mingle_proto::{Change, Command, Config, Counter, Input, Local, Node, RequestId, RestReason};
+use mingle_wire::{Alive, Dead, Incarnation, Message, Opinion, State, Suspect};
 
 use crate::world::{Carrier, World, address, count, name};
 
@@ -133,6 +133,53 @@ fn a_resting_node_serves_as_a_seed_and_follows_the_cluster() {
     world.run(30 * SECOND);
     assert!(world.nodes[SICK].rest().is_some());
     assert_eq!((world.state(SICK, 5), flaps(&world)), (Some(State::Dead), 3));
+}
+
+#[test]
+fn members_that_only_the_resting_node_still_lists_do_not_keep_it_out() {
+    let mut world = resting();
+    let versions = world.nodes[0].local().versions();
+    for gone in 20..50 {
+        let (incarnation, node, address) = (Incarnation::FIRST, &name(gone), address(gone).into());
+        let (mut alive, mut left) = (Vec::new(), Vec::new());
+        Message::Alive(Alive { incarnation, node, address, meta: &[], versions })
+            .encode(&mut alive);
+        Message::Dead(Dead { incarnation, node, from: node }).encode(&mut left);
+        for node in 0..8 {
+            world.inject(node, address.socket_addr(), if node == SICK { &alive } else { &left });
+        }
+    }
+    assert_eq!(world.nodes[SICK].live_count(), 38);
+    world.run(60 * SECOND);
+    assert_eq!((world.nodes[SICK].rest(), world.state(0, SICK)), (None, Some(State::Alive)));
+}
+
+#[test]
+fn answers_that_waited_during_a_pause_count() {
+    let mut world = World::joined(8, &Config::lan());
+    for _ in 0..3 {
+        world.run(6 * SECOND);
+        let (incarnation, mut body) = (world.nodes[SICK].local_incarnation(), Vec::new());
+        Message::Suspect(Suspect { incarnation, node: &name(SICK), from: "n0" }).encode(&mut body);
+        world.packets.clear();
+        world.inject(SICK, address(0), &body);
+    }
+    let numbers = world.packets.iter().filter_map(|(.., body)| match Opinion::decode(body) {
+        Ok(Opinion::Question { number, .. }) => Some(number),
+        _ => None,
+    });
+    let numbers: Vec<u32> = numbers.collect();
+    assert_eq!(numbers.len(), 16);
+    for (read, number) in numbers.into_iter().enumerate() {
+        if read == 3 {
+            world.now = world.now + SECOND;
+        }
+        let mut body = Vec::new();
+        Opinion::Answer { number, is_well: true, sees_dead: false }.encode(&mut body);
+        world.inject(SICK, address(0), &body);
+    }
+    world.input(SICK, Input::Timeout);
+    assert_eq!(rests(&world), 0);
 }
 
 #[test]
