@@ -227,6 +227,7 @@ impl Cluster {
     /// address, that node receives the message.
     ///
     /// Short messages that several tasks send to one member at the same moment share a packet.
+    /// Messages may arrive in another order than they were sent in.
     ///
     /// # Errors
     ///

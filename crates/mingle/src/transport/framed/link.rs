@@ -156,7 +156,9 @@ async fn send(
         // A lasting stream wakes up too, to notice if it has become spare.
         let latest = idle.unwrap_or_else(|| Instant::now() + IDLE);
         let due = confirm.into_iter().chain(lost).fold(latest, Instant::min);
+        // Packets come first, because those that still wait when the stream ends are dropped.
         let frames = tokio::select! {
+            biased;
             packets = outbox.take(link) => {
                 let Some(packets) = packets else { return Ok(Unused::Displaced) };
                 used = Instant::now();

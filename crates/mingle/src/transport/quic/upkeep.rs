@@ -46,6 +46,8 @@ pub(super) async fn run(
         let (unused, quiet) = (used.unchanged(uses, checked), heard.unchanged(datagrams, checked));
         let is_current = || lock(peers).get(peer).is_some_and(|state| state.uses(link));
         let is_due = need == Need::Lasting && side == Side::Server && quiet >= QUIET;
+        // Each use begins the grace anew, because the peer has not given up the connection then.
+        given_up = given_up.filter(|_| unused >= LINGER);
         if link.has_streams() || is_due && is_current() {
             link.keep_alive().await;
         } else if is_passing && unused >= LINGER {
