@@ -15,7 +15,8 @@ use crate::members::MemberKey;
 
 /// The version of the second dialect that has these packets.
 pub(super) const DIALECT: u8 = 2;
-/// A node is well if at most so many of its last eight direct pings got no answer.
+/// A node is well if at most so many of its last sixteen direct pings got no answer. With fewer,
+/// chance makes too many nodes look well while all lose a fifth of their packets.
 const MOST_MISSED: u32 = 1;
 /// The number of probe intervals after an outage in which a node is not well. Members that return
 /// last from it must not take their death for their own fault.
@@ -25,7 +26,7 @@ const AFTERMATH: u32 = 60;
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Wellness {
     /// One bit for each of the last direct pings, set if it got no answer.
-    missed: u8,
+    missed: u16,
     /// The last time at which many members were down.
     outage: Option<Instant>,
 }
@@ -39,7 +40,7 @@ impl Node {
     /// Records the result of a direct ping. A suspect's silence says nothing about this node.
     pub(super) fn note_direct_ping(&mut self, target: MemberKey, is_answered: bool) {
         if self.members.get(target).state == State::Alive {
-            self.wellness.missed = self.wellness.missed << 1 | u8::from(!is_answered);
+            self.wellness.missed = self.wellness.missed << 1 | u16::from(!is_answered);
         }
     }
 
