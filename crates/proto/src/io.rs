@@ -121,7 +121,7 @@ pub const MAX_STREAM_PAYLOAD: usize = 13 << 20;
 /// A command from the application or the operator. [`Event::Completed`] reports the result.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub enum Command<'a> {
-    /// Join a cluster: exchange views with the node at `to`. This ends a [`crate::Rest`].
+    /// Join a cluster: exchange views with the node at `to`. A success ends a [`crate::Rest`].
     Join {
         /// The command's number.
         request: RequestId,

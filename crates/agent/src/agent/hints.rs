@@ -15,9 +15,9 @@ const SLOW: Duration = Duration::from_millis(250);
 const OFTEN: usize = 3;
 
 /// The hint for an agent that rests.
-pub(crate) const OWN_REST: &str = "This agent kept failing while the others were well. Check the \
-    network of this machine for lost packets in both directions, and its load for long pauses. \
-    To return at once, run \"mingle join\" with the address of any member.";
+pub(crate) const OWN_REST: &str = "This agent kept failing while the others were well. If the \
+    events show that it was late, check the load of this machine. Otherwise check its network for \
+    lost packets in both directions. To return at once, run \"mingle join\" with the address of any member.";
 
 /// The other members of the cluster.
 pub(crate) struct Others<'a> {
@@ -46,9 +46,9 @@ pub(crate) fn of(why: &Why, others: &Others<'_>) -> Vec<String> {
     about_the_name(why, &mut hints);
     if is_resting(why) {
         hints.push(
-            "The member's process runs, but it kept failing and returning, so it has withdrawn. It \
-             returns by itself when its network has worked for a while. To see its progress, run \
-             \"mingle why\" on that agent."
+            "The member kept failing and returning, so it has withdrawn. If its process still runs, \
+             it returns by itself when its network has worked for a while. To see whether it does, \
+             run \"mingle why\" on that agent."
                 .to_owned(),
         );
         return hints;
@@ -96,7 +96,8 @@ fn changes(why: &Why) -> impl DoubleEndedIterator<Item = &MemberChange> {
     })
 }
 
-fn is_resting(why: &Why) -> bool {
+/// Returns whether the last news of the member is that it withdrew to rest.
+pub(super) fn is_resting(why: &Why) -> bool {
     changes(why).next_back().is_some_and(|last| {
         let is_withdrawal = matches!(&last.evidence.cause, Cause::Declared { by } if by.is_empty());
         is_withdrawal && last.member.state == State::Dead
@@ -114,8 +115,8 @@ fn about_the_name(why: &Why, hints: &mut Vec<String>) {
     if why.member.as_ref().is_some_and(|member| member.state == State::Left) {
         let before = last(why, Change::Left).and_then(|change| change.evidence.before);
         hints.push(if before == Some(State::Dead) {
-            "The member was dead, and then an operator marked it as left. Other members no longer \
-             try to reach it. To bring it back, start it again."
+            "The member was dead or resting, and then it left or an operator marked it as left. Other \
+             members no longer try to reach it. To bring it back, start it again."
                 .to_owned()
         } else {
             "The member left the cluster on purpose, so nothing is wrong. To bring it back, start \

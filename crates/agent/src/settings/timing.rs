@@ -97,8 +97,8 @@ pub(crate) struct Timing {
     /// The machine of a paused process still accepts connections. If no observer can connect, the
     /// member is declared dead after this time, and not after --pause-tolerance. Frozen virtual
     /// machines and longer outages of the network then count as failures. With 0s, or if only
-    /// --pause-tolerance is set, they get as long as a paused process. Use the same value on all
-    /// members.
+    /// --pause-tolerance is set, they get as long as a paused process. A time above
+    /// --pause-tolerance raises that too. Use the same value on all members.
     #[arg(
         long,
         value_name = "TIME",

@@ -128,7 +128,7 @@ impl Cluster {
     /// node, or 7946 if the system chose that port. If a name resolves to several addresses, all are
     /// tried. One success is enough to join the cluster. The report has the result of each address.
     ///
-    /// A join also ends a [rest](Cluster::resting).
+    /// A successful join also ends a [rest](Cluster::resting).
     pub async fn join<I>(&self, addresses: I) -> JoinReport
     where
         I: IntoIterator,

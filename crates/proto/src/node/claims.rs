@@ -355,7 +355,9 @@ impl Node {
         let n = self.members.size();
         let mult = self.config.suspicion_mult;
         let usual = formulas::suspicion_min(mult, n, self.config.probe_interval);
+        // A process that is paused gets at least as long as a machine that is frozen.
         let min = self.config.pause_tolerance.unwrap_or(usual);
+        let min = min.max(self.config.silence_tolerance.unwrap_or_default());
         let max = usual.saturating_mul(self.config.suspicion_max_timeout_mult).max(min);
         let wanted = match self.config.rules.confirmations {
             Confirmations::FromMult => mult.saturating_sub(2),

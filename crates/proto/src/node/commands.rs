@@ -45,7 +45,6 @@ impl Node {
         if self.leaving != Leaving::No {
             return self.complete(request, Err(RequestError::Leaving));
         }
-        self.cut_rest_short();
         let ours = self.members.local().profile.address();
         if ours.same_endpoint(&to.into()) {
             return self.complete(request, Err(RequestError::Ourselves { to }));

@@ -171,6 +171,9 @@ impl Node {
         match purpose {
             Purpose::Join { request, to } => {
                 let result = self.on_joined(to, others, known, taken);
+                if result.is_ok() {
+                    self.cut_rest_short();
+                }
                 self.complete(request, result);
             }
             Purpose::Reconnect { to, sought } => {

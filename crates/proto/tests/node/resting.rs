@@ -103,6 +103,14 @@ fn a_join_and_a_ban_end_the_rest_at_once() {
 }
 
 #[test]
+fn a_join_that_fails_does_not() {
+    let mut world = resting();
+    world.join(SICK, 30);
+    world.run(15 * SECOND);
+    assert!(world.nodes[SICK].rest().is_some());
+}
+
+#[test]
 fn new_tags_wait_for_the_end_of_the_rest_and_a_goodbye_does_not() {
     let mut world = resting();
     world.command(SICK, Command::SetMeta { request: RequestId(9), meta: b"new" });

@@ -61,7 +61,7 @@ fn one_observer_that_can_connect_gives_the_member_the_time_for_a_pause() {
 fn the_settings_decide_whether_the_shorter_time_applies() {
     let (long, short, off) = (Some(8 * SECOND), Some(4 * SECOND), Some(Duration::ZERO));
     for (pause_tolerance, silence_tolerance, least) in
-        [(long, None, 9.0), (None, off, 6.2), (long, short, 5.0)]
+        [(long, None, 9.0), (None, off, 6.2), (long, short, 5.0), (None, Some(30 * SECOND), 31.0)]
     {
         let config = Config { pause_tolerance, silence_tolerance, ..Config::lan() };
         let took = time_to_death(&mut World::joined(20, &config), 1).as_secs_f64();

@@ -25,6 +25,7 @@ impl Bounds {
         let interval = config.probe_interval.as_secs_f64();
         let usual = f64::from(config.suspicion_mult) * scale * interval;
         let shortest = config.pause_tolerance.map_or(usual, |time| time.as_secs_f64());
+        let shortest = shortest.max(config.silence_tolerance.unwrap_or_default().as_secs_f64());
         let longest = (usual * f64::from(config.suspicion_max_timeout_mult)).max(shortest);
         Self { wanted, shortest, longest }
     }

@@ -11,6 +11,7 @@ use mingle::{CallError, Cluster, State};
 use tokio::time::sleep;
 
 use super::wire::{Age, Stamp};
+use crate::agent::hints;
 
 /// The time after which no member or network still tries to deliver an event.
 const LIFETIME: Duration = Duration::from_secs(15 * 60);
@@ -66,7 +67,10 @@ impl Order {
 /// started. Returns `None` if the sender does not answer, or no longer knows.
 async fn is_current(cluster: &Cluster, from: &str, stamp: Stamp) -> Option<bool> {
     let start = Instant::now();
-    let has_left = || cluster.member(from).is_some_and(|member| member.state == State::Left);
+    let stays_out = || {
+        cluster.member(from).is_some_and(|member| member.state == State::Left)
+            || cluster.why(from).is_some_and(|why| hints::is_resting(&why))
+    };
     loop {
         let left = PATIENCE.checked_sub(start.elapsed())?;
         match cluster.request(from, &stamp).within(left).await {
@@ -75,7 +79,7 @@ async fn is_current(cluster: &Cluster, from: &str, stamp: Stamp) -> Option<bool>
             // A restart after the arrival says nothing about the batch.
             Ok(Age::Restarted(age)) => return (age > start.elapsed()).then_some(false),
             // After a start or a partition, an event can arrive before its sender counts as alive.
-            Err(CallError::NotSent { .. }) if !has_left() => sleep(PAUSE).await,
+            Err(CallError::NotSent { .. }) if !stays_out() => sleep(PAUSE).await,
             Err(_) => return None,
         }
     }
