@@ -192,7 +192,7 @@ impl Node {
             Ok(Native::Through { ticket, reached }) => self.on_through(ticket, reached),
             Ok(Native::Doubt(doubt)) => self.on_doubt(from, &doubt),
             Err(DecodeError::UnsupportedType) if self.edition >= Edition::V6 => {
-                self.on_opinion(from, body)
+                self.on_opinion(from, body);
             }
             Err(reason) => self.counters.refuse(reason),
         }
