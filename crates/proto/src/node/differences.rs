@@ -16,7 +16,7 @@ use super::exchanges::Purpose;
 use super::writing::Intent;
 use super::{Edition, Node};
 use crate::members::{MemberKey, Slot};
-use crate::{Content, Counter, ExchangeId};
+use crate::{Content, Counter, ExchangeId, Hearsay};
 
 /// The version of the second dialect that has differences, and short pings and acks.
 const DIALECT: u8 = 2;
@@ -89,7 +89,8 @@ impl Node {
     pub(super) fn exchange_views(&mut self, with: MemberKey) -> Option<ExchangeId> {
         let profile = &self.members.get(with).profile;
         let to = profile.address().socket_addr();
-        if self.is_brief_with(profile.versions()) {
+        // Under other rules a dead record changes a gone member, and sums do not cover those.
+        if self.is_brief_with(profile.versions()) && self.config.rules.hearsay == Hearsay::Asked {
             self.request_ranges(to, Ranges::all(), Vec::new())
         } else {
             self.exchange_whole_views(to)

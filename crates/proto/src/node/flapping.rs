@@ -14,9 +14,9 @@ use crate::{Cause, Instant, RestReason, Via};
 /// The number of questions in a consultation. In a small cluster, each member gets several.
 const QUESTIONS: usize = 16;
 /// With at most so many answers, the node loses its packets.
-const FEW_ANSWERS: u32 = 6;
+const FEW_ANSWERS: usize = 6;
 /// The node never relies on fewer members or answers.
-const LEAST_ANSWERS: u32 = 2;
+const LEAST_ANSWERS: usize = 2;
 /// The number of accusations in a row that make a node check its own connection.
 const ACCUSATIONS: u32 = 3;
 
@@ -25,6 +25,8 @@ const ACCUSATIONS: u32 = 3;
 pub(crate) struct Flapping {
     /// The last death that others confirmed, or the end of the last rest.
     pub(super) died: Option<Instant>,
+    /// The start of the last probe that got an answer.
+    pub(super) in_touch: Option<Instant>,
     streak: Option<Streak>,
     consultation: Option<Consultation>,
 }
@@ -45,11 +47,10 @@ struct Consultation {
     is_due: bool,
     /// The numbers of the questions without an answer.
     open: Vec<u32>,
-    answers: u32,
     /// The number of answers from members that are well.
-    well: u32,
+    well: usize,
     /// The number of those that consider this node dead.
-    dead: u32,
+    dead: usize,
     /// The address of the last member that answered.
     witness: Option<SocketAddr>,
     /// `true` if a streak of accusations was the reason to ask.
@@ -77,13 +78,11 @@ impl Node {
         }
         let may_be_dead = match cause {
             Cause::Declared { .. } | Cause::HeardDown { state: State::Dead } => true,
-            // After a pause, the accusation waits in the socket in front of the verdict.
-            Cause::Accused { .. } | Cause::HeardDown { .. } => self.has_overslept(),
+            Cause::Accused { .. } | Cause::HeardDown { .. } if self.extend_streak() => false,
+            // After a pause or an outage, the accusation waits in a socket in front of the verdict.
+            Cause::Accused { .. } | Cause::HeardDown { .. } if self.is_out_of_touch() => true,
             _ => return false,
         };
-        if !may_be_dead && !self.extend_streak() {
-            return false;
-        }
         let incarnation = self.local_incarnation();
         let Some(consultation) = self.consult() else { return false };
         if may_be_dead {
@@ -95,9 +94,9 @@ impl Node {
         may_be_dead
     }
 
-    /// Returns whether this node wakes from a pause in which a whole suspicion may have passed.
-    fn has_overslept(&self) -> bool {
-        self.timers.next().is_some_and(|due| self.now.since(due) >= self.suspicion_bounds().min)
+    /// Returns whether a whole suspicion may have passed since a member last answered this node.
+    fn is_out_of_touch(&self) -> bool {
+        self.flapping.in_touch.is_some_and(|at| self.now.since(at) >= self.suspicion_bounds().min)
     }
 
     fn postponed(&mut self) -> Option<&mut Verdict> {
@@ -128,7 +127,7 @@ impl Node {
     fn consult(&mut self) -> Option<&mut Consultation> {
         if self.flapping.consultation.is_none() && self.may_rest() {
             let witnesses = self.pick_witnesses(QUESTIONS);
-            if witnesses.len() < LEAST_ANSWERS as usize {
+            if witnesses.len() < LEAST_ANSWERS {
                 return None;
             }
             let asked = witnesses.iter().cycle().take(QUESTIONS);
@@ -137,7 +136,6 @@ impl Node {
             self.flapping.consultation = Some(Consultation {
                 is_due: false,
                 open,
-                answers: 0,
                 well: 0,
                 dead: 0,
                 witness: None,
@@ -158,9 +156,8 @@ impl Node {
         let Some(consultation) = &mut self.flapping.consultation else { return };
         let Some(index) = consultation.open.iter().position(|&open| open == number) else { return };
         consultation.open.swap_remove(index);
-        consultation.answers += 1;
-        consultation.well += u32::from(is_well);
-        consultation.dead += u32::from(is_well && sees_dead);
+        consultation.well += usize::from(is_well);
+        consultation.dead += usize::from(is_well && sees_dead);
         consultation.witness = Some(from);
     }
 
@@ -178,13 +175,16 @@ impl Node {
         let is_over = |it: &mut Consultation| it.open.len() < QUESTIONS / 2 || it.is_due;
         let Some(consultation) = self.flapping.consultation.take_if(is_over) else { return };
         self.timers.cancel(Timer::Rest);
-        let Consultation { answers, well, dead, witness, is_accused, verdict, .. } = consultation;
+        let Consultation { open, well, dead, witness, is_accused, verdict, .. } = consultation;
+        let answers = QUESTIONS - open.len();
         let verdict = verdict.filter(|verdict| verdict.incarnation == self.local_incarnation());
-        let most_say = |count: u32| answers >= LEAST_ANSWERS && 2 * count > answers;
+        let most_say = |count: usize| answers >= LEAST_ANSWERS && 2 * count > answers;
         let memory = self.config.rest_time.saturating_mul(MEMORY);
-        let died_again = verdict.is_some()
-            && most_say(dead)
-            && self.flapping.died.replace(now).is_some_and(|before| now.since(before) <= memory);
+        let has_died = verdict.is_some() && most_say(dead);
+        let died_again = has_died && self.flapping.died.is_some_and(|at| now.since(at) <= memory);
+        if has_died {
+            self.flapping.died = Some(now);
+        }
         let loses_packets = is_accused && most_say(well) && answers <= FEW_ANSWERS;
         let reason = match (died_again, loses_packets) {
             (true, _) => Some(RestReason::Deaths),

@@ -122,7 +122,7 @@ impl Node {
         self.timers.cancel(Timer::Reap(key));
         self.forget_inquiries(key);
         self.forget_refusals(key);
-        self.forget_verdict(key);
+        self.take_verdict(key);
         self.forget_origin(key);
         let member = self.members.remove(key);
         self.duplicates.forget(key);

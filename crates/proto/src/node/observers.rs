@@ -7,7 +7,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use mingle_wire::native::{Doubt, Native, Part};
+use mingle_wire::native::{Doubt, Native};
 use mingle_wire::{Incarnation, State, Suspect};
 use serde::{Deserialize, Serialize};
 
@@ -100,10 +100,10 @@ impl Node {
         if self.observing.range.is_some() {
             return;
         }
-        let here = place(self.members.local());
+        let here = self.members.local().place();
         let live = self.members.entries().filter(|(key, slot)| is_live_other(*key, slot));
         let mut before: Vec<_> =
-            live.map(|(key, slot)| (here.wrapping_sub(place(slot)), key)).collect();
+            live.map(|(key, slot)| (here.wrapping_sub(slot.place()), key)).collect();
         before.sort_unstable();
         let can_observe = |&(_, key): &(u32, MemberKey)| can_observe(self.members.get(key));
         let mut ends =
@@ -122,21 +122,21 @@ impl Node {
     /// Notes that a member has come, gone or changed.
     pub(super) fn note_ring_change(&mut self, key: MemberKey) {
         let Some(range) = self.observing.range else { return };
-        let here = place(self.members.local());
-        if here.wrapping_sub(place(self.members.get(key))) <= range {
+        let here = self.members.local().place();
+        if here.wrapping_sub(self.members.get(key).place()) <= range {
             self.observing.range = None;
         }
     }
 
     /// Returns the observers of a member, apart from this node.
     pub(super) fn other_observers(&self, of: MemberKey) -> Vec<MemberKey> {
-        let there = place(self.members.get(of));
+        let there = self.members.get(of).place();
         let mut nearest: Vec<(u32, MemberKey)> = Vec::with_capacity(OBSERVERS + 1);
         for (key, slot) in self.members.entries() {
             if key == of || !can_observe(slot) {
                 continue;
             }
-            let distance = place(slot).wrapping_sub(there);
+            let distance = slot.place().wrapping_sub(there);
             if nearest.len() < OBSERVERS || nearest.last().is_some_and(|last| distance < last.0) {
                 nearest.push((distance, key));
                 nearest.sort_unstable();
@@ -192,11 +192,6 @@ impl Node {
 
 fn is_live_other(key: MemberKey, slot: &Slot) -> bool {
     key != MemberKey::LOCAL && slot.state.is_live()
-}
-
-/// Returns the member's position on the ring.
-fn place(slot: &Slot) -> u32 {
-    Part::place_of(slot.profile.name())
 }
 
 /// Returns whether a member can observe others. It must understand [`Doubt`], and the next one

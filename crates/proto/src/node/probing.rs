@@ -122,6 +122,7 @@ impl Node {
 
     fn succeed(&mut self, probe: &Probe) {
         self.members.record_contact(probe.target, self.now);
+        self.flapping.in_touch = Some(probe.sent);
         self.forget_origin(probe.target);
         if !probe.unsent {
             self.improve_health();

@@ -47,8 +47,10 @@ struct Resting {
     missed: u16,
     /// One bit for each of the last answers, set if its member was not well.
     unwell: u8,
-    /// The time and the sender of the last answer.
-    heard: (Instant, SocketAddr),
+    /// The number of questions since the last answer. A clock would count a pause as silence.
+    unanswered: u32,
+    /// The sender of the last answer.
+    witness: SocketAddr,
 }
 
 impl Node {
@@ -95,7 +97,6 @@ impl Node {
         self.spread_at_once(Message::Dead(dead), false);
         self.counters.count(Counter::Rests);
         let rest = Rest { reason, since: now, calm_since: now, needs };
-        let heard = (now, witness);
         self.rests.present = Some(Resting {
             rest,
             next: now,
@@ -103,7 +104,8 @@ impl Node {
             is_repeated: false,
             missed: 0,
             unwell: 0,
-            heard,
+            unanswered: 0,
+            witness,
         });
     }
 
@@ -113,8 +115,9 @@ impl Node {
         if self.now >= resting.next {
             self.check_connection();
         }
-        let Some(Resting { rest, unwell, heard, .. }) = self.rests.present else { return };
-        if self.leaving != Leaving::No || self.now.since(heard.0) >= rest.needs {
+        let Some(Resting { rest, unwell, unanswered, .. }) = self.rests.present else { return };
+        let silence = self.config.probe_interval.saturating_mul(unanswered.saturating_sub(1));
+        if self.leaving != Leaving::No || silence >= rest.needs {
             // Without answers, nothing shows that the fault is still this node's. It announces
             // nothing, because it may be deaf, and asks again when it hears of its death.
             self.stop_resting();
@@ -134,13 +137,14 @@ impl Node {
     fn check_connection(&mut self) {
         let Some(resting) = &mut self.rests.present else { return };
         resting.is_repeated = resting.asked.is_some() && !resting.is_repeated;
-        let known = resting.is_repeated.then_some(resting.heard.1);
+        let known = resting.is_repeated.then_some(resting.witness);
         let witness = known.or_else(|| self.pick_witnesses(1).pop());
         let asked = witness.map(|witness| self.ask_opinion(witness));
         let (now, interval) = (self.now, self.config.probe_interval);
         let Some(resting) = &mut self.rests.present else { return };
         let is_missed = std::mem::replace(&mut resting.asked, asked).is_some();
         resting.missed = resting.missed << 1 | u16::from(is_missed);
+        resting.unanswered = resting.unanswered.saturating_add(1);
         let was_paused = now.since(resting.next) > interval;
         if resting.missed.trailing_ones() >= MISSED_IN_A_ROW
             || resting.missed.count_ones() > u16::BITS / 2
@@ -156,7 +160,7 @@ impl Node {
         if let Some(resting) = self.rests.present.as_mut().filter(|it| it.asked == Some(number)) {
             resting.asked = None;
             resting.unwell = resting.unwell << 1 | u8::from(!is_well);
-            resting.heard = (self.now, from);
+            (resting.unanswered, resting.witness) = (0, from);
         }
     }
 
@@ -181,7 +185,7 @@ impl Node {
         self.timers.cancel(Timer::Rest);
         self.rests.last = Some((self.now, resting.rest.needs));
         self.flapping.died = Some(self.now);
-        Some(resting.heard.1)
+        Some(resting.witness)
     }
 
     /// Believes a death in a peer's view. The pings of a resting node could not verify it.

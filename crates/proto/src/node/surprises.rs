@@ -24,7 +24,7 @@ pub(crate) struct Surprises {
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-struct Verdict {
+pub(super) struct Verdict {
     incarnation: Incarnation,
     by: Arc<str>,
     via: Via,
@@ -94,12 +94,7 @@ impl Node {
         }
     }
 
-    /// Forgets the verdict about a member that is being reaped.
-    pub(super) fn forget_verdict(&mut self, key: MemberKey) {
-        self.take_verdict(key);
-    }
-
-    fn take_verdict(&mut self, key: MemberKey) -> Option<Verdict> {
+    pub(super) fn take_verdict(&mut self, key: MemberKey) -> Option<Verdict> {
         let verdict = self.surprises.held.remove(&key)?;
         self.surprises.pings.remove(&verdict.ping);
         self.timers.cancel(Timer::Inquiry(verdict.ping));

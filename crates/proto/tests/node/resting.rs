@@ -29,6 +29,12 @@ fn resting() -> World {
     world
 }
 
+fn accuse(world: &mut World) {
+    let (incarnation, mut body) = (world.nodes[SICK].local_incarnation(), Vec::new());
+    Message::Suspect(Suspect { incarnation, node: &name(SICK), from: "n0" }).encode(&mut body);
+    world.inject(SICK, address(0), &body);
+}
+
 /// Returns how often the first node has seen the sick one come or go.
 fn flaps(world: &World) -> usize {
     let is_flap = |change: &&Change| matches!(change, Change::Failed | Change::Joined);
@@ -87,6 +93,28 @@ fn a_process_that_is_paused_twice_rests_although_it_reads_the_accusations_first(
         assert_eq!(world.nodes[SICK].rest().is_some(), is_second);
     }
     assert_eq!(flaps(&world), 3);
+}
+
+#[test]
+fn an_accusation_that_a_stream_delivers_after_an_outage_hides_no_death() {
+    let mut world = World::joined(8, &Config::lan());
+    for is_second in [false, true] {
+        world.set_rule(|from, to, _| from != SICK && to != SICK);
+        world.run(15 * SECOND);
+        world.heal();
+        accuse(&mut world);
+        world.run(15 * SECOND);
+        assert_eq!(world.nodes[SICK].rest().is_some(), is_second);
+    }
+}
+
+#[test]
+fn a_pause_that_is_longer_than_the_rest_does_not_end_it() {
+    let mut world = resting();
+    world.run_without(SICK, 90 * SECOND);
+    world.run(30 * SECOND);
+    assert_eq!((rests(&world), flaps(&world)), (1, 3));
+    assert_eq!(world.nodes[SICK].rest().map(|rest| rest.needs), Some(60 * SECOND));
 }
 
 #[test]
@@ -167,10 +195,8 @@ fn answers_that_waited_during_a_pause_count() {
     let mut world = World::joined(8, &Config::lan());
     for _ in 0..3 {
         world.run(6 * SECOND);
-        let (incarnation, mut body) = (world.nodes[SICK].local_incarnation(), Vec::new());
-        Message::Suspect(Suspect { incarnation, node: &name(SICK), from: "n0" }).encode(&mut body);
         world.packets.clear();
-        world.inject(SICK, address(0), &body);
+        accuse(&mut world);
     }
     let numbers = world.packets.iter().filter_map(|(.., body)| match Opinion::decode(body) {
         Ok(Opinion::Question { number, .. }) => Some(number),

@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
-use mingle_proto::{Counter, ExchangeId, Hearsay, Input, Instant, Member, Node, Output, Room};
-use mingle_wire::differences::{self, MAX_DEAD, Step};
+use mingle_proto::{Counter, ExchangeId, Input, Instant, Member, Node, Output, Room};
+use mingle_wire::differences::{self, Step};
 use mingle_wire::memberlist::PushPullWriter;
 use mingle_wire::{Message, StreamMessage, memberlist};
 
@@ -94,7 +94,7 @@ fn compare(results: &mut Results, first: View, pair: &[Twin; 2]) {
     };
     converse(&mut whole, view);
     converse(&mut partial, first);
-    if !pair.iter().zip(&whole).all(|(before, after)| is_comparable(&before.node, &after.node)) {
+    if pair.iter().zip(&whole).any(|(before, after)| has_hit_limit(&before.node, &after.node)) {
         return;
     }
     for (whole, partial) in whole.iter().zip(&partial) {
@@ -111,13 +111,10 @@ fn compare(results: &mut Results, first: View, pair: &[Twin; 2]) {
     }
 }
 
-/// Returns whether the order of records and their number could not change the result. They can if
-/// a table is full, and with rules under which a dead record revives a member.
-fn is_comparable(before: &Node, after: &Node) -> bool {
+/// Returns whether a node had no room for all of a whole view, which then has no single result.
+fn has_hit_limit(before: &Node, after: &Node) -> bool {
     let limits = [Counter::ReapedEarly, Counter::MembersRefused, Counter::InquiriesRefused];
-    limits.iter().all(|&limit| before.counters().get(limit) == after.counters().get(limit))
-        && before.member_count() - before.live_count() <= MAX_DEAD
-        && before.config().rules.hearsay == Hearsay::Asked
+    limits.iter().any(|&limit| before.counters().get(limit) != after.counters().get(limit))
 }
 
 /// Passes views between a dialer and a listener until the listener has sent its records.

@@ -4,9 +4,10 @@
 
 use std::collections::BTreeMap;
 
-use mingle_proto::{Instant, Member};
+use mingle_proto::{Counter, Instant, Member};
 use mingle_wire::{Alive, Incarnation, Message, State};
 
+use super::formulas::Bounds;
 use super::results::{Checker, Results};
 use super::shadows::Handled;
 use super::views::View;
@@ -20,6 +21,18 @@ pub(super) struct Refutations {
     verdict: Option<Incarnation>,
     /// The verdict that each node has not refuted yet, and the time by which it must.
     postponed: BTreeMap<u32, (Incarnation, Instant)>,
+    hosts: Vec<Touch>,
+    /// `true` if a member has answered the node's probe in this step.
+    is_answered: bool,
+}
+
+/// Shows whether the others may have declared a node dead without its knowledge.
+#[derive(Clone, Copy, Debug, Default)]
+struct Touch {
+    /// The number of its probes, and the start of the last one.
+    probes: (u64, Option<Instant>),
+    /// The start of the last probe that got a direct answer.
+    answered: Option<Instant>,
 }
 
 /// A node's belief about itself.
@@ -58,16 +71,39 @@ impl Refutations {
         self.claimed = self.claimed.max(Some(claimed));
     }
 
+    pub(super) fn started(&mut self, host: u32) {
+        let host = host as usize;
+        self.hosts.resize(self.hosts.len().max(host + 1), Touch::default());
+        self.hosts[host] = Touch::default();
+    }
+
+    pub(super) fn answered(&mut self) {
+        self.is_answered = true;
+    }
+
+    /// Returns whether the shortest suspicion could have passed since the last answer before this
+    /// step.
+    fn note_touch(&mut self, Handled { host, shown, node, .. }: Handled<'_>) -> bool {
+        let touch = &mut self.hosts[host as usize];
+        let before = touch.answered;
+        if std::mem::take(&mut self.is_answered) {
+            touch.answered = touch.probes.1;
+        }
+        let probes = node.counters().get(Counter::Probes);
+        if probes != touch.probes.0 {
+            touch.probes = (probes, Some(shown));
+        }
+        self.claimed.is_some()
+            && before
+                .is_none_or(|at| shown.since(at) >= Bounds::of(node.config(), 1).least(u32::MAX))
+    }
+
     pub(super) fn stopped(&mut self, host: u32) {
         self.postponed.remove(&host);
     }
 
-    pub(super) fn handled(
-        &mut self,
-        results: &mut Results,
-        step: Handled<'_>,
-        (was_resting, has_overslept): (bool, bool),
-    ) {
+    pub(super) fn handled(&mut self, results: &mut Results, step: Handled<'_>, was_resting: bool) {
+        let is_out_of_touch = self.note_touch(step);
         let Handled { host, shown, node, .. } = step;
         let (claimed, verdict) = (self.claimed.take(), self.verdict.take());
         let (own, config) = (node.local_incarnation(), node.config());
@@ -75,7 +111,7 @@ impl Refutations {
             return self.stopped(host);
         }
         let may_ask = config.has_observers() && !config.rest_time.is_zero();
-        if may_ask && (verdict == Some(own) || has_overslept && claimed == Some(own)) {
+        if may_ask && (verdict == Some(own) || is_out_of_touch && claimed == Some(own)) {
             self.postponed.entry(host).or_insert((own, shown + config.probe_timeout));
         }
         let mut postponed = self.postponed.get(&host).copied();

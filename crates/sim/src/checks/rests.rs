@@ -43,7 +43,8 @@ struct Host {
 struct Resting {
     /// The last time at which a question was unanswered or the node was late.
     troubled: Instant,
-    heard: Instant,
+    /// The number of questions since the last answer.
+    unanswered: u32,
 }
 
 const SMALLEST_CLUSTER: usize = 5;
@@ -117,7 +118,7 @@ impl Rests {
                 host.check_beginning(results, step.node, rest.reason);
                 host.rests += 1;
                 host.answers.clear();
-                host.resting = Some(Resting { troubled: shown, heard: shown });
+                host.resting = Some(Resting { troubled: shown, unanswered: 0 });
             }
             (Some(resting), Some(_)) => {
                 let is_missed = !asked.is_empty() && !host.open.is_empty();
@@ -125,8 +126,9 @@ impl Rests {
                     resting.troubled = shown;
                 }
                 if answer.is_some() {
-                    resting.heard = shown;
+                    resting.unanswered = 0;
                 }
+                resting.unanswered += u32::from(!asked.is_empty());
                 results.check(Checker::Rests, !has_announced, || {
                     "the node announced itself while it rests".to_owned()
                 });
@@ -163,7 +165,7 @@ impl Host {
     }
 
     fn check_length(&self, results: &mut Results, config: &Config, shown: Instant) {
-        let Some(Resting { troubled, heard }) = self.resting else { return };
+        let Some(Resting { troubled, unanswered }) = self.resting else { return };
         let needs = config.rest_time * 2_u32.saturating_pow(self.rests - 1).min(10);
         // A late node asks less often, but then it is late by less than an interval.
         let forgetting: Duration = config.probe_interval * 2 * QUESTIONS;
@@ -171,8 +173,9 @@ impl Host {
         results.check(Checker::Rests, calm <= needs + forgetting, || {
             format!("the node still rests after {calm:?} of answers; expected {needs:?}")
         });
-        results.check(Checker::Rests, shown.since(heard) < needs, || {
-            format!("the node still rests, although nobody has answered since {heard:?}")
+        let silence = config.probe_interval * unanswered.saturating_sub(1);
+        results.check(Checker::Rests, silence < needs, || {
+            format!("the node still rests, although nobody has answered {unanswered} questions")
         });
         let unwell = self.answers.iter().rev().take_while(|(is_well, _)| !is_well).count();
         results.check(Checker::Rests, unwell < UNWELL, || {

@@ -14,7 +14,6 @@ use super::answers::Answers;
 use super::corrections::Corrections;
 use super::deadlines::Deadlines;
 use super::fingerprints::Fingerprints;
-use super::formulas::Bounds;
 use super::gossip::Gossip;
 use super::inquiries::Inquiries;
 use super::links::Links;
@@ -113,6 +112,7 @@ impl Shadows {
         self.pings.started(host, node);
         self.corrections.started(host, shown);
         self.links.started(host);
+        self.refutations.started(host);
         self.rests.started(host, node);
         let host = host as usize;
         if self.views.len() <= host {
@@ -325,9 +325,7 @@ impl Shadows {
             self.verdicts.withdrew(&mut self.names, view.me(), node.local_incarnation());
         }
         let size = view.size(config, shown);
-        let slept = self.due[host as usize].map_or(Duration::ZERO, |due| shown.since(due));
-        let has_overslept = slept >= Bounds::of(config, size).least(u32::MAX);
-        self.refutations.handled(results, step, (was_resting, has_overslept));
+        self.refutations.handled(results, step, was_resting);
         self.rests.handled(results, step);
         self.resurrection.handled(config, self.names.len(), view, (host, shown));
         for (about, incarnation) in self.deadlines.repeated(&step) {
@@ -388,8 +386,10 @@ impl Shadows {
     /// first.
     pub(super) fn event(&mut self, results: &mut Results, host: u32, event: &Event) {
         self.rests.event(results, host, event);
-        if let Event::Refuted { evidence, .. } = event {
-            self.answers.refuted(host, &evidence.cause);
+        match event {
+            Event::Refuted { evidence, .. } => self.answers.refuted(host, &evidence.cause),
+            Event::Pong { .. } => self.refutations.answered(),
+            _ => {}
         }
         if let Some(view) = self.views.get_mut(host as usize).and_then(Option::as_mut) {
             view.event(results, &mut self.names, event);

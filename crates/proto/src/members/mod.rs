@@ -1,3 +1,11 @@
+//! The table of members.
+
+mod picking;
+mod ring;
+mod slot;
+mod stored;
+mod sums;
+
 use std::collections::{BTreeSet, VecDeque};
 use std::hash::{BuildHasher, Hasher};
 use std::net::SocketAddr;
@@ -5,11 +13,12 @@ use std::time::Duration;
 
 use foldhash::quality::FixedState;
 use hashbrown::HashTable;
-use mingle_wire::differences::{BUCKETS, Ranges};
-use mingle_wire::native::Part;
-use mingle_wire::{Incarnation, State, Versions};
+use mingle_wire::{Incarnation, State};
 use serde::{Deserialize, Serialize};
 
+use self::slot::{Position, Stamp, Standing};
+pub(crate) use self::slot::{ReportedView, Slot};
+use self::stored::Stored;
 use crate::law::Belief;
 use crate::rng::Rng;
 use crate::rtt::Rtt;
@@ -27,123 +36,6 @@ impl MemberKey {
     fn index(self) -> usize {
         self.0 as usize
     }
-}
-
-/// The stored data of one member, kept at 40 bytes because clusters are large; see `bench/`.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Slot {
-    pub(crate) profile: Profile,
-    since: Stamp,
-    pub(crate) incarnation: Incarnation,
-    /// The incarnation of the alive message that the profile came from; not above `incarnation`.
-    pub(crate) profile_incarnation: Incarnation,
-    position: Position,
-    last_ack: Stamp,
-    pub(crate) state: State,
-    /// The view that its last ack reported, compared with ours.
-    pub(crate) reported_view: ReportedView,
-    /// The round trip time to its current address.
-    pub(crate) rtt: Rtt,
-}
-
-/// The view that a member's last ack reported, compared with ours at that time.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum ReportedView {
-    /// No view was reported, or there was no ack yet.
-    Nothing,
-    /// The member had the same view as this node.
-    Same,
-    /// The member had a different view.
-    Other,
-}
-
-/// A time in tenths of a second, because an [`Instant`] takes twice the space. 0 means never.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-struct Stamp(u32);
-
-impl Stamp {
-    const UNIT: u64 = 100_000_000;
-
-    fn of(now: Instant) -> Self {
-        Self(u32::try_from(now.as_nanos() / Self::UNIT + 1).unwrap_or(u32::MAX))
-    }
-
-    /// Returns whether a member that died or left at this time still counts towards the size.
-    fn counts(self, now: Instant, window: Duration) -> bool {
-        let now = Self::of(now).get().unwrap_or(Instant::ORIGIN);
-        now.since(self.get().unwrap_or(Instant::ORIGIN)) <= window
-    }
-
-    fn get(self) -> Option<Instant> {
-        let tenths = self.0.checked_sub(1)?;
-        Some(Instant::from_nanos(u64::from(tenths) * Self::UNIT))
-    }
-}
-
-/// A position in the ring, or none. It has only three bytes, so that a slot has 40 instead of 48.
-/// `Config::check` keeps `max_members` far below 2^24.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Position([u8; 3]);
-
-impl Position {
-    const NOWHERE: Self = Self([0xff; 3]);
-
-    fn new(position: usize) -> Self {
-        let [a, b, c, d] = u32::try_from(position).unwrap_or(u32::MAX).to_le_bytes();
-        assert!(d == 0, "the ring is not longer than the table");
-        Self([a, b, c])
-    }
-
-    fn get(self) -> Option<usize> {
-        let [a, b, c] = self.0;
-        (self != Self::NOWHERE).then_some(u32::from_le_bytes([a, b, c, 0]) as usize)
-    }
-}
-
-impl Slot {
-    pub(crate) fn belief(&self) -> Belief {
-        Belief { incarnation: self.incarnation, state: self.state }
-    }
-
-    /// Returns the time since it last answered a ping of this node.
-    pub(crate) fn last_ack_age(&self, now: Instant) -> Option<Duration> {
-        self.last_ack.get().map(|at| now.since(at))
-    }
-
-    /// Returns the time of its last change of state, to a tenth of a second.
-    pub(crate) fn since(&self) -> Instant {
-        self.since.get().unwrap_or(Instant::ORIGIN)
-    }
-
-    /// Returns its position on the ring of hashed names.
-    pub(crate) fn place(&self) -> u32 {
-        Part::place_of(self.profile.name())
-    }
-
-    fn member(&self) -> Member {
-        Member {
-            profile: self.profile.clone(),
-            state: self.state,
-            incarnation: self.incarnation,
-            since: self.since(),
-        }
-    }
-
-    fn standing(&self) -> Standing {
-        Standing { versions: self.profile.versions(), state: self.state, since: self.since }
-    }
-
-    fn fingerprint(&self) -> u64 {
-        if self.state.is_live() { fingerprint(&self.profile, self.incarnation) } else { 0 }
-    }
-}
-
-/// The parts of a slot that decide whether and how its member counts towards the size.
-#[derive(Clone, Copy, PartialEq, Eq)]
-struct Standing {
-    versions: Versions,
-    state: State,
-    since: Stamp,
 }
 
 /// The table of all members, with an index by name and the live members in probing order.
@@ -247,40 +139,6 @@ impl Members {
     /// Returns the number of dead members.
     pub(crate) fn dead(&self) -> usize {
         self.dead.len()
-    }
-
-    /// Returns a random dead member. One that follows a gap in the table is a little more likely.
-    pub(crate) fn pick_dead(&self, rng: &mut Rng) -> Option<MemberKey> {
-        let from = MemberKey(u32::try_from(rng.index(self.slots.len())).unwrap_or_default());
-        self.dead.range(from..).next().or_else(|| self.dead.first()).copied()
-    }
-
-    /// Returns all dead members, or `most` consecutive ones from a random start.
-    pub(crate) fn pick_many_dead(&self, rng: &mut Rng, most: usize) -> impl Iterator<Item = &Slot> {
-        let skipped = if self.dead.len() > most { rng.index(self.dead.len()) } else { 0 };
-        let keys = self.dead.iter().cycle().skip(skipped).take(most.min(self.dead.len()));
-        keys.map(|&key| self.get(key))
-    }
-
-    pub(crate) fn fingerprint(&self) -> u64 {
-        self.fingerprint
-    }
-
-    /// Returns the fingerprint of the same view without the local node.
-    pub(crate) fn fingerprint_of_others(&self) -> u64 {
-        self.fingerprint.wrapping_sub(self.local().fingerprint())
-    }
-
-    /// Returns a hash of the live members in each bucket of the ranges. Unlike the fingerprint, it
-    /// tells suspects from alive members, because views carry suspicions too.
-    pub(crate) fn sums(&self, ranges: &Ranges) -> Vec<u64> {
-        let mut sums = vec![0_u64; ranges.len() * BUCKETS];
-        for slot in self.iter() {
-            let Some(bucket) = ranges.bucket_of(slot.place()) else { continue };
-            let share = slot.fingerprint().rotate_left(u32::from(slot.state == State::Suspect));
-            sums[bucket] = sums[bucket].wrapping_add(share);
-        }
-        sums
     }
 
     /// Returns the versions of the members that count towards the size.
@@ -518,130 +376,6 @@ impl Members {
         }
     }
 
-    /// Adds a live member to the ring, at a random position. The order after the cursor is random
-    /// anyway, so only the side of the cursor matters: members before it wait for the next round.
-    fn enter_ring(&mut self, key: MemberKey, rng: &mut Rng) {
-        if key == MemberKey::LOCAL {
-            return;
-        }
-        let probed = rng.index(self.ring.len() + 1) < self.cursor;
-        reserve_one(&mut self.ring);
-        self.ring.push(key);
-        let last = self.ring.len() - 1;
-        self.note_position(last);
-        if probed {
-            self.swap_ring(self.cursor, last);
-            self.cursor += 1;
-        }
-    }
-
-    fn leave_ring(&mut self, key: MemberKey) {
-        let Some(mut position) = self.get(key).position.get() else { return };
-        // Swap it with the last probed member first, so that no other member crosses the cursor.
-        if position < self.cursor {
-            self.cursor -= 1;
-            self.swap_ring(position, self.cursor);
-            position = self.cursor;
-        }
-        self.swap_ring(position, self.ring.len() - 1);
-        self.ring.pop();
-        if let Some(slot) = &mut self.slots[key.index()] {
-            slot.position = Position::NOWHERE;
-        }
-    }
-
-    fn swap_ring(&mut self, a: usize, b: usize) {
-        self.ring.swap(a, b);
-        self.note_position(a);
-        self.note_position(b);
-    }
-
-    fn note_position(&mut self, position: usize) {
-        let key = self.ring[position];
-        if let Some(slot) = &mut self.slots[key.index()] {
-            slot.position = Position::new(position);
-        }
-    }
-
-    /// Returns the next member to probe. Each round probes every live member once, in a new random
-    /// order (SWIM, section 4.3). Each call is one step of a Fisher-Yates shuffle.
-    pub(crate) fn next_to_probe(&mut self, rng: &mut Rng) -> Option<MemberKey> {
-        if self.ring.is_empty() {
-            return None;
-        }
-        if self.cursor >= self.ring.len() {
-            self.cursor = 0;
-        }
-        let chosen = self.cursor + rng.index(self.ring.len() - self.cursor);
-        self.swap_ring(self.cursor, chosen);
-        self.cursor += 1;
-        Some(self.ring[self.cursor - 1])
-    }
-
-    /// Picks up to `count` random live members that pass the filter.
-    pub(crate) fn pick(
-        &self,
-        rng: &mut Rng,
-        count: usize,
-        pass: impl Fn(MemberKey, &Slot) -> bool,
-        chosen: &mut Vec<MemberKey>,
-    ) {
-        self.pick_among(self.ring.len(), rng, count, pass, chosen);
-    }
-
-    /// Picks up to `count` random members that are live, or died after `since`.
-    pub(crate) fn pick_for_gossip(
-        &mut self,
-        rng: &mut Rng,
-        count: usize,
-        since: Instant,
-        chosen: &mut Vec<MemberKey>,
-    ) {
-        while self.fallen.front().is_some_and(|&(died, _)| died < since) {
-            self.fallen.pop_front();
-        }
-        let candidates = self.ring.len() + self.fallen.len();
-        let pass = |_, slot: &Slot| slot.state != State::Left;
-        self.pick_among(candidates, rng, count, pass, chosen);
-    }
-
-    /// Picks like memberlist's `kRandomNodes`: from a shuffled copy if there are few candidates,
-    /// otherwise with a limited number of random draws.
-    fn pick_among(
-        &self,
-        candidates: usize,
-        rng: &mut Rng,
-        count: usize,
-        pass: impl Fn(MemberKey, &Slot) -> bool,
-        chosen: &mut Vec<MemberKey>,
-    ) {
-        chosen.clear();
-        let at = |i: usize| match i.checked_sub(self.ring.len()) {
-            None => self.ring[i],
-            Some(fallen) => self.fallen[fallen].1,
-        };
-        let passes = |key| self.find_slot(key).is_some_and(|slot| pass(key, slot));
-        if candidates < 3 * count {
-            chosen.extend((0..candidates).map(at).filter(|&key| passes(key)));
-            chosen.sort_unstable();
-            chosen.dedup();
-            for i in (1..chosen.len()).rev() {
-                chosen.swap(i, rng.index(i + 1));
-            }
-            chosen.truncate(count);
-            return;
-        }
-        for _ in 0..3 * candidates {
-            if chosen.len() == count {
-                return;
-            }
-            let key = at(rng.index(candidates));
-            if !chosen.contains(&key) && passes(key) {
-                chosen.push(key);
-            }
-        }
-    }
-
     /// Compares the fingerprint and every index with the slots.
     #[cfg(any(test, debug_assertions))]
     pub(crate) fn check(&self) {
@@ -703,85 +437,6 @@ pub(crate) fn hash_of(seed: u64, bytes: &[u8]) -> u64 {
     let mut hasher = FixedState::with_seed(seed).build_hasher();
     hasher.write(bytes);
     hasher.finish()
-}
-
-/// Returns a live member's share in the fingerprint of a view. The fingerprint is a sum, so that it
-/// does not depend on the order of members, and one change does not hash the others again. The hash
-/// is the same on all platforms, and mixed so that sums differ. Suspicion does not change it.
-fn fingerprint(profile: &Profile, incarnation: Incarnation) -> u64 {
-    let bytes = profile.as_bytes();
-    let start = (bytes.len() as u64) << 32 | u64::from(incarnation.get());
-    let mut z = bytes.chunks(8).fold(start, |hash, chunk| {
-        let mut word = [0; 8];
-        word[..chunk.len()].copy_from_slice(chunk);
-        let product = (hash ^ u64::from_le_bytes(word)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
-        product ^ (product >> 32)
-    });
-    z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    z ^ (z >> 31)
-}
-
-/// The table in a checkpoint, without what can be derived from the slots.
-#[derive(Clone, Serialize, Deserialize)]
-struct Stored {
-    slots: Vec<Option<Slot>>,
-    free: Vec<u32>,
-    seed: u64,
-    ring: Vec<MemberKey>,
-    cursor: usize,
-    fallen: VecDeque<(Instant, MemberKey)>,
-    fingerprint: u64,
-}
-
-impl From<Members> for Stored {
-    fn from(members: Members) -> Self {
-        let Members {
-            slots,
-            free,
-            index: _,
-            seed,
-            ring,
-            cursor,
-            fallen,
-            dead: _,
-            recent: _,
-            fingerprint,
-            stated: _,
-        } = members;
-        Self { slots, free, seed, ring, cursor, fallen, fingerprint }
-    }
-}
-
-impl From<Stored> for Members {
-    fn from(stored: Stored) -> Self {
-        let Stored { slots, free, seed, ring, cursor, fallen, fingerprint } = stored;
-        let mut index = HashTable::with_capacity(slots.len() - free.len());
-        let rehash = |&place: &u32| rehash(seed, &slots, place);
-        for place in 0..u32::try_from(slots.len()).unwrap_or(u32::MAX) {
-            if slots[place as usize].is_some() {
-                index.insert_unique(rehash(&place), place, rehash);
-            }
-        }
-        let mut members = Self {
-            slots,
-            free,
-            index,
-            seed,
-            ring,
-            cursor,
-            fallen,
-            dead: BTreeSet::new(),
-            recent: BTreeSet::new(),
-            fingerprint,
-            stated: Stated::default(),
-        };
-        let is_dead = |(key, slot): (MemberKey, &Slot)| (slot.state == State::Dead).then_some(key);
-        members.dead = members.entries().filter_map(is_dead).collect();
-        // The caller knows the time, and then excludes members that died or left long ago.
-        members.count_all();
-        members
-    }
 }
 
 #[cfg(test)]
