@@ -1,4 +1,4 @@
-//! The long form: a cluster on each transport works for an hour, with restarts and with clients that
+//! The long form: a cluster on each transport works for an hour, with restarts, rests and clients that
 //! vanish.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -11,6 +11,7 @@ use anyhow::{Context as _, Result, ensure};
 use clap::{Args, ValueEnum as _};
 use serde_json::json;
 
+use super::flapping;
 use super::heap::Heap;
 use super::operations::{OPERATIONS, fill_histories, repeat, stall};
 use super::stage::{End, RESTARTED, Stage, VISITOR};
@@ -120,6 +121,9 @@ fn soak(transport: Transport, time: Duration) -> Result<Record> {
         record.note("stall", stall(agent, round).map(|client| stalled.push_front(client)));
         stalled.truncate(STALLED);
         record.measure(&stage, start.elapsed())?;
+        if round % 50 == 4 {
+            record.note("rest", flapping::rest(&stage));
+        }
         let end = if round % 4 < 2 { End::Kill } else { End::Terminate };
         match round % 2 {
             0 => stage.restart_voter(end)?,

@@ -73,6 +73,7 @@ impl Stage {
             "--on=query:echo=cat".to_owned(),
             // With the default of a day, no run would see a member forgotten.
             "--reap-time=5m".to_owned(),
+            "--rest-time=10s".to_owned(),
         ];
         // Two agents are one step ahead in a change of the cipher, so that both ciphers are in use.
         extra.push(match name {
