@@ -42,6 +42,8 @@ struct News {
     is_alive: bool,
     /// The time at which the first unconfirmed packet arrived.
     unconfirmed: Option<Instant>,
+    /// `true` once the peer has closed its half.
+    has_ended: bool,
 }
 
 /// The reason why a stream that works is no longer used.
@@ -65,16 +67,25 @@ where
     let (reader, mut writer) = tokio::io::split(stream);
     let heard = Heard::default();
     let mut receiving = pin!(receive(reader, &heard, deliver));
-    let unused = tokio::select! {
-        ended = &mut receiving => return ended,
-        unused = send(&mut writer, link, outbox, tenure, &heard) => unused?,
+    let unused = {
+        let mut sending = pin!(send(&mut writer, link, outbox, tenure, &heard));
+        tokio::select! {
+            ended = &mut receiving => {
+                ended?;
+                sending.await?
+            }
+            unused = &mut sending => unused?,
+        }
     };
     if matches!(unused, Unused::Idle) {
-        // The peer may be sending a packet right now, so read on until it has closed its half too.
-        outbox.end(link);
+        // Either side may have a packet right now, so each reads on until the other has closed its
+        // half too.
+        let last = outbox.end(link);
         let closed = async {
+            writer.write_all(&last).await?;
             writer.shutdown().await?;
-            receiving.await
+            let has_ended = lock(&heard.news).has_ended;
+            if has_ended { Ok(()) } else { receiving.await }
         };
         let _ = timeout(SILENCE, closed).await;
     }
@@ -104,6 +115,8 @@ async fn receive(
         }
         heard.changed.notify_one();
     }
+    lock(&heard.news).has_ended = true;
+    heard.changed.notify_one();
     if unread.is_empty() { Ok(()) } else { Err(io::ErrorKind::UnexpectedEof.into()) }
 }
 
@@ -143,7 +156,10 @@ async fn send(
     // The times at which the last packet and the first unconfirmed one were sent.
     let (mut used, mut sent) = (Instant::now(), None);
     loop {
-        let News { is_alive, unconfirmed } = *lock(&heard.news);
+        let News { is_alive, unconfirmed, has_ended } = *lock(&heard.news);
+        if has_ended {
+            return Ok(Unused::Idle);
+        }
         sent = sent.filter(|_| !is_alive);
         used = unconfirmed.map_or(used, |received| received.max(used));
         let confirm = unconfirmed.map(|received| received + CONFIRM_AFTER);
@@ -156,7 +172,6 @@ async fn send(
         // A lasting stream wakes up too, to notice if it has become spare.
         let latest = idle.unwrap_or_else(|| Instant::now() + IDLE);
         let due = confirm.into_iter().chain(lost).fold(latest, Instant::min);
-        // Packets come first, because those that still wait when the stream ends are dropped.
         let frames = tokio::select! {
             biased;
             packets = outbox.take(link) => {
@@ -292,6 +307,20 @@ mod tests {
         let deliver = |packet| lock(&arrived).push(packet);
         tokio::join!(run(ours, LINK, &outbox, retention.begin(PEER), deliver), late).0.unwrap();
         assert_eq!(*lock(&arrived), [&b"ping"[..], b"ack"]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_packet_that_waits_when_the_peer_closes_its_half_is_still_sent() {
+        // Either half may be polled first.
+        for _ in 0..20 {
+            let ((ours, mut theirs), outbox) = (tokio::io::duplex(64), Outbox::default());
+            theirs.shutdown().await.unwrap();
+            outbox.push(b"ping");
+            assert_eq!(run_on(ours, &outbox).await, (Ok(()), 0));
+            let mut arrived = Vec::new();
+            theirs.read_to_end(&mut arrived).await.unwrap();
+            assert_eq!(arrived, b"\0\x04ping");
+        }
     }
 
     #[tokio::test(start_paused = true)]

@@ -97,7 +97,7 @@ impl Outbox {
         let mut queue = lock(&self.queue);
         queue.is_dialling = false;
         queue.failed = Some((kind, Instant::now()));
-        queue.drop_stranded();
+        queue.take_stranded();
     }
 
     /// Returns `true` if the last attempt to dial the peer has failed.
@@ -126,13 +126,15 @@ impl Outbox {
         self.changed.notify_waiters();
     }
 
-    /// Notes that a stream has ended.
-    pub(super) fn end(&self, link: Link) {
+    /// Notes that a stream ends. Returns the packets that no other one will carry, as [`Self::take`]
+    /// does.
+    pub(super) fn end(&self, link: Link) -> Vec<u8> {
         let mut queue = lock(&self.queue);
         queue.links[link.origin as usize].take_if(|current| *current == link);
-        queue.drop_stranded();
+        let stranded = queue.take_stranded();
         drop(queue);
         self.changed.notify_waiters();
+        stranded
     }
 
     /// Ends all streams of the peer.
@@ -167,12 +169,9 @@ impl Queue {
         links.filter(|link| link.origin != Origin::Relayed).max_by_key(|link| link.number)
     }
 
-    /// Drops the packets if no stream will carry them, because they would be sent much too late.
-    fn drop_stranded(&mut self) {
-        if self.carrier().is_none() && !self.is_dialling {
-            self.packets.clear();
-            self.bytes = 0;
-        }
+    /// Takes the packets if no stream will carry them, because they would be sent much too late.
+    fn take_stranded(&mut self) -> Vec<u8> {
+        if self.carrier().is_none() && !self.is_dialling { self.take() } else { Vec::new() }
     }
 
     fn take(&mut self) -> Vec<u8> {
