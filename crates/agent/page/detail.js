@@ -62,7 +62,7 @@ export class Detail {
   tick() {
     if (this.#name === null) return;
     const member = this.#member;
-    const words = member ? `${member.state} for ${duration((this.#now() - Date.parse(member.since)) / 1000)}${member.leaving ? ', and leaving' : ''}` : 'no longer listed';
+    const words = member ? `${member.state} for ${duration((this.#now() - Date.parse(member.since)) / 1000)}${member.leaving ? ', and leaving' : ''}${member.withdrawn ? ': it withdrew to rest' : ''}` : 'no longer listed';
     this.#state.replaceChildren(mark(member?.state ?? 'left'), words);
   }
 

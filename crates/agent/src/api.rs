@@ -42,6 +42,10 @@ pub(crate) struct MemberView {
     /// `true` while a member that is alive or suspect is on its way out, and should get no new work.
     #[serde(default)]
     pub(crate) leaving: bool,
+    /// `true` if the member is dead because it has withdrawn to rest. It returns by itself, unless its
+    /// process ends meanwhile.
+    #[serde(default)]
+    pub(crate) withdrawn: bool,
     /// The tags, by key. Empty for nodes without Serf's tags, such as plain memberlist nodes.
     pub(crate) tags: BTreeMap<String, String>,
     /// The highest known incarnation. Only the member itself raises it, to refute a false
@@ -284,6 +288,9 @@ pub(crate) struct TagsRequest {
 pub(crate) struct TagsAnswer {
     /// All tags of the agent, by key.
     pub(crate) tags: BTreeMap<String, String>,
+    /// `true` if the agent rests. Other members then get the tags when it returns.
+    #[serde(default)]
+    pub(crate) resting: bool,
 }
 
 /// An empty object, for requests without parameters.

@@ -54,6 +54,11 @@ pub(crate) fn reason(error: &io::Error) -> String {
     }
 }
 
+/// Prints a warning. If stderr is closed, there is nowhere to report that.
+pub(crate) fn warn(text: &str) {
+    let _ = writeln!(io::stderr(), "warning: {text}");
+}
+
 /// Returns the failure for a new file that could not be created.
 pub(crate) fn not_made(name: &str, error: &io::Error) -> Failure {
     Failure::Invalid(match error.kind() {

@@ -44,7 +44,7 @@ impl Others<'_> {
 pub(crate) fn of(why: &Why, others: &Others<'_>) -> Vec<String> {
     let mut hints = Vec::new();
     about_the_name(why, &mut hints);
-    if is_resting(why) {
+    if why.member.as_ref().is_some_and(|member| member.has_withdrawn()) {
         hints.push(
             "The member kept failing and returning, so it has withdrawn. If its process still runs, \
              it returns by itself when its network has worked for a while. To see whether it does, \
@@ -93,14 +93,6 @@ fn changes(why: &Why) -> impl DoubleEndedIterator<Item = &MemberChange> {
     why.events.iter().filter_map(|event| match &event.kind {
         EventKind::Member(change) => Some(change),
         _ => None,
-    })
-}
-
-/// Returns whether the last news of the member is that it withdrew to rest.
-pub(super) fn is_resting(why: &Why) -> bool {
-    changes(why).next_back().is_some_and(|last| {
-        let is_withdrawal = matches!(&last.evidence.cause, Cause::Declared { by } if by.is_empty());
-        is_withdrawal && last.member.state == State::Dead
     })
 }
 
@@ -296,7 +288,7 @@ fn about_habits(why: &Why, hints: &mut Vec<String>) {
     if refuted > 0 {
         let times = if refuted == 1 { "once".to_owned() } else { format!("{refuted} times") };
         hints.push(format!(
-            "Other members falsely suspected this agent {times}, because its answers came late or \
+            "Other members took this agent for failed {times}, because its answers came late or \
              not at all. Check its CPU load, and its network in both directions."
         ));
     }

@@ -23,6 +23,6 @@ impl Agent {
             MetaError::TooLong { .. } => Error::invalid(error.to_string()),
             _ => Error::new(Code::Conflict, error.to_string()),
         })?;
-        Ok(TagsAnswer { tags })
+        Ok(TagsAnswer { tags, resting: self.cluster.resting().is_some() })
     }
 }

@@ -20,6 +20,7 @@ pub(crate) fn member(member: &Member) -> MemberView {
         address: member.address(),
         state: member.state.as_str().to_owned(),
         leaving: member.is_leaving(),
+        withdrawn: member.has_withdrawn(),
         tags: member.tags(),
         incarnation: member.incarnation.get(),
         since: output::timestamp(member.since),

@@ -149,6 +149,7 @@ fn row(member: &MemberView, args: &MembersArgs) -> Vec<String> {
 pub(crate) fn link(member: &MemberView) -> String {
     let rtt = member.rtt_ms.map_or_else(|| "-".to_owned(), |rtt| format!("{rtt:.3} ms"));
     match &member.degraded {
+        None if member.withdrawn => "withdrew".to_owned(),
         None => rtt,
         Some(link) => format!("{rtt}, {}", words(&link.kind)),
     }
@@ -285,6 +286,7 @@ mod tests {
             address: "127.0.0.1:7946".parse().unwrap(),
             state: "alive".to_owned(),
             leaving: false,
+            withdrawn: false,
             tags: BTreeMap::from([("ro\nle".to_owned(), "w\u{202e}eb".to_owned())]),
             incarnation: 7,
             since: "2025-01-01T00:00:00Z".to_owned(),

@@ -236,7 +236,11 @@ pub(crate) fn tags(args: &TagsArgs) -> Result<(), Failure> {
         client.get::<SelfView>("/v1/self")?.tags
     } else {
         let request = TagsRequest { set, delete: args.delete.clone() };
-        client.post::<TagsAnswer>("/v1/tags", request)?.tags
+        let answer: TagsAnswer = client.post("/v1/tags", request)?;
+        if answer.resting {
+            output::warn("this agent rests, so other members get the new tags when it returns");
+        }
+        answer.tags
     };
     let line = |(key, value): (&String, &String)| format!("{}={}\n", escape(key), escape(value));
     output::print(&if args.json { output::json(&tags) } else { tags.iter().map(line).collect() })
@@ -310,7 +314,8 @@ fn store(StoreView { name, keys, bytes, limit_bytes, saved, .. }: &StoreView) ->
 
 fn state(view: &SelfView) -> String {
     let leaving = if view.leaving { " and leaving" } else { "" };
-    format!("{}{leaving}, incarnation {}", escape(&view.state), view.incarnation)
+    let state = if view.rest.is_some() { "resting" } else { &view.state };
+    format!("{}{leaving}, incarnation {}", escape(state), view.incarnation)
 }
 
 fn gossip(listening: &Listening) -> String {

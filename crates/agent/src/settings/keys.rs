@@ -187,7 +187,7 @@ pub(crate) fn generate(args: &KeygenArgs) -> Result<(), Failure> {
         Some(path) => {
             let mut warnings = Vec::new();
             let ring = passphrases::read(path, &args.label, &mut warnings)?;
-            warnings.iter().for_each(|text| drop(writeln!(std::io::stderr(), "warning: {text}")));
+            warnings.iter().for_each(|text| output::warn(text));
             STANDARD.encode(ring.primary().expect("the file has a passphrase").as_bytes())
         }
     };

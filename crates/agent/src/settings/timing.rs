@@ -117,7 +117,7 @@ pub(crate) struct Timing {
         long,
         value_name = "TIME",
         env = "MINGLE_REST_TIME",
-        value_parser = time,
+        value_parser = |text: &str| time(text).map_err(|error| format!("{error}, or as 0s to never rest")),
         hide_short_help = true,
         help_heading = heading::TIMING
     )]

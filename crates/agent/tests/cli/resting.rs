@@ -51,7 +51,8 @@ fn a_flapping_agent_rests_and_says_so_but_a_voter_does_not() {
     let ready = get(sick, "/readyz");
     assert!(ready.starts_with("HTTP/1.1 503") && ready.contains(r#""resting""#), "{ready}");
     assert!(get(sick, "/metrics").contains("\nmingle_resting 1\n"));
-    assert!(sick.ask(&["info"]).contains("this agent rests"));
+    let info = sick.ask(&["info"]);
+    assert!(info.contains("resting, incarnation") && info.contains("this agent rests"), "{info}");
     let why = sick.ask(&["why"]);
     for expected in ["resting since ", " of the 1m 0s that it needs", "rest began: ", "mingle join"]
     {
@@ -59,6 +60,8 @@ fn a_flapping_agent_rests_and_says_so_but_a_voter_does_not() {
     }
     wait("others know why", || other.ask(&["why", "n5"]).contains("so it has withdrawn"));
     assert_eq!(other.state_of("n5").as_deref(), Some("dead"));
+    assert!(other.ask(&["members", "--name", "n5"]).ends_with("withdrew\n"));
+    assert!(other.ask(&["members", "--name", "n5", "--json"]).contains(r#""withdrawn": true"#));
 
     sick.ask(&["join", &seed]);
     other.wait_for_state("n5", "alive");

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime};
 
-use mingle_proto::{Change, Evidence, LinkKind, Profile};
+use mingle_proto::{Cause, Change, Evidence, LinkKind, Node, Profile};
 use mingle_wire::{Capabilities, Checksum, Incarnation, State, Versions, memberlist};
 
 use crate::history::event::{Event, EventKind, MemberChange};
@@ -30,6 +30,8 @@ pub struct Member {
     pub port_closed: bool,
     /// `true` for a Serf agent that has announced that it is leaving.
     pub(crate) has_leave_intent: bool,
+    /// `true` if the last change was a withdrawal.
+    has_withdrawn: bool,
     /// The change that led to this state. It is stored here because the history is limited.
     change: Change,
     /// The version of the view after that change.
@@ -141,6 +143,13 @@ impl Member {
         self.state.is_live() && (self.has_leave_intent || self.versions().is_leaving())
     }
 
+    /// Returns `true` if the member is dead because it has withdrawn to
+    /// [rest](crate::Cluster::resting). It returns by itself, unless its process ends meanwhile.
+    #[must_use]
+    pub fn has_withdrawn(&self) -> bool {
+        self.has_withdrawn
+    }
+
     /// Returns the round trip time of the last direct ping; `None` before the first answer, and for
     /// the local node.
     #[must_use]
@@ -167,6 +176,7 @@ impl Member {
             since,
             port_closed: false,
             has_leave_intent: false,
+            has_withdrawn: false,
             change: Change::Joined,
             version: 0,
             reason: None,
@@ -188,6 +198,8 @@ impl Member {
         let mut next = Self::new(member, at);
         (next.change, next.version) = (change, version);
         next.reason = Some(Reason::new(evidence, next.incarnation));
+        next.has_withdrawn = next.state == State::Dead
+            && matches!(&evidence.cause, Cause::Declared { by } if **by == *Node::WITHDRAWN);
         let Some(before) = before else { return next };
         next.log_limit = before.log_limit;
         if !is_of_state(change) {

@@ -11,7 +11,6 @@ use mingle::{CallError, Cluster, State};
 use tokio::time::sleep;
 
 use super::wire::{Age, Stamp};
-use crate::agent::hints;
 
 /// The time after which no member or network still tries to deliver an event.
 const LIFETIME: Duration = Duration::from_secs(15 * 60);
@@ -67,10 +66,8 @@ impl Order {
 /// started. Returns `None` if the sender does not answer, or no longer knows.
 async fn is_current(cluster: &Cluster, from: &str, stamp: Stamp) -> Option<bool> {
     let start = Instant::now();
-    let stays_out = || {
-        cluster.member(from).is_some_and(|member| member.state == State::Left)
-            || cluster.why(from).is_some_and(|why| hints::is_resting(&why))
-    };
+    let stays_out =
+        || cluster.member(from).is_some_and(|it| it.state == State::Left || it.has_withdrawn());
     loop {
         let left = PATIENCE.checked_sub(start.elapsed())?;
         match cluster.request(from, &stamp).within(left).await {

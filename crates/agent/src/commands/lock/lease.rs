@@ -7,13 +7,14 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::watch;
 
-use super::{BUSY, LOST, UNAVAILABLE, warn};
+use super::{BUSY, LOST, UNAVAILABLE};
 use crate::api::council::{HolderState, LeaseView, TurnEvent};
 use crate::api::{Nothing, StreamEvent};
 use crate::commands::LONG_TIMEOUT;
 use crate::commands::client::{Client, encode};
 use crate::error::Code;
 use crate::exit::Failure;
+use crate::output;
 use crate::process::{Deadline, now};
 use crate::settings::cli::AgentAddress;
 use crate::settings::council::LeaseArgs;
@@ -91,7 +92,11 @@ impl Lease {
         if let Err(failure) = retry(left.min(50 * TICK), delete)
             && !left.is_zero()
         {
-            warn(&format!("the lease stays for up to {:?}: {}", self.ttl, failure.sentence()));
+            output::warn(&format!(
+                "the lease stays for up to {:?}: {}",
+                self.ttl,
+                failure.sentence()
+            ));
         }
     }
 }

@@ -3,7 +3,6 @@
 mod lease;
 
 use std::ffi::OsString;
-use std::io::Write;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -132,7 +131,7 @@ async fn run(
                 deadline = lease.next_deadline() => job.limit(deadline).await,
                 signal = signals.next() => job.pass(signal).await,
                 event = job.next() => match event {
-                    Event::Warning(text) => warn(&text),
+                    Event::Warning(text) => output::warn(&text),
                     Event::Ended(end) => break end,
                 },
             }
@@ -140,7 +139,7 @@ async fn run(
     };
     match end {
         End::Exited(status) => {
-            script::hint(program, status.code()).inspect(|hint| warn(hint));
+            script::hint(program, status.code()).inspect(|hint| output::warn(hint));
             Ok(status.code().into())
         }
         End::Late => Err(lease.lost()),
@@ -150,9 +149,4 @@ async fn run(
         }
         End::NotStarted { code, why } => Err(Failure::Exit(code, why)),
     }
-}
-
-fn warn(text: &str) {
-    // If stderr is closed, there is nowhere to report that.
-    let _ = writeln!(std::io::stderr(), "warning: {text}");
 }
