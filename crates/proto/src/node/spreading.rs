@@ -88,7 +88,7 @@ struct Assignment {
     broadcast: Arc<Broadcast>,
     /// The requester that waits for this share, until other members take it over.
     requester: Option<Requester>,
-    /// May be outdated. A member that has since taken this place in the table is left out once.
+    /// May be outdated; see [`Node::receiver_of`].
     to: MemberKey,
     at: SocketAddr,
     part: Part,
@@ -175,7 +175,7 @@ impl Node {
         let origin = self.members.local().profile.name().into();
         let first = if self.keeps_neighbours() {
             // The same tree each time finds its connections open, and each origin has another one.
-            Part::place_of(self.members.local().profile.name())
+            self.members.local().place()
         } else {
             // A random start spreads the work over all members.
             u32::try_from(self.rng.below(1 << 32)).unwrap_or_default()
@@ -317,18 +317,32 @@ impl Node {
         if !is_accepted && tries < TRIES_BEFORE_REROUTE {
             return self.send_share(ticket);
         }
-        if let Some(requester) = assignment.requester.take() {
-            // The member still gets the broadcast, but no part to pass on.
-            assignment.part.last = part.first;
+        // The member still gets the broadcast, but no part to pass on.
+        assignment.part.last = part.first;
+        let requester = assignment.requester.take();
+        let to = self.receiver_of(to, part);
+        if let Some(requester) = requester {
             self.counters.count(Counter::BroadcastsRerouted);
-            self.distribute(requester, part, Some(to));
+            self.distribute(requester, part, to);
             self.finish_share(requester, u32::from(is_accepted));
         }
-        if is_accepted || tries >= MAX_TRIES || !self.is_live(to) {
+        if is_accepted || tries >= MAX_TRIES || !to.is_some_and(|to| self.is_live(to)) {
             self.spreading.assignments.remove(&ticket);
         } else {
             self.retry_later(ticket);
         }
+    }
+
+    /// Returns the member that was given a part. If it was reaped and has returned since, it has
+    /// another key, and would be reached and counted twice.
+    fn receiver_of(&self, key: MemberKey, part: Part) -> Option<MemberKey> {
+        let is_first = |slot: &Slot| slot.place() == part.first;
+        if self.edition < Edition::V6
+            || self.members.contains(key) && is_first(self.members.get(key))
+        {
+            return Some(key);
+        }
+        self.members.entries().find(|(_, slot)| is_first(slot)).map(|(key, _)| key)
     }
 
     fn retry_later(&mut self, ticket: u32) {
@@ -391,7 +405,7 @@ impl Node {
                 *key != MemberKey::LOCAL && slot.state.is_live() && dialect >= Some(needed)
             };
             let members = self.members.entries().filter(is_in);
-            let places = members.map(|(key, slot)| (Part::place_of(slot.profile.name()), key));
+            let places = members.map(|(key, slot)| (slot.place(), key));
             ring.rebuild(self.view_version, places);
         }
         ring
