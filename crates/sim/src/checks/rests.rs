@@ -43,6 +43,8 @@ struct Host {
 struct Resting {
     /// The last time at which a question was unanswered or the node was late.
     troubled: Instant,
+    /// The time of the last question.
+    asked: Instant,
     /// The number of questions since the last answer.
     unanswered: u32,
 }
@@ -118,12 +120,16 @@ impl Rests {
                 host.check_beginning(results, step.node, rest.reason);
                 host.rests += 1;
                 host.answers.clear();
-                host.resting = Some(Resting { troubled: shown, unanswered: 0 });
+                host.resting = Some(Resting { troubled: shown, asked: shown, unanswered: 0 });
             }
             (Some(resting), Some(_)) => {
                 let is_missed = !asked.is_empty() && !host.open.is_empty();
-                if is_missed || step.lag > config.probe_interval {
+                // After a pause, a packet may reach the node before its timer does.
+                if is_missed || shown.since(resting.asked) > 2 * config.probe_interval {
                     resting.troubled = shown;
+                }
+                if !asked.is_empty() {
+                    resting.asked = shown;
                 }
                 if answer.is_some() {
                     resting.unanswered = 0;
@@ -165,7 +171,7 @@ impl Host {
     }
 
     fn check_length(&self, results: &mut Results, config: &Config, shown: Instant) {
-        let Some(Resting { troubled, unanswered }) = self.resting else { return };
+        let Some(Resting { troubled, unanswered, .. }) = self.resting else { return };
         let needs = config.rest_time * 2_u32.saturating_pow(self.rests - 1).min(10);
         // A late node asks less often, but then it is late by less than an interval.
         let forgetting: Duration = config.probe_interval * 2 * QUESTIONS;

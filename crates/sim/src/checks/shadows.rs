@@ -328,14 +328,15 @@ impl Shadows {
         self.refutations.handled(results, step, was_resting);
         self.rests.handled(results, step);
         self.resurrection.handled(config, self.names.len(), view, (host, shown));
+        // Pings come first, because a suspicion with a new one cannot be the one that is repeated.
+        for about in self.inquiries.handled(host, shown) {
+            self.deadlines.pinged(host, about, shown);
+        }
         for (about, incarnation) in self.deadlines.repeated(&step) {
             self.transmits.repeated(view.me(), about, incarnation);
         }
         self.transmits.handled(results, &self.names, config, host, (node, size));
         self.answers.handled(results, config, step);
-        for about in self.inquiries.handled(host, shown) {
-            self.deadlines.pinged(host, about, shown);
-        }
         self.deadlines.handled(results, &self.names, step);
         self.pings.handled(results, step);
         self.gossip.handled(results, node);
