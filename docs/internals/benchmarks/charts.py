@@ -53,6 +53,7 @@ def peers(path: Path) -> Table:
         ("all joined within 128 ms: all see each other, ms", 128, "join/all_ms", 1),
         ("a broadcast reaches all nodes, median, ms", 128, "broadcast/all_p50_ms", 1),
         ("a broadcast reaches all nodes, 99 %, ms", 128, "broadcast/all_p99_ms", 1),
+        ("processor time for 200 broadcasts, s", 128, "broadcast/cost/cpu_s", 1),
         ("all nodes know that a process has ended, s", 128, "kill/all_ms", 1e-3),
         ("all nodes know that a machine is gone, s", 128, "silence/all_ms", 1e-3),
         ("idle: processor time per node, us/s", 128, "rest/cost/cpu_us_per_node_s", 1),
@@ -60,6 +61,7 @@ def peers(path: Path) -> Table:
         ("memory per node, KiB", 128, "rest/memory_kib_per_node", 1),
         ("reliable messages between two nodes, 1/s", 2, "pour/reliable_1/delivered_per_s", 1),
         ("best-effort messages between two nodes, 1/s", 2, "pour/best_effort_1/delivered_per_s", 1),
+        ("the same with four senders, 1/s", 2, "pour/best_effort_4/delivered_per_s", 1),
     ]
     records: dict[str, list[Any]] = {}
     for record in lines(path):
@@ -289,7 +291,7 @@ def draw_peers(table: Table) -> None:
     picture = Picture(760, 310)
     names = [str(name) for name in table[0][1:]]
     titles = {0: "128 nodes join: all see each other, ms", 1: "A broadcast reaches all nodes, median, ms"}
-    titles |= {3: "A process ends: all nodes know, s", 7: "Memory per node, KiB"}
+    titles |= {5: "A machine is gone: all nodes know, s", 8: "Memory per node, KiB"}
     for place, (row, title) in enumerate(titles.items()):
         figures = table[1 + row][1:]
         picture.bars(20 + place % 2 * 370, 30 + place // 2 * 150, title, list(zip(names, figures)))
