@@ -288,13 +288,13 @@ def columns(table: Table, title: str, keys: Sequence[float]) -> dict[str, list[t
 
 
 def draw_peers(table: Table) -> None:
-    picture = Picture(760, 310)
+    picture = Picture(760, 360)
     names = [str(name) for name in table[0][1:]]
     titles = {0: "128 nodes join: all see each other, ms", 1: "A broadcast reaches all nodes, median, ms"}
     titles |= {5: "A machine is gone: all nodes know, s", 8: "Memory per node, KiB"}
     for place, (row, title) in enumerate(titles.items()):
         figures = table[1 + row][1:]
-        picture.bars(20 + place % 2 * 370, 30 + place // 2 * 150, title, list(zip(names, figures)))
+        picture.bars(20 + place % 2 * 370, 30 + place // 2 * 175, title, list(zip(names, figures)))
     picture.save("peers")
 
 
