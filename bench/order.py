@@ -35,7 +35,8 @@ def functions(program: str) -> dict[int, str]:
     lines = subprocess.run(["nm", program], capture_output=True, text=True, check=True).stdout
     found = re.findall(r"^([0-9a-f]+) [tT] (_ZN\S+|_R\S+)$", lines, re.MULTILINE)
     if not found:
-        sys.exit(f"{program} has no symbols; build it with CARGO_PROFILE_DIST_STRIP=false")
+        flag = "--config profile.dist.package.mingle-agent.strip=false"
+        sys.exit(f"{program} has no symbols; build it with {flag}")
     return {int(address, 16): name for address, name in found}
 
 
