@@ -113,7 +113,12 @@ fn compare(results: &mut Results, first: View, pair: &[Twin; 2]) {
 
 /// Returns whether a node had no room for all of a whole view, which then has no single result.
 fn has_hit_limit(before: &Node, after: &Node) -> bool {
-    let limits = [Counter::ReapedEarly, Counter::MembersRefused, Counter::InquiriesRefused];
+    let limits = [
+        Counter::ReapedEarly,
+        Counter::MembersRefused,
+        Counter::InquiriesRefused,
+        Counter::TombstonesDropped,
+    ];
     limits.iter().any(|&limit| before.counters().get(limit) != after.counters().get(limit))
 }
 

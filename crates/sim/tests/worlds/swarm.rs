@@ -25,8 +25,10 @@ fn random_worlds_pass() {
 }
 
 /// Seeds that failed before a fault in a node or a checker was mended.
-const ONCE: [u64; 11] =
-    [20_298, 23_569, 28_311, 39_654, 63_635, 100_726, 200_499, 213_132, 239_449, 258_877, 293_352];
+const ONCE: [u64; 12] = [
+    13_580, 20_298, 23_569, 28_311, 39_654, 63_635, 100_726, 200_499, 213_132, 239_449, 258_877,
+    293_352,
+];
 
 #[test]
 fn seeds_that_failed_once_pass() {
