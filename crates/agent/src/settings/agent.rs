@@ -243,8 +243,7 @@ pub(crate) struct AgentArgs {
     ///
     /// Use the same profile on all members, because a member that suspects sooner than the others
     /// accuses them. In a cluster of ten, all know after about 2 s (lan, local) or 10 s (wan) that a
-    /// process has ended. They know after about 6 s (lan), 1 min (wan) or 5 s (local) that a machine
-    /// is gone.
+    /// process has ended. They know after about 4 s (lan, local) or 22 s (wan) that a machine is gone.
     #[arg(
         long,
         value_enum,

@@ -66,4 +66,6 @@ fn a_flapping_agent_rests_and_says_so_but_a_voter_does_not() {
     sick.ask(&["join", &seed]);
     other.wait_for_state("n5", "alive");
     assert!(get(sick, "/readyz").starts_with("HTTP/1.1 200"));
+    let why = sick.ask(&["why"]);
+    assert!(why.contains("returned from its rest") && !why.contains("it withdrew"), "{why}");
 }

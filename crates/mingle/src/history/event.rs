@@ -7,7 +7,7 @@ use mingle_proto::{Cause, Change, Evidence, LinkKind, Sought};
 use mingle_wire::Incarnation;
 
 use crate::history::member::{DegradedLink, Member};
-use crate::history::rest::Rest;
+use crate::history::rest::{Rest, is_withdrawal};
 use crate::joining::report::JoinError;
 
 /// Something that happened in the cluster or to this node, as this node sees it.
@@ -232,6 +232,10 @@ pub(crate) fn reason<'a>(
 ) -> &'a dyn fmt::Display {
     match (change, cause) {
         (Change::Updated, Cause::Announced) if member.is_leaving() => &"it is leaving",
+        // Only the resting node itself is alive with this cause.
+        (Change::Renewed, _) if is_withdrawal(cause) && member.state.is_live() => {
+            &"a rest began or ended"
+        }
         (Change::Reaped, Cause::Forced) => &"an operator removed it",
         _ => cause,
     }
@@ -261,6 +265,9 @@ impl fmt::Display for EventKind {
             Self::Conflict(conflict) => {
                 let Conflict { held, claimed, .. } = &**conflict;
                 write!(f, "name in conflict: {held} has it, and {claimed} claims it")
+            }
+            Self::Refuted { incarnation, evidence } if is_withdrawal(&evidence.cause) => {
+                write!(f, "returned from its rest with incarnation {incarnation}")
             }
             Self::Refuted { incarnation, evidence } => {
                 write!(f, "refuted with incarnation {incarnation}: {}", evidence.cause)

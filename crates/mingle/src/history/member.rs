@@ -4,12 +4,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime};
 
-use mingle_proto::{Cause, Change, Evidence, LinkKind, Node, Profile};
+use mingle_proto::{Change, Evidence, LinkKind, Profile};
 use mingle_wire::{Capabilities, Checksum, Incarnation, State, Versions, memberlist};
 
 use crate::history::event::{Event, EventKind, MemberChange};
 use crate::history::log_limit::LogLimit;
 use crate::history::reason::Reason;
+use crate::history::rest::is_withdrawal;
 
 /// A member of the cluster, as this node sees it. This node is itself a member.
 ///
@@ -198,8 +199,7 @@ impl Member {
         let mut next = Self::new(member, at);
         (next.change, next.version) = (change, version);
         next.reason = Some(Reason::new(evidence, next.incarnation));
-        next.has_withdrawn = next.state == State::Dead
-            && matches!(&evidence.cause, Cause::Declared { by } if **by == *Node::WITHDRAWN);
+        next.has_withdrawn = next.state == State::Dead && is_withdrawal(&evidence.cause);
         let Some(before) = before else { return next };
         next.log_limit = before.log_limit;
         if !is_of_state(change) {
