@@ -13,7 +13,7 @@ use super::Hooks;
 use crate::clock::Clock;
 use crate::history::event::{Conflict, EventKind, LinkChange, MemberChange, reason};
 use crate::history::log_limit::{LogLimit, Verdict};
-use crate::history::member::{DegradedLink, Member};
+use crate::history::member::{DegradedLink, Intent, Member};
 use crate::shared::Shared;
 use crate::stats::Tally;
 use crate::sync::lock;
@@ -108,7 +108,7 @@ fn member_changed(
     let (before, version) = (timeline.member(member.name()), timeline.version() + 1);
     let mut next = Member::after(change, &evidence, (at, version), member, before.as_deref());
     next.port_closed = node.port_closed(member.name());
-    next.has_leave_intent = serf.is_leaving(member.name());
+    next.intent = next.intent.or(serf.is_leaving(member.name()).then_some(Intent::Leave));
     if change == Change::Renewed {
         let incarnation = member.incarnation.get();
         debug!(target: TARGET, member = member.name(), incarnation, "renewed");

@@ -29,10 +29,7 @@ pub struct Member {
     pub since: SystemTime,
     /// `true` if the member failed because its machine refused connections: its process has ended.
     pub port_closed: bool,
-    /// `true` for a Serf agent that has announced that it is leaving.
-    pub(crate) has_leave_intent: bool,
-    /// `true` if the last change was a withdrawal.
-    has_withdrawn: bool,
+    pub(crate) intent: Option<Intent>,
     /// The change that led to this state. It is stored here because the history is limited.
     change: Change,
     /// The version of the view after that change.
@@ -45,6 +42,15 @@ pub struct Member {
     link: AtomicU64,
     /// Limits the log lines about the member.
     pub(crate) log_limit: LogLimit,
+}
+
+/// What a member has announced besides its profile.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Intent {
+    /// A Serf agent is leaving.
+    Leave,
+    /// A mingle node has withdrawn to rest.
+    Rest,
 }
 
 /// A link to a member that is alive but does not answer direct packets, because packets get lost on
@@ -141,14 +147,14 @@ impl Member {
     /// Subscribers get a [`Change::Updated`].
     #[must_use]
     pub fn is_leaving(&self) -> bool {
-        self.state.is_live() && (self.has_leave_intent || self.versions().is_leaving())
+        self.state.is_live() && (self.intent == Some(Intent::Leave) || self.versions().is_leaving())
     }
 
     /// Returns `true` if the member is dead because it has withdrawn to
     /// [rest](crate::Cluster::resting). It returns by itself, unless its process ends meanwhile.
     #[must_use]
     pub fn has_withdrawn(&self) -> bool {
-        self.has_withdrawn
+        self.intent == Some(Intent::Rest)
     }
 
     /// Returns the round trip time of the last direct ping; `None` before the first answer, and for
@@ -176,8 +182,7 @@ impl Member {
             incarnation: member.incarnation,
             since,
             port_closed: false,
-            has_leave_intent: false,
-            has_withdrawn: false,
+            intent: None,
             change: Change::Joined,
             version: 0,
             reason: None,
@@ -199,7 +204,8 @@ impl Member {
         let mut next = Self::new(member, at);
         (next.change, next.version) = (change, version);
         next.reason = Some(Reason::new(evidence, next.incarnation));
-        next.has_withdrawn = next.state == State::Dead && is_withdrawal(&evidence.cause);
+        let has_withdrawn = next.state == State::Dead && is_withdrawal(&evidence.cause);
+        next.intent = has_withdrawn.then_some(Intent::Rest);
         let Some(before) = before else { return next };
         next.log_limit = before.log_limit;
         if !is_of_state(change) {
