@@ -3,7 +3,6 @@
 //! stay out for good.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use mingle_proto::{Cause, Change, Config, Event, Instant, Node, RestReason};
 use mingle_wire::{Message, Opinion};
@@ -41,10 +40,13 @@ struct Host {
 
 #[derive(Clone, Copy, Debug)]
 struct Resting {
-    /// The last time at which a question was unanswered or the node was late.
+    /// The last time at which a question or most of the last sixteen had no answer, or the node was
+    /// late.
     troubled: Instant,
     /// The time of the last question.
     asked: Instant,
+    /// One bit for each of the last questions, set if it got no answer.
+    missed: u16,
     /// The number of questions since the last answer.
     unanswered: u32,
 }
@@ -120,16 +122,21 @@ impl Rests {
                 host.check_beginning(results, step.node, rest.reason);
                 host.rests += 1;
                 host.answers.clear();
-                host.resting = Some(Resting { troubled: shown, asked: shown, unanswered: 0 });
+                host.resting =
+                    Some(Resting { troubled: shown, asked: shown, missed: 0, unanswered: 0 });
             }
             (Some(resting), Some(_)) => {
-                let is_missed = !asked.is_empty() && !host.open.is_empty();
                 // After a pause, a packet may reach the node before its timer does.
-                if is_missed || shown.since(resting.asked) > 2 * config.probe_interval {
+                if shown.since(resting.asked) > 2 * config.probe_interval {
                     resting.troubled = shown;
                 }
                 if !asked.is_empty() {
+                    let is_missed = !host.open.is_empty();
+                    resting.missed = resting.missed << 1 | u16::from(is_missed);
                     resting.asked = shown;
+                    if is_missed || 2 * resting.missed.count_ones() > QUESTIONS {
+                        resting.troubled = shown;
+                    }
                 }
                 if answer.is_some() {
                     resting.unanswered = 0;
@@ -173,10 +180,8 @@ impl Host {
     fn check_length(&self, results: &mut Results, config: &Config, shown: Instant) {
         let Some(Resting { troubled, unanswered, .. }) = self.resting else { return };
         let needs = config.rest_time * 2_u32.saturating_pow(self.rests - 1).min(10);
-        // A late node asks less often, but then it is late by less than an interval.
-        let forgetting: Duration = config.probe_interval * 2 * QUESTIONS;
         let calm = shown.since(troubled);
-        results.check(Checker::Rests, calm <= needs + forgetting, || {
+        results.check(Checker::Rests, calm <= needs + 2 * config.probe_interval, || {
             format!("the node still rests after {calm:?} of answers; expected {needs:?}")
         });
         let silence = config.probe_interval * unanswered.saturating_sub(1);
