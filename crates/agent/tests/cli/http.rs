@@ -104,6 +104,7 @@ fn members_have_the_documented_fields() {
         "since",
         "state",
         "tags",
+        "withdrawn",
     ];
     assert_eq!(fields, promised);
     assert_eq!(member["degraded"], Value::Null);
