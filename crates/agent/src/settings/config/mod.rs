@@ -275,7 +275,7 @@ fn check(files: &[PathBuf], with_variables: bool) -> Result<(), Failure> {
 
 fn warn(sentences: &[String]) {
     for sentence in sentences {
-        output::warn(&sentence);
+        output::warn(sentence);
     }
 }
 
