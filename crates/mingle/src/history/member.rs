@@ -44,7 +44,7 @@ pub struct Member {
     pub(crate) log_limit: LogLimit,
 }
 
-/// What a member has announced besides its profile.
+/// An announcement of a member that is not part of its profile.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Intent {
     /// A Serf agent is leaving.

@@ -1,4 +1,4 @@
-//! What the table keeps about one member.
+//! The entry of one member in the table.
 
 use std::time::Duration;
 
