@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadBuf};
 use tokio::sync::Notify;
+use tokio::task::yield_now;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::outbox::{Link, Outbox};
@@ -27,6 +28,8 @@ const CONFIRM_AFTER: Duration = Duration::from_millis(250);
 const SILENCE: Duration = Duration::from_secs(2);
 /// The most bytes to read at once.
 const BUFFER: usize = 8 << 10;
+/// The number of reads after which the sending half gets a turn, although more bytes wait.
+const READS_IN_A_ROW: u8 = 32;
 const CONFIRMATION: [u8; 2] = [0; 2];
 
 /// The news of the receiving half of a stream for the sending half.
@@ -53,13 +56,15 @@ enum Unused {
     Displaced,
 }
 
-/// Moves packets until the stream fails, has nothing to do, or is no longer needed.
+/// Moves packets until the stream fails, has nothing to do, or is no longer needed. Calls `on_idle`
+/// before it waits for the peer to close its half.
 pub(super) async fn run<S>(
     stream: S,
     link: Link,
     outbox: &Outbox,
     tenure: Tenure<'_>,
     deliver: impl Fn(Vec<u8>),
+    on_idle: impl FnOnce(),
 ) -> io::Result<()>
 where
     S: AsyncRead + AsyncWrite,
@@ -70,6 +75,9 @@ where
     let unused = {
         let mut sending = pin!(send(&mut writer, link, outbox, tenure, &heard));
         tokio::select! {
+            // A process that wakes from a pause finds many streams that its peers have given up.
+            // It must see their ends before it sends anything, or the packets are lost.
+            biased;
             ended = &mut receiving => {
                 ended?;
                 sending.await?
@@ -78,11 +86,9 @@ where
         }
     };
     if matches!(unused, Unused::Idle) {
-        // Either side may have a packet right now, so each reads on until the other has closed its
-        // half too.
-        let last = outbox.end(link);
+        on_idle();
+        // The peer may be sending a packet right now, so this side reads on until the end.
         let closed = async {
-            writer.write_all(&last).await?;
             writer.shutdown().await?;
             let has_ended = lock(&heard.news).has_ended;
             if has_ended { Ok(()) } else { receiving.await }
@@ -98,7 +104,20 @@ async fn receive(
     deliver: impl Fn(Vec<u8>),
 ) -> io::Result<()> {
     let mut unread = Vec::new();
-    while poll_fn(|cx| poll_append(Pin::new(&mut stream), cx, &mut unread)).await? > 0 {
+    let mut in_a_row = 0;
+    loop {
+        if in_a_row == READS_IN_A_ROW {
+            in_a_row = 0;
+            yield_now().await;
+        }
+        let read = poll_fn(|cx| {
+            let read = poll_append(Pin::new(&mut stream), cx, &mut unread);
+            in_a_row = if read.is_ready() { in_a_row + 1 } else { 0 };
+            read
+        });
+        if read.await? == 0 {
+            break;
+        }
         let mut rest = &unread[..];
         let mut news = lock(&heard.news);
         news.is_alive = true;
@@ -174,6 +193,7 @@ async fn send(
         let due = confirm.into_iter().chain(lost).fold(latest, Instant::min);
         let frames = tokio::select! {
             biased;
+            () = heard.changed.notified() => continue,
             packets = outbox.take(link) => {
                 let Some(packets) = packets else { return Ok(Unused::Displaced) };
                 used = Instant::now();
@@ -183,7 +203,6 @@ async fn send(
                 }
                 packets
             }
-            () = heard.changed.notified() => continue,
             () = tenure.changed() => continue,
             () = sleep_until(due) => match () {
                 () if lost == Some(due) => return Err(io::ErrorKind::TimedOut.into()),
@@ -212,7 +231,7 @@ mod tests {
     use super::*;
     use crate::transport::retention::Retention;
 
-    const LINK: Link = Link { origin: Origin::Dialled, number: 1 };
+    const LINK: Link = Link { origin: Origin::Dialled, number: 1, arrival: 0 };
     const PEER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 1);
 
     /// Runs a stream, and returns how it ended and how long that took.
@@ -227,7 +246,7 @@ mod tests {
     ) -> (Result<(), io::ErrorKind>, u64) {
         let began = Instant::now();
         outbox.begin(LINK);
-        let ended = run(stream, LINK, outbox, retention.begin(PEER), drop).await;
+        let ended = run(stream, LINK, outbox, retention.begin(PEER), drop, || ()).await;
         (ended.map_err(|error| error.kind()), began.elapsed().as_secs())
     }
 
@@ -250,7 +269,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn of_two_streams_the_one_with_the_higher_number_carries_and_the_other_idles_out() {
         let ((ours, _theirs), outbox) = (tokio::io::duplex(64 << 10), Outbox::default());
-        let higher = Link { origin: Origin::Accepted, number: 7 };
+        let higher = Link { origin: Origin::Accepted, number: 7, arrival: 0 };
         outbox.begin(higher);
         outbox.push(b"ping");
         let retention = Retention::default();
@@ -305,34 +324,63 @@ mod tests {
             drop(theirs);
         };
         let deliver = |packet| lock(&arrived).push(packet);
-        tokio::join!(run(ours, LINK, &outbox, retention.begin(PEER), deliver), late).0.unwrap();
+        let on_idle = || assert!(!outbox.end(LINK));
+        let running = run(ours, LINK, &outbox, retention.begin(PEER), deliver, on_idle);
+        tokio::join!(running, late).0.unwrap();
         assert_eq!(*lock(&arrived), [&b"ping"[..], b"ack"]);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_packet_that_waits_when_the_peer_closes_its_half_is_still_sent() {
-        // Either half may be polled first.
-        for _ in 0..20 {
-            let ((ours, mut theirs), outbox) = (tokio::io::duplex(64), Outbox::default());
-            theirs.shutdown().await.unwrap();
-            outbox.push(b"ping");
-            assert_eq!(run_on(ours, &outbox).await, (Ok(()), 0));
-            let mut arrived = Vec::new();
-            theirs.read_to_end(&mut arrived).await.unwrap();
-            assert_eq!(arrived, b"\0\x04ping");
+    async fn no_packet_goes_into_a_stream_that_the_peer_has_given_up() {
+        let ((ours, mut theirs), outbox) = (tokio::io::duplex(64), Outbox::default());
+        theirs.write_all(b"\0\x04ping").await.unwrap();
+        theirs.shutdown().await.unwrap();
+        outbox.push(b"ack");
+        assert_eq!(run_on(ours, &outbox).await, (Ok(()), 0));
+        assert_eq!(theirs.read(&mut [0]).await.unwrap(), 0);
+        assert!(outbox.end(LINK), "the peer is dialled");
+        outbox.begin(LINK);
+        assert_eq!(outbox.take(LINK).await.unwrap(), b"\0\x03ack");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_peer_that_closes_each_stream_is_dialled_again_only_once_for_a_packet() {
+        let outbox = Outbox::default();
+        for _ in 0..2 {
+            assert_eq!(outbox.push(b"ping"), Pushed::MustDial);
+            for must_dial in [true, false] {
+                outbox.begin(LINK);
+                assert_eq!(outbox.end(LINK), must_dial);
+            }
+            assert!(outbox.is_unconnected());
         }
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_new_stream_of_the_peer_replaces_its_last_one_whatever_its_number() {
-        let outbox = Outbox::default();
-        let [old, new] = [7, 1].map(|number| Link { origin: Origin::Accepted, number });
-        outbox.begin(old);
-        outbox.begin(new);
-        assert_eq!(outbox.push(b"ping"), Pushed::Waits);
-        assert_eq!(outbox.take(old).await, None);
-        outbox.end(old);
-        assert!(outbox.take(new).await.is_some());
+    async fn a_peer_that_sends_without_a_break_still_gets_packets() {
+        let (outbox, retention, mut sent) = (Outbox::default(), Retention::default(), Vec::new());
+        outbox.begin(LINK);
+        outbox.push(b"ping");
+        let flood = tokio::io::repeat(0).take(1000 * BUFFER as u64);
+        let stream = tokio::io::join(flood, &mut sent);
+        run(stream, LINK, &outbox, retention.begin(PEER), drop, || ()).await.unwrap();
+        assert_eq!(sent, b"\0\x04ping");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_last_stream_of_the_peer_stays_whatever_its_number_and_whichever_is_open_first() {
+        let old = Link { origin: Origin::Accepted, number: 7, arrival: 1 };
+        let new = Link { origin: Origin::Accepted, number: 1, arrival: 2 };
+        for links in [[old, new], [new, old]] {
+            let outbox = Outbox::default();
+            for link in links {
+                outbox.begin(link);
+            }
+            assert_eq!(outbox.push(b"ping"), Pushed::Waits);
+            assert_eq!(outbox.take(old).await, None);
+            assert!(!outbox.end(old));
+            assert!(outbox.take(new).await.is_some());
+        }
     }
 
     #[tokio::test(start_paused = true)]

@@ -18,6 +18,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
+use tokio::task::yield_now;
 use tokio::time::{sleep, timeout};
 use tracing::debug;
 
@@ -127,7 +128,7 @@ impl<D: Dialer> Transport for Framed<D> {
         match outbox.push(packet) {
             Pushed::Waits => Ok(()),
             Pushed::MustDial => {
-                self.inner.spawn(dial(Arc::clone(&self.inner), outbox, to));
+                self.inner.begin_dialling(outbox, to);
                 Ok(())
             }
             Pushed::Displaced => Err(io::ErrorKind::WouldBlock.into()),
@@ -207,6 +208,10 @@ impl<D: Dialer> Inner<D> {
         });
     }
 
+    fn begin_dialling(self: &Arc<Self>, outbox: Arc<Outbox>, to: SocketAddr) {
+        self.spawn(dial(Arc::clone(self), outbox, to));
+    }
+
     /// Opens a stream. Returns its number too.
     async fn open(&self, to: SocketAddr, content: Content) -> io::Result<(D::Stream, u32)> {
         let mut stream = self.dialer.dial(to).await?;
@@ -248,7 +253,7 @@ impl<D: Dialer> Inner<D> {
 
     /// Carries packets on a stream until it ends. `seen` is the peer's address as the network shows it.
     async fn carry(
-        &self,
+        self: &Arc<Self>,
         (stream, link): (D::Stream, Link),
         outbox: &Arc<Outbox>,
         peer: SocketAddr,
@@ -258,15 +263,21 @@ impl<D: Dialer> Inner<D> {
         // From the real source, the node can tell that a member behind NAT names a wrong address.
         let from = || if seen != peer && outbox.is_unreachable() { seen } else { peer };
         let deliver = |packet| self.inbox.push(from(), packet);
-        let ended = link::run(stream, link, outbox, self.retention.begin(peer), deliver).await;
-        outbox.end(link);
-        if let Err(error) = ended {
+        let end = || {
+            if outbox.end(link) {
+                self.begin_dialling(Arc::clone(outbox), peer);
+            }
+        };
+        let tenure = self.retention.begin(peer);
+        if let Err(error) = link::run(stream, link, outbox, tenure, deliver, end).await {
             // With TLS 1.3, the dialer only learns after its handshake that it is refused.
             if link.origin == Origin::Dialled && Explained::of(&error).is_some() {
+                let _must_dial = outbox.end(link);
                 return self.fail(outbox, peer, &error);
             }
             self.failures.fail(peer, &error);
         }
+        end();
         let mut peers = lock(&self.peers);
         let is_current = peers.get(peer).is_some_and(|current| Arc::ptr_eq(current, outbox));
         if is_current && outbox.is_unconnected() {
@@ -288,7 +299,8 @@ async fn dial<D: Dialer>(inner: Arc<Inner<D>>, outbox: Arc<Outbox>, to: SocketAd
     let opened = Box::pin(timeout(OPEN_WITHIN, inner.open(to, Content::Packets))).await;
     match opened.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
         Ok((stream, number)) => {
-            inner.carry((stream, Link { origin: Origin::Dialled, number }), &outbox, to, to).await;
+            let link = Link { origin: Origin::Dialled, number, arrival: 0 };
+            inner.carry((stream, link), &outbox, to, to).await;
         }
         Err(error) => inner.fail(&outbox, to, &error),
     }
@@ -300,11 +312,11 @@ async fn accept_all<D: Dialer>(
     sender: mpsc::Sender<(D::Stream, SocketAddr)>,
 ) {
     let opening = Arc::new(Semaphore::new(MAX_OPENING));
-    loop {
+    for arrival in 0.. {
         let Ok(slot) = Arc::clone(&opening).acquire_owned().await else { return };
         match inner.dialer.accept().await {
-            Ok((incoming, from)) => {
-                inner.spawn(receive(Arc::clone(&inner), incoming, from, slot, sender.clone()));
+            Ok(incoming) => {
+                inner.spawn(receive(Arc::clone(&inner), incoming, arrival, slot, sender.clone()));
             }
             Err(error) => {
                 debug!(%error, "can't accept a stream");
@@ -317,8 +329,8 @@ async fn accept_all<D: Dialer>(
 /// Completes an accepted stream, and uses it for what its dialer says.
 async fn receive<D: Dialer>(
     inner: Arc<Inner<D>>,
-    incoming: D::Incoming,
-    from: SocketAddr,
+    (incoming, from): (D::Incoming, SocketAddr),
+    arrival: u64,
     slot: OwnedSemaphorePermit,
     sender: mpsc::Sender<(D::Stream, SocketAddr)>,
 ) {
@@ -332,8 +344,12 @@ async fn receive<D: Dialer>(
     let seen = if inner.has_places { peer } else { SocketAddr::new(from.ip(), peer.port()) };
     match content {
         Content::Packets => {
+            // tokio reads a new socket before it has polled it, and then misses that the peer has
+            // closed it already.
+            yield_now().await;
             let origin = if seen == peer { Origin::Accepted } else { Origin::Relayed };
-            inner.carry((stream, Link { origin, number }), &inner.outbox(peer), peer, seen).await;
+            let link = Link { origin, number, arrival };
+            inner.carry((stream, link), &inner.outbox(peer), peer, seen).await;
         }
         Content::Stream => {
             // The node shares its room for streams among sources, so a stranger must not pick its own.
@@ -380,6 +396,33 @@ mod tests {
         assert_eq!(empty.kind(), io::ErrorKind::InvalidInput);
     }
 
+    #[tokio::test]
+    async fn after_a_pause_no_answer_goes_into_a_stream_that_the_peer_has_given_up() {
+        let (paused, peer) = (framed().await, framed().await);
+        let mut bytes = Vec::new();
+        let opening = Opening { content: Content::Packets, own: peer.local_addr(), number: 1 };
+        opening::write(&mut bytes, opening).await.unwrap();
+        bytes.extend(b"\0\x04ping");
+        // This blocks the runtime, so the streams wait in the kernel.
+        for _ in 0..3 {
+            let mut stream = std::net::TcpStream::connect(paused.local_addr()).unwrap();
+            std::io::Write::write_all(&mut stream, &bytes).unwrap();
+        }
+        // A task answers before the runtime polls its sockets again, as the driver does.
+        let answering = tokio::spawn(async move {
+            for _ in 0..3 {
+                let (_, from) = receive(&paused).await;
+                paused.try_send_to(b"ack", from).unwrap();
+            }
+            paused
+        });
+        let _paused = answering.await.unwrap();
+        for _ in 0..3 {
+            let answer = timeout(Duration::from_secs(10), receive(&peer)).await;
+            assert_eq!(answer.expect("the peer is dialled").0, b"ack");
+        }
+    }
+
     #[cfg(target_os = "linux")]
     #[tokio::test]
     async fn nodes_at_several_addresses_of_one_machine_are_told_apart() {
@@ -400,7 +443,7 @@ mod tests {
             if a.try_send_to(&[7; 1000], to).is_err() {
                 lost += 1;
             }
-            tokio::task::yield_now().await;
+            yield_now().await;
         }
         let sent = Instant::now();
         a.try_send_to(b"ping", b.local_addr()).unwrap();

@@ -24,6 +24,9 @@ struct Queue {
     /// The newest open stream of each origin. A peer only dials again if its stream is broken.
     links: [Option<Link>; 3],
     is_dialling: bool,
+    /// `true` if the peer was dialled again for the packets that wait. That happens only once,
+    /// because a proxy may close each stream at once.
+    is_redialled: bool,
     /// Why and when the last attempt to dial the peer failed.
     failed: Option<(io::ErrorKind, Instant)>,
     is_closed: bool,
@@ -35,6 +38,8 @@ pub(super) struct Link {
     pub(super) origin: Origin,
     /// If both nodes have dialled, both send on the stream with the higher number.
     pub(super) number: u32,
+    /// The number of streams that this node had accepted before, or 0 if it has dialled this one.
+    pub(super) arrival: u64,
 }
 
 /// The way in which a stream was opened.
@@ -70,7 +75,7 @@ const PAUSE: Duration = Duration::from_millis(500);
 impl Outbox {
     pub(super) fn push(&self, packet: &[u8]) -> Pushed {
         let mut queue = lock(&self.queue);
-        let has_stream = queue.carrier().is_some() || queue.is_dialling;
+        let has_stream = queue.has_stream();
         if let Some((kind, at)) = queue.failed.filter(|_| !has_stream)
             && at.elapsed() < PAUSE
         {
@@ -78,6 +83,7 @@ impl Outbox {
         }
         let mut pushed = if has_stream { Pushed::Waits } else { Pushed::MustDial };
         queue.is_dialling |= !has_stream;
+        queue.is_redialled = false;
         while queue.bytes + packet.len() > MAX_BYTES || queue.packets.len() >= MAX_PACKETS {
             let Some(oldest) = queue.packets.pop_front() else { break };
             queue.bytes -= oldest.len();
@@ -97,7 +103,7 @@ impl Outbox {
         let mut queue = lock(&self.queue);
         queue.is_dialling = false;
         queue.failed = Some((kind, Instant::now()));
-        queue.take_stranded();
+        queue.drop_stranded();
     }
 
     /// Returns `true` if the last attempt to dial the peer has failed.
@@ -116,25 +122,32 @@ impl Outbox {
         link.origin != Origin::Relayed && lock(&self.queue).carrier() != Some(link)
     }
 
-    /// Notes that a stream is open. It ends the previous one of the same origin.
+    /// Notes that a stream is open. Of two with the same origin, the one that arrived first ends.
+    /// After a pause many streams wait, and they become open in any order.
     pub(super) fn begin(&self, link: Link) {
         let mut queue = lock(&self.queue);
         queue.is_dialling &= link.origin != Origin::Dialled;
         queue.failed = None;
-        queue.links[link.origin as usize] = Some(link);
+        let newest = &mut queue.links[link.origin as usize];
+        *newest = newest.filter(|other| other.arrival > link.arrival).or(Some(link));
         drop(queue);
         self.changed.notify_waiters();
     }
 
-    /// Notes that a stream ends. Returns the packets that no other one will carry, as [`Self::take`]
-    /// does.
-    pub(super) fn end(&self, link: Link) -> Vec<u8> {
+    /// Notes that a stream ends. Returns `true` if the caller must dial the peer, because packets wait
+    /// that no other stream will carry.
+    #[must_use]
+    pub(super) fn end(&self, link: Link) -> bool {
         let mut queue = lock(&self.queue);
         queue.links[link.origin as usize].take_if(|current| *current == link);
-        let stranded = queue.take_stranded();
+        let is_stranded = !queue.has_stream() && !queue.packets.is_empty();
+        let must_dial = is_stranded && !queue.is_redialled && !queue.is_closed;
+        queue.is_dialling |= must_dial;
+        queue.is_redialled |= must_dial;
+        queue.drop_stranded();
         drop(queue);
         self.changed.notify_waiters();
-        stranded
+        must_dial
     }
 
     /// Ends all streams of the peer.
@@ -169,9 +182,16 @@ impl Queue {
         links.filter(|link| link.origin != Origin::Relayed).max_by_key(|link| link.number)
     }
 
-    /// Takes the packets if no stream will carry them, because they would be sent much too late.
-    fn take_stranded(&mut self) -> Vec<u8> {
-        if self.carrier().is_none() && !self.is_dialling { self.take() } else { Vec::new() }
+    /// Returns `true` if a stream for sending is open or being dialled.
+    fn has_stream(&self) -> bool {
+        self.carrier().is_some() || self.is_dialling
+    }
+
+    /// Drops the packets if no stream will carry them, because they would be sent much too late.
+    fn drop_stranded(&mut self) {
+        if !self.has_stream() {
+            (self.packets, self.bytes) = Default::default();
+        }
     }
 
     fn take(&mut self) -> Vec<u8> {
