@@ -122,7 +122,7 @@ impl Plan {
             }
         }
         let advertise = args.advertise.as_deref().map(|text| Advertise::parse(text, port));
-        let mut warnings = Vec::new();
+        let mut warnings = Vec::from_iter(args.timing.warning(args.profile.config()));
         let (keyring, key_source) = keys::of_agent(args, &mut warnings)?;
         let http = args.http.http.as_deref().map(str::parse).transpose()?;
         Ok(Self {

@@ -68,7 +68,8 @@ pub(crate) struct Timing {
     ///
     /// A paused member that answers nobody for this long is declared dead. With 10 members the default is
     /// 4s, and with 100 members 8s (lan). A shorter time detects failures sooner, but counts members
-    /// as dead that pause for longer. Use the same value on all members.
+    /// as dead that pause for longer. If you set it, silent machines get as long, unless you also
+    /// set --silence-tolerance. Use the same value on all members.
     #[arg(
         long,
         value_name = "TIME",
@@ -98,12 +99,12 @@ pub(crate) struct Timing {
     /// member is declared dead after this time, and not after --pause-tolerance. Frozen virtual
     /// machines and longer outages of the network then count as failures. With 0s, or if only
     /// --pause-tolerance is set, they get as long as a paused process. A time above
-    /// --pause-tolerance raises that too. Use the same value on all members.
+    /// --pause-tolerance raises that too. At most 1day. Use the same value on all members.
     #[arg(
         long,
         value_name = "TIME",
         env = "MINGLE_SILENCE_TOLERANCE",
-        value_parser = time,
+        value_parser = |text: &str| switchable(text, "wait as long as for a paused process"),
         hide_short_help = true,
         help_heading = heading::TIMING
     )]
@@ -112,12 +113,12 @@ pub(crate) struct Timing {
     ///
     /// An agent that keeps failing and returning stays out of the cluster until its network has
     /// worked for this time. It doubles with each relapse, up to ten times. The profiles have 1m
-    /// (lan, local) and 5m (wan). With 0s the agent never rests.
+    /// (lan, local) and 5m (wan). At most 1day. With 0s the agent never rests.
     #[arg(
         long,
         value_name = "TIME",
         env = "MINGLE_REST_TIME",
-        value_parser = |text: &str| time(text).map_err(|error| format!("{error}, or as 0s to never rest")),
+        value_parser = |text: &str| switchable(text, "never rest"),
         hide_short_help = true,
         help_heading = heading::TIMING
     )]
@@ -143,7 +144,27 @@ pub(crate) fn time(text: &str) -> Result<Duration, String> {
     humantime::parse_duration(text).map_err(|error| format!("{error}; write it as 250ms or 2s"))
 }
 
+/// Parses a duration for which `0s` has the effect `off`. No such setting takes months, so that unit
+/// is a slip of the shift key.
+fn switchable(text: &str, off: &str) -> Result<Duration, String> {
+    if text.contains('M') && time(text).is_ok() {
+        return Err("a capital M means months; write minutes as 1m".to_owned());
+    }
+    time(text).map_err(|error| format!("{error}, or as 0s to {off}"))
+}
+
 impl Timing {
+    /// Returns a warning if a setting is valid, but probably a mistake.
+    pub(crate) fn warning(self, profile: Config) -> Option<String> {
+        let Config { silence_tolerance, probe_timeout, .. } = self.of(profile);
+        let tolerance = silence_tolerance.filter(|it| !it.is_zero() && *it < probe_timeout)?;
+        Some(format!(
+            "--silence-tolerance {tolerance:?} is below the probe timeout of {probe_timeout:?}, so \
+             a short outage of the network makes a member dead; raise it, or set it to 0s to wait \
+             as long as for a paused process"
+        ))
+    }
+
     /// Returns the profile with these settings applied.
     pub(crate) fn of(self, profile: Config) -> Config {
         Config {
@@ -206,5 +227,17 @@ mod tests {
         assert_eq!(timing.flags(), " --probe-interval 1s250ms --suspicion-mult 6");
         assert_eq!(time("1s250ms"), Ok(Duration::from_millis(1250)));
         assert!(time("soon").unwrap_err().ends_with("write it as 250ms or 2s"));
+    }
+
+    #[test]
+    fn likely_mistakes_are_named() {
+        assert_eq!(switchable("1m", "rest"), Ok(Duration::from_secs(60)));
+        assert!(switchable("1M", "rest").unwrap_err().contains("means months"));
+        assert!(switchable("off", "never rest").unwrap_err().ends_with("as 0s to never rest"));
+        let warns = |millis| {
+            let silence_tolerance = Some(Duration::from_millis(millis));
+            Timing { silence_tolerance, ..Timing::default() }.warning(Config::lan()).is_some()
+        };
+        assert_eq!([0, 1, 499, 500].map(warns), [false, true, true, false]);
     }
 }
