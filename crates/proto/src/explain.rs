@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use crate::{Cause, Change, LinkKind, Node, ProbeReport, Sought, StreamPing, Via};
+use crate::{Cause, Change, LinkKind, ProbeReport, Sought, StreamPing, Via};
 
 impl fmt::Display for Change {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -34,7 +34,7 @@ impl fmt::Display for Cause {
                 write!(f, "no refutation within {ran:.1?} after it was accused by ")?;
                 list(f, accusers)
             }
-            Self::Declared { by } if **by == *Node::WITHDRAWN => {
+            Self::Declared { .. } if self.is_withdrawal() => {
                 f.write_str("it withdrew to rest, because it kept failing and returning")
             }
             Self::Declared { by } => write!(f, "declared dead by {by:?}"),

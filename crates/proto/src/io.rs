@@ -575,6 +575,14 @@ pub enum Cause {
     Forced,
 }
 
+impl Cause {
+    /// Returns `true` for the verdict with which a node withdraws itself to rest.
+    #[must_use]
+    pub fn is_withdrawal(&self) -> bool {
+        matches!(self, Self::Declared { by } if **by == *crate::Node::WITHDRAWN)
+    }
+}
+
 /// The steps of a failed probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProbeReport {

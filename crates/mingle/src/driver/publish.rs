@@ -1,5 +1,6 @@
 //! Converts the node's reports to events for subscribers and to lines for the log.
 
+use std::fmt::Display;
 use std::sync::Arc;
 use std::time::{Instant, SystemTime};
 
@@ -149,7 +150,8 @@ fn member_changed(
 fn refuted(shared: &Shared, at: SystemTime, incarnation: Incarnation, evidence: Arc<Evidence>) {
     let mut log_limit = lock(&shared.published.repetitions.refuted);
     if let Some(left_out) = may_log(shared, &mut log_limit, &shared.published.name, at) {
-        let (why, via, lag) = (&evidence.cause, &evidence.via, evidence.lag);
+        let Evidence { cause, via, lag, .. } = &*evidence;
+        let why: &dyn Display = if cause.is_withdrawal() { &"its rest has ended" } else { cause };
         info!(
             target: TARGET,
             incarnation = incarnation.get(), %why, %via, ?lag, left_out, "refuted"

@@ -7,7 +7,7 @@ use mingle_proto::{Cause, Change, Evidence, LinkKind, Sought};
 use mingle_wire::Incarnation;
 
 use crate::history::member::{DegradedLink, Member};
-use crate::history::rest::{Rest, is_withdrawal};
+use crate::history::rest::Rest;
 use crate::joining::report::JoinError;
 
 /// Something that happened in the cluster or to this node, as this node sees it.
@@ -233,7 +233,7 @@ pub(crate) fn reason<'a>(
     match (change, cause) {
         (Change::Updated, Cause::Announced) if member.is_leaving() => &"it is leaving",
         // Only the resting node itself is alive with this cause.
-        (Change::Renewed, _) if is_withdrawal(cause) && member.state.is_live() => {
+        (Change::Renewed, _) if cause.is_withdrawal() && member.state.is_live() => {
             &"a rest began or ended"
         }
         (Change::Reaped, Cause::Forced) => &"an operator removed it",
@@ -266,7 +266,7 @@ impl fmt::Display for EventKind {
                 let Conflict { held, claimed, .. } = &**conflict;
                 write!(f, "name in conflict: {held} has it, and {claimed} claims it")
             }
-            Self::Refuted { incarnation, evidence } if is_withdrawal(&evidence.cause) => {
+            Self::Refuted { incarnation, evidence } if evidence.cause.is_withdrawal() => {
                 write!(f, "returned from its rest with incarnation {incarnation}")
             }
             Self::Refuted { incarnation, evidence } => {

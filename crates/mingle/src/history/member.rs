@@ -10,7 +10,6 @@ use mingle_wire::{Capabilities, Checksum, Incarnation, State, Versions, memberli
 use crate::history::event::{Event, EventKind, MemberChange};
 use crate::history::log_limit::LogLimit;
 use crate::history::reason::Reason;
-use crate::history::rest::is_withdrawal;
 
 /// A member of the cluster, as this node sees it. This node is itself a member.
 ///
@@ -204,7 +203,7 @@ impl Member {
         let mut next = Self::new(member, at);
         (next.change, next.version) = (change, version);
         next.reason = Some(Reason::new(evidence, next.incarnation));
-        let has_withdrawn = next.state == State::Dead && is_withdrawal(&evidence.cause);
+        let has_withdrawn = next.state == State::Dead && evidence.cause.is_withdrawal();
         next.intent = has_withdrawn.then_some(Intent::Rest);
         let Some(before) = before else { return next };
         next.log_limit = before.log_limit;

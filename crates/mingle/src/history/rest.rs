@@ -2,7 +2,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
-use mingle_proto::{Cause, Node, RestReason};
+use mingle_proto::RestReason;
 
 use crate::clock::Clock;
 use crate::sync::lock;
@@ -35,11 +35,6 @@ impl fmt::Display for Rest {
         let Self { reason, needs, .. } = self;
         write!(f, "{reason}; it returns when its network has worked for {needs:?}")
     }
-}
-
-/// Returns `true` for the verdict with which a node withdraws itself to rest.
-pub(crate) fn is_withdrawal(cause: &Cause) -> bool {
-    matches!(cause, Cause::Declared { by } if **by == *Node::WITHDRAWN)
 }
 
 /// Keeps a node from resting until it is dropped. Returned by
