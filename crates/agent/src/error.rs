@@ -62,6 +62,8 @@ codes! {
     InvalidBody = "invalid_body",
     /// The token is missing or wrong.
     Unauthorized = "unauthorized",
+    /// The scope of the token does not allow this request.
+    MissingScope = "missing_scope",
     /// `Host`, `Origin` or `Sec-Fetch-Site` shows that the request comes from another site.
     ForeignSite = "foreign_site",
     /// The agent has nothing at this path.

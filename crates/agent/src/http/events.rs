@@ -17,6 +17,7 @@ use crate::agent::followers::Followers;
 use crate::agent::messages::KEEP_ALIVE;
 use crate::api::{GapEvent, StreamEvent};
 use crate::error::Error;
+use crate::settings::tokens::{Scope, Token};
 
 /// Without the character set, Python's `requests` and others decode the text as Latin-1.
 const KIND: &str = "text/event-stream; charset=utf-8";
@@ -25,17 +26,18 @@ const UNBUFFERED: (HeaderName, &str) = (HeaderName::from_static("x-accel-bufferi
 /// The header with the id of the last event that a client has received.
 pub(super) const LAST_EVENT_ID: &str = "last-event-id";
 
-/// Returns a response that streams server-sent events. The stream ends when a reload replaces the
-/// token that the client has sent.
+/// Returns a response that streams server-sent events. The stream ends when a reload removes the
+/// token that the client has sent, or lowers its scope.
 pub(super) fn answer(
     agent: &Agent,
     headers: &HeaderMap,
     events: impl Stream<Item = Bytes> + Send + 'static,
 ) -> Response {
     let given = headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
-    let given = given.map(str::to_owned);
+    let given = given.and_then(Token::in_header);
     let access = Arc::clone(&agent.access);
-    let events = events.take_while(move |_| ready(access.admits(given.as_deref())));
+    let first = access.scope_of(given.as_ref()).unwrap_or(Scope::Admin);
+    let events = events.take_while(move |_| ready(access.scope_of(given.as_ref()) >= Some(first)));
     let body = Body::from_stream(events.map(Ok::<_, Infallible>));
     ([(header::CONTENT_TYPE, KIND), UNBUFFERED], body).into_response()
 }

@@ -21,6 +21,7 @@ mod private;
 mod problem;
 mod response;
 mod routes;
+mod scopes;
 mod serving;
 mod settings;
 mod slots;

@@ -34,7 +34,7 @@ const fn status(code: Code) -> StatusCode {
     match code {
         Code::InvalidRequest | Code::InvalidBody => StatusCode::BAD_REQUEST,
         Code::Unauthorized => StatusCode::UNAUTHORIZED,
-        Code::ForeignSite => StatusCode::FORBIDDEN,
+        Code::MissingScope | Code::ForeignSite => StatusCode::FORBIDDEN,
         Code::UnknownPath
         | Code::UnknownMember
         | Code::UnknownStore

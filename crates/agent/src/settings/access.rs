@@ -1,28 +1,23 @@
 //! Access to an agent over HTTP: tokens, certificates and allowed host names.
 
-use std::fs::File;
-use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::{Duration, SystemTime};
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use mingle::transport::IdentityError;
 use mingle::transport::unstable::{self, Chain};
-use mingle::{DEFAULT_PORT, Host, HostPort, decode_text};
-use subtle::ConstantTimeEq;
+use mingle::{DEFAULT_PORT, Host, HostPort};
 use tokio_rustls::rustls::ServerConfig;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use ureq::tls::{Certificate, RootCerts, TlsConfig};
 
+use crate::error::{Code, Error};
 use crate::exit::Failure;
-use crate::output;
-use crate::secrets;
 use crate::settings::endpoint::ListenAddress;
-use crate::settings::files;
 use crate::settings::http::HttpArgs;
+use crate::settings::secret_files::{public, secret, shown};
+use crate::settings::tokens::{Scope, Token, Tokens};
 
 /// The rules by which an agent accepts HTTP requests.
 #[derive(Debug)]
@@ -49,7 +44,7 @@ pub(crate) enum Reach {
 /// The contents of the secret files. A reload replaces them.
 #[derive(Clone, Debug, Default)]
 struct Secrets {
-    token: Option<Token>,
+    tokens: Option<Tokens>,
     token_file: Option<PathBuf>,
     identity: Option<Identity>,
     /// A renewed certificate that takes over as soon as it is valid.
@@ -63,16 +58,6 @@ struct Identity {
     chain: Arc<Chain>,
     /// The files of the certificates and of the key.
     files: [PathBuf; 2],
-}
-
-/// The secret that clients must send.
-#[derive(Clone)]
-pub(crate) struct Token(String);
-
-impl std::fmt::Debug for Token {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Token")
-    }
 }
 
 /// The time before the expiry of a certificate at which the agent begins to warn.
@@ -91,7 +76,7 @@ impl Access {
             ListenAddress::Address(_) if place.is_local() => Reach::Loopback,
             ListenAddress::Address(_) => Reach::Network,
         };
-        let token = args.http_token_file.as_deref().map(Token::read).transpose()?;
+        let tokens = args.http_token_file.as_deref().map(Tokens::read).transpose()?;
         let identity = match (&args.http_tls_cert, &args.http_tls_key) {
             (Some(cert), Some(key)) => Some(Identity::read(cert, key, |_| SystemTime::now())?),
             (None, None) => None,
@@ -103,7 +88,7 @@ impl Access {
                 "a unix socket does not use TLS; remove --http-tls-cert and --http-tls-key",
             ));
         }
-        if reach == Reach::Network && token.is_none() {
+        if reach == Reach::Network && tokens.is_none() {
             return Err(Failure::Invalid(format!(
                 "HTTP on {place} can be reached from other machines; give it --http-token-file, or \
                  use --http {}",
@@ -118,7 +103,7 @@ impl Access {
         }
         let hosts = args.http_allowed_host.iter().map(|host| name_of(host)).collect();
         let token_file = args.http_token_file.clone();
-        Ok(Self::of(reach, hosts, Secrets { token, token_file, identity, upcoming: None }))
+        Ok(Self::of(reach, hosts, Secrets { tokens, token_file, identity, upcoming: None }))
     }
 
     fn of(reach: Reach, hosts: Vec<String>, secrets: Secrets) -> Self {
@@ -129,11 +114,10 @@ impl Access {
     pub(crate) fn differences(&self, new: &Self) -> Vec<&'static str> {
         let held = self.secrets.read().unwrap_or_else(PoisonError::into_inner);
         let new = new.secrets.read().unwrap_or_else(PoisonError::into_inner);
-        let token = |secrets: &Secrets| secrets.token.as_ref().map(|token| token.0.clone());
         let shown = |secrets: &Secrets| {
             secrets.identity.as_ref().map(|identity| Arc::clone(&identity.chain))
         };
-        let token = (token(&held) != token(&new)).then_some("http_token");
+        let token = (held.tokens != new.tokens).then_some("http_token");
         let certificate = (shown(&held) != shown(&new)).then_some("http_certificate");
         token.into_iter().chain(certificate).collect()
     }
@@ -144,19 +128,34 @@ impl Access {
         *self.secrets.write().unwrap_or_else(PoisonError::into_inner) = secrets;
     }
 
-    /// Returns the token, and the file that it came from.
+    /// Returns the token with the most rights, and the file that it came from.
     pub(crate) fn token(&self) -> Option<(Token, PathBuf)> {
         let secrets = self.secrets.read().unwrap_or_else(PoisonError::into_inner);
-        secrets.token.clone().zip(secrets.token_file.clone())
+        secrets.tokens.as_ref().map(Tokens::strongest).cloned().zip(secrets.token_file.clone())
     }
 
-    /// Returns `true` if a request with this `Authorization` header is allowed.
-    pub(crate) fn admits(&self, authorization: Option<&str>) -> bool {
+    /// Returns the rights of a client that has sent this token, or `None` if it has none.
+    pub(crate) fn scope_of(&self, given: Option<&Token>) -> Option<Scope> {
         let secrets = self.secrets.read().unwrap_or_else(PoisonError::into_inner);
-        match (&secrets.token, authorization) {
-            (None, _) => true,
-            (Some(token), Some(given)) => token.is_in(given),
-            (Some(_), None) => false,
+        secrets.tokens.as_ref().map_or(Some(Scope::Admin), |tokens| tokens.scope_of(given?))
+    }
+
+    /// Fails unless a client that has sent this token has the needed rights.
+    pub(crate) fn authorize(&self, given: Option<&Token>, needed: Scope) -> Result<(), Error> {
+        match self.scope_of(given) {
+            Some(scope) if scope >= needed => Ok(()),
+            Some(scope) => Err(Error::new(
+                Code::MissingScope,
+                format!(
+                    "this needs the scope {needed}, and the token has only {scope}; send another \
+                     one from the agent's --http-token-file"
+                ),
+            )),
+            None => Err(Error::new(
+                Code::Unauthorized,
+                "the token is missing or wrong; send it as \"Authorization: Bearer TOKEN\", or as a \
+                 password with any user name",
+            )),
         }
     }
 
@@ -212,67 +211,6 @@ pub(crate) fn expiry_warning(
     ))
 }
 
-impl Token {
-    /// The shortest length, to prevent guessing.
-    const MIN: usize = 16;
-    /// The longest length, far above what is useful.
-    const MAX: usize = 256;
-
-    /// Reads a token file, which must not be readable by every user.
-    pub(crate) fn read(path: &Path) -> Result<Self, Failure> {
-        let token = Self::read_lines(path, 1, "one line")?.pop();
-        Ok(Self(token.expect("a token file without a token is refused")))
-    }
-
-    /// Reads a token file with a second line for the previous or next token.
-    pub(crate) fn read_two(path: &Path) -> Result<Vec<String>, Failure> {
-        Self::read_lines(path, 2, "one or two lines")
-    }
-
-    fn read_lines(path: &Path, most: usize, allowed: &str) -> Result<Vec<String>, Failure> {
-        let content = secret("token", path)?;
-        let lines = text("token", path, &content)?.trim().lines().map(str::trim);
-        let tokens: Vec<String> = lines.map(str::to_owned).collect();
-        let is_token = |token: &String| {
-            (Self::MIN..=Self::MAX).contains(&token.len())
-                && token.bytes().all(|byte| byte.is_ascii_graphic())
-        };
-        if tokens.is_empty() || tokens.len() > most || !tokens.iter().all(is_token) {
-            return Err(Failure::Invalid(format!(
-                "the token file {} must have {allowed} of {} to {} printable characters; make one with \
-                 \"mingle keygen\"",
-                shown(path),
-                Self::MIN,
-                Self::MAX
-            )));
-        }
-        Ok(tokens)
-    }
-
-    /// Returns the value of the `Authorization` header.
-    pub(crate) fn header(&self) -> String {
-        format!("Bearer {}", self.0)
-    }
-
-    /// Returns `true` if an `Authorization` header has this token, as a bearer token or as a
-    /// password. Browsers ask for a name and a password; the name is ignored.
-    fn is_in(&self, authorization: &str) -> bool {
-        let Some((scheme, rest)) = authorization.split_once(' ') else { return false };
-        let rest = rest.trim();
-        if scheme.eq_ignore_ascii_case("bearer") {
-            return self.is(rest.as_bytes());
-        }
-        let pair = scheme.eq_ignore_ascii_case("basic").then(|| STANDARD.decode(rest).ok());
-        let Some(pair) = pair.flatten() else { return false };
-        let colon = pair.iter().position(|&byte| byte == b':');
-        colon.is_some_and(|colon| self.is(&pair[colon + 1..]))
-    }
-
-    fn is(&self, given: &[u8]) -> bool {
-        self.0.as_bytes().ct_eq(given).into()
-    }
-}
-
 /// Extracts the host name from a URL or an address. The port does not matter.
 fn name_of(host: &str) -> String {
     let address = host.split_once("://").map_or(host, |(_, address)| address);
@@ -284,65 +222,6 @@ fn name_of(host: &str) -> String {
 
 fn input(sentence: &str) -> Failure {
     Failure::Invalid(sentence.to_owned())
-}
-
-fn shown(path: &Path) -> String {
-    output::escape(&path.display().to_string())
-}
-
-fn unreadable(what: &str, path: &Path, error: &io::Error) -> Failure {
-    let is_secret = secrets::is_no_path(&path.display().to_string());
-    let name = if is_secret { "(not a path)".to_owned() } else { shown(path) };
-    let reason = output::reason(error);
-    Failure::Invalid(format!("the {what} file {name} can't be read: {reason}; check its path"))
-}
-
-/// Reads a secret file. Refuses one that every user can read.
-pub(crate) fn secret(what: &str, path: &Path) -> Result<Vec<u8>, Failure> {
-    let unreadable = |error: io::Error| unreadable(what, path, &error);
-    let file = files::open(path).map_err(unreadable)?;
-    if is_open_to_all(&file.metadata().map_err(unreadable)?) {
-        return Err(Failure::Invalid(format!(
-            "the {what} file {} can be read by everybody; change that with \"chmod o= FILE\", or in a \
-             container where its secret is mounted: in Kubernetes with defaultMode: 0440, in Compose with the \
-             mode of the file on the host",
-            shown(path)
-        )));
-    }
-    content(what, path, file)
-}
-
-fn content(what: &str, path: &Path, file: File) -> Result<Vec<u8>, Failure> {
-    let mut content = Vec::new();
-    let read = file.take(MAX_FILE + 1).read_to_end(&mut content);
-    match read.map_err(|error| unreadable(what, path, &error))? as u64 {
-        ..=MAX_FILE => Ok(content),
-        _ => Err(Failure::Invalid(format!(
-            "the {what} file {} is larger than {} MiB; check its path",
-            shown(path),
-            MAX_FILE >> 20
-        ))),
-    }
-}
-
-/// Decodes the text of a file, or returns a failure that says how to save it.
-pub(crate) fn text<'a>(what: &str, path: &Path, content: &'a [u8]) -> Result<&'a str, Failure> {
-    let refuse = |error| Failure::Invalid(format!("the {what} file {} {error}", shown(path)));
-    decode_text(content).map_err(refuse)
-}
-
-/// The most bytes to read from a file, far above any token, key or certificate bundle.
-const MAX_FILE: u64 = 16 << 20;
-
-#[cfg(unix)]
-fn is_open_to_all(metadata: &std::fs::Metadata) -> bool {
-    use std::os::unix::fs::MetadataExt;
-    metadata.mode() & 0o007 != 0
-}
-
-#[cfg(not(unix))]
-const fn is_open_to_all(_metadata: &std::fs::Metadata) -> bool {
-    false
 }
 
 /// Reads the certificates in a PEM file.
@@ -360,12 +239,6 @@ pub(crate) fn trust(path: &Path) -> Result<TlsConfig, Failure> {
         .root_certs(RootCerts::from(roots))
         .unversioned_rustls_crypto_provider(Arc::new(unstable::provider()))
         .build())
-}
-
-/// Reads a file of certificates.
-fn public(path: &Path) -> Result<Vec<u8>, Failure> {
-    let file = files::open(path).map_err(|error| unreadable("certificate", path, &error))?;
-    content("certificate", path, file)
 }
 
 impl Identity {
@@ -451,40 +324,5 @@ mod tests {
         access.await_certificate();
         assert_eq!(access.identity(SystemTime::now()).unwrap().chain, first.chain);
         assert_ne!(access.identity(first.chain.expires()).unwrap().chain, first.chain);
-    }
-
-    #[test]
-    fn a_token_instead_of_its_path_is_not_repeated() {
-        let refusal = |path: &str| match secret("token", Path::new(path)) {
-            Err(Failure::Invalid(sentence)) => sentence,
-            other => panic!("{path:?}: {other:?}"),
-        };
-        let token = "9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08";
-        assert!(!refusal(token).contains(token));
-        for path in ["production-mingle-token", "/srv/9f86d081884c7d659a2feaa0c55ad015"] {
-            assert!(refusal(path).contains(path));
-        }
-    }
-
-    #[test]
-    fn a_token_can_be_a_bearer_token_or_a_password() {
-        let token = Token("0123456789abcdef".to_owned());
-        let basic = |text: &str| format!("Basic {}", STANDARD.encode(text));
-        let table = [
-            (token.header(), true),
-            ("bearer 0123456789abcdef".to_owned(), true),
-            (basic("anybody:0123456789abcdef"), true),
-            (basic(":0123456789abcdef"), true),
-            (basic("0123456789abcdef:"), false),
-            (basic("0123456789abcdef"), false),
-            ("Bearer 0123456789abcdeg".to_owned(), false),
-            ("Bearer 0123456789abcde".to_owned(), false),
-            ("0123456789abcdef".to_owned(), false),
-            ("Basic ?".to_owned(), false),
-            (String::new(), false),
-        ];
-        for (given, expected) in table {
-            assert_eq!(token.is_in(&given), expected, "{given:?}");
-        }
     }
 }

@@ -18,9 +18,12 @@ pub(crate) struct HttpArgs {
     /// The other commands use the variable too, as the address of the agent to contact.
     #[arg(long, value_name = "ADDR", env = endpoint::VARIABLE, help_heading = heading::HTTP)]
     pub(crate) http: Option<String>,
-    /// Answer only clients that send the token in this file
+    /// Answer only clients that send a token from this file
     ///
     /// The file holds one line of 16 to 256 printable characters, for example from `mingle keygen`.
+    /// That token has all rights. For tokens with fewer, write lines such as "read TOKEN", with the
+    /// scope read, write or admin.
+    ///
     /// The agent refuses a file that every user can read. Clients send the token as a bearer token,
     /// or as the password of basic authentication. /healthz and /readyz need no token. `mingle
     /// reload` applies a new one.

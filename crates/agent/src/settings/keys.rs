@@ -11,10 +11,10 @@ use tempfile::NamedTempFile;
 
 use crate::exit::Failure;
 use crate::output;
-use crate::settings::access;
 use crate::settings::agent::AgentArgs;
 use crate::settings::cli::KeygenArgs;
 use crate::settings::passphrases;
+use crate::settings::secret_files;
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.
 pub(crate) const TARGET: &str = "mingle::keys";
@@ -73,8 +73,8 @@ pub(crate) fn given(text: &str) -> Result<Key, Failure> {
 pub(crate) fn read(path: &Path) -> Result<Keyring, Failure> {
     let name = output::escape(&path.display().to_string());
     let refuse = |reason: String| Failure::Invalid(format!("the keyring file {name} {reason}"));
-    let content = access::secret("keyring", path)?;
-    keyring(access::text("keyring", path, &content)?).map_err(refuse)
+    let content = secret_files::secret("keyring", path)?;
+    keyring(secret_files::text("keyring", path, &content)?).map_err(refuse)
 }
 
 fn keyring(text: &str) -> Result<Keyring, String> {

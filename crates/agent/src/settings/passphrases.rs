@@ -7,7 +7,7 @@ use mingle::encryption::Passphrase;
 
 use crate::exit::Failure;
 use crate::output;
-use crate::settings::access;
+use crate::settings::secret_files;
 
 /// The most lines. Each takes time, and a longer file is probably a wrong one.
 const MAX_LINES: usize = 4;
@@ -23,8 +23,8 @@ pub(super) fn read(
     warnings: &mut Vec<String>,
 ) -> Result<Keyring, Failure> {
     let file = format!("the passphrase file {}", output::escape(&path.display().to_string()));
-    let content = access::secret("passphrase", path)?;
-    let lines = access::text("passphrase", path, &content)?.lines().map(str::trim);
+    let content = secret_files::secret("passphrase", path)?;
+    let lines = secret_files::text("passphrase", path, &content)?.lines().map(str::trim);
     let lines: Vec<_> = lines.filter(|line| !line.is_empty()).take(MAX_LINES + 1).collect();
     check(&lines).map_err(|reason| Failure::Invalid(format!("{file} {reason}")))?;
     if lines.iter().any(|line| line.chars().count() < SHORT) {

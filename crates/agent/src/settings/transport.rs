@@ -12,9 +12,9 @@ use mingle::transport::{
 use mingle::{BindAddress, Builder, Cluster, IpVersion, Resolver, StartError};
 
 use crate::exit::Failure;
-use crate::settings::access;
 use crate::settings::heading;
 use crate::settings::websocket::{WebSocketArgs, WebSocketSettings};
+use crate::settings::{access, secret_files};
 
 /// The transport of gossip, and its files.
 #[derive(Clone, Debug, Args)]
@@ -175,7 +175,7 @@ impl TransportArgs {
         };
         let [cert, key, authority] = self.files().map(needed);
         let (cert, key, authority) = (cert?, key?, authority?);
-        access::secret("key", &key)?;
+        secret_files::secret("key", &key)?;
         let identity = Identity::read(cert, key, authority);
         let identity = identity.and_then(|identity| identity.check_serves().map(|()| identity));
         identity.map_err(|error| access::failure(&error))

@@ -8,8 +8,9 @@ use mingle::transport::unstable::Authority;
 use mingle::transport::{Identity, Tcp, Tls, Tokens, Url, WebSocket};
 
 use crate::exit::Failure;
-use crate::settings::access::{self, Token};
+use crate::settings::access;
 use crate::settings::heading;
+use crate::settings::tokens::Token;
 
 /// The URL of a member, and what is needed to dial others.
 #[derive(Clone, Debug, Args)]

@@ -259,3 +259,34 @@ fn a_unix_socket_is_private_and_removed_with_its_agent() {
     assert!(run_refused(&base, 2).contains("can't listen"));
     assert!(path.exists());
 }
+
+#[test]
+fn a_token_can_do_only_what_its_scope_allows() {
+    let files = Files::new();
+    let scopes = ["read", "write", "admin"];
+    for scope in scopes {
+        files.write(scope, &format!("{scope}-0123456789abcdef"));
+    }
+    files.write("token", &scopes.map(|it| format!("{it} {it}-0123456789abcdef\n")).concat());
+    let agent = Agent::start("a", &["--http-token-file", &files.text("token")]);
+    let commands: [(&[&str], &str); 5] = [
+        (&["members"], "read"),
+        (&["kv", "list"], "read"),
+        (&["kv", "put", "a", "b"], "write"),
+        (&["event", "deploy"], "write"),
+        (&["tags", "--set", "a=b"], "admin"),
+    ];
+    for (command, needed) in commands {
+        let too_weak = scopes.iter().position(|&scope| scope == needed).unwrap();
+        for (rank, file) in scopes.into_iter().chain(["token"]).enumerate() {
+            let flags = ["--http", &agent.http, "--http-token-file", &files.text(file)];
+            let line = [command, &flags].concat();
+            if rank < too_weak {
+                let expected = format!("needs the scope {needed}, and the token has only {file}");
+                assert!(run_refused(&line, 1).contains(&expected), "{line:?}");
+            } else {
+                run_fine(&line);
+            }
+        }
+    }
+}

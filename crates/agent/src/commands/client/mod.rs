@@ -20,9 +20,10 @@ pub(crate) use self::follow::{Step, gap_json, gap_line};
 pub(crate) use self::streams::read_ahead;
 use crate::api::Problem;
 use crate::exit::Failure;
-use crate::settings::access::{self, Token};
+use crate::settings::access;
 use crate::settings::cli::AgentAddress;
 use crate::settings::endpoint::{Plaintext, Target};
+use crate::settings::tokens::Tokens;
 
 /// A client for one agent.
 #[derive(Clone)]
@@ -100,7 +101,7 @@ const MAX_ANSWER: u64 = 1 << 30;
 
 /// Returns the header for the token in this file.
 fn authorization(file: Option<&Path>) -> Result<Option<String>, Failure> {
-    Ok(file.map(Token::read).transpose()?.map(|token| token.header()))
+    Ok(file.map(Tokens::read).transpose()?.map(|tokens| tokens.strongest().header()))
 }
 
 impl Client {

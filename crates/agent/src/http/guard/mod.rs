@@ -14,8 +14,10 @@ use tracing::field::Empty;
 use tracing::{Instrument, Span, info_span};
 
 use super::parameters::AgentState;
+use super::scopes;
 use crate::error::{Code, Error};
 use crate::settings::access::{Access, Reach};
+use crate::settings::tokens::{Scope, Token};
 
 /// The longest time until the response begins.
 const MAX_TIME: Duration = Duration::from_secs(60);
@@ -118,11 +120,9 @@ fn check(access: &Access, request: &Request) -> Result<(), Error> {
     if origin.is_some() && own(origin, access) != host {
         return forbid("the Origin header names another site; send the request without it");
     }
-    let is_open = OPEN.contains(&request.uri().path());
-    if !is_open && !access.admits(only(headers, &header::AUTHORIZATION)?) {
-        let detail = "the token is missing or wrong; send it as \"Authorization: Bearer TOKEN\", \
-                      or as a password with any user name";
-        return Err(Error::new(Code::Unauthorized, detail));
+    if !OPEN.contains(&request.uri().path()) {
+        let given = only(headers, &header::AUTHORIZATION)?.and_then(Token::in_header);
+        access.authorize(given.as_ref(), needed(request))?;
     }
     // Another site cannot read the response, but its requests would still cost the agent work.
     let is_linked = LINKED.contains(&request.uri().path());
@@ -140,6 +140,14 @@ fn check(access: &Access, request: &Request) -> Result<(), Error> {
         ));
     }
     Ok(())
+}
+
+/// Returns the scope that a request needs. Any token may learn that a path does not exist.
+fn needed(request: &Request) -> Scope {
+    let Some(route) = request.extensions().get().map(MatchedPath::as_str) else {
+        return Scope::Read;
+    };
+    scopes::of(request.method(), route).unwrap_or(Scope::Admin)
 }
 
 /// Returns the host of an `Origin`, if its scheme is one that the agent's own page can have.

@@ -1,0 +1,62 @@
+//! The scope that a token needs for each route.
+
+use axum::http::Method;
+
+use crate::settings::tokens::Scope;
+
+/// Returns `None` for a route that is not listed here.
+pub(super) fn of(method: &Method, route: &str) -> Option<Scope> {
+    let is_read = [Method::GET, Method::HEAD].contains(method);
+    let to_change = |scope| if is_read { Scope::Read } else { scope };
+    Some(match route {
+        "/"
+        | "/page/{name}"
+        | "/v1/members"
+        | "/v1/members/{name}"
+        | "/v1/members/{name}/why"
+        | "/v1/recorder"
+        | "/v1/self"
+        | "/v1/stats"
+        | "/v1/watch"
+        | "/v1/watch/kv/{store}"
+        | "/v1/kv"
+        | "/v1/openapi.json"
+        | "/metrics"
+        | "/healthz"
+        | "/readyz"
+        | "/v1/council" => to_change(Scope::Admin),
+        "/v1/kv/{store}" | "/v1/kv/{store}/{*key}" | "/v1/council/{kind}/{name}" => {
+            to_change(Scope::Write)
+        }
+        // A client that only listens to `/v1/events` still makes queries wait for its answer.
+        "/v1/events" | "/v1/queries" | "/v1/answers" | "/v1/leases/{ticket}" => Scope::Write,
+        "/v1/logs"
+        | "/v1/keys"
+        | "/v1/reload"
+        | "/v1/tags"
+        | "/v1/join"
+        | "/v1/leave"
+        | "/v1/leaving"
+        | "/v1/force-leave"
+        | "/v1/council/recover"
+        | "/v1/council/voters/{name}" => Scope::Admin,
+        _ => return None,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_route_has_a_scope_and_no_reader_changes_anything() {
+        let routes = Vec::from_iter(include_str!("routes.rs").split(".route").skip(1));
+        assert!(routes.len() > 30);
+        for route in routes.iter().map(|text| text.split('"').nth(1).unwrap()) {
+            assert!(of(&Method::GET, route).is_some(), "{route}");
+            for method in [Method::POST, Method::PUT, Method::DELETE] {
+                assert!(of(&method, route) > Some(Scope::Read), "{method} {route}");
+            }
+        }
+    }
+}

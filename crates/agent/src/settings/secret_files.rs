@@ -1,0 +1,94 @@
+//! Reads the files of tokens, keys and certificates.
+
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::Path;
+
+use mingle::decode_text;
+
+use crate::exit::Failure;
+use crate::settings::files;
+use crate::{output, secrets};
+
+pub(super) fn shown(path: &Path) -> String {
+    output::escape(&path.display().to_string())
+}
+
+fn unreadable(what: &str, path: &Path, error: &io::Error) -> Failure {
+    let is_secret = secrets::is_no_path(&path.display().to_string());
+    let name = if is_secret { "(not a path)".to_owned() } else { shown(path) };
+    let reason = output::reason(error);
+    Failure::Invalid(format!("the {what} file {name} can't be read: {reason}; check its path"))
+}
+
+/// Reads a secret file. Refuses one that every user can read.
+pub(crate) fn secret(what: &str, path: &Path) -> Result<Vec<u8>, Failure> {
+    let unreadable = |error: io::Error| unreadable(what, path, &error);
+    let file = files::open(path).map_err(unreadable)?;
+    if is_open_to_all(&file.metadata().map_err(unreadable)?) {
+        return Err(Failure::Invalid(format!(
+            "the {what} file {} can be read by everybody; change that with \"chmod o= FILE\", or in a \
+             container where its secret is mounted: in Kubernetes with defaultMode: 0440, in Compose with the \
+             mode of the file on the host",
+            shown(path)
+        )));
+    }
+    content(what, path, file)
+}
+
+fn content(what: &str, path: &Path, file: File) -> Result<Vec<u8>, Failure> {
+    let mut content = Vec::new();
+    let read = file.take(MAX_FILE + 1).read_to_end(&mut content);
+    match read.map_err(|error| unreadable(what, path, &error))? as u64 {
+        ..=MAX_FILE => Ok(content),
+        _ => Err(Failure::Invalid(format!(
+            "the {what} file {} is larger than {} MiB; check its path",
+            shown(path),
+            MAX_FILE >> 20
+        ))),
+    }
+}
+
+/// Decodes the text of a file, or returns a failure that says how to save it.
+pub(crate) fn text<'a>(what: &str, path: &Path, content: &'a [u8]) -> Result<&'a str, Failure> {
+    let refuse = |error| Failure::Invalid(format!("the {what} file {} {error}", shown(path)));
+    decode_text(content).map_err(refuse)
+}
+
+/// The most bytes to read from a file, far above any token, key or certificate bundle.
+const MAX_FILE: u64 = 16 << 20;
+
+#[cfg(unix)]
+fn is_open_to_all(metadata: &std::fs::Metadata) -> bool {
+    use std::os::unix::fs::MetadataExt;
+    metadata.mode() & 0o007 != 0
+}
+
+#[cfg(not(unix))]
+const fn is_open_to_all(_metadata: &std::fs::Metadata) -> bool {
+    false
+}
+
+/// Reads a file of certificates.
+pub(super) fn public(path: &Path) -> Result<Vec<u8>, Failure> {
+    let file = files::open(path).map_err(|error| unreadable("certificate", path, &error))?;
+    content("certificate", path, file)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_token_instead_of_its_path_is_not_repeated() {
+        let refusal = |path: &str| match secret("token", Path::new(path)) {
+            Err(Failure::Invalid(sentence)) => sentence,
+            other => panic!("{path:?}: {other:?}"),
+        };
+        let token = "9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08";
+        assert!(!refusal(token).contains(token));
+        for path in ["production-mingle-token", "/srv/9f86d081884c7d659a2feaa0c55ad015"] {
+            assert!(refusal(path).contains(path));
+        }
+    }
+}
