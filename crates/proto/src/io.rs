@@ -211,6 +211,8 @@ pub enum Command<'a> {
     /// Send most packets to a dozen neighbours from now on, because each peer costs a connection.
     /// [`Node::neighbours`](crate::Node::neighbours) lists them. A node without observers ignores it.
     KeepNeighbours,
+    /// Broadcast this node's present meta, so that members have it long before gossip brings it.
+    SpreadMeta,
 }
 
 /// The recipient of a user message.

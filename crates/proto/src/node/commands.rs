@@ -34,6 +34,7 @@ impl Node {
             Command::Forget { request, name } => self.forget(request, name),
             Command::AllowRest(is_allowed) => self.allow_rest(is_allowed),
             Command::KeepNeighbours => self.keep_neighbours(),
+            Command::SpreadMeta => self.spread_meta(),
         }
     }
 

@@ -26,6 +26,11 @@ impl Node {
         self.broadcast_claim(&UrgentClaim { port_closed, claim: &claim }.to_broadcast());
     }
 
+    pub(super) fn spread_meta(&mut self) {
+        let local = self.members.local().profile.clone();
+        self.spread_at_once(Message::Alive(local.alive(self.local_incarnation())), false);
+    }
+
     pub(super) fn on_urgent_claim(&mut self, from: SocketAddr, urgent: UrgentClaim<'_>) {
         match memberlist::decode_message(urgent.claim) {
             Ok(Message::Alive(alive)) => {

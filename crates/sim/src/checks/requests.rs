@@ -67,7 +67,8 @@ impl Requests {
             | Command::AddSeed { .. }
             | Command::RemoveSeed { .. }
             | Command::AllowRest(_)
-            | Command::KeepNeighbours => {}
+            | Command::KeepNeighbours
+            | Command::SpreadMeta => {}
         }
     }
 

@@ -308,6 +308,7 @@ impl Description {
             Command::AllowRest(true) => self.say("allow the node to rest"),
             Command::AllowRest(false) => self.say("forbid the node to rest"),
             Command::KeepNeighbours => self.say("keep neighbours"),
+            Command::SpreadMeta => self.say("broadcast the meta"),
         }
     }
 

@@ -202,6 +202,7 @@ impl Run {
                 Command::Forget { request, name: inputs::NAMES[usize::from(detail)] }
             }
             0..=2 => Command::Join { request, to: inputs::source(detail) },
+            3 if choice & 0x40 != 0 => Command::SpreadMeta,
             3 => Command::SetMeta { request, meta: inputs::meta(detail) },
             4 => Command::SetAckPayload(inputs::meta(detail)),
             5 => Command::Send { request, to, payload: bytes.slice() },
