@@ -355,6 +355,12 @@ pub enum MetaError {
     /// The metadata cannot be stored as tags.
     #[error(transparent)]
     Metadata(#[from] MetadataError),
+    /// A hidden tag cannot be added to opaque meta.
+    #[error("this node has opaque meta; give it tags and Serf's delegate versions instead")]
+    OpaqueMeta,
+    /// Opaque meta would replace a hidden tag, such as the one that announces services.
+    #[error("the meta contains hidden tags, such as that of services; set tags instead")]
+    HasHiddenTags,
 }
 
 /// The reason a value cannot be stored as tags, or read from those of a member.

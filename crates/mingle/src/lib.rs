@@ -102,6 +102,7 @@ mod clock;
 mod cluster;
 mod disk;
 mod driver;
+mod hidden;
 mod histogram;
 mod history;
 mod joining;

@@ -29,7 +29,7 @@ const LIBRARY: Floors = Floors {
     src: "crates/mingle/src/",
     order: "rumors cluster messaging replication \
             events tags driver disk streams shared packets user_messages history joining transport \
-            refusals random error encryption addresses queues stats histogram clock sync",
+            refusals random error encryption addresses queues stats hidden histogram clock sync",
     // The state that all tasks share contains the limits and lanes of streams.
     upward: &[("shared", "streams")],
     apart: &[],

@@ -547,7 +547,7 @@ impl Builder {
             },
             |shared| Layers::new(shared, replicas, self.compression),
         );
-        Ok(Cluster { node, layers, state_file, metadata })
+        Ok(Cluster { node, layers, state_file, metadata, changing_meta: Arc::default() })
     }
 
     fn open_state(&self) -> Result<Option<Opened>, StartError> {

@@ -43,6 +43,8 @@ pub struct Cluster {
     state_file: Option<Arc<state::Status>>,
     /// The fields of the last metadata. It is locked while some tags change and the others stay.
     metadata: Arc<Mutex<Fields>>,
+    /// It is locked from reading the meta until it is replaced, so that no hidden tag gets lost.
+    changing_meta: Arc<Mutex<()>>,
 }
 
 fn check_length(length: usize, limit: usize, remedy: &'static str) -> Result<(), RequestError> {

@@ -8,9 +8,53 @@ use super::{Cluster, check_length};
 use crate::driver::Command;
 use crate::error::{MetaError, SendError};
 use crate::joining::admission;
-use crate::tags::{self, Fields, TagValue};
+use crate::tags::{self, Fields, HiddenTag, TagValue};
 use crate::transport::directory;
 use crate::user_messages::{PeerStates, Pongs};
+
+fn encode(tags: &BTreeMap<String, String>) -> Result<Vec<u8>, MetaError> {
+    memberlist::tags::encode(tags)
+        .map_err(|TagsError::TooLong { length, limit }| MetaError::TooLong { length, limit })
+}
+
+impl HiddenTag {
+    /// Sets the tag of a node, or removes it. The change is broadcast, so it spreads faster than that of
+    /// other tags.
+    ///
+    /// # Errors
+    ///
+    /// Fails like [`HiddenTag::check`], or if the node has left or stopped.
+    pub async fn set(&self, cluster: &Cluster, value: Option<&str>) -> Result<(), MetaError> {
+        let _changing = cluster.changing_meta.lock().await;
+        if self.of(&cluster.local()).as_deref() != value {
+            cluster.replace_meta(self.meta(cluster, value)?).await?;
+            cluster.node.command(Command::SpreadMeta).await.map_err(|_| MetaError::Stopped)?;
+        }
+        Ok(())
+    }
+
+    /// Checks whether the tag of a node can have this value now.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the node has opaque meta, or if all its tags would take more than 512 bytes.
+    pub fn check(&self, cluster: &Cluster, value: &str) -> Result<(), MetaError> {
+        self.meta(cluster, Some(value)).map(drop)
+    }
+
+    fn meta(&self, cluster: &Cluster, value: Option<&str>) -> Result<Vec<u8>, MetaError> {
+        let local = cluster.local();
+        let mut tags = memberlist::tags::decode(local.meta());
+        // Members would read other bytes as the tag `role`, which would replace them.
+        let is_tags = local.meta().is_empty() || encode(&tags).is_ok_and(|it| it == local.meta());
+        if !is_tags || tags::require(local.versions()).is_err() {
+            return Err(MetaError::OpaqueMeta);
+        }
+        tags.retain(|name, _| !local.meta().is_empty() && *name != self.name);
+        tags.extend(value.map(|value| (self.name.clone(), value.to_owned())));
+        encode(&tags)
+    }
+}
 
 /// Data that this node publishes about itself.
 impl Cluster {
@@ -37,9 +81,9 @@ impl Cluster {
             tags.insert(directory::TAG.to_owned(), place.text);
         }
         self.layers.messaging.compression.announce(&mut tags);
-        let meta = memberlist::tags::encode(&tags)
-            .map_err(|TagsError::TooLong { length, limit }| MetaError::TooLong { length, limit })?;
-        self.replace_meta(meta).await
+        let _changing = self.changing_meta.lock().await;
+        tags.append(&mut self.local().hidden_tags());
+        self.replace_meta(encode(&tags)?).await
     }
 
     /// Sets one tag of this node, and keeps the others. [`Member::tag`](crate::Member::tag) reads it.
@@ -77,13 +121,18 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// Fails if there are more than 512 bytes, if members reach this node by URL, or if the node has
-    /// left or stopped.
+    /// Fails if there are more than 512 bytes, if members reach this node by URL, if it has a
+    /// [`HiddenTag`], or if it has left or stopped.
     pub async fn set_meta(&self, meta: impl Into<Vec<u8>>) -> Result<(), MetaError> {
         if self.node.shared.lifetime.lookup.own_place().is_some() {
             return Err(MetaError::HasUrl);
         }
-        self.replace_meta(meta.into()).await
+        let meta = meta.into();
+        let _changing = self.changing_meta.lock().await;
+        if !self.local().hidden_tags().is_empty() {
+            return Err(MetaError::HasHiddenTags);
+        }
+        self.replace_meta(meta).await
     }
 
     async fn replace_meta(&self, meta: Vec<u8>) -> Result<(), MetaError> {

@@ -36,6 +36,7 @@ pub(crate) enum Command {
         meta: Vec<u8>,
         reply: Reply<()>,
     },
+    SpreadMeta,
     SetAckPayload(Vec<u8>),
     SetUserState(Vec<u8>),
     /// The addresses that each seed resolves to now.
@@ -85,6 +86,7 @@ impl<T: Transport> Driver<T> {
                 let order = |request| Order::SetMeta { request, meta: &meta };
                 self.submit(Waiting::Done(reply), order);
             }
+            Command::SpreadMeta => self.handle(self.clock.now(), Input::Command(Order::SpreadMeta)),
             Command::SetAckPayload(payload) => {
                 self.handle(self.clock.now(), Input::Command(Order::SetAckPayload(&payload)));
             }

@@ -105,8 +105,11 @@ fn member_changed(
     evidence: Arc<Evidence>,
 ) {
     let timeline = &shared.published.timeline;
-    shared.traffic.tallies.changed(change, evidence.before);
     let (before, version) = (timeline.member(member.name()), timeline.version() + 1);
+    let is_invisible = |before: &Arc<Member>| before.differs_invisibly(&member.profile);
+    let is_hidden = change == Change::Updated && before.as_ref().is_some_and(is_invisible);
+    let change = if is_hidden { Change::Renewed } else { change };
+    shared.traffic.tallies.changed(change, evidence.before);
     let mut next = Member::after(change, &evidence, (at, version), member, before.as_deref());
     next.port_closed = node.port_closed(member.name());
     next.intent = next.intent.or(serf.is_leaving(member.name()).then_some(Intent::Leave));

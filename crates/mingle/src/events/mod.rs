@@ -46,7 +46,7 @@
 //! |---|---|---|
 //! | `Joined` | alive | The member is new, or has come back. |
 //! | `Updated` | unchanged | Its tags, address or versions changed, or it [is leaving](crate::Member::is_leaving). |
-//! | `Renewed` | unchanged | Only its [`Incarnation`] rose. |
+//! | `Renewed` | unchanged | Only its [`Incarnation`] rose, or a [hidden tag](crate::tags::HiddenTag) changed. |
 //! | `Suspected` | suspect | It missed a probe. It still counts as live, and can refute the accusation. |
 //! | `Recovered` | alive | It refuted the accusation. |
 //! | `Failed` | dead | It did not refute the accusation in time. |

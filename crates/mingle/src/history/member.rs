@@ -7,6 +7,7 @@ use std::time::{Duration, SystemTime};
 use mingle_proto::{Change, Evidence, LinkKind, Profile};
 use mingle_wire::{Capabilities, Checksum, Incarnation, State, Versions, memberlist};
 
+use crate::hidden::{HIDDEN, visible_tags};
 use crate::history::event::{Event, EventKind, MemberChange};
 use crate::history::log_limit::LogLimit;
 use crate::history::reason::Reason;
@@ -119,11 +120,29 @@ impl Member {
     /// Returns the tags from the meta. They are empty for nodes that do not use Serf's encoding.
     #[must_use]
     pub fn tags(&self) -> BTreeMap<String, String> {
-        if uses_tags(self.versions()) {
-            memberlist::tags::decode(self.meta())
-        } else {
-            BTreeMap::new()
-        }
+        if uses_tags(self.versions()) { visible_tags(self.meta()) } else { BTreeMap::new() }
+    }
+
+    /// Returns the tags that [`Member::tags`] leaves out.
+    pub(crate) fn hidden_tags(&self) -> BTreeMap<String, String> {
+        let meta = if uses_tags(self.versions()) { self.meta() } else { &[] };
+        let mut tags = memberlist::tags::decode(meta);
+        tags.retain(|name, _| name.starts_with(HIDDEN));
+        tags
+    }
+
+    /// Returns `true` if another announcement of the member differs from this one, and only in hidden
+    /// tags.
+    pub(crate) fn differs_invisibly(&self, other: &Profile) -> bool {
+        self.meta() != other.meta()
+            && uses_tags(self.versions())
+            && (self.profile.address(), self.versions()) == (other.address(), other.versions())
+            && self.tags() == visible_tags(other.meta())
+    }
+
+    /// Returns `true` if both have the same meta, apart from hidden tags.
+    pub(crate) fn shows_same_meta(&self, other: &Self) -> bool {
+        self.meta() == other.meta() || self.differs_invisibly(&other.profile)
     }
 
     /// Returns the text by which a transport with a directory reaches the member. It is encoded as a

@@ -52,11 +52,14 @@ impl Timeline {
     /// Applies an event to the members, stores it, and sends it to all subscribers.
     pub(crate) fn publish(&self, tallies: &Tallies, at: SystemTime, kind: EventKind) {
         let mut now = self.write();
+        let is_hidden = now.is_hidden(&kind);
         now.apply(&kind);
         let version = now.version;
         let event = now.ring.merge(kind, at, version);
         self.subscribers.publish(tallies, event.kind.bytes(), || event.clone());
-        tallies.add(Tally::EventsDropped, now.ring.push(event));
+        if !is_hidden {
+            tallies.add(Tally::EventsDropped, now.ring.push(event));
+        }
     }
 
     /// Returns the number of membership changes so far.
@@ -115,6 +118,15 @@ impl Timeline {
 }
 
 impl Now {
+    /// Returns `true` for a change of hidden tags. They are frequent, and would push the failures of
+    /// members out of the history.
+    fn is_hidden(&self, kind: &EventKind) -> bool {
+        let EventKind::Member(MemberChange { change: Change::Renewed, member, .. }) = kind else {
+            return false;
+        };
+        self.members.get(member.name_bytes()).is_some_and(|known| known.0.meta() != member.meta())
+    }
+
     fn apply(&mut self, kind: &EventKind) {
         match kind {
             EventKind::Member(MemberChange { change, member, .. }) => {

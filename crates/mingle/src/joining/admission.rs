@@ -12,6 +12,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 use tracing::warn;
 
+use crate::hidden::visible_tags;
 use crate::queues::work::{Consumer, WorkQueue, WorkQueues};
 use crate::sync::lock;
 
@@ -94,7 +95,7 @@ impl Joiner {
     /// Returns the tags from the meta.
     #[must_use]
     pub fn tags(&self) -> std::collections::BTreeMap<String, String> {
-        memberlist::tags::decode(&self.meta)
+        visible_tags(&self.meta)
     }
 
     /// Refuses the member. It gets the reason, and Go members log it too.

@@ -70,6 +70,7 @@
 //! [`Builder::tag`]: crate::Builder::tag
 //! [`Cluster::set_tag`]: crate::Cluster::set_tag
 
+mod hidden;
 mod read;
 mod write;
 
@@ -79,6 +80,7 @@ pub use mingle_wire::MAX_META;
 use mingle_wire::Versions;
 use serde::de::DeserializeOwned;
 
+pub use self::hidden::HiddenTag;
 pub(crate) use self::write::Fields;
 #[doc(no_inline)]
 pub use crate::error::MetadataError;

@@ -85,10 +85,8 @@ impl<T: Default> Group<T> {
                 self.waiting.push_back(GroupChange::Removed(Arc::clone(member)));
             }
         } else if let Some((known, _)) = self.members.get_mut(name) {
-            let shown = |member: &Member| {
-                (member.state, member.is_leaving(), member.address(), member.meta().to_vec())
-            };
-            let is_new = shown(known) != shown(member);
+            let shown = |member: &Member| (member.state, member.is_leaving(), member.address());
+            let is_new = shown(known) != shown(member) || !known.shows_same_meta(member);
             *known = Arc::clone(member);
             if is_new {
                 self.waiting.push_back(GroupChange::Updated(Arc::clone(member)));
