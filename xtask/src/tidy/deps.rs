@@ -7,7 +7,8 @@ use super::finding::Finding;
 use super::packages::{Kind, Package};
 
 /// The packages that use no clock, entropy or I/O.
-pub(super) const PURE: [&str; 7] = [
+pub(super) const PURE: [&str; 8] = [
+    "mingle-catalogue",
     "mingle-leases",
     "mingle-wire",
     "mingle-proto",
@@ -18,7 +19,7 @@ pub(super) const PURE: [&str; 7] = [
 ];
 
 /// The packages of the workspace, each with those that it may depend on.
-const ALLOWED: [(&str, &[&str]); 16] = [
+const ALLOWED: [(&str, &[&str]); 18] = [
     ("mingle-wire", &[]),
     ("mingle-proto", &["mingle-wire"]),
     ("mingle-serf", &["mingle-wire", "mingle-proto"]),
@@ -28,6 +29,8 @@ const ALLOWED: [(&str, &[&str]); 16] = [
     ("mingle-leases", &[]),
     ("mingle-council", &["mingle", "mingle-leases"]),
     ("mingle-store", &["mingle"]),
+    ("mingle-catalogue", &[]),
+    ("mingle-services", &["mingle", "mingle-catalogue"]),
     (
         "mingle",
         &[
@@ -40,7 +43,10 @@ const ALLOWED: [(&str, &[&str]); 16] = [
         ],
     ),
     // The simulator is only for tests, which replay an agent's recordings.
-    ("mingle-agent", &["mingle", "mingle-store", "mingle-council", "mingle-sim"]),
+    (
+        "mingle-agent",
+        &["mingle", "mingle-store", "mingle-council", "mingle-services", "mingle-sim"],
+    ),
     (
         "mingle-sim",
         &[
@@ -48,6 +54,7 @@ const ALLOWED: [(&str, &[&str]); 16] = [
             "mingle-proto",
             "mingle-messaging",
             "mingle-leases",
+            "mingle-catalogue",
             "mingle-reconcile",
             "mingle-rumor",
         ],

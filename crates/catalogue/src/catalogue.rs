@@ -1,0 +1,329 @@
+//! The state machine, which connects the other parts.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::announcement::Announcement;
+use crate::definitions::{Definitions, List};
+use crate::fetches::{Fetch, Fetches, MAX_HASHES};
+use crate::index::Index;
+use crate::isolation::{CutOff, Isolation};
+use crate::offer::{Announcer, Offer};
+use crate::record::{Member, Presence, Record};
+use crate::{Hash, Instance, Instances};
+
+/// All instances as one node sees them.
+///
+/// After each batch of inputs, and at the time of [`Catalogue::poll_timeout`], call
+/// [`Catalogue::poll_output`] until it returns `None`.
+#[derive(Debug)]
+pub struct Catalogue {
+    local: Arc<str>,
+    members: BTreeMap<Arc<str>, Record>,
+    /// The number of members that answer, this node included.
+    answering: usize,
+    /// The times at which the doubt about a member may change.
+    deadlines: BTreeSet<(Duration, Arc<str>)>,
+    definitions: Definitions,
+    fetches: Fetches,
+    announcer: Announcer,
+    isolation: Isolation,
+    index: Index,
+    counters: Counters,
+}
+
+/// Something that the driver must do.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Output {
+    /// Set the local member's tag and broadcast it, or remove it. If that fails, call
+    /// [`Catalogue::announce_again`].
+    Announce(Option<String>),
+    /// Ask a member for [`Catalogue::definitions`].
+    Fetch(Fetch),
+}
+
+/// The state of a catalogue, and the numbers of what has happened to it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Counters {
+    /// The different lists of services that are stored.
+    pub definitions: usize,
+    /// The lists that live members announce, and that have not arrived.
+    pub missing: usize,
+    /// The requests for definitions.
+    pub fetches: u64,
+    /// Those that did not bring the list that their member should have had.
+    pub fetches_failed: u64,
+    /// The tags and definitions of peers that were invalid, or for which there was no room.
+    pub refused: u64,
+    /// The changes of the local member's tag.
+    pub announcements: u64,
+}
+
+/// The most bytes in an answer.
+const MAX_ANSWER: usize = 1 << 20;
+
+impl Catalogue {
+    /// Starts with the local member alone. Versions begin at `version`, which also varies the choice
+    /// of peers. Take it from the clock, so that clients notice a restart.
+    #[must_use]
+    pub fn new(local: &str, ip: IpAddr, version: u64) -> Self {
+        let local = Arc::<str>::from(local);
+        let record = Record::new(ip, Presence::Alive, Duration::ZERO);
+        Self {
+            members: BTreeMap::from([(Arc::clone(&local), record)]),
+            local,
+            answering: 1,
+            deadlines: BTreeSet::new(),
+            definitions: Definitions::default(),
+            fetches: Fetches::default(),
+            announcer: Announcer::default(),
+            isolation: Isolation::default(),
+            index: Index::new(version),
+            counters: Counters::default(),
+        }
+    }
+
+    /// Replaces the services of the local member. This catalogue lists them at once.
+    pub fn offer(&mut self, now: Duration, offer: Offer) {
+        let (local, announced) = (Arc::clone(&self.local), offer.announcement());
+        self.with_list(now, &offer.list, |this| {
+            this.change(now, &local, |record| record.announced = announced);
+        });
+        self.announcer.offer(offer);
+    }
+
+    /// Repeats the last [`Output::Announce`] when the rate allows it.
+    pub fn announce_again(&mut self) {
+        self.announcer.repeat();
+    }
+
+    /// Takes the present state of a member. The tag of the local one is ignored.
+    pub fn handle_member(&mut self, now: Duration, member: Member<'_>) {
+        let Member { name, ip, presence, tag, tags } = member;
+        let name = self.members.get_key_value(name).map_or_else(|| name.into(), |it| it.0.clone());
+        let announced = tag.map(Announcement::parse);
+        self.counters.refused += u64::from(announced == Some(None));
+        let before = self.members.entry(Arc::clone(&name)).or_insert_with(|| {
+            self.answering += usize::from(presence.answers());
+            Record::new(ip, presence, now)
+        });
+        match presence {
+            Presence::Alive | Presence::Leaving | Presence::Ended => self.isolation.forget(&name),
+            Presence::Suspect | Presence::Silent if before.presence.answers() => {
+                self.isolation.fall_silent(&name, now);
+            }
+            Presence::Suspect | Presence::Silent => {}
+        }
+        self.answering -= usize::from(before.presence.answers());
+        self.answering += usize::from(presence.answers());
+        let is_local = name == self.local;
+        self.change(now, &name, |record| {
+            if record.presence != presence {
+                (record.presence, record.since) = (presence, now);
+            }
+            if presence.answers() {
+                record.is_leaving = presence == Presence::Leaving;
+            }
+            (record.ip, record.tags) = (ip, (is_local || tag.is_some()).then(|| Arc::new(tags)));
+            if !is_local {
+                record.announced = announced.flatten();
+            }
+        });
+    }
+
+    /// Removes a member that has left or is forgotten, with its instances. The local one stays as
+    /// leaving.
+    pub fn remove_member(&mut self, now: Duration, name: &str) {
+        let Some((name, record)) = self.members.get_key_value(name) else { return };
+        let (name, ip) = (Arc::clone(name), record.ip);
+        let presence = if name == self.local { Presence::Leaving } else { Presence::Ended };
+        self.handle_member(now, Member::new(&name, ip, presence, None));
+        if name != self.local {
+            let record = self.members.remove(&name).expect("it was there");
+            record.deadlines().for_each(|at| _ = self.deadlines.remove(&(at, Arc::clone(&name))));
+        }
+    }
+
+    /// Returns the names of all members that it knows.
+    pub fn members(&self) -> impl Iterator<Item = &Arc<str>> {
+        self.members.keys()
+    }
+
+    /// Notes that a probe of this node has made a member suspect.
+    pub const fn handle_failed_probe(&mut self) {
+        self.isolation.note_failed_probe();
+    }
+
+    /// Notes that a member has answered a probe, or has sent news.
+    pub const fn handle_contact(&mut self) {
+        self.isolation.note_contact();
+    }
+
+    /// Returns `true` if [`Catalogue::handle_contact`] would have an effect.
+    #[must_use]
+    pub const fn awaits_contact(&self) -> bool {
+        self.isolation.awaits_contact()
+    }
+
+    /// Answers the [`Fetch`] of a peer with those of its lists that are here.
+    #[must_use]
+    pub fn definitions(&self, hashes: &[Hash]) -> Vec<Vec<u8>> {
+        let announced = self.announcer.announced().map(|offer| &offer.list);
+        let find = |&hash| self.definitions.get(hash).or(announced.filter(|it| it.hash == hash));
+        let mut bytes = 0;
+        let lists = hashes.iter().take(MAX_HASHES).filter_map(find);
+        let fitting = lists.take_while(|list| {
+            bytes += list.bytes.len();
+            bytes <= MAX_ANSWER
+        });
+        fitting.map(|list| list.bytes.to_vec()).collect()
+    }
+
+    /// Ends a [`Fetch`] with its answer, which is empty after a failure.
+    pub fn handle_definitions(&mut self, now: Duration, fetch: &Fetch, answer: Vec<Vec<u8>>) {
+        for list in answer.into_iter().take(MAX_HASHES).map(List::decode) {
+            if fetch.hashes.contains(&list.hash) && !self.definitions.is_full() {
+                self.counters.refused += u64::from(list.services.contains(&None));
+                self.with_list(now, &Arc::new(list), |_| {});
+            } else {
+                self.counters.refused += 1;
+            }
+        }
+        self.counters.fetches_failed += u64::from(self.fetches.end(now, fetch));
+    }
+
+    /// Applies the time, and returns the next thing to do.
+    pub fn poll_output(&mut self, now: Duration) -> Option<Output> {
+        let mut names = self.isolation.update(now, self.answering);
+        while self.deadlines.first().is_some_and(|&(at, _)| at <= now) {
+            names.extend(self.deadlines.pop_first().map(|(_, name)| name));
+        }
+        for name in names {
+            self.change(now, &name, |_| {});
+        }
+        if let Some(offer) = self.announcer.poll(now) {
+            self.counters.announcements += 1;
+            return Some(Output::Announce(offer.tag()));
+        }
+        self.fetch(now).map(Output::Fetch)
+    }
+
+    /// Returns the next time at which something happens without an input.
+    #[must_use]
+    pub fn poll_timeout(&self) -> Option<Duration> {
+        let member = self.deadlines.first().map(|&(at, _)| at);
+        [member, self.isolation.due(), self.announcer.due(), self.fetches.due()]
+            .into_iter()
+            .flatten()
+            .min()
+    }
+
+    /// Returns the services whose instances have changed since the last call.
+    pub fn take_changed(&mut self) -> BTreeSet<Arc<str>> {
+        self.index.take_changed()
+    }
+
+    /// Returns the instances of the service with this name in lower case.
+    #[must_use]
+    pub fn instances(&self, name: &str) -> &Instances {
+        self.index.get(name)
+    }
+
+    /// Returns all services that have instances, ordered by name.
+    pub fn services(&self) -> impl Iterator<Item = (&Arc<str>, &Instances)> {
+        self.index.iter()
+    }
+
+    /// Returns the version of the last change of any service.
+    #[must_use]
+    pub const fn version(&self) -> u64 {
+        self.index.version()
+    }
+
+    /// Returns `true` while a change of the local member's services waits for its turn.
+    #[must_use]
+    pub fn is_announcing(&self) -> bool {
+        self.announcer.due().is_some()
+    }
+
+    /// Returns the state of being cut off, if this node is.
+    #[must_use]
+    pub fn cut_off(&self, now: Duration) -> Option<CutOff> {
+        self.isolation.cut_off(now)
+    }
+
+    /// Returns the counters.
+    #[must_use]
+    pub fn counters(&self) -> Counters {
+        Counters {
+            definitions: self.definitions.len(),
+            missing: self.fetches.len(),
+            ..self.counters
+        }
+    }
+
+    fn fetch(&mut self, now: Duration) -> Option<Fetch> {
+        self.fetches.due().filter(|&due| due <= now)?;
+        let seed = postcard::to_stdvec(&(&self.local, self.version(), self.counters.fetches));
+        let random = usize::try_from(Hash::of(&seed.unwrap_or_default()).0 >> 32).unwrap_or(0);
+        // Only members that offer services are known to have a catalogue.
+        let others = self.members.iter().filter(|(name, record)| {
+            **name != self.local && record.presence.answers() && record.announced.is_some()
+        });
+        let other = || others.clone().nth(random.checked_rem(others.clone().count())?);
+        let fetch = self.fetches.poll(now, random, || other().map(|(name, _)| Arc::clone(name)))?;
+        self.counters.fetches += 1;
+        Some(fetch)
+    }
+
+    /// Makes a list known to the members that wait for it, and to a change. It stays if one uses it.
+    fn with_list(&mut self, now: Duration, list: &Arc<List>, change: impl FnOnce(&mut Self)) {
+        self.definitions.hold(list);
+        change(self);
+        for name in self.fetches.arrive(list.hash) {
+            self.change(now, &name, |_| {});
+        }
+        self.definitions.release(list.hash);
+    }
+
+    /// Changes the record of a member, and then everything that follows from it.
+    fn change(&mut self, now: Duration, name: &Arc<str>, change: impl FnOnce(&mut Record)) {
+        let Some(record) = self.members.get_mut(name) else { return };
+        record.deadlines().for_each(|at| _ = self.deadlines.remove(&(at, Arc::clone(name))));
+        let (was_missing, old) = (record.missing(), record.shown.as_ref().map(|it| it.0.clone()));
+        change(record);
+        let shown = record.announced.as_ref().map(|Announcement { hash, statuses }| {
+            self.definitions.get(*hash).map(|list| (Arc::clone(list), statuses.clone()))
+        });
+        if let Some(None) = shown {
+            record.behind_since.get_or_insert(now);
+        } else {
+            (record.shown, record.behind_since) = (shown.flatten(), None);
+            record.shown.iter().for_each(|(list, _)| self.definitions.hold(list));
+            old.iter().for_each(|list| self.definitions.release(list.hash));
+        }
+        if record.missing() != was_missing {
+            was_missing.into_iter().for_each(|hash| self.fetches.forget(hash, name));
+            record.missing().into_iter().for_each(|hash| self.fetches.want(hash, name));
+        }
+        let later = record.deadlines().filter(|&at| at > now);
+        self.deadlines.extend(later.map(|at| (at, Arc::clone(name))));
+        let new = record.instances(name, record.doubt(now, self.isolation.excuses(name)));
+        self.list(name, old.as_deref(), new);
+    }
+
+    /// Replaces the instances of a member in the index.
+    fn list(&mut self, member: &str, old: Option<&List>, new: Vec<Instance>) {
+        let old = old.iter().flat_map(|list| list.services.iter().flatten());
+        let mut by_name = BTreeMap::from_iter(old.map(|it| (it.name.clone(), Vec::new())));
+        for instance in new {
+            by_name.entry(instance.service.name.clone()).or_default().push(instance);
+        }
+        for (name, instances) in by_name {
+            self.index.replace(&name, member, instances);
+        }
+    }
+}

@@ -1,0 +1,103 @@
+//! Decides which member to ask for the definitions that are missing.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::Hash;
+
+/// A request for definitions. Pass its result to
+/// [`Catalogue::handle_definitions`](crate::Catalogue::handle_definitions), even if it fails.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Fetch {
+    /// The member to ask.
+    pub from: Arc<str>,
+    /// The definitions. The member is chosen for the first, and may have the others.
+    pub hashes: Vec<Hash>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Fetches {
+    missing: BTreeMap<Hash, Missing>,
+    /// The hashes in running requests.
+    asked: BTreeSet<Hash>,
+    running: usize,
+}
+
+#[derive(Debug, Default)]
+struct Missing {
+    /// The live members that announce it.
+    members: BTreeSet<Arc<str>>,
+    due: Duration,
+    failures: u32,
+}
+
+/// The most hashes in a request.
+pub(crate) const MAX_HASHES: usize = 256;
+const MAX_RUNNING: usize = 4;
+const FIRST_PAUSE: Duration = Duration::from_millis(100);
+const LONGEST_PAUSE: Duration = Duration::from_secs(10);
+
+impl Fetches {
+    pub(crate) fn len(&self) -> usize {
+        self.missing.len()
+    }
+
+    pub(crate) fn want(&mut self, hash: Hash, member: &Arc<str>) {
+        self.missing.entry(hash).or_default().members.insert(Arc::clone(member));
+    }
+
+    pub(crate) fn forget(&mut self, hash: Hash, member: &str) {
+        let Some(missing) = self.missing.get_mut(&hash) else { return };
+        missing.members.remove(member);
+        if missing.members.is_empty() {
+            self.missing.remove(&hash);
+        }
+    }
+
+    /// Notes that a list is there, and returns the members that waited for it.
+    pub(crate) fn arrive(&mut self, hash: Hash) -> BTreeSet<Arc<str>> {
+        self.missing.remove(&hash).map(|missing| missing.members).unwrap_or_default()
+    }
+
+    fn waiting(&self) -> impl Iterator<Item = (&Hash, &Missing)> {
+        let has_room = self.running < MAX_RUNNING;
+        self.missing.iter().filter(move |(hash, _)| has_room && !self.asked.contains(hash))
+    }
+
+    pub(crate) fn due(&self) -> Option<Duration> {
+        self.waiting().map(|(_, missing)| missing.due).min()
+    }
+
+    /// Returns the next request. `random` spreads the requests of all nodes. `other` returns any member
+    /// with a catalogue, which gets every second attempt, because this node may not reach the owner.
+    pub(crate) fn poll(
+        &mut self,
+        now: Duration,
+        random: usize,
+        other: impl FnOnce() -> Option<Arc<str>>,
+    ) -> Option<Fetch> {
+        let mut due = Vec::from_iter(self.waiting().filter(|(_, missing)| missing.due <= now));
+        let first = random.checked_rem(due.len())?;
+        due.rotate_left(first);
+        let Missing { members, failures, .. } = due[0].1;
+        let owner = || members.iter().nth(random % members.len()).cloned();
+        let from = (failures % 2 == 1).then(other).flatten().or_else(owner)?;
+        let hashes = Vec::from_iter(due.iter().take(MAX_HASHES).map(|&(&hash, _)| hash));
+        self.asked.extend(&hashes);
+        self.running += 1;
+        Some(Fetch { from, hashes })
+    }
+
+    /// Ends a request. Returns `true` if it has not brought the list for which its member was chosen.
+    pub(crate) fn end(&mut self, now: Duration, fetch: &Fetch) -> bool {
+        self.running -= 1;
+        self.asked.retain(|hash| !fetch.hashes.contains(hash));
+        let Some(missing) = self.missing.get_mut(&fetch.hashes[0]) else { return false };
+        let pause = FIRST_PAUSE.saturating_mul(2_u32.saturating_pow(missing.failures));
+        missing.due = now + pause.min(LONGEST_PAUSE);
+        missing.failures = missing.failures.wrapping_add(1);
+        true
+    }
+}

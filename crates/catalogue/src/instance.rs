@@ -1,0 +1,159 @@
+//! The services of all members, as one node sees them.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::net::{IpAddr, SocketAddr};
+use std::ops::Deref;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::Service;
+
+/// The health of an instance. A greater value is worse.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Status {
+    /// It works.
+    Passing,
+    /// It may work, and gets traffic only if no instance is passing.
+    Warning,
+    /// It is about to stop, and gets no new traffic.
+    Draining,
+    /// It does not work.
+    Critical,
+}
+
+impl Status {
+    /// All values, from the best to the worst.
+    pub const ALL: [Self; 4] = [Self::Passing, Self::Warning, Self::Draining, Self::Critical];
+
+    /// Returns the name in lower case.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Passing => "passing",
+            Self::Warning => "warning",
+            Self::Draining => "draining",
+            Self::Critical => "critical",
+        }
+    }
+}
+
+impl fmt::Display for Status {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.as_str())
+    }
+}
+
+/// A reason not to rely on the status that a member has reported.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Doubt {
+    /// The member has been suspect for more than a second.
+    Suspect,
+    /// The member is dead.
+    Dead,
+    /// The member is leaving.
+    Leaving,
+    /// The member has had other services for 30 seconds, and their definitions have not arrived.
+    Outdated,
+    /// The member is silent, but this node is [cut off](crate::CutOff), so its last status stays.
+    CutOff,
+}
+
+impl Doubt {
+    /// Returns the best status that an instance with this doubt can have.
+    #[must_use]
+    pub const fn status(self) -> Status {
+        match self {
+            Self::CutOff => Status::Passing,
+            Self::Suspect | Self::Outdated => Status::Warning,
+            Self::Leaving => Status::Draining,
+            Self::Dead => Status::Critical,
+        }
+    }
+}
+
+impl fmt::Display for Doubt {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Suspect => "its member does not answer",
+            Self::Dead => "its member is dead",
+            Self::Leaving => "its member is leaving",
+            Self::Outdated => "its member has new definitions, which have not arrived here",
+            Self::CutOff => "this is its last known status, because this node is cut off",
+        })
+    }
+}
+
+/// One member's offer of a service.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Instance {
+    /// The name of the member. Peers choose it, so escape it before you show it.
+    pub member: Arc<str>,
+    /// The IP address of the member.
+    pub member_ip: IpAddr,
+    /// The tags of the member, such as its zone. Escape them too.
+    pub member_tags: Arc<BTreeMap<String, String>>,
+    /// The definition.
+    pub service: Arc<Service>,
+    /// The status that the member has last reported.
+    pub reported: Status,
+    /// The reason why that may no longer be true.
+    pub doubt: Option<Doubt>,
+}
+
+impl Instance {
+    /// Returns the address to which clients connect.
+    #[must_use]
+    pub fn address(&self) -> SocketAddr {
+        SocketAddr::new(self.service.address.unwrap_or(self.member_ip), self.service.port)
+    }
+
+    /// Returns the status, with what this node knows about the member.
+    #[must_use]
+    pub fn status(&self) -> Status {
+        self.doubt.map_or(self.reported, |doubt| self.reported.max(doubt.status()))
+    }
+}
+
+/// All instances of a service at one moment, ordered by member and id. It is cheap to clone.
+#[derive(Clone, Debug)]
+pub struct Instances {
+    pub(crate) all: Arc<Vec<Instance>>,
+    pub(crate) version: u64,
+}
+
+impl Instances {
+    /// Returns a number that rises with each change of these instances. Each node has its own.
+    #[must_use]
+    pub const fn version(&self) -> u64 {
+        self.version
+    }
+
+    /// Returns those that should get traffic: the passing ones, or else those with a warning.
+    pub fn healthy(&self) -> impl Iterator<Item = &Instance> + Clone {
+        self.healthy_among(|_| true)
+    }
+
+    /// Returns the healthy ones as if only those existed that a condition selects.
+    pub fn healthy_among(
+        &self,
+        selects: impl Fn(&Instance) -> bool + Clone,
+    ) -> impl Iterator<Item = &Instance> + Clone {
+        let selected = self.iter().filter(move |instance| selects(instance));
+        let has_passing = selected.clone().any(|instance| instance.status() == Status::Passing);
+        let wanted = if has_passing { Status::Passing } else { Status::Warning };
+        selected.filter(move |instance| instance.status() == wanted)
+    }
+}
+
+impl Deref for Instances {
+    type Target = [Instance];
+
+    fn deref(&self) -> &[Instance] {
+        &self.all
+    }
+}

@@ -1,0 +1,227 @@
+//! Scripts for one catalogue, whose peers are other catalogues.
+
+#![expect(clippy::unwrap_used, reason = "a test that panics has failed, as it should")]
+
+use std::net::{IpAddr, Ipv4Addr};
+use std::time::Duration;
+
+use mingle_catalogue::Presence::{Alive, Ended, Leaving, Silent, Suspect};
+use mingle_catalogue::Status::{Critical, Passing};
+use mingle_catalogue::{
+    Catalogue, Fetch, Member, Offer, OfferError, Output, Presence, Service, Status,
+};
+
+const IP: IpAddr = IpAddr::V4(Ipv4Addr::new(10, 0, 0, 1));
+
+fn web(port: u16, status: Status) -> Offer {
+    Offer::new([(Service::new("web", port), status)]).unwrap()
+}
+
+/// A catalogue, and the offers that it can fetch.
+struct Script {
+    here: Catalogue,
+    now: Duration,
+    owners: Vec<Catalogue>,
+    fetches: Vec<Fetch>,
+    tags: Vec<(u64, Option<String>)>,
+}
+
+impl Script {
+    /// Begins with members `m0`, `m1` and so on that offer `web` on port 80.
+    fn new(others: usize) -> Self {
+        let (here, now) = (Catalogue::new("here", IP, 1), Duration::ZERO);
+        let mut script = Self { here, now, owners: vec![], fetches: vec![], tags: vec![] };
+        script.publish(&web(80, Passing));
+        (0..others).for_each(|member| script.set(member, Alive));
+        script
+    }
+
+    fn publish(&mut self, offer: &Offer) {
+        let mut owner = Catalogue::new("owner", IP, 1);
+        owner.offer(self.now, offer.clone());
+        self.owners.push(owner);
+    }
+
+    fn set(&mut self, member: usize, presence: Presence) {
+        self.announce(member, presence, &web(80, Passing));
+    }
+
+    fn announce(&mut self, member: usize, presence: Presence, offer: &Offer) {
+        let (name, tag) = (&format!("m{member}"), offer.tag());
+        self.here.handle_member(self.now, Member::new(name, IP, presence, tag.as_deref()));
+        self.wait(0);
+    }
+
+    fn wait(&mut self, seconds: u64) {
+        let end = self.now + Duration::from_secs(seconds);
+        loop {
+            match self.here.poll_output(self.now) {
+                Some(Output::Announce(tag)) => self.tags.push((self.now.as_secs(), tag)),
+                Some(Output::Fetch(fetch)) => {
+                    let lists = self.owners.iter().flat_map(|it| it.definitions(&fetch.hashes));
+                    self.here.handle_definitions(self.now, &fetch, lists.collect());
+                    self.fetches.push(fetch);
+                }
+                None if self.now == end => return,
+                None => self.now = self.here.poll_timeout().map_or(end, |due| due.min(end)),
+            }
+        }
+    }
+
+    /// Returns the first letter of the status of each instance.
+    fn statuses(&self) -> String {
+        self.here.instances("web").iter().map(|it| &it.status().as_str()[..1]).collect()
+    }
+}
+
+#[test]
+fn an_instance_follows_its_member() {
+    let mut script = Script::new(4);
+    assert_eq!((script.statuses().as_str(), script.fetches.len()), ("pppp", 1));
+    script.set(0, Suspect);
+    assert_eq!(script.statuses(), "pppp");
+    script.wait(1);
+    script.set(1, Leaving);
+    script.set(2, Ended);
+    assert_eq!(script.statuses(), "wdcp");
+    assert_eq!(script.here.instances("web").healthy().count(), 1);
+    script.announce(3, Alive, &web(80, Critical));
+    let instances = script.here.instances("web");
+    assert_eq!(Vec::from_iter(instances.healthy().map(|it| &*it.member)), ["m0"]);
+    (0..4).for_each(|member| script.here.remove_member(script.now, &format!("m{member}")));
+    assert_eq!((script.here.services().count(), script.here.counters().definitions), (0, 0));
+    assert_eq!(script.here.poll_timeout(), None);
+}
+
+#[test]
+fn a_version_rises_only_with_its_own_service() {
+    let mut script = Script::new(1);
+    let both = |db| Offer::new([(Service::new("web", 80), Passing), (Service::new("db", 1), db)]);
+    let versions = |script: &Script| ["web", "db"].map(|it| script.here.instances(it).version());
+    let (first, mut last) = (versions(&script)[0], versions(&script)[1]);
+    script.publish(&both(Passing).unwrap());
+    script.here.take_changed();
+    for offer in [both(Passing).unwrap(), both(Critical).unwrap(), web(80, Passing)] {
+        script.announce(0, Alive, &offer);
+        assert_eq!(Vec::from_iter(script.here.take_changed()), ["db".into()]);
+        let [web, db] = versions(&script);
+        assert!(web == first && db > std::mem::replace(&mut last, db));
+    }
+}
+
+#[test]
+fn old_definitions_stay_until_new_ones_arrive_and_other_members_are_asked_too() {
+    let mut script = Script::new(4);
+    script.announce(0, Alive, &web(81, Critical));
+    script.wait(29);
+    assert_eq!((script.statuses().as_str(), script.here.counters().missing), ("pppp", 1));
+    script.wait(600);
+    assert_eq!(script.statuses(), "wppp");
+    assert!(script.fetches.len() < 80 && script.fetches[1..].iter().any(|it| &*it.from != "m0"));
+    script.publish(&web(81, Critical));
+    script.wait(10);
+    assert_eq!((script.statuses().as_str(), script.here.counters().missing), ("cppp", 0));
+}
+
+#[test]
+fn a_node_that_is_cut_off_keeps_instances_for_five_minutes() {
+    let mut script = Script::new(4);
+    (0..2).for_each(|member| script.set(member, Silent));
+    script.wait(10);
+    assert_eq!((script.statuses().as_str(), script.here.cut_off(script.now)), ("ccpp", None));
+    script.set(2, Suspect);
+    script.wait(1);
+    assert_eq!(script.statuses(), "pppp");
+    script.set(2, Silent);
+    script.set(3, Ended);
+    script.wait(288);
+    assert_eq!(script.statuses(), "pppc");
+    assert_eq!(script.here.cut_off(script.now).unwrap().left.as_secs(), 1);
+    script.wait(1);
+    assert_eq!((script.statuses().as_str(), script.here.cut_off(script.now)), ("cccc", None));
+}
+
+#[test]
+fn closed_ports_old_deaths_and_a_single_member_do_not_cut_a_node_off() {
+    for (others, presence, pause) in [(4, Ended, 0), (4, Silent, 61), (1, Silent, 0)] {
+        let mut script = Script::new(others);
+        for member in 0..others {
+            script.set(member, presence);
+            script.wait(pause);
+        }
+        script.wait(2);
+        assert_eq!(script.statuses(), "c".repeat(others));
+    }
+}
+
+#[test]
+fn a_node_that_reaches_no_member_of_many_is_cut_off_until_they_have_had_time_to_return() {
+    let mut script = Script::new(9);
+    for member in 0..3 {
+        script.here.handle_failed_probe();
+        script.set(member, Silent);
+        script.wait(20);
+    }
+    assert_eq!(script.statuses(), "ppppppppp");
+    script.here.handle_contact();
+    script.set(0, Alive);
+    script.wait(9);
+    assert_eq!(script.statuses(), "ppppppppp");
+    script.wait(1);
+    assert_eq!(script.statuses(), "pccpppppp");
+}
+
+#[test]
+fn a_member_announces_once_a_second_and_ends_with_the_last_change() {
+    let mut script = Script::new(0);
+    for port in 1..=100 {
+        script.here.offer(script.now, web(port, Passing));
+        script.wait(u64::from(port % 50 == 0));
+        assert_eq!(script.here.instances("web")[0].address().port(), port);
+    }
+    script.here.announce_again();
+    script.wait(9);
+    let expected = [(0, 1), (0, 2), (0, 3), (1, 50), (2, 100), (3, 100)];
+    assert_eq!(script.tags, expected.map(|(at, port)| (at, web(port, Passing).tag())));
+}
+
+#[test]
+fn the_tag_and_the_hash_never_change() {
+    let service = Service::new("Web", 80).id("web-1").address(IP).tag("a").meta("b", "c").weight(2);
+    let offer = Offer::new([(service, Passing), (Service::new("db", 1), Critical)]).unwrap();
+    assert_eq!(offer.tag().unwrap(), "5fce2fb68eab7cb2.cp");
+}
+
+#[test]
+fn invalid_services_are_refused_with_a_remedy() {
+    let web = || Service::new("web", 80);
+    for (services, expected) in [
+        (vec![Service::new("a.b", 1)], "DNS cannot carry"),
+        (vec![Service::new("", 1)], "DNS cannot carry"),
+        (vec![Service::new(&"a".repeat(64), 1)], "DNS cannot carry"),
+        (vec![web().id("a b")], "without spaces"),
+        (vec![web().tag("a\nb")], "control character"),
+        (vec![web().meta("a", "\u{1b}")], "control character"),
+        (vec![web().weight(0)], "use 1 or more"),
+        (vec![web().address([0, 0, 0, 0].into())], "leave it out"),
+        (vec![web(), web()], "give each its own"),
+        (vec![web().tag("a".repeat(70_000))], "shorten"),
+        (vec![web(); 65], "remove some"),
+    ] {
+        let error: OfferError =
+            Offer::new(services.into_iter().map(|it| (it, Passing))).unwrap_err();
+        assert!(error.to_string().contains(expected), "{expected}: {error}");
+    }
+}
+
+#[test]
+fn bad_tags_and_definitions_that_were_not_asked_for_are_counted() {
+    let mut here = Catalogue::new("here", IP, 1);
+    for (name, tag) in [("a", "nonsense"), ("b", "00ff.p")] {
+        here.handle_member(Duration::ZERO, Member::new(name, IP, Alive, Some(tag)));
+    }
+    let Some(Output::Fetch(fetch)) = here.poll_output(Duration::ZERO) else { panic!("no fetch") };
+    here.handle_definitions(Duration::ZERO, &fetch, vec![vec![0xff; 9], vec![]]);
+    let counters = here.counters();
+    assert_eq!((counters.refused, counters.fetches_failed, counters.definitions), (3, 1, 0));
+}

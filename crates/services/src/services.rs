@@ -1,0 +1,242 @@
+//! The handle.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use mingle::Cluster;
+use mingle::error::MetaError;
+use mingle_catalogue::Offer;
+use tokio::sync::oneshot;
+
+use crate::shared::{Shared, State};
+use crate::task::Task;
+use crate::{Changes, Counters, CutOff, Instance, Instances, OfferError, Service, Status, Watch};
+
+/// The handle of a node's catalogue. It is cheap to clone, and works from any thread.
+///
+/// Dropping the last one withdraws the node's services. Names of services may have any case.
+#[derive(Clone, Debug)]
+pub struct Services {
+    shared: Arc<Shared>,
+    _open: Arc<oneshot::Sender<()>>,
+}
+
+/// The reason why the services of this node were not changed, or not announced.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// A definition is invalid, or there are too many.
+    #[error(transparent)]
+    Offer(#[from] OfferError),
+    /// The tag that announces services cannot be set.
+    #[error("services are announced in a tag, but {0}")]
+    Tag(#[from] MetaError),
+    /// This node offers no service with this id.
+    #[error("this member offers no service with the id {0:?}")]
+    Unknown(String),
+}
+
+impl Services {
+    /// Starts the catalogue of a node. Call it once for each node, and clone the handle.
+    ///
+    /// # Panics
+    ///
+    /// Panics outside of a tokio runtime.
+    #[must_use]
+    pub fn open(cluster: &Cluster) -> Self {
+        let (shared, (open, closed)) = (Arc::new(Shared::new(cluster)), oneshot::channel());
+        tokio::spawn(Task::new(&shared).run(closed));
+        Self { shared, _open: Arc::new(open) }
+    }
+
+    /// Checks services without offering them.
+    ///
+    /// # Errors
+    ///
+    /// Fails if one is invalid, if two have the same id, or if they exceed a limit.
+    pub fn check(services: impl IntoIterator<Item = Service>) -> Result<(), OfferError> {
+        Offer::new(services.into_iter().map(|service| (service, Status::Passing))).map(drop)
+    }
+
+    /// Offers a service, instead of one with the same id.
+    ///
+    /// # Errors
+    ///
+    /// Fails if it is invalid, if the node would have too many, or if its tags have no room.
+    pub fn offer(&self, service: Service, status: Status) -> Result<(), Error> {
+        self.change(|own| {
+            own.insert(service.id.clone(), (service, status));
+            Ok(())
+        })
+    }
+
+    /// Replaces all services of this node in one change.
+    ///
+    /// # Errors
+    ///
+    /// Fails like [`Services::offer`], or if two have the same id. Nothing changes then.
+    pub fn offer_only(
+        &self,
+        services: impl IntoIterator<Item = (Service, Status)>,
+    ) -> Result<(), Error> {
+        let services = Vec::from_iter(services);
+        Offer::new(services.iter().cloned())?;
+        self.change(|own| {
+            *own = services.into_iter().map(|it| (it.0.id.clone(), it)).collect();
+            Ok(())
+        })
+    }
+
+    /// Reports the health of a service of this node.
+    ///
+    /// # Errors
+    ///
+    /// Fails if it offers none with this id.
+    pub fn set_status(&self, id: &str, status: Status) -> Result<(), Error> {
+        self.change(|own| {
+            own.get_mut(id).ok_or_else(|| Error::Unknown(id.to_owned()))?.1 = status;
+            Ok(())
+        })
+    }
+
+    /// Ends the offer of a service.
+    ///
+    /// # Errors
+    ///
+    /// Fails if this node offers none with this id.
+    pub fn withdraw(&self, id: &str) -> Result<(), Error> {
+        self.change(|own| own.remove(id).map(drop).ok_or_else(|| Error::Unknown(id.to_owned())))
+    }
+
+    /// Waits until the last change of this node's services is on its way to all members. That takes up
+    /// to a second if there were several.
+    ///
+    /// # Errors
+    ///
+    /// Fails if other tags have taken the room meanwhile, or if the node has left or stopped. While it
+    /// runs, it tries again each second.
+    pub async fn announced(&self) -> Result<(), Error> {
+        self.wait(|state| match &state.announced {
+            Ok(tag) if *tag == state.wanted => Some(Ok(())),
+            Ok(_) => state.is_closed().then_some(Err(MetaError::Stopped.into())),
+            Err(error) => Some(Err(error.clone().into())),
+        })
+        .await
+    }
+
+    /// Waits until the services of all members that the node knows now are listed. Call it after a
+    /// join, with a timeout, because a member may not answer.
+    pub async fn caught_up(&self) {
+        self.shared.refresh_all();
+        self.shared.wake.notify_one();
+        let is_over = |state: &State| state.catalogue.counters().missing == 0 || state.is_closed();
+        self.wait(|state| is_over(state).then_some(())).await;
+    }
+
+    /// Returns all instances of a service, also those that are not [healthy](Instances::healthy).
+    #[must_use]
+    pub fn instances(&self, name: &str) -> Instances {
+        self.shared.lock().catalogue.instances(&name.to_ascii_lowercase()).clone()
+    }
+
+    /// Returns all services that have instances, by name.
+    #[must_use]
+    pub fn all(&self) -> BTreeMap<Arc<str>, Instances> {
+        let state = self.shared.lock();
+        state.catalogue.services().map(|(name, all)| (Arc::clone(name), all.clone())).collect()
+    }
+
+    /// Returns the version of the last change of any service.
+    #[must_use]
+    pub fn version(&self) -> u64 {
+        self.shared.lock().catalogue.version()
+    }
+
+    /// Returns a healthy instance. Many calls are spread over all of them, by their weights.
+    #[must_use]
+    pub fn pick(&self, name: &str) -> Option<Instance> {
+        // Multiples of the golden ratio are spread evenly, and so is every second or third of them.
+        const GOLDEN: u64 = 0x9e37_79b9_7f4a_7c15;
+        let instances = self.instances(name);
+        let mut state = self.shared.lock();
+        state.picks += 1;
+        let point = u128::from(state.picks.wrapping_mul(GOLDEN));
+        drop(state);
+        let weight = |instance: &Instance| u128::from(instance.service.weight);
+        let (point, mut sum) = ((point * instances.healthy().map(weight).sum::<u128>()) >> 64, 0);
+        let mut healthy = instances.healthy();
+        let found = healthy.find(|instance| {
+            sum += weight(instance);
+            point < sum
+        });
+        found.cloned()
+    }
+
+    /// Returns the healthy instance whose member has the shortest round trip from this node.
+    #[must_use]
+    pub fn nearest(&self, name: &str) -> Option<Instance> {
+        self.instances(name).healthy().min_by_key(|instance| self.distance(instance)).cloned()
+    }
+
+    /// Returns the round trip to the member of an instance: zero for this node, and [`Duration::MAX`]
+    /// until it is measured.
+    #[must_use]
+    pub fn distance(&self, instance: &Instance) -> Duration {
+        let cluster = &self.shared.cluster;
+        let own = (*instance.member == *cluster.name()).then_some(Duration::ZERO);
+        own.or_else(|| cluster.rtt(&instance.member)).unwrap_or(Duration::MAX)
+    }
+
+    /// Follows the instances of a service.
+    #[must_use]
+    pub fn watch(&self, name: &str) -> Watch {
+        Watch::new(&self.shared, name.to_ascii_lowercase().into())
+    }
+
+    /// Follows the changes of all services.
+    #[must_use]
+    pub fn changes(&self) -> Changes {
+        Changes::new(&self.shared, None)
+    }
+
+    /// Returns the state of being cut off, while this node keeps the last status of silent members.
+    #[must_use]
+    pub fn cut_off(&self) -> Option<CutOff> {
+        self.shared.lock().catalogue.cut_off(self.shared.now())
+    }
+
+    /// Returns the counters of the catalogue.
+    #[must_use]
+    pub fn counters(&self) -> Counters {
+        self.shared.lock().catalogue.counters()
+    }
+
+    fn change(
+        &self,
+        change: impl FnOnce(&mut BTreeMap<String, (Service, Status)>) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        let (shared, mut state) = (&self.shared, self.shared.lock());
+        let mut own = state.own.clone();
+        change(&mut own)?;
+        let offer = Offer::new(own.values().cloned())?;
+        // Only a longer tag can fail to fit. A status must change even if the tags are full.
+        if let Some(tag) = offer.tag().filter(|_| own.len() > state.own.len()) {
+            shared.tag.check(&shared.cluster, &tag)?;
+        }
+        (state.own, state.wanted) = (own, offer.tag());
+        state.catalogue.offer(shared.now(), offer);
+        shared.wake.notify_one();
+        Ok(())
+    }
+
+    async fn wait<T>(&self, result: impl Fn(&State) -> Option<T>) -> T {
+        let mut turns = self.shared.turns.subscribe();
+        loop {
+            if let Some(result) = result(&self.shared.lock()) {
+                return result;
+            }
+            turns.changed().await.expect("this handle keeps the sender");
+        }
+    }
+}

@@ -1,0 +1,168 @@
+//! The state that handles and the task share.
+
+use std::collections::BTreeMap;
+use std::ops::{Deref, DerefMut};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, SystemTime};
+
+use mingle::error::MetaError;
+use mingle::tags::HiddenTag;
+use mingle::{Cluster, Member, State as Belief};
+use mingle_catalogue::{Catalogue, Presence, Service, Status};
+use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
+
+#[derive(Debug)]
+pub(crate) struct Shared {
+    pub(crate) cluster: Cluster,
+    pub(crate) tag: HiddenTag,
+    /// Wakes the task after a handle has changed the catalogue.
+    pub(crate) wake: Notify,
+    /// Changes each time the task has done all its work.
+    pub(crate) turns: watch::Sender<()>,
+    origin: Instant,
+    state: Mutex<State>,
+}
+
+#[derive(Debug)]
+pub(crate) struct State {
+    pub(crate) catalogue: Catalogue,
+    /// The services of this node, by id.
+    pub(crate) own: BTreeMap<String, (Service, Status)>,
+    /// The tag that was set last, or the reason why that failed.
+    pub(crate) announced: Result<Option<String>, MetaError>,
+    /// The tag for `own`.
+    pub(crate) wanted: Option<String>,
+    /// The number of calls of `pick`, from a start that differs between nodes.
+    pub(crate) picks: u64,
+    /// The senders that wake the watchers of one service, and under `None` those of all. The map is
+    /// `None` once the task has ended.
+    watchers: Option<BTreeMap<Option<Arc<str>>, watch::Sender<()>>>,
+}
+
+/// The locked state. It wakes the watchers of changed services when it is dropped.
+pub(crate) struct Guard<'a>(MutexGuard<'a, State>);
+
+impl Shared {
+    pub(crate) fn new(cluster: &Cluster) -> Self {
+        // Microseconds stay below 2^53, so that versions fit into the numbers of JavaScript.
+        let micros = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_micros();
+        let version = u64::try_from(micros).unwrap_or_default().max(1);
+        let state = State {
+            catalogue: Catalogue::new(cluster.name(), cluster.local().address().ip(), version),
+            own: BTreeMap::new(),
+            announced: Ok(None),
+            wanted: None,
+            picks: version,
+            watchers: Some(BTreeMap::new()),
+        };
+        Self {
+            cluster: cluster.clone(),
+            tag: HiddenTag::new("svc"),
+            wake: Notify::new(),
+            turns: watch::Sender::new(()),
+            origin: Instant::now(),
+            state: Mutex::new(state),
+        }
+    }
+
+    pub(crate) fn lock(&self) -> Guard<'_> {
+        Guard(self.state.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    pub(crate) fn now(&self) -> Duration {
+        self.origin.elapsed()
+    }
+
+    pub(crate) fn instant(&self, time: Duration) -> Instant {
+        self.origin + time
+    }
+
+    /// Passes on the present state of a member. Events only say where to look, so their order and
+    /// their gaps do not matter.
+    pub(crate) fn refresh(&self, catalogue: &mut Catalogue, name: &str) {
+        let member = self.cluster.member(name);
+        let Some((member, presence)) = member.as_deref().and_then(|it| Some((it, presence(it)?)))
+        else {
+            return catalogue.remove_member(self.now(), name);
+        };
+        let (ip, tag) = (member.address().ip(), self.tag.of(member));
+        let member = mingle_catalogue::Member {
+            name,
+            ip,
+            presence,
+            tag: tag.as_deref(),
+            tags: member.tags(),
+        };
+        catalogue.handle_member(self.now(), member);
+    }
+
+    pub(crate) fn refresh_all(&self) {
+        let catalogue = &mut self.lock().catalogue;
+        let present = self.cluster.members();
+        let gone = catalogue.members().filter(|name| self.cluster.member(name).is_none());
+        for name in Vec::from_iter(gone.cloned()) {
+            self.refresh(catalogue, &name);
+        }
+        present.iter().for_each(|member| self.refresh(catalogue, member.name()));
+    }
+}
+
+/// Returns `None` for a member that has left.
+fn presence(member: &Member) -> Option<Presence> {
+    Some(match member.state {
+        Belief::Alive if member.is_leaving() => Presence::Leaving,
+        Belief::Alive => Presence::Alive,
+        Belief::Suspect => Presence::Suspect,
+        Belief::Dead if member.port_closed || member.has_withdrawn() => Presence::Ended,
+        Belief::Dead => Presence::Silent,
+        Belief::Left => return None,
+    })
+}
+
+impl State {
+    /// Returns a receiver that wakes after each change of a service, or of any. It closes at the end.
+    pub(crate) fn subscribe(&mut self, name: Option<Arc<str>>) -> watch::Receiver<()> {
+        let Some(watchers) = &mut self.watchers else { return watch::channel(()).1 };
+        watchers.entry(name).or_default().subscribe()
+    }
+
+    /// Frees the sender of a name if its last receiver is about to be dropped.
+    pub(crate) fn unsubscribe(&mut self, name: &Option<Arc<str>>) {
+        let Some(watchers) = &mut self.watchers else { return };
+        if watchers.get(name).is_some_and(|sender| sender.receiver_count() == 1) {
+            watchers.remove(name);
+        }
+    }
+
+    pub(crate) fn close(&mut self) {
+        self.watchers = None;
+    }
+
+    pub(crate) const fn is_closed(&self) -> bool {
+        self.watchers.is_none()
+    }
+}
+
+impl Deref for Guard<'_> {
+    type Target = State;
+
+    fn deref(&self) -> &State {
+        &self.0
+    }
+}
+
+impl DerefMut for Guard<'_> {
+    fn deref_mut(&mut self) -> &mut State {
+        &mut self.0
+    }
+}
+
+impl Drop for Guard<'_> {
+    fn drop(&mut self) {
+        let changed = self.catalogue.take_changed();
+        let Some(watchers) = self.watchers.as_ref().filter(|_| !changed.is_empty()) else { return };
+        let names = changed.into_iter().map(Some).chain([None]);
+        names.filter_map(|name| watchers.get(&name)).for_each(|sender| sender.send_replace(()));
+    }
+}

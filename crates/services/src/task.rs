@@ -1,0 +1,151 @@
+//! The task that connects the catalogue to the node.
+
+use std::future::pending;
+use std::sync::Arc;
+use std::time::Duration;
+
+use mingle::events::{Cause, MemberChange, Via};
+use mingle::messaging::Requests;
+use mingle::serf::Pongs;
+use mingle::{EventKind, Events, Request};
+use mingle_catalogue::{Fetch, Hash, Output};
+use serde::{Deserialize, Serialize};
+use tokio::sync::oneshot;
+use tokio::task::JoinSet;
+use tokio::time::sleep_until;
+use tracing::{info, warn};
+
+use crate::shared::Shared;
+
+/// Asks for the definitions with these hashes.
+#[derive(Serialize, Deserialize)]
+struct Definitions(Vec<Hash>);
+
+impl Request for Definitions {
+    const NAME: &'static str = "mingle.services";
+    type Response = Vec<Vec<u8>>;
+}
+
+/// The target of log lines. It stays when the module moves, because operators filter by it.
+const TARGET: &str = "mingle::services";
+const FETCH_WITHIN: Duration = Duration::from_secs(3);
+
+pub(crate) struct Task {
+    shared: Arc<Shared>,
+    events: Events,
+    requests: Requests<Definitions>,
+    /// The answers to probes, only while they would be news. A node at rest wakes no task for them.
+    pongs: Option<Pongs>,
+    fetches: JoinSet<(Fetch, Vec<Vec<u8>>)>,
+    is_cut_off: bool,
+}
+
+impl Task {
+    pub(crate) fn new(shared: &Arc<Shared>) -> Self {
+        let (events, requests) = (shared.cluster.events(), shared.cluster.requests());
+        let shared = Arc::clone(shared);
+        Self { shared, events, requests, pongs: None, fetches: JoinSet::new(), is_cut_off: false }
+    }
+
+    /// Runs until the node stops, or until `closed` completes. That withdraws the services.
+    pub(crate) async fn run(mut self, closed: oneshot::Receiver<()>) {
+        let shared = Arc::clone(&self.shared);
+        tokio::select! {
+            _ = closed => drop(shared.tag.set(&shared.cluster, None).await),
+            () = async { while self.turn().await {} } => {}
+        }
+        shared.lock().close();
+        shared.turns.send_replace(());
+    }
+
+    /// Does what is due, and then waits for one input. Returns `false` when the node has stopped.
+    async fn turn(&mut self) -> bool {
+        self.carry_out().await;
+        let shared = &*self.shared;
+        let due = shared.lock().catalogue.poll_timeout().map(|due| shared.instant(due));
+        tokio::select! {
+            event = self.events.next() => match event.map(|event| event.kind) {
+                Some(EventKind::Snapshot(_)) => shared.refresh_all(),
+                Some(EventKind::Member(change)) => self.on_change(&change),
+                Some(_) => {}
+                None => return false,
+            },
+            Some(request) = self.requests.next() => {
+                let lists = shared.lock().catalogue.definitions(&request.0);
+                // This fails if the peer has given up. It then asks again.
+                let _ = request.respond(&lists);
+            }
+            Some(Ok((fetch, lists))) = self.fetches.join_next() => {
+                shared.lock().catalogue.handle_definitions(shared.now(), &fetch, lists);
+            }
+            Some(_) = or_never(self.pongs.as_mut().map(Pongs::next)) => {
+                shared.lock().catalogue.handle_contact();
+            }
+            () = or_never(due.map(sleep_until)) => {}
+            () = shared.wake.notified() => {}
+        }
+        true
+    }
+
+    fn on_change(&self, MemberChange { member, evidence, .. }: &MemberChange) {
+        let catalogue = &mut self.shared.lock().catalogue;
+        match (&evidence.cause, evidence.via) {
+            (Cause::ProbeFailed(_), _) => catalogue.handle_failed_probe(),
+            (_, Via::Packet(_) | Via::Stream(_)) => catalogue.handle_contact(),
+            (_, Via::Own) => {}
+        }
+        self.shared.refresh(catalogue, member.name());
+    }
+
+    async fn carry_out(&mut self) {
+        let shared = Arc::clone(&self.shared);
+        let next = || shared.lock().catalogue.poll_output(shared.now());
+        while let Some(output) = next() {
+            match output {
+                Output::Announce(tag) => announce(&shared, tag).await,
+                Output::Fetch(fetch) => {
+                    let request = Definitions(fetch.hashes.clone());
+                    let asking =
+                        shared.cluster.request(&*fetch.from, &request).within(FETCH_WITHIN);
+                    self.fetches.spawn(async { (fetch, asking.await.unwrap_or_default()) });
+                }
+            }
+        }
+        let state = shared.lock();
+        let pongs = || self.pongs.take().unwrap_or_else(|| shared.cluster.pongs());
+        self.pongs = state.catalogue.awaits_contact().then(pongs);
+        let cut_off = state.catalogue.cut_off(shared.now());
+        // Without services, being cut off changes nothing here.
+        let cut_off = cut_off.filter(|_| state.catalogue.services().next().is_some());
+        match (std::mem::replace(&mut self.is_cut_off, cut_off.is_some()), cut_off) {
+            (false, Some(cut_off)) => warn!(
+                target: TARGET,
+                silent = cut_off.silent, seconds = cut_off.left.as_secs(),
+                "this node is cut off, and keeps the last known instances for a while; check its network"
+            ),
+            (true, None) => info!(target: TARGET, "instances follow their members again"),
+            (false, None) | (true, Some(_)) => {}
+        }
+        shared.turns.send_replace(());
+    }
+}
+
+async fn announce(shared: &Shared, tag: Option<String>) {
+    let result = shared.tag.set(&shared.cluster, tag.as_deref()).await;
+    let mut state = shared.lock();
+    // A node that is leaving takes no changes, and needs none.
+    if let Some(error) = result.as_ref().err().filter(|_| shared.cluster.local().state.is_live()) {
+        state.catalogue.announce_again();
+        if state.announced.is_ok() {
+            warn!(target: TARGET, %error, "other members do not learn of changes of services");
+        }
+    }
+    state.announced = result.map(|()| tag);
+}
+
+async fn or_never<F: Future>(future: Option<F>) -> F::Output {
+    match future {
+        Some(future) => future.await,
+        None => pending().await,
+    }
+}
