@@ -8,6 +8,7 @@ mod demo;
 mod error;
 mod exit;
 mod http;
+mod listener;
 mod output;
 mod process;
 #[cfg(test)]

@@ -18,7 +18,7 @@ struct Floors {
 
 const AGENT: Floors = Floors {
     src: "crates/agent/src/",
-    order: "main demo commands daemon http agent process settings api output exit error secrets",
+    order: "main demo commands daemon http listener agent process settings api output exit error secrets",
     upward: &[],
     // The commands are a client of the HTTP interface.
     apart: &[("commands", "daemon"), ("commands", "http"), ("commands", "agent")],

@@ -27,7 +27,7 @@ use crate::agent::stores::Stores;
 use crate::agent::{Agent, Security, moved};
 use crate::api::LeaveAnswer;
 use crate::exit::{self, Failure};
-use crate::http::{self, Connections};
+use crate::listener::{self, Connections};
 use crate::settings::cli::AgentArgs;
 use crate::settings::endpoint::{self, ListenAddress};
 use crate::settings::plan::{Advertised, LeaveOnSignal, Plan, Recording};
@@ -168,7 +168,7 @@ fn log_start(agent: &Agent) {
 
 async fn listen(plan: &Plan) -> Result<Connections, Failure> {
     let place = plan.http();
-    http::bind(&place, Arc::clone(&plan.access)).await.map_err(|error| {
+    listener::bind(&place, Arc::clone(&plan.access)).await.map_err(|error| {
         match (error.kind(), &place) {
             (io::ErrorKind::AddrInUse, ListenAddress::Address(address)) => {
                 in_use(plan, "--http", *address)

@@ -6,7 +6,8 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
 use crate::agent::Agent;
-use crate::http::{self, Connections};
+use crate::http;
+use crate::listener::Connections;
 
 /// Serves the clients of an agent until it is stopped.
 pub(crate) struct Server {

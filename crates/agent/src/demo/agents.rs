@@ -15,7 +15,7 @@ use crate::agent::stores::Stores;
 use crate::agent::{Agent, Security};
 use crate::daemon::Server;
 use crate::exit::Failure;
-use crate::http;
+use crate::listener;
 use crate::settings::access::Access;
 use crate::settings::choices::Profile;
 use crate::settings::endpoint::ListenAddress;
@@ -159,7 +159,7 @@ async fn start(
     };
     let place = ListenAddress::Address((Ipv4Addr::LOCALHOST, 0).into());
     let access = Arc::new(Access::loopback());
-    let listener = http::bind(&place, access).await.map_err(|error| failed(&error))?;
+    let listener = listener::bind(&place, access).await.map_err(|error| failed(&error))?;
     let bind = "127.0.0.1:0".parse().expect("it is an address");
     let net = NetTransport::bind(bind).await.map_err(|error| failed(&error))?;
     let builder = Cluster::builder(name).config(Config::local()).state(state).seeds(seed);

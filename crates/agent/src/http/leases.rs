@@ -14,12 +14,12 @@ use super::body::Body;
 use super::parameters::{self, AgentState, Pairs, named};
 use super::problem::Problems;
 use super::response::json;
-use super::slots::{Purpose, Slot};
 use super::{events, guard};
 use crate::agent::council;
 use crate::api::council::{HolderState, LeaseView};
 use crate::api::{Nothing, StreamEvent};
 use crate::error::{Code, Error};
+use crate::listener::slots::{Purpose, Slot};
 
 /// The kind and the name in the path of a request.
 type Place = Result<Path<(String, String)>, PathRejection>;

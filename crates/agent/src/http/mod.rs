@@ -1,7 +1,6 @@
 //! The HTTP interface. Each handler parses a request, calls the core, and formats its answer.
 
 mod body;
-mod connections;
 mod council;
 mod events;
 mod guard;
@@ -22,13 +21,8 @@ mod problem;
 mod response;
 mod routes;
 mod scopes;
-mod serving;
 mod settings;
-mod slots;
-#[cfg(unix)]
-mod socket;
 mod stores;
-mod stream;
 mod watch;
 mod why;
 
@@ -36,12 +30,12 @@ use std::sync::Arc;
 
 use tokio::sync::oneshot;
 
-pub(crate) use self::connections::{Connections, bind};
 #[cfg(test)]
 pub(crate) use self::openapi::DOCUMENT;
 #[cfg(unix)]
 pub(crate) use self::private::PrivateSocket;
 use crate::agent::Agent;
+use crate::listener::{self, Connections};
 
 /// Serves requests until `stop` is triggered, and then waits for those in progress.
 pub(crate) async fn serve(
@@ -49,5 +43,5 @@ pub(crate) async fn serve(
     agent: Arc<Agent>,
     stop: oneshot::Receiver<()>,
 ) {
-    serving::serve(connections, routes::router(agent), stop).await;
+    listener::serve(connections, routes::router(agent), stop).await;
 }

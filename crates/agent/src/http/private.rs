@@ -13,8 +13,8 @@ use tempfile::TempDir;
 use tokio::sync::oneshot;
 
 use super::routes::router;
-use super::{bind, serving};
 use crate::agent::Agent;
+use crate::listener::{bind, serve};
 use crate::settings::endpoint::ListenAddress;
 
 /// A Unix socket that needs neither TLS nor the token, because only the agent's user and root can
@@ -41,7 +41,7 @@ impl PrivateSocket {
         };
         let router = router(Arc::clone(agent)).layer(map_request(authorize));
         let (stop, stopped) = oneshot::channel();
-        tokio::spawn(serving::serve(connections, router, stopped));
+        tokio::spawn(serve(connections, router, stopped));
         Ok(Self { path, _folder: folder, _stop: stop })
     }
 }

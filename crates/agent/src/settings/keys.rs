@@ -1,4 +1,3 @@
-use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use base64::Engine;
@@ -7,14 +6,13 @@ use base64::engine::DecodePaddingMode;
 use base64::engine::general_purpose::{GeneralPurpose, GeneralPurposeConfig, STANDARD};
 use mingle::{Key, Keyring};
 use serde_json::Value;
-use tempfile::NamedTempFile;
 
 use crate::exit::Failure;
 use crate::output;
 use crate::settings::agent::AgentArgs;
 use crate::settings::cli::KeygenArgs;
-use crate::settings::passphrases;
 use crate::settings::secret_files;
+use crate::settings::{files, passphrases};
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.
 pub(crate) const TARGET: &str = "mingle::keys";
@@ -114,41 +112,12 @@ pub(crate) fn replace(path: &Path, held: &Keyring, new: &Keyring) -> Result<(), 
              first"
         )));
     }
-    write(&path, &spell(new)).map_err(|error| {
+    files::replace(&path, &spell(new)).map_err(|error| {
         Failure::Failed(format!(
             "the keyring file {name} can't be written: {}; the agent needs write access to its folder",
             output::reason(&error)
         ))
     })
-}
-
-/// Writes a file atomically: to a temporary file first, which then replaces the old one.
-fn write(path: &Path, text: &str) -> std::io::Result<()> {
-    let file = beside(path, text)?;
-    if let Ok(old) = std::fs::metadata(path) {
-        file.as_file().set_permissions(old.permissions())?;
-    }
-    file.persist(path)?;
-    // The new file is in place already, and some file systems cannot sync a folder, so only log
-    // errors.
-    #[cfg(unix)]
-    if let Err(error) = std::fs::File::open(folder(path)).and_then(|folder| folder.sync_all()) {
-        tracing::debug!(target: TARGET, %error, "cannot sync the folder of the keyring file");
-    }
-    Ok(())
-}
-
-/// Writes a temporary file that only its owner can read, in the same folder as `path`.
-fn beside(path: &Path, text: &str) -> std::io::Result<NamedTempFile> {
-    let mut file = NamedTempFile::new_in(folder(path))?;
-    file.write_all(text.as_bytes())?;
-    file.as_file().sync_all()?;
-    Ok(file)
-}
-
-fn folder(path: &Path) -> &Path {
-    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
-    folder.unwrap_or(Path::new("."))
 }
 
 /// Formats keys as the content of a keyring file.
@@ -214,7 +183,7 @@ fn random(length: u8) -> Result<String, Failure> {
 /// Creates a keyring file that only its owner can read.
 fn make(path: &Path, key: &str) -> Result<(), Failure> {
     let name = output::escape(&path.display().to_string());
-    let made = beside(path, &output::json(&[key]))
+    let made = files::beside(path, &output::json(&[key]))
         .and_then(|file| Ok(file.persist_noclobber(path).map(|_| ())?));
     made.map_err(|error| output::not_made(&name, &error))?;
     output::print(&format!("created {name} with a new key; copy it to all members\n"))

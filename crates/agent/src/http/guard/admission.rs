@@ -1,4 +1,4 @@
-//! Gives each request its share of the [slots](crate::http::slots), until its response has been sent.
+//! Gives each request its share of the [slots](crate::listener::slots), until its response has been sent.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -13,8 +13,8 @@ use hyper::body::{Frame, SizeHint};
 
 use crate::error::Error;
 use crate::http::events;
-use crate::http::serving::BUFFER;
-use crate::http::slots::{Purpose, Slot};
+use crate::listener::BUFFER;
+use crate::listener::slots::{Purpose, Slot};
 
 /// Answers a request, or fails if the share of its purpose is full.
 pub(super) async fn answer(request: Request, next: Next) -> Result<Response, Error> {

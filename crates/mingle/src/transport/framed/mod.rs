@@ -406,7 +406,7 @@ mod tests {
         // This blocks the runtime, so the streams wait in the kernel.
         for _ in 0..3 {
             let mut stream = std::net::TcpStream::connect(paused.local_addr()).unwrap();
-            std::io::Write::write_all(&mut stream, &bytes).unwrap();
+            io::Write::write_all(&mut stream, &bytes).unwrap();
         }
         // A task answers before the runtime polls its sockets again, as the driver does.
         let answering = tokio::spawn(async move {

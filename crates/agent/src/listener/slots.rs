@@ -16,11 +16,11 @@ use tokio::sync::oneshot;
 use crate::error::{Code, Error};
 
 /// The most connections at the same time.
-pub(super) const MAX_SLOTS: usize = 2048;
+pub(crate) const MAX_SLOTS: usize = 2048;
 
 /// The use of a connection during a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Purpose {
+pub(crate) enum Purpose {
     /// A renewal, a release or a health check.
     Vital,
     /// An attempt to acquire a lock, the answer to a query, or the state of the agent.
@@ -51,7 +51,7 @@ impl Purpose {
 
 /// The slots of all connections.
 #[derive(Debug)]
-pub(super) struct Slots {
+pub(crate) struct Slots {
     size: usize,
     table: Mutex<Table>,
 }
@@ -74,16 +74,16 @@ struct Occupant {
 }
 
 /// Completes when a connection has lost its slot, and must close.
-pub(super) type Eviction = oneshot::Receiver<()>;
+pub(crate) type Eviction = oneshot::Receiver<()>;
 
 impl Slots {
-    pub(super) fn new(size: usize) -> Arc<Self> {
+    pub(crate) fn new(size: usize) -> Arc<Self> {
         Arc::new(Self { size, table: Mutex::default() })
     }
 
     /// Returns a slot for a connection from this address, or from a Unix socket. Returns `None` if
     /// all its slots have requests in progress, which takes an eighth of them with vital ones.
-    pub(super) fn take(self: &Arc<Self>, from: Option<IpAddr>) -> Option<(Slot, Eviction)> {
+    pub(crate) fn take(self: &Arc<Self>, from: Option<IpAddr>) -> Option<(Slot, Eviction)> {
         let (source, mut table) = (from.and_then(source), self.table());
         for scope in Scope::all_of(source) {
             if table.within(scope).count() >= scope.size(self.size) {
@@ -100,7 +100,7 @@ impl Slots {
     }
 
     /// Returns half of the slots that the shares leave free for one source.
-    pub(super) const fn half_reserve(&self) -> usize {
+    pub(crate) const fn half_reserve(&self) -> usize {
         self.size.div_ceil(4 * 8 * 2)
     }
 
@@ -162,7 +162,7 @@ impl Scope {
 
 /// The slot of one connection. It becomes free when it is dropped.
 #[derive(Debug)]
-pub(super) struct Slot {
+pub(crate) struct Slot {
     slots: Arc<Slots>,
     number: u64,
     source: Option<IpAddr>,
@@ -170,7 +170,7 @@ pub(super) struct Slot {
 
 impl Slot {
     /// Sets the purpose until [`Slot::set_idle`]. Fails and keeps the old one if its share is full.
-    pub(super) fn use_for(&self, purpose: Purpose) -> Result<(), Error> {
+    pub(crate) fn use_for(&self, purpose: Purpose) -> Result<(), Error> {
         let (mut table, (sixteenths, what)) = (self.slots.table(), purpose.share());
         for scope in Scope::all_of(self.source) {
             let most = scope.size(self.slots.size) * sixteenths / 16;
@@ -189,12 +189,12 @@ impl Slot {
         Ok(())
     }
 
-    pub(super) fn purpose(&self) -> Option<Purpose> {
+    pub(crate) fn purpose(&self) -> Option<Purpose> {
         self.slots.table().taken.get(&self.number)?.purpose
     }
 
     /// Marks the connection as idle.
-    pub(super) fn set_idle(&self) {
+    pub(crate) fn set_idle(&self) {
         if let Some(taken) = self.slots.table().taken.get_mut(&self.number) {
             (taken.purpose, taken.idle_since) = (None, Instant::now());
         }

@@ -21,12 +21,12 @@ use super::connections::{Accepted, Connections};
 /// connections themselves.
 const HEAD: Duration = Duration::from_secs(20);
 /// The bytes that wait for a slow reader. It also limits the head of a request.
-pub(super) const BUFFER: usize = 128 << 10;
+pub(crate) const BUFFER: usize = 128 << 10;
 /// The time that requests in progress get when the agent stops.
 const LAST_ANSWERS: Duration = Duration::from_secs(2);
 
 /// Serves connections until `stop` is triggered, and then waits for the requests in progress.
-pub(super) async fn serve(
+pub(crate) async fn serve(
     mut connections: Connections,
     router: Router,
     mut stop: oneshot::Receiver<()>,
