@@ -96,7 +96,8 @@ const MEANWHILE: [&str; 7] =
 const SYSTEM_TESTS: [&str; 3] = ["--test=docs", "--test=namespaces", "--test=proxies"];
 
 /// The programs that those tests use, and the Debian packages that contain them.
-const FOR_SYSTEM_TESTS: [(&str, &str); 7] = [
+const FOR_SYSTEM_TESTS: [(&str, &str); 8] = [
+    ("dig", "bind9-dnsutils"),
     ("ip", "iproute2"),
     ("unshare", "util-linux"),
     ("curl", "curl"),

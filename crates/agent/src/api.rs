@@ -7,6 +7,7 @@ pub(crate) mod council;
 mod events;
 mod messages;
 mod problem;
+pub(crate) mod services;
 mod stores;
 
 use std::collections::BTreeMap;

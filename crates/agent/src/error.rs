@@ -74,6 +74,8 @@ codes! {
     UnknownStore = "unknown_store",
     /// The store has no such key.
     UnknownKey = "unknown_key",
+    /// No member offers a service with this name, or this agent has no such service or check.
+    UnknownService = "unknown_service",
     /// No member matches the filters of a query.
     NoMatchingMember = "no_matching_member",
     /// The path needs another method.

@@ -3,8 +3,10 @@
 mod agent;
 mod api;
 mod commands;
+mod consul;
 mod daemon;
 mod demo;
+mod dns;
 mod error;
 mod exit;
 mod http;
@@ -20,7 +22,9 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 
 use crate::agent::reload::Source;
-use crate::commands::{about, council, lock, members, messages, monitor, stores, top, why};
+use crate::commands::{
+    about, council, lock, members, messages, monitor, services, stores, top, why,
+};
 use crate::exit::Failure;
 use crate::settings::cli::Command;
 use crate::settings::config::{self, Parsed, Stop};
@@ -48,6 +52,7 @@ fn run(Parsed { cli, settings }: Parsed, line: Vec<OsString>) -> Result<ExitCode
         Command::Config(command) => config::run(&command, settings.as_ref())?,
         Command::Demo(args) => return demo::run(&args),
         Command::Members(args) => return members::members(&args),
+        Command::Services(args) => services::services(args)?,
         Command::Top(args) => top::top(&args)?,
         Command::Monitor(args) => monitor::monitor(&args)?,
         Command::Event(args) => messages::event(args)?,

@@ -18,10 +18,18 @@ struct Floors {
 
 const AGENT: Floors = Floors {
     src: "crates/agent/src/",
-    order: "main demo commands daemon http listener agent process settings api output exit error secrets",
+    order: "main demo commands daemon http consul dns listener agent \
+            process settings api output exit error secrets",
     upward: &[],
-    // The commands are a client of the HTTP interface.
-    apart: &[("commands", "daemon"), ("commands", "http"), ("commands", "agent")],
+    // The commands are a client of the HTTP interface, and front ends do not know each other.
+    apart: &[
+        ("commands", "daemon"),
+        ("commands", "http"),
+        ("commands", "agent"),
+        ("http", "consul"),
+        ("http", "dns"),
+        ("consul", "dns"),
+    ],
 };
 
 /// Membership begins with `events`, so it knows neither messaging nor replication.

@@ -1,6 +1,5 @@
 //! Checks whether the agent works, and whether it is ready for clients.
 
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use futures_util::FutureExt;
@@ -52,15 +51,7 @@ impl Agent {
         if let Some(detail) = self.resting() {
             return Err(Error::new(Code::Resting, detail));
         }
-        // The only seed of a cluster never joins. It is ready when others have come.
-        let has_joined = || {
-            self.cluster.joined().now_or_never() == Some(true) || self.cluster.members().len() > 1
-        };
-        if self.has_seeds.load(Ordering::Relaxed) && !has_joined() {
-            let detail = "no address of --join or --retry-join has answered yet, nor one of \
-                          --retry-join-file, and no member has joined; see the agent's log";
-            return Err(Error::new(Code::NotJoined, detail));
-        }
+        self.catalogue.check_joined()?;
         if self.stores.is_behind() {
             let detail = "a store is behind, because other agents have far more data than \
                           --store-size allows here; give all agents the same size, or remove entries";

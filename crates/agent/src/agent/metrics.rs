@@ -10,6 +10,7 @@ use tokio::runtime::Handle;
 
 use crate::agent::handlers::Counters;
 use crate::agent::messages::Messages;
+use crate::agent::services::{Catalogue, DnsCounters, Offers};
 use crate::agent::views;
 use crate::agent::{Agent, Security};
 use crate::api::MemberCounts;
@@ -51,6 +52,7 @@ pub(crate) async fn families(agent: &Agent) -> Vec<Family> {
     families
         .extend(super::heap::gauges().map(|(name, help, live)| Family::gauge(name, help, live)));
     families.extend(handlers(&agent.handlers.counters, &agent.messages));
+    families.extend(services(&agent.catalogue, &agent.offers));
     families.extend(replicas(&agent.cluster.replicas()));
     families.extend(council(&agent.council.local()));
     families.push(members(&views::counts(&agent.cluster)));
@@ -182,6 +184,62 @@ fn handlers(counters: &Counters, messages: &Messages) -> [Family; 5] {
             "User events dropped because they could have undone later ones of their sender.",
             &messages.late,
         ),
+    ]
+}
+
+/// Returns the metrics of services. Members choose their names, so no label has one.
+fn services(catalogue: &Catalogue, offers: &Offers) -> [Family; 10] {
+    let (services, own) = (&catalogue.services, offers.views());
+    let (all, counters) = (services.all(), services.counters());
+    let by_status = |name, help, count: &dyn Fn(mingle_services::Status) -> usize| {
+        let add = |family: Family, status: mingle_services::Status| {
+            family.with(Some(Label::new("status", status.as_str())), count(status) as u64)
+        };
+        mingle_services::Status::ALL.into_iter().fold(Family::new(name, help, Kind::Gauge), add)
+    };
+    let counter = |name, help, value| Family::new(name, help, Kind::Counter).with(None, value);
+    let mut dns = Family::new("dns_questions", "Questions to --dns, by result.", Kind::Counter);
+    let DnsCounters { answered, truncated, unknown, refused, failed } = &catalogue.dns;
+    let names = ["answered", "truncated", "unknown", "refused", "failed"];
+    for (name, count) in names.into_iter().zip([answered, truncated, unknown, refused, failed]) {
+        dns.add(Some(Label::new("result", name)), count.load(Ordering::Relaxed));
+    }
+    let down = all.values().filter(|instances| instances.healthy().next().is_none()).count();
+    [
+        Family::gauge("services", "Services that have instances.", all.len() as u64),
+        Family::gauge("services_down", "Services without a healthy instance.", down as u64),
+        by_status("service_instances", "Instances of all members, by status.", &|status| {
+            all.values().flat_map(|all| all.iter()).filter(|it| it.status() == status).count()
+        }),
+        by_status("service_offers", "Services of this agent, by status.", &|status| {
+            own.iter().filter(|offer| offer.status == status.as_str()).count()
+        }),
+        Family::gauge(
+            "services_cut_off",
+            "1 while the agent is cut off, and lists the last known instances.",
+            services.cut_off().is_some_and(|_| !all.is_empty()).into(),
+        ),
+        Family::gauge(
+            "service_definitions_missing",
+            "Definitions that members announce, and that have not arrived.",
+            counters.missing as u64,
+        ),
+        counter(
+            "service_changes",
+            "Changes of its services that this agent has announced.",
+            counters.announcements,
+        ),
+        counter(
+            "service_fetches_failed",
+            "Requests for definitions that failed.",
+            counters.fetches_failed,
+        ),
+        counter(
+            "service_definitions_refused",
+            "Definitions of members that were invalid or above a limit.",
+            counters.refused,
+        ),
+        dns,
     ]
 }
 

@@ -20,6 +20,7 @@ pub(crate) mod messages;
 pub(crate) mod metrics;
 pub(crate) mod moved;
 pub(crate) mod reload;
+pub(crate) mod services;
 mod status;
 pub(crate) mod stores;
 mod tags;
@@ -27,9 +28,8 @@ pub(crate) mod views;
 mod warnings;
 pub(crate) mod why;
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::time::{Instant, SystemTime};
 
 use mingle::Cluster;
@@ -45,6 +45,7 @@ use self::health::HealthCheck;
 use self::logs::Logs;
 use self::messages::Messages;
 use self::reload::Changing;
+use self::services::{Catalogue, Offers};
 use self::stores::Stores;
 use crate::api::LeaveAnswer;
 use crate::settings::access::Access;
@@ -62,6 +63,8 @@ pub(crate) struct Agent {
     /// The time of the node's last answer to a health check.
     pub(crate) health_check: HealthCheck,
     pub(crate) http: ListenAddress,
+    pub(crate) dns: Option<SocketAddr>,
+    pub(crate) consul_api: Option<ListenAddress>,
     pub(crate) access: Arc<Access>,
     pub(crate) transport: Transport,
     pub(crate) profile: Profile,
@@ -71,13 +74,16 @@ pub(crate) struct Agent {
     pub(crate) security: Security,
     pub(crate) recording: Option<Recording>,
     pub(crate) started: Instant,
-    pub(crate) has_seeds: AtomicBool,
     /// The events for clients.
     pub(crate) feed: Arc<Feed>,
     /// The log lines for clients.
     pub(crate) logs: Arc<Logs>,
     /// The user events and queries.
     pub(crate) messages: Arc<Messages>,
+    /// The services of all members.
+    pub(crate) catalogue: Arc<Catalogue>,
+    /// The services of this agent.
+    pub(crate) offers: Arc<Offers>,
     pub(crate) stores: Stores,
     pub(crate) council: Council,
     /// The clients that follow a store or a lock.
@@ -126,12 +132,22 @@ impl Agent {
         let (contact, _) = mpsc::unbounded_channel();
         let feed = Feed::new(SystemTime::now());
         let messages = Messages::new(cluster.clone(), Arc::clone(&feed));
+        let catalogue = Arc::new(Catalogue::open(&cluster));
         Self {
-            handlers: Handlers::new(cluster.clone(), Arc::clone(&messages), contact),
+            handlers: Handlers::new(
+                cluster.clone(),
+                Arc::clone(&messages),
+                Arc::clone(&catalogue),
+                contact,
+            ),
+            offers: Offers::new(&cluster, &catalogue),
+            catalogue,
             cluster,
             gossip: None,
             health_check: HealthCheck::default(),
             http,
+            dns: None,
+            consul_api: None,
             access: Arc::new(Access::loopback()),
             transport: Transport::default(),
             profile,
@@ -141,7 +157,6 @@ impl Agent {
             security,
             recording: None,
             started: Instant::now(),
-            has_seeds: AtomicBool::new(false),
             feed,
             logs: Arc::default(),
             messages,
@@ -155,13 +170,15 @@ impl Agent {
         }
     }
 
-    /// Starts the delivery of events and queries, which ends when the node stops.
+    /// Starts the delivery of events, queries and the results of checks, which ends when the node stops.
     pub(crate) fn start(self: &Arc<Self>) {
         let agent = Arc::clone(self);
         tokio::spawn(
             async move { agent.feed.run(agent.cluster.events(), || agent.status()).await },
         );
         self.messages.start();
+        tokio::spawn(Arc::clone(&self.offers).run());
+        tokio::spawn(services::why::answer(&self.cluster, Arc::clone(&self.offers)));
     }
 
     /// Ends the streams of all clients.

@@ -83,32 +83,32 @@ async fn apply(agent: &Agent) -> Result<ReloadAnswer, Failure> {
         && let Advertised::Serf(tags) = &plan.advertised
         && agent.advertises_tags
     {
-        // This is the first change, because it is the only one that can be refused.
+        // Tags and services come first, because only they can be refused, if they do not fit.
         tags_change = Some(change_tags(agent, &plan, &source.current, tags).await?);
     }
+    let is_in_files =
+        agent.offers.reload(&plan.offers).await? && !is_new("service") && !is_new("service_file");
     if is_new("join") || is_new("retry_join") {
         let seeds = plan.join.iter().chain(&plan.retry_join);
         agent.cluster.set_seeds(seeds).map_err(|error| Failure::Invalid(error.to_string()))?;
-        agent.has_seeds.store(plan.has_seeds(), Ordering::Relaxed);
+        agent.catalogue.has_seeds.store(plan.has_seeds(), Ordering::Relaxed);
     }
     if is_new("on") || is_new("on_timeout") {
         agent.handlers.set(&plan.handlers);
     }
-    if let Some(real) = tags_change {
-        changes
-            .iter_mut()
-            .filter(|it| it.setting == real.setting)
-            .for_each(|it| *it = real.clone());
+    for change in changes.iter_mut().filter(|it| it.setting == "tag") {
+        *change = tags_change.take().unwrap_or_else(|| change.clone());
     }
     if let Some((ring, change)) = keyring {
         agent.cluster.set_keyring(ring).map_err(|error| Failure::Failed(error.to_string()))?;
         changes.push(change);
     }
-    changes.extend(agent.transport.reload()?.into_iter().map(new_secret));
+    changes.extend(is_in_files.then(|| new_content("service_file")));
+    changes.extend(agent.transport.reload()?.into_iter().map(new_content));
     if takes_keys {
         changing.key_source = plan.key_source.clone();
     }
-    let secrets = agent.access.differences(&plan.access).into_iter().map(new_secret);
+    let secrets = agent.access.differences(&plan.access).into_iter().map(new_content);
     changes.extend(secrets.map(|change| SettingChange { applied: keeps_place, ..change }));
     if keeps_place {
         agent.access.replace_secrets(&plan.access);
@@ -117,7 +117,8 @@ async fn apply(agent: &Agent) -> Result<ReloadAnswer, Failure> {
     for change in &mut changes {
         change.applied |= match change.setting.as_str() {
             "tag" => advertises_tags,
-            "join" | "retry_join" | "log_level" | "on" | "on_timeout" => true,
+            "join" | "retry_join" | "log_level" | "on" | "on_timeout" | "service"
+            | "service_file" => true,
             "http_token_file" | "http_tls_cert" | "http_tls_key" => keeps_place,
             "encrypt" | "keyring_file" | "passphrase_file" => takes_keys,
             _ => false,
@@ -165,8 +166,8 @@ async fn change_tags(
     Ok(SettingChange { setting: "tag".to_owned(), from, to, applied: true })
 }
 
-/// Describes the change of a secret without showing it.
-fn new_secret(name: &str) -> SettingChange {
+/// Describes the change of a file without showing its content, which may be a secret.
+fn new_content(name: &str) -> SettingChange {
     let (from, to) = ("the current one".to_owned(), "a new one".to_owned());
     SettingChange { setting: name.to_owned(), from, to, applied: true }
 }

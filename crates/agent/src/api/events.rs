@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::council::{HolderState, TurnEvent};
+use super::services::{InstanceView, ServiceView};
 use super::{
     AnswerView, DecisionView, EntryEvent, MemberCounts, MemberView, MissingView, Nothing,
     QueryView, StoreView, UserEventView, ViewSummary,
@@ -30,6 +31,8 @@ pub(crate) enum StreamEvent {
     Entry(Box<EntryEvent>),
     Holder(Box<HolderState>),
     Turn(Box<TurnEvent>),
+    Services(Vec<ServiceView>),
+    Instances(Vec<InstanceView>),
     /// Nothing happened for a second. Sent so that closed connections are noticed.
     Still,
     /// The agent stops, or there are no further answers.
@@ -56,6 +59,8 @@ impl StreamEvent {
             Self::Entry(_) => "entry",
             Self::Holder(_) => "holder",
             Self::Turn(_) => "turn",
+            Self::Services(_) => "services",
+            Self::Instances(_) => "instances",
             Self::Still => "still",
             Self::End => "end",
             Self::Unknown => "unknown",
@@ -79,6 +84,8 @@ impl StreamEvent {
             Self::Entry(data) => json_line(data),
             Self::Holder(data) => json_line(data),
             Self::Turn(data) => json_line(data),
+            Self::Services(data) => json_line(data),
+            Self::Instances(data) => json_line(data),
             Self::Still | Self::End | Self::Unknown => json_line(&Nothing {}),
         };
         format!("event: {}\ndata: {data}\n", self.kind())
@@ -100,6 +107,8 @@ impl StreamEvent {
             "entry" => Self::Entry(serde_json::from_str(data)?),
             "holder" => Self::Holder(serde_json::from_str(data)?),
             "turn" => Self::Turn(serde_json::from_str(data)?),
+            "services" => Self::Services(serde_json::from_str(data)?),
+            "instances" => Self::Instances(serde_json::from_str(data)?),
             "still" => Self::Still,
             "end" => Self::End,
             _ => Self::Unknown,

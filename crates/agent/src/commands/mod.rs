@@ -7,6 +7,7 @@ pub(crate) mod lock;
 pub(crate) mod members;
 pub(crate) mod messages;
 pub(crate) mod monitor;
+pub(crate) mod services;
 pub(crate) mod stores;
 pub(crate) mod top;
 pub(crate) mod why;

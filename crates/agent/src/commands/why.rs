@@ -1,10 +1,12 @@
 use std::fmt::Write;
 use std::time::Duration;
 
+use crate::api::services::CheckedView;
 use crate::api::{DecisionView, Details, EvidenceView, MemberView, SelfView, WhyView};
 use crate::commands::TIMEOUT;
 use crate::commands::client::{Client, encode};
 use crate::commands::members::words;
+use crate::commands::services::why_text;
 use crate::exit::Failure;
 use crate::output::{self, escape, printable};
 use crate::settings::cli::WhyArgs;
@@ -16,7 +18,18 @@ pub(crate) fn why(args: &WhyArgs) -> Result<(), Failure> {
         Some(name) => name.clone(),
         None => client.get::<SelfView>("/v1/self")?.name,
     };
-    let view: WhyView = client.get(&format!("/v1/members/{}/why", encode(&name)))?;
+    let service = || client.get::<Vec<CheckedView>>(&format!("/v1/services/{}/why", encode(&name)));
+    let print =
+        |all: Vec<_>| output::print(&if args.json { output::json(&all) } else { why_text(&all) });
+    if args.service {
+        return print(service()?);
+    }
+    let view: WhyView = match client.get(&format!("/v1/members/{}/why", encode(&name))) {
+        Err(unknown @ Failure::Refused { status: 404, .. }) => {
+            return print(service().or(Err(unknown))?);
+        }
+        view => view?,
+    };
     output::print(&if args.json { output::json(&view) } else { text(&view) })
 }
 

@@ -6,7 +6,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::process::ExitCode;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use mingle::{Cluster, DEFAULT_PORT, StartError, StateFile};
@@ -17,10 +17,10 @@ use tracing::{Instrument, info, info_span, warn};
 
 use super::contact::Contact;
 use super::otel::{Export, Exporting};
-use super::server::Server;
+use super::server::{Ports, Server};
 use super::signals::{Hangups, Signal, Signals};
 use super::{joining, logging, ready, supervisor};
-use crate::agent::handlers::Handlers;
+use crate::agent::handlers::{ContactRequest, Handlers};
 use crate::agent::logs::Logs;
 use crate::agent::reload::{Changing, Source, reload};
 use crate::agent::stores::Stores;
@@ -92,37 +92,23 @@ async fn serve(
         }
     }
     let listener = listen(plan).await?;
+    let ports = Ports::bind(&plan.services, &plan.access).await?;
     let cluster = start(plan, gossip).await?;
-    let (leave, requests) = mpsc::channel(1);
-    let security = security(plan, cluster.local_addr());
-    let has_own_ip = plan.advertise.is_none() && directory.is_none();
-    let (contact, contact_requests) = mpsc::unbounded_channel();
-    let stores = Stores::open(&cluster, &plan.stores).await?;
-    let council = Council::join(&cluster).await?;
-    let base =
-        Agent::new(cluster.clone(), council, listener.place().clone(), plan.profile, security);
+    let ((leave, requests), (contact, contact_requests)) =
+        (mpsc::channel(1), mpsc::unbounded_channel());
     let agent = Arc::new(Agent {
-        handlers: Handlers::new(cluster.clone(), Arc::clone(&base.messages), contact),
-        label: plan.label.clone(),
-        ciphers: plan.ciphers.clone().unwrap_or_default(),
-        transport: plan.transport.clone(),
-        timing: plan.timing,
-        has_seeds: AtomicBool::new(plan.has_seeds()),
-        recording: plan.recording.clone(),
-        advertises_tags: matches!(plan.advertised, Advertised::Serf(_)),
-        own_ip: has_own_ip.then(|| cluster.local().address().ip()),
+        dns: ports.dns(),
+        consul_api: ports.consul(),
         changing: tokio::sync::Mutex::new(changing),
-        stores,
         leave,
         logs,
-        access: Arc::clone(&plan.access),
         gossip: Some(gossip.clone()),
-        ..base
+        ..open(plan, cluster, listener.place().clone(), contact).await?
     });
     log_start(&agent);
     let contact = Contact::start(Arc::clone(&agent), contact_requests);
     agent.handlers.set(&plan.handlers);
-    let server = Server::start(listener, Arc::clone(&agent));
+    let server = Server::start(listener, ports, Arc::clone(&agent));
     let exporting = export.map(|export| export.start(&agent));
     // Both tasks end with the node.
     tokio::spawn(supervisor::feed_watchdog(agent.cluster.clone()));
@@ -145,6 +131,36 @@ async fn serve(
     };
     contact.stop().await;
     result
+}
+
+/// Opens the parts of the core on a node that has started.
+async fn open(
+    plan: &Plan,
+    cluster: Cluster,
+    http: ListenAddress,
+    contact: mpsc::UnboundedSender<ContactRequest>,
+) -> Result<Agent, Failure> {
+    let security = security(plan, cluster.local_addr());
+    let has_own_ip = plan.advertise.is_none() && plan.transport.directory().is_none();
+    let stores = Stores::open(&cluster, &plan.stores).await?;
+    let council = Council::join(&cluster).await?;
+    let base = Agent::new(cluster.clone(), council, http, plan.profile, security);
+    base.catalogue.has_seeds.store(plan.has_seeds(), Ordering::Relaxed);
+    base.offers.open(&plan.offers)?;
+    let (messages, catalogue) = (Arc::clone(&base.messages), Arc::clone(&base.catalogue));
+    Ok(Agent {
+        handlers: Handlers::new(cluster.clone(), messages, catalogue, contact),
+        label: plan.label.clone(),
+        ciphers: plan.ciphers.clone().unwrap_or_default(),
+        transport: plan.transport.clone(),
+        timing: plan.timing,
+        recording: plan.recording.clone(),
+        advertises_tags: matches!(plan.advertised, Advertised::Serf(_)),
+        own_ip: has_own_ip.then(|| cluster.local().address().ip()),
+        stores,
+        access: Arc::clone(&plan.access),
+        ..base
+    })
 }
 
 /// Logs the warnings and the files of an agent that has started.

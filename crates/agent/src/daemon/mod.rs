@@ -16,4 +16,4 @@ pub(crate) mod signals;
 mod supervisor;
 
 pub(crate) use self::lifecycle::run;
-pub(crate) use self::server::Server;
+pub(crate) use self::server::{Ports, Server};

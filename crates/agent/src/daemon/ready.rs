@@ -19,6 +19,8 @@ pub(crate) fn json(agent: &Agent) -> String {
         address: cluster.local().address(),
         gossip: cluster.local_addr(),
         http: agent.http.to_string(),
+        dns: agent.dns,
+        consul_api: agent.consul_api.as_ref().map(ToString::to_string),
         encrypted: agent.security.is_encrypted(),
         recording: agent.recording.as_ref().map(|to| to.folder.as_path()),
         state_file: cluster.state_file().map(|file| file.path),
@@ -33,6 +35,10 @@ struct Ready<'a> {
     address: SocketAddr,
     gossip: SocketAddr,
     http: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    dns: Option<SocketAddr>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    consul_api: Option<String>,
     encrypted: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     recording: Option<&'a Path>,
@@ -58,6 +64,15 @@ pub(crate) fn text(agent: &Agent) -> String {
         let _ = writeln!(text, "  URL     {}", escape(&url));
     }
     let _ = writeln!(text, "  HTTP    {}", http(agent));
+    if let Some(address) = agent.dns {
+        let _ = writeln!(text, "  DNS     {address} (UDP and TCP)");
+    }
+    if let Some(place) = &agent.consul_api {
+        let _ = writeln!(text, "  Consul  {place} (its routes for discovery)");
+    }
+    for offer in agent.offers.views() {
+        let _ = writeln!(text, "  service {} at {}", offer.id, offer.address);
+    }
     if let Some(file) = cluster.state_file() {
         let path = escape(&file.path.to_string_lossy());
         let _ = writeln!(text, "  state   {path} (incarnation and members, for the next start)");

@@ -1,33 +1,95 @@
 //! Starts and stops the core together with its front ends.
 
+use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use tokio::sync::oneshot;
-use tokio::task::JoinHandle;
+use tokio::task::JoinSet;
 
 use crate::agent::Agent;
-use crate::http;
-use crate::listener::Connections;
+use crate::exit::Failure;
+use crate::listener::{self, Connections};
+use crate::settings::access::Access;
+use crate::settings::endpoint::ListenAddress;
+use crate::settings::services::ServiceArgs;
+use crate::{consul, dns, http, output};
+
+/// The sockets of the front ends that are off by default.
+#[derive(Default)]
+pub(crate) struct Ports {
+    dns: Option<dns::Sockets>,
+    /// The listener for Consul's clients, and the name of the datacenter.
+    consul: Option<(Connections, String)>,
+}
+
+impl Ports {
+    pub(crate) async fn bind(args: &ServiceArgs, access: &Arc<Access>) -> Result<Self, Failure> {
+        let mut ports = Self::default();
+        if let Some(address) = args.dns {
+            let bound = dns::Sockets::bind(address, args).await;
+            ports.dns = Some(bound.map_err(|error| refusal("--dns", address, &error))?);
+        }
+        if let Some(address) = args.consul_api {
+            let bound = listener::bind(&ListenAddress::Address(address), Arc::clone(access)).await;
+            let connections = bound.map_err(|error| refusal("--consul-api", address, &error))?;
+            ports.consul = Some((
+                connections.for_consul(consul::LONGEST_WAIT),
+                args.consul_datacenter.clone(),
+            ));
+        }
+        Ok(ports)
+    }
+
+    pub(crate) fn dns(&self) -> Option<SocketAddr> {
+        self.dns.as_ref().map(dns::Sockets::address)
+    }
+
+    pub(crate) fn consul(&self) -> Option<ListenAddress> {
+        self.consul.as_ref().map(|(connections, _)| connections.place().clone())
+    }
+}
+
+fn refusal(flag: &str, address: SocketAddr, error: &io::Error) -> Failure {
+    let reason = output::reason(error);
+    if error.kind() == io::ErrorKind::PermissionDenied {
+        return Failure::Invalid(format!(
+            "can't listen on {address}: {reason}; give {flag} a port above 1023, or the agent \
+             CAP_NET_BIND_SERVICE"
+        ));
+    }
+    Failure::Failed(format!(
+        "can't listen on {address}: {reason}; choose another address with {flag}"
+    ))
+}
 
 /// Serves the clients of an agent until it is stopped.
 pub(crate) struct Server {
     agent: Arc<Agent>,
-    http: JoinHandle<()>,
-    stop: oneshot::Sender<()>,
+    front_ends: JoinSet<()>,
+    /// Dropping these stops the front ends.
+    running: [oneshot::Sender<()>; 3],
 }
 
 impl Server {
-    pub(crate) fn start(connections: Connections, agent: Arc<Agent>) -> Self {
+    pub(crate) fn start(connections: Connections, ports: Ports, agent: Arc<Agent>) -> Self {
         agent.start();
-        let (stop, stopped) = oneshot::channel();
-        let http = tokio::spawn(http::serve(connections, Arc::clone(&agent), stopped));
-        Self { agent, http, stop }
+        let [(first, http), (second, consul), (third, dns)] = [(); 3].map(|()| oneshot::channel());
+        let mut front_ends = JoinSet::new();
+        front_ends.spawn(http::serve(connections, Arc::clone(&agent), http));
+        if let Some((connections, datacenter)) = ports.consul {
+            front_ends.spawn(consul::serve(connections, Arc::clone(&agent), datacenter, consul));
+        }
+        if let Some(sockets) = ports.dns {
+            front_ends.spawn(sockets.serve(Arc::clone(&agent), dns));
+        }
+        Self { agent, front_ends, running: [first, second, third] }
     }
 
     /// Accepts no further requests, ends all event streams, and waits for the requests in progress.
     pub(crate) async fn stop(self) {
         self.agent.end_streams();
-        let _ = self.stop.send(());
-        self.http.await.expect("serving does not panic");
+        drop(self.running);
+        self.front_ends.join_all().await;
     }
 }

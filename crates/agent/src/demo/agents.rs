@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 use super::link::{Cuts, Link};
 use crate::agent::stores::Stores;
 use crate::agent::{Agent, Security};
-use crate::daemon::Server;
+use crate::daemon::{Ports, Server};
 use crate::exit::Failure;
 use crate::listener;
 use crate::settings::access::Access;
@@ -175,7 +175,7 @@ async fn start(
         stores: Stores([(DEFAULT_STORE.to_owned(), store.clone())].into()),
         ..Agent::new(cluster.clone(), council, http.clone(), Profile::Local, Security::Loopback)
     });
-    let server = Server::start(listener, Arc::clone(&agent));
+    let server = Server::start(listener, Ports::default(), Arc::clone(&agent));
     Ok(Live { cluster, http, agent, store, server })
 }
 

@@ -49,6 +49,14 @@ impl Body {
         serde_json::from_slice(&self.0).map_err(|_| Error::new(Code::InvalidBody, usage))
     }
 
+    /// Parses a body with many fields. The error names the wrong one, and shows an example.
+    pub(super) fn explain<T: DeserializeOwned>(&self, example: &str) -> Result<T, Error> {
+        let usage = format!("send an object such as {example}");
+        let object: serde_json::Value = self.read(&usage)?;
+        serde_json::from_value(object)
+            .map_err(|it| Error::new(Code::InvalidBody, format!("{it}; {usage}")))
+    }
+
     /// Checks that a request without parameters has no body, or `{}`.
     pub(super) fn is_empty_for(&self, what: &str) -> Result<(), Error> {
         let object = serde_json::from_slice::<serde_json::Map<String, serde_json::Value>>(&self.0);

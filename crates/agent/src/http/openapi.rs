@@ -11,8 +11,8 @@ use utoipa::{Modify, OpenApi};
 
 use super::problem::{self, Problems};
 use super::{
-    council, health, itself, joining, leases, logs, members, messages, metrics, response, settings,
-    stores, watch, why,
+    council, health, itself, joining, leases, logs, members, messages, metrics, offers, response,
+    services, settings, stores, watch, why,
 };
 use crate::api::council::TurnEvent;
 use crate::api::{
@@ -37,6 +37,18 @@ use crate::settings::choices::LogLevel;
         messages::send,
         messages::ask,
         messages::answer,
+        services::list,
+        services::instances,
+        services::explain,
+        services::watch_services,
+        services::watch_instances,
+        services::targets,
+        offers::offers,
+        offers::offer,
+        offers::withdraw,
+        offers::drain,
+        offers::resume,
+        offers::report,
         stores::stores,
         stores::entries,
         stores::value,

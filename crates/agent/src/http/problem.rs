@@ -39,6 +39,7 @@ const fn status(code: Code) -> StatusCode {
         | Code::UnknownMember
         | Code::UnknownStore
         | Code::UnknownKey
+        | Code::UnknownService
         | Code::NoMatchingMember => StatusCode::NOT_FOUND,
         Code::MethodNotAllowed => StatusCode::METHOD_NOT_ALLOWED,
         Code::Conflict

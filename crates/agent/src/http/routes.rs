@@ -6,12 +6,12 @@ use std::sync::Arc;
 use axum::Router;
 use axum::extract::{DefaultBodyLimit, State};
 use axum::middleware::from_fn_with_state;
-use axum::routing::{MethodRouter, get, post, put};
+use axum::routing::{MethodRouter, delete, get, post, put};
 
 use super::parameters::{AgentState, Name};
 use super::{
     body, council, guard, health, itself, joining, leases, logs, members, messages, metrics,
-    openapi, page, settings, stores, watch, why,
+    offers, openapi, page, services, settings, stores, watch, why,
 };
 use crate::agent::Agent;
 use crate::error::{Code, Error};
@@ -37,6 +37,16 @@ pub(super) fn router(agent: Arc<Agent>) -> Router {
         .route("/v1/events", get(messages::receive).merge(with_payload(post(messages::send))))
         .route("/v1/queries", with_payload(post(messages::ask)))
         .route("/v1/answers", with_payload(post(messages::answer)))
+        .route("/v1/services", get(services::list))
+        .route("/v1/services/{name}", get(services::instances))
+        .route("/v1/services/{name}/why", get(services::explain))
+        .route("/v1/watch/services", get(services::watch_services))
+        .route("/v1/watch/services/{name}", get(services::watch_instances))
+        .route("/v1/targets", get(services::targets))
+        .route("/v1/offers", get(offers::offers).post(offers::offer))
+        .route("/v1/offers/{id}", delete(offers::withdraw))
+        .route("/v1/offers/{id}/drain", put(offers::drain).delete(offers::resume))
+        .route("/v1/offers/{id}/report", post(offers::report))
         .route("/v1/kv", get(stores::stores))
         .route("/v1/kv/{store}", get(stores::entries).delete(stores::remove_prefix))
         .route("/v1/kv/{store}/{*key}", entry.layer(DefaultBodyLimit::max(mingle_store::MAX_VALUE)))

@@ -20,14 +20,24 @@ pub(super) fn of(method: &Method, route: &str) -> Option<Scope> {
         | "/v1/watch"
         | "/v1/watch/kv/{store}"
         | "/v1/kv"
+        | "/v1/services"
+        | "/v1/services/{name}"
+        | "/v1/services/{name}/why"
+        | "/v1/watch/services"
+        | "/v1/watch/services/{name}"
+        | "/v1/targets"
         | "/v1/openapi.json"
         | "/metrics"
         | "/healthz"
         | "/readyz"
         | "/v1/council" => to_change(Scope::Admin),
-        "/v1/kv/{store}" | "/v1/kv/{store}/{*key}" | "/v1/council/{kind}/{name}" => {
-            to_change(Scope::Write)
-        }
+        "/v1/offers"
+        | "/v1/offers/{id}"
+        | "/v1/offers/{id}/drain"
+        | "/v1/offers/{id}/report"
+        | "/v1/kv/{store}"
+        | "/v1/kv/{store}/{*key}"
+        | "/v1/council/{kind}/{name}" => to_change(Scope::Write),
         // A client that only listens to `/v1/events` still makes queries wait for its answer.
         "/v1/events" | "/v1/queries" | "/v1/answers" | "/v1/leases/{ticket}" => Scope::Write,
         "/v1/logs"

@@ -25,6 +25,10 @@ pub(crate) struct Connections {
     place: ListenAddress,
     access: Arc<Access>,
     slots: Arc<Slots>,
+    /// The longest time without traffic during a request.
+    max_idle: Duration,
+    /// `true` to use no TLS, even if the agent has a certificate.
+    is_plain: bool,
 }
 
 enum Bound {
@@ -61,23 +65,30 @@ pub(crate) async fn bind(place: &ListenAddress, access: Arc<Access>) -> io::Resu
         #[cfg(not(unix))]
         ListenAddress::Socket(_) => return Err(io::ErrorKind::Unsupported.into()),
     };
-    Ok(Connections { listener, place, access, slots: Arc::clone(&SLOTS) })
+    Ok(Connections {
+        listener,
+        place,
+        access,
+        slots: Arc::clone(&SLOTS),
+        max_idle: MAX_IDLE,
+        is_plain: false,
+    })
 }
 
 /// The slots of all listeners, because they share the open files of the process.
-static SLOTS: LazyLock<Arc<Slots>> = LazyLock::new(|| Slots::new(number_of_slots()));
+static SLOTS: LazyLock<Arc<Slots>> = LazyLock::new(|| Slots::new(number_of_slots(1)));
 
-/// Returns the number of connections that take at most half of the open files, so that gossip and
+/// Returns the size of each of so many tables of slots, if they take half of the open files. Gossip and
 /// the disk keep the other half. It first raises the soft limit, which is often only 1,024.
 #[cfg(unix)]
-fn number_of_slots() -> usize {
+fn number_of_slots(tables: u64) -> usize {
     use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-    let (limit, needed) = (getrlimit(Resource::Nofile), 2 * MAX_SLOTS as u64);
+    let (limit, needed) = (getrlimit(Resource::Nofile), 2 * tables * MAX_SLOTS as u64);
     let [soft, hard] = [limit.current, limit.maximum].map(|it| it.unwrap_or(needed).min(needed));
     let raised = Rlimit { current: Some(hard), ..limit };
     let files =
         if soft < hard && setrlimit(Resource::Nofile, raised).is_ok() { hard } else { soft };
-    let slots = usize::try_from(files / 2).unwrap_or(MAX_SLOTS);
+    let slots = usize::try_from(files / 2 / tables).unwrap_or(MAX_SLOTS);
     if slots < MAX_SLOTS {
         tracing::warn!(
             "the limit of {files} open files allows only {slots} HTTP connections: raise it to \
@@ -88,7 +99,7 @@ fn number_of_slots() -> usize {
 }
 
 #[cfg(not(unix))]
-fn number_of_slots() -> usize {
+fn number_of_slots(_tables: u64) -> usize {
     MAX_SLOTS
 }
 
@@ -100,6 +111,13 @@ pub(super) struct Accepted {
 }
 
 impl Connections {
+    /// Makes it the listener for Consul's clients, which wait up to this time for an answer. They get slots
+    /// of their own, so that they cannot crowd out others, and plain HTTP on the loopback.
+    pub(crate) fn for_consul(self, longest_wait: Duration) -> Self {
+        let (slots, is_plain) = (Slots::new(number_of_slots(2)), self.place.is_local());
+        Self { slots, max_idle: longest_wait + MAX_IDLE, is_plain, ..self }
+    }
+
     pub(crate) fn place(&self) -> &ListenAddress {
         &self.place
     }
@@ -114,7 +132,11 @@ impl Connections {
         loop {
             let (stream, from) = self.next().await;
             if let Some((slot, eviction)) = self.slots.take(from) {
-                let connection = Connection { stream, idle: Box::pin(sleep(MAX_IDLE)) };
+                let connection = Connection {
+                    stream,
+                    max_idle: self.max_idle,
+                    idle: Box::pin(sleep(self.max_idle)),
+                };
                 return Accepted { connection, slot, eviction };
             }
             self.access.connections_refused.fetch_add(1, Ordering::Relaxed);
@@ -128,7 +150,7 @@ impl Connections {
                 // Otherwise the second event of a stream waits 40 ms for the client's delayed
                 // acknowledgement. It only fails if the client is gone already.
                 let _ = stream.set_nodelay(true);
-                let stream = match self.access.tls() {
+                let stream = match self.access.tls().filter(|_| !self.is_plain) {
                     Some(config) => Stream::Tls(Tls::new(config, stream)),
                     None => Stream::Tcp(stream),
                 };
@@ -140,9 +162,10 @@ impl Connections {
     }
 }
 
-/// A connection that fails after [`MAX_IDLE`] without traffic.
+/// A connection that fails after `max_idle` without traffic.
 pub(crate) struct Connection {
     stream: Stream,
+    max_idle: Duration,
     idle: Pin<Box<Sleep>>,
 }
 
@@ -155,7 +178,7 @@ impl Connection {
         result: Poll<io::Result<T>>,
     ) -> Poll<io::Result<T>> {
         if result.is_ready() {
-            self.idle.as_mut().reset(Instant::now() + MAX_IDLE);
+            self.idle.as_mut().reset(Instant::now() + self.max_idle);
             return result;
         }
         ready!(self.idle.as_mut().poll(context));

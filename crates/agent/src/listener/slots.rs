@@ -11,6 +11,7 @@ use std::net::{IpAddr, Ipv6Addr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
+use axum::http::Extensions;
 use tokio::sync::oneshot;
 
 use crate::error::{Code, Error};
@@ -32,6 +33,9 @@ pub(crate) enum Purpose {
     Query,
     /// A stream of events without an end.
     Watch,
+    /// A blocking query of Consul's clients. Their listener has slots of its own, where it competes only
+    /// with reads and writes.
+    Blocking,
 }
 
 impl Purpose {
@@ -45,6 +49,7 @@ impl Purpose {
             Self::Write => (3, "changes are in progress"),
             Self::Query => (2, "queries wait for answers"),
             Self::Watch => (4, "clients follow streams of events"),
+            Self::Blocking => (9, "blocking queries wait"),
         }
     }
 }
@@ -204,6 +209,23 @@ impl Slot {
 impl Drop for Slot {
     fn drop(&mut self) {
         self.slots.table().taken.remove(&self.number);
+    }
+}
+
+/// Marks a slot as idle when it is dropped.
+pub(crate) struct Busy(pub(crate) Arc<Slot>);
+
+impl Busy {
+    /// Uses the slot in the extensions of a request. Fails if the share of the purpose is full.
+    pub(crate) fn begin(of: &Extensions, purpose: Purpose) -> Result<Self, Error> {
+        let busy = Self(Arc::clone(of.get().expect("each connection has a slot")));
+        busy.0.use_for(purpose).map(|()| busy)
+    }
+}
+
+impl Drop for Busy {
+    fn drop(&mut self) {
+        self.0.set_idle();
     }
 }
 

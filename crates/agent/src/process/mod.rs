@@ -49,6 +49,26 @@ pub(crate) struct Spec {
     pub(crate) grace: Duration,
 }
 
+impl Spec {
+    /// Returns a command for the shell that runs in the background, with this time to do its work.
+    pub(crate) fn shell(command: &str, mut variables: Variables, limit: Duration) -> Self {
+        // The key is a secret of the agent.
+        variables.push(("MINGLE_ENCRYPT".to_owned(), None));
+        let (shell, flag) = if cfg!(unix) { ("/bin/sh", "-c") } else { ("cmd", "/C") };
+        Self {
+            program: shell.into(),
+            arguments: vec![flag.into(), command.into()],
+            variables,
+            mode: Mode::Background,
+            deadline: Deadline::after(limit, GRACE),
+            grace: GRACE,
+        }
+    }
+}
+
+/// The time between SIGTERM and SIGKILL for a command in the background.
+pub(crate) const GRACE: Duration = Duration::from_secs(2);
+
 /// Changes to the environment. `None` removes a variable.
 pub(crate) type Variables = Vec<(String, Option<OsString>)>;
 

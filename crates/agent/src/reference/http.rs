@@ -7,7 +7,7 @@ use super::{cell, check, prose};
 use crate::http::DOCUMENT;
 
 /// The name and the title of each page, and the starts of its paths. The longest start counts.
-const PAGES: [(&str, &str, &[&str]); 8] = [
+const PAGES: [(&str, &str, &[&str]); 10] = [
     (
         "members",
         "Members",
@@ -15,6 +15,8 @@ const PAGES: [(&str, &str, &[&str]); 8] = [
     ),
     ("history", "History", &["/v1/members/{name}/why", "/v1/recorder"]),
     ("events", "Events and queries", &["/v1/events", "/v1/queries", "/v1/answers"]),
+    ("services", "Services", &["/v1/services", "/v1/watch/services", "/v1/targets"]),
+    ("offers", "The agent's own services", &["/v1/offers"]),
     ("store", "Stores", &["/v1/kv", "/v1/watch/kv"]),
     ("council", "Locks and the council", &["/v1/council", "/v1/leases"]),
     ("agent", "The agent", &["/"]),

@@ -18,7 +18,7 @@ over a file. `mingle config print` shows the result, and where each value comes 
 A file is TOML. Its keys are the names of the flags with underscores, such as `retry_join = [\"10.0.0.1\", \"10.0.0.2\"]`, and \
 the tags are in a table `[tags]`. `mingle config init` writes one with every setting and its default.
 
-Two more pages have the [settings for gossip](gossip-settings.md), and the [timing and limits of the protocol](protocol-settings.md).
+More pages have the [settings for gossip](gossip-settings.md), those [for services](services.md#settings), and the [timing and limits of the protocol](protocol-settings.md).
 ";
 
 const GOSSIP: &str = "# Settings for gossip\n\nThe [settings](settings.md) that concern the traffic between members.\n";
@@ -33,7 +33,7 @@ fn the_pages_of_the_settings_are_current() {
         let headings = [heading::GOSSIP, heading::SECURITY, heading::TIMING];
         arg.get_help_heading().is_some_and(|it| headings.contains(&it))
     };
-    add_flags(&mut own, arguments(agent).filter(|arg| !is_gossip(arg)));
+    add_flags(&mut own, arguments(agent).filter(|arg| !is_gossip(arg) && !is_for_services(arg)));
     add_flags(&mut gossip, arguments(agent).filter(is_gossip));
     check("settings.md", &own);
     check("gossip-settings.md", &gossip);
@@ -53,7 +53,7 @@ fn the_pages_of_the_commands_are_current() {
     let members = cli.find_subcommand("members").expect("it is a command");
     let mut first = format!(
         "# Commands\n\n`mingle COMMAND --help` has examples. `mingle agent` and `mingle config print` take the \
-         [settings](settings.md), and the [commands for events, data and locks](data-commands.md) have a page of their own.\n\n\
+         [settings](settings.md). The commands for [services](services.md) and for [events, data and locks](data-commands.md) have pages of their own.\n\n\
          ## Exit codes\n\n```text\n{codes}\n```\n\n{}\n\n\
          ## Choosing the agent\n\nEach command that contacts an agent takes these flags.\n{}",
         prose(rest),
@@ -62,12 +62,27 @@ fn the_pages_of_the_commands_are_current() {
     let mut sharing = "# Commands for events, data and locks\n\n\
         [Commands](commands.md) has the exit codes, and the flags that choose the agent.\n"
         .to_owned();
+    let agent = cli.find_subcommand("agent").expect("it is a command");
+    let mut services = format!(
+        "# Settings and commands for services\n\n## Settings\n\nThese [settings](settings.md) of the agent \
+         concern [services](../guides/services.md).\n{}",
+        table(arguments(agent).filter(|arg| is_for_services(arg)))
+    );
     for command in cli.get_subcommands().filter(|command| is_shown(command)) {
-        let page = if SHARING.contains(&command.get_name()) { &mut sharing } else { &mut first };
+        let page = match command.get_name() {
+            "services" => &mut services,
+            name if SHARING.contains(&name) => &mut sharing,
+            _ => &mut first,
+        };
         add_command(page, "mingle", command);
     }
     check("commands.md", &first);
     check("data-commands.md", &sharing);
+    check("services.md", &services);
+}
+
+fn is_for_services(arg: &Arg) -> bool {
+    arg.get_help_heading() == Some(heading::SERVICES)
 }
 
 fn is_address(arg: &Arg) -> bool {

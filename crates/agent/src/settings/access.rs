@@ -1,5 +1,6 @@
 //! Access to an agent over HTTP: tokens, certificates and allowed host names.
 
+use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -88,22 +89,32 @@ impl Access {
                 "a unix socket does not use TLS; remove --http-tls-cert and --http-tls-key",
             ));
         }
-        if reach == Reach::Network && tokens.is_none() {
-            return Err(Failure::Invalid(format!(
-                "HTTP on {place} can be reached from other machines; give it --http-token-file, or \
-                 use --http {}",
-                place.on_loopback()
-            )));
-        }
-        if reach == Reach::Network && identity.is_none() && !args.http_insecure {
-            return Err(Failure::Invalid(format!(
-                "HTTP on {place} can be reached from other machines; give it --http-tls-cert and \
-                 --http-tls-key, or --http-insecure in a trusted network"
-            )));
-        }
         let hosts = args.http_allowed_host.iter().map(|host| name_of(host)).collect();
         let token_file = args.http_token_file.clone();
-        Ok(Self::of(reach, hosts, Secrets { tokens, token_file, identity, upcoming: None }))
+        let access =
+            Self::of(reach, hosts, Secrets { tokens, token_file, identity, upcoming: None });
+        access.check_exposure(args, "--http", place).map(|()| access)
+    }
+
+    /// Refuses an address of this flag that other machines can reach without a token or without TLS.
+    pub(crate) fn check_exposure(
+        &self,
+        args: &HttpArgs,
+        flag: &str,
+        place: &ListenAddress,
+    ) -> Result<(), Failure> {
+        let remedy = if place.is_local() {
+            return Ok(());
+        } else if self.token().is_none() {
+            format!("--http-token-file, or use {flag} {}", place.on_loopback())
+        } else if self.tls().is_none() && !args.http_insecure {
+            "--http-tls-cert and --http-tls-key, or --http-insecure in a trusted network".to_owned()
+        } else {
+            return Ok(());
+        };
+        let sentence =
+            format!("HTTP on {place} can be reached from other machines; give it {remedy}");
+        Err(Failure::Invalid(sentence))
     }
 
     fn of(reach: Reach, hosts: Vec<String>, secrets: Secrets) -> Self {
@@ -157,6 +168,30 @@ impl Access {
                  password with any user name",
             )),
         }
+    }
+
+    /// Returns `true` if a `Host`, with or without a port, belongs to this agent. Any other name may be
+    /// one that an attacker has resolved to this agent (DNS rebinding).
+    pub(crate) fn is_own_host(&self, host: &str, reach: Reach) -> bool {
+        let is_ours = |ip: IpAddr| match reach {
+            Reach::Loopback | Reach::Socket => ip.to_canonical().is_loopback(),
+            // Only names can be made to point here, so any address is fine.
+            Reach::Network => true,
+        };
+        if let Ok(address) = host.parse::<SocketAddr>() {
+            return is_ours(address.ip());
+        }
+        let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
+        if let Ok(ip) = bare.parse::<IpAddr>() {
+            return is_ours(ip);
+        }
+        let name = match host.split_once(':') {
+            Some((name, port)) if port.parse::<u16>().is_ok() => name,
+            Some(_) => return false,
+            None => host,
+        };
+        let mut allowed = self.hosts.iter().map(String::as_str).chain(["localhost"]);
+        allowed.any(|allowed| name.eq_ignore_ascii_case(allowed))
     }
 
     /// Arranges for a certificate to be used later, if a reload has refused it only because it is not

@@ -7,6 +7,7 @@ use crate::settings::ciphers::CipherName;
 use crate::settings::handlers::HandlerArgs;
 use crate::settings::heading;
 use crate::settings::http::HttpArgs;
+use crate::settings::services::ServiceArgs;
 use crate::settings::size;
 use crate::settings::stores::StoreArgs;
 use crate::settings::timing::Timing;
@@ -254,6 +255,8 @@ pub(crate) struct AgentArgs {
     pub(crate) profile: Profile,
     #[command(flatten)]
     pub(crate) timing: Timing,
+    #[command(flatten)]
+    pub(crate) services: ServiceArgs,
     #[command(flatten)]
     pub(crate) handlers: HandlerArgs,
     #[command(flatten)]

@@ -448,9 +448,12 @@ Examples:
   mingle why db-3 --json
   mingle why")]
 pub(crate) struct WhyArgs {
-    /// Name of the member [default: the agent itself]
+    /// Name of a member or a service [default: the agent itself]
     #[arg(allow_hyphen_values = true, value_parser = NonEmptyStringValueParser::new())]
     pub(crate) name: Option<String>,
+    /// Explain the service with this name, even if a member has it too
+    #[arg(long, requires = "name")]
+    pub(crate) service: bool,
     #[command(flatten)]
     pub(crate) agent: AgentAddress,
     /// Print the API's answer as JSON

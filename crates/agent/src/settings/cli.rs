@@ -9,6 +9,7 @@ pub(crate) use crate::settings::arguments::{
     ReloadArgs, SortBy, TagsArgs, TopArgs, VersionArgs, WhyArgs,
 };
 use crate::settings::council::{CouncilCommand, ElectArgs, LockArgs};
+use crate::settings::services::arguments::ServicesArgs;
 use crate::settings::stores::KvCommand;
 use crate::settings::topics::Topics as _;
 
@@ -24,7 +25,7 @@ An agent that a second signal stops exits with 130 (SIGINT) or 143 (SIGTERM)."
     };
 }
 
-/// Members, events, shared data and locks for a cluster without servers.
+/// Members, services, events, shared data and locks for a cluster without servers.
 ///
 /// An agent makes this machine a member of a cluster. Most other commands talk to the agent that
 /// runs on this machine.
@@ -84,6 +85,11 @@ pub(crate) enum Command {
     /// a member must match all of them. Names with spaces are quoted, and unprintable characters
     /// are escaped.
     Members(MembersArgs),
+    /// List or watch the services of the cluster, or change those of this agent
+    ///
+    /// Each agent answers from its own memory. An instance is passing, has a warning, is draining or is
+    /// critical. "mingle why NAME" shows the output of the checks of a service.
+    Services(ServicesArgs),
     /// Show a live view of the agent and its members
     ///
     /// It shows members, round-trip times, agreement between members, health, message rates, delays
@@ -155,7 +161,7 @@ pub(crate) enum Command {
     Tags(TagsArgs),
     /// Show the agent's addresses, health and warnings
     Info(InfoArgs),
-    /// Explain why a member is alive, suspect, dead or left
+    /// Explain the state of a member, or the status of a service
     ///
     /// It prints the member's state, then this agent's events about the member, the oldest first.
     /// Each event has its evidence: which member reported it, how the agent tried to reach the
@@ -164,6 +170,8 @@ pub(crate) enum Command {
     ///
     /// An agent keeps its last 256 events, and the reason for the state of each member. The agent
     /// that suspected a member first knows most, so ask that one too.
+    ///
+    /// For a service, it asks the members that offer it for the output of their checks.
     Why(WhyArgs),
     /// Show or change the agent's encryption keys
     ///
@@ -177,7 +185,7 @@ pub(crate) enum Command {
     Keygen(KeygenArgs),
     /// Make the agent reload its settings
     ///
-    /// The agent applies a new log level, tags, seeds (join, retry_join), event handlers, keys, HTTP
+    /// The agent applies a new log level, tags, seeds (join, retry_join), services, event handlers, keys, HTTP
     /// token and HTTP certificate at once. Other changes need a restart, and the command lists them. If a setting
     /// is invalid, nothing changes. SIGHUP does the same. Tags from "mingle tags" stay, unless the
     /// same tag has changed in the settings.

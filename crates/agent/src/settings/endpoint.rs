@@ -63,22 +63,24 @@ impl FromStr for ListenAddress {
             return Ok(Self::Socket(path.into()));
         }
         let text = given.strip_prefix("http://").unwrap_or(given);
-        address(text.strip_suffix('/').unwrap_or(text)).map(Self::Address).map_err(|error| {
-            let AddressError { fault, remedy, .. } = error;
-            let given = secrets::hide_url(given);
-            let remedy = match fault {
-                AddressFault::Empty
-                | AddressFault::Url
-                | AddressFault::Port
-                | AddressFault::Numbers
-                | AddressFault::Name
-                | AddressFault::NameForIp => {
-                    format!("write an IP and a port, such as {DEFAULT}, or unix:PATH")
-                }
-                _ => remedy,
-            };
-            Failure::Invalid(format!("--http {given:?} {fault}; {remedy}"))
-        })
+        address(text.strip_suffix('/').unwrap_or(text), DEFAULT_PORT).map(Self::Address).map_err(
+            |error| {
+                let AddressError { fault, remedy, .. } = error;
+                let given = secrets::hide_url(given);
+                let remedy = match fault {
+                    AddressFault::Empty
+                    | AddressFault::Url
+                    | AddressFault::Port
+                    | AddressFault::Numbers
+                    | AddressFault::Name
+                    | AddressFault::NameForIp => {
+                        format!("write an IP and a port, such as {DEFAULT}, or unix:PATH")
+                    }
+                    _ => remedy,
+                };
+                Failure::Invalid(format!("--http {given:?} {fault}; {remedy}"))
+            },
+        )
     }
 }
 
@@ -163,17 +165,26 @@ impl fmt::Display for Target {
     }
 }
 
-fn address(text: &str) -> Result<SocketAddr, AddressError> {
+fn address(text: &str, port: u16) -> Result<SocketAddr, AddressError> {
     // `HostPort` refuses the zone of a link-local address, as in `[fe80::1%2]:80`.
     if let Ok(address) = text.parse() {
         return Ok(address);
     }
-    let address = HostPort::parse(text, DEFAULT_PORT)?;
+    let address = HostPort::parse(text, port)?;
     let ip = match &address.host {
         Host::Name(name) if name.eq_ignore_ascii_case("localhost") => Ipv4Addr::LOCALHOST.into(),
         _ => address.ip()?,
     };
-    Ok((ip, address.port.unwrap_or(DEFAULT_PORT)).into())
+    Ok((ip, address.port.unwrap_or(port)).into())
+}
+
+/// Parses the address of a further front end, with this default port. A port alone is on the loopback.
+pub(crate) fn beside(text: &str, port: u16) -> Result<SocketAddr, String> {
+    let text = text.trim();
+    let local = text.parse().map(|port: u16| (Ipv4Addr::LOCALHOST, port).into());
+    local.or_else(|_| address(text.strip_prefix("http://").unwrap_or(text), port)).map_err(
+        |error| format!("it {}; write an IP and a port, such as 127.0.0.1:{port}", error.fault),
+    )
 }
 
 /// Returns the address with the next port that is not one of `used`. It is probably free.

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use clap::Args;
 
-use crate::settings::heading;
 use crate::settings::timing::time;
+use crate::settings::{heading, services};
 
 /// The event handlers of an agent.
 #[derive(Args, Clone, Debug)]
@@ -18,6 +18,9 @@ pub(crate) struct HandlerArgs {
     /// user:NAME, query, query:NAME, and * for all. Separate several with commas. /bin/sh runs the
     /// command. Its variables and its standard input describe the event, as in Serf. If it exits
     /// with 0, its output is the answer to a query.
+    ///
+    /// The type service:NAME runs the command at the start and after each change of the healthy
+    /// instances of that service, with all of them on its standard input.
     ///
     /// The events of one handler run one after the other, and queries at the same time. The variable
     /// sets a single handler.
@@ -57,6 +60,11 @@ pub(crate) struct Handler {
 }
 
 impl Handler {
+    /// Returns the name of the service that it follows, if it is such a handler.
+    pub(crate) fn service(&self) -> Option<&str> {
+        self.types.iter().find(|it| it.kind == SERVICE)?.name.as_deref()
+    }
+
     /// Returns `true` if this handler continues the work of an `old` one after a reload: it is the
     /// same, or it shares events with one that is not among the `current` handlers.
     pub(crate) fn continues(&self, old: &Self, current: &[Self]) -> bool {
@@ -75,7 +83,7 @@ pub(crate) struct EventType {
 }
 
 /// The kinds of events, as in Serf.
-const KINDS: [&str; 8] = [
+const KINDS: [&str; 9] = [
     "member-join",
     "member-leave",
     "member-failed",
@@ -83,10 +91,13 @@ const KINDS: [&str; 8] = [
     "member-reap",
     USER,
     QUERY,
+    SERVICE,
     ALL,
 ];
 pub(crate) const USER: &str = "user";
 pub(crate) const QUERY: &str = "query";
+/// Not one of Serf's, and not a part of `*`.
+pub(crate) const SERVICE: &str = "service";
 const ALL: &str = "*";
 
 impl EventType {
@@ -124,13 +135,17 @@ impl FromStr for EventType {
         let known = KINDS.into_iter().find(|known| kind.eq_ignore_ascii_case(known));
         let can_have_name = known.is_some_and(|kind| [USER, QUERY].contains(&kind));
         match (known, name) {
+            (Some(SERVICE), name) => {
+                let name = name.ok_or("name the service, as in service:web=./upstreams")?;
+                Ok(Self { kind: SERVICE, name: Some(services::name(name)?) })
+            }
             (Some(kind), None) => Ok(Self { kind, name: None }),
             (Some(kind), Some(name)) if can_have_name && !name.is_empty() => {
                 Ok(Self { kind, name: Some(name.to_owned()) })
             }
             _ => Err(format!(
                 "{text:?} is not a type of events; use member-join, member-leave, member-failed, \
-                 member-update, member-reap, user, user:NAME, query, query:NAME or *"
+                 member-update, member-reap, user, user:NAME, query, query:NAME, * or service:NAME"
             )),
         }
     }
@@ -159,7 +174,12 @@ impl FromStr for Handler {
         if command.trim().is_empty() {
             return Err(format!("there is no command after {types}=; write {types}=./command"));
         }
-        let types = types.split(',').map(str::parse).collect::<Result<_, _>>()?;
+        let types: Vec<EventType> = types.split(',').map(str::parse).collect::<Result<_, _>>()?;
+        if types.len() > 1 && types.iter().any(|it| it.kind == SERVICE) {
+            return Err(
+                "service:NAME cannot share a handler; give it an --on of its own".to_owned()
+            );
+        }
         Ok(Self { types, command: command.to_owned() })
     }
 }
@@ -226,6 +246,9 @@ mod tests {
             ("user:=./x", "\"user:\" is not a type"),
             ("member-join:a=./x", "is not a type"),
             ("users=./x", "\"users\" is not a type of events; use member-join"),
+            ("service=./x", "name the service"),
+            ("service:a.b=./x", "DNS cannot carry"),
+            ("service:a,user=./x", "an --on of its own"),
             ("user,=./x", "\"\" is not a type"),
         ];
         for (text, expected) in table {

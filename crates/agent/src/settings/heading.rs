@@ -6,6 +6,7 @@ pub(crate) const SECURITY: &str = "Security (who may take part)";
 pub(crate) const HTTP: &str = "HTTP (page, API, commands)";
 pub(crate) const TIMING: &str = "Timing (the same on all members)";
 pub(crate) const HANDLERS: &str = "Event handlers (commands that react)";
+pub(crate) const SERVICES: &str = "Services (what runs here, and DNS)";
 pub(crate) const DATA: &str = "Data (shared by members)";
 pub(crate) const FILES: &str = "Files (state, recordings)";
 pub(crate) const LOGS: &str = "Logs (and telemetry)";

@@ -19,6 +19,7 @@ use crate::settings::endpoint::{self, ListenAddress};
 use crate::settings::handlers::HandlerArgs;
 use crate::settings::keys::{self, KeySource};
 use crate::settings::otel::Collector;
+use crate::settings::services::{Definition, ServiceArgs};
 use crate::settings::stores::StoreArgs;
 use crate::settings::timing::Timing;
 use crate::settings::transport::Transport;
@@ -54,6 +55,9 @@ pub(crate) struct Plan {
     /// The folder of the agent's state.
     pub(crate) state: Option<PathBuf>,
     pub(crate) stores: StoreArgs,
+    pub(crate) services: ServiceArgs,
+    /// The services of the flags and of their files.
+    pub(crate) offers: Vec<Definition>,
     /// The commands that react to events.
     pub(crate) handlers: HandlerArgs,
     /// The receiver of metrics and spans.
@@ -125,8 +129,12 @@ impl Plan {
         let mut warnings = Vec::from_iter(args.timing.warning(args.profile.config()));
         let (keyring, key_source) = keys::of_agent(args, &mut warnings)?;
         let http = args.http.http.as_deref().map(str::parse).transpose()?;
+        let access = Access::new(&args.http, http.as_ref().unwrap_or(&default_http()))?;
+        if let Some(consul) = args.services.consul_api {
+            access.check_exposure(&args.http, "--consul-api", &ListenAddress::Address(consul))?;
+        }
         Ok(Self {
-            access: Arc::new(Access::new(&args.http, http.as_ref().unwrap_or(&default_http()))?),
+            access: Arc::new(access),
             http,
             name,
             bind,
@@ -151,6 +159,8 @@ impl Plan {
                 .map(|folder| Recording { folder, bytes: args.record_size }),
             state: args.state.clone(),
             stores: args.stores.clone(),
+            services: args.services.clone(),
+            offers: offers(args)?,
             handlers: args.handlers.clone(),
             collector: Collector::find(args.otlp_endpoint.as_deref(), &mut warnings)?,
             leave_on_signal: LeaveOnSignal {
@@ -267,6 +277,17 @@ fn advertised(args: &AgentArgs) -> Result<Advertised, Failure> {
             Ok(Advertised::Bare(hex(meta.as_deref().unwrap_or_default())?))
         }
     }
+}
+
+fn offers(args: &AgentArgs) -> Result<Vec<Definition>, Failure> {
+    let offers = args.services.definitions()?;
+    if !offers.is_empty() && args.delegate == Application::None {
+        return Err(Failure::Invalid(
+            "services are announced in a tag, so they need --delegate serf; remove --delegate none"
+                .to_owned(),
+        ));
+    }
+    Ok(offers)
 }
 
 /// Parses tags such as `role=web` from a command line. `flag` is for the errors.

@@ -6,7 +6,7 @@ use clap::Command;
 
 const TOPICS: [(&str, &[&str]); 6] = [
     ("Run an agent", &["demo", "agent", "config", "reload"]),
-    ("Members", &["members", "join", "leave", "force-leave", "tags"]),
+    ("Members and services", &["members", "services", "join", "leave", "force-leave", "tags"]),
     ("Events, data and locks", &["event", "query", "kv", "lock", "elect", "council"]),
     ("Find out what happens", &["info", "why", "monitor", "top"]),
     ("Encryption", &["keygen", "keys"]),

@@ -29,6 +29,8 @@ mod recording;
 mod replicas;
 #[cfg(unix)]
 mod resting;
+#[cfg(target_os = "linux")]
+mod services;
 mod state;
 mod stores;
 #[cfg(unix)]

@@ -1,20 +1,65 @@
-//! The variables and the standard input of handlers, which are those of Serf.
+//! The variables and the standard input of handlers, which are those of Serf for its events.
 
 use std::borrow::Cow;
 
 use mingle::Member;
+use mingle_services::{Instance, Instances, Service};
 
 use crate::agent::messages::notice::Notice;
+use crate::output::escape;
+use crate::settings::handlers::SERVICE;
 
-/// Returns the variables that describe an event, without their prefix.
-pub(super) fn variables(notice: &Notice, local: &Member) -> Vec<(String, String)> {
-    let tags = local.tags();
-    let role = tags.get("role").cloned().unwrap_or_default();
-    let mut variables = vec![
-        ("EVENT", notice.kind().to_owned()),
-        ("SELF_NAME", local.name().to_owned()),
-        ("SELF_ROLE", role),
-    ];
+/// The reason for one run of a command, and what the command gets to know about it.
+pub(super) struct Occasion<'a> {
+    pub(super) kind: &'static str,
+    /// The name of the event, the query or the service.
+    pub(super) name: Option<&'a str>,
+    /// Its name in the log.
+    pub(super) description: String,
+    /// The variables, without their prefix.
+    pub(super) variables: Vec<(String, String)>,
+    pub(super) stdin: Cow<'a, [u8]>,
+}
+
+impl<'a> Occasion<'a> {
+    pub(super) fn of(notice: &'a Notice, local: &Member) -> Self {
+        let (kind, name, description) = (notice.kind(), notice.name(), describe(notice));
+        Self { kind, name, description, variables: variables(notice, local), stdin: stdin(notice) }
+    }
+
+    /// Has a line for each healthy instance: address, weight, member, id and tags, with tabs between them.
+    pub(super) fn of_service(name: &'a str, instances: &Instances, local: &Member) -> Self {
+        let line = |it: &Instance| {
+            let Service { weight, id, tags, .. } = &*it.service;
+            // Only the member's name is unchecked.
+            format!(
+                "{}\t{weight}\t{}\t{id}\t{}\n",
+                it.address(),
+                escape(&it.member),
+                tags.join(",")
+            )
+        };
+        Self {
+            kind: SERVICE,
+            name: Some(name),
+            description: format!("{SERVICE}:{name}"),
+            variables: with_local(SERVICE, vec![("SERVICE_NAME", name.to_owned())], local),
+            stdin: instances.healthy().map(line).collect::<String>().into_bytes().into(),
+        }
+    }
+}
+
+/// Names an event for the log.
+pub(super) fn describe(notice: &Notice) -> String {
+    let name = match notice {
+        Notice::Member(_, member) => member.name(),
+        Notice::User(_) | Notice::Query(_) => notice.name().unwrap_or_default(),
+    };
+    format!("{}:{name}", notice.kind())
+}
+
+fn variables(notice: &Notice, local: &Member) -> Vec<(String, String)> {
+    let mut variables = Vec::new();
     match notice {
         Notice::Member(..) => {}
         Notice::User(sent) => variables.extend([
@@ -28,7 +73,16 @@ pub(super) fn variables(notice: &Notice, local: &Member) -> Vec<(String, String)
             ("FROM", query.call.from().to_owned()),
         ]),
     }
-    let variables = variables.into_iter().map(|(name, value)| (name.to_owned(), value));
+    with_local(notice.kind(), variables, local)
+}
+
+/// Adds the variables that every command gets.
+fn with_local(kind: &str, own: Vec<(&str, String)>, local: &Member) -> Vec<(String, String)> {
+    let tags = local.tags();
+    let role = tags.get("role").cloned().unwrap_or_default();
+    let first =
+        [("EVENT", kind.to_owned()), ("SELF_NAME", local.name().to_owned()), ("SELF_ROLE", role)];
+    let variables = first.into_iter().chain(own).map(|(name, value)| (name.to_owned(), value));
     let tags = tags.into_iter().map(|(key, value)| (format!("TAG_{}", in_variable(&key)), value));
     // The system does not allow a NUL in a variable.
     variables.chain(tags).map(|(name, value)| (name, value.replace('\0', ""))).collect()
@@ -41,7 +95,7 @@ fn in_variable(key: &str) -> String {
 }
 
 /// Returns the text for the standard input of a handler.
-pub(super) fn stdin(notice: &Notice) -> Cow<'_, [u8]> {
+fn stdin(notice: &Notice) -> Cow<'_, [u8]> {
     match notice {
         Notice::Member(_, member) => line(member).into_bytes().into(),
         Notice::User(_) | Notice::Query(_) => match notice.payload() {

@@ -1,8 +1,9 @@
-//! Runs the commands of `--on` for events and queries.
+//! Runs the commands of `--on` for events, queries and services.
 //!
 //! Each handler has a queue for events, which it handles in order, and one for queries. A handler
 //! that hangs therefore delays only itself, and queries do not wait for events.
 
+mod following;
 mod input;
 mod runner;
 
@@ -10,13 +11,15 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use mingle::Cluster;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::timeout;
 
 use self::runner::Runner;
 use crate::agent::messages::{Listener, Messages, Takes};
-use crate::process::Variables;
+use crate::agent::services::Catalogue;
+use crate::process::{GRACE, Variables};
 use crate::settings::handlers::{Handler, HandlerArgs};
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.
@@ -24,8 +27,6 @@ pub(crate) const TARGET: &str = "mingle::handlers";
 
 /// The most queries that one handler answers at the same time.
 const MAX_QUERIES: usize = 8;
-/// The time between SIGTERM and SIGKILL.
-const GRACE: Duration = Duration::from_secs(2);
 /// The time in which handlers can finish their queues when the agent stops.
 const LAST_EVENTS: Duration = Duration::from_secs(5);
 
@@ -33,6 +34,7 @@ const LAST_EVENTS: Duration = Duration::from_secs(5);
 pub(crate) struct Handlers {
     cluster: Cluster,
     messages: Arc<Messages>,
+    catalogue: Arc<Catalogue>,
     state: Mutex<State>,
     /// `true` when commands must end, and no further one may start.
     cut: watch::Sender<bool>,
@@ -48,6 +50,8 @@ pub(crate) type ContactRequest = oneshot::Sender<Variables>;
 struct State {
     /// The tasks of the current handlers, and of replaced ones that may still work.
     workers: Vec<Worker>,
+    /// Replacing it ends the handlers that follow services, which have no queue to close.
+    generation: watch::Sender<()>,
     is_stopping: bool,
 }
 
@@ -76,10 +80,11 @@ impl Handlers {
     pub(crate) fn new(
         cluster: Cluster,
         messages: Arc<Messages>,
+        catalogue: Arc<Catalogue>,
         contact: mpsc::UnboundedSender<ContactRequest>,
     ) -> Arc<Self> {
         let (state, cut, counters) = Default::default();
-        Arc::new(Self { cluster, messages, state, cut, contact, counters })
+        Arc::new(Self { cluster, messages, catalogue, state, cut, contact, counters })
     }
 
     /// Replaces all handlers. The old ones first finish what waits for them.
@@ -89,28 +94,39 @@ impl Handlers {
             return;
         }
         state.workers.retain(|worker| worker.alive.has_changed().is_ok());
+        state.generation = watch::Sender::default();
         let (old, mut listeners) = (state.workers.clone(), Vec::new());
         for handler in &settings.on {
             let (time_limit, handlers) = (settings.on_timeout, Arc::clone(self));
             let runner = Arc::new(Runner { handler: handler.clone(), time_limit, handlers });
-            for (takes, at_once) in [(Takes::Events, 1), (Takes::Queries, MAX_QUERIES)] {
-                let (listener, waiting) = Listener::new(handler.types.clone(), takes);
+            let mut works = Vec::new();
+            if let Some(name) = handler.service() {
+                let following =
+                    following::run(runner, name.to_owned(), state.generation.subscribe());
+                works.push((Takes::Events, following.boxed()));
+            } else {
+                for (takes, at_once) in [(Takes::Events, 1), (Takes::Queries, MAX_QUERIES)] {
+                    let (listener, waiting) = Listener::new(handler.types.clone(), takes);
+                    works.push((takes, Arc::clone(&runner).serve(waiting, at_once).boxed()));
+                    listeners.push(listener);
+                }
+            }
+            for (takes, work) in works {
                 let is_before = |old: &&Worker| {
                     [takes, old.takes] == [Takes::Events; 2]
                         && handler.continues(&old.handler, &settings.on)
                 };
                 let before = old.iter().filter(is_before).cloned().collect();
-                let ((life, alive), runner) = (watch::channel(()), Arc::clone(&runner));
+                let ((life, alive), handlers) = (watch::channel(()), Arc::clone(self));
                 tokio::spawn(async move {
                     tokio::select! {
                         () = finished(before) => {}
-                        () = runner.handlers.cut_off() => {}
+                        () = handlers.cut_off() => {}
                     }
-                    runner.serve(waiting, at_once).await;
+                    work.await;
                     drop(life);
                 });
                 state.workers.push(Worker { handler: handler.clone(), takes, alive });
-                listeners.push(listener);
             }
         }
         self.messages.set_handlers(listeners);
@@ -143,7 +159,7 @@ impl Handlers {
     /// Closes the queues, and returns their tasks.
     fn close(&self) -> Vec<Worker> {
         let mut state = self.state();
-        state.is_stopping = true;
+        (state.is_stopping, state.generation) = (true, watch::Sender::default());
         self.messages.end();
         state.workers.clone()
     }

@@ -8,11 +8,12 @@ use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 use tracing::{debug, warn};
 
-use super::{GRACE, Handlers, TARGET, input};
+use super::input::{Occasion, describe};
+use super::{Handlers, TARGET};
 use crate::agent::messages::notice::Notice;
 use crate::agent::messages::{Delivery, QueueReceiver};
 use crate::api::MAX_PAYLOAD;
-use crate::process::{Captured, Deadline, End, Mode, Output, Spec, Status, capture, script};
+use crate::process::{Captured, End, Output, Spec, Status, capture, script};
 use crate::settings::handlers::Handler;
 
 pub(super) struct Runner {
@@ -79,15 +80,16 @@ impl Runner {
     }
 
     async fn handle(self: Arc<Self>, notice: Notice) {
+        let occasion = Occasion::of(&notice, &self.handlers.cluster.local());
         let Notice::Query(query) = &notice else {
-            self.run(&notice, self.time_limit).await;
+            self.run(&occasion, self.time_limit).await;
             return;
         };
         if query.is_over() {
             return;
         }
         let limit = self.time_limit.min(query.call.time_left());
-        let (Output { bytes, dropped }, failure) = self.run(&notice, limit).await;
+        let (Output { bytes, dropped }, failure) = self.run(&occasion, limit).await;
         match failure {
             // It fails if another listener was faster.
             None => drop(query.answer(bytes, dropped)),
@@ -97,12 +99,17 @@ impl Runner {
 
     /// Runs the command. Returns its output, and the reason if it has failed. The output then ends
     /// with its error messages.
-    async fn run(&self, notice: &Notice, limit: Duration) -> (Output, Option<String>) {
+    pub(super) async fn run(
+        &self,
+        occasion: &Occasion<'_>,
+        limit: Duration,
+    ) -> (Output, Option<String>) {
         let (handler, counters, started) = (&self.handler, &self.handlers.counters, Instant::now());
-        let (spec, input) = (self.spec(notice, limit).await, input::stdin(notice));
+        let (spec, input) = (self.spec(occasion, limit).await, &occasion.stdin);
         let Captured { end, warnings, mut output, errors } =
-            capture(spec, &input, MAX_PAYLOAD, self.handlers.cut_off()).await;
-        let (took, last_errors, event) = (started.elapsed(), tail(&errors.bytes), describe(notice));
+            capture(spec, input, MAX_PAYLOAD, self.handlers.cut_off()).await;
+        let (took, last_errors, event) =
+            (started.elapsed(), tail(&errors.bytes), &occasion.description);
         for what in warnings {
             warn!(target: TARGET, %handler, event, what, "processes of the handler did not end");
         }
@@ -132,30 +139,24 @@ impl Runner {
         counter.fetch_add(1, Ordering::Relaxed);
         let reason = format!("its handler {how}");
         warn!(target: TARGET, %handler, event, ?took, reason, errors = last_errors, "the handler has failed");
-        self.handlers.messages.journal.handler_failed(&handler.to_string(), notice, &reason);
+        self.handlers.messages.journal.handler_failed(
+            &handler.to_string(),
+            (occasion.kind, occasion.name),
+            &reason,
+        );
         output.push(&errors.bytes, MAX_PAYLOAD);
         output.dropped += errors.dropped;
         (output, Some(reason))
     }
 
     /// Returns the command for an event. Text from members is only in variables and in the input.
-    async fn spec(&self, notice: &Notice, limit: Duration) -> Spec {
+    async fn spec(&self, occasion: &Occasion<'_>, limit: Duration) -> Spec {
         let mut variables = self.handlers.contact().await;
-        // The key is a secret of the agent.
-        variables.push(("MINGLE_ENCRYPT".to_owned(), None));
-        for (name, value) in input::variables(notice, &self.handlers.cluster.local()) {
+        for (name, value) in &occasion.variables {
             let value = Some(OsString::from(value));
             variables.extend(["SERF", "MINGLE"].map(|of| (format!("{of}_{name}"), value.clone())));
         }
-        let (shell, flag) = if cfg!(unix) { ("/bin/sh", "-c") } else { ("cmd", "/C") };
-        Spec {
-            program: shell.into(),
-            arguments: vec![flag.into(), self.handler.command.clone().into()],
-            variables,
-            mode: Mode::Background,
-            deadline: Deadline::after(limit, GRACE),
-            grace: GRACE,
-        }
+        Spec::shell(&self.handler.command, variables, limit)
     }
 
     /// Returns an addition to the reason, if the command begins with a script that cannot run.
@@ -168,15 +169,6 @@ impl Runner {
 
 /// The most dropped events that the log names.
 const MAX_NAMED: usize = 10;
-
-/// Names an event for the log.
-fn describe(notice: &Notice) -> String {
-    let name = match notice {
-        Notice::Member(_, member) => member.name(),
-        Notice::User(_) | Notice::Query(_) => notice.name().unwrap_or_default(),
-    };
-    format!("{}:{name}", notice.kind())
-}
 
 /// The most bytes of error messages in the log.
 const MAX_LOGGED: usize = 1000;

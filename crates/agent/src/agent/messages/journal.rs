@@ -8,11 +8,12 @@ use std::time::{Duration, Instant, SystemTime};
 use tracing::{debug, info, warn};
 
 use super::lock;
-use super::notice::{Notice, ReceivedEvent, ReceivedQuery};
+use super::notice::{ReceivedEvent, ReceivedQuery};
 use super::wire::{Query, UserEvent};
 use crate::agent::feed::Feed;
 use crate::api::{DecisionView, Details, DroppedView, GapEvent, HandlerFailedView, ReceivedView};
 use crate::output;
+use crate::settings::handlers::USER;
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.
 const TARGET: &str = "mingle::messages";
@@ -34,10 +35,15 @@ impl Journal {
     }
 
     /// Records that a handler has failed, was killed, or could not be started. The caller logs it.
-    pub(crate) fn handler_failed(&self, handler: &str, notice: &Notice, reason: &str) {
-        let (event, name) = (notice.kind().to_owned(), notice.name().map(str::to_owned));
+    pub(crate) fn handler_failed(
+        &self,
+        handler: &str,
+        (kind, name): (&str, Option<&str>),
+        reason: &str,
+    ) {
+        let (event, name) = (kind.to_owned(), name.map(str::to_owned));
         let named = name.as_ref().map(|name| format!(" {name:?}")).unwrap_or_default();
-        let noun = if matches!(notice, Notice::User(_)) { "event" } else { &event };
+        let noun = if kind == USER { "event" } else { &event };
         let text = format!("could not handle the {noun}{named}: {reason}");
         let (handler, reason) = (handler.to_owned(), reason.to_owned());
         let details = Details::HandlerFailed(HandlerFailedView { handler, event, name, reason });

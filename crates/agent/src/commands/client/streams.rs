@@ -121,7 +121,11 @@ const MAX_LINE: u64 = 16 << 20;
 const MAX_LINE_OF_ALL: u64 = 256 << 20;
 
 fn max_line(kind: &str) -> u64 {
-    if matches!(kind, "snapshot" | "rtts") { MAX_LINE_OF_ALL } else { MAX_LINE }
+    if matches!(kind, "snapshot" | "rtts" | "services" | "instances") {
+        MAX_LINE_OF_ALL
+    } else {
+        MAX_LINE
+    }
 }
 
 impl Iterator for Events {

@@ -138,6 +138,8 @@ impl State {
             | StreamEvent::Entry(_)
             | StreamEvent::Holder(_)
             | StreamEvent::Turn(_)
+            | StreamEvent::Services(_)
+            | StreamEvent::Instances(_)
             | StreamEvent::Still
             | StreamEvent::End
             | StreamEvent::Unknown => {}

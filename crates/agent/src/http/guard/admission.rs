@@ -1,7 +1,6 @@
 //! Gives each request its share of the [slots](crate::listener::slots), until its response has been sent.
 
 use std::pin::Pin;
-use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use axum::body::{Body, Bytes, HttpBody};
@@ -14,20 +13,23 @@ use hyper::body::{Frame, SizeHint};
 use crate::error::Error;
 use crate::http::events;
 use crate::listener::BUFFER;
-use crate::listener::slots::{Purpose, Slot};
+use crate::listener::slots::{Busy, Purpose};
 
 /// Answers a request, or fails if the share of its purpose is full.
 pub(super) async fn answer(request: Request, next: Next) -> Result<Response, Error> {
-    let slot: &Arc<Slot> = request.extensions().get().expect("each connection has a slot");
-    let busy = Busy(Arc::clone(slot));
-    busy.0.use_for(purpose(&request))?;
+    let busy = Busy::begin(request.extensions(), purpose(&request))?;
     let response = next.run(request).await;
     match busy.0.purpose() {
         // These responses are short. A client that does not read them must not keep the share.
         Some(Purpose::Vital | Purpose::Brief) | None => return Ok(response),
         Some(Purpose::Read) if events::is_stream(&response) => busy.0.use_for(Purpose::Watch)?,
         Some(
-            Purpose::LockWait | Purpose::Read | Purpose::Write | Purpose::Query | Purpose::Watch,
+            Purpose::LockWait
+            | Purpose::Read
+            | Purpose::Write
+            | Purpose::Query
+            | Purpose::Watch
+            | Purpose::Blocking,
         ) => {}
     }
     Ok(response.map(|body| Body::new(Sending { body, rest: Bytes::new(), _busy: busy })))
@@ -36,7 +38,7 @@ pub(super) async fn answer(request: Request, next: Next) -> Result<Response, Err
 fn purpose(request: &Request) -> Purpose {
     let is_read = [Method::GET, Method::HEAD].contains(request.method());
     match request.extensions().get().map_or("", MatchedPath::as_str) {
-        "/healthz" | "/readyz" | "/v1/leases/{ticket}" => Purpose::Vital,
+        "/healthz" | "/readyz" | "/v1/leases/{ticket}" | "/v1/offers/{id}/report" => Purpose::Vital,
         "/metrics" | "/v1/self" | "/v1/answers" => Purpose::Brief,
         // Other streams are recognised by their response, but this one may wait for its snapshot.
         "/v1/watch" => Purpose::Watch,
@@ -44,15 +46,6 @@ fn purpose(request: &Request) -> Purpose {
         "/v1/council/{kind}/{name}" => Purpose::Brief,
         "/v1/queries" => Purpose::Query,
         _ => Purpose::Write,
-    }
-}
-
-/// Marks a slot as idle when it is dropped.
-struct Busy(Arc<Slot>);
-
-impl Drop for Busy {
-    fn drop(&mut self) {
-        self.0.set_idle();
     }
 }
 

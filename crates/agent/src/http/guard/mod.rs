@@ -2,7 +2,6 @@
 
 mod admission;
 
-use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -110,7 +109,7 @@ fn check(access: &Access, request: &Request) -> Result<(), Error> {
     let (method, headers) = (request.method(), request.headers());
     let forbid = |detail: &str| Err(Error::new(Code::ForeignSite, detail));
     let host = only(headers, &header::HOST)?;
-    if !host.is_some_and(|host| is_ours(host, access)) {
+    if !host.is_some_and(|host| access.is_own_host(host, access.reach)) {
         return forbid(
             "the Host header does not name this agent; use its IP address or localhost, or allow \
              the name with --http-allowed-host",
@@ -174,30 +173,6 @@ fn only<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Result<Option<&'a str>
             Err(Error::invalid(detail))
         }
     }
-}
-
-/// Returns `true` if a `Host`, with or without a port, belongs to this agent. Any other name may be
-/// one that an attacker has resolved to this agent (DNS rebinding).
-fn is_ours(host: &str, access: &Access) -> bool {
-    let is_ours = |ip: IpAddr| match access.reach {
-        Reach::Loopback | Reach::Socket => ip.to_canonical().is_loopback(),
-        // Only names can be made to point here, so any address is fine.
-        Reach::Network => true,
-    };
-    if let Ok(address) = host.parse::<SocketAddr>() {
-        return is_ours(address.ip());
-    }
-    let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
-    if let Ok(ip) = bare.parse::<IpAddr>() {
-        return is_ours(ip);
-    }
-    let name = match host.split_once(':') {
-        Some((name, port)) if port.parse::<u16>().is_ok() => name,
-        Some(_) => return false,
-        None => host,
-    };
-    let mut allowed = access.hosts.iter().map(String::as_str).chain(["localhost"]);
-    allowed.any(|allowed| name.eq_ignore_ascii_case(allowed))
 }
 
 #[cfg(test)]

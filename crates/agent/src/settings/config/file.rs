@@ -41,6 +41,8 @@ impl Setting {
 
 /// The table in files that has the values of `--tag`.
 const TAGS: &str = "tags";
+/// The list that may have tables.
+const SERVICE: &str = "service";
 
 /// Settings that must not be in `[tags]` by mistake. All members would see the secret, and the
 /// agent would run without it.
@@ -154,6 +156,8 @@ fn texts(arg: &Arg, key: &str, value: &Value) -> Result<Vec<String>, String> {
     match value {
         Value::Table(tags) if key == TAGS => tags.iter().map(tag).collect(),
         _ if key == TAGS => Err("expected a table of strings, such as role = \"web\"".to_owned()),
+        Value::Array(values) if key == SERVICE => values.iter().map(service).collect(),
+        Value::Table(_) if key == SERVICE => Err("write [[service]], with two brackets".to_owned()),
         Value::Array(values) if is_list => values.iter().map(text).collect(),
         Value::Array(_) => Err("expected one value, not a list".to_owned()),
         Value::String(_) if is_list => Err(format!(
@@ -162,6 +166,14 @@ fn texts(arg: &Arg, key: &str, value: &Value) -> Result<Vec<String>, String> {
         )),
         _ if is_list => Err("expected a list of strings, such as [\"10.0.0.1\"]".to_owned()),
         value => Ok(vec![text(value)?]),
+    }
+}
+
+fn service(value: &Value) -> Result<String, String> {
+    if value.is_table() {
+        serde_json::to_string(value).map_err(|it| it.to_string())
+    } else {
+        text(value)
     }
 }
 

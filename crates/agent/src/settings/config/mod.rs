@@ -151,9 +151,9 @@ fn with_default(arg: Arg, texts: &[String]) -> Arg {
 fn problems(path: &[String], values: &Values) -> Vec<String> {
     let wrong = values.iter().flat_map(|value| {
         let flag = format!("--{}", value.flag());
-        // Check addresses one by one, to report each wrong one. Other lists are checked as a whole.
-        let is_addresses = ["join", "retry_join"].contains(&value.id.as_str());
-        let size = if is_addresses { 1 } else { value.texts.len().max(1) };
+        // Check addresses and services one by one, to report each wrong one. Other lists are checked as a whole.
+        let is_separate = ["join", "retry_join", "service"].contains(&value.id.as_str());
+        let size = if is_separate { 1 } else { value.texts.len().max(1) };
         let reasons = value.texts.chunks(size).filter_map(|texts| {
             let reason = problem(path, &flag, &value.id, texts)?;
             let reason = reason.strip_prefix(&format!("{flag} ")).unwrap_or(&reason);

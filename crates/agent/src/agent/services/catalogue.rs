@@ -1,0 +1,91 @@
+//! The services of all members, once the agent knows them.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+use futures_util::FutureExt as _;
+use mingle::Cluster;
+use mingle_services::Services;
+use tokio::time::timeout;
+
+use crate::error::{Code, Error};
+
+pub(crate) struct Catalogue {
+    cluster: Cluster,
+    /// The handle, which may not know the services of others yet. Front ends use [`Catalogue::read`].
+    pub(in crate::agent) services: Services,
+    /// `true` if the settings name members to join.
+    pub(crate) has_seeds: AtomicBool,
+    is_complete: AtomicBool,
+    pub(crate) dns: DnsCounters,
+}
+
+/// The numbers of DNS questions by their result.
+#[derive(Debug, Default)]
+pub(crate) struct DnsCounters {
+    pub(crate) answered: AtomicU64,
+    pub(crate) truncated: AtomicU64,
+    pub(crate) unknown: AtomicU64,
+    pub(crate) refused: AtomicU64,
+    pub(crate) failed: AtomicU64,
+}
+
+/// The time that the first reader after a join waits for definitions.
+const CATCH_UP: Duration = Duration::from_secs(2);
+
+impl Catalogue {
+    pub(crate) fn open(cluster: &Cluster) -> Self {
+        let (has_seeds, is_complete, dns) = Default::default();
+        let (cluster, services) = (cluster.clone(), Services::open(cluster));
+        Self { cluster, services, has_seeds, is_complete, dns }
+    }
+
+    /// Fails if the agent has seeds, and has not met any other member.
+    pub(crate) fn check_joined(&self) -> Result<(), Error> {
+        // The only seed of a cluster never joins. It is ready when others have come.
+        let has_joined = || {
+            self.cluster.joined().now_or_never() == Some(true) || self.cluster.members().len() > 1
+        };
+        if self.has_seeds.load(Ordering::Relaxed) && !has_joined() {
+            let detail = "no address of --join or --retry-join has answered yet, nor one of \
+                          --retry-join-file, and no member has joined; see the agent's log";
+            return Err(Error::new(Code::NotJoined, detail));
+        }
+        Ok(())
+    }
+
+    /// Returns the services. Before the first join it fails, because a load balancer would take an empty
+    /// list for the truth.
+    pub(crate) async fn read(&self) -> Result<&Services, Error> {
+        if !self.is_complete.load(Ordering::Relaxed) {
+            self.check_joined()?;
+            // A member that does not answer must not hide all others. Its definitions are a warning.
+            let _ = timeout(CATCH_UP, self.services.caught_up()).await;
+            self.is_complete.store(true, Ordering::Relaxed);
+        }
+        Ok(&self.services)
+    }
+
+    pub(crate) fn warnings(&self) -> impl Iterator<Item = String> {
+        let cut_off = self.services.cut_off().filter(|_| !self.services.all().is_empty());
+        let cut_off = cut_off.map(|cut_off| {
+            format!(
+                "this agent is cut off from {} members, and lists their last known instances for at \
+                 most {}s more; check its network",
+                cut_off.silent,
+                cut_off.left.as_secs()
+            )
+        });
+        let counters = self.services.counters();
+        let missing = (counters.missing > 0 && counters.fetches_failed > 0).then(|| {
+            format!(
+                "{} definitions of services have not arrived, so their instances are old or missing \
+                 here; if this lasts, check that streams reach their members",
+                counters.missing
+            )
+        });
+        let unannounced = self.services.announced().now_or_never().and_then(Result::err);
+        let unannounced = unannounced.filter(|_| self.cluster.local().state.is_live());
+        cut_off.into_iter().chain(missing).chain(unannounced.map(|error| error.to_string()))
+    }
+}

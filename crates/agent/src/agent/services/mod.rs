@@ -1,0 +1,15 @@
+//! Services: those of all members, those that this agent offers, and their checks.
+
+mod attempts;
+mod catalogue;
+mod monitor;
+mod offers;
+mod saved;
+pub(crate) mod views;
+pub(crate) mod why;
+
+pub(crate) use self::catalogue::{Catalogue, DnsCounters};
+pub(crate) use self::offers::Offers;
+
+/// The target of log lines. It stays when the module moves, because operators filter by it.
+const TARGET: &str = "mingle::services";

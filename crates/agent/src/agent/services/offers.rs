@@ -1,0 +1,374 @@
+//! The services that this agent offers: those of its settings, and those that requests have added.
+
+use std::collections::BTreeMap;
+use std::future::pending;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use mingle::Cluster;
+use mingle::error::MetaError;
+use mingle_services::{Service, Services, Status};
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep_until};
+use tracing::{info, warn};
+
+use super::monitor::Monitor;
+use super::saved::{self, Saved};
+use super::{Catalogue, TARGET};
+use crate::api::services::{CheckDefinition, OfferView, ServiceDefinition};
+use crate::error::{Code, Error};
+use crate::exit::Failure;
+use crate::output;
+use crate::settings::services::Definition;
+use crate::settings::services::check::{self, Kind};
+
+pub(crate) struct Offers {
+    cluster: Cluster,
+    services: Services,
+    table: Mutex<Table>,
+    /// Wakes [`Offers::run`] after a check has changed its status.
+    changed: Arc<Notify>,
+    /// The file in the folder of `--state`. It is locked while it is written.
+    file: Option<Mutex<PathBuf>>,
+}
+
+/// The services by id.
+type Table = BTreeMap<String, Offer>;
+
+#[derive(Clone)]
+struct Offer {
+    definition: Arc<Definition>,
+    source: Source,
+    is_drained: bool,
+    address: SocketAddr,
+    monitors: Vec<Arc<Monitor>>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Source {
+    Settings,
+    Request,
+}
+
+impl Offer {
+    fn status(&self) -> Status {
+        let worst = self.monitors.iter().map(|monitor| monitor.status()).max();
+        if self.is_drained { Status::Draining } else { worst.unwrap_or(Status::Passing) }
+    }
+
+    fn removal(&self) -> Option<Instant> {
+        let first = self.monitors.iter().filter_map(|monitor| monitor.removal()).min();
+        first.filter(|_| self.source == Source::Request && !self.is_drained)
+    }
+}
+
+impl Offers {
+    pub(crate) fn new(cluster: &Cluster, catalogue: &Catalogue) -> Arc<Self> {
+        let file =
+            cluster.state_file().map(|file| Mutex::new(file.path.with_extension("services")));
+        let (cluster, services) = (cluster.clone(), catalogue.services.clone());
+        Arc::new(Self { cluster, services, table: Mutex::default(), changed: Arc::default(), file })
+    }
+
+    /// Offers the services of the settings and of the last run, in one change.
+    pub(crate) fn open(&self, settings: &[Definition]) -> Result<(), Failure> {
+        let path = self.file.as_ref().map(|file| lock(file).clone()).unwrap_or_default();
+        let saved = self.file.as_ref().map(|_| Saved::read(&path)).transpose()?.unwrap_or_default();
+        let added = saved.services.into_iter().map(requested).collect::<Result<Vec<_>, _>>();
+        let added = added.map_err(|error| saved::refusal(&path, &error.detail))?;
+        let has_added = !added.is_empty();
+        let result = self.change(|table| {
+            added.into_iter().for_each(|it| self.insert(table, it, Source::Request));
+            self.insert_settings(table, settings);
+            table.iter_mut().for_each(|(id, offer)| offer.is_drained = saved.drained.contains(id));
+            Ok(())
+        });
+        result.map_err(|Error { detail, .. }| {
+            if has_added { saved::refusal(&path, &detail) } else { Failure::Invalid(detail) }
+        })
+    }
+
+    /// Announces the results of checks, and removes services that stay critical, until the node stops.
+    pub(crate) async fn run(self: Arc<Self>) {
+        loop {
+            let due = lock(&self.table).values().filter_map(Offer::removal).min();
+            tokio::select! {
+                () = self.changed.notified() => drop(self.change(|_| Ok(()))),
+                () = async { match due { Some(due) => sleep_until(due).await, None => pending().await } } => {
+                    self.remove_critical().await;
+                }
+                () = self.cluster.stopped() => return lock(&self.table).clear(),
+            }
+        }
+    }
+
+    /// Replaces the services of the settings. Returns `true` if they differ from those before.
+    pub(crate) async fn reload(self: &Arc<Self>, settings: &[Definition]) -> Result<bool, Failure> {
+        let of_settings = |table: &Table| {
+            let own = table.values().filter(|offer| offer.source == Source::Settings);
+            Vec::from_iter(own.map(|offer| Arc::clone(&offer.definition)))
+        };
+        let has_changed = self.change(|table| {
+            let before = of_settings(table);
+            self.insert_settings(table, settings);
+            Ok(before != of_settings(table))
+        });
+        let has_changed = has_changed.map_err(|error| Failure::Invalid(error.detail))?;
+        if has_changed {
+            // A full disk must not stop a reload halfway. It is in the log.
+            let _ = self.save().await;
+        }
+        Ok(has_changed)
+    }
+
+    /// Adds a service, or replaces one that a request has added.
+    pub(crate) async fn add(
+        self: &Arc<Self>,
+        given: ServiceDefinition,
+    ) -> Result<OfferView, Error> {
+        let definition = requested(given)?;
+        let id = definition.service.id.clone();
+        self.edit(&id, |table| {
+            table.get(&id).map_or(Ok(()), changeable)?;
+            self.insert(table, definition, Source::Request);
+            Ok(())
+        })
+        .await
+    }
+
+    /// Changes the checks of a service that a request has added.
+    pub(crate) async fn change_checks(
+        self: &Arc<Self>,
+        id: &str,
+        change: impl FnOnce(&mut Vec<CheckDefinition>),
+    ) -> Result<OfferView, Error> {
+        let mut given = {
+            let table = &mut *lock(&self.table);
+            let Definition { given, checks, .. } = &*find(table, id)?.definition;
+            let mut all = given.checks.clone().unwrap_or_else(|| vec![CheckDefinition::connect()]);
+            // Their ids would change with their number.
+            all.iter_mut().zip(checks).for_each(|(it, check)| it.id = Some(check.id.clone()));
+            ServiceDefinition { checks: Some(all), ..given.clone() }
+        };
+        change(given.checks.get_or_insert_default());
+        self.add(given).await
+    }
+
+    pub(crate) async fn remove(self: &Arc<Self>, id: &str) -> Result<OfferView, Error> {
+        self.edit(id, |table| {
+            changeable(find(table, id)?)?;
+            table.remove(id);
+            Ok(())
+        })
+        .await
+    }
+
+    pub(crate) async fn drain(
+        self: &Arc<Self>,
+        id: &str,
+        is_drained: bool,
+    ) -> Result<OfferView, Error> {
+        self.edit(id, |table| find(table, id).map(|offer| offer.is_drained = is_drained)).await
+    }
+
+    /// Passes a report to the checks with a time to live of a service, or only to the one with this id.
+    pub(crate) fn report(
+        &self,
+        (id, check): (&str, Option<&str>),
+        status: Status,
+        output: &str,
+    ) -> Result<OfferView, Error> {
+        let status = check::result(status).map_err(Error::invalid)?;
+        let offer = find(&mut lock(&self.table), id)?.clone();
+        let takes_it = |monitor: &&Arc<Monitor>| {
+            let own = monitor.check();
+            matches!(own.kind, Kind::Ttl(_)) && check.is_none_or(|check| check == own.id)
+        };
+        if offer.monitors.iter().filter(takes_it).inspect(|it| it.report(status, output)).count()
+            == 0
+        {
+            let detail =
+                format!("the service {id:?} takes no reports; give it a check such as ttl=30s");
+            return Err(Error::new(Code::Conflict, detail));
+        }
+        self.change(|_| Ok(self.view(&offer)))
+    }
+
+    /// Waits until the last change is on its way to all members.
+    pub(crate) async fn announced(&self) -> Result<(), Error> {
+        Ok(self.services.announced().await?)
+    }
+
+    pub(crate) fn views(&self) -> Vec<OfferView> {
+        lock(&self.table).values().map(|offer| self.view(offer)).collect()
+    }
+
+    /// Returns each service with its state.
+    pub(crate) fn services(&self) -> Vec<(Service, OfferView)> {
+        lock(&self.table)
+            .values()
+            .map(|it| (it.definition.service.clone(), self.view(it)))
+            .collect()
+    }
+
+    fn view(&self, offer: &Offer) -> OfferView {
+        let is_of_settings = offer.source == Source::Settings;
+        OfferView {
+            service: offer.definition.service.name.clone(),
+            id: offer.definition.service.id.clone(),
+            address: offer.address,
+            status: offer.status().to_string(),
+            source: if is_of_settings { "settings" } else { "request" }.to_owned(),
+            saved: is_of_settings || self.file.is_some(),
+            checks: offer.monitors.iter().map(|monitor| monitor.view()).collect(),
+        }
+    }
+
+    /// Makes a change that a request has asked for, and saves it. Returns the service afterwards, or as
+    /// it was if it is gone.
+    async fn edit(
+        self: &Arc<Self>,
+        id: &str,
+        change: impl FnOnce(&mut Table) -> Result<(), Error>,
+    ) -> Result<OfferView, Error> {
+        let (offer, is_new) = self.change(|table| {
+            let before = table.get(id).cloned();
+            change(table)?;
+            let kept = |offer: &Offer| (Arc::clone(&offer.definition), offer.is_drained);
+            let is_new = before.as_ref().map(kept) != table.get(id).map(kept);
+            Ok((table.get(id).cloned().or(before).expect("it was added or found"), is_new))
+        })?;
+        if is_new {
+            let what = if lock(&self.table).contains_key(id) { "changed" } else { "removed" };
+            info!(target: TARGET, id, drained = offer.is_drained, "a request has {what} a service");
+        }
+        self.save().await?;
+        Ok(self.view(&offer))
+    }
+
+    /// Changes a copy of the table, and keeps that if it can be offered.
+    fn change<T>(&self, change: impl FnOnce(&mut Table) -> Result<T, Error>) -> Result<T, Error> {
+        let mut table = lock(&self.table);
+        let mut new = table.clone();
+        let result = change(&mut new)?;
+        Definition::check_together(new.values().map(|it| &*it.definition))
+            .map_err(Error::invalid)?;
+        self.services
+            .offer_only(new.values().map(|it| (it.definition.service.clone(), it.status())))?;
+        *table = new;
+        Ok(result)
+    }
+
+    /// Adds or replaces a service. Checks that stay the same keep their status.
+    fn insert(&self, table: &mut Table, definition: Definition, source: Source) {
+        let service = &definition.service;
+        let ip = service.address.unwrap_or_else(|| self.cluster.local().address().ip());
+        let (address, old) = (SocketAddr::new(ip, service.port), table.remove(&service.id));
+        let monitor = |check: &check::Check| {
+            let kept = old.iter().flat_map(|old| &old.monitors).find(|it| it.runs(check, address));
+            kept.cloned()
+                .unwrap_or_else(|| Monitor::start(check.clone(), address, &self.changed).into())
+        };
+        let monitors = definition.checks.iter().map(monitor).collect();
+        let (id, is_drained) = (service.id.clone(), old.is_some_and(|old| old.is_drained));
+        table.insert(
+            id,
+            Offer { definition: definition.into(), source, is_drained, address, monitors },
+        );
+        // The time of a removal may have changed.
+        self.changed.notify_one();
+    }
+
+    fn insert_settings(&self, table: &mut Table, settings: &[Definition]) {
+        let is_set = |id: &String| settings.iter().any(|it| it.service.id == *id);
+        table.retain(|id, offer| offer.source == Source::Request || is_set(id));
+        for definition in settings {
+            let id = &definition.service.id;
+            if table.get(id).is_some_and(|offer| offer.source == Source::Request) {
+                warn!(target: TARGET, id, "the settings replace a service that a request had added");
+            }
+            self.insert(table, definition.clone(), Source::Settings);
+        }
+    }
+
+    async fn remove_critical(self: &Arc<Self>) {
+        let is_due =
+            |_: &String, it: &mut Offer| it.removal().is_some_and(|at| at <= Instant::now());
+        let removed = self.change(|table| Ok(Vec::from_iter(table.extract_if(.., is_due))));
+        for (id, _) in removed.expect("fewer services fit too") {
+            warn!(target: TARGET, id, "removed a service that has been critical for its remove_after");
+        }
+        // A failure is in the log, and after a restart the service is removed again.
+        let _ = self.save().await;
+    }
+
+    /// Writes the present table. That goes on if the caller stops waiting.
+    async fn save(self: &Arc<Self>) -> Result<(), Error> {
+        let this = Arc::clone(self);
+        let writing = tokio::task::spawn_blocking(move || {
+            let Some(path) = this.file.as_ref().map(lock) else { return Ok(()) };
+            let table = lock(&this.table).clone();
+            let added = table.values().filter(|offer| offer.source == Source::Request);
+            let drained = table.iter().filter(|(_, offer)| offer.is_drained).map(|it| it.0.clone());
+            let added = added.map(|offer| offer.definition.given.clone()).collect();
+            Saved::new(added, drained.collect()).write(&path).map_err(|error| {
+                let detail = format!(
+                    "the change is in effect, but a restart would undo it, because {:?} can't be \
+                     written: {}; free disk space, and repeat it",
+                    *path,
+                    output::reason(&error)
+                );
+                warn!(target: TARGET, "{detail}");
+                Error::new(Code::DiskFailed, detail)
+            })
+        });
+        writing.await.expect("writing a file does not panic")
+    }
+}
+
+/// Checks a definition from a request. A command in it would let any client run code as the agent's user.
+fn requested(given: ServiceDefinition) -> Result<Definition, Error> {
+    let definition = Definition::new(given).map_err(Error::invalid)?;
+    if definition.has_command() {
+        return Err(Error::invalid(
+            "a request cannot make the agent run a command; put the service into its settings, or use \
+             a check with http, tcp or ttl",
+        ));
+    }
+    Ok(definition)
+}
+
+fn find<'a>(table: &'a mut Table, id: &str) -> Result<&'a mut Offer, Error> {
+    let detail =
+        format!("this agent has no service with the id {id:?}; see \"mingle services own\"");
+    table.get_mut(id).ok_or_else(|| Error::new(Code::UnknownService, detail))
+}
+
+fn changeable(offer: &Offer) -> Result<(), Error> {
+    let detail = format!(
+        "the service {:?} comes from the agent's settings; change it there and run \"mingle reload\", \
+         or drain it",
+        offer.definition.service.id
+    );
+    if offer.source == Source::Settings { Err(Error::new(Code::Conflict, detail)) } else { Ok(()) }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl From<mingle_services::Error> for Error {
+    fn from(error: mingle_services::Error) -> Self {
+        match error {
+            mingle_services::Error::Tag(MetaError::OpaqueMeta) => Self::new(
+                Code::TagsDisabled,
+                "services are announced in a tag; restart the agent without --delegate none",
+            ),
+            mingle_services::Error::Tag(MetaError::Stopped | MetaError::Request(_)) => {
+                Self::new(Code::Stopping, error.to_string())
+            }
+            _ => Self::invalid(error.to_string()),
+        }
+    }
+}

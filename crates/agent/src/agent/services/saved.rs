@@ -1,0 +1,57 @@
+//! The file with the changes that requests have made to the services of this agent.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::{fs, io};
+
+use serde::{Deserialize, Serialize};
+
+use crate::api::services::ServiceDefinition;
+use crate::exit::Failure;
+use crate::output;
+use crate::settings::files;
+
+const VERSION: u32 = 1;
+
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Saved {
+    version: u32,
+    /// The services that requests have added.
+    pub(super) services: Vec<ServiceDefinition>,
+    /// The ids of the services that are drained, also of those from the settings.
+    pub(super) drained: BTreeSet<String>,
+}
+
+impl Saved {
+    pub(super) const fn new(services: Vec<ServiceDefinition>, drained: BTreeSet<String>) -> Self {
+        Self { version: VERSION, services, drained }
+    }
+
+    /// Reads the file. A missing one has no services.
+    pub(super) fn read(path: &Path) -> Result<Self, Failure> {
+        let content = match fs::read(path) {
+            Ok(content) => content,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Self::default()),
+            Err(error) => return Err(refusal(path, &output::reason(&error))),
+        };
+        let saved: Self =
+            serde_json::from_slice(&content).map_err(|it| refusal(path, &it.to_string()))?;
+        if saved.version != VERSION {
+            return Err(refusal(path, "a newer version of mingle has written it"));
+        }
+        Ok(saved)
+    }
+
+    pub(super) fn write(&self, path: &Path) -> io::Result<()> {
+        files::replace(path, &output::json(self))
+    }
+}
+
+/// Returns the failure for a file whose services cannot be offered.
+pub(super) fn refusal(path: &Path, why: &str) -> Failure {
+    Failure::Invalid(format!(
+        "the services in {path:?} can't be restored: {}; correct the file, or delete it and add them \
+         again",
+        output::printable(why)
+    ))
+}

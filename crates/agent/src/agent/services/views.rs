@@ -1,0 +1,83 @@
+//! Converts instances to the types of the HTTP interface.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use mingle_services::{Doubt, Instance, Instances, Services, Status};
+
+use crate::api::services::{InstanceView, ServiceView, TargetGroup};
+
+/// The instances that a client wants.
+#[derive(Clone)]
+pub(crate) struct Filter {
+    pub(crate) is_healthy: bool,
+    pub(crate) tag: Option<String>,
+}
+
+impl Filter {
+    pub(crate) fn select<'a>(&self, all: &'a Instances) -> Vec<&'a Instance> {
+        let has_tag = |it: &Instance| self.tag.as_ref().is_none_or(|tag| it.service.has_tag(tag));
+        if self.is_healthy {
+            all.healthy_among(has_tag).collect()
+        } else {
+            all.iter().filter(|it| has_tag(it)).collect()
+        }
+    }
+}
+
+pub(crate) fn services(services: &Services) -> Vec<ServiceView> {
+    let view = |(name, all): (&_, &Instances)| {
+        let count = |status| all.iter().filter(|it| it.status() == status).count();
+        let [passing, warning, draining, critical] = Status::ALL.map(count);
+        let last_known = all.iter().filter(|it| it.doubt == Some(Doubt::CutOff)).count();
+        let (name, tags) = (ToString::to_string(name), tags(all));
+        ServiceView { name, passing, warning, draining, critical, last_known, tags }
+    };
+    services.all().iter().map(view).collect()
+}
+
+/// Returns the tags of all instances, each once.
+pub(crate) fn tags(all: &[Instance]) -> Vec<String> {
+    BTreeSet::from_iter(all.iter().flat_map(|it| &it.service.tags)).into_iter().cloned().collect()
+}
+
+pub(crate) fn instance(instance: &Instance) -> InstanceView {
+    let service = &instance.service;
+    InstanceView {
+        service: service.name.clone(),
+        id: service.id.clone(),
+        member: instance.member.to_string(),
+        address: instance.address(),
+        status: instance.status().to_string(),
+        reason: instance.doubt.map(|doubt| doubt.to_string()),
+        last_known: instance.doubt == Some(Doubt::CutOff),
+        weight: service.weight,
+        tags: service.tags.clone(),
+        meta: service.meta.clone(),
+    }
+}
+
+pub(crate) fn target(instance: &Instance) -> TargetGroup {
+    let service = &instance.service;
+    let own = [
+        ("service", service.name.clone()),
+        ("id", service.id.clone()),
+        ("member", instance.member.to_string()),
+        ("status", instance.status().to_string()),
+        // With commas at both ends, a regular expression finds a tag wherever it is.
+        ("tags", format!(",{},", service.tags.join(","))),
+    ];
+    let prefixed = |prefix: &str, all: &BTreeMap<String, String>| {
+        let word = |key: &str| key.replace(|c: char| !c.is_ascii_alphanumeric(), "_");
+        Vec::from_iter(
+            all.iter().map(|(key, value)| (format!("{prefix}_{}", word(key)), value.clone())),
+        )
+    };
+    let labels = own.into_iter().map(|(name, value)| (name.to_owned(), value));
+    let labels = labels
+        .chain(prefixed("meta", &service.meta))
+        .chain(prefixed("member_tag", &instance.member_tags));
+    TargetGroup {
+        targets: vec![instance.address().to_string()],
+        labels: labels.map(|(name, value)| (format!("__meta_mingle_{name}"), value)).collect(),
+    }
+}

@@ -1,0 +1,188 @@
+//! `mingle services`, and `mingle why` for a service.
+
+use std::fmt::Write as _;
+
+use mingle_services::Status;
+use serde::Serialize;
+
+use crate::api::StreamEvent;
+use crate::api::services::{
+    CheckView, CheckedView, InstanceView, OfferView, ReportRequest, ServiceView,
+};
+use crate::commands::TIMEOUT;
+use crate::commands::client::{Client, encode, gap_json, gap_line};
+use crate::exit::Failure;
+use crate::output::{self, cell, printable};
+use crate::settings::services::arguments::{
+    Health, IdArgs, OfferArgs, ServicesArgs, ServicesCommand,
+};
+
+/// Runs `mingle services`.
+pub(crate) fn services(args: ServicesArgs) -> Result<(), Failure> {
+    let ServicesArgs { command: None, name, healthy, tag, watch, reconnect, of } = &args else {
+        return args.command.map_or(Ok(()), own);
+    };
+    let mut path = "services".to_owned();
+    if let Some(name) = name {
+        let tag = tag.as_ref().map(|tag| format!("&tag={}", encode(tag))).unwrap_or_default();
+        let _ = write!(path, "/{name}?healthy={healthy}{tag}");
+    }
+    let client = Client::new(&of.agent, TIMEOUT)?.reconnecting(reconnect);
+    if *watch {
+        return client.print_events(&format!("/v1/watch/{path}"), |event| match event {
+            StreamEvent::Services(all) if of.json => Some(output::json_line(&all)),
+            StreamEvent::Instances(all) if of.json => Some(output::json_line(&all)),
+            StreamEvent::Services(all) => Some(services_text(&all) + "\n"),
+            StreamEvent::Instances(all) => Some(instances_text(&all) + "\n"),
+            StreamEvent::Gap(gap) => Some(if of.json { gap_json(gap) } else { gap_line(gap) }),
+            _ => None,
+        });
+    }
+    if reconnect.reconnect {
+        return Err(Failure::Invalid("--reconnect needs --watch; add that".to_owned()));
+    }
+    let path = format!("/v1/{path}");
+    let Some(name) = name else {
+        return print(of, &client.get::<Vec<_>>(&path)?, |all| services_text(all));
+    };
+    let all: Vec<_> = client.get(&path)?;
+    print(of, &all, |all| instances_text(all))?;
+    let which = if *healthy || tag.is_some() { "such " } else { "" };
+    let none =
+        || Failure::Failed(format!("{name} has no {which}instance; see \"mingle services\""));
+    all.first().map(drop).ok_or_else(none)
+}
+
+fn own(command: ServicesCommand) -> Result<(), Failure> {
+    let client = |of: &OfferArgs| Client::new(&of.agent, TIMEOUT);
+    let path = |id: &str, rest: &str| format!("/v1/offers/{}{rest}", encode(id));
+    let (offer, of): (OfferView, _) = match command {
+        ServicesCommand::Own(of) => {
+            let all: Vec<OfferView> = client(&of)?.get("/v1/offers")?;
+            let none = || "This agent offers no service.\n".to_owned();
+            return print(&of, &all, |all| {
+                all.iter().map(offer_text).reduce(|a, b| a + &b).unwrap_or_else(none)
+            });
+        }
+        ServicesCommand::Remove(IdArgs { id, of }) => {
+            let offer: OfferView = client(&of)?.delete(&path(&id, ""))?;
+            return print(&of, &offer, |offer| format!("removed {}\n", cell(&offer.id)));
+        }
+        ServicesCommand::Add { service, of } => {
+            let offer: OfferView = client(&of)?.post("/v1/offers", &service.given)?;
+            if !offer.saved {
+                output::warn("the agent has no --state, so it forgets this service when it stops");
+            }
+            (offer, of)
+        }
+        ServicesCommand::Drain(IdArgs { id, of }) => {
+            (client(&of)?.put(&path(&id, "/drain"), &[])?, of)
+        }
+        ServicesCommand::Resume(IdArgs { id, of }) => {
+            (client(&of)?.delete(&path(&id, "/drain"))?, of)
+        }
+        ServicesCommand::Report { service: IdArgs { id, of }, status, output } => {
+            let status = Some(match status {
+                Health::Passing => Status::Passing,
+                Health::Warning => Status::Warning,
+                Health::Critical => Status::Critical,
+            });
+            let offer: OfferView =
+                client(&of)?.post(&path(&id, "/report"), ReportRequest { status, output })?;
+            // It runs from timers, which mail any output.
+            return print(&of, &offer, |_| String::new());
+        }
+    };
+    print(&of, &offer, offer_text)
+}
+
+fn print<T: Serialize>(
+    of: &OfferArgs,
+    value: &T,
+    text: impl Fn(&T) -> String,
+) -> Result<(), Failure> {
+    output::print(&if of.json { output::json(value) } else { text(value) })
+}
+
+const CUT_OFF: &str =
+    "This agent is cut off, so it shows the last known status of some instances.\n";
+
+fn services_text(all: &[ServiceView]) -> String {
+    if all.is_empty() {
+        return "No member offers a service. Add one with \"mingle services add web:8080\".\n"
+            .to_owned();
+    }
+    let row = |it: &ServiceView| {
+        let counts =
+            [it.passing, it.warning, it.draining, it.critical].map(|count| count.to_string());
+        [&[cell(&it.name)][..], &counts, &[tags(&it.tags)]].concat()
+    };
+    let header =
+        ["SERVICE", "PASSING", "WARNING", "DRAINING", "CRITICAL", "TAGS"].map(str::to_owned);
+    let note = if all.iter().any(|it| it.last_known > 0) { CUT_OFF } else { "" };
+    output::table(&header, &Vec::from_iter(all.iter().map(row))) + note
+}
+
+fn instances_text(all: &[InstanceView]) -> String {
+    let row = |it: &InstanceView| {
+        let InstanceView { address, status, member, id, weight, .. } = it;
+        vec![
+            address.to_string(),
+            cell(status),
+            cell(member),
+            cell(id),
+            weight.to_string(),
+            tags(&it.tags),
+        ]
+    };
+    let header = ["ADDRESS", "STATUS", "MEMBER", "ID", "WEIGHT", "TAGS"].map(str::to_owned);
+    let note = if all.iter().any(|it| it.last_known) { CUT_OFF } else { "" };
+    output::table(&header, &Vec::from_iter(all.iter().map(row))) + note
+}
+
+fn tags(tags: &[String]) -> String {
+    if tags.is_empty() {
+        "-".to_owned()
+    } else {
+        Vec::from_iter(tags.iter().map(|it| cell(it))).join(",")
+    }
+}
+
+fn offer_text(offer: &OfferView) -> String {
+    let OfferView { id, address, status, checks, .. } = offer;
+    format!("{} at {address} is {}\n{}", cell(id), printable(status), checks_text(checks))
+}
+
+/// Returns the text of `mingle why` for a service.
+pub(super) fn why_text(all: &[CheckedView]) -> String {
+    let one = |CheckedView { instance, checks, unknown }: &CheckedView| {
+        let InstanceView { id, member, address, status, reason, .. } = instance;
+        let reason = reason.as_ref().map(|it| format!(": {}", printable(it))).unwrap_or_default();
+        let details = match (checks, unknown) {
+            (Some(checks), _) => checks_text(checks),
+            (None, why) => {
+                format!("  its checks are unknown: {}\n", printable(why.as_deref().unwrap_or("-")))
+            }
+        };
+        format!(
+            "{} on {} at {address} is {}{reason}\n{details}",
+            cell(id),
+            cell(member),
+            printable(status)
+        )
+    };
+    all.iter().map(one).collect()
+}
+
+fn checks_text(checks: &[CheckView]) -> String {
+    /// The most lines to show of an output. JSON has all.
+    const LINES: usize = 5;
+    let mut text = if checks.is_empty() { "  it has no check\n".to_owned() } else { String::new() };
+    for CheckView { kind, status, since, output, .. } in checks {
+        let _ = writeln!(text, "  {}", printable(&format!("{kind} check: {status} since {since}")));
+        for line in output.lines().take(LINES) {
+            let _ = writeln!(text, "    {}", output::without_end(&printable(line), 200));
+        }
+    }
+    text
+}

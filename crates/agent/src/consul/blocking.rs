@@ -1,0 +1,113 @@
+//! Blocking queries: each kind of answer has an index, and a client waits until that is not its own.
+//!
+//! Indexes are local to an agent, so one that differs is answered at once, even if it is higher.
+
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::sync::{Mutex, PoisonError};
+
+use axum::http::header;
+use axum::response::{IntoResponse as _, Response};
+use mingle_services::{Instances, Services};
+use serde_json::Value;
+
+use super::Consul;
+use super::parameters::Parameters;
+use crate::error::Error;
+use crate::output;
+
+/// The index of the list of services, which does not change with their health.
+#[derive(Default)]
+pub(super) struct Names(Mutex<Listed>);
+
+#[derive(Default)]
+struct Listed {
+    /// The version of the catalogue at which the digest was made.
+    version: u64,
+    digest: u64,
+    index: u64,
+}
+
+impl Names {
+    fn index(&self, services: &Services) -> u64 {
+        let (mut listed, version) =
+            (self.0.lock().unwrap_or_else(PoisonError::into_inner), services.version());
+        if listed.version < version {
+            let mut digest = DefaultHasher::new();
+            for instance in services.all().values().flat_map(|all| all.iter()) {
+                (&instance.service.name, &instance.service.tags, &instance.member_tags)
+                    .hash(&mut digest);
+            }
+            let index = if digest.finish() == listed.digest { listed.index } else { version };
+            *listed = Listed { version, digest: digest.finish(), index };
+        }
+        listed.index
+    }
+}
+
+impl Consul {
+    /// Waits for a change of one service, and returns its instances.
+    pub(super) async fn instances(
+        &self,
+        name: &str,
+        asked: &Parameters,
+    ) -> Result<Instances, Error> {
+        let services = self.agent.catalogue.read().await?;
+        let mut watch = services.watch(name);
+        self.block(asked, async {
+            while watch.next().await.is_some_and(|all| Some(all.version()) == asked.index) {}
+        })
+        .await;
+        Ok(services.instances(name))
+    }
+
+    /// Waits for a change of the names and tags of services. Returns the index.
+    pub(super) async fn names(&self, asked: &Parameters) -> Result<(&Services, u64), Error> {
+        let services = self.agent.catalogue.read().await?;
+        let mut changes = services.changes();
+        self.block(asked, async {
+            while changes.next().await.is_some() && Some(self.names.index(services)) == asked.index
+            {
+            }
+        })
+        .await;
+        Ok((services, self.names.index(services)))
+    }
+
+    /// Waits for a change of any member or service. Returns the index.
+    pub(super) async fn anything(&self, asked: &Parameters) -> Result<(&Services, u64), Error> {
+        let services = self.agent.catalogue.read().await?;
+        let (mut changes, mut events) = (services.changes(), self.agent.cluster.events());
+        let mut members = events.next().await.map_or(0, |snapshot| snapshot.version);
+        self.block(asked, async {
+            while Some(members + services.version()) == asked.index {
+                tokio::select! {
+                    Some(()) = changes.next() => {}
+                    Some(event) = events.next() => members = members.max(event.version),
+                    else => break,
+                }
+            }
+        })
+        .await;
+        Ok((services, members + services.version()))
+    }
+
+    /// Waits for a change, for the end of the client's time, or until the agent stops.
+    async fn block(&self, asked: &Parameters, change: impl Future<Output = ()>) {
+        if asked.index.is_some() {
+            tokio::select! {
+                _ = tokio::time::timeout(asked.wait(), change) => {}
+                () = self.agent.followers.ended() => {}
+            }
+        }
+    }
+}
+
+pub(super) fn json(body: &Value) -> Response {
+    ([(header::CONTENT_TYPE, "application/json")], output::json_line(body)).into_response()
+}
+
+/// Returns a response with the headers without which clients fail.
+pub(super) fn indexed(index: u64, body: &Value) -> Response {
+    let fixed = [("x-consul-knownleader", "true"), ("x-consul-lastcontact", "0")];
+    ([("x-consul-index", index.to_string())], fixed, json(body)).into_response()
+}

@@ -1,0 +1,134 @@
+//! Finds the records for a question.
+
+use std::net::IpAddr;
+
+use hickory_proto::op::{Query, ResponseCode};
+use hickory_proto::rr::rdata::{SOA, SRV};
+use hickory_proto::rr::{Name, RData, Record, RecordType};
+use mingle::{Cluster, State};
+use mingle_services::Instance;
+
+use super::names::{self, Meaning};
+use crate::agent::Agent;
+use crate::settings::services::ServiceArgs;
+
+/// The domain, and the settings for its records.
+pub(super) struct Zone {
+    domain: Name,
+    /// The parent of the targets of SRV records.
+    addresses: Name,
+    datacenter: String,
+    ttl: u32,
+}
+
+/// The content of one record.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Found {
+    Address(IpAddr),
+    Server { ip: IpAddr, port: u16, weight: u16 },
+    Authority,
+}
+
+impl Zone {
+    pub(super) fn new(args: &ServiceArgs) -> Self {
+        let name = |text: String| Name::from_ascii(text).expect("the domain was checked");
+        let (domain, addresses) =
+            (format!("{}.", args.dns_domain), format!("addr.{}.", args.dns_domain));
+        let datacenter = args.consul_datacenter.clone();
+        Self { domain: name(domain), addresses: name(addresses), datacenter, ttl: args.dns_ttl }
+    }
+
+    /// Returns the records, each once. A name that exists may have none of the type.
+    pub(super) async fn find(
+        &self,
+        agent: &Agent,
+        query: &Query,
+    ) -> Result<Vec<Found>, ResponseCode> {
+        if !self.domain.zone_of(&query.name) {
+            return Err(ResponseCode::Refused);
+        }
+        let labels = query.name.iter().take(query.name.iter().len() - self.domain.iter().len());
+        let name = Vec::from_iter(labels).join(&b'.').to_ascii_lowercase();
+        let name = String::from_utf8(name).map_err(|_| ResponseCode::NXDomain)?;
+        let services = async || agent.catalogue.read().await.map_err(|_| ResponseCode::ServFail);
+        let mut found = match names::meaning(&name, &self.datacenter) {
+            Meaning::Apex => vec![Found::Authority],
+            Meaning::Parent => Vec::new(),
+            Meaning::Address(ip) => vec![Found::Address(ip)],
+            Meaning::Member(name) => services().await.and_then(|_| member(&agent.cluster, name))?,
+            Meaning::Service { name, tag } => {
+                let all = Some(services().await?.instances(name)).filter(|all| !all.is_empty());
+                let all = all.ok_or(ResponseCode::NXDomain)?;
+                let healthy = all.healthy_among(|it| tag.is_none_or(|tag| it.service.has_tag(tag)));
+                healthy.map(|instance| Found::of(instance, query.query_type)).collect()
+            }
+            Meaning::Unknown => return Err(ResponseCode::NXDomain),
+        };
+        found.retain(|it| [it.record_type(), RecordType::ANY].contains(&query.query_type));
+        found.sort_unstable();
+        found.dedup();
+        Ok(found)
+    }
+
+    pub(super) fn record(&self, name: &Name, found: Found) -> Record {
+        let data = match found {
+            Found::Address(ip) => RData::from(ip),
+            Found::Server { ip, port, weight } => {
+                RData::SRV(SRV::new(1, weight, port, self.target(ip)))
+            }
+            // The last number is the time for which negative answers are cached.
+            Found::Authority => RData::SOA(SOA::new(
+                self.domain.clone(),
+                self.domain.clone(),
+                1,
+                3600,
+                600,
+                86_400,
+                self.ttl,
+            )),
+        };
+        Record::from_rdata(name.clone(), self.ttl, data)
+    }
+
+    pub(super) fn authority(&self) -> Record {
+        self.record(&self.domain, Found::Authority)
+    }
+
+    /// Returns the address record of the target of an SRV record.
+    pub(super) fn glue(&self, ip: IpAddr) -> Record {
+        self.record(&self.target(ip), Found::Address(ip))
+    }
+
+    fn target(&self, ip: IpAddr) -> Name {
+        self.addresses.prepend_label(names::label(ip).as_bytes()).expect("the domain is short")
+    }
+}
+
+impl Found {
+    fn of(instance: &Instance, asked: RecordType) -> Self {
+        let (address, weight) = (instance.address(), instance.service.weight);
+        let (ip, port) = (address.ip().to_canonical(), address.port());
+        if asked == RecordType::SRV { Self::Server { ip, port, weight } } else { Self::Address(ip) }
+    }
+
+    const fn record_type(self) -> RecordType {
+        match self {
+            Self::Address(IpAddr::V4(_)) => RecordType::A,
+            Self::Address(IpAddr::V6(_)) => RecordType::AAAA,
+            Self::Server { .. } => RecordType::SRV,
+            Self::Authority => RecordType::SOA,
+        }
+    }
+}
+
+/// Finds a member that has not left. Its name may have capitals and dots.
+fn member(cluster: &Cluster, name: &str) -> Result<Vec<Found>, ResponseCode> {
+    let all = cluster.member(name).map_or_else(|| cluster.members(), |exact| vec![exact]);
+    let mut present = all.iter().filter(|member| member.state != State::Left);
+    if let Some(member) = present.clone().find(|member| member.name().eq_ignore_ascii_case(name)) {
+        return Ok(vec![Found::Address(member.address().ip().to_canonical())]);
+    }
+    let below = format!(".{name}");
+    let is_parent = present.any(|member| member.name().to_ascii_lowercase().ends_with(&below));
+    is_parent.then(Vec::new).ok_or(ResponseCode::NXDomain)
+}

@@ -1,0 +1,99 @@
+//! The services of this agent.
+
+use axum::extract::State;
+use axum::response::Response;
+use mingle_services::Status;
+
+use super::body::Body;
+use super::parameters::{AgentState, Name, named};
+use super::problem::Problems;
+use super::response::json;
+use crate::agent::Agent;
+use crate::api::services::{OfferView, ReportRequest, ServiceDefinition};
+use crate::error::Error;
+
+/// Lists the services of this agent with their checks, ordered by id.
+#[utoipa::path(
+    get,
+    path = "/v1/offers",
+    responses((status = 200, description = "The services", body = [OfferView]), Problems)
+)]
+pub(super) async fn offers(State(agent): AgentState) -> Response {
+    json(&agent.offers.views())
+}
+
+/// Offers a service, instead of one with the same id that a request has added.
+///
+/// Checks that stay the same keep their status, so a client can repeat the request. Like each change, it
+/// is saved in the folder of `--state`, and answered once it is on its way to all members.
+#[utoipa::path(
+    post,
+    path = "/v1/offers",
+    request_body = ServiceDefinition,
+    responses((status = 200, description = "The service", body = OfferView), Problems)
+)]
+pub(super) async fn offer(State(agent): AgentState, body: Body) -> Result<Response, Error> {
+    let given: ServiceDefinition =
+        body.explain(r#"{"name": "web", "port": 8080, "checks": [{"http": "/healthz"}]}"#)?;
+    announced(&agent, agent.offers.add(given).await?).await
+}
+
+/// Removes a service that a request has added.
+#[utoipa::path(
+    delete,
+    path = "/v1/offers/{id}",
+    params(("id" = String, Path, description = "The id of the service, percent-encoded")),
+    responses((status = 200, description = "The service as it was", body = OfferView), Problems)
+)]
+pub(super) async fn withdraw(State(agent): AgentState, id: Name) -> Result<Response, Error> {
+    announced(&agent, agent.offers.remove(&named(id)?).await?).await
+}
+
+/// Drains a service: it gets no new traffic, whatever its checks say.
+#[utoipa::path(
+    put,
+    path = "/v1/offers/{id}/drain",
+    params(("id" = String, Path, description = "The id of the service")),
+    responses((status = 200, description = "The service", body = OfferView), Problems)
+)]
+pub(super) async fn drain(State(agent): AgentState, id: Name) -> Result<Response, Error> {
+    announced(&agent, agent.offers.drain(&named(id)?, true).await?).await
+}
+
+/// Ends the draining of a service.
+#[utoipa::path(
+    delete,
+    path = "/v1/offers/{id}/drain",
+    params(("id" = String, Path, description = "The id of the service")),
+    responses((status = 200, description = "The service", body = OfferView), Problems)
+)]
+pub(super) async fn resume(State(agent): AgentState, id: Name) -> Result<Response, Error> {
+    announced(&agent, agent.offers.drain(&named(id)?, false).await?).await
+}
+
+/// Reports the health of a service to its checks with `ttl`. It is answered at once.
+#[utoipa::path(
+    post,
+    path = "/v1/offers/{id}/report",
+    params(("id" = String, Path, description = "The id of the service")),
+    request_body = ReportRequest,
+    responses((status = 200, description = "The service", body = OfferView), Problems)
+)]
+pub(super) async fn report(
+    State(agent): AgentState,
+    id: Name,
+    body: Body,
+) -> Result<Response, Error> {
+    let ReportRequest { status, output } = body.explain(r#"{"status": "passing"}"#)?;
+    Ok(json(&agent.offers.report(
+        (&named(id)?, None),
+        status.unwrap_or(Status::Passing),
+        &output,
+    )?))
+}
+
+/// Answers when the change is on its way, with the results that its checks have by then.
+async fn announced(agent: &Agent, offer: OfferView) -> Result<Response, Error> {
+    agent.offers.announced().await?;
+    Ok(json(&agent.offers.views().into_iter().find(|it| it.id == offer.id).unwrap_or(offer)))
+}

@@ -1,0 +1,181 @@
+//! The services of all members.
+
+use std::future::ready;
+use std::iter;
+
+use axum::extract::State;
+use axum::http::HeaderMap;
+use axum::response::Response;
+use futures_util::{Stream, StreamExt, stream};
+
+use super::events;
+use super::parameters::{self, AgentState, Name, Pairs, named};
+use super::problem::Problems;
+use super::response::{json, pieces};
+use crate::agent::Agent;
+use crate::agent::services::views::{self, Filter};
+use crate::agent::services::why;
+use crate::api::StreamEvent;
+use crate::api::services::{CheckedView, InstanceView, ServiceView, TargetGroup};
+use crate::error::Error;
+use crate::settings::services;
+
+/// Lists the services of the cluster, ordered by name.
+///
+/// Like all requests about the services of others, it fails with 503 and `not_joined` until an agent with
+/// seeds has met another member.
+#[utoipa::path(
+    get,
+    path = "/v1/services",
+    operation_id = "services",
+    responses((status = 200, description = "The services", body = [ServiceView]), Problems)
+)]
+pub(super) async fn list(State(agent): AgentState) -> Result<Response, Error> {
+    Ok(json(&views::services(agent.catalogue.read().await?)))
+}
+
+/// Lists the instances of a service, ordered by member and id.
+///
+/// The list is empty if no member offers the service.
+#[utoipa::path(
+    get,
+    path = "/v1/services/{name}",
+    params(
+        ("name" = String, Path, description = "The name of the service, in any case"),
+        ("healthy" = Option<bool>, Query, description = "Only the passing ones, or else those with a warning"),
+        ("tag" = Option<String>, Query, description = "Only those with this tag"),
+    ),
+    responses((status = 200, description = "The instances", body = [InstanceView]), Problems)
+)]
+pub(super) async fn instances(
+    State(agent): AgentState,
+    name: Name,
+    query: Pairs,
+) -> Result<Response, Error> {
+    let (name, filter) = (service(name)?, filter(query)?);
+    let all = agent.catalogue.read().await?.instances(&name);
+    let selected = Vec::from_iter(filter.select(&all).into_iter().cloned()).into_iter();
+    Ok(pieces::json(pieces::list(selected, |it, list| {
+        iter::once(list.item(&views::instance(&it)))
+    })))
+}
+
+/// Explains the instances of a service with the output of their checks, the worst first.
+///
+/// The agent asks up to 32 members, and waits 2 s for them. Fails with 404 if there is no instance.
+#[utoipa::path(
+    get,
+    path = "/v1/services/{name}/why",
+    params(("name" = String, Path, description = "The name of the service")),
+    responses((status = 200, description = "The instances", body = [CheckedView]), Problems)
+)]
+pub(super) async fn explain(State(agent): AgentState, name: Name) -> Result<Response, Error> {
+    Ok(json(&why::explain(&agent.cluster, &agent.catalogue, &named(name)?).await?))
+}
+
+/// Streams the list of services as server-sent events.
+///
+/// The event `services` has the whole list of `ServiceView`, first at once and then after each change.
+#[utoipa::path(
+    get,
+    path = "/v1/watch/services",
+    responses(
+        (status = 200, description = "The events", body = String, content_type = "text/event-stream"),
+        Problems
+    )
+)]
+pub(super) async fn watch_services(
+    State(agent): AgentState,
+    headers: HeaderMap,
+) -> Result<Response, Error> {
+    let services = agent.catalogue.read().await?.clone();
+    let lists = stream::unfold((services.changes(), services), async |(mut changes, services)| {
+        changes.next().await?;
+        Some((StreamEvent::Services(views::services(&services)), (changes, services)))
+    });
+    follow(&agent, &headers, lists)
+}
+
+/// Streams the instances of a service as server-sent events.
+///
+/// The event `instances` has the whole list of `InstanceView`, first at once and then after each change
+/// of that list. A client that reads slowly skips lists, and gets the latest.
+#[utoipa::path(
+    get,
+    path = "/v1/watch/services/{name}",
+    params(
+        ("name" = String, Path, description = "The name of the service"),
+        ("healthy" = Option<bool>, Query, description = "Only the passing ones, or else those with a warning"),
+        ("tag" = Option<String>, Query, description = "Only those with this tag"),
+    ),
+    responses(
+        (status = 200, description = "The events", body = String, content_type = "text/event-stream"),
+        Problems
+    )
+)]
+pub(super) async fn watch_instances(
+    State(agent): AgentState,
+    name: Name,
+    query: Pairs,
+    headers: HeaderMap,
+) -> Result<Response, Error> {
+    let (name, filter) = (service(name)?, filter(query)?);
+    let watch = agent.catalogue.read().await?.watch(&name);
+    let lists = stream::unfold(watch, async |mut watch| Some((watch.next().await?, watch)));
+    let event = move |all| {
+        StreamEvent::Instances(filter.select(&all).into_iter().map(views::instance).collect())
+    };
+    follow(&agent, &headers, lists.map(event))
+}
+
+/// Lists instances for the HTTP service discovery of Prometheus (`http_sd_configs`).
+///
+/// Unhealthy instances are listed too, so that `up` shows them. Those without a port are not.
+#[utoipa::path(
+    get,
+    path = "/v1/targets",
+    params(
+        ("service" = Option<String>, Query, description = "Only those of this service"),
+        ("healthy" = Option<bool>, Query, description = "Only the healthy ones of each service"),
+        ("tag" = Option<String>, Query, description = "Only those with this tag"),
+    ),
+    responses((status = 200, description = "A group for each instance", body = [TargetGroup]), Problems)
+)]
+pub(super) async fn targets(State(agent): AgentState, query: Pairs) -> Result<Response, Error> {
+    let [name, healthy, tag] = parameters::read(query, ["service", "healthy", "tag"])?;
+    let filter = Filter { is_healthy: parameters::flag("healthy", healthy.as_deref())?, tag };
+    let services = agent.catalogue.read().await?;
+    let all = match name {
+        Some(name) => vec![services.instances(&services::name(&name).map_err(Error::invalid)?)],
+        None => services.all().into_values().collect(),
+    };
+    let each = all
+        .into_iter()
+        .flat_map(move |all| Vec::from_iter(filter.select(&all).into_iter().cloned()));
+    let each = each.filter(|instance| instance.service.port != 0);
+    Ok(pieces::json(pieces::list(each, |it, list| iter::once(list.item(&views::target(&it))))))
+}
+
+fn service(name: Name) -> Result<String, Error> {
+    services::name(&named(name)?).map_err(Error::invalid)
+}
+
+fn filter(query: Pairs) -> Result<Filter, Error> {
+    let [healthy, tag] = parameters::read(query, ["healthy", "tag"])?;
+    Ok(Filter { is_healthy: parameters::flag("healthy", healthy.as_deref())?, tag })
+}
+
+/// Streams lists, except those that equal the one before.
+fn follow(
+    agent: &Agent,
+    headers: &HeaderMap,
+    lists: impl Stream<Item = StreamEvent> + Send + 'static,
+) -> Result<Response, Error> {
+    let mut last = None;
+    let new = lists.filter_map(move |list| {
+        let text = (last.as_ref() != Some(&list)).then(|| events::text(&list));
+        last = Some(list);
+        ready(text)
+    });
+    events::follow(agent, headers, &events::GAP, new)
+}

@@ -1,0 +1,134 @@
+//! A service with its checks, after everything in it was checked.
+
+use std::collections::BTreeSet;
+use std::str::FromStr;
+
+use mingle_services::{Service, Services};
+
+use super::check::{Check, Kind};
+use super::shorthand;
+use crate::api::services::{CheckDefinition, ServiceDefinition};
+
+/// The most checks of a service. Each that hangs takes a thread.
+const MAX_CHECKS: usize = 4;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Definition {
+    pub(crate) service: Service,
+    pub(crate) checks: Vec<Check>,
+    /// The form in which it is sent and saved.
+    pub(crate) given: ServiceDefinition,
+}
+
+impl Definition {
+    /// Returns the cause and the remedy if the definition is invalid.
+    pub(crate) fn new(given: ServiceDefinition) -> Result<Self, String> {
+        let mut service = Service::new(given.name.trim(), given.port);
+        service.id = given.id.clone().unwrap_or(service.id);
+        (service.address, service.weight) = (given.address, given.weight.unwrap_or(1));
+        (service.tags, service.meta) = (given.tags.clone(), given.meta.clone());
+        Services::check([service.clone()]).map_err(|error| error.to_string())?;
+        let connect = [CheckDefinition::connect()];
+        let all = given.checks.as_deref().unwrap_or(&connect);
+        let invalid = |flaw| format!("the service {:?} is invalid: {flaw}", service.id);
+        if all.len() > MAX_CHECKS {
+            return Err(invalid(format!("it has more than {MAX_CHECKS} checks; remove some")));
+        }
+        let check = |(number, check)| {
+            // Consul's clients report to checks under these names.
+            let number = if all.len() == 1 { String::new() } else { format!(":{number}") };
+            Check::new(check, &format!("service:{}{number}", service.id), service.port)
+        };
+        let checks = (1..).zip(all).map(check).collect::<Result<_, _>>().map_err(invalid)?;
+        Ok(Self { service, checks, given })
+    }
+
+    /// Checks the limits for all services of an agent, and that their ids and those of their checks differ.
+    pub(crate) fn check_together<'a>(
+        all: impl IntoIterator<Item = &'a Self> + Clone,
+    ) -> Result<(), String> {
+        let services = all.clone().into_iter().map(|it| it.service.clone());
+        Services::check(services).map_err(|error| error.to_string())?;
+        let mut ids = BTreeSet::new();
+        match all.into_iter().flat_map(|it| &it.checks).find(|check| !ids.insert(&check.id)) {
+            Some(Check { id, .. }) => Err(format!("two checks have the id {id:?}; rename one")),
+            None => Ok(()),
+        }
+    }
+
+    pub(crate) fn has_command(&self) -> bool {
+        self.checks.iter().any(|check| matches!(check.kind, Kind::Command(_)))
+    }
+}
+
+/// Parses the short form, or JSON. A table in a file of settings arrives as that.
+impl FromStr for Definition {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        if !text.trim_start().starts_with('{') {
+            return Self::new(shorthand::parse(text)?);
+        }
+        let value: serde_json::Value = serde_json::from_str(text).map_err(|it| it.to_string())?;
+        // An error about a value has no line and column, which would be wrong for a table.
+        Self::new(serde_json::from_value(value).map_err(|error| {
+            format!("{error}; a check goes into a list, as in checks = [{{ http = \"/healthz\" }}]")
+        })?)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    fn parse(text: &str) -> Definition {
+        text.parse().unwrap()
+    }
+
+    #[test]
+    fn the_short_form_has_a_check_unless_it_says_otherwise() {
+        let kinds = |text| Vec::from_iter(parse(text).checks.iter().map(|it| it.kind.as_str()));
+        assert_eq!(kinds("web:80"), ["tcp"]);
+        assert_eq!(kinds("web:80,interval=9s"), ["tcp"]);
+        assert_eq!(kinds("web:80,http=/a?b=c,ttl=1m"), ["http", "ttl"]);
+        assert_eq!(kinds("web:80,check=none"), [""; 0]);
+        let Definition { service, checks, .. } =
+            parse(" Web:80 , TAG=a,tag=b, meta.Zone=x,weight=3,id=w1,interval=1m,command=a, b=c");
+        let expected =
+            Service::new("web", 80).id("w1").tag("a").tag("b").meta("Zone", "x").weight(3);
+        assert_eq!(service, expected);
+        assert_eq!(checks[0].kind, Kind::Command("a, b=c".to_owned()));
+        assert_eq!((&*checks[0].id, checks[0].interval), ("service:w1", Duration::from_secs(60)));
+    }
+
+    #[test]
+    fn invalid_definitions_are_refused_with_a_remedy() {
+        for (text, expected) in [
+            ("web", "write it as web:8080"),
+            ("web:0", "from 1 to 65535"),
+            ("web:http", "from 1 to 65535"),
+            ("my.web:80", "DNS cannot carry"),
+            ("web:80,htp=/", "is no option"),
+            ("web:80,http=", "write a path"),
+            ("web:80,http=healthz", "write a path"),
+            ("web:80,http=ftp://a/", "write a path"),
+            ("web:80,tcp=db", "HOST:PORT"),
+            ("web:80,address=db.example.org", "no IP address"),
+            ("web:80,interval=1ms", "100ms to 1day"),
+            ("web:80,ttl=soon", "write it as 250ms"),
+            ("web:80,weight=0", "1 or more"),
+            ("web:80,weight=1,weight=2", "twice"),
+            ("web:80,check=none,http=/", "remove one"),
+            (r#"{"name":"web","port":80,"http":"/"}"#, "unknown field `http`"),
+            (r#"{"name":"web","port":0}"#, "has no port"),
+            (r#"{"name":"web","port":1,"checks":[{}]}"#, "exactly one of"),
+            (r#"{"name":"web","port":1,"checks":[{"tcp":"","method":"GET"}]}"#, "only for http"),
+            (r#"{"name":"web","port":1,"checks":[{"http":"/","headers":{"a":"\n"}}]}"#, "header"),
+        ] {
+            let error = text.parse::<Definition>().unwrap_err();
+            assert!(error.contains(expected), "{text}: {error}");
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! The short form of a service: `web:8080,http=/healthz`.
+
+use std::collections::BTreeSet;
+
+use crate::api::services::{CheckDefinition, ServiceDefinition};
+
+pub(super) fn parse(text: &str) -> Result<ServiceDefinition, String> {
+    let (head, mut rest) = text.split_once(',').unwrap_or((text, ""));
+    let (name, port) = head.rsplit_once(':').ok_or("it has no port; write it as web:8080")?;
+    let port = port.trim().parse().ok().filter(|&port| port != 0);
+    let port = port.ok_or("the port is no number from 1 to 65535; write it as web:8080")?;
+    let service = ServiceDefinition { name: name.trim().to_owned(), port, ..Default::default() };
+    let mut options = Options { service, ..Options::default() };
+    while !rest.trim().is_empty() {
+        let (key, after) = rest.split_at(rest.find(['=', ',']).unwrap_or(rest.len()));
+        let (key, value) = (key.trim(), after.strip_prefix('=').unwrap_or(after));
+        // A command can have commas, so it takes the rest.
+        let split = value.split_once(',').filter(|_| !key.eq_ignore_ascii_case("command"));
+        let (value, after) = split.unwrap_or((value, ""));
+        options.add(key, value.trim())?;
+        rest = after;
+    }
+    options.finish()
+}
+
+#[derive(Default)]
+struct Options {
+    service: ServiceDefinition,
+    checks: Vec<CheckDefinition>,
+    /// The times of all checks.
+    times: CheckDefinition,
+    seen: BTreeSet<String>,
+}
+
+impl Options {
+    fn add(&mut self, given: &str, value: &str) -> Result<(), String> {
+        let (key, text) = (given.to_ascii_lowercase(), Some(value.to_owned()));
+        if key != "tag" && !self.seen.insert(key.clone()) {
+            return Err(format!("the option {given:?} is given twice; remove one"));
+        }
+        let (service, none) = (&mut self.service, CheckDefinition::default());
+        match key.as_str() {
+            "http" => self.checks.push(CheckDefinition { http: text, ..none }),
+            "tcp" => self.checks.push(CheckDefinition { tcp: text, ..none }),
+            "ttl" => self.checks.push(CheckDefinition { ttl: text, ..none }),
+            "command" => self.checks.push(CheckDefinition { command: text, ..none }),
+            "check" if value.eq_ignore_ascii_case("none") => {}
+            "interval" => self.times.interval = text,
+            "timeout" => self.times.timeout = text,
+            "id" => service.id = text,
+            "tag" => service.tags.extend(text),
+            "weight" => {
+                let invalid = |_| format!("the weight {value:?} is no number from 1 to 65535");
+                service.weight = Some(value.parse().map_err(invalid)?);
+            }
+            "address" => service.address = Some(ip(value)?),
+            _ if key.starts_with("meta.") => {
+                service.meta.insert(given["meta.".len()..].to_owned(), value.to_owned());
+            }
+            _ => {
+                return Err(format!(
+                    "{given:?} is no option of a service; use http, tcp, ttl, command, check=none, \
+                     interval, timeout, tag, meta.KEY, weight, address or id"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    fn finish(self) -> Result<ServiceDefinition, String> {
+        let Self { service, mut checks, times, seen } = self;
+        match (seen.contains("check"), checks.is_empty()) {
+            (true, false) => return Err("it has check=none and a check; remove one".to_owned()),
+            (false, true) => checks.push(CheckDefinition::connect()),
+            (true, true) | (false, false) => {}
+        }
+        for check in &mut checks {
+            (check.interval, check.timeout) = (times.interval.clone(), times.timeout.clone());
+        }
+        Ok(ServiceDefinition { checks: Some(checks), ..service })
+    }
+}
+
+/// Parses the address of a service.
+pub(super) fn ip(text: &str) -> Result<std::net::IpAddr, String> {
+    text.trim_matches(['[', ']']).parse().map_err(|_| {
+        format!("{text:?} is no IP address; write one, or leave it out to use that of the agent")
+    })
+}

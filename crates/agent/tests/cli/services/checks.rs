@@ -1,0 +1,96 @@
+//! Checks against servers that work, fail, hang, redirect and never stop talking.
+
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::{TcpListener, TcpStream};
+use std::thread;
+
+use super::{json, refused, statuses, until};
+use crate::process::{Agent, free, wait};
+
+/// Starts a server whose paths say how it answers, and returns its port.
+fn server() -> u16 {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = listener.local_addr().unwrap().port();
+    thread::spawn(move || {
+        listener.incoming().flatten().for_each(|it| drop(thread::spawn(|| answer(it))))
+    });
+    port
+}
+
+fn answer(mut stream: TcpStream) -> std::io::Result<()> {
+    let mut lines = BufReader::new(stream.try_clone()?).lines().map_while(Result::ok);
+    let head = Vec::from_iter(lines.by_ref().take_while(|line| !line.is_empty())).join("\n");
+    match head.split(' ').nth(1).unwrap_or_default() {
+        "/hang" => lines.for_each(drop),
+        "/endless" => {
+            write!(stream, "HTTP/1.1 200 OK\r\nContent-Length: 1000000000\r\n\r\n")?;
+            loop {
+                stream.write_all(&[b'x'; 1 << 16])?;
+            }
+        }
+        "/secret" if head.starts_with("POST") && head.contains("x-key: 7") => {
+            write!(stream, "HTTP/1.1 204 OK\r\n\r\n")?
+        }
+        code => {
+            write!(stream, "HTTP/1.1 {} X\r\nLocation: /200\r\n\r\nthe \x1b[2Jdisk", &code[1..])?
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn each_check_has_a_status_and_another_agent_shows_its_output() {
+    let (port, [closed, _]) = (server(), free());
+    let secret = format!(
+        r#"{{"name": "web", "id": "secret", "port": {port},
+            "checks": [{{"http": "/secret", "method": "post", "headers": {{"X-Key": "7"}}}}]}}"#
+    );
+    let table = [
+        ("http=/200", "passing", "200 OK"),
+        ("http=/429", "warning", "429"),
+        ("http=/500", "critical", r"the \u{1b}[2Jdisk"),
+        ("http=/302", "critical", "to /200; checks follow no redirects"),
+        ("http=/hang,timeout=300ms", "critical", "no answer within 300ms"),
+        ("http=/endless", "passing", "xxx"),
+        (&format!("http=https://127.0.0.1:{port}/200,timeout=300ms"), "critical", "https://"),
+        ("tcp", "passing", "accepts connections"),
+        (&format!("tcp={closed}"), "critical", "refused"),
+        ("timeout=20s,command=echo on $SERVICE_PORT", "passing", &format!("on {port}")),
+        ("timeout=20s,command=echo low >&2; exit 1", "warning", "low"),
+        ("timeout=100ms,command=sleep 60", "critical", "killed after 100ms"),
+        ("ttl=100ms", "critical", "no report within 100ms"),
+    ];
+    let services =
+        (10..).zip(&table).map(|(id, (check, ..))| format!("--service=web:{port},id={id},{check}"));
+    let services = Vec::from_iter(services.chain([format!("--service={secret}")]));
+    let owner = Agent::start("a", &Vec::from_iter(services.iter().map(String::as_str)));
+    let other = Agent::start("b", &["--join", &owner.gossip()]);
+    let expected = (10..).zip(&table).map(|(id, (_, status, _))| format!("a/{id}={status} "));
+    until(&other, "web", &(expected.collect::<String>() + "a/secret=passing"));
+    wait("all have a result", || !other.ask(&["why", "web"]).contains("no result yet"));
+    let why = other.ask(&["why", "web"]);
+    for (check, _, output) in table {
+        assert!(why.contains(output), "{check}: {why}");
+    }
+    assert!(json(&other, &["why", "web"]).to_string().len() < 15_000);
+}
+
+#[test]
+fn a_service_follows_its_server_and_its_reports() {
+    let [address, _] = free();
+    let service = format!("web:{},address={},interval=100ms", address.port(), address.ip());
+    let agent = Agent::start("a", &["--service", &service, "--service", "job:1,ttl=1h"]);
+    agent.wait_for_log("a check has failed");
+    let listener = TcpListener::bind(address).unwrap();
+    until(&agent, "web", "a/web=passing");
+    drop(listener);
+    until(&agent, "web", "a/web=critical");
+    assert!(refused(&agent, &["services", "web", "--healthy"], 1).contains("no such instance"));
+
+    assert_eq!(statuses(&agent, "job"), "a/job=critical");
+    assert_eq!(agent.ask(&["services", "report", "job"]), "");
+    assert_eq!(statuses(&agent, "job"), "a/job=passing");
+    agent.ask(&["services", "report", "job", "WARNING", "--output", "the queue is long"]);
+    assert!(agent.ask(&["services", "own"]).contains("the queue is long"));
+    assert!(refused(&agent, &["services", "report", "web"], 1).contains("takes no reports"));
+}

@@ -1,0 +1,134 @@
+//! Consul's routes: blocking queries, rights, and what is refused. `cargo xtask clients` tries real clients.
+
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
+
+use serde_json::Value;
+
+use super::until;
+use crate::process::{Agent, DEADLINE, free, run_refused, write_secret};
+
+struct Answer {
+    status: u16,
+    index: u64,
+    body: String,
+}
+
+/// Sends a request, with more headers after a line break.
+fn send(agent: &Agent, request: &str, body: &str) -> TcpStream {
+    let mut stream = TcpStream::connect(agent.ready["consul_api"].as_str().unwrap()).unwrap();
+    stream.set_read_timeout(Some(DEADLINE)).unwrap();
+    let (line, header) = request.split_once('\n').unwrap_or((request, "Accept: */*"));
+    let host = if header.starts_with("Host") { "" } else { "Host: localhost\r\n" };
+    let end = format!("Content-Length: {}\r\nConnection: close\r\n\r\n{body}", body.len());
+    write!(stream, "{line} HTTP/1.1\r\n{host}{header}\r\n{end}").unwrap();
+    stream
+}
+
+fn receive(mut stream: TcpStream) -> Answer {
+    let mut text = String::new();
+    stream.read_to_string(&mut text).unwrap();
+    let (head, body) = text.split_once("\r\n\r\n").unwrap();
+    let index = head.lines().find_map(|line| line.strip_prefix("x-consul-index: "));
+    let (status, index) = (head[9..12].parse().unwrap(), index.map_or(0, |it| it.parse().unwrap()));
+    Answer { status, index, body: body.to_owned() }
+}
+
+fn call(agent: &Agent, request: &str, body: &str) -> Answer {
+    receive(send(agent, request, body))
+}
+
+#[test]
+fn a_blocking_query_ends_only_with_a_change_of_its_own_answer() {
+    let agent = Agent::start(
+        "a",
+        &["--consul-api", "0", "--service", "web:1,ttl=1h", "--service", "db:1,ttl=1h"],
+    );
+    let paths = [
+        "health/service/web",
+        "health/state/any",
+        "health/service/db",
+        "catalog/services",
+        "health/service/new",
+    ];
+    let before = paths.map(|path| call(&agent, &format!("GET /v1/{path}"), "").index);
+    assert!(before.iter().all(|index| (1..1 << 53).contains(index)));
+    let wait =
+        |n: usize| send(&agent, &format!("GET /v1/{}?index={}&wait=10m", paths[n], before[n]), "");
+    let [web, any, db, names, new] = [0, 1, 2, 3, 4].map(wait);
+    assert_eq!(call(&agent, "PUT /v1/agent/check/pass/service:web", "").status, 200);
+    assert!(receive(web).index > before[0] && receive(any).index > before[1]);
+
+    let register =
+        r#"{"name": "new", "check": {"ttl": "1h", "DeregisterCriticalServiceAfter": "2s"}}"#;
+    assert_eq!(call(&agent, "PUT /v1/agent/service/register", register).status, 200);
+    assert!(receive(names).body.contains("new") && receive(new).body.contains("service:new"));
+    until(&agent, "new", "");
+    // An index of another agent may be higher.
+    assert_eq!(
+        call(&agent, &format!("GET /v1/health/service/db?index={}", 1_u64 << 60), "").index,
+        before[2]
+    );
+    let short = format!("GET /v1/health/service/db?index={}&wait=10ms", before[2]);
+    assert_eq!(call(&agent, &short, "").index, before[2]);
+    agent.ask(&["tags", "--set", "zone=b"]);
+    let db: Value = serde_json::from_str(&receive(db).body).unwrap();
+    assert_eq!(db[0]["Node"]["Meta"]["zone"], "b");
+}
+
+#[test]
+fn requests_that_would_get_a_wrong_result_are_refused() {
+    let agent = Agent::start("a", &["--consul-api", "0"]);
+    let register = "PUT /v1/agent/service/register";
+    for (request, body, status, expected) in [
+        ("GET /v1/kv/leader?recurse=1", "", 501, "only Consul's routes for discovery"),
+        ("PUT /v1/session/create", "", 501, "does not have /v1/session/create"),
+        ("GET /v1/health/service/web?filter=a", "", 400, "is not supported"),
+        ("GET /v1/health/service/web?consistent", "", 400, "its own view"),
+        ("GET /v1/health/service/web?dc=dc2", "", 400, "--consul-datacenter"),
+        ("GET /v1/health/service/web?index=x", "", 400, "is no number"),
+        ("GET /v1/health/service/web?dc=DC1&stale&filter=", "", 200, "[]"),
+        ("GET /v1/catalog/nodes\nHost: example.org", "", 403, "Host header"),
+        ("GET /v1/catalog/nodes\nOrigin: http://localhost", "", 403, "web pages"),
+        (register, r#"{"name": "a", "check": {"args": ["true"]}}"#, 400, "run a command"),
+        (register, r#"{"name": "a.b"}"#, 400, "DNS cannot carry"),
+        (register, "name = 1", 400, "not JSON"),
+        ("PUT /v1/agent/check/register", r#"{"name": "a", "ttl": "1s"}"#, 400, "not nodes"),
+        ("PUT /v1/agent/check/pass/a", "", 404, "Unknown check"),
+    ] {
+        let answer = call(&agent, request, body);
+        assert!(
+            answer.status == status && answer.body.contains(expected),
+            "{request}: {}",
+            answer.body
+        );
+    }
+    let alone = Agent::start("b", &["--consul-api", "0", "--retry-join", &free()[0].to_string()]);
+    assert_eq!(call(&alone, "GET /v1/catalog/services", "").status, 503);
+    assert_eq!(call(&alone, register, r#"{"name": "a"}"#).status, 200);
+}
+
+#[test]
+fn tokens_have_the_same_scopes_as_on_the_other_port() {
+    let sentence = run_refused(&["agent", "--consul-api", "0.0.0.0"], 2);
+    assert!(
+        sentence.contains("--http-token-file, or use --consul-api 127.0.0.1:8500"),
+        "{sentence}"
+    );
+    let file = tempfile::NamedTempFile::new().unwrap();
+    write_secret(file.path(), "read r123456789abcdef\nwrite w123456789abcdef");
+    let agent = Agent::start(
+        "a",
+        &["--consul-api", "0", "--http-token-file", file.path().to_str().unwrap()],
+    );
+    for (request, status) in [
+        ("GET /v1/catalog/services", 403),
+        ("GET /v1/kv/a", 403),
+        ("GET /v1/catalog/services?token=r123456789abcdef", 200),
+        ("GET /v1/catalog/services\nAuthorization: Bearer r123456789abcdef", 200),
+        ("PUT /v1/agent/service/deregister/a\nX-Consul-Token: r123456789abcdef", 403),
+        ("PUT /v1/agent/service/deregister/a\nX-Consul-Token: w123456789abcdef", 200),
+    ] {
+        assert_eq!(call(&agent, request, "").status, status, "{request}");
+    }
+}
