@@ -34,7 +34,7 @@ struct Step {
     work: fn() -> Result<()>,
 }
 
-const STEPS: [Step; 18] = [
+const STEPS: [Step; 19] = [
     Step {
         name: "fmt",
         command: "cargo fmt --all --check",
@@ -79,6 +79,7 @@ const STEPS: [Step; 18] = [
         work: || interop::run(&interop::Options::default()),
     },
     Step { name: "chaos", command: "cargo xtask chaos", work: chaos::run_short },
+    Step { name: "clients", command: "cargo xtask clients", work: crate::clients::run },
     Step { name: "council", command: "cargo xtask council", work: council::run_short },
     Step { name: "soak", command: "cargo xtask soak --count", work: soak::run_short },
     Step { name: "e2e", command: "cargo xtask e2e", work: || e2e::run(&e2e::Options::default()) },

@@ -7,6 +7,7 @@ mod bench;
 mod book;
 mod chaos;
 mod ci;
+mod clients;
 mod council;
 mod deny;
 mod downstream;
@@ -50,6 +51,9 @@ enum Command {
     /// Test the agent with real Serf and memberlist nodes on a network that
     /// drops packets; needs root.
     Chaos(chaos::Options),
+    /// Test services with HAProxy, nginx, Traefik, Prometheus, dnsmasq and Consul's clients, and compare
+    /// answers with Consul's; needs root and micromamba.
+    Clients,
     /// Check the locks of real processes that are killed, paused and cut off; needs root.
     Council(council::Options),
     /// Use every feature of five agents in a loop, and fail if their memory, tasks, descriptors or
@@ -129,6 +133,7 @@ fn perform(command: Command) -> Result<ExitCode> {
         Command::Book(options) => book::run(&options),
         Command::E2e(options) => e2e::run(&options),
         Command::Types => types::check(),
+        Command::Clients => clients::run(),
         Command::Bench(options) => bench::run(&options),
         Command::Ci(options) => ci::run(&options),
         Command::Tidy(options) => tidy::run(options),

@@ -8,7 +8,9 @@ use crate::shell::{root, run as shell, target_folder};
 use crate::{e2e, tools};
 
 /// The Python programs that have type annotations. Each new one belongs here.
-const PYTHON: [&str; 1] = ["bench/order.py"];
+const PYTHON: [&str; 2] = ["bench/order.py", "interop/clients/stage.py"];
+/// The folder of tests in Python, which need no annotations.
+const TESTS: &str = "interop/clients";
 
 /// Checks the types of the page's JavaScript, and the types and the style of Python programs.
 ///
@@ -21,5 +23,5 @@ pub(crate) fn check() -> Result<()> {
     let mut mypy = Command::new("mypy");
     mypy.arg("--strict").arg("--cache-dir").arg(target_folder().join("mypy"));
     shell(mypy.args(PYTHON).current_dir(root()))?;
-    shell(Command::new("pyflakes3").args(PYTHON).current_dir(root()))
+    shell(Command::new("pyflakes3").args(PYTHON).arg(TESTS).current_dir(root()))
 }

@@ -107,7 +107,7 @@ fn a_handler_gets_the_healthy_instances_only_after_the_join_and_again_if_it_fail
     assert!(get(&proxy, "/v1/targets").starts_with("HTTP/1.1 503"));
     fs::write(folder.path().join("fail"), "").unwrap();
     let mut web = Agent::start(
-        "w\t1",
+        r"w\1",
         &["--bind", &seed, "--service", "web:80,check=none,weight=3,tag=a,meta.b-c=d"],
     );
     let line = "127.0.0.77:80\t3\tw\\\\1\tweb\ta\nweb\n";

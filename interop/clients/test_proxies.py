@@ -1,0 +1,93 @@
+"""HAProxy, Traefik and nginx balance a service, with the files of the manual."""
+
+import sys
+import threading
+
+from stage import AGENT, EXAMPLES, Stage, get, request, run
+
+WEB = """
+import http.server, sys
+class Handler(http.server.BaseHTTPRequestHandler):
+    def do_GET(self):
+        self.send_response(200)
+        self.send_header("Content-Length", "1")
+        self.end_headers()
+        self.wfile.write(sys.argv[1].encode())
+    def log_message(self, *_): pass
+http.server.ThreadingHTTPServer(("127.0.0." + sys.argv[1], 8080), Handler).serve_forever()
+"""
+NGINX = """
+daemon off; pid nginx.pid; error_log stderr; events {}
+http {
+    access_log off; include web.conf;
+    client_body_temp_path tmp; proxy_temp_path tmp; fastcgi_temp_path tmp; uwsgi_temp_path tmp; scgi_temp_path tmp;
+    server { listen 127.0.0.1:8084; location / { proxy_pass http://web; proxy_next_upstream off; } }
+}
+"""
+PROXIES = {"haproxy": 8081, "traefik, watching": 8082, "traefik, polling": 8083, "nginx": 8084}
+
+
+def reached():
+    """Returns the instances that answer behind each proxy."""
+    return {name: "".join(sorted({request(f"http://127.0.0.1:{port}/") for _ in range(12)})) for name, port in PROXIES.items()}
+
+
+class Proxies(Stage):
+    def web(self, number):
+        return self.start(sys.executable, "-c", WEB, str(number))
+
+    def until_all_reach(self, instances):
+        self.until(reached, dict.fromkeys(PROXIES, instances))
+
+    def start_proxies(self):
+        # Without retries, a request to an instance that has stopped is an error.
+        config = (EXAMPLES / "haproxy.cfg").read_text().replace("retries 3", "retries 0")
+        self.start("haproxy", "-db", "-f", self.file("haproxy.cfg", config))
+        for port, how in [(8082, ["watch=true", "refreshInterval=1h"]), (8083, ["refreshInterval=1s"])]:
+            provider = [f"--providers.consulCatalog.{it}" for it in ["endpoint.address=127.0.0.1:8500", *how]]
+            self.start("traefik", "--global.checkNewVersion=false", f"--entryPoints.web.address=127.0.0.1:{port}",
+                       "--providers.providersThrottleDuration=100ms", *provider)
+        self.file("web.conf", "upstream web { server 127.0.0.1:1 down; }")
+        self.start("nginx", "-e", "stderr", "-p", str(self.folder), "-c", self.file("nginx.conf", NGINX))
+
+    def test_a_rolling_restart_causes_no_error_and_crashes_are_noticed(self):
+        nginx = f"nginx -e stderr -p {self.folder} -c {self.folder}/nginx.conf"
+        self.agent(1, f"--on=service:web={EXAMPLES}/upstreams.sh", env={"UPSTREAMS": str(self.folder), "NGINX": nginx})
+        self.start_proxies()
+        service = "--service=web:8080,http=/,interval=500ms,tag=traefik.http.routers.web.rule=PathPrefix(`/`)"
+        webs = {number: self.web(number) for number in [2, 3, 4]}
+        agents = {number: self.agent(number, service) for number in webs}
+        self.until_all_reach("234")
+
+        errors, answers, done = [], [], threading.Event()
+
+        def ask(port):
+            while not done.wait(0.005):
+                try:
+                    answers.append(request(f"http://127.0.0.1:{port}/"))
+                except OSError as error:
+                    errors.append((port, error))
+
+        clients = [threading.Thread(target=ask, args=[port]) for port in PROXIES.values()]
+        self.addCleanup(done.set)
+        for client in clients:
+            client.start()
+        for number in webs:
+            own = f"127.0.0.{number}"
+            run(AGENT, "services", "drain", "web", "--http", own)
+            self.until_all_reach("234".replace(str(number), ""))
+            webs[number].kill()
+            webs[number].wait()
+            self.until(lambda: get(f"http://{own}:7374/v1/offers")[0]["checks"][0]["status"], "critical")
+            webs[number] = self.web(number)
+            run(AGENT, "services", "resume", "web", "--http", own)
+            self.until_all_reach("234")
+        done.set()
+        for client in clients:
+            client.join()
+        self.assertEqual(errors, [])
+        self.assertEqual(set(answers), set("234"))
+
+        webs[2].kill()
+        agents[3].kill()
+        self.until_all_reach("4")

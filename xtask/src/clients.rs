@@ -1,0 +1,54 @@
+//! `cargo xtask clients`: real, unchanged clients find and register the services of agents.
+
+use std::env;
+use std::process::Command;
+
+use anyhow::{Context as _, Result};
+
+use crate::shell::{root, run as shell, target_folder};
+use crate::{agent, tools};
+
+const DEBIAN: [(&str, &str); 6] = [
+    ("dig", "bind9-dnsutils"),
+    ("dnsmasq", "dnsmasq-base"),
+    ("haproxy", "haproxy"),
+    ("ip", "iproute2"),
+    ("nginx", "nginx"),
+    ("unshare", "util-linux"),
+];
+/// Debian has no Consul and no Traefik, and its Prometheus lacks `consul_sd`. This Consul is under the
+/// Mozilla Public License.
+const CONDA: [&str; 5] = ["consul=1.7.3", "prometheus=2.34", "traefik=3.7", "python=3.12", "pip"];
+const PY_CONSUL: &str = "py-consul==1.8.0";
+
+/// Installs the clients, and runs the tests of `interop/clients` in a network without a route.
+///
+/// # Errors
+///
+/// Fails if a client can't be installed, or if a test fails.
+pub(crate) fn run() -> Result<()> {
+    tools::install(&DEBIAN);
+    let folder = target_folder().join("clients");
+    let python = folder.join("bin/python");
+    if !folder.join("bin/prometheus").exists() {
+        let mut create = Command::new("micromamba");
+        create.args(["create", "-q", "-y", "-c", "conda-forge", "-p"]).arg(&folder).args(CONDA);
+        shell(&mut create).context("Consul and Traefik come from conda-forge, with micromamba")?;
+    }
+    shell(Command::new(&python).args([
+        "-m",
+        "pip",
+        "-q",
+        "install",
+        "--root-user-action=ignore",
+        PY_CONSUL,
+    ]))?;
+    let others = env::var_os("PATH").unwrap_or_default();
+    let path = env::join_paths([folder.join("bin")].into_iter().chain(env::split_paths(&others)))?;
+    let mut tests = Command::new("unshare");
+    tests
+        .args(["--net", "sh", "-c", "ip link set lo up && exec \"$0\" -B -m unittest -v"])
+        .arg(python);
+    tests.env("PATH", path).env("MINGLE_AGENT", agent::for_tests(&[])?);
+    shell(tests.current_dir(root().join("interop/clients")))
+}
