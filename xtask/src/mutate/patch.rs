@@ -28,6 +28,8 @@ pub(super) enum Search {
     Messages,
     /// Worlds with stores and kept messages.
     Replicas,
+    /// Worlds with services.
+    Services,
 }
 
 impl Search {
@@ -38,6 +40,7 @@ impl Search {
             Self::Swarm => (&["swarm", "--shrink", "0"], 1),
             Self::Messages => (&["messages"], 20),
             Self::Replicas => (&["replicas"], 200),
+            Self::Services => (&["services"], 1),
         }
     }
 }
@@ -89,7 +92,7 @@ impl Patch {
         let files: Vec<String> =
             lines.filter_map(|line| line.strip_prefix("+++ b/")).map(str::to_owned).collect();
         ensure!(!files.is_empty(), "changes no file");
-        let mut search = Search::Replicas;
+        let mut search = Search::Services;
         for file in &files {
             let known = FOLDERS.iter().find(|(folder, _)| file.starts_with(folder));
             let unknown = || format!("changes {file}, which is not part of the protocol");
@@ -131,7 +134,8 @@ impl Patch {
 }
 
 /// The sources that a mutation may change, each with the command that must notice it.
-const FOLDERS: [(&str, Search); 5] = [
+const FOLDERS: [(&str, Search); 6] = [
+    ("crates/catalogue/src/", Search::Services),
     ("crates/proto/src/", Search::Swarm),
     ("crates/wire/src/", Search::Swarm),
     ("crates/messaging/src/", Search::Messages),

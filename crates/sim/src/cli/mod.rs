@@ -15,6 +15,7 @@ mod rumors;
 mod run;
 mod scale;
 mod script;
+mod statuses;
 mod swarm;
 mod sweep;
 mod swim;
@@ -83,6 +84,13 @@ enum Command {
     /// get lost, processes pause, and clocks drift or jump. Each history must be linearizable.
     #[command(after_help = "Example: mingle-sim leases --seeds 100000")]
     Leases(sweep::Options),
+    /// Run many random worlds with services, and stop at the first that fails.
+    ///
+    /// In each world, agents change their services, while they crash, move and are cut off. No instance
+    /// may outlive its member, and all catalogues must agree after the network has healed.
+    #[command(after_help = "Example: mingle-sim services --seeds 10000")]
+    Services(sweep::Options),
+    Statuses(statuses::Options),
     Publish(publish::Options),
     Script(script::Options),
     Lifeguard(lifeguard::Options),
@@ -206,6 +214,8 @@ pub(crate) fn run() -> ExitCode {
         Command::Messages(options) => sweep::run(&sweep::MESSAGES, &options),
         Command::Replicas(options) => sweep::run(&sweep::REPLICAS, &options),
         Command::Leases(options) => sweep::run(&sweep::LEASES, &options),
+        Command::Services(options) => sweep::run(&sweep::SERVICES, &options),
+        Command::Statuses(options) => statuses::run(&options),
         Command::Rumors(options) => rumors::run(&options),
         Command::Plan(options) => plan::run(&options),
         Command::Plane(options) => plane::run(&options),

@@ -20,8 +20,8 @@ use crate::watch::{Observer, Watch};
 use crate::world::{Transcript, World};
 
 pub use contestants::Contestant;
-pub(crate) use statistics::to_f64;
 pub use statistics::{Interval, mean_with_interval, quantile, sum_with_interval};
+pub(crate) use statistics::{nearest_rank, to_f64};
 
 /// Creates a world of nodes that know each other. It keeps a ledger, and has no checkers.
 ///
@@ -62,6 +62,8 @@ pub(crate) struct Ledger {
     pub(crate) newcomer: Option<u32>,
     /// The times at which observers first saw the newcomer.
     pub(crate) arrivals: Vec<Instant>,
+    /// The changes of members and the answers to probes, each with its host, if a layer above needs them.
+    pub(crate) events: Option<Vec<(Instant, u32, Event)>>,
 }
 
 /// The subject became suspect or dead in the observer's view.
@@ -97,6 +99,10 @@ impl Ledger {
 
 impl Observer for Ledger {
     fn event(&mut self, now: Instant, host: u32, _: Instant, event: &Event) {
+        if let (Some(events), Event::Member { .. } | Event::Pong { .. }) = (&mut self.events, event)
+        {
+            events.push((now, host, event.clone()));
+        }
         let Event::Member { change, member, .. } = event else { return };
         if let Some(subject) = labelled(member.name()) {
             self.note(now, host, subject, *change);

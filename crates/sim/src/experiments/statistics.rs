@@ -62,7 +62,7 @@ pub fn quantile(worlds: &[Vec<Duration>], share: f64) -> Option<Interval> {
 const SEED: u64 = 0xb007;
 
 /// Returns the smallest time that at least this share of all times does not exceed, in seconds.
-fn nearest_rank(times: &mut [Duration], share: f64) -> Option<f64> {
+pub(crate) fn nearest_rank(times: &mut [Duration], share: f64) -> Option<f64> {
     let last = times.len().checked_sub(1)?;
     #[expect(
         clippy::cast_possible_truncation,

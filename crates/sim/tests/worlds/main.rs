@@ -8,6 +8,7 @@ mod replay;
 mod replicas;
 mod scenarios;
 mod scripts;
+mod services;
 mod swarm;
 
 /// Returns `true` in `cargo xtask ci`, where the tests run more worlds than in `cargo test`.

@@ -1,0 +1,110 @@
+//! The promises of catalogues, judged by the nodes' own beliefs and by what each agent really offers.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use mingle_catalogue::{Instance, Status};
+use mingle_proto::Instant;
+use mingle_wire::State;
+
+use super::agents::{Agent, Agents};
+use crate::swarm::Trouble;
+use crate::tape::labelled;
+
+/// The promise of the manual. It is written again here, so that a wrong constant is noticed.
+const BOUND: Duration = Duration::from_secs(300);
+
+#[derive(Default)]
+pub(super) struct Checks {
+    /// The time since which an instance has been usable on a host, although its member is dead there.
+    outliving: BTreeMap<(u32, u32), Instant>,
+    /// The number of looks in which an agent was cut off.
+    pub(super) cut_off: usize,
+}
+
+fn instances(agent: &Agent) -> impl Iterator<Item = &Instance> {
+    agent.catalogue.services().flat_map(|(_, all)| all.iter())
+}
+
+fn running(agents: &Agents) -> impl Iterator<Item = (u32, &Agent)> {
+    (0..).zip(&agents.all).filter_map(|(host, agent)| Some((host, agent.as_ref()?)))
+}
+
+fn trouble(checker: &str, what: String) -> Result<(), Trouble> {
+    Err(Trouble { checker: checker.to_owned(), what })
+}
+
+impl Checks {
+    /// Checks what holds at all times.
+    pub(super) fn look(&mut self, agents: &Agents) -> Result<(), Trouble> {
+        let (now, before) = (agents.world.now, std::mem::take(&mut self.outliving));
+        for (host, agent) in running(agents) {
+            let node = agents.world.host(host).node.as_ref().expect("it runs");
+            let is_cut_off = agent.catalogue.cut_off(agents.now()).is_some();
+            self.cut_off += usize::from(is_cut_off);
+            for Instance { member, .. } in
+                instances(agent).filter(|it| it.status() < Status::Draining)
+            {
+                let state = node.member(member).map_or(State::Left, |member| member.state);
+                if state.is_live() {
+                    continue;
+                }
+                let pair = (host, labelled(member).expect("it is a host"));
+                let lasted = now.since(
+                    *self.outliving.entry(pair).or_insert(*before.get(&pair).unwrap_or(&now)),
+                );
+                if state == State::Left || node.port_closed(member) || !is_cut_off || lasted > BOUND
+                {
+                    let what = format!(
+                        "n{host} has used an instance of {member} for {lasted:?}, which is {state}"
+                    );
+                    return trouble("outliving", what);
+                }
+            }
+            let (changes, time) =
+                (agent.catalogue.counters().announcements, now.since(agent.started));
+            if changes > 3 + time.as_secs() {
+                return trouble(
+                    "pace",
+                    format!("n{host} has announced {changes} changes in {time:?}"),
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that each catalogue has exactly what the running agents offer, once all faults are over.
+    pub(super) fn conclude(agents: &Agents) -> Result<(), Trouble> {
+        let offered = running(agents).flat_map(|(host, agent)| {
+            let here = agents.world.host(host);
+            agent.own.iter().map(|(service, status)| {
+                (here.name.clone(), here.address.ip(), service.id.clone(), service.port, *status)
+            })
+        });
+        let offered = BTreeSet::from_iter(offered.filter(|it| it.4 != Status::Critical));
+        for (host, agent) in running(agents) {
+            let listed = instances(agent).filter(|it| it.status() != Status::Critical).map(|it| {
+                (
+                    it.member.to_string(),
+                    it.address().ip(),
+                    it.service.id.clone(),
+                    it.service.port,
+                    it.status(),
+                )
+            });
+            if let Some(wrong) = BTreeSet::from_iter(listed).symmetric_difference(&offered).next() {
+                let verb = if offered.contains(wrong) { "lacks" } else { "lists" };
+                return trouble("agreement", format!("n{host} {verb} {wrong:?} after all faults"));
+            }
+            let members = BTreeSet::from_iter(instances(agent).map(|it| &it.member)).len();
+            let counters = agent.catalogue.counters();
+            if counters.missing > 0 || counters.definitions > members {
+                return trouble(
+                    "definitions",
+                    format!("n{host} lists {members} members, and has {counters:?}"),
+                );
+            }
+        }
+        Ok(())
+    }
+}
