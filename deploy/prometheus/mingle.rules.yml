@@ -129,6 +129,43 @@ groups:
             shows the reason and the progress. Look for packet loss in both directions, and for long pauses.
           runbook_url: https://github.com/mingle-rs/mingle/blob/main/docs/operating/flapping.md#what-to-do
 
+      # A restart of a single instance takes less than this.
+      - alert: MingleServiceCritical
+        expr: mingle_service_offers{status="critical"} > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $value }} services of {{ $labels.instance }} fail their checks."
+          description: >-
+            They get no traffic. On its machine, "mingle services own" shows the output of the checks.
+          runbook_url: https://github.com/mingle-rs/mingle/blob/main/docs/guides/checks.md#health-checks
+
+      # Each agent sees all services, so the minimum ignores one whose view is wrong.
+      - alert: MingleServiceDown
+        expr: min without (instance) (mingle_services_down) > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $value }} services have no healthy instance."
+          description: >-
+            "mingle services" lists them, and "mingle why NAME" shows the output of their checks. If a machine is gone for
+            good, "mingle force-leave" removes its instances.
+          runbook_url: https://github.com/mingle-rs/mingle/blob/main/docs/guides/services.md#failures
+
+      # The state ends by itself after five minutes, so a longer wait would never fire.
+      - alert: MingleServicesCutOff
+        expr: mingle_services_cut_off == 1
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} is cut off, and sends traffic to instances that may be dead."
+          description: >-
+            Most members have fallen silent for it. Check its network, and whether those machines still run.
+          runbook_url: https://github.com/mingle-rs/mingle/blob/main/docs/guides/services.md#when-an-agent-is-cut-off
+
       # 0.25 s is half of the `probe_timeout` of `lan`, so answers that are processed this late can
       # miss it. If one deadline in ten is late, the cause is not temporary.
       - alert: MingleLoopLate

@@ -20,9 +20,8 @@ pub struct Fetch {
 #[derive(Debug, Default)]
 pub(crate) struct Fetches {
     missing: BTreeMap<Hash, Missing>,
-    /// The hashes in running requests.
+    /// The first hash of each running request.
     asked: BTreeSet<Hash>,
-    running: usize,
 }
 
 #[derive(Debug, Default)]
@@ -36,6 +35,9 @@ struct Missing {
 /// The most hashes in a request.
 pub(crate) const MAX_HASHES: usize = 256;
 const MAX_RUNNING: usize = 4;
+/// The time after which the other hashes of a request are asked for elsewhere. Its member may be silent,
+/// and must not hide the services of others.
+const PATIENCE: Duration = Duration::from_millis(300);
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 const LONGEST_PAUSE: Duration = Duration::from_secs(10);
 
@@ -62,8 +64,8 @@ impl Fetches {
     }
 
     fn waiting(&self) -> impl Iterator<Item = (&Hash, &Missing)> {
-        let has_room = self.running < MAX_RUNNING;
-        self.missing.iter().filter(move |(hash, _)| has_room && !self.asked.contains(hash))
+        let most = if self.asked.len() < MAX_RUNNING { usize::MAX } else { 0 };
+        self.missing.iter().take(most).filter(|(hash, _)| !self.asked.contains(hash))
     }
 
     pub(crate) fn due(&self) -> Option<Duration> {
@@ -85,19 +87,27 @@ impl Fetches {
         let owner = || members.iter().nth(random % members.len()).cloned();
         let from = (failures % 2 == 1).then(other).flatten().or_else(owner)?;
         let hashes = Vec::from_iter(due.iter().take(MAX_HASHES).map(|&(&hash, _)| hash));
-        self.asked.extend(&hashes);
-        self.running += 1;
+        self.asked.insert(hashes[0]);
+        self.postpone(&hashes[1..], now + PATIENCE);
         Some(Fetch { from, hashes })
     }
 
     /// Ends a request. Returns `true` if it has not brought the list for which its member was chosen.
     pub(crate) fn end(&mut self, now: Duration, fetch: &Fetch) -> bool {
-        self.running -= 1;
-        self.asked.retain(|hash| !fetch.hashes.contains(hash));
-        let Some(missing) = self.missing.get_mut(&fetch.hashes[0]) else { return false };
+        self.asked.remove(&fetch.hashes[0]);
+        let Some(missing) = self.missing.get_mut(&fetch.hashes[0]) else {
+            self.postpone(&fetch.hashes[1..], now);
+            return false;
+        };
         let pause = FIRST_PAUSE.saturating_mul(2_u32.saturating_pow(missing.failures));
         missing.due = now + pause.min(LONGEST_PAUSE);
         missing.failures = missing.failures.wrapping_add(1);
         true
+    }
+
+    fn postpone(&mut self, hashes: &[Hash], due: Duration) {
+        for hash in hashes {
+            self.missing.get_mut(hash).into_iter().for_each(|missing| missing.due = due);
+        }
     }
 }

@@ -41,7 +41,7 @@ impl Service {
     /// Defines a service. Capitals in its name become small letters, because DNS ignores case.
     #[must_use]
     pub fn new(name: &str, port: u16) -> Self {
-        let (id, name) = (name.to_owned(), name.to_ascii_lowercase());
+        let (id, name) = (name.to_ascii_lowercase(), name.to_ascii_lowercase());
         Self { name, id, port, address: None, tags: Vec::new(), meta: BTreeMap::new(), weight: 1 }
     }
 

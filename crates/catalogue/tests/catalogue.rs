@@ -225,3 +225,19 @@ fn bad_tags_and_definitions_that_were_not_asked_for_are_counted() {
     let counters = here.counters();
     assert_eq!((counters.refused, counters.fetches_failed, counters.definitions), (3, 1, 0));
 }
+
+#[test]
+fn a_member_that_does_not_answer_delays_the_definitions_of_others_only_briefly() {
+    let mut script = Script::new(0);
+    for (name, port) in [("a", 1), ("b", 2), ("c", 3)] {
+        let offer = web(port, Passing);
+        script.publish(&offer);
+        script.here.handle_member(script.now, Member::new(name, IP, Alive, offer.tag().as_deref()));
+    }
+    let Some(Output::Fetch(hanging)) = script.here.poll_output(script.now) else {
+        panic!("no fetch")
+    };
+    assert_eq!(hanging.hashes.len(), 3);
+    script.wait(1);
+    assert_eq!(script.statuses(), "pp");
+}

@@ -1,13 +1,16 @@
 //! The task that connects the catalogue to the node.
 
 use std::future::pending;
+use std::iter::from_fn;
+use std::pin::pin;
 use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use mingle::events::{Cause, MemberChange, Via};
 use mingle::messaging::Requests;
 use mingle::serf::Pongs;
-use mingle::{EventKind, Events, Request};
+use mingle::{Event, EventKind, Events, Request};
 use mingle_catalogue::{Fetch, Hash, Output};
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
@@ -28,6 +31,8 @@ impl Request for Definitions {
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.
 const TARGET: &str = "mingle::services";
+/// The most events in one turn.
+const MAX_EVENTS: usize = 1024;
 const FETCH_WITHIN: Duration = Duration::from_secs(3);
 
 pub(crate) struct Task {
@@ -64,12 +69,10 @@ impl Task {
         let shared = &*self.shared;
         let due = shared.lock().catalogue.poll_timeout().map(|due| shared.instant(due));
         tokio::select! {
-            event = self.events.next() => match event.map(|event| event.kind) {
-                Some(EventKind::Snapshot(_)) => shared.refresh_all(),
-                Some(EventKind::Member(change)) => self.on_change(&change),
-                Some(_) => {}
-                None => return false,
-            },
+            event = self.events.next() => {
+                let Some(event) = event else { return false };
+                self.on_events(event);
+            }
             Some(request) = self.requests.next() => {
                 let lists = shared.lock().catalogue.definitions(&request.0);
                 // This fails if the peer has given up. It then asks again.
@@ -85,6 +88,22 @@ impl Task {
             () = shared.wake.notified() => {}
         }
         true
+    }
+
+    /// Takes the events that wait too, because a turn looks at all missing definitions and silent members.
+    fn on_events(&mut self, first: Event) {
+        let mut context = Context::from_waker(Waker::noop());
+        let waiting = from_fn(|| match pin!(self.events.next()).poll(&mut context) {
+            Poll::Ready(event) => event,
+            Poll::Pending => None,
+        });
+        for event in Vec::from_iter([first].into_iter().chain(waiting.take(MAX_EVENTS))) {
+            match event.kind {
+                EventKind::Snapshot(_) => self.shared.refresh_all(),
+                EventKind::Member(change) => self.on_change(&change),
+                _ => {}
+            }
+        }
     }
 
     fn on_change(&self, MemberChange { member, evidence, .. }: &MemberChange) {

@@ -29,7 +29,7 @@ async fn start(network: &MemoryNetwork, count: u8) -> Vec<(Cluster, Services)> {
         let builder = Cluster::builder(format!("n{number}")).config(quick());
         let cluster = builder.seeds([address(0)]).start_on(transport).unwrap();
         let services = Services::open(&cluster);
-        let web = Service::new("Web", 80).id("web").weight(u16::from(number) + 1);
+        let web = Service::new("Web", 80).weight(u16::from(number) + 1);
         services.offer(web, Status::Passing).unwrap();
         nodes.push((cluster, services));
     }

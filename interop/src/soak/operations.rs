@@ -8,6 +8,7 @@ use std::thread;
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
 
+use super::services;
 use super::stage::{PATIENCE, RUNNER, Stage};
 use crate::interrupt;
 use crate::peers::{Key, MingleAgent};
@@ -36,7 +37,7 @@ impl Operation {
     }
 }
 
-pub(super) const OPERATIONS: [Operation; 10] = [
+pub(super) const OPERATIONS: [Operation; 11] = [
     Operation::new("read", |_, agent, number| read(agent, number)),
     Operation::new("tag", |_, agent, number| tag(agent, number)),
     Operation::new("join", |stage, agent, _| join(stage, agent)),
@@ -47,6 +48,7 @@ pub(super) const OPERATIONS: [Operation; 10] = [
     },
     Operation::new("query", |_, agent, _| query(agent)),
     Operation::new("handler", |_, agent, number| handler(agent, number)),
+    Operation::new("service", |_, agent, number| services::run(agent, number)),
     Operation::new("write", |_, agent, number| write(agent, number)),
     // A council saves the commands of all waiting clients at once, and remembers 8,192 ended leases.
     Operation { clients: 20, remembered: 8_200, ..Operation::new("lock", lock) },
@@ -169,11 +171,12 @@ fn lock(_: &Stage, agent: &MingleAgent, number: usize) -> Result<()> {
 
 /// Opens a stream, and stops reading after its status. The agent gets no goodbye.
 pub(super) fn stall(agent: &MingleAgent, number: usize) -> Result<TcpStream> {
-    const STREAMS: [(&str, &str); 7] = [
+    const STREAMS: [(&str, &str); 8] = [
         ("GET /v1/watch", ""),
         ("GET /v1/logs", ""),
         ("GET /v1/events?type=user&type=query:ignored", ""),
         ("GET /v1/watch/kv/default", ""),
+        ("GET /v1/watch/services/agent", ""),
         ("GET /v1/council/locks/watched?watch=true", ""),
         ("POST /v1/council/locks/abandoned?wait=true&ttl=1s", "{}"),
         ("POST /v1/queries", r#"{"name": "ignored", "timeout_ms": 1000}"#),

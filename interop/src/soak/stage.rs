@@ -9,6 +9,7 @@ use anyhow::{Result, ensure};
 use serde_json::json;
 use tempfile::TempDir;
 
+use super::services;
 use crate::context::Context;
 use crate::peers::{Key, MingleAgent, MingleOptions, Peers, Profile, Transport, loopback_v4};
 use crate::poll::{Attempt, wait_until};
@@ -64,6 +65,7 @@ impl Stage {
         fs::create_dir_all(&files)?;
         let file = fs::File::options().write(true).create_new(true).mode(0o600).open(&keyring)?;
         serde_json::to_writer(file, &[1, 2].map(|seed| Key::of_32_bytes(seed).to_base64()))?;
+        let http = loopback_v4()?;
         let mut extra = vec![
             format!("--keyring-file={}", keyring.display()),
             format!("--retry-join-file={}", self.folder.path().join(SEEDS).display()),
@@ -74,6 +76,9 @@ impl Stage {
             // With the default of a day, no run would see a member forgotten.
             "--reap-time=5m".to_owned(),
             "--rest-time=10s".to_owned(),
+            format!("--service=agent:{},http=/healthz", http.port()),
+            format!("--dns={}", services::dns(http)),
+            format!("--consul-api={}", services::consul(http)),
         ];
         // Two agents are one step ahead in a change of the cipher, so that both ciphers are in use.
         extra.push(match name {
@@ -81,9 +86,10 @@ impl Stage {
             _ => "--cipher=aes-gcm,xchacha20-poly1305".to_owned(),
         });
         extra.extend((name == RUNNER).then(|| "--on=user:run=cat".to_owned()));
+        extra.extend((name == RUNNER).then(|| "--on=service:agent=cat".to_owned()));
         Ok(MingleOptions {
             bind: Some(loopback_v4()?),
-            http: Some(loopback_v4()?),
+            http: Some(http),
             profile: Profile::Lan,
             join: self.agents.first().map(MingleAgent::addr).into_iter().collect(),
             extra,

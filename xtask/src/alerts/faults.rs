@@ -26,7 +26,7 @@ pub(super) struct Case {
 /// The cluster without a fault, in which no alert may fire.
 pub(super) const HEALTHY: &str = "healthy";
 
-pub(super) const CASES: [Case; 18] = [
+pub(super) const CASES: [Case; 20] = [
     Case {
         cluster: HEALTHY,
         agents: 3,
@@ -66,6 +66,16 @@ pub(super) const CASES: [Case; 18] = [
         flags: &["--store-size", "260"],
         fault: full_store,
         ..one("full_store", &["MingleStoreNearlyFull"])
+    },
+    Case {
+        fault: dead_service,
+        ..one("dead_service", &["MingleServiceCritical", "MingleServiceDown"])
+    },
+    Case {
+        agents: 4,
+        flags: &["--service=web:7374,check=none"],
+        fault: split_unevenly,
+        ..one("cut_off", &["MingleServicesCutOff"])
     },
     Case { late: 1, fault: small_store, ..one("small_store", &["MingleReplicaBehind"]) },
 ];
@@ -181,6 +191,19 @@ fn split(ground: &mut Ground) -> Result<()> {
         ground.lose(&format!("ip saddr {from} ip daddr {to} udp dport 7946"))?;
     }
     ground.lose_streams()
+}
+
+/// Cuts the first agent off from the others.
+fn split_unevenly(ground: &mut Ground) -> Result<()> {
+    for side in ["saddr", "daddr"] {
+        ground.lose(&format!("ip {side} {} udp dport 7946", ground.ip(1)))?;
+    }
+    ground.lose_streams()
+}
+
+/// Offers a service on a port where nothing listens.
+fn dead_service(ground: &mut Ground) -> Result<()> {
+    ground.ask(1, &["services", "add", "web:1"])
 }
 
 /// Drops large packets. Pings get through, but the message about a new long tag does not.

@@ -78,7 +78,7 @@ async fn apply(agent: &Agent) -> Result<ReloadAnswer, Failure> {
     let takes_keys = takes_keys(agent, &plan, is_new)?;
     let keyring = keyring(agent, &plan, &source.current).filter(|_| takes_keys);
     let advertises_tags = agent.advertises_tags && matches!(plan.advertised, Advertised::Serf(_));
-    let mut tags_change = None;
+    let (tags_before, mut tags_change) = (agent.cluster.local().tags(), None);
     if is_new("tag")
         && let Advertised::Serf(tags) = &plan.advertised
         && agent.advertises_tags
@@ -86,8 +86,9 @@ async fn apply(agent: &Agent) -> Result<ReloadAnswer, Failure> {
         // Tags and services come first, because only they can be refused, if they do not fit.
         tags_change = Some(change_tags(agent, &plan, &source.current, tags).await?);
     }
-    let is_in_files =
-        agent.offers.reload(&plan.offers).await? && !is_new("service") && !is_new("service_file");
+    let is_in_files = change_services(agent, &plan, tags_before).await?
+        && !is_new("service")
+        && !is_new("service_file");
     if is_new("join") || is_new("retry_join") {
         let seeds = plan.join.iter().chain(&plan.retry_join);
         agent.cluster.set_seeds(seeds).map_err(|error| Failure::Invalid(error.to_string()))?;
@@ -164,6 +165,21 @@ async fn change_tags(
         config::value("tag", &texts)
     });
     Ok(SettingChange { setting: "tag".to_owned(), from, to, applied: true })
+}
+
+/// Replaces the services of the settings, and returns whether they differ. If they are refused, the tags
+/// become those before the reload again.
+async fn change_services(
+    agent: &Agent,
+    plan: &Plan,
+    tags: BTreeMap<String, String>,
+) -> Result<bool, Failure> {
+    let result = agent.offers.reload(&plan.offers).await;
+    if result.is_err() && agent.cluster.local().tags() != tags {
+        // They have fitted before, so this fails only if the node has stopped.
+        let _ = agent.cluster.set_tags(tags).await;
+    }
+    result
 }
 
 /// Describes the change of a file without showing its content, which may be a secret.

@@ -35,7 +35,7 @@ impl Agent {
         warnings.extend(self.own_warnings());
         warnings.extend(self.cluster.behind_nat().iter().map(ToString::to_string));
         warnings.extend(self.cluster.replicas().iter().flat_map(mingle_store::Status::warnings));
-        warnings.extend(self.catalogue.warnings());
+        warnings.extend(self.catalogue.warnings().chain(self.offers.warning()));
         warnings.extend(self.council.local().warnings);
         warnings.extend(refused(&self.cluster));
         warnings.extend(name_conflicts(&self.cluster));

@@ -4,6 +4,7 @@
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
 
 use axum::http::header;
 use axum::response::{IntoResponse as _, Response};
@@ -67,6 +68,8 @@ impl Consul {
         self.block(asked, async {
             while changes.next().await.is_some() && Some(self.names.index(services)) == asked.index
             {
+                // The digest reads all instances, and most changes only concern a status.
+                tokio::time::sleep(Duration::from_millis(100)).await;
             }
         })
         .await;

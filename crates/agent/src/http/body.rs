@@ -53,7 +53,7 @@ impl Body {
     pub(super) fn explain<T: DeserializeOwned>(&self, example: &str) -> Result<T, Error> {
         let usage = format!("send an object such as {example}");
         let object: serde_json::Value = self.read(&usage)?;
-        serde_json::from_value(object)
+        serde_path_to_error::deserialize(object)
             .map_err(|it| Error::new(Code::InvalidBody, format!("{it}; {usage}")))
     }
 

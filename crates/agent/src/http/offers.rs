@@ -46,7 +46,7 @@ pub(super) async fn offer(State(agent): AgentState, body: Body) -> Result<Respon
     responses((status = 200, description = "The service as it was", body = OfferView), Problems)
 )]
 pub(super) async fn withdraw(State(agent): AgentState, id: Name) -> Result<Response, Error> {
-    announced(&agent, agent.offers.remove(&named(id)?).await?).await
+    announced(&agent, agent.offers.remove(&agent.offers.id(named(id)?)).await?).await
 }
 
 /// Drains a service: it gets no new traffic, whatever its checks say.
@@ -57,7 +57,7 @@ pub(super) async fn withdraw(State(agent): AgentState, id: Name) -> Result<Respo
     responses((status = 200, description = "The service", body = OfferView), Problems)
 )]
 pub(super) async fn drain(State(agent): AgentState, id: Name) -> Result<Response, Error> {
-    announced(&agent, agent.offers.drain(&named(id)?, true).await?).await
+    announced(&agent, agent.offers.drain(&agent.offers.id(named(id)?), true).await?).await
 }
 
 /// Ends the draining of a service.
@@ -68,7 +68,7 @@ pub(super) async fn drain(State(agent): AgentState, id: Name) -> Result<Response
     responses((status = 200, description = "The service", body = OfferView), Problems)
 )]
 pub(super) async fn resume(State(agent): AgentState, id: Name) -> Result<Response, Error> {
-    announced(&agent, agent.offers.drain(&named(id)?, false).await?).await
+    announced(&agent, agent.offers.drain(&agent.offers.id(named(id)?), false).await?).await
 }
 
 /// Reports the health of a service to its checks with `ttl`. It is answered at once.
@@ -86,7 +86,7 @@ pub(super) async fn report(
 ) -> Result<Response, Error> {
     let ReportRequest { status, output } = body.explain(r#"{"status": "passing"}"#)?;
     Ok(json(&agent.offers.report(
-        (&named(id)?, None),
+        (&agent.offers.id(named(id)?), None),
         status.unwrap_or(Status::Passing),
         &output,
     )?))

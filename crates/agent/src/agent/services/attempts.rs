@@ -44,10 +44,21 @@ pub(super) async fn http(check: &Http, service: SocketAddr, limit: Duration) -> 
     let (status, text) = match result.expect("a request does not panic") {
         Ok(response) => judge(&response),
         Err(ureq::Error::Timeout(_)) => (Status::Critical, format!("no answer within {limit:?}")),
-        Err(ureq::Error::Io(error)) => (Status::Critical, output::reason(&error)),
-        Err(error) => (Status::Critical, error.to_string()),
+        Err(ureq::Error::Io(error)) => (Status::Critical, with_hint(output::reason(&error))),
+        Err(error) => (Status::Critical, with_hint(error.to_string())),
     };
     (status, format!("{what}: {text}"))
+}
+
+/// Adds the remedy for the errors of TLS whose names mean nothing to an operator.
+fn with_hint(error: String) -> String {
+    let hints = [
+        ("CaUsedAsEndEntity", "; issue the certificate with CA:FALSE, or set tls_skip_verify"),
+        ("UnknownIssuer", "; name its authority in SSL_CERT_FILE, or set tls_skip_verify"),
+        ("InvalidContentType", "; the service does not use TLS, so write http://"),
+    ];
+    let hint = hints.into_iter().find(|(name, _)| error.contains(name));
+    error + hint.map_or("", |(_, hint)| hint)
 }
 
 /// Sends a request on a connection of its own, as a new client would. Reads only the start of the body.

@@ -32,6 +32,8 @@ pub(crate) struct DnsCounters {
 
 /// The time that the first reader after a join waits for definitions.
 const CATCH_UP: Duration = Duration::from_secs(2);
+/// The time in which an agent without seeds looks for the members in its state file.
+const REJOIN: Duration = Duration::from_secs(10);
 
 impl Catalogue {
     pub(crate) fn open(cluster: &Cluster) -> Self {
@@ -42,13 +44,24 @@ impl Catalogue {
 
     /// Fails if the agent has seeds, and has not met any other member.
     pub(crate) fn check_joined(&self) -> Result<(), Error> {
-        // The only seed of a cluster never joins. It is ready when others have come.
-        let has_joined = || {
-            self.cluster.joined().now_or_never() == Some(true) || self.cluster.members().len() > 1
-        };
-        if self.has_seeds.load(Ordering::Relaxed) && !has_joined() {
+        if self.has_seeds.load(Ordering::Relaxed) && !self.has_joined() {
             let detail = "no address of --join or --retry-join has answered yet, nor one of \
                           --retry-join-file, and no member has joined; see the agent's log";
+            return Err(Error::new(Code::NotJoined, detail));
+        }
+        Ok(())
+    }
+
+    fn has_joined(&self) -> bool {
+        // The only seed of a cluster never joins. It is ready when others have come.
+        self.cluster.joined().now_or_never() == Some(true) || self.cluster.members().len() > 1
+    }
+
+    /// Fails for a while after a restart. An agent without seeds may be the last one of its cluster.
+    fn check_rejoined(&self) -> Result<(), Error> {
+        let remembers = self.cluster.state_file().is_some_and(|file| file.remembered > 0);
+        if remembers && self.cluster.uptime() < REJOIN && !self.has_joined() {
+            let detail = "the agent has just started, and still looks for its members; try again";
             return Err(Error::new(Code::NotJoined, detail));
         }
         Ok(())
@@ -58,7 +71,7 @@ impl Catalogue {
     /// list for the truth.
     pub(crate) async fn read(&self) -> Result<&Services, Error> {
         if !self.is_complete.load(Ordering::Relaxed) {
-            self.check_joined()?;
+            self.check_joined().and_then(|()| self.check_rejoined())?;
             // A member that does not answer must not hide all others. Its definitions are a warning.
             let _ = timeout(CATCH_UP, self.services.caught_up()).await;
             self.is_complete.store(true, Ordering::Relaxed);

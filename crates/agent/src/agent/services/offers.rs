@@ -5,12 +5,13 @@ use std::future::pending;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use mingle::Cluster;
 use mingle::error::MetaError;
 use mingle_services::{Service, Services, Status};
 use tokio::sync::Notify;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{info, warn};
 
 use super::monitor::Monitor;
@@ -31,7 +32,12 @@ pub(crate) struct Offers {
     changed: Arc<Notify>,
     /// The file in the folder of `--state`. It is locked while it is written.
     file: Option<Mutex<PathBuf>>,
+    /// The reason why the file lacks the last changes.
+    unsaved: Mutex<Option<String>>,
 }
+
+/// The time after which a write that has failed is repeated.
+const RETRY: Duration = Duration::from_secs(2);
 
 /// The services by id.
 type Table = BTreeMap<String, Offer>;
@@ -68,14 +74,26 @@ impl Offers {
         let file =
             cluster.state_file().map(|file| Mutex::new(file.path.with_extension("services")));
         let (cluster, services) = (cluster.clone(), catalogue.services.clone());
-        Arc::new(Self { cluster, services, table: Mutex::default(), changed: Arc::default(), file })
+        Arc::new(Self {
+            cluster,
+            services,
+            table: Mutex::default(),
+            changed: Arc::default(),
+            file,
+            unsaved: Mutex::default(),
+        })
     }
 
     /// Offers the services of the settings and of the last run, in one change.
     pub(crate) fn open(&self, settings: &[Definition]) -> Result<(), Failure> {
         let path = self.file.as_ref().map(|file| lock(file).clone()).unwrap_or_default();
         let saved = self.file.as_ref().map(|_| Saved::read(&path)).transpose()?.unwrap_or_default();
-        let added = saved.services.into_iter().map(requested).collect::<Result<Vec<_>, _>>();
+        let restored = |mut given: ServiceDefinition| {
+            // That status was true when the service was added.
+            given.checks.iter_mut().flatten().for_each(|check| check.status = None);
+            requested(given)
+        };
+        let added = saved.services.into_iter().map(restored).collect::<Result<Vec<_>, _>>();
         let added = added.map_err(|error| saved::refusal(&path, &error.detail))?;
         let has_added = !added.is_empty();
         let result = self.change(|table| {
@@ -98,9 +116,29 @@ impl Offers {
                 () = async { match due { Some(due) => sleep_until(due).await, None => pending().await } } => {
                     self.remove_critical().await;
                 }
-                () = self.cluster.stopped() => return lock(&self.table).clear(),
+                () = sleep(RETRY), if self.warning().is_some() => self.flush().await,
+                () = self.cluster.stopped() => {
+                    return lock(&self.table).values_mut().for_each(|offer| offer.monitors.clear());
+                }
             }
         }
+    }
+
+    /// Writes the file again if its last write has failed.
+    pub(crate) async fn flush(self: &Arc<Self>) {
+        if self.warning().is_some() {
+            // A failure stays a warning.
+            let _ = self.save().await;
+        }
+    }
+
+    pub(crate) fn warning(&self) -> Option<String> {
+        lock(&self.unsaved).clone()
+    }
+
+    /// Returns the id of a service as a user has typed it: in lower case, unless a service has this one.
+    pub(crate) fn id(&self, typed: String) -> String {
+        if lock(&self.table).contains_key(&typed) { typed } else { typed.to_ascii_lowercase() }
     }
 
     /// Replaces the services of the settings. Returns `true` if they differ from those before.
@@ -143,16 +181,19 @@ impl Offers {
         id: &str,
         change: impl FnOnce(&mut Vec<CheckDefinition>),
     ) -> Result<OfferView, Error> {
-        let mut given = {
-            let table = &mut *lock(&self.table);
-            let Definition { given, checks, .. } = &*find(table, id)?.definition;
+        self.edit(id, |table| {
+            let offer = find(table, id)?;
+            changeable(offer)?;
+            let Definition { given, checks, .. } = &*offer.definition;
             let mut all = given.checks.clone().unwrap_or_else(|| vec![CheckDefinition::connect()]);
             // Their ids would change with their number.
             all.iter_mut().zip(checks).for_each(|(it, check)| it.id = Some(check.id.clone()));
-            ServiceDefinition { checks: Some(all), ..given.clone() }
-        };
-        change(given.checks.get_or_insert_default());
-        self.add(given).await
+            change(&mut all);
+            let definition = requested(ServiceDefinition { checks: Some(all), ..given.clone() })?;
+            self.insert(table, definition, Source::Request);
+            Ok(())
+        })
+        .await
     }
 
     pub(crate) async fn remove(self: &Arc<Self>, id: &str) -> Result<OfferView, Error> {
@@ -243,6 +284,8 @@ impl Offers {
             let what = if lock(&self.table).contains_key(id) { "changed" } else { "removed" };
             info!(target: TARGET, id, drained = offer.is_drained, "a request has {what} a service");
         }
+        // The time of a removal may have changed.
+        self.changed.notify_one();
         self.save().await?;
         Ok(self.view(&offer))
     }
@@ -276,8 +319,6 @@ impl Offers {
             id,
             Offer { definition: definition.into(), source, is_drained, address, monitors },
         );
-        // The time of a removal may have changed.
-        self.changed.notify_one();
     }
 
     fn insert_settings(&self, table: &mut Table, settings: &[Definition]) {
@@ -299,7 +340,7 @@ impl Offers {
         for (id, _) in removed.expect("fewer services fit too") {
             warn!(target: TARGET, id, "removed a service that has been critical for its remove_after");
         }
-        // A failure is in the log, and after a restart the service is removed again.
+        // A failure is a warning, and the write is repeated.
         let _ = self.save().await;
     }
 
@@ -312,16 +353,21 @@ impl Offers {
             let added = table.values().filter(|offer| offer.source == Source::Request);
             let drained = table.iter().filter(|(_, offer)| offer.is_drained).map(|it| it.0.clone());
             let added = added.map(|offer| offer.definition.given.clone()).collect();
-            Saved::new(added, drained.collect()).write(&path).map_err(|error| {
-                let detail = format!(
-                    "the change is in effect, but a restart would undo it, because {:?} can't be \
-                     written: {}; free disk space, and repeat it",
+            let failure = Saved::new(added, drained.collect()).write(&path).err().map(|error| {
+                format!(
+                    "changes of services are in effect, but a restart would undo them, because {:?} \
+                     can't be written: {}; free disk space, and the agent saves them",
                     *path,
                     output::reason(&error)
-                );
+                )
+            });
+            let before = std::mem::replace(&mut *lock(&this.unsaved), failure.clone());
+            let Some(detail) = failure else { return Ok(()) };
+            if before.is_none() {
                 warn!(target: TARGET, "{detail}");
-                Error::new(Code::DiskFailed, detail)
-            })
+                this.changed.notify_one();
+            }
+            Err(Error::new(Code::DiskFailed, detail))
         });
         writing.await.expect("writing a file does not panic")
     }

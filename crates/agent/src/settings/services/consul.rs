@@ -58,10 +58,12 @@ pub(crate) fn service(value: Value) -> Result<ServiceDefinition, String> {
     let mut weights = Fields::of(fields.take("weights")?.unwrap_or_default())?;
     let checks = fields.one_or_many("check", "checks")?.into_iter().map(Fields::of);
     let checks = checks.map(|fields| check(fields?)).collect::<Result<_, _>>()?;
+    let name: String = fields.take("name")?.ok_or("the service has no name; give it one")?;
     let service = ServiceDefinition {
-        name: fields.take("name")?.ok_or("the service has no name; give it one")?,
         port: fields.take("port")?.unwrap_or(0),
-        id: fields.take("id")?,
+        // Clients use the id as they have spelled it.
+        id: fields.take("id")?.or_else(|| Some(name.clone())),
+        name,
         address: fields.take::<String>("address")?.as_deref().map(shorthand::ip).transpose()?,
         tags: fields.take("tags")?.unwrap_or_default(),
         meta: fields.take("meta")?.unwrap_or_default(),

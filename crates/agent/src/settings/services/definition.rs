@@ -70,10 +70,13 @@ impl FromStr for Definition {
             return Self::new(shorthand::parse(text)?);
         }
         let value: serde_json::Value = serde_json::from_str(text).map_err(|it| it.to_string())?;
+        let name = value["name"].as_str().map(|name| format!(" {name:?}")).unwrap_or_default();
+        let is_check =
+            ["http", "tcp", "ttl", "command", "check"].iter().any(|key| value.get(key).is_some());
+        let hint = if is_check { r#"; write checks = [{ http = "/healthz" }]"# } else { "" };
         // An error about a value has no line and column, which would be wrong for a table.
-        Self::new(serde_json::from_value(value).map_err(|error| {
-            format!("{error}; a check goes into a list, as in checks = [{{ http = \"/healthz\" }}]")
-        })?)
+        let given = serde_path_to_error::deserialize(value);
+        Self::new(given.map_err(|error| format!("the service{name} is invalid: {error}{hint}"))?)
     }
 }
 
@@ -120,6 +123,12 @@ mod tests {
             ("web:80,ttl=soon", "write it as 250ms"),
             ("web:80,weight=0", "1 or more"),
             ("web:80,weight=1,weight=2", "twice"),
+            ("web:80,command=true,tag=a", "after all other options"),
+            ("web:80,check=tcp", "can only be none"),
+            (
+                r#"{"name":"web","port":1,"checks":[{"interval":5}]}"#,
+                r#""web" is invalid: checks[0].interval"#,
+            ),
             ("web:80,check=none,http=/", "remove one"),
             (r#"{"name":"web","port":80,"http":"/"}"#, "unknown field `http`"),
             (r#"{"name":"web","port":0}"#, "has no port"),

@@ -103,7 +103,14 @@ impl ServiceArgs {
     pub(crate) fn definitions(&self) -> Result<Vec<Definition>, Failure> {
         let mut all = self.service.clone();
         for path in &self.service_file {
-            all.extend(consul::read(path)?);
+            let services = consul::read(path)?;
+            // A folder may also have files with only the settings of Consul's agent.
+            if services.is_empty() && !path.is_dir() {
+                return Err(Failure::Invalid(format!(
+                    "--service-file {path:?} has no service; write it under the key \"service\""
+                )));
+            }
+            all.extend(services);
         }
         Definition::check_together(&all).map_err(Failure::Invalid)?;
         Ok(all)

@@ -23,6 +23,16 @@ pub(super) fn parse(text: &str) -> Result<ServiceDefinition, String> {
     options.finish()
 }
 
+const OPTIONS: [&str; 12] = [
+    "http", "tcp", "ttl", "command", "check", "interval", "timeout", "tag", "meta.KEY", "weight",
+    "address", "id",
+];
+
+fn is_option(text: &str) -> bool {
+    let key = text.split_once('=').map(|(key, _)| key.trim().to_ascii_lowercase());
+    key.is_some_and(|key| OPTIONS.contains(&key.as_str()) || key.starts_with("meta."))
+}
+
 #[derive(Default)]
 struct Options {
     service: ServiceDefinition,
@@ -43,8 +53,20 @@ impl Options {
             "http" => self.checks.push(CheckDefinition { http: text, ..none }),
             "tcp" => self.checks.push(CheckDefinition { tcp: text, ..none }),
             "ttl" => self.checks.push(CheckDefinition { ttl: text, ..none }),
+            "command" if value.split(',').skip(1).any(is_option) => {
+                return Err(
+                    "the command takes the rest of the text; write it after all other options"
+                        .to_owned(),
+                );
+            }
             "command" => self.checks.push(CheckDefinition { command: text, ..none }),
             "check" if value.eq_ignore_ascii_case("none") => {}
+            "check" => {
+                return Err(
+                    "check can only be none; write http=/healthz, tcp, ttl=30s or command=COMMAND"
+                        .to_owned(),
+                );
+            }
             "interval" => self.times.interval = text,
             "timeout" => self.times.timeout = text,
             "id" => service.id = text,
@@ -59,8 +81,9 @@ impl Options {
             }
             _ => {
                 return Err(format!(
-                    "{given:?} is no option of a service; use http, tcp, ttl, command, check=none, \
-                     interval, timeout, tag, meta.KEY, weight, address or id"
+                    "{given:?} is no option of a service; use {}, or JSON with the fields of a table \
+                     [[service]]",
+                    OPTIONS.join(", ")
                 ));
             }
         }

@@ -12,7 +12,7 @@ fn server() -> u16 {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
     thread::spawn(move || {
-        listener.incoming().flatten().for_each(|it| drop(thread::spawn(|| answer(it))))
+        listener.incoming().flatten().for_each(|it| drop(thread::spawn(|| answer(it))));
     });
     port
 }
@@ -29,10 +29,10 @@ fn answer(mut stream: TcpStream) -> std::io::Result<()> {
             }
         }
         "/secret" if head.starts_with("POST") && head.contains("x-key: 7") => {
-            write!(stream, "HTTP/1.1 204 OK\r\n\r\n")?
+            write!(stream, "HTTP/1.1 204 OK\r\n\r\n")?;
         }
         code => {
-            write!(stream, "HTTP/1.1 {} X\r\nLocation: /200\r\n\r\nthe \x1b[2Jdisk", &code[1..])?
+            write!(stream, "HTTP/1.1 {} X\r\nLocation: /200\r\n\r\nthe \x1b[2Jdisk", &code[1..])?;
         }
     }
     Ok(())

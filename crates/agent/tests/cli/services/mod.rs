@@ -60,7 +60,7 @@ fn services_from_requests_and_draining_survive_a_restart_and_a_reload() {
     let mut agent = Agent::start("a", &flags);
     assert_eq!(
         [statuses(&agent, "web"), statuses(&agent, "db")],
-        ["a/web=passing", "a/DB=draining"]
+        ["a/web=passing", "a/db=draining"]
     );
     fs::write(&file, "service = [\"cache:1,check=none\"]").unwrap();
     assert!(agent.ask(&["reload"]).contains("service"));
@@ -73,8 +73,14 @@ fn services_from_requests_and_draining_survive_a_restart_and_a_reload() {
 
     fs::remove_dir_all(&state).unwrap();
     fs::write(&state, "").unwrap();
-    assert!(refused(&agent, &["services", "drain", "web"], 1).contains("a restart would undo it"));
+    assert!(
+        refused(&agent, &["services", "drain", "web"], 1).contains("a restart would undo them")
+    );
     assert_eq!(statuses(&agent, "web"), "a/web=draining");
+    assert!(agent.ask(&["info"]).contains("a.services"));
+    fs::remove_file(&state).unwrap();
+    fs::create_dir(&state).unwrap();
+    wait("the change is saved", || state.join("a.services").exists());
     agent.kill();
 }
 
@@ -162,4 +168,20 @@ fn a_watch_prints_each_new_list_and_ends_with_the_agent() {
     assert_eq!(next()[0]["address"], "127.0.0.1:2");
     agent.ask(&["leave"]);
     assert!(watch.wait().unwrap().success());
+}
+
+#[test]
+fn an_agent_that_only_remembers_members_lists_no_services_until_it_has_found_them() {
+    let folder = tempfile::tempdir().unwrap();
+    let state = ["--state", folder.path().to_str().unwrap()];
+    let mut first = Agent::start("a", &state);
+    let other = Agent::start("b", &["--join", &first.gossip(), "--service", "web:80,check=none"]);
+    until(&first, "web", "b/web=passing");
+    first.ask(&["leave"]);
+    first.exit_code();
+    other.pause();
+    let again = Agent::start("a", &state);
+    assert!(refused(&again, &["services"], 1).contains("still looks for its members"));
+    other.signal("-CONT");
+    until(&again, "web", "b/web=passing");
 }

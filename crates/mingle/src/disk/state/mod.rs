@@ -64,9 +64,11 @@ impl Opened {
         let (members, urls) = saved.map(|saved| (saved.members, saved.urls)).unwrap_or_default();
         let (name, label) = (name.to_owned(), label.to_owned());
         let saved = Saved { name, label, incarnation, members, urls };
-        let path = folder.file(&saved.name);
+        let (path, remembered) = (folder.file(&saved.name), saved.members.len());
         let file = match folder.write(&saved) {
-            Ok(bytes) => StateFile { path, bytes, written: Instant::now(), error: None },
+            Ok(bytes) => {
+                StateFile { path, bytes, written: Instant::now(), error: None, remembered }
+            }
             // A full disk does not end a running node, so it does not prevent a start either.
             Err(error) if is_full(&error) => {
                 warn!(
@@ -74,7 +76,7 @@ impl Opened {
                     folder = ?folder.path(), %error,
                     "the state file can't be written, but the node starts; free some disk space"
                 );
-                StateFile::left_over(path, error.kind())
+                StateFile::left_over(path, error.kind(), remembered)
             }
             Err(error) => return Err(super::files::refused(folder.path(), &error)),
         };
@@ -133,15 +135,23 @@ pub struct StateFile {
     pub written: Instant,
     /// The error of the last attempt to write it; `None` if that succeeded.
     pub error: Option<io::ErrorKind>,
+    /// The number of other members in it when the node started, which the node tries to join.
+    pub remembered: usize,
 }
 
 impl StateFile {
     /// Describes the file from an earlier run, after an attempt to replace it failed.
-    fn left_over(path: PathBuf, error: io::ErrorKind) -> Self {
+    fn left_over(path: PathBuf, error: io::ErrorKind, remembered: usize) -> Self {
         let (old, now) = (std::fs::metadata(&path).ok(), Instant::now());
         let age = old.as_ref().and_then(|old| old.modified().ok()?.elapsed().ok());
         let written = age.and_then(|age| now.checked_sub(age)).unwrap_or(now);
-        Self { path, bytes: old.map_or(0, |old| old.len()), written, error: Some(error) }
+        Self {
+            path,
+            bytes: old.map_or(0, |old| old.len()),
+            written,
+            error: Some(error),
+            remembered,
+        }
     }
 }
 
