@@ -38,7 +38,7 @@ test('the page is accessible on a phone', async ({ page, cluster }) => {
 });
 
 for (const width of [1280, 390]) {
-  test(`events, the store and locks are accessible at ${width} pixels`, async ({ page, cluster }, info) => {
+  test(`services, events, the store and locks are accessible at ${width} pixels`, async ({ page, cluster }, info) => {
     await page.setViewportSize({ width, height: 844 });
     await openPage(page, cluster);
     await page.evaluate(axe.source);
@@ -49,7 +49,8 @@ for (const width of [1280, 390]) {
     await cluster.acquire('b', 'backup', { value: 'nightly' });
     await cluster.run('b', 'event', 'deploy', 'v2');
     await cluster.put('web/colour', 'blue');
-    for (const view of ['locks', 'events', 'store']) {
+    await cluster.run('b', 'services', 'add', 'web:80');
+    for (const view of ['services', 'locks', 'events', 'store']) {
       await tab(page, view).click();
       await expect(listed(page)).toHaveCount(1);
       await expectAccessible(page, view);

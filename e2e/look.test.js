@@ -21,16 +21,17 @@ test.describe('with a very long name', () => {
     }
   });
 
-  test('events, the store and locks fit every screen', async ({ page, cluster }, info) => {
+  test('services, events, the store and locks fit every screen', async ({ page, cluster }, info) => {
     const word = 'w'.repeat(250);
     await cluster.foundCouncil(info.outputPath('state'));
     await cluster.acquire(name, word, { value: word });
+    await cluster.run(name, 'services', 'add', `${word.slice(0, 63)}:80,tag=${word.slice(0, 63)}`);
     await cluster.run(name, 'event', word, word);
     await cluster.run(name, 'kv', 'put', `${word}/${word}`, word);
     await page.goto(cluster.page);
     for (const [screen, viewport] of Object.entries(SCREENS)) {
       await page.setViewportSize(viewport);
-      for (const view of ['events', 'locks', 'store']) {
+      for (const view of ['services', 'events', 'locks', 'store']) {
         await tab(page, view).click();
         await expect(listed(page)).toHaveCount(1);
         await expectToFit(page, `${screen}-${view}`);

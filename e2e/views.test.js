@@ -5,7 +5,7 @@ import { column, expect, listed, notice, openPage, row, tab, test } from './fixt
 test('each view has an address, and keeps its filter while another one is shown', async ({ page, cluster }) => {
   await openPage(page, cluster);
   await page.getByRole('searchbox').fill('role=web');
-  for (const view of ['events', 'store', 'locks']) {
+  for (const view of ['services', 'events', 'store', 'locks']) {
     await tab(page, view).focus();
     await page.keyboard.press('Enter');
     await expect(page).toHaveURL(`${cluster.page}/#view=${view}`);

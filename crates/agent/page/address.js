@@ -6,7 +6,7 @@ import { STATES } from './model.js';
 
 /** The parts of the view of the members. Small screens show one at a time. */
 export const PARTS = ['members', 'timeline', 'map', 'vitals'];
-const VIEWS = [...PARTS, 'events', 'store', 'locks'];
+const VIEWS = [...PARTS, 'services', 'events', 'store', 'locks'];
 
 /** Parses the address. Fields that are missing or invalid get their defaults. */
 export function readAddress() {

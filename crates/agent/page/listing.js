@@ -1,6 +1,6 @@
 // @ts-check
-// The table of the views for events, entries and locks. It has a search field, and shows one page
-// of rows at a time.
+// The table of the views for services, events, entries and locks. It has a search field, and shows one
+// page of rows at a time.
 
 import { addressOf } from './address.js';
 import { arrange, byId, element, setAttribute, setText, shortened } from './dom.js';

@@ -6,6 +6,7 @@ import { addressOf, PARTS } from './address.js';
 import { byId, element, setAttribute } from './dom.js';
 import { EventsView } from './events.js';
 import { LocksView } from './locks.js';
+import { ServicesView } from './services.js';
 import { StoreView } from './store.js';
 
 /**
@@ -21,7 +22,7 @@ export class Views {
   #active = null;
   /** @type {Record<string, View>} The members need no entry, because their stream also feeds the header. */
   #views;
-  #tabs = ['members', 'events', 'store', 'locks'].map((view) => ({ view, link: element('a', { href: addressOf({ view }) }, capitalized(view)) }));
+  #tabs = ['members', 'services', 'events', 'store', 'locks'].map((view) => ({ view, link: element('a', { href: addressOf({ view }) }, capitalized(view)) }));
   #parts;
   #wanted;
 
@@ -31,7 +32,7 @@ export class Views {
    */
   constructor(wanted, context) {
     this.#wanted = wanted;
-    this.#views = { events: new EventsView(context), store: new StoreView(context), locks: new LocksView(context) };
+    this.#views = { services: new ServicesView(context), events: new EventsView(context), store: new StoreView(context), locks: new LocksView(context) };
     this.#parts = PARTS.map((view) => ({ view, button: element('button', { type: 'button' }, view === 'members' ? 'List' : capitalized(view)) }));
     for (const { view, button } of this.#parts) button.addEventListener('click', () => context.onChange({ view }));
     byId('views').append(...this.#tabs.map(({ link }) => link));

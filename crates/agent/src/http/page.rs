@@ -51,6 +51,7 @@ files! {
     "pace.js",
     "places.js",
     "samples.js",
+    "services.js",
     "shapes.js",
     "store.js",
     "style.css",
