@@ -4,6 +4,7 @@ use allocation_counter::measure;
 use std::time::Duration;
 
 use mingle_bench::{CLAIMS, META, Ours, Subject, chosen};
+use mingle_catalogue::{Catalogue, Member, Offer, Presence, Service, Status};
 use mingle_proto::{
     Command, Config, Event, ExchangeId, Input, Instant, Local, Node, Output, RequestId, Room, Rules,
 };
@@ -152,4 +153,35 @@ fn a_tombstone_costs_little() {
     let each = grown / (MEMBERS - 1);
     println!("{each} bytes for each tombstone, with its name and the room that its member had");
     assert!(each <= MAX_TOMBSTONE_BYTES, "{each} bytes");
+}
+
+/// Each of 5,000 members offers ten of 100 services, with a tag and an entry of metadata.
+#[test]
+fn a_catalogue_of_50_000_instances_needs_less_than_30_mb() {
+    let (ip, now) = ([10, 0, 0, 1].into(), Duration::ZERO);
+    for kinds in [10, 5_000] {
+        let mut kept = None;
+        let info = measure(|| {
+            let mut here = Catalogue::new("here", ip, 1);
+            for member in 0..5_000 {
+                let service = |number| {
+                    let name = format!("service-{}", member % 10 * 10 + number);
+                    let service = Service::new(&name, 8000).tag("primary");
+                    (service.meta("build", (member % kinds).to_string()), Status::Passing)
+                };
+                let offer = Offer::new((0..10).map(service)).expect("it is valid");
+                let (name, tag) = (format!("node-{member}"), offer.tag());
+                let mut owner = Catalogue::new(&name, ip, 1);
+                owner.offer(now, offer);
+                here.handle_member(now, Member::new(&name, ip, Presence::Alive, tag.as_deref()));
+                while let Some(mingle_catalogue::Output::Fetch(fetch)) = here.poll_output(now) {
+                    here.handle_definitions(now, &fetch, owner.definitions(&fetch.hashes));
+                }
+            }
+            assert_eq!(here.services().map(|(_, all)| all.len()).sum::<usize>(), 50_000);
+            kept = Some(here);
+        });
+        println!("{kinds} different lists: {} bytes", info.bytes_max);
+        assert!(info.bytes_max < 30_000_000, "{kinds} different lists: {info:?}");
+    }
 }

@@ -1,6 +1,5 @@
 //! The definition of a service, and the rules for its text.
 
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
@@ -25,8 +24,9 @@ pub struct Service {
     pub address: Option<IpAddr>,
     /// Words by which clients select instances.
     pub tags: Vec<String>,
-    /// Further facts for clients.
-    pub meta: BTreeMap<String, String>,
+    /// Further facts for clients, as keys and values, ordered by key.
+    // A map would take 500 bytes more for each instance.
+    pub meta: Vec<(String, String)>,
     /// Its share of the traffic, relative to other instances. By default it is 1.
     pub weight: u16,
 }
@@ -42,7 +42,7 @@ impl Service {
     #[must_use]
     pub fn new(name: &str, port: u16) -> Self {
         let (id, name) = (name.to_ascii_lowercase(), name.to_ascii_lowercase());
-        Self { name, id, port, address: None, tags: Vec::new(), meta: BTreeMap::new(), weight: 1 }
+        Self { name, id, port, address: None, tags: Vec::new(), meta: Vec::new(), weight: 1 }
     }
 
     /// Names this instance. A member needs that to offer several with the same name.
@@ -64,10 +64,14 @@ impl Service {
         self
     }
 
-    /// Adds an entry to the metadata.
+    /// Adds an entry to the metadata, instead of one with the same key.
     #[must_use]
     pub fn meta(mut self, key: impl Into<String>, value: impl Into<String>) -> Self {
-        self.meta.insert(key.into(), value.into());
+        let key = key.into();
+        match self.meta.binary_search_by(|(known, _)| known.cmp(&key)) {
+            Ok(place) => self.meta[place].1 = value.into(),
+            Err(place) => self.meta.insert(place, (key, value.into())),
+        }
         self
     }
 
@@ -106,11 +110,12 @@ impl Service {
         let is_word = |text: &str| {
             (1..=MAX_ID).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_graphic())
         };
-        let mut texts = tags.iter().chain(meta.values());
+        let mut texts = tags.iter().chain(meta.iter().map(|(_, value)| value));
+        let keys = || meta.iter().map(|(key, _)| key);
         Self::flaw_of_name(name).or_else(|| {
             Some(if name.bytes().any(|byte| byte.is_ascii_uppercase()) {
                 "its name has capitals; write it in lower case".to_owned()
-            } else if let Some(word) = [id].into_iter().chain(meta.keys()).find(|it| !is_word(it)) {
+            } else if let Some(word) = [id].into_iter().chain(keys()).find(|it| !is_word(it)) {
                 format!(
                     "{word:?} cannot be an id or a key of metadata; use 1 to {MAX_ID} printable ASCII \
                      characters without spaces"
@@ -121,6 +126,8 @@ impl Service {
                 "one of its tags is empty; remove it".to_owned()
             } else if tags.len().max(meta.len()) > MAX_ENTRIES {
                 format!("it has more than {MAX_ENTRIES} tags or entries of metadata; remove some")
+            } else if !keys().is_sorted_by(|one, next| one < next) {
+                "the keys of its metadata are out of order; add them with Service::meta".to_owned()
             } else if *weight == 0 {
                 "its weight is 0; use 1 or more, or drain it to send it no traffic".to_owned()
             } else if address.is_some_and(|ip| ip.is_unspecified()) {

@@ -195,12 +195,16 @@ fn the_tag_and_the_hash_never_change() {
 #[test]
 fn invalid_services_are_refused_with_a_remedy() {
     let web = || Service::new("web", 80);
+    let mut twice = web().meta("a", "1").meta("a", "2");
+    assert_eq!(twice.meta, [("a".to_owned(), "2".to_owned())]);
+    twice.meta.extend_from_within(..);
     for (services, expected) in [
         (vec![Service::new("a.b", 1)], "DNS cannot carry"),
         (vec![Service::new("", 1)], "DNS cannot carry"),
         (vec![Service::new(&"a".repeat(64), 1)], "DNS cannot carry"),
         (vec![web().id("a b")], "without spaces"),
         (vec![web().tag("a\nb")], "control character"),
+        (vec![twice], "out of order"),
         (vec![web().meta("a", "\u{1b}")], "control character"),
         (vec![web().weight(0)], "use 1 or more"),
         (vec![web().address([0, 0, 0, 0].into())], "leave it out"),

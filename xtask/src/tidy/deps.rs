@@ -61,7 +61,7 @@ const ALLOWED: [(&str, &[&str]); 18] = [
     ),
     // The simulator has the checker for histories of locks.
     ("mingle-interop", &["mingle", "mingle-council", "mingle-sim"]),
-    ("mingle-bench", &["mingle-wire", "mingle-proto", "mingle", "mingle-sim"]),
+    ("mingle-bench", &["mingle-wire", "mingle-proto", "mingle-catalogue", "mingle", "mingle-sim"]),
     ("mingle-fuzz-targets", &["mingle-wire", "mingle-proto", "mingle-messaging"]),
     ("xtask", &[]),
 ];

@@ -42,7 +42,8 @@ pub(super) fn service(service: &Service) -> Value {
     let address = service.address.map(|ip| ip.to_string()).unwrap_or_default();
     json!({
         "ID": service.id, "Service": service.name, "Tags": service.tags, "Address": address,
-        "Meta": service.meta, "Port": service.port, "EnableTagOverride": false,
+        "Meta": BTreeMap::from_iter(service.meta.iter().cloned()),
+        "Port": service.port, "EnableTagOverride": false,
         "Weights": {"Passing": service.weight, "Warning": 1},
     })
 }

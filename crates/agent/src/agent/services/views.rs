@@ -52,7 +52,7 @@ pub(crate) fn instance(instance: &Instance) -> InstanceView {
         last_known: instance.doubt == Some(Doubt::CutOff),
         weight: service.weight,
         tags: service.tags.clone(),
-        meta: service.meta.clone(),
+        meta: service.meta.iter().cloned().collect(),
     }
 }
 
@@ -74,7 +74,7 @@ pub(crate) fn target(instance: &Instance) -> TargetGroup {
     };
     let labels = own.into_iter().map(|(name, value)| (name.to_owned(), value));
     let labels = labels
-        .chain(prefixed("meta", &service.meta))
+        .chain(prefixed("meta", &service.meta.iter().cloned().collect()))
         .chain(prefixed("member_tag", &instance.member_tags));
     TargetGroup {
         targets: vec![instance.address().to_string()],

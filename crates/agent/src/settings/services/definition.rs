@@ -26,7 +26,7 @@ impl Definition {
         let mut service = Service::new(given.name.trim(), given.port);
         service.id = given.id.clone().unwrap_or(service.id);
         (service.address, service.weight) = (given.address, given.weight.unwrap_or(1));
-        (service.tags, service.meta) = (given.tags.clone(), given.meta.clone());
+        (service.tags, service.meta) = (given.tags.clone(), Vec::from_iter(given.meta.clone()));
         Services::check([service.clone()]).map_err(|error| error.to_string())?;
         let connect = [CheckDefinition::connect()];
         let all = given.checks.as_deref().unwrap_or(&connect);
