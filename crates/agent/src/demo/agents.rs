@@ -19,6 +19,7 @@ use crate::listener;
 use crate::settings::access::Access;
 use crate::settings::choices::Profile;
 use crate::settings::endpoint::ListenAddress;
+use crate::settings::services::ServiceArgs;
 use crate::settings::stores::DEFAULT_STORE;
 
 /// The agents of the demo.
@@ -42,6 +43,7 @@ pub(super) struct Named {
 pub(super) struct Live {
     pub(super) cluster: Cluster,
     pub(super) http: ListenAddress,
+    pub(super) dns: SocketAddr,
     pub(super) agent: Arc<Agent>,
     pub(super) store: Store,
     server: Server,
@@ -159,6 +161,9 @@ async fn start(
     };
     let place = ListenAddress::Address((Ipv4Addr::LOCALHOST, 0).into());
     let access = Arc::new(Access::loopback());
+    let ports =
+        Ports::bind(&ServiceArgs::only_dns((Ipv4Addr::LOCALHOST, 0).into()), &access).await?;
+    let dns = ports.dns().expect("it was asked for");
     let listener = listener::bind(&place, access).await.map_err(|error| failed(&error))?;
     let bind = "127.0.0.1:0".parse().expect("it is an address");
     let net = NetTransport::bind(bind).await.map_err(|error| failed(&error))?;
@@ -175,8 +180,8 @@ async fn start(
         stores: Stores([(DEFAULT_STORE.to_owned(), store.clone())].into()),
         ..Agent::new(cluster.clone(), council, http.clone(), Profile::Local, Security::Loopback)
     });
-    let server = Server::start(listener, Ports::default(), Arc::clone(&agent));
-    Ok(Live { cluster, http, agent, store, server })
+    let server = Server::start(listener, ports, Arc::clone(&agent));
+    Ok(Live { cluster, http, dns, agent, store, server })
 }
 
 /// The timeout for a join on this machine.

@@ -7,6 +7,7 @@ mod screen;
 mod shared;
 mod steps;
 mod wait;
+mod web;
 
 use std::io::{self, IsTerminal};
 use std::process::{Command, ExitCode, Stdio};
@@ -72,6 +73,7 @@ async fn run_steps(
     if args.open {
         open(agents, progress)?;
     }
+    let _servers = web::crash(agents, progress).await?;
     let _lock = steps::run(agents, progress).await?;
     steps::summarize(agents, progress).await?;
     if args.keep {

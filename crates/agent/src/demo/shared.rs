@@ -97,6 +97,6 @@ async fn wait_for_leader(agents: &Agents, progress: &Progress) -> Result<(), Fai
     wait_until(agents, progress, "the council has a leader", has_leader).await
 }
 
-fn failed<E: Display>(action: &str) -> impl Fn(E) -> Failure {
+pub(super) fn failed<E: Display>(action: &str) -> impl Fn(E) -> Failure {
     move |error| Failure::Failed(format!("the demo can't {action}: {error}"))
 }

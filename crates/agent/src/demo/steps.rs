@@ -9,8 +9,8 @@ use mingle_council::Lock;
 
 use super::agents::{Agents, Observation};
 use super::progress::Progress;
-use super::shared;
 use super::wait::{POLL_INTERVAL, between, since, wait_until};
+use super::{shared, web};
 use crate::exit::Failure;
 
 /// Starts all agents, and waits until they see each other.
@@ -174,7 +174,8 @@ pub(super) fn list_commands(agents: &Agents, progress: &Progress) -> Result<(), 
         progress
             .detail(&format!("{name}: mingle members --http {http}, or open http://{http}/"))?;
     }
-    Ok(())
+    let dns = agents.get(0).dns;
+    progress.detail(&format!("DNS: dig @{} -p {} {} SRV", dns.ip(), dns.port(), web::NAME))
 }
 
 #[cfg(unix)]

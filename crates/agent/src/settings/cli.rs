@@ -75,9 +75,10 @@ pub(crate) enum Command {
     Config(ConfigCommand),
     /// Watch five agents on this machine react to a crash, a restart, a cut link and a leave
     ///
-    /// The agents run in this process, on free loopback ports. They share an event, a value and a lock,
-    /// which survive the crash. On a terminal the demo shows how each agent sees the others; otherwise
-    /// it prints a line for each event. It takes about 20 seconds, and prints its cost at the end.
+    /// The agents run in this process, on free loopback ports. A web server that crashes leaves their
+    /// DNS. They share an event, a value and a lock, which survive the crash of an agent. On a terminal
+    /// the demo shows how each agent sees the others; otherwise it prints a line for each event. It
+    /// takes about 20 seconds, and prints its cost at the end.
     Demo(DemoArgs),
     /// List the members that the agent knows
     ///

@@ -13,6 +13,8 @@ fn demo_prints_every_step_in_order() {
     let mut said = lines.iter().map(|line| line["text"].as_str().unwrap());
     for expected in [
         "all 4 agents saw each other after",
+        "DNS on all agents gave web.service.mingle the ports {",
+        "after the server of c had crashed, DNS on all agents gave only {",
         "c sent the event deploy, which 4 agents confirmed",
         "c wrote web/colour = blue, which all 4 had after",
         "the voters a, b, c granted the lock backup to a",

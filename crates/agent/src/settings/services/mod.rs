@@ -21,12 +21,13 @@ use crate::settings::{endpoint, heading};
 /// The settings for services.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct ServiceArgs {
-    /// Offer a service, such as web:8080 or web:8080,http=/healthz (repeatable)
+    /// Offer a service, such as web:8080 (repeatable)
     ///
     /// The agent checks it every 2s, by default with a connection to its port. Options follow after
-    /// commas: http=PATH or URL, tcp=HOST:PORT, ttl=TIME, command=COMMAND (as the last one),
-    /// check=none, interval=TIME, timeout=TIME, tag=WORD, meta.KEY=VALUE, weight=NUMBER, address=IP and
-    /// id=ID. A file has a list of such texts, or tables [[service]].
+    /// commas, as in web:8080,http=/healthz. They are http=PATH or URL, tcp=HOST:PORT, ttl=TIME,
+    /// command=COMMAND (as the last one), check=none, interval=TIME, timeout=TIME, tag=WORD,
+    /// meta.KEY=VALUE, weight=NUMBER, address=IP and id=ID. A file has a list of such texts, or tables
+    /// [[service]].
     #[arg(long, value_name = "NAME:PORT", env = "MINGLE_SERVICE", help_heading = heading::SERVICES)]
     pub(crate) service: Vec<Definition>,
     /// Offer the services in this file in Consul's JSON, or in all *.json of this folder (repeatable)
@@ -38,10 +39,10 @@ pub(crate) struct ServiceArgs {
         help_heading = heading::SERVICES
     )]
     pub(crate) service_file: Vec<PathBuf>,
-    /// Answer DNS for services and members on this address, such as 127.0.0.1:8600
+    /// Answer DNS on this address, such as 127.0.0.1:8600
     ///
-    /// A port alone means the loopback address. DNS has no tokens, so every host that reaches the
-    /// address can list services.
+    /// It has names for services and members. A port alone means the loopback address. DNS has no
+    /// tokens, so every host that reaches the address can list services.
     #[arg(
         long,
         value_name = "ADDR",
@@ -55,7 +56,7 @@ pub(crate) struct ServiceArgs {
         long,
         value_name = "DOMAIN",
         env = "MINGLE_DNS_DOMAIN",
-        default_value = "mingle",
+        default_value = DOMAIN,
         value_parser = domain,
         hide_short_help = true,
         help_heading = heading::SERVICES
@@ -82,6 +83,7 @@ pub(crate) struct ServiceArgs {
         value_name = "ADDR",
         env = "MINGLE_CONSUL_API",
         value_parser = |text: &str| endpoint::beside(text, 8500),
+        hide_short_help = true,
         help_heading = heading::SERVICES
     )]
     pub(crate) consul_api: Option<SocketAddr>,
@@ -90,7 +92,7 @@ pub(crate) struct ServiceArgs {
         long,
         value_name = "NAME",
         env = "MINGLE_CONSUL_DATACENTER",
-        default_value = "dc1",
+        default_value = DATACENTER,
         value_parser = name,
         hide_short_help = true,
         help_heading = heading::SERVICES
@@ -98,7 +100,23 @@ pub(crate) struct ServiceArgs {
     pub(crate) consul_datacenter: String,
 }
 
+const DOMAIN: &str = "mingle";
+const DATACENTER: &str = "dc1";
+
 impl ServiceArgs {
+    /// Returns the defaults with DNS on this address, whatever the environment says.
+    pub(crate) fn only_dns(address: SocketAddr) -> Self {
+        Self {
+            service: Vec::new(),
+            service_file: Vec::new(),
+            dns: Some(address),
+            dns_domain: DOMAIN.to_owned(),
+            dns_ttl: 0,
+            consul_api: None,
+            consul_datacenter: DATACENTER.to_owned(),
+        }
+    }
+
     /// Returns the services of the flags and of the files, checked as a whole.
     pub(crate) fn definitions(&self) -> Result<Vec<Definition>, Failure> {
         let mut all = self.service.clone();
