@@ -18,12 +18,12 @@ test('services, instances and the output of checks are shown as text while they 
   await page.getByRole('link', { name: 'web' }).click();
   await expect(page).toHaveURL(/view=services&key=web$/);
   const instances = page.locator('#instances-list li');
-  await expect(instances).toContainText([/^c web at .*:8080 is critical.*<img src=x>/, /^b web at .* is passing/]);
+  await expect(instances).toContainText([/^c: web at .*:8080 is critical.*<img src=x>/, /^b: web at .* is passing/]);
   await expect(page.locator('img, b')).toHaveCount(0);
   await picture(page, 'services');
 
   await cluster.kill('b');
-  await expect(instances.first()).toContainText(/^b web at .* is critical.*dead/);
+  await expect(instances.first()).toContainText(/^b: web at .* is critical.*dead/);
   await page.getByRole('searchbox').fill('db');
   await expect(notice(page)).toHaveText('No service matches the filter.');
   await page.getByRole('button', { name: 'Close' }).click();

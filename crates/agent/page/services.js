@@ -165,7 +165,7 @@ function showInstances(name, instances, instead) {
  */
 function instanceItem({ instance, checks, unknown }) {
   const { id, member, address, status, reason } = instance;
-  const notes = [reason ?? unknown, ...(checks ?? []).map(({ kind, output }) => `${kind}: ${output}`)].filter((note) => note !== null);
-  const head = element('p', {}, memberLink(member), ` ${spell(id)} at ${address} is ${status}`);
+  const notes = [reason ?? unknown, ...(checks ?? []).map(({ kind, output }) => (output === '' ? null : `${kind}: ${output}`))].filter((note) => note !== null);
+  const head = element('p', {}, memberLink(member), `: ${spell(id)} at ${address} is ${status}`);
   return element('li', {}, mark(MARKS[status]), element('div', {}, head, ...notes.map((note) => element('p', { class: 'note' }, element('bdi', {}, legible(note))))));
 }
