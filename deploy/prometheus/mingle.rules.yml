@@ -136,7 +136,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $value }} services of {{ $labels.instance }} fail their checks."
+          summary: "{{ $labels.instance }} has services that fail their checks (services: {{ $value }})."
           description: >-
             They get no traffic. On its machine, "mingle services own" shows the output of the checks.
           runbook_url: https://github.com/mingle-rs/mingle/blob/main/docs/guides/checks.md#health-checks
@@ -148,7 +148,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $value }} services have no healthy instance."
+          summary: "Services have no healthy instance (services: {{ $value }})."
           description: >-
             "mingle services" lists them, and "mingle why NAME" shows the output of their checks. If a machine is gone for
             good, "mingle force-leave" removes its instances.

@@ -83,7 +83,7 @@ tests:
             value: 1
 
   # One agent rests, so it is missing in the view of the other. That is no split.
-  - interval: 1m
+  - interval: 1h
     input_series:
       - series: mingle_resting{instance="a"}
         values: 0x30
@@ -99,10 +99,12 @@ tests:
         values: 0x30
     promql_expr_test:
       - expr: ALERTS
-        eval_time: 10m
+        eval_time: 10h
         exp_samples: []
       - expr: ALERTS{alertstate="firing"}
-        eval_time: 20m
+        eval_time: 20h
         exp_samples:
           - labels: ALERTS{alertname="MingleResting", alertstate="firing", severity="warning", instance="b"}
+            value: 1
+          - labels: ALERTS{alertname="MingleMemberMissing", alertstate="firing", severity="warning"}
             value: 1

@@ -228,9 +228,9 @@ fn lossy(ground: &mut Ground) -> Result<()> {
     ground.lose_streams()
 }
 
-/// One agent loses most of what it sends, while the others are well.
+/// One agent loses most of what it sends, while the others are well. Scrapes must still pass.
 fn half_connected(ground: &mut Ground) -> Result<()> {
-    ground.lose(&format!("ip saddr {} numgen random mod 10 < 8", ground.ip(6)))
+    ground.lose(&format!("ip saddr {} th sport != 7374 numgen random mod 10 < 8", ground.ip(6)))
 }
 
 /// Repeatedly pauses an agent until it is suspected, and lets it run until it has
@@ -240,17 +240,19 @@ fn flapping(ground: &mut Ground) -> Result<()> {
     Ok(())
 }
 
+/// A pause that covers a whole probe interval, even if it begins just after a probe.
+const A_WHOLE_PROBE: Duration = Duration::from_millis(2200);
+
 /// Repeatedly pauses an agent for longer than a probe interval, and lets it run
 /// until it has been scraped.
 fn paused(ground: &mut Ground) -> Result<()> {
-    // With a cycle of whole seconds, every pause could begin just after a probe, and delay none enough.
-    ground.stutter(Duration::from_millis(1500), Duration::from_millis(1800));
+    ground.stutter(A_WHOLE_PROBE, Duration::from_millis(1800));
     Ok(())
 }
 
 /// Gives an agent too little CPU time to meet its deadlines.
 fn starved(ground: &mut Ground) -> Result<()> {
-    ground.stutter(Duration::from_millis(1500), Duration::from_millis(1000));
+    ground.stutter(A_WHOLE_PROBE, Duration::from_millis(1000));
     Ok(())
 }
 
