@@ -21,7 +21,7 @@ pub(crate) struct HttpArgs {
     /// Answer only clients that send a token from this file
     ///
     /// The file holds one line of 16 to 256 printable characters, for example from `mingle keygen`.
-    /// That token has all rights. For tokens with fewer, write lines such as "read TOKEN", with the
+    /// Such a token has all rights. For tokens with fewer, write lines such as "read TOKEN", with the
     /// scope read, write or admin.
     ///
     /// The agent refuses a file that every user can read. Clients send the token as a bearer token,

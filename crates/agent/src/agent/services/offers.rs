@@ -89,7 +89,7 @@ impl Offers {
         let path = self.file.as_ref().map(|file| lock(file).clone()).unwrap_or_default();
         let saved = self.file.as_ref().map(|_| Saved::read(&path)).transpose()?.unwrap_or_default();
         let restored = |mut given: ServiceDefinition| {
-            // That status was true when the service was added.
+            // The saved status is from the time of the request, and may be outdated.
             given.checks.iter_mut().flatten().for_each(|check| check.status = None);
             requested(given)
         };
@@ -344,7 +344,7 @@ impl Offers {
         let _ = self.save().await;
     }
 
-    /// Writes the present table. That goes on if the caller stops waiting.
+    /// Writes the present table. The write continues if the caller stops waiting.
     async fn save(self: &Arc<Self>) -> Result<(), Error> {
         let this = Arc::clone(self);
         let writing = tokio::task::spawn_blocking(move || {
