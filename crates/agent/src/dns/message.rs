@@ -3,9 +3,12 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 
-use hickory_proto::op::{Edns, Header, Message, MessageType, Metadata, OpCode, ResponseCode};
-use hickory_proto::rr::{DNSClass, RecordType};
-use hickory_proto::serialize::binary::BinDecodable as _;
+use hickory_proto::ProtoError;
+use hickory_proto::op::{
+    Edns, Header, Message, MessageType, Metadata, OpCode, ResponseCode, emit_message_parts,
+};
+use hickory_proto::rr::{DNSClass, RData, RecordType};
+use hickory_proto::serialize::binary::{BinDecodable as _, BinEncodable, BinEncoder};
 
 use super::records::{Found, Zone};
 use crate::agent::Agent;
@@ -102,20 +105,87 @@ fn fill(
     fastrand::shuffle(&mut found);
     let mut count = found.len().min(room / SHORTEST);
     loop {
-        let record = |&found| zone.record(&response.queries[0].name, found);
-        response.answers = found[..count].iter().map(record).collect();
+        let answer = |&found| Answer { data: zone.data(found), ttl: zone.ttl };
+        let answers = Vec::from_iter(found[..count].iter().map(answer));
         let target =
             |found: &Found| if let Found::Server { ip, .. } = *found { Some(ip) } else { None };
         let targets = BTreeSet::from_iter(found[..count].iter().filter_map(target));
         response.additionals = targets.into_iter().map(|ip| zone.glue(ip)).collect();
-        response.metadata.truncation = false;
-        let bytes = response.to_vec().ok()?;
+        response.metadata.truncation = count < found.len();
+        let mut bytes = Vec::with_capacity(512);
+        let header = emit_message_parts(
+            &response.metadata,
+            &mut response.queries.iter(),
+            &mut answers.iter(),
+            &mut response.authorities.iter(),
+            &mut response.additionals.iter(),
+            response.edns.as_ref(),
+            None,
+            &mut BinEncoder::new(&mut bytes),
+        );
         // The encoder itself stops at 64 KiB, wherever that is.
-        let is_cut = Header::from_bytes(&bytes).ok()?.metadata.truncation;
+        let counts = header.ok()?.counts;
+        let others = response.additionals.len() + usize::from(response.edns.is_some());
+        let is_cut = [counts.answers, counts.additionals].map(usize::from) != [count, others];
         if count == 0 || (bytes.len() <= room && !is_cut) {
-            response.metadata.truncation = count < found.len();
-            return if count < found.len() { response.to_vec().ok() } else { Some(bytes) };
+            return Some(bytes);
         }
         count = if is_cut { count * 7 / 8 } else { count * room / bytes.len() };
+    }
+}
+
+/// A record for the name in the question. hickory compresses only the first 120 names of a message,
+/// which would halve the number of addresses in a long one.
+struct Answer {
+    data: RData,
+    ttl: u32,
+}
+
+impl BinEncodable for Answer {
+    fn emit(&self, encoder: &mut BinEncoder<'_>) -> Result<(), ProtoError> {
+        // A pointer to the end of the header, where the question begins.
+        encoder.emit_u16(0xc000 | 12)?;
+        self.data.record_type().emit(encoder)?;
+        DNSClass::IN.emit(encoder)?;
+        encoder.emit_u32(self.ttl)?;
+        let place = encoder.place::<u16>()?;
+        self.data.emit(encoder)?;
+        let length = u16::try_from(encoder.len_since_place(&place)).expect("a record is short");
+        place.replace(encoder, length)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::Ipv4Addr;
+
+    use hickory_proto::op::Query;
+
+    use super::*;
+
+    /// Returns the answer by TCP if there are so many records.
+    fn by_tcp(count: u32, kind: RecordType) -> Message {
+        let ips = (0..count).map(|n| Ipv4Addr::from_bits(n).into());
+        let server = |ip| Found::Server { ip, port: 80, weight: 1 };
+        let found =
+            ips.map(|ip| if kind == RecordType::A { Found::Address(ip) } else { server(ip) });
+        let mut response = Message::response(0, OpCode::Query);
+        response.add_query(Query::query("web.service.mingle.".parse().unwrap(), kind));
+        let zone = Zone::new("mingle", "dc1", 0);
+        let bytes = fill(&mut response, &zone, found.collect(), u16::MAX.into());
+        Message::from_vec(&bytes.unwrap()).unwrap()
+    }
+
+    #[test]
+    fn thousands_of_addresses_fit_and_an_answer_with_more_says_that_it_is_cut() {
+        let whole = by_tcp(4000, RecordType::A);
+        assert!(whole.answers.iter().all(|record| record.name == whole.queries[0].name));
+        let different = BTreeSet::from_iter(whole.answers.iter().map(|it| it.data.to_string()));
+        assert_eq!((different.len(), whole.metadata.truncation), (4000, false));
+        for (kind, least, glue) in [(RecordType::A, 3500, 0), (RecordType::SRV, 800, 1)] {
+            let Message { metadata, answers, additionals, .. } = by_tcp(30_000, kind);
+            assert!(metadata.truncation && answers.len() >= least, "{}", answers.len());
+            assert_eq!(additionals.len(), glue * answers.len());
+        }
     }
 }

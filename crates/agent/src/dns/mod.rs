@@ -37,6 +37,7 @@ const MAX_QUESTION: usize = 4 << 10;
 
 impl Sockets {
     pub(crate) async fn bind(address: SocketAddr, args: &ServiceArgs) -> io::Result<Self> {
+        let zone = Zone::new(&args.dns_domain, &args.consul_datacenter, args.dns_ttl);
         let mut attempts = if address.port() == 0 { 1..20 } else { 0..0 };
         loop {
             let tcp = TcpListener::bind(address).await?;
@@ -44,7 +45,7 @@ impl Sockets {
                 // The port that the system has chosen for TCP may be taken for UDP.
                 Err(error)
                     if error.kind() == io::ErrorKind::AddrInUse && attempts.next().is_some() => {}
-                udp => return Ok(Self { udp: udp?, tcp, zone: Zone::new(args) }),
+                udp => return Ok(Self { udp: udp?, tcp, zone }),
             }
         }
     }

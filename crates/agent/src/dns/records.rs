@@ -10,7 +10,6 @@ use mingle_services::Instance;
 
 use super::names::{self, Meaning};
 use crate::agent::Agent;
-use crate::settings::services::ServiceArgs;
 
 /// The domain, and the settings for its records.
 pub(super) struct Zone {
@@ -18,7 +17,7 @@ pub(super) struct Zone {
     /// The parent of the targets of SRV records.
     addresses: Name,
     datacenter: String,
-    ttl: u32,
+    pub(super) ttl: u32,
 }
 
 /// The content of one record.
@@ -30,12 +29,10 @@ pub(super) enum Found {
 }
 
 impl Zone {
-    pub(super) fn new(args: &ServiceArgs) -> Self {
+    pub(super) fn new(domain: &str, datacenter: &str, ttl: u32) -> Self {
         let name = |text: String| Name::from_ascii(text).expect("the domain was checked");
-        let (domain, addresses) =
-            (format!("{}.", args.dns_domain), format!("addr.{}.", args.dns_domain));
-        let datacenter = args.consul_datacenter.clone();
-        Self { domain: name(domain), addresses: name(addresses), datacenter, ttl: args.dns_ttl }
+        let (domain, addresses) = (name(format!("{domain}.")), name(format!("addr.{domain}.")));
+        Self { domain, addresses, datacenter: datacenter.to_owned(), ttl }
     }
 
     /// Returns the records, each once. A name that exists may have none of the type.
@@ -70,8 +67,8 @@ impl Zone {
         Ok(found)
     }
 
-    pub(super) fn record(&self, name: &Name, found: Found) -> Record {
-        let data = match found {
+    pub(super) fn data(&self, found: Found) -> RData {
+        match found {
             Found::Address(ip) => RData::from(ip),
             Found::Server { ip, port, weight } => {
                 RData::SRV(SRV::new(1, weight, port, self.target(ip)))
@@ -86,17 +83,16 @@ impl Zone {
                 86_400,
                 self.ttl,
             )),
-        };
-        Record::from_rdata(name.clone(), self.ttl, data)
+        }
     }
 
     pub(super) fn authority(&self) -> Record {
-        self.record(&self.domain, Found::Authority)
+        Record::from_rdata(self.domain.clone(), self.ttl, self.data(Found::Authority))
     }
 
     /// Returns the address record of the target of an SRV record.
     pub(super) fn glue(&self, ip: IpAddr) -> Record {
-        self.record(&self.target(ip), Found::Address(ip))
+        Record::from_rdata(self.target(ip), self.ttl, ip.into())
     }
 
     fn target(&self, ip: IpAddr) -> Name {
