@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Result, ensure};
+use serde_json::{Value, json};
 
 use super::cluster::{Kit, Pair, PeerKinds, ROLE, Setting};
 use super::goodbyes::wait_for;
@@ -30,8 +31,16 @@ pub(super) fn live(context: &Context, setting: Setting, release: Release) -> Res
         exchange_messages(&cluster.node, &cluster.released_node)
     })?;
     context.step("kill one agent of each", || cluster.kill_one_of_each())?;
+    context.step("a service changes", || cluster.change_a_service(&kit))?;
     context.step("nothing was refused", || cluster.ensure_clean())?;
     context.step("the others leave", || cluster.leave())
+}
+
+fn wait_for_value(what: &str, expected: &Value, read: impl Fn() -> Result<Value>) -> Result<()> {
+    wait_until(what, timeouts::JOIN, || {
+        let seen = read()?;
+        Ok(if seen == *expected { Attempt::Done(()) } else { Attempt::NotYet(seen.to_string()) })
+    })
 }
 
 struct Cluster {
@@ -119,6 +128,32 @@ impl Cluster {
             }
             Ok(Attempt::Done(()))
         })
+    }
+
+    /// Released nodes see one more tag, and carry it to an agent that joins through them.
+    fn change_a_service(&self, kit: &Kit<'_>) -> Result<()> {
+        let (owner, released) = (&self.new.steady, &self.released.steady);
+        let tags = |agent: &MingleAgent| -> Result<Value> {
+            let member = agent.text(&format!("/v1/members/{}", owner.name()))?;
+            Ok(serde_json::from_str::<Value>(&member)?["tags"].take())
+        };
+        let before = tags(released)?;
+        owner.call("POST", "/v1/offers", &json!({ "name": "web", "port": 80, "checks": [] }))?;
+        wait_for_value("the tag of services", &json!(true), || {
+            Ok(tags(released)?["mingle._svc"].is_string().into())
+        })?;
+        let late = kit.agent("late", &[released.addr()])?;
+        let statuses = || {
+            let all: Vec<Value> = serde_json::from_str(&late.text("/v1/services/web")?)?;
+            Ok(all.iter().map(|instance| instance["status"].clone()).collect())
+        };
+        wait_for_value("the service", &json!(["passing"]), statuses)?;
+        ensure!(tags(&late)? == before, "a new agent shows the tags {}", tags(&late)?);
+        owner.call("PUT", "/v1/offers/web/drain", &Value::Null)?;
+        wait_for_value("its new status", &json!(["draining"]), statuses)?;
+        owner.call("DELETE", "/v1/offers/web", &Value::Null)?;
+        wait_for_value("the tag to go", &before, || tags(released))?;
+        late.leave()
     }
 
     /// Broadcasts from a new and from a released node must reach all others.
