@@ -4,6 +4,8 @@ use mingle_sim::services::{Speed, speed};
 use super::Failure;
 
 /// Measure how soon a changed status of a service reaches the members, and the traffic for that.
+///
+/// With 1,000 agents it takes about a minute.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: mingle-sim statuses --nodes 1000 --per-second 10")]
 pub(super) struct Options {
@@ -32,7 +34,14 @@ pub(super) fn run(&Options { nodes, per_second, seed, json }: &Options) -> Resul
         println!("{}", serde_json::json!(result));
         return Ok(());
     }
-    let Speed { median_seconds, most_seconds, busy_bytes, bytes_before, bytes_after, .. } = result;
+    let Speed {
+        median_seconds,
+        most_seconds,
+        busy_bytes,
+        resting_bytes,
+        bytes_without_services,
+        ..
+    } = result;
     println!("{per_second} changes a second among {nodes} agents");
     println!(
         "half have a change after {:.1} ms, and 99 % after {:.1} ms",
@@ -40,7 +49,7 @@ pub(super) fn run(&Options { nodes, per_second, seed, json }: &Options) -> Resul
         most_seconds * 1e3
     );
     println!(
-        "a node sends {busy_bytes:.0} B/s meanwhile, {bytes_before:.0} before and {bytes_after:.0} afterwards"
+        "a node sends {busy_bytes:.0} B/s meanwhile, and {resting_bytes:.1} at rest; without services it sends {bytes_without_services:.1}"
     );
     Ok(())
 }

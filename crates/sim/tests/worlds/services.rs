@@ -18,5 +18,5 @@ fn catalogues_agree_and_no_instance_outlives_its_member() {
 fn a_status_spreads_faster_than_gossip_and_costs_nothing_afterwards() {
     let result = speed(100, 2, 1);
     assert!(result.most_seconds < 0.1, "{result:?}");
-    assert!(result.bytes_after < 1.1 * result.bytes_before, "{result:?}");
+    assert!(result.resting_bytes < 1.05 * result.bytes_without_services, "{result:?}");
 }
