@@ -117,6 +117,10 @@ impl Catalogue {
             }
             Presence::Suspect | Presence::Silent => {}
         }
+        if presence == Presence::Ended && before.presence != presence {
+            // A refused connection is an answer.
+            self.isolation.note_contact();
+        }
         self.answering -= usize::from(before.presence.answers());
         self.answering += usize::from(presence.answers());
         let is_local = name == self.local;
@@ -152,9 +156,10 @@ impl Catalogue {
         self.members.keys()
     }
 
-    /// Notes that a probe of this node has made a member suspect.
-    pub const fn handle_failed_probe(&mut self) {
-        self.isolation.note_failed_probe();
+    /// Notes that a probe of this node has made a member suspect. `unanswered` counts that member and
+    /// the helpers that did not answer either, and is 0 if anything has answered.
+    pub const fn handle_failed_probe(&mut self, unanswered: u32) {
+        self.isolation.note_failed_probe(unanswered);
     }
 
     /// Notes that a member has answered a probe, or has sent news.
@@ -241,6 +246,13 @@ impl Catalogue {
     #[must_use]
     pub const fn version(&self) -> u64 {
         self.index.version()
+    }
+
+    /// Returns the version at which an instance last came or went, or changed its tags or its
+    /// member's. Statuses do not count.
+    #[must_use]
+    pub const fn tags_version(&self) -> u64 {
+        self.index.tags_version
     }
 
     /// Returns `true` while a change of the local member's services waits for its turn.

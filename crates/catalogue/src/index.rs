@@ -10,6 +10,8 @@ pub(crate) struct Index {
     services: BTreeMap<Arc<str>, Instances>,
     /// The version of the last change.
     version: u64,
+    /// The version of the last change of the number of instances, their tags, or their members' tags.
+    pub(crate) tags_version: u64,
     /// The instances of all unknown names. Their version is that of the last removal of a name, so
     /// that the version of a service never falls.
     none: Instances,
@@ -19,7 +21,13 @@ pub(crate) struct Index {
 impl Index {
     pub(crate) fn new(version: u64) -> Self {
         let none = Instances { all: Arc::default(), version };
-        Self { services: BTreeMap::new(), version, none, changed: BTreeSet::new() }
+        Self {
+            services: BTreeMap::new(),
+            version,
+            tags_version: version,
+            none,
+            changed: BTreeSet::new(),
+        }
     }
 
     pub(crate) const fn version(&self) -> u64 {
@@ -47,7 +55,11 @@ impl Index {
         if known[start..end] == new {
             return;
         }
+        let keeps_tags = known[start..end].iter().map(tags).eq(new.iter().map(tags));
         self.version += 1;
+        if !keeps_tags {
+            self.tags_version = self.version;
+        }
         let name = Arc::<str>::from(name);
         let known = self.services.entry(Arc::clone(&name)).or_insert_with(|| self.none.clone());
         // This copies the list only while a reader still has it.
@@ -59,4 +71,8 @@ impl Index {
         }
         self.changed.insert(name);
     }
+}
+
+fn tags(instance: &Instance) -> (&[String], &BTreeMap<String, String>) {
+    (&instance.service.tags, &instance.member_tags)
 }

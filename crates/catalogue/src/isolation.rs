@@ -12,9 +12,9 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(1);
 const TOGETHER: Duration = Duration::from_secs(60);
 /// The longest time that members get to refute their deaths when the network is back.
 const RECOVERY: Duration = Duration::from_secs(10);
-/// The number of failed probes in a row after which the node seems to reach no member. A large cluster
-/// needs that, because a node that is alone would take minutes to probe half of it.
-const UNANSWERED: u32 = 3;
+/// The number of members in a row that do not answer, after which the node seems to reach none. The
+/// helpers of a probe count, because a node that is alone would take minutes to probe half of a cluster.
+const UNANSWERED: usize = 3;
 
 /// The time in which a node keeps the last status of silent members, because the fault is probably in
 /// its own network: most members have fallen silent together, or none answers at all.
@@ -31,7 +31,7 @@ pub struct CutOff {
 pub(crate) struct Isolation {
     /// The members that have fallen silent lately, and since when they are.
     silent: BTreeMap<Arc<str>, Duration>,
-    unanswered: u32,
+    unanswered: usize,
     episode: Option<Episode>,
 }
 
@@ -53,8 +53,9 @@ impl Isolation {
         self.silent.remove(member);
     }
 
-    pub(crate) const fn note_failed_probe(&mut self) {
-        self.unanswered = self.unanswered.saturating_add(1);
+    pub(crate) const fn note_failed_probe(&mut self, unanswered: u32) {
+        let before = if unanswered == 0 { 0 } else { self.unanswered };
+        self.unanswered = before.saturating_add(unanswered as usize);
     }
 
     pub(crate) const fn note_contact(&mut self) {
@@ -91,8 +92,9 @@ impl Isolation {
             self.silent.retain(|_, since| now <= *since + TOGETHER);
         }
         let silent = self.silent.values().filter(|&&since| since + PATIENCE <= now).count();
-        let is_majority = 2 * silent > answering + self.silent.len();
-        let is_cut_off = silent >= 2 && (is_majority || self.unanswered >= UNANSWERED);
+        let unheard = silent.max(self.unanswered);
+        let is_majority = unheard >= 2 && 2 * unheard > answering + self.silent.len();
+        let is_cut_off = silent > 0 && (is_majority || self.unanswered >= UNANSWERED);
         match (&mut self.episode, self.silent.values().min()) {
             (None, Some(&first)) if is_cut_off => {
                 let until = first + MAX_CUT_OFF;

@@ -158,7 +158,7 @@ fn closed_ports_old_deaths_and_a_single_member_do_not_cut_a_node_off() {
 fn a_node_that_reaches_no_member_of_many_is_cut_off_until_they_have_had_time_to_return() {
     let mut script = Script::new(9);
     for member in 0..3 {
-        script.here.handle_failed_probe();
+        script.here.handle_failed_probe(1);
         script.set(member, Silent);
         script.wait(20);
     }
@@ -169,6 +169,22 @@ fn a_node_that_reaches_no_member_of_many_is_cut_off_until_they_have_had_time_to_
     assert_eq!(script.statuses(), "ppppppppp");
     script.wait(1);
     assert_eq!(script.statuses(), "pccpppppp");
+}
+
+#[test]
+fn helpers_that_do_not_answer_either_save_the_first_silent_member() {
+    for (others, unanswered, expected) in
+        [(9, 4, "ppppppppp"), (9, 2, "wpppppppp"), (9, 0, "wpppppppp"), (2, 2, "pp"), (1, 1, "w")]
+    {
+        let mut script = Script::new(others);
+        script.here.handle_failed_probe(unanswered);
+        script.set(0, Suspect);
+        script.wait(1);
+        assert_eq!(script.statuses(), expected, "{unanswered} of {others}");
+        script.set(1, Ended);
+        script.wait(1);
+        assert_eq!(script.statuses()[..1], *"w", "a closed port shows that the network works");
+    }
 }
 
 #[test]
@@ -244,4 +260,27 @@ fn a_member_that_does_not_answer_delays_the_definitions_of_others_only_briefly()
     assert_eq!(hanging.hashes.len(), 3);
     script.wait(1);
     assert_eq!(script.statuses(), "pp");
+}
+
+#[test]
+fn the_version_of_tags_ignores_statuses() {
+    let mut script = Script::new(2);
+    let tagged = Offer::new([(Service::new("web", 80).tag("blue"), Passing)]).unwrap();
+    script.publish(&tagged);
+    let mut changes_it = |change: &dyn Fn(&mut Script)| {
+        let before = (script.here.version(), script.here.tags_version());
+        change(&mut script);
+        assert!(script.here.version() > before.0);
+        script.here.tags_version() > before.1
+    };
+    assert!(!changes_it(&|script| script.announce(0, Alive, &web(80, Critical))));
+    assert!(!changes_it(&|script| script.set(1, Ended)));
+    assert!(changes_it(&|script| script.announce(0, Alive, &tagged)));
+    assert!(changes_it(&|script| script.set(2, Alive)));
+    assert!(changes_it(&|script| script.here.remove_member(script.now, "m2")));
+    assert!(changes_it(&|script| {
+        let (tag, tags) = (tagged.tag(), [("zone".to_owned(), "a".to_owned())].into());
+        let member = Member { tags, ..Member::new("m0", IP, Alive, tag.as_deref()) };
+        script.here.handle_member(script.now, member);
+    }));
 }

@@ -602,6 +602,20 @@ pub struct ProbeReport {
     pub health: u32,
 }
 
+impl ProbeReport {
+    /// Returns the number of members that should have answered, helpers included. It is 0 after a
+    /// nack, which shows that this node's network works.
+    #[must_use]
+    pub const fn unanswered(&self) -> u32 {
+        match self.stream {
+            _ if self.nacks > 0 => 0,
+            // A refused connection ends the probe before helpers can answer.
+            StreamPing::Failed => 1,
+            _ => 1 + self.nacks_expected,
+        }
+    }
+}
+
 /// The result of a ping on a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum StreamPing {

@@ -153,6 +153,13 @@ impl Services {
         self.shared.lock().catalogue.version()
     }
 
+    /// Returns the version at which an instance last came or went, or changed its tags or its
+    /// member's. Statuses do not count.
+    #[must_use]
+    pub fn tags_version(&self) -> u64 {
+        self.shared.lock().catalogue.tags_version()
+    }
+
     /// Returns a healthy instance. Many calls are spread over all of them, by their weights.
     #[must_use]
     pub fn pick(&self, name: &str) -> Option<Instance> {

@@ -109,7 +109,7 @@ impl Task {
     fn on_change(&self, MemberChange { member, evidence, .. }: &MemberChange) {
         let catalogue = &mut self.shared.lock().catalogue;
         match (&evidence.cause, evidence.via) {
-            (Cause::ProbeFailed(_), _) => catalogue.handle_failed_probe(),
+            (Cause::ProbeFailed(probe), _) => catalogue.handle_failed_probe(probe.unanswered()),
             (_, Via::Packet(_) | Via::Stream(_)) => catalogue.handle_contact(),
             (_, Via::Own) => {}
         }

@@ -2,10 +2,6 @@
 //!
 //! Indexes are local to an agent, so one that differs is answered at once, even if it is higher.
 
-use std::hash::{DefaultHasher, Hash as _, Hasher as _};
-use std::sync::{Mutex, PoisonError};
-use std::time::Duration;
-
 use axum::http::header;
 use axum::response::{IntoResponse as _, Response};
 use mingle_services::{Instances, Services};
@@ -15,35 +11,6 @@ use super::Consul;
 use super::parameters::Parameters;
 use crate::error::Error;
 use crate::output;
-
-/// The index of the list of services, which does not change with their health.
-#[derive(Default)]
-pub(super) struct Names(Mutex<Listed>);
-
-#[derive(Default)]
-struct Listed {
-    /// The version of the catalogue at which the digest was made.
-    version: u64,
-    digest: u64,
-    index: u64,
-}
-
-impl Names {
-    fn index(&self, services: &Services) -> u64 {
-        let (mut listed, version) =
-            (self.0.lock().unwrap_or_else(PoisonError::into_inner), services.version());
-        if listed.version < version {
-            let mut digest = DefaultHasher::new();
-            for instance in services.all().values().flat_map(|all| all.iter()) {
-                (&instance.service.name, &instance.service.tags, &instance.member_tags)
-                    .hash(&mut digest);
-            }
-            let index = if digest.finish() == listed.digest { listed.index } else { version };
-            *listed = Listed { version, digest: digest.finish(), index };
-        }
-        listed.index
-    }
-}
 
 impl Consul {
     /// Waits for a change of one service, and returns its instances.
@@ -66,14 +33,10 @@ impl Consul {
         let services = self.agent.catalogue.read().await?;
         let mut changes = services.changes();
         self.block(asked, async {
-            while changes.next().await.is_some() && Some(self.names.index(services)) == asked.index
-            {
-                // The digest reads all instances, and most changes only concern a status.
-                tokio::time::sleep(Duration::from_millis(100)).await;
-            }
+            while changes.next().await.is_some() && Some(services.tags_version()) == asked.index {}
         })
         .await;
-        Ok((services, self.names.index(services)))
+        Ok((services, services.tags_version()))
     }
 
     /// Waits for a change of any member or service. Returns the index.

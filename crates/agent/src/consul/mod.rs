@@ -29,7 +29,6 @@ use crate::{output, secrets};
 struct Consul {
     agent: Arc<Agent>,
     datacenter: String,
-    names: blocking::Names,
 }
 
 /// The longest body, with room for the escapes in the longest definition.
@@ -42,7 +41,7 @@ pub(crate) async fn serve(
     datacenter: String,
     stop: oneshot::Receiver<()>,
 ) {
-    let consul = Arc::new(Consul { agent, datacenter, names: blocking::Names::default() });
+    let consul = Arc::new(Consul { agent, datacenter });
     let router = Router::new()
         .route("/v1/catalog/services", get(reading::services))
         .route("/v1/catalog/service/{name}", get(reading::service))

@@ -85,7 +85,9 @@ impl Agents {
                 continue;
             };
             match (evidence.cause, evidence.via) {
-                (Cause::ProbeFailed(_), _) => agent.catalogue.handle_failed_probe(),
+                (Cause::ProbeFailed(probe), _) => {
+                    agent.catalogue.handle_failed_probe(probe.unanswered());
+                }
                 (_, Via::Packet(_) | Via::Stream(_)) => agent.catalogue.handle_contact(),
                 (_, Via::Own) => {}
             }
