@@ -12,13 +12,14 @@ test('services, instances and the output of checks are shown as text while they 
   await expect(column(page, 'Instances')).toHaveText(['1 passing', '2 passing']);
   await expect(column(page, 'Tags').first()).toHaveText('<b>v2</b>');
 
-  await cluster.run('c', 'services', 'report', 'web', 'critical', '--output', '<img src=x>');
+  await cluster.run('c', 'services', 'report', 'web', 'critical', '--output', 'first\n<img src=x>');
   await expect(column(page, 'Name')).toHaveText(['web', 'api']);
   await expect(column(page, 'Instances').first()).toHaveText('1 passing 1 critical');
   await page.getByRole('link', { name: 'web' }).click();
   await expect(page).toHaveURL(/view=services&key=web$/);
   const instances = page.locator('#instances-list li');
   await expect(instances).toContainText([/^c: web at .*:8080 is critical.*<img src=x>/, /^b: web at .* is passing/]);
+  await expect(instances.first().locator('.note')).toHaveText(['ttl: first', '<img src=x>']);
   await expect(page.locator('img, b')).toHaveCount(0);
   await picture(page, 'services');
 

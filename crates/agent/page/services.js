@@ -17,6 +17,8 @@ import { grouped, legible, spell } from './text.js';
 
 /** @type {Record<Status, string>} The shape that stands for each status. */
 const MARKS = { passing: 'alive', warning: 'suspect', draining: 'left', critical: 'dead' };
+/** The most lines to show of the output of a check. */
+const MAX_LINES = 5;
 const STATUSES = /** @type {Status[]} */ (Object.keys(MARKS));
 /** The agent asks no more members for their checks. */
 const MAX_INSTANCES = 32;
@@ -165,7 +167,7 @@ function showInstances(name, instances, instead) {
  */
 function instanceItem({ instance, checks, unknown }) {
   const { id, member, address, status, reason } = instance;
-  const notes = [reason ?? unknown, ...(checks ?? []).map(({ kind, output }) => (output === '' ? null : `${kind}: ${output}`))].filter((note) => note !== null);
+  const notes = [reason ?? unknown, ...(checks ?? []).flatMap(({ kind, output }) => (output === '' ? [] : `${kind}: ${output}`.split(/\r?\n/, MAX_LINES)))].filter((note) => note !== null);
   const head = element('p', {}, memberLink(member), `: ${spell(id)} at ${address} is ${status}`);
   return element('li', {}, mark(MARKS[status]), element('div', {}, head, ...notes.map((note) => element('p', { class: 'note' }, element('bdi', {}, legible(note))))));
 }
