@@ -210,11 +210,14 @@ fn differences(current: &Texts, new: &Texts) -> Vec<SettingChange> {
     let before = |setting: &str| current.get(setting).map(Vec::as_slice).unwrap_or_default();
     let differ = new.iter().filter(|(setting, texts)| texts.as_slice() != before(setting));
     differ
-        .map(|(setting, texts)| SettingChange {
-            setting: setting.clone(),
-            from: config::value(setting, before(setting)),
-            to: config::value(setting, texts),
-            applied: false,
+        .map(|(setting, texts)| {
+            // An agent may have dozens of services, so leave out those that stay.
+            let value = |these: &[String], others: &[String]| {
+                let shown = these.iter().filter(|it| setting != "service" || !others.contains(it));
+                config::value(setting, &Vec::from_iter(shown.cloned()))
+            };
+            let (from, to) = (value(before(setting), texts), value(texts, before(setting)));
+            SettingChange { setting: setting.clone(), from, to, applied: false }
         })
         .collect()
 }

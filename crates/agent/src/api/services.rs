@@ -171,7 +171,7 @@ pub(crate) struct OfferView {
     pub(crate) status: String,
     /// `settings`, or `request` if it was added while the agent ran.
     pub(crate) source: String,
-    /// `true` if the agent has it again after a restart.
+    /// `true` if a restart would keep it, and would keep it drained or not.
     pub(crate) saved: bool,
     /// Its checks.
     pub(crate) checks: Vec<CheckView>,

@@ -69,9 +69,15 @@ fn own(command: ServicesCommand) -> Result<(), Failure> {
             return print(&of, &offer, |offer| format!("removed {}\n", cell(&offer.id)));
         }
         ServicesCommand::Add { service, of } => {
+            let before: Vec<OfferView> = client(&of)?.get("/v1/offers")?;
             let offer: OfferView = client(&of)?.post("/v1/offers", &service.given)?;
-            if !offer.saved {
-                output::warn("the agent has no --state, so it forgets this service when it stops");
+            if let Some(old) =
+                before.iter().find(|it| it.id == offer.id && it.address != offer.address)
+            {
+                let (id, old) = (cell(&old.id), old.address);
+                output::warn(&format!(
+                    "this replaces {id} at {old}; to offer both, give one an id="
+                ));
             }
             (offer, of)
         }
@@ -93,6 +99,9 @@ fn own(command: ServicesCommand) -> Result<(), Failure> {
             return print(&of, &offer, |_| String::new());
         }
     };
+    if !offer.saved {
+        output::warn("the agent has no --state, so it forgets this when it stops");
+    }
     print(&of, &offer, offer_text)
 }
 

@@ -333,7 +333,7 @@ async fn end(
     // Commands in handlers still need HTTP, the stores and the council.
     agent.handlers.finish().await;
     server.stop().await;
-    agent.offers.flush().await;
+    agent.offers.close().await;
     agent.council.close().await;
     if let Some(exporting) = exporting {
         exporting.stop().await;

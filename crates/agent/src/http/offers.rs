@@ -24,7 +24,7 @@ pub(super) async fn offers(State(agent): AgentState) -> Response {
 
 /// Offers a service, instead of one with the same id that a request has added.
 ///
-/// Checks that stay the same keep their status, so a client can repeat the request. Like each change, it
+/// A service keeps its status unless its address changes, so a client can repeat the request. Like each change, it
 /// is saved in the folder of `--state`, and answered once it is on its way to all members.
 #[utoipa::path(
     post,

@@ -42,8 +42,14 @@ struct Health {
 }
 
 impl Monitor {
-    pub(super) fn start(check: Check, address: SocketAddr, changed: &Arc<Notify>) -> Self {
-        let health = Mutex::new(Health::new(check.first));
+    /// Starts a check, which has the status `first` until its first result.
+    pub(super) fn start(
+        check: Check,
+        address: SocketAddr,
+        first: Status,
+        changed: &Arc<Notify>,
+    ) -> Self {
+        let health = Mutex::new(Health::new(first));
         let shared = Arc::new(Shared { check, address, health, changed: Arc::clone(changed) });
         Self { task: tokio::spawn(Arc::clone(&shared).run()).abort_handle(), shared }
     }

@@ -32,6 +32,8 @@ pub(crate) struct Offers {
     changed: Arc<Notify>,
     /// The file in the folder of `--state`. It is locked while it is written.
     file: Option<Mutex<PathBuf>>,
+    /// What a restart would find there.
+    written: Mutex<Saved>,
     /// The reason why the file lacks the last changes.
     unsaved: Mutex<Option<String>>,
 }
@@ -59,8 +61,19 @@ enum Source {
 
 impl Offer {
     fn status(&self) -> Status {
-        let worst = self.monitors.iter().map(|monitor| monitor.status()).max();
-        if self.is_drained { Status::Draining } else { worst.unwrap_or(Status::Passing) }
+        if self.is_drained { Status::Draining } else { self.health() }
+    }
+
+    fn health(&self) -> Status {
+        self.monitors.iter().map(|monitor| monitor.status()).max().unwrap_or(Status::Passing)
+    }
+
+    /// Returns the status with which a new check begins. If that were critical, an edit on all machines
+    /// would empty the load balancers for a moment.
+    fn inherited(&self, check: &check::Check) -> Option<Status> {
+        let same = self.monitors.iter().find(|it| it.check().id == check.id).map(|it| it.status());
+        // A report may not come for a long time.
+        if matches!(check.kind, Kind::Ttl(_)) { same } else { Some(self.health()) }
     }
 
     fn removal(&self) -> Option<Instant> {
@@ -80,6 +93,7 @@ impl Offers {
             table: Mutex::default(),
             changed: Arc::default(),
             file,
+            written: Mutex::default(),
             unsaved: Mutex::default(),
         })
     }
@@ -100,6 +114,7 @@ impl Offers {
             added.into_iter().for_each(|it| self.insert(table, it, Source::Request));
             self.insert_settings(table, settings);
             table.iter_mut().for_each(|(id, offer)| offer.is_drained = saved.drained.contains(id));
+            *lock(&self.written) = to_save(table);
             Ok(())
         });
         result.map_err(|Error { detail, .. }| {
@@ -116,7 +131,7 @@ impl Offers {
                 () = async { match due { Some(due) => sleep_until(due).await, None => pending().await } } => {
                     self.remove_critical().await;
                 }
-                () = sleep(RETRY), if self.warning().is_some() => self.flush().await,
+                () = sleep(RETRY), if self.warning().is_some() => drop(self.save().await),
                 () = self.cluster.stopped() => {
                     return lock(&self.table).values_mut().for_each(|offer| offer.monitors.clear());
                 }
@@ -124,11 +139,12 @@ impl Offers {
         }
     }
 
-    /// Writes the file again if its last write has failed.
-    pub(crate) async fn flush(self: &Arc<Self>) {
-        if self.warning().is_some() {
-            // A failure stays a warning.
-            let _ = self.save().await;
+    /// Writes the file a last time if its last write has failed, and names what is lost otherwise.
+    pub(crate) async fn close(self: &Arc<Self>) {
+        if self.warning().is_some() && self.save().await.is_err() {
+            let wanted = to_save(&lock(&self.table));
+            let ids = lock(&self.written).differences(&wanted).join(" ");
+            warn!(target: TARGET, ids, "the last changes of these services are lost, because they can't be saved; repeat them after the next start");
         }
     }
 
@@ -136,9 +152,13 @@ impl Offers {
         lock(&self.unsaved).clone()
     }
 
-    /// Returns the id of a service as a user has typed it: in lower case, unless a service has this one.
+    /// Returns the id of a service as a user has typed it: in any case, if only one service matches.
     pub(crate) fn id(&self, typed: String) -> String {
-        if lock(&self.table).contains_key(&typed) { typed } else { typed.to_ascii_lowercase() }
+        let table = lock(&self.table);
+        match Vec::from_iter(table.keys().filter(|id| id.eq_ignore_ascii_case(&typed)))[..] {
+            [only] => only.clone(),
+            _ => typed,
+        }
     }
 
     /// Replaces the services of the settings. Returns `true` if they differ from those before.
@@ -255,13 +275,17 @@ impl Offers {
 
     fn view(&self, offer: &Offer) -> OfferView {
         let is_of_settings = offer.source == Source::Settings;
+        let (written, Definition { service, given, .. }) =
+            (lock(&self.written), &*offer.definition);
+        let saved = (is_of_settings || written.services.contains(given))
+            && written.drained.contains(&service.id) == offer.is_drained;
         OfferView {
-            service: offer.definition.service.name.clone(),
-            id: offer.definition.service.id.clone(),
+            service: service.name.clone(),
+            id: service.id.clone(),
             address: offer.address,
             status: offer.status().to_string(),
             source: if is_of_settings { "settings" } else { "request" }.to_owned(),
-            saved: is_of_settings || self.file.is_some(),
+            saved,
             checks: offer.monitors.iter().map(|monitor| monitor.view()).collect(),
         }
     }
@@ -310,8 +334,11 @@ impl Offers {
         let (address, old) = (SocketAddr::new(ip, service.port), table.remove(&service.id));
         let monitor = |check: &check::Check| {
             let kept = old.iter().flat_map(|old| &old.monitors).find(|it| it.runs(check, address));
-            kept.cloned()
-                .unwrap_or_else(|| Monitor::start(check.clone(), address, &self.changed).into())
+            kept.cloned().unwrap_or_else(|| {
+                let here = old.as_ref().filter(|old| old.address == address);
+                let first = here.and_then(|old| old.inherited(check)).unwrap_or(check.first);
+                Monitor::start(check.clone(), address, first, &self.changed).into()
+            })
         };
         let monitors = definition.checks.iter().map(monitor).collect();
         let (id, is_drained) = (service.id.clone(), old.is_some_and(|old| old.is_drained));
@@ -349,16 +376,15 @@ impl Offers {
         let this = Arc::clone(self);
         let writing = tokio::task::spawn_blocking(move || {
             let Some(path) = this.file.as_ref().map(lock) else { return Ok(()) };
-            let table = lock(&this.table).clone();
-            let added = table.values().filter(|offer| offer.source == Source::Request);
-            let drained = table.iter().filter(|(_, offer)| offer.is_drained).map(|it| it.0.clone());
-            let added = added.map(|offer| offer.definition.given.clone()).collect();
-            let failure = Saved::new(added, drained.collect()).write(&path).err().map(|error| {
+            let saved = to_save(&lock(&this.table));
+            let failure = saved.write(&path).map(|()| *lock(&this.written) = saved).err().map(|error| {
+                let is_full = error.kind() == std::io::ErrorKind::StorageFull;
                 format!(
                     "changes of services are in effect, but a restart would undo them, because {:?} \
-                     can't be written: {}; free disk space, and the agent saves them",
+                     can't be written: {}; {}, and the agent saves them",
                     *path,
-                    output::reason(&error)
+                    output::reason(&error),
+                    if is_full { "free disk space" } else { "repair its folder" }
                 )
             });
             let before = std::mem::replace(&mut *lock(&this.unsaved), failure.clone());
@@ -371,6 +397,12 @@ impl Offers {
         });
         writing.await.expect("writing a file does not panic")
     }
+}
+
+fn to_save(table: &Table) -> Saved {
+    let added = table.values().filter(|offer| offer.source == Source::Request);
+    let drained = table.iter().filter(|(_, offer)| offer.is_drained).map(|it| it.0.clone());
+    Saved::new(added.map(|offer| offer.definition.given.clone()).collect(), drained.collect())
 }
 
 /// Checks a definition from a request. A command in it would let any client run code as the agent's user.

@@ -42,6 +42,17 @@ impl Saved {
         Ok(saved)
     }
 
+    /// Returns the ids of the services that are not the same in both.
+    pub(super) fn differences(&self, other: &Self) -> Vec<String> {
+        let is_shared =
+            |it: &&ServiceDefinition| self.services.contains(it) && other.services.contains(it);
+        let defined = self.services.iter().chain(&other.services).filter(|it| !is_shared(it));
+        let defined =
+            defined.map(|it| it.id.clone().unwrap_or_else(|| it.name.to_ascii_lowercase()));
+        let drained = self.drained.symmetric_difference(&other.drained).cloned();
+        Vec::from_iter(BTreeSet::from_iter(defined.chain(drained)))
+    }
+
     pub(super) fn write(&self, path: &Path) -> io::Result<()> {
         files::replace(path, &output::json(self))
     }

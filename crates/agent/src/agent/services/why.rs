@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use mingle::messaging::{CallError, NotSent};
 use mingle::{Cluster, Request};
 use mingle_services::{Doubt, Instance};
 use serde::{Deserialize, Serialize};
@@ -84,6 +85,12 @@ pub(crate) async fn explain(
 
 async fn ask(cluster: &Cluster, member: &str, name: &str) -> Result<Vec<OfferView>, String> {
     let answer = cluster.request(member, &Checks(name.to_owned())).within(WITHIN).await;
-    serde_json::from_str(&answer.map_err(|error| error.to_string())?)
-        .map_err(|error| error.to_string())
+    // The library's words are for programmers, and for requests that change something.
+    let unanswered = |error| match error {
+        CallError::NotSent { why: NotSent::TimedOut, .. } | CallError::Unclear { .. } => {
+            format!("its agent has not answered within {WITHIN:?}")
+        }
+        _ => error.to_string(),
+    };
+    serde_json::from_str(&answer.map_err(unanswered)?).map_err(|error| error.to_string())
 }

@@ -267,7 +267,7 @@ impl Client {
         };
         Failure::Unreachable(match error {
             Error::Timeout(_) => format!(
-                "the agent at {target} did not answer {within}: \
+                "the agent at {target} did not answer {within}, and may still carry out a change: \
                  see its log, or name another one with --http or MINGLE_HTTP"
             ),
             _ if uses_no_tls(error) => {

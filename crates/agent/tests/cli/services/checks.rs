@@ -94,3 +94,13 @@ fn a_service_follows_its_server_and_its_reports() {
     assert!(agent.ask(&["services", "own"]).contains("the queue is long"));
     assert!(refused(&agent, &["services", "report", "web"], 1).contains("takes no reports"));
 }
+
+#[test]
+fn a_service_keeps_its_status_until_a_new_check_has_a_result() {
+    let (port, agent) = (server(), Agent::start("a", &[]));
+    let add = |service: String| json(&agent, &["services", "add", &service])["status"].clone();
+    add(format!("web:{port},http=/200"));
+    until(&agent, "web", "a/web=passing");
+    assert_eq!(add(format!("web:{port},http=/hang,timeout=1m")), "passing");
+    assert_eq!(add(format!("web:1,http=http://127.0.0.1:{port}/hang,timeout=1m")), "critical");
+}

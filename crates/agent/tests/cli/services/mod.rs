@@ -57,7 +57,7 @@ fn services_from_requests_and_draining_survive_a_restart_and_a_reload() {
     assert!(refused(&agent, &["services", "drain", "x"], 1).contains("mingle services own"));
     agent.kill();
 
-    let mut agent = Agent::start("a", &flags);
+    let agent = Agent::start("a", &flags);
     assert_eq!(
         [statuses(&agent, "web"), statuses(&agent, "db")],
         ["a/web=passing", "a/db=draining"]
@@ -78,10 +78,39 @@ fn services_from_requests_and_draining_survive_a_restart_and_a_reload() {
     );
     assert_eq!(statuses(&agent, "web"), "a/web=draining");
     assert!(agent.ask(&["info"]).contains("a.services"));
+    let unsaved = |agent: &Agent| {
+        let own = json(agent, &["services", "own"]);
+        let unsaved = own.as_array().unwrap().iter().filter(|it| it["saved"] == false);
+        Vec::from_iter(unsaved.map(|it| it["id"].clone()))
+    };
+    assert_eq!(unsaved(&agent), ["web"]);
     fs::remove_file(&state).unwrap();
     fs::create_dir(&state).unwrap();
-    wait("the change is saved", || state.join("a.services").exists());
-    agent.kill();
+    wait("the change is saved", || unsaved(&agent).is_empty());
+    assert!(state.join("a.services").exists());
+
+    fs::remove_dir_all(&state).unwrap();
+    refused(&agent, &["services", "remove", "web"], 1);
+    refused(&agent, &["services", "drain", "mail"], 1);
+    agent.signal("-TERM");
+    let lost = agent.wait_for_log("the last changes of these services are lost");
+    assert!(lost.contains("mail web"), "{lost}");
+}
+
+#[test]
+fn commands_warn_of_what_they_replace_and_of_what_a_restart_undoes() {
+    let agent = Agent::start("a", &["--service", "web:80,check=none,id=Web-A"]);
+    let warnings = |args: &[&str]| {
+        let output = run(&[&["services"], args, &["--http", &agent.http]].concat());
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stderr).unwrap()
+    };
+    assert!(warnings(&["drain", "web-a"]).contains("no --state"));
+    assert_eq!(warnings(&["resume", "Web-A"]), "");
+    for _ in 0..2 {
+        assert!(!warnings(&["add", "db:1"]).contains("replaces"));
+    }
+    assert!(warnings(&["add", "db:2"]).contains("this replaces db at 127.0.0.1:1"));
 }
 
 #[test]
