@@ -6,4 +6,4 @@ servers=$(awk -F '\t' '{ print "    server " $1 " weight=" $2 ";" }')
 # nginx refuses an upstream without a server.
 printf 'upstream %s {\n%s\n}\n' "$MINGLE_SERVICE_NAME" "${servers:-    server 127.0.0.1:1 down;}" > "$file.new"
 mv "$file.new" "$file"
-${NGINX:-nginx} -s reload
+${NGINX_COMMAND:-nginx} -s reload

@@ -52,7 +52,7 @@ class Proxies(Stage):
 
     def test_a_rolling_restart_causes_no_error_and_crashes_are_noticed(self):
         nginx = f"nginx -e stderr -p {self.folder} -c {self.folder}/nginx.conf"
-        self.agent(1, f"--on=service:web={EXAMPLES}/upstreams.sh", env={"UPSTREAMS": str(self.folder), "NGINX": nginx})
+        self.agent(1, f"--on=service:web={EXAMPLES}/upstreams.sh", env={"UPSTREAMS": str(self.folder), "NGINX_COMMAND": nginx})
         self.start_proxies()
         service = "--service=web:8080,http=/,interval=500ms,tag=traefik.http.routers.web.rule=PathPrefix(`/`)"
         webs = {number: self.web(number) for number in [2, 3, 4]}
