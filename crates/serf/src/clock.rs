@@ -1,4 +1,7 @@
-/// A Lamport clock. It orders the messages about a member, so that the latest one counts.
+/// Times from here on are refused. No cluster counts so far, and a clock that overflows in Go starts again.
+pub(crate) const FAR_FUTURE: u64 = 1 << 62;
+
+/// A Lamport clock. It orders messages, so that the latest one counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Clock(u64);
 
@@ -6,6 +9,11 @@ impl Clock {
     /// Creates a clock that starts at `time`.
     pub(crate) const fn new(time: u64) -> Self {
         Self(time)
+    }
+
+    /// Returns the time for a new message.
+    pub(crate) const fn time(self) -> u64 {
+        self.0
     }
 
     /// Returns the time for a new message and advances the clock.

@@ -7,54 +7,35 @@ use mingle_proto::Instant;
 /// is still there after this time, the intent was false and its refutation was lost.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
 
-/// The live Serf agents with a recent leave intent. There is at most one entry for each member.
+/// The live Serf agents with a recent leave intent.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Leavers {
-    latest: BTreeMap<Box<str>, Latest>,
+    until: BTreeMap<Box<str>, Instant>,
     /// The earliest time at which an entry may expire.
     next_expiry: Option<Instant>,
     /// The agents that have begun or stopped leaving, until the driver has taken them.
     changed: BTreeSet<Box<str>>,
 }
 
-/// The latest intent about an agent. A join intent is kept so that older leave intents do not count.
-#[derive(Clone, Copy, Debug)]
-struct Latest {
-    time: u64,
-    is_leaving: bool,
-    until: Instant,
-}
-
 impl Leavers {
     pub(crate) fn contains(&self, name: &str) -> bool {
-        self.latest.get(name).is_some_and(|latest| latest.is_leaving)
+        self.until.contains_key(name)
     }
 
-    /// Handles a leave intent with this Lamport time.
-    pub(crate) fn leave(&mut self, now: Instant, name: &str, time: u64) {
-        if self.latest.get(name).is_some_and(|latest| latest.time >= time) {
-            return;
-        }
-        if !self.contains(name) {
+    pub(crate) fn leave(&mut self, now: Instant, name: &str) {
+        if self.until.insert(name.into(), now + PATIENCE).is_none() {
             self.changed.insert(name.into());
         }
-        let until = now + PATIENCE;
-        self.latest.insert(name.into(), Latest { time, is_leaving: true, until });
-        self.next_expiry.get_or_insert(until);
+        self.next_expiry.get_or_insert(now + PATIENCE);
     }
 
-    /// Handles a join intent with this Lamport time.
-    pub(crate) fn join(&mut self, name: &str, time: u64) {
-        let Some(latest) = self.latest.get_mut(name).filter(|it| it.time < time) else { return };
-        latest.time = time;
-        if std::mem::take(&mut latest.is_leaving) {
-            self.changed.insert(name.into());
-        }
+    pub(crate) fn stay(&mut self, name: &str) {
+        self.changed.extend(self.until.remove_entry(name).map(|(name, _)| name));
     }
 
-    /// Drops an agent that is gone. Its next process may begin with an earlier Lamport time.
+    /// Drops an agent that is gone.
     pub(crate) fn remove(&mut self, name: &str) {
-        self.latest.remove(name);
+        self.until.remove(name);
         self.changed.remove(name);
     }
 
@@ -62,9 +43,8 @@ impl Leavers {
         if self.next_expiry.is_none_or(|expiry| expiry > now) {
             return;
         }
-        let expired = self.latest.extract_if(.., |_, latest| latest.until <= now);
-        self.changed.extend(expired.filter(|(_, latest)| latest.is_leaving).map(|(name, _)| name));
-        self.next_expiry = self.latest.values().map(|latest| latest.until).min();
+        self.changed.extend(self.until.extract_if(.., |_, until| *until <= now).map(|it| it.0));
+        self.next_expiry = self.until.values().min().copied();
     }
 
     pub(crate) const fn next_expiry(&self) -> Option<Instant> {

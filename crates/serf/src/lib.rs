@@ -2,23 +2,34 @@
 //! cluster.
 //!
 //! Serf is an application of memberlist, and its agents exchange memberlist user messages. A node
-//! that ignores them causes two problems. If it leaves without sending Serf's leave intent, the
-//! agents report it as *failed*. And if another node claims an agent's name, the agent asks all
-//! members who owns the name. It shuts down unless it receives answers, and most of them name its
-//! own address.
+//! that ignores them harms the agents: events and queries that they gossip to it are lost, they
+//! report it as *failed* when it leaves, and one that joins through it runs old events again.
 //!
 //! [`Serf`] is a state machine that runs next to [`mingle_proto::Node`]. Like the node, it has no
 //! clock, randomness or sockets. The driver passes it the messages that arrive. It calls
 //! [`Serf::advance`] after each input of the node and at [`Serf::poll_timeout`], and then sends
-//! what [`Serf::poll_output`] returns. [`Serf::poll_update`] and [`Serf::poll_pruned`] return what
-//! the agents have announced about members.
+//! what [`Serf::poll_output`] returns. It adds [`Serf::state`] to each push/pull.
+//! [`Serf::poll_update`], [`Serf::poll_forced`] and [`Serf::poll_pruned`] return what the agents have
+//! announced about members, and [`Serf::poll_heard`] their events and queries.
 //!
 //! The messages are those of Serf's protocol versions 2 to 5.
 
+mod budget;
+#[cfg(test)]
+mod captures;
 mod clock;
+mod conflict;
+mod filter;
+mod heard;
+mod keys;
 mod leavers;
 mod machine;
 mod message;
-mod recent;
+mod peers;
+mod state;
+mod statuses;
+mod window;
 
-pub use machine::{Packets, Serf};
+pub use heard::{Heard, Packets, Query, UserEvent};
+pub use keys::{KeyAnswer, KeyRequest};
+pub use machine::{Counters, Serf};

@@ -1,27 +1,38 @@
 //! Serf's messages. Each is a type byte followed by a MessagePack map.
 
-use mingle_proto::Member;
-use mingle_wire::memberlist::tags;
+use std::time::Duration;
+
 use mingle_wire::msgpack::{ReadError, Reader, Writer};
-use mingle_wire::{Address, Ip, State};
+use mingle_wire::{Address, Ip};
 
 /// The type bytes.
-mod kind {
-    pub(super) const LEAVE: u8 = 0;
-    pub(super) const JOIN: u8 = 1;
-    pub(super) const STATE: u8 = 2;
-    pub(super) const QUERY: u8 = 4;
-    pub(super) const RESPONSE: u8 = 5;
-    pub(super) const CONFLICT: u8 = 6;
+pub(crate) mod kind {
+    pub(crate) const LEAVE: u8 = 0;
+    pub(crate) const JOIN: u8 = 1;
+    pub(crate) const STATE: u8 = 2;
+    pub(crate) const EVENT: u8 = 3;
+    pub(crate) const QUERY: u8 = 4;
+    pub(crate) const RESPONSE: u8 = 5;
+    pub(crate) const CONFLICT: u8 = 6;
+    pub(crate) const KEY_REQUEST: u8 = 7;
+    pub(crate) const KEY_RESPONSE: u8 = 8;
+    pub(crate) const RELAY: u8 = 9;
 }
 
+/// The most bytes in a message (Serf's `UserEventSizeLimit`).
+const MAX_LENGTH: usize = 9 << 10;
+/// The flag of a query that asks for an acknowledgement, and of a response that is one.
+const ACK: u32 = 1;
+/// The flag of a query that receivers do not pass on.
+const NO_BROADCAST: u32 = 2;
+
 /// A Serf message that a mingle node handles.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Message<'a> {
-    /// A member joins or leaves.
     Intent(Intent<'a>),
-    /// An agent sends a query to all members.
-    Query(Query<'a>),
+    Event(EventMessage<'a>),
+    Query(QueryMessage<'a>),
+    Relay(Relay<'a>),
 }
 
 /// Announces that a member joins or leaves.
@@ -46,33 +57,78 @@ pub(crate) enum IntentKind {
     Prune,
 }
 
+/// A user event. Two with the same time, name and payload are one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct EventMessage<'a> {
+    pub(crate) time: u64,
+    /// A string of Go, which need not be UTF-8.
+    pub(crate) name: &'a [u8],
+    pub(crate) payload: &'a [u8],
+}
+
 /// A query to all members.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Query<'a> {
-    /// The Lamport time of the query.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct QueryMessage<'a> {
     pub(crate) time: u64,
     /// Distinguishes queries with the same time.
     pub(crate) id: u32,
-    /// The name of the query, which defines its meaning.
-    pub(crate) name: &'a str,
-    /// The payload of the query.
+    pub(crate) name: &'a [u8],
     pub(crate) payload: &'a [u8],
-    /// The address for responses.
+    /// The name of the agent that asks.
+    pub(crate) from: &'a str,
     pub(crate) respond_to: Address,
-    /// Number of filters that restrict which members should answer.
-    pub(crate) filters: u32,
+    /// A member answers if all of them select it.
+    pub(crate) filters: Vec<&'a [u8]>,
+    pub(crate) wants_ack: bool,
+    pub(crate) is_for_all: bool,
+    /// The number of members through which to send each response too.
+    pub(crate) relays: u8,
+    pub(crate) timeout: Duration,
+}
+
+/// A response that another member is to pass on to the agent that has asked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Relay<'a> {
+    pub(crate) to: Address,
+    pub(crate) name: &'a str,
+    pub(crate) response: &'a [u8],
+}
+
+/// The reaction of a member to a query.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Response<'a> {
+    pub(crate) time: u64,
+    pub(crate) id: u32,
+    pub(crate) from: &'a str,
+    /// `None` for an acknowledgement.
+    pub(crate) answer: Option<&'a [u8]>,
 }
 
 impl<'a> Message<'a> {
     /// Decodes a user message. Returns `None` if it is not from Serf or mingle ignores it.
     pub(crate) fn decode(payload: &'a [u8]) -> Option<Self> {
-        let (&kind, body) = payload.split_first()?;
-        let reader = Reader::new(body);
+        let (&kind, body) = payload.split_first().filter(|_| payload.len() <= MAX_LENGTH)?;
+        let mut reader = Reader::new(body);
         match kind {
             kind::LEAVE => intent(reader, IntentKind::Leave).map(Self::Intent),
             kind::JOIN => intent(reader, IntentKind::Join).map(Self::Intent),
+            kind::EVENT => {
+                let event = EventMessage::read(&mut reader, &["LTime", "Name", "Payload", "CC"]);
+                event.ok().filter(|event| event.time > 0).map(Self::Event)
+            }
             kind::QUERY => query(reader).map(Self::Query),
+            kind::RELAY => relay(reader).map(Self::Relay),
             _ => None,
+        }
+    }
+
+    /// Returns the Lamport time, if it has one.
+    pub(crate) const fn time(&self) -> Option<u64> {
+        match *self {
+            Self::Intent(Intent { time, .. })
+            | Self::Event(EventMessage { time, .. })
+            | Self::Query(QueryMessage { time, .. }) => Some(time),
+            Self::Relay(_) => None,
         }
     }
 }
@@ -96,27 +152,66 @@ fn intent(mut reader: Reader<'_>, mut kind: IntentKind) -> Option<Intent<'_>> {
     (read.is_ok() && !node.is_empty()).then_some(Intent { kind, time, node })
 }
 
-fn query(mut reader: Reader<'_>) -> Option<Query<'_>> {
-    let (mut time, mut id, mut name, mut payload) = (0, 0, "", &[][..]);
-    let (mut ip, mut port, mut filters) = (None, 0, 0);
+impl<'a> EventMessage<'a> {
+    pub(crate) fn read(reader: &mut Reader<'a>, fields: &[&str]) -> Result<Self, ReadError> {
+        let mut event = Self::default();
+        reader.structure(fields, |reader, field| -> Result<(), ReadError> {
+            match field {
+                b"LTime" => event.time = reader.u64()?,
+                b"Name" => event.name = reader.bytes()?,
+                b"Payload" => event.payload = reader.bytes()?,
+                _ => reader.skip()?,
+            }
+            Ok(())
+        })?;
+        Ok(event)
+    }
+}
+
+/// The most filters of a query. Serf's limit of 1,024 bytes leaves room for fewer.
+const MAX_FILTERS: u32 = 64;
+
+fn query(mut reader: Reader<'_>) -> Option<QueryMessage<'_>> {
+    let (mut time, mut id, mut name, mut payload, mut from) = (0, 0, &[][..], &[][..], "");
+    let (mut ip, mut port, mut filters, mut flags, mut relays, mut nanos) =
+        (None, 0, vec![], 0, 0, 0);
     let read = reader.structure(&QUERY_FIELDS, |reader, field| -> Result<(), ReadError> {
         match field {
             b"Addr" => ip = reader.short()?.as_slice().and_then(Ip::from_bytes),
             b"Filters" => {
-                filters = reader.array()?;
-                reader.skip_many(filters.into())?;
+                let count = Some(reader.array()?).filter(|&count| count <= MAX_FILTERS);
+                let each = 0..count.ok_or(ReadError::Type)?;
+                filters = each.map(|_| reader.bytes()).collect::<Result<_, _>>()?;
             }
+            b"Flags" => flags = reader.u32()?,
             b"ID" => id = reader.u32()?,
             b"LTime" => time = reader.u64()?,
-            b"Name" => name = reader.str()?,
+            b"Name" => name = reader.bytes()?,
             b"Payload" => payload = reader.bytes()?,
             b"Port" => port = reader.u16()?,
+            b"RelayFactor" => relays = reader.u8()?,
+            b"SourceNode" => from = reader.str()?,
+            b"Timeout" => nanos = reader.i64()?,
             _ => reader.skip()?,
         }
         Ok(())
     });
     let respond_to = Address { ip: ip.filter(|_| read.is_ok() && port > 0)?, port };
-    Some(Query { time, id, name, payload, respond_to, filters })
+    let (wants_ack, is_for_all) = (flags & ACK != 0, flags & NO_BROADCAST == 0);
+    let timeout = Duration::from_nanos(nanos.try_into().unwrap_or(0));
+    Some(QueryMessage {
+        time,
+        id,
+        name,
+        payload,
+        from,
+        respond_to,
+        filters,
+        wants_ack,
+        is_for_all,
+        relays,
+        timeout,
+    })
 }
 
 const QUERY_FIELDS: [&str; 11] = [
@@ -133,20 +228,28 @@ const QUERY_FIELDS: [&str; 11] = [
     "Timeout",
 ];
 
-/// Returns the Lamport time of members from the state that Serf adds to a push/pull
-/// (`messagePushPull`), or `None` if the state belongs to another application.
-pub(crate) fn time_in_state(state: &[u8]) -> Option<u64> {
-    let body = state.strip_prefix(&[kind::STATE])?;
-    let mut time = None;
-    let fields = ["EventLTime", "Events", "LTime"];
-    let read = Reader::new(body).structure(&fields, |reader, field| -> Result<(), ReadError> {
-        match field {
-            b"LTime" => time = Some(reader.u64()?),
-            _ => reader.skip()?,
+fn relay(mut reader: Reader<'_>) -> Option<Relay<'_>> {
+    let (mut ip, mut port, mut name) = (None, 0, "");
+    let read = reader.structure(&["DestAddr", "DestName"], |reader, field| match field {
+        b"DestAddr" => {
+            reader.structure(&["IP", "Port", "Zone"], |reader, field| -> Result<(), ReadError> {
+                match field {
+                    b"IP" => ip = reader.short()?.as_slice().and_then(Ip::from_bytes),
+                    b"Port" => port = reader.u16()?,
+                    _ => reader.skip()?,
+                }
+                Ok(())
+            })
         }
-        Ok(())
+        b"DestName" => reader.str().map(|text| name = text),
+        _ => reader.skip(),
     });
-    time.filter(|_| read.is_ok())
+    let response = Some(reader.rest()).filter(|rest| rest.first() == Some(&kind::RESPONSE));
+    Some(Relay {
+        to: Address { ip: ip.filter(|_| read.is_ok())?, port },
+        name,
+        response: response?,
+    })
 }
 
 impl Intent<'_> {
@@ -166,193 +269,27 @@ impl Intent<'_> {
     }
 }
 
-/// The response to a query about a name, which describes the member with that name (Serf's
-/// `handleConflict`).
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct ConflictResponse<'a> {
-    /// The query.
-    pub(crate) query: Query<'a>,
-    /// The name of the node that answers.
-    pub(crate) from: &'a str,
-    /// The member, according to that node.
-    pub(crate) member: &'a Member,
-}
-
-/// Maximum length of a response in bytes: the default of Serf's `QueryResponseSizeLimit`.
-const MAX_RESPONSE: usize = 1024;
-
-impl ConflictResponse<'_> {
-    /// Encodes the response as a user message, without the tags if they would make it too long.
+impl Relay<'_> {
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let profile = &self.member.profile;
-        let whole = self.with_tags(profile.meta());
-        if whole.len() <= MAX_RESPONSE { whole } else { self.with_tags(&NO_TAGS) }
-    }
-
-    fn with_tags(&self, meta: &[u8]) -> Vec<u8> {
-        let mut bytes = vec![kind::RESPONSE];
+        let mut bytes = vec![kind::RELAY];
         let mut writer = Writer::new(&mut bytes);
-        writer.map(5).str("Flags").u64(0).str("From").str(self.from);
-        writer.str("ID").u64(self.query.id.into()).str("LTime").u64(self.query.time);
-        writer.str("Payload").bytes(&encode_member(self.member, meta));
+        writer.map(2).str("DestAddr").map(3).str("IP").bytes(self.to.ip.as_bytes());
+        writer.str("Port").u64(self.to.port.into()).str("Zone").str("");
+        writer.str("DestName").str(self.name).raw(self.response);
         bytes
     }
 }
 
-/// The meta of a node without tags.
-const NO_TAGS: [u8; 2] = [0xff, 0x80];
-
-fn encode_member(member: &Member, meta: &[u8]) -> Vec<u8> {
-    let (address, [pmin, pmax, pcur, dmin, dmax, dcur]) =
-        (member.address(), member.versions().0.map(u64::from));
-    // The numbers of Serf's `MemberStatus`.
-    let status = match member.state {
-        State::Alive | State::Suspect => 1,
-        State::Left => 3,
-        State::Dead => 4,
-    };
-    let mut bytes = vec![kind::CONFLICT];
-    let mut writer = Writer::new(&mut bytes);
-    writer.map(11).str("Addr").bytes(address.ip.as_bytes());
-    writer.str("DelegateCur").u64(dcur).str("DelegateMax").u64(dmax).str("DelegateMin").u64(dmin);
-    writer.str("Name").str(member.name()).str("Port").u64(address.port.into());
-    writer.str("ProtocolCur").u64(pcur).str("ProtocolMax").u64(pmax).str("ProtocolMin").u64(pmin);
-    writer.str("Status").u64(status);
-    let tags = tags::decode(meta);
-    writer.str("Tags").map(tags.len());
-    for (name, value) in &tags {
-        writer.str(name).str(value);
-    }
-    bytes
-}
-
-#[cfg(test)]
-mod tests {
-    use std::collections::BTreeMap;
-    use std::net::SocketAddr;
-    use std::path::Path;
-
-    use mingle_proto::{Config, Instant, Local, Node};
-    use mingle_wire::{Envelope, Key, Keyring, Scratch, StreamMessage, Versions, memberlist};
-
-    use super::*;
-
-    /// Returns the last user message in a packet captured from real Serf agents.
-    fn captured(file: &str) -> Vec<u8> {
-        let key = |first: u8| Key::from_bytes(&(first..first + 32).collect::<Vec<_>>()).unwrap();
-        let keyring =
-            Keyring::new(if file.starts_with("enc") { vec![key(0), key(32)] } else { vec![] });
-        let envelope = Envelope { keyring, ..Envelope::default() };
-        let mut payload = Vec::new();
-        let opened = envelope.open_packet(
-            &vector(&format!("serf/{file}")),
-            &mut Scratch::default(),
-            |body| {
-                for message in memberlist::messages(body) {
-                    if let Ok(mingle_wire::Message::User(user)) = message {
-                        payload = user.to_vec();
-                    }
-                }
-            },
-        );
-        assert_eq!(opened.unwrap().refused, 0, "{file}");
-        payload
-    }
-
-    fn vector(file: &str) -> Vec<u8> {
-        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../wire/vectors");
-        std::fs::read(folder.join(file)).unwrap()
-    }
-
-    #[test]
-    fn captured_intents_decode_and_encode_to_the_same_bytes() {
-        for (file, kind) in [
-            ("crc-join.bin", IntentKind::Join),
-            ("crc-leave.bin", IntentKind::Leave),
-            ("crc-leave-prune.bin", IntentKind::Prune),
-        ] {
-            let payload = captured(file);
-            let Some(Message::Intent(intent)) = Message::decode(&payload) else { panic!("{file}") };
-            assert_eq!(intent.kind, kind);
-            assert!(intent.node.starts_with("node-") && intent.time > 0, "{intent:?}");
-            assert_eq!(intent.encode(), payload, "{file}");
-        }
-    }
-
-    #[test]
-    fn captured_queries_decode() {
-        let payload = captured("enc32-query-conflict.bin");
-        let Some(Message::Query(query)) = Message::decode(&payload) else { panic!() };
-        assert_eq!((query.name, query.filters), ("_serf_conflict", 0));
-        assert!(query.payload.starts_with(b"node-"), "{query:?}");
-        let payload = captured("crc-query-filters-relay.bin");
-        let Some(Message::Query(query)) = Message::decode(&payload) else { panic!() };
-        assert_eq!((query.name, query.filters, query.time), ("uptime", 2, 2));
-        assert_eq!(query.respond_to.to_string(), "127.0.0.1:17946");
-    }
-
-    /// Creates a member as other nodes see it.
-    fn member(name: &str, port: u16, meta: &[u8], versions: [u8; 6]) -> Member {
-        let address = SocketAddr::from(([127, 0, 0, 1], port)).into();
-        let (meta, versions) = (meta.to_vec(), Versions(versions));
-        let local = Local { meta, versions, ..Local::new(name, address) };
-        Node::new(Config::lan(), local, 0, Instant::ORIGIN).unwrap().local()
-    }
-
-    #[test]
-    fn answers_match_those_of_a_serf_agent() {
-        let expected = captured("enc32-conflictresponse.bin");
-        let tags = BTreeMap::from(
-            [("role", "db"), ("dc", "e")].map(|(k, v)| (k.to_owned(), v.to_owned())),
-        );
-        let meta = tags::encode(&tags).unwrap();
-        let member = member("node-b", 17947, &meta, [1, 5, 2, 2, 5, 5]);
-        let respond_to = member.address();
-        let query =
-            Query { time: 9, id: 1_412_858_337, name: "", payload: &[], respond_to, filters: 0 };
-        let response = ConflictResponse { query, from: "node-a", member: &member }.encode();
-        // Go writes tags in random order.
-        let split = |bytes: &[u8]| {
-            let at = bytes.windows(4).position(|four| four == b"Tags").unwrap() + 4;
-            let meta = [&[0xff], &bytes[at..]].concat();
-            (bytes[..at].to_vec(), tags::decode(&meta))
+impl Response<'_> {
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let (mut bytes, flags) = (vec![kind::RESPONSE], self.answer.map_or(ACK, |_| 0));
+        let mut writer = Writer::new(&mut bytes);
+        writer.map(5).str("Flags").u64(flags.into()).str("From").str(self.from);
+        writer.str("ID").u64(self.id.into()).str("LTime").u64(self.time).str("Payload");
+        match self.answer {
+            Some(answer) => writer.bytes(answer),
+            None => writer.nil(),
         };
-        assert_eq!(split(&response), split(&expected));
-        assert_eq!(response.len(), expected.len());
-    }
-
-    #[test]
-    fn an_answer_that_is_too_long_omits_the_tags() {
-        let name = "n".repeat(255);
-        let tags = BTreeMap::from([("t".to_owned(), "x".repeat(500))]);
-        let long = member(&name, 1, &tags::encode(&tags).unwrap(), [1, 5, 2, 2, 5, 5]);
-        let respond_to = long.address();
-        let query = Query { time: 1, id: 1, name: "", payload: &[], respond_to, filters: 0 };
-        let response = ConflictResponse { query, from: &name, member: &long }.encode();
-        assert!(
-            response.len() <= MAX_RESPONSE && response.ends_with(b"Tags\x80"),
-            "{}",
-            response.len()
-        );
-    }
-
-    #[test]
-    fn the_lamport_time_is_read_from_a_captured_push_pull() {
-        let stream = vector("stream/pushpull-periodic-with-events.bin");
-        let Ok(StreamMessage::PushPull(view)) = memberlist::decode_stream(&stream) else {
-            panic!()
-        };
-        assert!(time_in_state(view.user_state).is_some_and(|time| time > 0));
-        assert_eq!(time_in_state(b"\x02something else"), None);
-        assert_eq!(time_in_state(b""), None);
-    }
-
-    #[test]
-    fn messages_of_other_applications_are_ignored() {
-        for payload in
-            [&b""[..], b"\0", b"\0\xc0", b"\x01hello", b"\x04\x80", b"hello", b"\x04\xc0"]
-        {
-            assert_eq!(Message::decode(payload), None, "{payload:?}");
-        }
+        bytes
     }
 }

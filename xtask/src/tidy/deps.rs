@@ -93,7 +93,7 @@ pub(super) fn direction(packages: &[Package]) -> Vec<Finding> {
 }
 
 /// The packages that the pure ones may depend on outside of tests.
-const TRUSTED: [&str; 15] = [
+const TRUSTED: [&str; 16] = [
     "aes-gcm",
     "bytes",
     "crc32fast",
@@ -105,6 +105,7 @@ const TRUSTED: [&str; 15] = [
     "mingle-reconcile",
     "mingle-wire",
     "postcard",
+    "regex",
     "serde",
     "sha2",
     "thiserror",

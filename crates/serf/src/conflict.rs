@@ -1,0 +1,44 @@
+//! The answer to an agent that asks who owns a name (Serf's `handleConflict`).
+
+use mingle_proto::Member;
+use mingle_wire::State;
+use mingle_wire::memberlist::tags;
+use mingle_wire::msgpack::Writer;
+
+use crate::message::kind;
+
+/// The query that agents send if two nodes claim the same name (Serf's `resolveNodeConflict`).
+pub(crate) const QUERY: &str = "_serf_conflict";
+
+/// Describes the owner, without its tags if they would take more than so many bytes.
+pub(crate) fn answer(owner: &Member, room: usize) -> Vec<u8> {
+    let whole = encode_member(owner, owner.meta());
+    if whole.len() <= room { whole } else { encode_member(owner, &NO_TAGS) }
+}
+
+/// The meta of a node without tags.
+const NO_TAGS: [u8; 2] = [0xff, 0x80];
+
+fn encode_member(member: &Member, meta: &[u8]) -> Vec<u8> {
+    let (address, [pmin, pmax, pcur, dmin, dmax, dcur]) =
+        (member.address(), member.versions().0.map(u64::from));
+    // The numbers of Serf's `MemberStatus`.
+    let status = match member.state {
+        State::Alive | State::Suspect => 1,
+        State::Left => 3,
+        State::Dead => 4,
+    };
+    let mut bytes = vec![kind::CONFLICT];
+    let mut writer = Writer::new(&mut bytes);
+    writer.map(11).str("Addr").bytes(address.ip.as_bytes());
+    writer.str("DelegateCur").u64(dcur).str("DelegateMax").u64(dmax).str("DelegateMin").u64(dmin);
+    writer.str("Name").str(member.name()).str("Port").u64(address.port.into());
+    writer.str("ProtocolCur").u64(pcur).str("ProtocolMax").u64(pmax).str("ProtocolMin").u64(pmin);
+    writer.str("Status").u64(status);
+    let tags = tags::decode(meta);
+    writer.str("Tags").map(tags.len());
+    for (name, value) in &tags {
+        writer.str(name).str(value);
+    }
+    bytes
+}

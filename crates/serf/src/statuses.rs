@@ -1,0 +1,43 @@
+//! The latest intent about each member.
+
+use std::collections::BTreeMap;
+
+use mingle_proto::Node;
+use mingle_wire::State;
+
+use crate::message::{Intent, IntentKind};
+
+/// It has only members that the node knows, or knew at the last [`Statuses::tidy`].
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Statuses(BTreeMap<Box<str>, (u64, IntentKind)>);
+
+impl Statuses {
+    /// Returns the Lamport time of the latest intent about a member, or 0.
+    pub(crate) fn time(&self, name: &str) -> u64 {
+        self.0.get(name).map_or(0, |&(time, _)| time)
+    }
+
+    /// Notes an intent, and returns `true` if it is the latest.
+    pub(crate) fn note(&mut self, intent: Intent<'_>) -> bool {
+        let is_latest = intent.time > self.time(intent.node);
+        if is_latest {
+            self.0.insert(intent.node.into(), (intent.time, intent.kind));
+        }
+        is_latest
+    }
+
+    pub(crate) fn tidy(&mut self, node: &Node) {
+        if self.0.len() > node.member_count() {
+            self.0.retain(|name, _| node.member(name).is_some());
+        }
+    }
+
+    /// Returns the intents for a push/pull. A leave intent is among them only once its member has left,
+    /// because agents give it a later time, which could outdo the refutation.
+    pub(crate) fn to_send<'a>(&'a self, node: &'a Node) -> impl Iterator<Item = Intent<'a>> {
+        self.0.iter().filter_map(|(name, &(time, kind))| {
+            let has_left = node.member(name)?.state == State::Left;
+            (kind == IntentKind::Join || has_left).then_some(Intent { kind, time, node: name })
+        })
+    }
+}
