@@ -2,7 +2,7 @@
 //!
 //! | the other members run | settings |
 //! |---|---|
-//! | Serf | The defaults fit. Tags have Serf's encoding, and Serf sees a node that leaves as left. |
+//! | Serf | The defaults fit. Tags have Serf's encoding, and Serf sees a node that leaves as left. [`Agents`] has their events and queries. |
 //! | a program on memberlist | Set [`Builder::delegate`] to [`Delegate::NONE`], and use [`Builder::meta`] instead of tags. |
 //!
 //! Keys and the label must be equal on all nodes. mingle uses its own extensions only with members whose
@@ -57,6 +57,8 @@
 //! [`Member::meta`]: crate::Member::meta
 
 pub use mingle_proto::Rules;
+pub use mingle_serf::{Heard, KeyAnswer, KeyRequest, Query, UserEvent};
 pub use mingle_wire::{Capabilities, Delegate, Mark, Versions};
 
+pub use crate::cluster::agents::Agents;
 pub use crate::user_messages::{PeerState, PeerStates, Pong, Pongs};

@@ -1,6 +1,7 @@
 //! The handle of a node, and its builder. The documentation lists the methods of the handle in the
 //! order of these modules.
 
+pub(crate) mod agents;
 pub(crate) mod builder;
 mod layers;
 mod membership;

@@ -143,7 +143,8 @@ impl Cluster {
         Ok(self.node.order(command).await.ok_or(MetaError::Stopped)??)
     }
 
-    /// Sets the application state that this node sends with each push/pull, up to 13 MiB.
+    /// Sets the application state that this node sends with each push/pull, up to 13 MiB. It replaces the
+    /// state that Serf agents need, so set none in a cluster with those.
     ///
     /// # Errors
     ///

@@ -74,10 +74,7 @@ impl<T: Transport> Driver<T> {
                 self.submit(Waiting::Join(reply), |request| Order::Join { request, to });
             }
             Command::Leave(reply) => self.leave(reply),
-            Command::ForceLeave { name, reply } => {
-                let order = |request| Order::ForceLeave { request, name: &name };
-                self.submit(Waiting::Done(reply), order);
-            }
+            Command::ForceLeave { name, reply } => self.force_leave(&name, reply),
             Command::AnnounceLeaving(reply) => {
                 self.submit(Waiting::Done(reply), |request| Order::AnnounceLeaving { request });
             }

@@ -465,12 +465,13 @@ impl<T: Transport> Driver<T> {
         }
     }
 
-    fn add_user_state(&self, content: Content, body: &mut Vec<u8>) {
-        match content {
-            Content::PushPull { join: _ } if !self.user_state.is_empty() => {
-                memberlist::append_user_state(body, &self.user_state);
-            }
-            Content::PushPull { .. } | Content::Whole => {}
+    /// Adds the application's state to a push/pull, or else Serf's.
+    fn add_user_state(&mut self, content: Content, body: &mut Vec<u8>) {
+        let Content::PushPull { .. } = content else { return };
+        if !self.user_state.is_empty() {
+            memberlist::append_user_state(body, &self.user_state);
+        } else if let Some(state) = self.serf.state(self.clock.now(), &self.node) {
+            memberlist::append_user_state(body, &state);
         }
     }
 
@@ -584,8 +585,7 @@ impl<T: Transport> Driver<T> {
         stats.add_node(&self.node, &self.reported.seeds);
         stats.add_driver(&self.shared.traffic.tallies);
         self.shared.traffic.sealer.add_to(&mut stats);
-        let help = "Queries and leave messages of Serf agents that were ignored because there were too many.";
-        stats.counter("serf_queries_refused", help, self.serf.refused());
+        self.add_serf_stats(&mut stats);
         stats.gauge(
             "exchanges_open",
             "Open streams of exchanges.",

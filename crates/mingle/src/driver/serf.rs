@@ -1,13 +1,15 @@
 //! Connects the node to the protocol that Serf agents use on top of membership.
 
+use std::iter::from_fn;
 use std::sync::Arc;
 
 use mingle_proto::{Command as Order, Event};
-use mingle_wire::Checksum;
+use mingle_serf::{Counters, Heard};
 use tokio::sync::oneshot;
 
 use super::replies::Waiting;
 use super::{Driver, Reply};
+use crate::stats::Stats;
 use crate::transport::Transport;
 
 impl<T: Transport> Driver<T> {
@@ -21,6 +23,12 @@ impl<T: Transport> Driver<T> {
         } else if let Event::Member { member, .. } = event {
             self.serf.member_changed(member);
         }
+    }
+
+    /// Marks a dead member as left, here and for Serf agents.
+    pub(super) fn force_leave(&mut self, name: &str, reply: Reply<()>) {
+        self.submit(Waiting::Done(reply), |request| Order::ForceLeave { request, name });
+        self.serf.force_leave(&self.node, name);
     }
 
     /// Informs Serf agents before this node leaves, so that they see it as left and not as failed.
@@ -47,17 +55,40 @@ impl<T: Transport> Driver<T> {
             // waits for the result.
             self.forget(&name, oneshot::channel().0);
         }
-        while let Some(packets) = self.serf.poll_output() {
-            for &to in &packets.to {
-                // A packet that can't be sent is counted, and lost like any other.
-                let to = (to, Checksum::Omit);
-                let _ = self.shared.traffic.send(to, &packets.payload);
-            }
+        while let Some(name) = self.serf.poll_forced() {
+            let order = |request| Order::ForceLeave { request, name: &name };
+            self.submit(Waiting::Done(oneshot::channel().0), order);
         }
+        while let Some(heard) = self.serf.poll_heard() {
+            let bytes = match &heard {
+                Heard::Event(event) => event.payload.len(),
+                Heard::Query(query) => query.payload.len(),
+                _ => 0,
+            };
+            self.shared.published.serf.publish(&self.shared.traffic.tallies, bytes, || heard);
+        }
+        // It fails only if the node has stopped.
+        let _ = self.shared.traffic.send_to_serf(from_fn(|| self.serf.poll_output()));
         if self.serf.may_send_leave() {
             for reply in std::mem::take(&mut self.goodbyes) {
                 self.submit(Waiting::Leave(reply), |request| Order::Leave { request });
             }
         }
+    }
+
+    pub(super) fn add_serf_stats(&self, stats: &mut Stats) {
+        let help = "Messages of Serf agents that were not passed on or answered because there were too many.";
+        stats.counter("serf_queries_refused", help, self.serf.refused());
+        let Counters { passed_on, untimely, filters_unread, .. } = self.serf.counters();
+        stats.counter(
+            "serf_messages_passed_on",
+            "Messages of Serf agents that were passed on.",
+            passed_on,
+        );
+        let help = "Copies of Serf's messages and states whose Lamport time was too old or impossibly high.";
+        stats.counter("serf_messages_untimely", help, untimely);
+        let help =
+            "Queries of Serf agents that were ignored because a filter was invalid or too complex.";
+        stats.counter("serf_filters_unread", help, filters_unread);
     }
 }
