@@ -9,7 +9,7 @@ import { milliseconds, spell, counted } from './text.js';
 export function subject(decision) {
   const member = decision.member ?? decision.conflict ?? decision.link_degraded ?? decision.link_restored ?? null;
   const received = decision.user_event ?? decision.query ?? decision.event_dropped ?? null;
-  const name = member?.name ?? received?.from ?? null;
+  const name = member?.name ?? (received?.from || null);
   const change = decision.member?.change ?? null;
   const about = name ?? decision.reconnect?.to ?? '';
   return { name, change, key: [decision.kind, decision.first, change, about, received?.ltime].join(' ') };

@@ -17,7 +17,7 @@ import { timeOf } from './timeline.js';
 const PROBLEMS = { event_dropped: 'dropped', events_missed: 'dropped', handler_failed: 'handler failed', gap: 'gap' };
 
 /** The start of the agent's sentence, which repeats the columns before it. */
-const REPEATED = /^sent the (?:event|query) "(?:[^"\\]|\\.)*"(?: with |, which was dropped: |$)/;
+const REPEATED = /^(?:sent|received from Serf) the (?:event|query) "(?:[^"\\]|\\.)*"(?: with |, which was dropped: |$)/;
 
 export class EventsView {
   #query = '';
@@ -72,7 +72,7 @@ function describe({ kind, decision }) {
   return {
     kind: PROBLEMS[kind] ?? (kind === 'query' ? 'query' : 'event'),
     name: received?.name ?? null,
-    from: received?.from ?? null,
+    from: received?.from || null,
     content: decision.text.replace(REPEATED, ''),
   };
 }

@@ -578,7 +578,7 @@ impl DecisionView {
                 Details::UserEvent(received)
                 | Details::Query(received)
                 | Details::EventDropped(received),
-            ) => Some(&received.from),
+            ) => Some(&received.from).filter(|from| !from.is_empty()),
             _ => self.link().map(|link| &link.name),
         };
         match name {

@@ -2,8 +2,11 @@
 
 use std::sync::Arc;
 
-use mingle::{Key, Keyring};
-use tracing::info;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use mingle::serf::{Agents, Heard, KeyAnswer, KeyRequest};
+use mingle::{Item, Key, Keyring};
+use tracing::{info, warn};
 
 use super::Agent;
 use crate::api::{KeyView, KeysRequest, KeysView};
@@ -42,15 +45,56 @@ pub(crate) async fn change(agent: &Arc<Agent>, request: KeysRequest) -> Result<K
     Ok(view(agent).await)
 }
 
+/// Carries out `serf keys`, one request at a time, until the node stops.
+pub(super) fn answer_serf(agent: Arc<Agent>) -> impl Future<Output = ()> {
+    let mut agents = Agents::listen(&agent.cluster);
+    async move {
+        while let Some(item) = agents.next().await {
+            let Item::Item(Heard::Keys(query, request)) = item else { continue };
+            let answer = match carry_out(&agent, &request).await {
+                Ok(keys) if request == KeyRequest::List => KeyAnswer::Keys(&keys).encode(),
+                Ok(_) => KeyAnswer::Done.encode(),
+                Err(failure) => {
+                    let why = crate::secrets::hide(failure.sentence());
+                    warn!(target: TARGET, from = query.from, %why, "refused a request of \"serf keys\"");
+                    KeyAnswer::Failed(&why).encode()
+                }
+            };
+            // It fails only if the node has stopped.
+            let _ = Agents::answer(&agent.cluster, &query, &answer);
+        }
+    }
+}
+
+/// Returns the keys before the change in base64.
+async fn carry_out(agent: &Agent, request: &KeyRequest) -> Result<Vec<String>, Failure> {
+    let (held, text) = (agent.cluster.list_keys(), |key: &Key| STANDARD.encode(key.as_bytes()));
+    match request {
+        _ if held.is_empty() => return Err(unencrypted()),
+        KeyRequest::Install(key) => apply(agent, &KeysRequest::Install(text(key))).await?,
+        KeyRequest::Use(key) => apply(agent, &KeysRequest::Use(text(key))).await?,
+        KeyRequest::Remove(key) if held.contains(key) => {
+            apply(agent, &KeysRequest::Remove(text(key))).await?;
+        }
+        // An operator repeats a removal that has failed on another member.
+        KeyRequest::Remove(_) | KeyRequest::List => {}
+    }
+    Ok(held.iter().map(text).collect())
+}
+
+fn unencrypted() -> Failure {
+    Failure::Failed(
+        "the agent does not encrypt; start it with --encrypt or --keyring-file".to_owned(),
+    )
+}
+
 async fn apply(agent: &Agent, request: &KeysRequest) -> Result<(), Failure> {
     check(request)?;
     let changing = agent.changing.lock().await;
     let held = Keyring::new(agent.cluster.list_keys());
     let mut ring = held.clone();
     if ring.is_empty() {
-        return Err(Failure::Failed(
-            "the agent does not encrypt; start it with --encrypt or --keyring-file".to_owned(),
-        ));
+        return Err(unencrypted());
     }
     if let KeySource::PassphraseFile(_) = changing.key_source {
         return Err(Failure::Failed(

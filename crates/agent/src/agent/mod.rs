@@ -177,6 +177,7 @@ impl Agent {
             async move { agent.feed.run(agent.cluster.events(), || agent.status()).await },
         );
         self.messages.start();
+        tokio::spawn(keys::answer_serf(Arc::clone(self)));
         tokio::spawn(Arc::clone(&self.offers).run());
         tokio::spawn(services::why::answer(&self.cluster, Arc::clone(&self.offers)));
     }

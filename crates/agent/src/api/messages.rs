@@ -154,7 +154,7 @@ pub(crate) struct UserEventView {
     pub(crate) name: String,
     /// The content.
     pub(crate) payload: Payload,
-    /// The name of the member that sent it.
+    /// The name of the member that sent it; empty for an event of a Serf agent.
     pub(crate) from: String,
     /// The Lamport time: later than that of all events that the sender had seen.
     pub(crate) ltime: u64,
@@ -182,7 +182,7 @@ pub(crate) struct QueryView {
 pub(crate) struct ReceivedView {
     /// The name of the event or query.
     pub(crate) name: String,
-    /// The name of the member that sent it.
+    /// The name of the member that sent it; empty for an event of a Serf agent.
     pub(crate) from: String,
     /// The Lamport time.
     pub(crate) ltime: u64,

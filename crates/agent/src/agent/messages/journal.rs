@@ -53,7 +53,7 @@ impl Journal {
     pub(super) fn event(&self, sent: &ReceivedEvent) {
         let (UserEvent { name, ltime, payload }, from) = (&sent.event, &*sent.from);
         info!(target: TARGET, name, from, ltime, bytes = payload.len(), "received an event");
-        let text = format!("sent the event {name:?}{}", preview(payload));
+        let text = format!("{} the event {name:?}{}", verb(from), preview(payload));
         self.add("user_event", text, Details::UserEvent(received(name, from, *ltime)));
     }
 
@@ -68,7 +68,7 @@ impl Journal {
     pub(super) fn dropped(&self, sent: &ReceivedEvent, why: &str) {
         let (name, from, ltime) = (beginning(&sent.event.name), &*sent.from, sent.event.ltime);
         warn!(target: TARGET, name, from, ltime, why, "dropped an event");
-        let text = format!("sent the event {name:?}, which was dropped: {why}");
+        let text = format!("{} the event {name:?}, which was dropped: {why}", verb(from));
         self.add("event_dropped", text, Details::EventDropped(received(name, from, ltime)));
     }
 
@@ -89,6 +89,11 @@ impl Journal {
             self.feed.show(entry);
         }
     }
+}
+
+/// Begins the text about an event. It follows the name of the sender, which Serf's events lack.
+const fn verb(from: &str) -> &'static str {
+    if from.is_empty() { "received from Serf" } else { "sent" }
 }
 
 fn received(name: &str, from: &str, ltime: u64) -> ReceivedView {

@@ -1,6 +1,7 @@
 //! User events and queries: sends them to other agents, and passes received ones on to handlers and
 //! clients.
 
+mod asking;
 mod client;
 mod events;
 mod journal;

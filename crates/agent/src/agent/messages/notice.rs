@@ -1,8 +1,9 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use mingle::{Call, Member, RespondError};
+use mingle::{Member, RespondError};
 
+use super::asking::Asking;
 use super::wire::{Query, QueryAnswer, UserEvent};
 use crate::api::{Payload, QueryView, UserEventView};
 use crate::settings::handlers::{QUERY, USER};
@@ -16,7 +17,7 @@ pub(crate) enum Notice {
     Query(Arc<ReceivedQuery>),
 }
 
-/// A user event, with the name of the member that sent it.
+/// A user event, with the name of the member that sent it. That is empty for a Serf agent.
 #[derive(Debug)]
 pub(crate) struct ReceivedEvent {
     pub(crate) event: UserEvent,
@@ -67,7 +68,7 @@ impl From<&ReceivedEvent> for UserEventView {
 pub(crate) struct ReceivedQuery {
     /// The number by which clients answer it.
     pub(crate) id: u64,
-    pub(crate) call: Call<Query>,
+    pub(crate) call: Asking,
     is_answered: AtomicBool,
     /// The dialect of the asking member.
     dialect: Option<u8>,
@@ -76,7 +77,7 @@ pub(crate) struct ReceivedQuery {
 }
 
 impl ReceivedQuery {
-    pub(super) fn new(id: u64, call: Call<Query>, dialect: Option<u8>) -> Self {
+    pub(super) fn new(id: u64, call: Asking, dialect: Option<u8>) -> Self {
         Self { id, call, dialect, is_answered: AtomicBool::new(false), failure: Mutex::default() }
     }
 

@@ -4,9 +4,11 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use mingle::{Call, Events, Item, Received, Requests, Subscriber};
+use mingle::serf::{Agents, Heard};
+use mingle::{Events, Item, Received, Requests, Subscriber};
 use tokio::task::coop::consume_budget;
 
+use super::asking::Asking;
 use super::members::Members;
 use super::notice::{Notice, ReceivedEvent, ReceivedQuery};
 use super::order::Order;
@@ -19,7 +21,7 @@ impl Messages {
         // Subscribe before the task runs, so that no message arrives without a subscriber.
         let (batches, unstamped) = (self.cluster.subscribe(), self.cluster.subscribe());
         let (stamps, queries) = (self.cluster.requests(), self.cluster.requests());
-        let changes = self.cluster.events();
+        let (changes, agents) = (self.cluster.events(), Agents::listen(&self.cluster));
         let work = lock(&self.work).take().expect("an agent starts only once");
         let Work { queued, flushes: [of_events, of_changes] } = work;
         let messages = Arc::clone(self);
@@ -37,6 +39,7 @@ impl Messages {
                 messages.events(batches, unstamped, of_events),
                 messages.stamps(stamps),
                 messages.queries(queries),
+                messages.of_serf(agents),
                 messages.changes(changes, of_changes),
             );
         });
@@ -117,12 +120,29 @@ impl Messages {
 
     async fn queries(&self, mut queries: Requests<Query>) {
         while let Some(call) = queries.next().await {
-            self.take_query(call);
+            self.take_query(Asking::Member(call));
             consume_budget().await;
         }
     }
 
-    fn take_query(&self, call: Call<Query>) {
+    async fn of_serf(&self, mut agents: Agents) {
+        while let Some(item) = agents.next().await {
+            match self.unless_gap(item) {
+                Some(Heard::Event(event)) => {
+                    let event =
+                        UserEvent { name: event.name, ltime: event.time, payload: event.payload };
+                    self.take_event(ReceivedEvent { event, from: Arc::default() });
+                }
+                Some(Heard::Query(query)) => {
+                    self.take_query(Asking::of_serf(self.cluster.clone(), query));
+                }
+                _ => {}
+            }
+            consume_budget().await;
+        }
+    }
+
+    fn take_query(&self, call: Asking) {
         self.query_clock.witness(call.ltime);
         if let Err(reason) = wire::check(&call.name, &call.payload) {
             self.refused.fetch_add(1, Ordering::Relaxed);
