@@ -690,7 +690,10 @@ pub enum RequestError {
         text: String,
     },
     /// The protocol versions of a node do not match those of the cluster.
-    #[error("{node} speaks a protocol version that others in this cluster do not understand")]
+    #[error(
+        "{node} speaks a protocol version that others in this cluster do not understand; to join a \
+         program on memberlist other than Serf, use --delegate none or Builder::delegate"
+    )]
     Versions {
         /// The first such node.
         node: Arc<str>,
