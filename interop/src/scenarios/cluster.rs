@@ -84,14 +84,18 @@ impl Kit<'_> {
         name: &str,
         join: &[SocketAddr],
     ) -> Result<SerfAgent> {
-        let options = SerfOptions {
+        SerfAgent::start(self.context, version, &self.serf_options(name, join)?)
+    }
+
+    /// Returns options for a Serf agent of this cluster.
+    pub(super) fn serf_options(&self, name: &str, join: &[SocketAddr]) -> Result<SerfOptions> {
+        Ok(SerfOptions {
             bind: Some(free_address(self.setting.ip)?),
             key: self.key(),
             compression: self.setting.peers,
             join: join.to_vec(),
             ..SerfOptions::named(name).tag(ROLE, name)
-        };
-        SerfAgent::start(self.context, version, &options)
+        })
     }
 
     /// Starts a memberlist node that has not joined others.

@@ -143,7 +143,7 @@ fn wait_for_goodbye(go: &GoPeer, name: &str) -> Result<()> {
 }
 
 /// Waits until each view shows the others as alive. Members from earlier steps do not matter.
-fn wait_until_met(views: &[&dyn View]) -> Result<()> {
+pub(super) fn wait_until_met(views: &[&dyn View]) -> Result<()> {
     for view in views {
         for other in views {
             wait_for(*view, other.name(), MemberState::Alive)?;

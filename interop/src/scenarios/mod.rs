@@ -10,6 +10,7 @@ mod names;
 mod record;
 mod refusals;
 mod released;
+mod serf_gossip;
 mod timeouts;
 mod upgrade;
 
@@ -162,6 +163,11 @@ pub const SCENARIOS: &[Scenario] = &[
         name: "serf-goodbyes",
         shows: "both serfs see a leaving mingle agent as left and never as failed, mingle sees them as leaving and left, and each prunes for the other",
         run: goodbyes::between_serf_and_mingle,
+    },
+    Scenario {
+        name: "serf-gossip",
+        shows: "among many mingle agents, serf's events, queries, changes of keys and force-leave reach all members once",
+        run: serf_gossip::among_mingle_agents,
     },
     Scenario {
         name: "serf-name-conflict",
