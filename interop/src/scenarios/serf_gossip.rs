@@ -144,6 +144,8 @@ impl Cluster<'_> {
             list.contains(&format!("[{all}/{all}]")) && list.contains(&new) && !list.contains(&old),
             "{list}"
         );
+        let is_warned = self.agents[0].logs()?.contains("a restart would undo");
+        ensure!(is_warned, "an agent without a keyring file does not warn");
         Ok(())
     }
 

@@ -53,7 +53,12 @@ pub(super) fn answer_serf(agent: Arc<Agent>) -> impl Future<Output = ()> {
             let Item::Item(Heard::Keys(query, request)) = item else { continue };
             let answer = match carry_out(&agent, &request).await {
                 Ok(keys) if request == KeyRequest::List => KeyAnswer::Keys(&keys).encode(),
-                Ok(_) => KeyAnswer::Done.encode(),
+                Ok(_) => {
+                    if agent.changing.lock().await.key_source == KeySource::Given {
+                        warn!(target: TARGET, "a restart would undo the change of \"serf keys\"; update --encrypt, or use --keyring-file");
+                    }
+                    KeyAnswer::Done.encode()
+                }
                 Err(failure) => {
                     let why = crate::secrets::hide(failure.sentence());
                     warn!(target: TARGET, from = query.from, %why, "refused a request of \"serf keys\"");

@@ -101,7 +101,8 @@ async fn serf_agents_and_mingle_nodes_prune_for_each_other() {
     node.forget("node-4").await.unwrap();
     let prune = b"\xa4Node\xa6node-4\xa5Prune\xc3";
     while !next(&mut messages, b"\0\x83\xa5LTime").await.ends_with(prune) {}
-    let prune = b"\0\x83\xa5LTime\x05\xa4Node\xa6node-5\xa5Prune\xc3";
+    // Only an intent that is later than the member's own counts, as for Serf.
+    let prune = b"\0\x83\xa5LTime\xce\xff\xff\xff\xff\xa4Node\xa6node-5\xa5Prune\xc3";
     agent.send("node-1", prune.to_vec()).await.unwrap();
     let has_forgotten = |node: &Cluster| node.member("node-5").is_none();
     eventually("both forget it", 10, || has_forgotten(node) && has_forgotten(other)).await;

@@ -158,7 +158,7 @@ impl Serf {
         self.outputs.pop_front()
     }
 
-    /// Returns the next event or query for the application. Each comes once.
+    /// Returns the next event or query for the application. Each comes once in a run.
     pub fn poll_heard(&mut self) -> Option<Heard> {
         self.heard.pop_front()
     }
