@@ -24,16 +24,18 @@ pub(super) fn consul(http: SocketAddr) -> SocketAddr {
 pub(super) fn run(agent: &MingleAgent, number: usize) -> Result<()> {
     // Each name is new, so that nothing may be kept for it.
     let name = format!("job-{number}");
+    // On WebSocket, an agent has none to give to its services.
+    let address = agent.http().ip();
     match number % 16 {
         0 => {
+            let id = format!("job-{}", number / 16 % 8);
             let check = json!({ "ttl": "1h", "DeregisterCriticalServiceAfter": "100ms" });
-            let job =
-                json!({ "name": name, "id": format!("job-{}", number / 16 % 8), "check": check });
+            let job = json!({ "name": name, "id": id, "address": address, "check": check });
             request(agent, "PUT /v1/agent/service/register", &job.to_string())
         }
         // This one stays, with a new definition for the others to fetch.
         1 => {
-            let lasting = json!({ "name": "lasting", "tags": [name] });
+            let lasting = json!({ "name": "lasting", "address": address, "tags": [name] });
             request(agent, "PUT /v1/agent/service/register", &lasting.to_string())
         }
         2 => agent.text("/v1/services/agent/why").map(drop),

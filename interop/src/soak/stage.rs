@@ -76,7 +76,7 @@ impl Stage {
             // With the default of a day, no run would see a member forgotten.
             "--reap-time=5m".to_owned(),
             "--rest-time=10s".to_owned(),
-            format!("--service=agent:{},http=/healthz", http.port()),
+            format!("--service=agent:{},address={},http=/healthz", http.port(), http.ip()),
             format!("--dns={}", services::dns(http)),
             format!("--consul-api={}", services::consul(http)),
         ];

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::future::pending;
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -28,6 +29,8 @@ pub(crate) struct Offers {
     cluster: Cluster,
     services: Services,
     table: Mutex<Table>,
+    /// `true` if the agent's address only stands for its URL, so that no client can connect to it.
+    pub(crate) has_url: AtomicBool,
     /// Wakes [`Offers::run`] after a check has changed its status.
     changed: Arc<Notify>,
     /// The file in the folder of `--state`. It is locked while it is written.
@@ -91,6 +94,7 @@ impl Offers {
             cluster,
             services,
             table: Mutex::default(),
+            has_url: AtomicBool::default(),
             changed: Arc::default(),
             file,
             written: Mutex::default(),
@@ -319,6 +323,15 @@ impl Offers {
         let mut table = lock(&self.table);
         let mut new = table.clone();
         let result = change(&mut new)?;
+        if self.has_url.load(Ordering::Relaxed)
+            && let Some((id, _)) =
+                new.iter().find(|(_, it)| it.definition.service.address.is_none())
+        {
+            return Err(Error::invalid(format!(
+                "the service {id:?} has no address, and with --transport websocket the agent advertises \
+                 only a URL; give it address=IP"
+            )));
+        }
         Definition::check_together(new.values().map(|it| &*it.definition))
             .map_err(Error::invalid)?;
         self.services
