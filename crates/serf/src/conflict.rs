@@ -1,4 +1,4 @@
-//! The answer to an agent that asks who owns a name (Serf's `handleConflict`).
+//! The answer to an agent's query about the owner of a name (Serf's `handleConflict`).
 
 use mingle_proto::Member;
 use mingle_wire::State;

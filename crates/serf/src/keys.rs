@@ -5,7 +5,7 @@ use mingle_wire::msgpack::{ReadError, Reader, Writer};
 
 use crate::message::kind;
 
-/// What `serf keys` asks each member to do. Answer with [`KeyAnswer::encode`].
+/// A request of `serf keys` to each member. Answer with [`KeyAnswer::encode`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KeyRequest {
     /// Decrypt with this key too.

@@ -109,7 +109,7 @@ impl Services {
         self.change(|own| own.remove(id).map(drop).ok_or_else(|| Error::Unknown(id.to_owned())))
     }
 
-    /// Waits until the last change of this node's services is on its way to all members. That takes up
+    /// Waits until the last change of this node's services is on its way to all members. The wait is up
     /// to a second if there were several.
     ///
     /// # Errors

@@ -52,7 +52,7 @@ impl Task {
         Self { shared, events, requests, pongs: None, fetches: JoinSet::new(), is_cut_off: false }
     }
 
-    /// Runs until the node stops, or until `closed` completes. That withdraws the services.
+    /// Runs until the node stops, or until `closed` completes. In the second case it withdraws the services.
     pub(crate) async fn run(mut self, closed: oneshot::Receiver<()>) {
         let shared = Arc::clone(&self.shared);
         tokio::select! {

@@ -115,7 +115,7 @@ impl Agents {
         self.all[host as usize] = Some(agent);
     }
 
-    /// Returns the time and the content of an answer, or `None` if there is none.
+    /// Returns the time and the content of an answer, or `None` if no answer comes in time.
     fn ask(&mut self, host: u32, fetch: &Fetch) -> Option<(Duration, Vec<Vec<u8>>)> {
         let peer = labelled(&fetch.from)?;
         let lists = self.all[peer as usize].as_ref()?.catalogue.definitions(&fetch.hashes);

@@ -17,7 +17,7 @@ pub(crate) enum Notice {
     Query(Arc<ReceivedQuery>),
 }
 
-/// A user event, with the name of the member that sent it. That is empty for a Serf agent.
+/// A user event, with the name of the member that sent it. The name is empty for a Serf agent.
 #[derive(Debug)]
 pub(crate) struct ReceivedEvent {
     pub(crate) event: UserEvent,

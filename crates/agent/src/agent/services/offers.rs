@@ -35,7 +35,7 @@ pub(crate) struct Offers {
     changed: Arc<Notify>,
     /// The file in the folder of `--state`. It is locked while it is written.
     file: Option<Mutex<PathBuf>>,
-    /// What a restart would find there.
+    /// The content of that file after its last successful write.
     written: Mutex<Saved>,
     /// The reason why the file lacks the last changes.
     unsaved: Mutex<Option<String>>,
