@@ -15,7 +15,7 @@ use crate::{conflict, filter};
 const INTERNAL: &str = "_serf_";
 /// The bytes of the budget for the answer to a query, and again for each filter.
 pub(super) const QUERY_COST: usize = 512;
-/// The most members through which an answer is sent too. Serf's commands have the same limit.
+/// The most members through which an answer is sent too. A peer chooses the number, and each costs a packet.
 const MAX_RELAYS: u8 = 5;
 
 impl Serf {
