@@ -44,6 +44,9 @@ pub(super) struct OwnExchange {
     incarnation: Incarnation,
 }
 
+/// The beginning of the state that Serf adds to a push/pull.
+const SERF_STATE: &[u8] = b"\x02\x86\xaaEventLTime";
+
 impl Node {
     /// Handles a view that answers an exchange of ours.
     pub(super) fn on_view_answer(
@@ -153,7 +156,8 @@ impl Node {
 
     fn emit_user_state(&mut self, from: SocketAddr, join: bool, state: Vec<u8>) {
         if !state.is_empty() {
-            self.user_states = true;
+            // Nodes send Serf's state only while its agents are members, and those prevent skipping.
+            self.user_states |= self.edition < Edition::V6 || !state.starts_with(SERF_STATE);
             self.emit(Event::UserState { from, join, state });
         }
     }
