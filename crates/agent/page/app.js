@@ -5,6 +5,7 @@ import { readAddress, writeAddress } from './address.js';
 import { showAlone } from './alone.js';
 import { Announcer } from './announce.js';
 import { getJson } from './api.js';
+import { bearingsOf, FAR_MS } from './bearings.js';
 import { Charts } from './charts.js';
 import { Detail } from './detail.js';
 import { byId } from './dom.js';
@@ -51,6 +52,8 @@ const showMap = paced(() => {
 const moved = new Set();
 /** The most members that the map redraws at once. */
 const MAX_MOVED = 600;
+/** The time from which the coordinates are fetched again. */
+let nextBearings = 0;
 /** The element that had the focus before the details of a member were opened. */
 let openedFrom = null;
 
@@ -71,6 +74,7 @@ function show() {
   if (changed.status) {
     header.showStatus(model.status);
     charts.render(model.samples);
+    void fetchBearings();
   }
   views.update(changed);
   announcer.announce(changed.decisions);
@@ -127,6 +131,18 @@ async function fetchRest() {
     showSoon();
   } catch {
     // The stream reports a lost agent, and a new snapshot fetches this again.
+  }
+}
+
+/** Fetches the coordinates once a minute, but only if they can change the map. The agent asks other members for them. */
+async function fetchBearings() {
+  if (document.hidden || views.name !== 'members' || !model.self || performance.now() < nextBearings) return;
+  if (![...model.members.values()].some((member) => (member.rtt_ms ?? 0) >= FAR_MS)) return;
+  nextBearings = performance.now() + 60_000;
+  try {
+    map.turn(bearingsOf((await getJson('/v1/coordinates')).coordinates, model.self.name));
+  } catch {
+    // The members keep their directions.
   }
 }
 

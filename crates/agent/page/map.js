@@ -18,6 +18,7 @@ export class NetworkMap {
   #scale = new Scale();
   #nodes = new Map();
   #members = new Map();
+  #bearings = new Map();
   #made = 0;
   #size = 1;
   /** The size of a pixel in units of the drawing. */
@@ -57,6 +58,13 @@ export class NetworkMap {
     for (const name of this.#nodes.keys()) if (!this.#isShown(name)) this.#remove(name);
     for (const name of members.keys()) this.#draw(name);
     this.#settle();
+  }
+
+  /** Sets the directions of the members that are far away, and redraws all. */
+  turn(bearings) {
+    this.#bearings = bearings;
+    for (const node of this.#nodes.values()) node.member = null;
+    this.rebuild(this.#members, this.#own);
   }
 
   /** Redraws the members that changed. */
@@ -105,7 +113,7 @@ export class NetworkMap {
     const member = this.#members.get(name);
     const node = this.#nodes.get(name) ?? this.#add(name);
     if (node.member === member) return;
-    Object.assign(node, placeOf(this.#scale, member), { member });
+    Object.assign(node, placeOf(this.#scale, member, this.#bearings.get(name)), { member });
     setAttribute(node.node, 'd', shapeOf(member.state, node.x, node.y, this.#size));
     setAttribute(node.node, 'class', member.state);
     setAttribute(node.node, 'aria-label', describe(member));

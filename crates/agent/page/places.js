@@ -55,9 +55,13 @@ export class Scale {
   }
 }
 
-/** Returns the position of a member on the map. */
-export function placeOf(scale, member) {
-  const [angle, radius] = [angleOf(member.name), scale.radius(member.rtt_ms)];
+/** The share of the circle over which the members of one site are spread, so that they do not cover each other. */
+const SPREAD = 0.1;
+
+/** Returns the position of a member on the map. Only a member that is far away has a bearing. */
+export function placeOf(scale, member, bearing) {
+  const [byName, radius] = [angleOf(member.name), scale.radius(member.rtt_ms)];
+  const angle = bearing === undefined ? byName : (bearing + (byName - Math.PI) * SPREAD + 2 * Math.PI) % (2 * Math.PI);
   return { angle, x: radius * Math.cos(angle), y: radius * Math.sin(angle) };
 }
 

@@ -5,7 +5,9 @@
 
 pub(crate) mod council;
 mod events;
+pub(crate) mod keys;
 mod messages;
+pub(crate) mod network;
 mod problem;
 pub(crate) mod services;
 mod stores;

@@ -11,11 +11,13 @@ mod error;
 mod exit;
 mod http;
 mod listener;
+mod mdns;
 mod output;
 mod process;
 #[cfg(test)]
 mod reference;
 mod secrets;
+mod serf_rpc;
 mod settings;
 
 use std::ffi::OsString;
@@ -23,7 +25,7 @@ use std::process::ExitCode;
 
 use crate::agent::reload::Source;
 use crate::commands::{
-    about, council, lock, members, messages, monitor, services, stores, top, why,
+    about, council, lock, members, messages, monitor, network, services, stores, top, why,
 };
 use crate::exit::Failure;
 use crate::settings::cli::Command;
@@ -67,7 +69,9 @@ fn run(Parsed { cli, settings }: Parsed, line: Vec<OsString>) -> Result<ExitCode
         Command::Info(args) => commands::info(&args)?,
         Command::Why(args) => why::why(&args)?,
         Command::Tags(args) => commands::tags(&args)?,
-        Command::Keys(args) => commands::keys(args)?,
+        Command::Rtt(args) => network::rtt(&args)?,
+        Command::Reachability(args) => network::reachability(&args)?,
+        Command::Keys(args) => commands::keys::keys(args)?,
         Command::Keygen(args) => keys::generate(&args)?,
         Command::Reload(args) => commands::reload(&args)?,
         Command::Completions(args) => about::completions(&args)?,

@@ -22,7 +22,7 @@ use crate::joining::peers::Peers;
 use crate::packets::bundles::{BUNDLE_SIZE, Bundle, Bundler, Destination};
 use crate::packets::sealer::Sealer;
 use crate::packets::sender::PacketSender;
-use crate::queues::fanout::Topic;
+use crate::queues::fanout::{Subscription, Topic};
 use crate::refusals::Refusals;
 use crate::stats::{Stats, Tallies, Tally};
 use crate::streams::connector::Connector;
@@ -56,6 +56,8 @@ pub(crate) struct Published {
     pub(crate) user_states: Topic<PeerState>,
     pub(crate) pongs: Topic<Pong>,
     pub(crate) serf: Topic<Heard>,
+    /// Keeps the events that a restarted node has missed for its first listener, which may come after the join.
+    pub(crate) serf_since_start: Mutex<Option<Subscription<Heard>>>,
     pub(crate) repetitions: Repetitions,
 }
 
@@ -122,6 +124,7 @@ impl Published {
             user_states: Topic::new(),
             pongs: Topic::new(),
             serf: Topic::new(),
+            serf_since_start: Mutex::default(),
             repetitions: Repetitions::default(),
         }
     }

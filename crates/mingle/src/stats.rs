@@ -105,7 +105,7 @@ tallies! {
     UserStatesMissed = "user_states_missed",
     /// Events dropped because a subscriber of `Cluster::events` was too slow.
     EventsMissed = "events_missed",
-    /// Events and queries of Serf agents dropped because a subscriber was too slow.
+    /// Named events and queries dropped because a listener was too slow.
     SerfMessagesMissed = "serf_messages_missed",
     /// Answers to pings dropped because a subscriber was too slow.
     PongsMissed = "pongs_missed",

@@ -11,8 +11,9 @@ use mingle_wire::msgpack::Reader;
 use mingle_wire::{Envelope, Key, Keyring, Scratch, StreamMessage, Versions, memberlist};
 
 use crate::message::{IntentKind, Message, QueryMessage, Relay};
+use crate::positions::Positions;
 use crate::state::State;
-use crate::{KeyAnswer, KeyRequest, Query, Serf, conflict, filter};
+use crate::{Clocks, Coordinate, KeyAnswer, KeyRequest, Query, Serf, Snapshot, conflict, filter};
 
 /// Returns the last user message in a packet captured from real Serf agents.
 fn captured(file: &str) -> Vec<u8> {
@@ -126,8 +127,9 @@ fn an_answer_fills_the_limit_of_serf_and_no_more() {
     assert_eq!(query.answer(&vec![0; query.room()]).unwrap()[0].payload.len(), 1024);
     assert_eq!(query.answer(&vec![0; query.room() + 1]), None);
     let query = Query { local: "n".repeat(255), time: u64::MAX, id: u32::MAX, ..query };
-    let (keys, reason) = (vec!["k".repeat(44); 99], "ü".repeat(999));
-    for answer in [KeyAnswer::Keys(&keys), KeyAnswer::Failed(&reason)] {
+    let (keys, reason) = ("k".repeat(44), "ü".repeat(999));
+    for count in [0, 1, 12, 99] {
+        let answer = KeyAnswer { is_done: true, message: &reason, keys: vec![&keys; count] };
         assert!(answer.encode().len() <= query.room());
     }
 }
@@ -137,7 +139,10 @@ fn requests_about_keys_decode_and_their_answers_have_the_bytes_of_an_agent() {
     let request = |verb: &str| {
         let payload = captured(&format!("enc32-query-{verb}.bin"));
         let query = query_in(&payload);
-        KeyRequest::decode(str::from_utf8(query.name).unwrap(), query.payload).unwrap().unwrap()
+        let name = str::from_utf8(query.name).unwrap();
+        let request = KeyRequest::decode(name, query.payload).unwrap().unwrap();
+        assert_eq!(request.encode(), (name, query.payload.to_vec()));
+        request
     };
     let all = ["install-key", "use-key", "remove-key", "list-keys"].map(request);
     let [
@@ -151,17 +156,88 @@ fn requests_about_keys_decode_and_their_answers_have_the_bytes_of_an_agent() {
     };
     assert!(new == used && new != old);
     assert!(KeyRequest::decode("_serf_use-key", b"\x07\x81\xa3Key\xa1x").unwrap().is_err());
-    let key = ["AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=".to_owned()];
-    for (file, answer) in [
-        ("enc32-keyresponse-ok.bin", KeyAnswer::Done),
-        ("enc32-keyresponse-list.bin", KeyAnswer::Keys(&key)),
-        ("keyresponse-error.bin", KeyAnswer::Failed("Keyring is empty (encryption not enabled)")),
+    let key = "AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=";
+    for (file, is_done, message, keys) in [
+        ("enc32-keyresponse-ok.bin", true, "", vec![]),
+        ("enc32-keyresponse-list.bin", true, "", vec![key]),
+        ("keyresponse-error.bin", false, "Keyring is empty (encryption not enabled)", vec![]),
     ] {
-        assert_eq!(
-            answer.encode().escape_ascii().to_string(),
-            asked_for(&captured(file)).1.escape_ascii().to_string()
-        );
+        let (answer, response) = (KeyAnswer { is_done, message, keys }, captured(file));
+        assert_eq!(answer.encode(), asked_for(&response).1, "{file}");
+        assert!(KeyAnswer::decode(&answer.encode()) == Some(answer.clone()), "{file}");
     }
+}
+
+#[test]
+fn events_queries_and_responses_have_the_bytes_of_an_agent() {
+    for file in [
+        "crc-userevent",
+        "crc-compound-userevents",
+        "crc-query",
+        "crc-query-filters-relay",
+        "query-ack",
+        "query-response",
+    ] {
+        let mut payload = captured(&format!("{file}.bin"));
+        // Newer agents write the timeout as a signed number. All read both forms.
+        if let Some(at) = payload.windows(8).position(|it| it == b"Timeout\xd2") {
+            payload[at + 7] = 0xce;
+        }
+        let encoded = match Message::decode(&payload) {
+            Some(Message::Event(event)) => event.encode(),
+            Some(Message::Query(query)) => query.encode(),
+            Some(Message::Response(response)) => response.encode(),
+            other => panic!("{other:?}"),
+        };
+        assert_eq!(encoded.escape_ascii().to_string(), payload.escape_ascii().to_string());
+    }
+}
+
+#[test]
+fn coordinates_have_the_bits_of_an_agent() {
+    // All numbers of the file in their order. A JSON parser may round the last bit differently.
+    let text = String::from_utf8(vector("golden/vivaldi-golden.json")).unwrap();
+    let words = text.split(|c: char| c.is_whitespace() || ",\"".contains(c));
+    let mut numbers = words.filter_map(|word| word.trim_start_matches('n').parse::<f64>().ok());
+    let coordinate = |numbers: &mut dyn Iterator<Item = f64>| {
+        let mut next = || numbers.next().unwrap();
+        Coordinate {
+            vector: std::array::from_fn(|_| next()),
+            error: next(),
+            adjustment: next(),
+            height: next(),
+        }
+    };
+    let nanos =
+        |number: Option<f64>| Duration::from_nanos(number.unwrap().to_string().parse().unwrap());
+    let (mut positions, mut steps) = (Positions::new(0), 0);
+    positions.vivaldi.own = coordinate(&mut numbers);
+    while let Some(name) = numbers.next() {
+        let (rtt, other) = (nanos(numbers.next()), coordinate(&mut numbers));
+        positions.update(&name.to_string(), other, rtt);
+        assert_eq!(positions.vivaldi.own, coordinate(&mut numbers), "{steps}");
+        assert_eq!(positions.vivaldi.own.distance(&other), nanos(numbers.next()), "{steps}");
+        steps += 1;
+    }
+    assert_eq!(steps, 60);
+    let ack = vector("packet/ack-coordinate.bin");
+    let Some(Ok(mingle_wire::Message::Ack(ack))) = memberlist::messages(&ack).next() else {
+        panic!()
+    };
+    assert_eq!(Coordinate::decode(ack.payload).unwrap().encode(), ack.payload);
+}
+
+#[test]
+fn a_captured_snapshot_has_members_and_clocks_until_the_agent_leaves() {
+    let text = String::from_utf8(vector("golden/snapshot.txt")).unwrap();
+    let Snapshot { members, clocks, damaged_lines } =
+        Snapshot::parse(text.split("leave").next().unwrap().as_bytes());
+    assert_eq!(
+        Vec::from_iter(members),
+        [("node-a".to_owned(), "127.0.0.1:17946".parse().unwrap())]
+    );
+    assert_eq!((clocks, damaged_lines), (Some(Clocks { event: 2, query: 4 }), 0));
+    assert_eq!(Snapshot::parse(text.as_bytes()), Snapshot::default());
 }
 
 /// Creates a member as other nodes see it.
@@ -245,6 +321,7 @@ fn no_damaged_capture_causes_a_panic() {
         "crc-query-filters-relay",
         "enc32-query-use-key",
         "relay-ack",
+        "query-response",
     ];
     let all = files.map(|file| captured(&format!("{file}.bin")));
     let (now, versions) = (Instant::ORIGIN, [1, 5, 2, 2, 5, 5]);
@@ -259,7 +336,7 @@ fn no_damaged_capture_causes_a_panic() {
         for (place, byte) in
             (0..whole.len()).flat_map(|at| b"\0\\[{\x9f\xc0\xcf\xdd\xff".map(|it| (at, it)))
         {
-            let (mut serf, mut damaged) = (Serf::new(&node), whole.to_vec());
+            let (mut serf, mut damaged) = (Serf::new(&node, None, 0), whole.to_vec());
             damaged[place] = byte;
             for bytes in [&whole[..place], &damaged] {
                 serf.merge(bytes);

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use mingle_wire::msgpack::{ReadError, Reader};
-use regex::bytes::RegexBuilder;
+use mingle_wire::msgpack::{ReadError, Reader, Writer};
+use regex::bytes::{Regex, RegexBuilder};
 
 /// The most memory of a compiled expression, in bytes. It is compiled on the node's task.
 const MAX_COMPILED: usize = 256 << 10;
@@ -31,16 +31,36 @@ pub(crate) fn selects(filter: &[u8], name: &str, tags: &BTreeMap<String, String>
                 },
             );
             read.ok()?;
-            is_match(expression, tags.get(tag).map_or("", String::as_str))
+            Some(Pattern::new(expression)?.is_match(tags.get(tag).map_or("", String::as_str)))
         }
         _ => None,
     }
 }
 
-fn is_match(expression: &str, value: &str) -> Option<bool> {
-    let regex =
-        RegexBuilder::new(&translate(expression)).octal(true).size_limit(MAX_COMPILED).build();
-    Some(regex.ok()?.is_match(value.as_bytes()))
+/// Returns the filter that selects one member.
+pub(crate) fn by_name(name: &str) -> Vec<u8> {
+    let mut filter = vec![0];
+    Writer::new(&mut filter).array(1).str(name);
+    filter
+}
+
+/// A regular expression in the syntax of Go, as the filters of Serf have it.
+#[derive(Clone, Debug)]
+pub struct Pattern(Regex);
+
+impl Pattern {
+    /// Returns `None` if the expression is invalid or too complex.
+    #[must_use]
+    pub fn new(expression: &str) -> Option<Self> {
+        let mut builder = RegexBuilder::new(&translate(expression));
+        builder.octal(true).size_limit(MAX_COMPILED).build().ok().map(Self)
+    }
+
+    /// Returns `true` if it matches a part of the text.
+    #[must_use]
+    pub fn is_match(&self, text: &str) -> bool {
+        self.0.is_match(text.as_bytes())
+    }
 }
 
 /// Rewrites an expression of Go where the crate `regex` would read it in another way.
@@ -133,11 +153,12 @@ mod tests {
             ("^[+--]$", ",", "a"),
             ("{a}b{,2}", "{a}b{,2}", "{a}b"),
         ] {
-            let results = [matching, other].map(|value| is_match(expression, value));
-            assert_eq!(results, [Some(true), Some(false)], "{expression}");
+            let results =
+                [matching, other].map(|value| Pattern::new(expression).unwrap().is_match(value));
+            assert_eq!(results, [true, false], "{expression}");
         }
         for unreadable in ["(", "[a", "\\", r"(\pL{100}){100}"] {
-            assert_eq!(is_match(unreadable, "a"), None, "{unreadable}");
+            assert!(Pattern::new(unreadable).is_none(), "{unreadable}");
         }
     }
 }

@@ -1,27 +1,29 @@
-//! The events and queries of Serf agents, as an application gets them.
+//! Events and queries, as an application gets them.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use mingle_wire::Address;
 
-use crate::keys::KeyRequest;
-use crate::message::{Relay, Response};
+use crate::message::{EventMessage, Relay, Response};
+use crate::snapshot::Clocks;
 
-/// Something that a Serf agent has sent to all members.
+/// Something for the application.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Heard {
-    /// The result of `serf event`.
-    Event(UserEvent),
-    /// The result of `serf query`, if its filters select this node. It has been acknowledged.
+    /// Store these times for the next run before you act on what follows.
+    Clocks(Clocks),
+    /// An event of any member.
+    Event(Arc<UserEvent>),
+    /// A query of an agent whose filters select this node. It has been acknowledged.
     Query(Query),
-    /// The result of `serf keys`. The payload of the query is empty.
-    Keys(Query, KeyRequest),
+    /// About so many events have passed that no member has any longer.
+    Missed(u64),
 }
 
-/// A named event. Serf does not say which agent has sent it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// A named event.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct UserEvent {
     /// The name. Peers choose it, so escape it before you show it.
@@ -30,6 +32,46 @@ pub struct UserEvent {
     pub time: u64,
     /// The content.
     pub payload: Vec<u8>,
+    /// The name of the sender; `None` if the event came through a Serf agent, which does not say that.
+    pub from: Option<Arc<str>>,
+    /// `true` if a later event with the same name may replace it.
+    pub may_coalesce: bool,
+    /// `true` if Serf's gossip carries it.
+    pub is_gossiped: bool,
+}
+
+impl UserEvent {
+    /// Creates an event that has not been sent.
+    pub fn new(name: impl Into<String>, payload: impl Into<Vec<u8>>) -> Self {
+        Self { name: name.into(), payload: payload.into(), ..Self::default() }
+    }
+
+    /// Returns the event of a mingle node as Serf's gossip has it.
+    pub(crate) fn message(&self) -> EventMessage<'_> {
+        let (name, payload) = (self.name.as_bytes(), &self.payload[..]);
+        EventMessage {
+            time: self.time,
+            name,
+            payload,
+            may_coalesce: self.may_coalesce,
+            is_marked: true,
+        }
+    }
+}
+
+/// An event or a query is too long for Serf agents.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TooLong {
+    /// The bytes of the encoded message.
+    pub length: usize,
+    /// The most that agents take.
+    pub limit: usize,
+}
+
+impl TooLong {
+    pub(crate) const fn check(length: usize, limit: usize) -> Result<(), Self> {
+        if length <= limit { Ok(()) } else { Err(Self { length, limit }) }
+    }
 }
 
 /// A named question.

@@ -10,7 +10,8 @@
 //! [`Serf::advance`] after each input of the node and at [`Serf::poll_timeout`], and then sends
 //! what [`Serf::poll_output`] returns. It adds [`Serf::state`] to each push/pull.
 //! [`Serf::poll_update`], [`Serf::poll_forced`] and [`Serf::poll_pruned`] return what the agents have
-//! announced about members, and [`Serf::poll_heard`] their events and queries.
+//! announced about members, and [`Serf::poll_heard`] the events and queries for the application.
+//! [`Serf::send_event`] and [`Serf::ask`] send its own to the agents.
 //!
 //! The messages are those of Serf's protocol versions 2 to 5.
 
@@ -18,7 +19,9 @@ mod budget;
 #[cfg(test)]
 mod captures;
 mod clock;
+mod coalescer;
 mod conflict;
+mod coordinate;
 mod filter;
 mod heard;
 mod keys;
@@ -26,10 +29,18 @@ mod leavers;
 mod machine;
 mod message;
 mod peers;
+mod positions;
+mod rotation;
+mod snapshot;
 mod state;
 mod statuses;
 mod window;
 
-pub use heard::{Heard, Packets, Query, UserEvent};
+pub use coordinate::Coordinate;
+pub use filter::Pattern;
+pub use heard::{Heard, Packets, Query, TooLong, UserEvent};
 pub use keys::{KeyAnswer, KeyRequest};
-pub use machine::{Counters, Serf};
+pub use machine::{Counters, INTERNAL, Question, Reaction, Reply, Serf};
+pub use peers::is_agent;
+pub use rotation::{Rotation, Step};
+pub use snapshot::{Clocks, Snapshot};

@@ -33,6 +33,7 @@ pub(crate) enum Message<'a> {
     Event(EventMessage<'a>),
     Query(QueryMessage<'a>),
     Relay(Relay<'a>),
+    Response(Response<'a>),
 }
 
 /// Announces that a member joins or leaves.
@@ -64,9 +65,12 @@ pub(crate) struct EventMessage<'a> {
     /// A string of Go, which need not be UTF-8.
     pub(crate) name: &'a [u8],
     pub(crate) payload: &'a [u8],
+    pub(crate) may_coalesce: bool,
+    /// `true` if a mingle node has sent it. Agents ignore the field, and gossip the same bytes.
+    pub(crate) is_marked: bool,
 }
 
-/// A query to all members.
+/// A query.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct QueryMessage<'a> {
     pub(crate) time: u64,
@@ -95,7 +99,7 @@ pub(crate) struct Relay<'a> {
 }
 
 /// The reaction of a member to a query.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Response<'a> {
     pub(crate) time: u64,
     pub(crate) id: u32,
@@ -118,6 +122,7 @@ impl<'a> Message<'a> {
             }
             kind::QUERY => query(reader).map(Self::Query),
             kind::RELAY => relay(reader).map(Self::Relay),
+            kind::RESPONSE => response(reader).map(Self::Response),
             _ => None,
         }
     }
@@ -128,7 +133,7 @@ impl<'a> Message<'a> {
             Self::Intent(Intent { time, .. })
             | Self::Event(EventMessage { time, .. })
             | Self::Query(QueryMessage { time, .. }) => Some(time),
-            Self::Relay(_) => None,
+            Self::Relay(_) | Self::Response(_) => None,
         }
     }
 }
@@ -160,11 +165,30 @@ impl<'a> EventMessage<'a> {
                 b"LTime" => event.time = reader.u64()?,
                 b"Name" => event.name = reader.bytes()?,
                 b"Payload" => event.payload = reader.bytes()?,
+                b"CC" => event.may_coalesce = reader.bool()?,
+                b"Mingle" => event.is_marked = reader.bool()?,
                 _ => reader.skip()?,
             }
             Ok(())
         })?;
         Ok(event)
+    }
+
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let mut bytes = vec![kind::EVENT];
+        let mut writer = Writer::new(&mut bytes);
+        writer.map(4 + usize::from(self.is_marked)).str("CC").bool(self.may_coalesce);
+        writer.str("LTime").u64(self.time).str("Name").bytes(self.name);
+        writer.str("Payload").bytes(self.payload);
+        if self.is_marked {
+            writer.str("Mingle").bool(true);
+        }
+        bytes
+    }
+
+    /// Returns what tells it from other events with the same time.
+    pub(crate) fn identity(&self) -> (Vec<u8>, Vec<u8>) {
+        (self.name.into(), self.payload.into())
     }
 }
 
@@ -227,6 +251,58 @@ const QUERY_FIELDS: [&str; 11] = [
     "SourceNode",
     "Timeout",
 ];
+
+impl QueryMessage<'_> {
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let flags =
+            if self.wants_ack { ACK } else { 0 } | if self.is_for_all { 0 } else { NO_BROADCAST };
+        let mut bytes = vec![kind::QUERY];
+        let mut writer = Writer::new(&mut bytes);
+        writer
+            .map(QUERY_FIELDS.len())
+            .str("Addr")
+            .bytes(self.respond_to.ip.as_bytes())
+            .str("Filters");
+        let _ =
+            if self.filters.is_empty() { writer.nil() } else { writer.array(self.filters.len()) };
+        for filter in &self.filters {
+            writer.bytes(filter);
+        }
+        writer
+            .str("Flags")
+            .u64(flags.into())
+            .str("ID")
+            .u64(self.id.into())
+            .str("LTime")
+            .u64(self.time);
+        writer.str("Name").bytes(self.name).str("Payload").bytes_or_nil(self.payload);
+        writer
+            .str("Port")
+            .u64(self.respond_to.port.into())
+            .str("RelayFactor")
+            .u64(self.relays.into());
+        writer.str("SourceNode").str(self.from);
+        writer.str("Timeout").i64(self.timeout.as_nanos().try_into().unwrap_or(i64::MAX));
+        bytes
+    }
+}
+
+fn response(mut reader: Reader<'_>) -> Option<Response<'_>> {
+    let (mut response, mut flags, mut payload) = (Response::default(), 0, &[][..]);
+    let fields = ["LTime", "ID", "From", "Flags", "Payload"];
+    let read = reader.structure(&fields, |reader, field| -> Result<(), ReadError> {
+        match field {
+            b"Flags" => flags = reader.u32()?,
+            b"From" => response.from = reader.str()?,
+            b"ID" => response.id = reader.u32()?,
+            b"LTime" => response.time = reader.u64()?,
+            b"Payload" => payload = reader.bytes()?,
+            _ => reader.skip()?,
+        }
+        Ok(())
+    });
+    read.is_ok().then_some(Response { answer: (flags & ACK == 0).then_some(payload), ..response })
+}
 
 fn relay(mut reader: Reader<'_>) -> Option<Relay<'_>> {
     let (mut ip, mut port, mut name) = (None, 0, "");

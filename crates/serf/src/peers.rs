@@ -20,7 +20,8 @@ const DIALECT: u8 = 2;
 const MAX_ROW: usize = 32;
 
 /// Returns `true` if a node with these version bytes looks like a Serf agent.
-pub(crate) const fn is_agent(versions: Versions) -> bool {
+#[must_use]
+pub const fn is_agent(versions: Versions) -> bool {
     speaks_serf(versions) && !Capabilities::of(versions).mingle
 }
 

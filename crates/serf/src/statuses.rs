@@ -7,7 +7,7 @@ use mingle_wire::State;
 
 use crate::message::{Intent, IntentKind};
 
-/// It has only members that the node knows, or knew at the last [`Statuses::tidy`].
+/// It has only members that the node knows.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Statuses(BTreeMap<Box<str>, (u64, IntentKind)>);
 
@@ -26,10 +26,8 @@ impl Statuses {
         is_latest
     }
 
-    pub(crate) fn tidy(&mut self, node: &Node) {
-        if self.0.len() > node.member_count() {
-            self.0.retain(|name, _| node.member(name).is_some());
-        }
+    pub(crate) fn remove(&mut self, name: &str) {
+        self.0.remove(name);
     }
 
     /// Returns the intents for a push/pull. A leave intent is among them only once its member has left,

@@ -1,24 +1,31 @@
 //! Remembers the latest events or queries, to tell new ones from copies.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::time::Duration;
+
+use mingle_proto::Instant;
 
 use crate::clock::Clock;
 
 /// The number of Lamport times that it covers (Serf's `EventBuffer` and `QueryBuffer`).
-const TIMES: u64 = 512;
+pub(crate) const TIMES: u64 = 512;
 /// The most memory in bytes. Any number of messages can have the same time.
 const MAX_BYTES: usize = 1 << 20;
 /// The memory of an entry besides its content.
 const OVERHEAD: usize = 64;
+/// The shortest time in which messages outside the gossip advance the clock among agents.
+const SLOW_TICK: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Debug)]
 pub(crate) struct Window<T> {
     pub(crate) clock: Clock,
-    /// The messages by time, each with its memory.
-    seen: BTreeMap<(u64, T), usize>,
+    /// The messages by time, each with its memory, and whether it has run without its sender's name.
+    seen: BTreeMap<(u64, T), (usize, bool)>,
     bytes: usize,
     /// The time before which messages may have been forgotten.
     floor: u64,
+    last_tick: Option<Instant>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,26 +37,47 @@ pub(crate) enum Seen {
 }
 
 impl<T: Ord> Window<T> {
-    pub(crate) const fn new() -> Self {
-        Self { clock: Clock::new(1), seen: BTreeMap::new(), bytes: 0, floor: 0 }
+    /// Creates a window whose clock is past this time.
+    pub(crate) const fn after(time: u64) -> Self {
+        Self {
+            clock: Clock::new(time + 1),
+            seen: BTreeMap::new(),
+            bytes: 0,
+            floor: 0,
+            last_tick: None,
+        }
+    }
+
+    /// Returns the time for a message outside the gossip. An agent that does not get it keeps its clock, and
+    /// the others drop its messages once they are [`TIMES`] ahead. So among agents, a burst shares one time.
+    pub(crate) fn tick_aside(&mut self, now: Instant, has_agents: bool) -> u64 {
+        if has_agents && self.last_tick.is_some_and(|last| now.since(last) < SLOW_TICK) {
+            return self.clock.time() - 1;
+        }
+        self.last_tick = Some(now);
+        self.clock.tick()
+    }
+
+    /// Sets whether a noted message has run, and returns what it was before.
+    pub(crate) fn set_run(&mut self, time: u64, message: T, has_run: bool) -> bool {
+        self.seen.get_mut(&(time, message)).is_some_and(|(_, it)| std::mem::replace(it, has_run))
     }
 
     /// Notes a message whose content has so many bytes.
     pub(crate) fn note(&mut self, time: u64, message: T, bytes: usize) -> Seen {
         self.clock.witness(time);
-        self.floor = self.floor.max(self.clock.time().saturating_sub(TIMES));
+        self.floor = self.floor.max((time + 1).saturating_sub(TIMES));
         if time < self.floor {
             return Seen::Perhaps;
         }
-        if self.seen.insert((time, message), bytes + OVERHEAD).is_some() {
-            return Seen::Before;
-        }
+        let Entry::Vacant(entry) = self.seen.entry((time, message)) else { return Seen::Before };
+        entry.insert((bytes + OVERHEAD, false));
         self.bytes += bytes + OVERHEAD;
         while let Some(oldest) = self.seen.first_entry()
             && (oldest.key().0 < self.floor || self.bytes > MAX_BYTES)
         {
             self.floor = self.floor.max(oldest.key().0 + 1);
-            self.bytes -= oldest.remove();
+            self.bytes -= oldest.remove().0;
         }
         Seen::Never
     }
@@ -67,7 +95,7 @@ mod tests {
 
     #[test]
     fn no_message_is_new_twice_whatever_is_forgotten() {
-        let mut window = Window::new();
+        let mut window = Window::after(0);
         for (time, message, bytes, expected) in [
             (5, 'a', 0, Never),
             (5, 'b', 0, Never),

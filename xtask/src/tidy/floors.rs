@@ -18,7 +18,7 @@ struct Floors {
 
 const AGENT: Floors = Floors {
     src: "crates/agent/src/",
-    order: "main demo commands daemon http consul dns listener agent \
+    order: "main demo commands daemon http consul dns serf_rpc mdns listener agent \
             process settings api output exit error secrets",
     upward: &[],
     // The commands are a client of the HTTP interface, and front ends do not know each other.
@@ -28,14 +28,17 @@ const AGENT: Floors = Floors {
         ("commands", "agent"),
         ("http", "consul"),
         ("http", "dns"),
+        ("http", "serf_rpc"),
         ("consul", "dns"),
+        ("consul", "serf_rpc"),
+        ("dns", "serf_rpc"),
     ],
 };
 
 /// Membership begins with `events`, so it knows neither messaging nor replication.
 const LIBRARY: Floors = Floors {
     src: "crates/mingle/src/",
-    order: "rumors cluster messaging replication \
+    order: "serf rumors cluster messaging replication \
             events tags driver disk streams shared packets user_messages history joining transport \
             refusals random error encryption addresses queues stats hidden histogram clock sync",
     // The state that all tasks share contains the limits and lanes of streams.

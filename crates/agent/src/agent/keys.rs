@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use mingle::serf::{Agents, Heard, KeyAnswer, KeyRequest};
+use mingle::serf::{KeyReport, KeyRequest};
 use mingle::{Item, Key, Keyring};
 use tracing::{info, warn};
 
@@ -45,34 +45,31 @@ pub(crate) async fn change(agent: &Arc<Agent>, request: KeysRequest) -> Result<K
     Ok(view(agent).await)
 }
 
-/// Carries out `serf keys`, one request at a time, until the node stops.
-pub(super) fn answer_serf(agent: Arc<Agent>) -> impl Future<Output = ()> {
-    let mut agents = Agents::listen(&agent.cluster);
+/// Carries out the requests of members, one at a time, until the node stops.
+pub(super) fn answer_members(agent: Arc<Agent>) -> impl Future<Output = ()> {
+    let mut queries = agent.messages.serf.key_queries();
     async move {
-        while let Some(item) = agents.next().await {
-            let Item::Item(Heard::Keys(query, request)) = item else { continue };
-            let answer = match carry_out(&agent, &request).await {
-                Ok(keys) if request == KeyRequest::List => KeyAnswer::Keys(&keys).encode(),
-                Ok(_) => {
-                    if agent.changing.lock().await.key_source == KeySource::Given {
-                        warn!(target: TARGET, "a restart would undo the change of \"serf keys\"; update --encrypt, or use --keyring-file");
-                    }
-                    KeyAnswer::Done.encode()
+        while let Some(item) = queries.next().await {
+            let Item::Item(query) = item else { continue };
+            let result = carry_out(&agent, query.request()).await;
+            let result =
+                result.map_err(|failure| crate::secrets::hide(failure.sentence()).into_owned());
+            let (from, is_change) = (query.from(), *query.request() != KeyRequest::List);
+            match &result {
+                Err(why) if is_change => {
+                    warn!(target: TARGET, from, why, "refused to change the keys");
                 }
-                Err(failure) => {
-                    let why = crate::secrets::hide(failure.sentence());
-                    warn!(target: TARGET, from = query.from, %why, "refused a request of \"serf keys\"");
-                    KeyAnswer::Failed(&why).encode()
+                Ok(KeyReport { warning: Some(why), .. }) if is_change => {
+                    warn!(target: TARGET, from, "{why}");
                 }
-            };
-            // It fails only if the node has stopped.
-            let _ = Agents::answer(&agent.cluster, &query, &answer);
+                Ok(_) | Err(_) => {}
+            }
+            query.answer(&result);
         }
     }
 }
 
-/// Returns the keys before the change in base64.
-async fn carry_out(agent: &Agent, request: &KeyRequest) -> Result<Vec<String>, Failure> {
+async fn carry_out(agent: &Agent, request: &KeyRequest) -> Result<KeyReport, Failure> {
     let (held, text) = (agent.cluster.list_keys(), |key: &Key| STANDARD.encode(key.as_bytes()));
     match request {
         _ if held.is_empty() => return Err(unencrypted()),
@@ -84,10 +81,21 @@ async fn carry_out(agent: &Agent, request: &KeyRequest) -> Result<Vec<String>, F
         // An operator repeats a removal that has failed on another member.
         KeyRequest::Remove(_) | KeyRequest::List => {}
     }
-    Ok(held.iter().map(text).collect())
+    let warning = match agent.changing.lock().await.key_source {
+        KeySource::KeyringFile(_) => None,
+        KeySource::Given => Some(
+            "a restart would undo changes of the keys; use --keyring-file instead of --encrypt",
+        ),
+        KeySource::PassphraseFile(_) => Some(PASSPHRASE),
+    };
+    let keys = if *request == KeyRequest::List { held } else { Vec::new() };
+    Ok(KeyReport { keys, warning: warning.map(str::to_owned) })
 }
 
-fn unencrypted() -> Failure {
+const PASSPHRASE: &str =
+    "the keys come from --passphrase-file; change that file, and run \"mingle reload\"";
+
+pub(super) fn unencrypted() -> Failure {
     Failure::Failed(
         "the agent does not encrypt; start it with --encrypt or --keyring-file".to_owned(),
     )
@@ -97,15 +105,12 @@ async fn apply(agent: &Agent, request: &KeysRequest) -> Result<(), Failure> {
     check(request)?;
     let changing = agent.changing.lock().await;
     let held = Keyring::new(agent.cluster.list_keys());
-    let mut ring = held.clone();
+    let (mut ring, all) = (held.clone(), agent.cluster.list_keys());
     if ring.is_empty() {
         return Err(unencrypted());
     }
     if let KeySource::PassphraseFile(_) = changing.key_source {
-        return Err(Failure::Failed(
-            "the keys come from --passphrase-file; change that file, and run \"mingle reload\""
-                .to_owned(),
-        ));
+        return Err(Failure::Failed(PASSPHRASE.to_owned()));
     }
     let result = match request {
         KeysRequest::Install(text) => {
@@ -114,8 +119,8 @@ async fn apply(agent: &Agent, request: &KeysRequest) -> Result<(), Failure> {
             agent.ciphers.check(&key).map_err(|error| Failure::Invalid(error.to_string()))?;
             ring.add(key)
         }
-        KeysRequest::Use(text) => ring.use_key(&find(&ring, text)?),
-        KeysRequest::Remove(text) => ring.remove(&find(&ring, text)?),
+        KeysRequest::Use(text) => ring.use_key(&find(&all, text)?),
+        KeysRequest::Remove(text) => ring.remove(&find(&all, text)?),
     };
     result.map_err(|error| Failure::Failed(error.to_string()))?;
     if let KeySource::KeyringFile(path) = changing.key_source.clone() {
@@ -128,7 +133,7 @@ async fn apply(agent: &Agent, request: &KeysRequest) -> Result<(), Failure> {
 }
 
 /// Refuses a request that is invalid whatever keys the agent has.
-fn check(request: &KeysRequest) -> Result<(), Failure> {
+pub(super) fn check(request: &KeysRequest) -> Result<(), Failure> {
     match request {
         KeysRequest::Install(text) => keys::given(text).map(drop),
         KeysRequest::Use(text) | KeysRequest::Remove(text) => {
@@ -148,7 +153,7 @@ fn check(request: &KeysRequest) -> Result<(), Failure> {
 }
 
 /// Finds a key in a ring, by its fingerprint or by the key itself.
-fn find(ring: &Keyring, text: &str) -> Result<Key, Failure> {
+pub(super) fn find(ring: &[Key], text: &str) -> Result<Key, Failure> {
     let is_meant = |key: &&Key| fingerprint(key).eq_ignore_ascii_case(text.trim());
     let same: Vec<_> = ring.iter().filter(is_meant).collect();
     match same.as_slice() {

@@ -4,7 +4,6 @@ use std::fmt::Debug;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, SystemTime};
 
-use bytes::Bytes;
 use serde_json::{Map, Value};
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::broadcast::{Receiver, Sender, channel};
@@ -38,7 +37,7 @@ pub(crate) struct Logs {
 
 #[derive(Clone, Debug)]
 enum Message {
-    Line(Level, Bytes),
+    Line(Level, Arc<LogLine>),
     End,
 }
 
@@ -159,18 +158,10 @@ impl<S: Subscriber> Layer<S> for LogLayer {
             fields: fields.others,
         };
         // The last follower may have gone in the meantime.
-        let _ = self
-            .0
-            .lines
-            .send(Message::Line(*metadata.level(), bytes(&StreamEvent::Log(Box::new(line)))));
+        let _ = self.0.lines.send(Message::Line(*metadata.level(), Arc::new(line)));
     }
 }
 
-fn bytes(event: &StreamEvent) -> Bytes {
-    event.as_server_sent().into()
-}
-
-/// The message and the other fields of an event.
 #[derive(Default)]
 struct Fields {
     message: String,
@@ -220,23 +211,25 @@ pub(crate) struct Follower {
 
 impl Follower {
     /// Waits for the next event of the stream. Returns `None` after the end.
-    pub(crate) async fn next(&mut self) -> Option<Bytes> {
+    pub(crate) async fn next(&mut self) -> Option<StreamEvent> {
         // Start the timer only once, so that lines for other followers do not delay the keep-alive.
         let mut keep_alive = std::pin::pin!(sleep(KEEP_ALIVE));
         loop {
             let message = tokio::select! {
                 message = self.lines.as_mut()?.recv() => message,
-                () = &mut keep_alive => return Some(bytes(&StreamEvent::Still)),
+                () = &mut keep_alive => return Some(StreamEvent::Still),
             };
             match message {
-                Ok(Message::Line(level, bytes)) if level <= self.level => return Some(bytes),
+                Ok(Message::Line(level, line)) if level <= self.level => {
+                    return Some(StreamEvent::Log(Box::new(Arc::unwrap_or_clone(line))));
+                }
                 Ok(Message::Line(..)) => {}
                 Ok(Message::End) | Err(RecvError::Closed) => {
                     self.lines = None;
-                    return Some(bytes(&StreamEvent::End));
+                    return Some(StreamEvent::End);
                 }
                 Err(RecvError::Lagged(missed)) => {
-                    return Some(bytes(&StreamEvent::Gap(GapEvent { missed })));
+                    return Some(StreamEvent::Gap(GapEvent { missed }));
                 }
             }
         }
@@ -260,8 +253,7 @@ mod tests {
     use super::*;
 
     async fn text(follower: &mut Follower) -> String {
-        let bytes = follower.next().await.expect("the agent has not ended");
-        String::from_utf8(bytes.to_vec()).unwrap()
+        follower.next().await.expect("the agent has not ended").as_server_sent()
     }
 
     #[tokio::test]
@@ -306,10 +298,12 @@ mod tests {
             (0..MAX_FOLLOWERS).filter_map(|_| logs.follow(LevelFilter::INFO).ok()).collect();
         assert!(followers.len() == MAX_FOLLOWERS && logs.follow(LevelFilter::INFO).is_err());
         for _ in 0..MAX_LINES + 3 {
-            let _ = logs.lines.send(Message::Line(Level::INFO, Bytes::from_static(b"line")));
+            let (at, level, target, fields) = Default::default();
+            let line = LogLine { at, level, target, message: "line".to_owned(), fields };
+            let _ = logs.lines.send(Message::Line(Level::INFO, Arc::new(line)));
         }
         let mut slow = followers.pop().unwrap();
         assert_eq!(text(&mut slow).await, "event: gap\ndata: {\"missed\":3}\n\n");
-        assert_eq!(text(&mut slow).await, "line");
+        assert!(text(&mut slow).await.contains("\"line\""));
     }
 }

@@ -140,6 +140,12 @@ fn itself(agent: &Agent) -> Vec<Family> {
         )
         .with(None, agent.access.connections_refused.load(Ordering::Relaxed)),
         Family::new(
+            "serf_rpc_connections_dropped",
+            "Connections of --serf-rpc closed because they were too many, too slow, or sent invalid messages.",
+            Kind::Counter,
+        )
+        .with(None, agent.rpc_dropped.load(Ordering::Relaxed)),
+        Family::new(
             "log_lines_dropped",
             "Log lines dropped because stderr was not read in time.",
             Kind::Counter,

@@ -3,6 +3,7 @@
 //! Front ends parse a request, call the core, and format its answer or its error. The core
 //! knows none of them. Only operations that span several parts take the whole [`Agent`].
 
+pub(crate) mod cluster_keys;
 pub(crate) mod council;
 pub(crate) mod feed;
 pub(crate) mod followers;
@@ -19,6 +20,7 @@ pub(crate) mod members;
 pub(crate) mod messages;
 pub(crate) mod metrics;
 pub(crate) mod moved;
+pub(crate) mod network;
 pub(crate) mod reload;
 pub(crate) mod services;
 mod status;
@@ -29,7 +31,9 @@ mod warnings;
 pub(crate) mod why;
 
 use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::time::{Instant, SystemTime};
 
 use mingle::Cluster;
@@ -65,6 +69,9 @@ pub(crate) struct Agent {
     pub(crate) http: ListenAddress,
     pub(crate) dns: Option<SocketAddr>,
     pub(crate) consul_api: Option<ListenAddress>,
+    pub(crate) serf_rpc: Option<SocketAddr>,
+    /// The number of its connections that the agent has closed.
+    pub(crate) rpc_dropped: AtomicU64,
     pub(crate) access: Arc<Access>,
     pub(crate) transport: Transport,
     pub(crate) profile: Profile,
@@ -92,6 +99,8 @@ pub(crate) struct Agent {
     pub(crate) handlers: Arc<Handlers>,
     /// `true` if the agent advertises tags, as Serf agents do.
     pub(crate) advertises_tags: bool,
+    /// The file that stores each change of them.
+    pub(crate) tags_file: Option<PathBuf>,
     /// The advertised IP, if the agent took it from this machine instead of its settings.
     pub(crate) own_ip: Option<IpAddr>,
     /// The state for changing settings and keys at run time. Lock it during each change.
@@ -148,6 +157,8 @@ impl Agent {
             http,
             dns: None,
             consul_api: None,
+            serf_rpc: None,
+            rpc_dropped: AtomicU64::new(0),
             access: Arc::new(Access::loopback()),
             transport: Transport::default(),
             profile,
@@ -164,6 +175,7 @@ impl Agent {
             council,
             followers: Followers::default(),
             advertises_tags: true,
+            tags_file: None,
             own_ip: None,
             changing: tokio::sync::Mutex::default(),
             leave,
@@ -177,7 +189,7 @@ impl Agent {
             async move { agent.feed.run(agent.cluster.events(), || agent.status()).await },
         );
         self.messages.start();
-        tokio::spawn(keys::answer_serf(Arc::clone(self)));
+        tokio::spawn(keys::answer_members(Arc::clone(self)));
         tokio::spawn(Arc::clone(&self.offers).run());
         tokio::spawn(services::why::answer(&self.cluster, Arc::clone(&self.offers)));
     }

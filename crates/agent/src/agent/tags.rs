@@ -5,6 +5,7 @@ use mingle::MetaError;
 use super::Agent;
 use crate::api::{TagsAnswer, TagsRequest};
 use crate::error::{Code, Error};
+use crate::settings::serf;
 
 impl Agent {
     /// Sets and deletes tags, until the agent stops.
@@ -16,13 +17,23 @@ impl Agent {
         }
         // Without the lock, one of two concurrent changes could undo the other.
         let _guard = self.changing.lock().await;
-        let mut tags = self.cluster.local().tags();
+        let before = self.cluster.local().tags();
+        let mut tags = before.clone();
         tags.retain(|key, _| !request.delete.contains(key));
         tags.extend(request.set);
         self.cluster.set_tags(&tags).await.map_err(|error| match error {
             MetaError::TooLong { .. } => Error::invalid(error.to_string()),
             _ => Error::new(Code::Conflict, error.to_string()),
         })?;
+        if let Some(path) = self.tags_file.clone() {
+            let new = tags.clone();
+            let writing = tokio::task::spawn_blocking(move || serf::write_tags(&path, &new));
+            if let Err(failure) = writing.await.expect("writing the file does not panic") {
+                // They have fitted before, so this fails only if the node has stopped.
+                let _ = self.cluster.set_tags(before).await;
+                return Err(failure.into());
+            }
+        }
         Ok(TagsAnswer { tags, resting: self.cluster.resting().is_some() })
     }
 }

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::council::{HolderState, TurnEvent};
+use super::keys::RotationStep;
 use super::services::{InstanceView, ServiceView};
 use super::{
     AnswerView, DecisionView, EntryEvent, MemberCounts, MemberView, MissingView, Nothing,
@@ -28,6 +29,7 @@ pub(crate) enum StreamEvent {
     UserEvent(Box<UserEventView>),
     Query(Box<QueryView>),
     Answer(Box<AnswerView>),
+    Rotation(Box<RotationStep>),
     Entry(Box<EntryEvent>),
     Holder(Box<HolderState>),
     Turn(Box<TurnEvent>),
@@ -56,6 +58,7 @@ impl StreamEvent {
             // A kind of its own, because released clients count each unknown outcome as a failure.
             Self::Answer(answer) if answer.outcome == "skipped" => "skipped",
             Self::Answer(_) => "answer",
+            Self::Rotation(_) => "rotation",
             Self::Entry(_) => "entry",
             Self::Holder(_) => "holder",
             Self::Turn(_) => "turn",
@@ -81,6 +84,7 @@ impl StreamEvent {
             Self::UserEvent(data) => json_line(data),
             Self::Query(data) => json_line(data),
             Self::Answer(data) => json_line(data),
+            Self::Rotation(data) => json_line(data),
             Self::Entry(data) => json_line(data),
             Self::Holder(data) => json_line(data),
             Self::Turn(data) => json_line(data),
@@ -104,6 +108,7 @@ impl StreamEvent {
             "user_event" => Self::UserEvent(serde_json::from_str(data)?),
             "query" => Self::Query(serde_json::from_str(data)?),
             "answer" | "skipped" => Self::Answer(serde_json::from_str(data)?),
+            "rotation" => Self::Rotation(serde_json::from_str(data)?),
             "entry" => Self::Entry(serde_json::from_str(data)?),
             "holder" => Self::Holder(serde_json::from_str(data)?),
             "turn" => Self::Turn(serde_json::from_str(data)?),

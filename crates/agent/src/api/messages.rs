@@ -2,11 +2,9 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+pub(crate) use mingle::serf::MAX_PAYLOAD;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
-
-/// The most bytes in the payload of an event, a query or an answer.
-pub(crate) const MAX_PAYLOAD: usize = 64 << 10;
 
 /// The reason why an event or a query is not sent to a dead member.
 pub(crate) const SKIPPED: &str = "skipped, because it counts as dead";
@@ -58,8 +56,8 @@ impl Payload {
     }
 }
 
-/// A user event to send to all members.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+/// A user event to send. Without `nodes` and `tags`, it goes to all live members.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct EventRequest {
     /// The name, which decides who reacts: 1 to 255 bytes without control characters.
@@ -67,6 +65,15 @@ pub(crate) struct EventRequest {
     /// The content, at most 64 KiB. Empty by default.
     #[serde(default)]
     pub(crate) payload: Payload,
+    /// The names of the members to send it to. Serf agents get only events without `nodes` and `tags`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) nodes: Vec<String>,
+    /// Filters for tags, such as `role=web`. The value is a regular expression, as in `/v1/members`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) tags: Vec<String>,
+    /// `true` if a later event with the same name may replace it. Members then wait 1 to 3 s for one.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) coalesce: bool,
     /// `true` to report the members that count as dead in `missing` too.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) all: bool,
@@ -77,7 +84,10 @@ pub(crate) struct EventRequest {
 pub(crate) struct EventAnswer {
     /// The names of the members that have the event, this agent included.
     pub(crate) reached: Vec<String>,
-    /// The members that did not confirm it.
+    /// The names of the Serf agents that it was gossiped to. They never confirm an event.
+    #[serde(default)]
+    pub(crate) gossiped: Vec<String>,
+    /// The other members that did not confirm it.
     pub(crate) missing: Vec<MissingMember>,
     /// The names of the members that it was not sent to, because they count as dead. They may only be
     /// cut off, and do not get it later.
@@ -156,7 +166,8 @@ pub(crate) struct UserEventView {
     pub(crate) payload: Payload,
     /// The name of the member that sent it; empty for an event of a Serf agent.
     pub(crate) from: String,
-    /// The Lamport time: later than that of all events that the sender had seen.
+    /// The Lamport time: later than that of all events that the sender had seen. Among Serf agents, events
+    /// that they do not get can share a time.
     pub(crate) ltime: u64,
 }
 
@@ -171,7 +182,8 @@ pub(crate) struct QueryView {
     pub(crate) payload: Payload,
     /// The name of the member that asks.
     pub(crate) from: String,
-    /// The Lamport time: later than that of all queries that the sender had seen.
+    /// The Lamport time: later than that of all queries that the sender had seen. Among Serf agents,
+    /// queries can share a time.
     pub(crate) ltime: u64,
     /// The time left for the answer, in milliseconds.
     pub(crate) left_ms: u64,

@@ -16,9 +16,13 @@ use crate::settings::cli::{EventArgs, QueryArgs};
 pub(crate) fn event(args: EventArgs) -> Result<(), Failure> {
     let payload = payload(args.payload.as_deref())?;
     let client = Client::new(&args.agent, LONG_TIMEOUT)?;
+    let (name, nodes, tags, coalesce, all) =
+        (args.name, args.node, args.tag, args.coalesce, args.all);
+    let is_new = all || coalesce || !nodes.is_empty() || !tags.is_empty();
+    let flags = if all { "--all" } else { "--node, --tag and --coalesce" };
     let answer: EventAnswer = client
-        .post("/v1/events", EventRequest { name: args.name, payload, all: args.all })
-        .map_err(|failure| if args.all { without_all(failure) } else { failure })?;
+        .post("/v1/events", EventRequest { name, payload, nodes, tags, coalesce, all })
+        .map_err(|failure| if is_new { too_old_for(flags, failure) } else { failure })?;
     output::print(&if args.json { output::json(&answer) } else { event_text(&answer) })?;
     match answer.missing.len() {
         0 => Ok(()),
@@ -27,17 +31,17 @@ pub(crate) fn event(args: EventArgs) -> Result<(), Failure> {
     }
 }
 
-/// Explains why an agent refuses a request with `all`: one that sends no codes lacks that field.
-fn without_all(failure: Failure) -> Failure {
+/// Explains why an agent refuses a request with these flags: one that sends no codes lacks their fields.
+fn too_old_for(flags: &str, failure: Failure) -> Failure {
     match failure {
-        Failure::Refused { status: 400, code: None, .. } => Failure::Invalid(
-            "the agent is too old for --all; restart it with mingle 0.3 or newer".to_owned(),
-        ),
+        Failure::Refused { status: 400, code: None, .. } => Failure::Invalid(format!(
+            "the agent is too old for {flags}; restart it with mingle 0.3 or newer"
+        )),
         other => other,
     }
 }
 
-fn event_text(EventAnswer { reached, missing, skipped }: &EventAnswer) -> String {
+fn event_text(EventAnswer { reached, gossiped, missing, skipped }: &EventAnswer) -> String {
     // With --all, they are among the missing ones.
     let is_missing = |name: &str| missing.iter().any(|member| member.name == name);
     let skipped: Vec<_> = skipped.iter().filter(|name| !is_missing(name)).collect();
@@ -47,6 +51,14 @@ fn event_text(EventAnswer { reached, missing, skipped }: &EventAnswer) -> String
         _ if have == all => format!("{all} members have the event\n"),
         _ => format!("{have} of {all} members have the event\n"),
     };
+    match gossiped.len() {
+        0 => {}
+        1 => text += "it was also gossiped to 1 Serf agent, which does not confirm events\n",
+        more => drop(writeln!(
+            text,
+            "it was also gossiped to {more} Serf agents, which do not confirm events"
+        )),
+    }
     for member in missing {
         let _ = writeln!(text, "{}: {}", escape(&member.name), printable(&member.error));
     }
@@ -78,7 +90,8 @@ pub(crate) fn query(args: QueryArgs) -> Result<(), Failure> {
     let client = Client::new(&args.agent, LONG_TIMEOUT)?.until(Some(deadline));
     let (mut answered, mut unheard, mut failed) = (0_usize, 0_usize, 0_usize);
     let events = client.post_for_events("/v1/queries", request);
-    let events = events.map_err(|failure| if args.all { without_all(failure) } else { failure })?;
+    let events =
+        events.map_err(|failure| if args.all { too_old_for("--all", failure) } else { failure })?;
     for event in read_ahead(events) {
         // The agent sends at least one event a second, so this soon notices a closed pipe.
         if output::reader() == Reader::Gone {

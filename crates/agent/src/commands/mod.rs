@@ -3,10 +3,12 @@
 pub(crate) mod about;
 pub(crate) mod client;
 pub(crate) mod council;
+pub(crate) mod keys;
 pub(crate) mod lock;
 pub(crate) mod members;
 pub(crate) mod messages;
 pub(crate) mod monitor;
+pub(crate) mod network;
 pub(crate) mod services;
 pub(crate) mod stores;
 pub(crate) mod top;
@@ -16,20 +18,15 @@ use std::fmt::Write;
 use std::io::Read;
 use std::time::Duration;
 
-use mingle::encryption::{AesGcm, Cipher as _};
-
 use crate::api::{
-    Attempt, ForceLeaveAnswer, ForceLeaveRequest, JoinAnswer, JoinRequest, KeyView, KeysRequest,
-    KeysView, LeaveAnswer, Listening, MemberView, MissingView, PrunedView, ReceiveBufferView,
-    ReloadAnswer, SelfView, SettingChange, StateFileView, StoreView, TagsAnswer, TagsRequest,
-    ViewSummary, place,
+    Attempt, ForceLeaveAnswer, ForceLeaveRequest, JoinAnswer, JoinRequest, LeaveAnswer, Listening,
+    MemberView, MissingView, PrunedView, ReceiveBufferView, ReloadAnswer, SelfView, SettingChange,
+    StateFileView, StoreView, TagsAnswer, TagsRequest, ViewSummary, place,
 };
 use crate::commands::client::Client;
 use crate::exit::Failure;
 use crate::output::{self, escape, printable};
-use crate::settings::cli::{
-    ForceLeaveArgs, InfoArgs, JoinArgs, KeyArgs, KeysCommand, LeaveArgs, ReloadArgs, TagsArgs,
-};
+use crate::settings::cli::{ForceLeaveArgs, InfoArgs, JoinArgs, LeaveArgs, ReloadArgs, TagsArgs};
 use crate::settings::plan;
 use crate::settings::size;
 
@@ -37,6 +34,11 @@ use crate::settings::size;
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout for joining and leaving. Longer than the agent's own, so that its error arrives.
 const LONG_TIMEOUT: Duration = Duration::from_secs(65);
+
+/// Writes a number of members.
+fn members_text(count: usize) -> String {
+    format!("{count} member{}", if count == 1 { "" } else { "s" })
+}
 
 /// Returns the bytes of an argument, or those of stdin for `-`. `what` names them in errors.
 fn content(what: &str, text: &str, limit: usize) -> Result<Vec<u8>, Failure> {
@@ -140,69 +142,6 @@ pub(crate) fn force_leave(args: ForceLeaveArgs) -> Result<(), Failure> {
         )));
     }
     Ok(())
-}
-
-/// Runs `mingle keys`.
-pub(crate) fn keys(command: KeysCommand) -> Result<(), Failure> {
-    let (request, args) = match command {
-        KeysCommand::List(args) => (None, args),
-        KeysCommand::Install(KeyArgs { key, keys }) => {
-            (Some(KeysRequest::Install(read_key(key)?)), keys)
-        }
-        KeysCommand::Use(KeyArgs { key, keys }) => (Some(KeysRequest::Use(read_key(key)?)), keys),
-        KeysCommand::Remove(KeyArgs { key, keys }) => {
-            (Some(KeysRequest::Remove(read_key(key)?)), keys)
-        }
-    };
-    let client = Client::new(&args.agent, TIMEOUT)?;
-    let view: KeysView = match &request {
-        None => client.get("/v1/keys")?,
-        Some(request) => client.post("/v1/keys", request)?,
-    };
-    if args.json {
-        return output::print(&output::json(&view));
-    }
-    let mut text = keys_text(&view);
-    if matches!(request, Some(KeysRequest::Use(_))) {
-        text += "members without this key cannot read what the agent sends from now on\n";
-    }
-    if request.is_some() && view.file.is_none() {
-        text += "without a keyring file this lasts until the agent stops\n";
-    }
-    output::print(&text)
-}
-
-/// Returns the key from the command line, or from stdin for `-`.
-fn read_key(text: String) -> Result<String, Failure> {
-    if text != "-" {
-        return Ok(text);
-    }
-    let refuse = |reason| Failure::Invalid(format!("the text on stdin is not a key: it {reason}"));
-    let mut line = Vec::new();
-    std::io::stdin().take(MAX_KEY).read_to_end(&mut line).map_err(|error| {
-        refuse(format!("cannot be read ({}); write one line of base64", error.kind()))
-    })?;
-    let line = mingle::decode_text(&line).map_err(|error| refuse(error.to_string()))?;
-    Ok(line.trim().to_owned())
-}
-
-/// Stop reading at this many bytes, which is far more than a key takes.
-const MAX_KEY: u64 = 256;
-
-fn keys_text(view: &KeysView) -> String {
-    if view.keys.is_empty() {
-        return "the agent does not encrypt\n".to_owned();
-    }
-    let line = |(index, key): (usize, &KeyView)| {
-        let what = match view.ciphers.first() {
-            _ if index > 0 => "decrypts".to_owned(),
-            Some(cipher) if cipher != AesGcm::NAME => format!("encrypts with {}", escape(cipher)),
-            _ => format!("encrypts, {} messages so far", view.sealed),
-        };
-        format!("{}  {} bits  {what}\n", escape(&key.fingerprint), key.bits)
-    };
-    let accepted = view.ciphers.iter().skip(1).map(|it| format!("also accepts {}\n", escape(it)));
-    view.keys.iter().enumerate().map(line).chain(accepted).collect()
 }
 
 /// Runs `mingle reload`.

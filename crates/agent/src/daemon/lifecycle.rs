@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use mingle::{Cluster, DEFAULT_PORT, StartError, StateFile};
+use mingle::{Builder, Cluster, DEFAULT_PORT, StartError, StateFile};
 use mingle_council::Council;
 use tokio::runtime::{Handle, Runtime};
 use tokio::sync::{mpsc, oneshot};
@@ -28,6 +28,7 @@ use crate::agent::{Agent, Security, moved};
 use crate::api::LeaveAnswer;
 use crate::exit::{self, Failure};
 use crate::listener::{self, Connections};
+use crate::mdns::Discovery;
 use crate::settings::cli::AgentArgs;
 use crate::settings::endpoint::{self, ListenAddress};
 use crate::settings::plan::{Advertised, LeaveOnSignal, Plan, Recording};
@@ -92,13 +93,14 @@ async fn serve(
         }
     }
     let listener = listen(plan).await?;
-    let ports = Ports::bind(&plan.services, &plan.access).await?;
+    let ports = Ports::bind(&plan.services, &plan.access).await?.with_rpc(&plan.serf).await?;
     let cluster = start(plan, gossip).await?;
     let ((leave, requests), (contact, contact_requests)) =
         (mpsc::channel(1), mpsc::unbounded_channel());
     let agent = Arc::new(Agent {
         dns: ports.dns(),
         consul_api: ports.consul(),
+        serf_rpc: ports.rpc(),
         changing: tokio::sync::Mutex::new(changing),
         leave,
         logs,
@@ -157,6 +159,7 @@ async fn open(
         timing: plan.timing,
         recording: plan.recording.clone(),
         advertises_tags: matches!(plan.advertised, Advertised::Serf(_)),
+        tags_file: plan.serf.tags_file.clone(),
         own_ip: has_own_ip.then(|| cluster.local().address().ip()),
         stores,
         access: Arc::clone(&plan.access),
@@ -212,12 +215,25 @@ async fn listen(plan: &Plan) -> Result<Connections, Failure> {
 
 /// Starts the node on its own runtime, which also runs the node's tasks.
 async fn start(plan: &Plan, gossip: &Handle) -> Result<Cluster, Failure> {
-    let started = gossip.spawn(plan.transport.clone().start(plan.builder())).await;
-    started.expect("starting a node does not panic").map_err(|error| match error {
-        StartError::AddressInUse { address } => in_use(plan, "--bind", address),
-        error if error.is_transient() => Failure::Failed(error.to_string()),
-        error => Failure::Invalid(error.to_string()),
-    })
+    let discovery = plan.serf.discover.as_deref().map(|name| Discovery::new(name, plan.bind().ip));
+    let builder = discovery.iter().cloned().fold(plan.builder(), Builder::registry);
+    let started = gossip.spawn(plan.transport.clone().start(builder)).await;
+    let cluster =
+        started.expect("starting a node does not panic").map_err(|error| match error {
+            StartError::AddressInUse { address } => in_use(plan, "--bind", address),
+            error if error.is_transient() => Failure::Failed(error.to_string()),
+            error => Failure::Invalid(error.to_string()),
+        })?;
+    if let Some(discovery) = discovery {
+        tokio::spawn(discovery.answer(cluster.clone()).map_err(|error| {
+            let reason = output::reason(&error);
+            Failure::Failed(format!(
+                "can't listen for multicast DNS: {reason}; give --bind the IPv4 address of an interface, or \
+                 replace --discover with --retry-join"
+            ))
+        })?);
+    }
+    Ok(cluster)
 }
 
 /// Reports that an address is in use. If no address was chosen, another agent probably has both

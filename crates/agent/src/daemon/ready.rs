@@ -21,6 +21,7 @@ pub(crate) fn json(agent: &Agent) -> String {
         http: agent.http.to_string(),
         dns: agent.dns,
         consul_api: agent.consul_api.as_ref().map(ToString::to_string),
+        serf_rpc: agent.serf_rpc,
         encrypted: agent.security.is_encrypted(),
         recording: agent.recording.as_ref().map(|to| to.folder.as_path()),
         state_file: cluster.state_file().map(|file| file.path),
@@ -39,6 +40,8 @@ struct Ready<'a> {
     dns: Option<SocketAddr>,
     #[serde(skip_serializing_if = "Option::is_none")]
     consul_api: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    serf_rpc: Option<SocketAddr>,
     encrypted: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     recording: Option<&'a Path>,
@@ -69,6 +72,9 @@ pub(crate) fn text(agent: &Agent) -> String {
     }
     if let Some(place) = &agent.consul_api {
         let _ = writeln!(text, "  Consul  {place} (its routes for discovery)");
+    }
+    if let Some(address) = agent.serf_rpc {
+        let _ = writeln!(text, "  Serf    {address} (its RPC)");
     }
     for offer in agent.offers.views() {
         let _ = writeln!(text, "  service {} at {}", offer.id, offer.address);

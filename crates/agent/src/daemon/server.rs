@@ -12,8 +12,9 @@ use crate::exit::Failure;
 use crate::listener::{self, Connections};
 use crate::settings::access::Access;
 use crate::settings::endpoint::ListenAddress;
+use crate::settings::serf::SerfArgs;
 use crate::settings::services::ServiceArgs;
-use crate::{consul, dns, http, output};
+use crate::{consul, dns, http, output, serf_rpc};
 
 /// The sockets of the front ends that are off by default.
 #[derive(Default)]
@@ -21,6 +22,7 @@ pub(crate) struct Ports {
     dns: Option<dns::Sockets>,
     /// The listener for Consul's clients, and the name of the datacenter.
     consul: Option<(Connections, String)>,
+    rpc: Option<serf_rpc::Port>,
 }
 
 impl Ports {
@@ -39,6 +41,18 @@ impl Ports {
             ));
         }
         Ok(ports)
+    }
+
+    pub(crate) async fn with_rpc(mut self, args: &SerfArgs) -> Result<Self, Failure> {
+        if let Some(address) = args.serf_rpc {
+            let bound = serf_rpc::Port::bind(address, args.serf_rpc_auth.as_deref()).await;
+            self.rpc = Some(bound.map_err(|error| refusal("--serf-rpc", address, &error))?);
+        }
+        Ok(self)
+    }
+
+    pub(crate) fn rpc(&self) -> Option<SocketAddr> {
+        self.rpc.as_ref().map(serf_rpc::Port::address)
     }
 
     pub(crate) fn dns(&self) -> Option<SocketAddr> {
@@ -68,13 +82,14 @@ pub(crate) struct Server {
     agent: Arc<Agent>,
     front_ends: JoinSet<()>,
     /// Dropping these stops the front ends.
-    running: [oneshot::Sender<()>; 3],
+    running: [oneshot::Sender<()>; 4],
 }
 
 impl Server {
     pub(crate) fn start(connections: Connections, ports: Ports, agent: Arc<Agent>) -> Self {
         agent.start();
-        let [(first, http), (second, consul), (third, dns)] = [(); 3].map(|()| oneshot::channel());
+        let [(first, http), (second, consul), (third, dns), (fourth, rpc)] =
+            [(); 4].map(|()| oneshot::channel());
         let mut front_ends = JoinSet::new();
         front_ends.spawn(http::serve(connections, Arc::clone(&agent), http));
         if let Some((connections, datacenter)) = ports.consul {
@@ -83,7 +98,10 @@ impl Server {
         if let Some(sockets) = ports.dns {
             front_ends.spawn(sockets.serve(Arc::clone(&agent), dns));
         }
-        Self { agent, front_ends, running: [first, second, third] }
+        if let Some(port) = ports.rpc {
+            front_ends.spawn(port.serve(Arc::clone(&agent), rpc));
+        }
+        Self { agent, front_ends, running: [first, second, third, fourth] }
     }
 
     /// Accepts no further requests, ends all event streams, and waits for the requests in progress.

@@ -8,7 +8,7 @@ use mingle_council::{Error, Lock};
 use super::agents::{Agents, Live};
 use super::progress::Progress;
 use super::wait::{since, wait_until};
-use crate::api::{EventAnswer, EventRequest, Payload};
+use crate::api::{EventAnswer, EventRequest};
 use crate::exit::Failure;
 
 const KEY: &str = "web/colour";
@@ -70,7 +70,7 @@ pub(super) async fn after_crash(
 }
 
 async fn send_event(sender: &Live, progress: &Progress) -> Result<(), Failure> {
-    let request = EventRequest { name: EVENT.to_owned(), payload: Payload::default(), all: false };
+    let request = EventRequest { name: EVENT.to_owned(), ..EventRequest::default() };
     let (start, sent) = (Instant::now(), sender.agent.messages.send(request));
     let EventAnswer { reached, skipped, .. } =
         sent.await.map_err(|error| failed("send the event")(error.detail))?;

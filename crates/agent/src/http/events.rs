@@ -33,13 +33,16 @@ pub(super) fn answer(
     headers: &HeaderMap,
     events: impl Stream<Item = Bytes> + Send + 'static,
 ) -> Response {
-    let given = headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
-    let given = given.and_then(Token::in_header);
+    let given = token(headers);
     let access = Arc::clone(&agent.access);
     let first = access.scope_of(given.as_ref()).unwrap_or(Scope::Admin);
     let events = events.take_while(move |_| ready(access.scope_of(given.as_ref()) >= Some(first)));
     let body = Body::from_stream(events.map(Ok::<_, Infallible>));
     ([(header::CONTENT_TYPE, KIND), UNBUFFERED], body).into_response()
+}
+
+pub(super) fn token(headers: &HeaderMap) -> Option<Token> {
+    Token::in_header(headers.get(header::AUTHORIZATION)?.to_str().ok()?)
 }
 
 pub(super) fn is_stream(response: &Response) -> bool {

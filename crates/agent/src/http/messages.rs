@@ -13,12 +13,13 @@ use super::response::json;
 use crate::api::{AnswerRequest, EventAnswer, EventRequest, MAX_PAYLOAD, Nothing, QueryRequest};
 use crate::error::Error;
 use crate::settings::handlers::{EventType, USER};
+use crate::settings::tokens::Scope;
 
 /// The longest request body with a payload, in bytes. JSON can need six bytes for each byte of a
 /// payload.
 pub(super) const MAX_BODY: usize = 6 * MAX_PAYLOAD + body::MAX_BODY;
 
-/// Sends a user event to all members, this agent included.
+/// Sends a user event to all members, this agent included, or to some.
 ///
 /// Handlers (`--on`) and clients of `GET /v1/events` react to it. The response comes when all
 /// members have the event, or after about 10 s. It names the members that did not confirm it, and
@@ -48,8 +49,9 @@ pub(super) async fn send(State(agent): AgentState, body: Body) -> Result<Respons
 /// - `still`: no answer arrived for a second.
 /// - `end`: each member has answered, has failed, or has run out of time.
 ///
-/// A member without a listener for this query says so at once. Fails with 404 if no member
-/// matches.
+/// A mingle member without a listener for this query says so at once, but a Serf agent stays silent until the
+/// time is over. Fails with 404 if no member matches. A name that begins with `_serf_` needs the scope `admin`,
+/// because such queries read and change keys.
 #[utoipa::path(
     post,
     path = "/v1/queries",
@@ -71,6 +73,9 @@ pub(super) async fn ask(
 ) -> Result<Response, Error> {
     let request: QueryRequest =
         body.read("the body is not a query; send {\"name\": \"load\", \"tags\": [\"role=web\"]}")?;
+    if request.name.starts_with(mingle::serf::INTERNAL) {
+        agent.access.authorize(events::token(&headers).as_ref(), Scope::Admin)?;
+    }
     let query = agent.messages.ask(request).await?;
     let answers = stream::unfold(query, async |mut query| Some((query.next().await?, query)));
     Ok(events::answer(&agent, &headers, events::encoded(answers)))

@@ -1,6 +1,7 @@
 //! The HTTP interface. Each handler parses a request, calls the core, and formats its answer.
 
 mod body;
+mod cluster_keys;
 mod council;
 mod events;
 mod guard;
@@ -12,6 +13,7 @@ mod logs;
 mod members;
 mod messages;
 mod metrics;
+mod network;
 mod offers;
 mod openapi;
 mod page;

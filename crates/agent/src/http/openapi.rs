@@ -11,10 +11,11 @@ use utoipa::{Modify, OpenApi};
 
 use super::problem::{self, Problems};
 use super::{
-    council, health, itself, joining, leases, logs, members, messages, metrics, offers, response,
-    services, settings, stores, watch, why,
+    cluster_keys, council, health, itself, joining, leases, logs, members, messages, metrics,
+    network, offers, response, services, settings, stores, watch, why,
 };
 use crate::api::council::TurnEvent;
+use crate::api::keys::RotationStep;
 use crate::api::{
     AnswerView, ChangeEvent, Details, EntryEvent, GapEvent, LogLine, Problem, QueryView,
     SnapshotEvent, StatusEvent, UserEventView,
@@ -29,6 +30,9 @@ use crate::settings::choices::LogLevel;
         members::one,
         why::of,
         why::recorder,
+        network::rtt,
+        network::coordinates,
+        network::reachability,
         itself::itself,
         itself::stats,
         watch::watch,
@@ -72,6 +76,9 @@ use crate::settings::choices::LogLevel;
         joining::force_leave,
         settings::keys,
         settings::change_keys,
+        cluster_keys::list,
+        cluster_keys::change,
+        cluster_keys::rotate,
         settings::reload,
         metrics::page,
         health::alive,
@@ -88,6 +95,7 @@ use crate::settings::choices::LogLevel;
         UserEventView,
         QueryView,
         AnswerView,
+        RotationStep,
         EntryEvent,
         TurnEvent,
         LogLevel,

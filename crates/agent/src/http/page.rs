@@ -32,6 +32,7 @@ files! {
     "announce.js",
     "api.js",
     "app.js",
+    "bearings.js",
     "charts.js",
     "decisions.js",
     "detail.js",

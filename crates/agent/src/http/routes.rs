@@ -10,8 +10,8 @@ use axum::routing::{MethodRouter, delete, get, post, put};
 
 use super::parameters::{AgentState, Name};
 use super::{
-    body, council, guard, health, itself, joining, leases, logs, members, messages, metrics,
-    offers, openapi, page, services, settings, stores, watch, why,
+    body, cluster_keys, council, guard, health, itself, joining, leases, logs, members, messages,
+    metrics, network, offers, openapi, page, services, settings, stores, watch, why,
 };
 use crate::agent::Agent;
 use crate::error::{Code, Error};
@@ -64,6 +64,11 @@ pub(super) fn router(agent: Arc<Agent>) -> Router {
         .route("/v1/leaving", post(joining::announce_leaving))
         .route("/v1/force-leave", post(joining::force_leave))
         .route("/v1/keys", get(settings::keys).post(settings::change_keys))
+        .route("/v1/cluster/keys", get(cluster_keys::list).post(cluster_keys::change))
+        .route("/v1/cluster/keys/rotate", post(cluster_keys::rotate))
+        .route("/v1/rtt", get(network::rtt))
+        .route("/v1/coordinates", get(network::coordinates))
+        .route("/v1/reachability", post(network::reachability))
         .route("/v1/reload", post(settings::reload))
         .route("/metrics", get(metrics::page))
         .route("/healthz", get(health::alive))

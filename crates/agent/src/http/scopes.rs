@@ -15,6 +15,8 @@ pub(super) fn of(method: &Method, route: &str) -> Option<Scope> {
         | "/v1/members/{name}"
         | "/v1/members/{name}/why"
         | "/v1/recorder"
+        | "/v1/rtt"
+        | "/v1/coordinates"
         | "/v1/self"
         | "/v1/stats"
         | "/v1/watch"
@@ -39,9 +41,15 @@ pub(super) fn of(method: &Method, route: &str) -> Option<Scope> {
         | "/v1/kv/{store}/{*key}"
         | "/v1/council/{kind}/{name}" => to_change(Scope::Write),
         // A client that only listens to `/v1/events` still makes queries wait for its answer.
-        "/v1/events" | "/v1/queries" | "/v1/answers" | "/v1/leases/{ticket}" => Scope::Write,
+        "/v1/events"
+        | "/v1/queries"
+        | "/v1/answers"
+        | "/v1/reachability"
+        | "/v1/leases/{ticket}" => Scope::Write,
         "/v1/logs"
         | "/v1/keys"
+        | "/v1/cluster/keys"
+        | "/v1/cluster/keys/rotate"
         | "/v1/reload"
         | "/v1/tags"
         | "/v1/join"

@@ -7,6 +7,7 @@ use crate::settings::ciphers::CipherName;
 use crate::settings::handlers::HandlerArgs;
 use crate::settings::heading;
 use crate::settings::http::HttpArgs;
+use crate::settings::serf::SerfArgs;
 use crate::settings::services::ServiceArgs;
 use crate::settings::size;
 use crate::settings::stores::StoreArgs;
@@ -261,6 +262,8 @@ pub(crate) struct AgentArgs {
     pub(crate) handlers: HandlerArgs,
     #[command(flatten)]
     pub(crate) stores: StoreArgs,
+    #[command(flatten)]
+    pub(crate) serf: SerfArgs,
     /// Keep this agent's state across restarts in this folder
     ///
     /// The file NAME.state holds the agent's incarnation (the version of its claims about itself)

@@ -192,6 +192,17 @@ pub(crate) struct EventArgs {
     /// It may begin with a dash. Write -- before it if it could be a flag of this command.
     #[arg(allow_hyphen_values = true)]
     pub(crate) payload: Option<String>,
+    /// Send it only to this member (repeatable); Serf agents get only events for all
+    #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
+    pub(crate) node: Vec<String>,
+    /// Send it only to members whose tag KEY matches the regular expression (repeatable: all must match)
+    ///
+    /// The expression must match the whole value.
+    #[arg(long, value_name = "KEY=REGEX")]
+    pub(crate) tag: Vec<String>,
+    /// Let a later event with the same name replace it; members wait 1 to 3 s for one
+    #[arg(long)]
+    pub(crate) coalesce: bool,
     /// Also fail if a member is skipped because it counts as dead
     #[arg(long)]
     pub(crate) all: bool,
@@ -360,14 +371,20 @@ pub(crate) struct ForceLeaveArgs {
 /// The subcommands of `mingle keys`.
 #[derive(Subcommand)]
 #[command(after_help = "\
-Example: replace the key of a cluster. Create one key, and copy its file to all machines:
-  (umask 077; mingle keygen > new-key)
-Then run each of these on every machine, before you run the next one on any:
-  mingle keys install - < new-key
-  mingle keys use - < new-key
-  mingle keys list
-  mingle keys remove 90de41aa  # the fingerprint of the old key, which only decrypts")]
+Examples:
+  mingle keys rotate
+  mingle keys list --everywhere
+  mingle keys install - < new-key")]
 pub(crate) enum KeysCommand {
+    /// Replace the keys of all members with a new one
+    ///
+    /// It creates a key, installs it on all members, makes them use it, and removes the other keys. Each
+    /// member saves each step in its keyring file first. The command stops and names the members that are
+    /// dead, do not answer or have no such file. Nobody is locked out if it stops or is killed; run it again.
+    ///
+    /// The new key travels under the old one, so this does not lock out a thief who reads the traffic.
+    #[command(after_help = "Example:\n  mingle keys rotate")]
+    Rotate(RotateArgs),
     /// List the keys; the first one encrypts
     #[command(after_help = "Example:\n  mingle keys list --json", visible_alias = "ls")]
     List(KeysArgs),
@@ -387,6 +404,9 @@ pub(crate) enum KeysCommand {
 /// Arguments of `mingle keys list`.
 #[derive(Args)]
 pub(crate) struct KeysArgs {
+    /// Do it on all members, including Serf agents; the exit code is 1 if one of them fails
+    #[arg(long)]
+    pub(crate) everywhere: bool,
     #[command(flatten)]
     pub(crate) agent: AgentAddress,
     /// Print the API's answer as JSON
@@ -401,8 +421,59 @@ pub(crate) struct KeyArgs {
     ///
     /// Other users of this machine can list command lines, but cannot read stdin.
     pub(crate) key: String,
+    /// Use or remove it even if that cuts members off
+    ///
+    /// Without it, the command refuses that on a terminal or with --everywhere, and otherwise warns.
+    #[arg(long)]
+    pub(crate) force: bool,
     #[command(flatten)]
     pub(crate) keys: KeysArgs,
+}
+
+/// Arguments of `mingle keys rotate`.
+#[derive(Args)]
+pub(crate) struct RotateArgs {
+    /// Do not stop for members that are missing; lock them out, and name them
+    #[arg(long)]
+    pub(crate) compromised: bool,
+    #[command(flatten)]
+    pub(crate) agent: AgentAddress,
+    /// Print each step as one line of JSON
+    #[arg(long)]
+    pub(crate) json: bool,
+}
+
+/// Arguments of `mingle rtt`.
+#[derive(Args)]
+#[command(after_help = "\
+Examples:
+  mingle rtt db-1
+  mingle rtt db-1 web-2")]
+pub(crate) struct RttArgs {
+    /// Name of a member
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
+    pub(crate) member: String,
+    /// Name of another member [default: the agent]
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
+    pub(crate) other: Option<String>,
+    #[command(flatten)]
+    pub(crate) agent: AgentAddress,
+    /// Print the API's answer as JSON
+    #[arg(long)]
+    pub(crate) json: bool,
+}
+
+/// Arguments of `mingle reachability`.
+#[derive(Args)]
+#[command(after_help = "\
+Example:
+  mingle reachability")]
+pub(crate) struct ReachabilityArgs {
+    #[command(flatten)]
+    pub(crate) agent: AgentAddress,
+    /// Print the API's answer as JSON
+    #[arg(long)]
+    pub(crate) json: bool,
 }
 
 /// Arguments of `mingle reload`.

@@ -5,8 +5,9 @@ use clap::{Parser, Subcommand};
 pub(crate) use crate::settings::agent::AgentArgs;
 pub(crate) use crate::settings::arguments::{
     AgentAddress, CompletionsArgs, DemoArgs, EventArgs, ForceLeaveArgs, InfoArgs, JoinArgs,
-    KeyArgs, KeygenArgs, KeysCommand, LeaveArgs, ManArgs, MembersArgs, MonitorArgs, QueryArgs,
-    ReloadArgs, SortBy, TagsArgs, TopArgs, VersionArgs, WhyArgs,
+    KeyArgs, KeygenArgs, KeysArgs, KeysCommand, LeaveArgs, ManArgs, MembersArgs, MonitorArgs,
+    QueryArgs, ReachabilityArgs, ReloadArgs, RotateArgs, RttArgs, SortBy, TagsArgs, TopArgs,
+    VersionArgs, WhyArgs,
 };
 use crate::settings::council::{CouncilCommand, ElectArgs, LockArgs};
 use crate::settings::services::arguments::ServicesArgs;
@@ -67,7 +68,7 @@ pub(crate) enum Command {
     /// SIGTERM or `mingle leave`, and then leaves the cluster. A second signal stops it at once.
     /// SIGHUP makes it reload its settings.
     Agent(Box<AgentArgs>),
-    /// Check, print or create the settings of an agent
+    /// Check, print, create or import the settings of an agent
     ///
     /// Flags override environment variables, variables override files, and files override the
     /// defaults. An empty variable counts as unset. Keywords and booleans may have any case.
@@ -102,7 +103,7 @@ pub(crate) enum Command {
     /// conflicts, links that lose packets, attempts to reach missing members, and the agent's own
     /// health. It ends when the agent stops.
     Monitor(MonitorArgs),
-    /// Send an event to all members
+    /// Send an event to all members, or to some
     ///
     /// Agents run the commands that react to it (--on user:NAME=COMMAND), and programs receive it
     /// over HTTP. The command prints how many members have the event, and names those that did not
@@ -158,7 +159,7 @@ pub(crate) enum Command {
     ForceLeave(ForceLeaveArgs),
     /// Show or change the agent's own tags
     ///
-    /// Changes last until the agent stops. After a restart it has the tags from its settings again.
+    /// Changes last until the agent stops, unless it has --tags-file.
     Tags(TagsArgs),
     /// Show the agent's addresses, health and warnings
     Info(InfoArgs),
@@ -174,12 +175,20 @@ pub(crate) enum Command {
     ///
     /// For a service, it asks the members that offer it for the output of their checks.
     Why(WhyArgs),
-    /// Show or change the agent's encryption keys
+    /// Print the round-trip time between two members
     ///
-    /// Keys are shown as fingerprints: agents with equal fingerprints have equal keys. To change
-    /// the key of a cluster, install the new key on every agent. Then use it on every agent, and
-    /// finally remove the old key from every agent. The agent saves each change in its keyring
-    /// file. Without such a file, changes last until the agent stops.
+    /// It is the time that one of them has measured, or else an estimate from their network coordinates.
+    Rtt(RttArgs),
+    /// Test whether the agent can reach each live member directly
+    ///
+    /// A member counts as alive as long as it answers through others, but queries and locks need a direct
+    /// way. The command names the members without one. The exit code is then 1.
+    Reachability(ReachabilityArgs),
+    /// Show or change the encryption keys of the agent, or of all members
+    ///
+    /// Keys are shown as fingerprints: agents with equal fingerprints have equal keys. "mingle keys rotate"
+    /// replaces the key of a cluster. An agent saves each change in its keyring file. Without such a file,
+    /// changes last until the agent stops.
     #[command(subcommand)]
     Keys(KeysCommand),
     /// Generate a key for --encrypt or a keyring file
@@ -220,6 +229,17 @@ pub(crate) enum ConfigCommand {
     /// Print every setting with its value and source; takes the flags of `mingle agent`
     #[command(after_help = "Example:\n  mingle config print --config /etc/mingle.toml")]
     Print(Box<AgentArgs>),
+    /// Print the settings of a Serf agent as TOML, and name those that have no equal
+    ///
+    /// The result has the keys that are in those files, so keep it from other users.
+    #[command(
+        after_help = "Example:\n  (umask 077; mingle config import /etc/serf > /etc/mingle/mingle.toml)"
+    )]
+    Import {
+        /// JSON files of Serf, or folders with them; later files override earlier ones
+        #[arg(required = true)]
+        paths: Vec<PathBuf>,
+    },
     /// Create a file with every setting, explained and commented out
     #[command(after_help = "Example:\n  mingle config init /etc/mingle.toml")]
     Init {

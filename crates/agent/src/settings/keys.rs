@@ -113,8 +113,14 @@ pub(crate) fn replace(path: &Path, held: &Keyring, new: &Keyring) -> Result<(), 
         )));
     }
     files::replace(&path, &spell(new)).map_err(|error| {
+        let remedy = match error.kind() {
+            std::io::ErrorKind::StorageFull | std::io::ErrorKind::QuotaExceeded => {
+                "free some disk space"
+            }
+            _ => "the agent needs write access to its folder",
+        };
         Failure::Failed(format!(
-            "the keyring file {name} can't be written: {}; the agent needs write access to its folder",
+            "the keyring file {name} can't be written: {}; {remedy}",
             output::reason(&error)
         ))
     })
@@ -152,7 +158,7 @@ fn key(text: &str) -> Result<Key, String> {
 /// Prints a new key or that of a passphrase, or writes it to a new keyring file.
 pub(crate) fn generate(args: &KeygenArgs) -> Result<(), Failure> {
     let key = match &args.passphrase_file {
-        None => random(args.bytes)?,
+        None => STANDARD.encode(random(args.bytes)?.as_bytes()),
         Some(path) => {
             let mut warnings = Vec::new();
             let ring = passphrases::read(path, &args.label, &mut warnings)?;
@@ -169,7 +175,8 @@ pub(crate) fn generate(args: &KeygenArgs) -> Result<(), Failure> {
     output::print(&(key + "\n"))
 }
 
-fn random(length: u8) -> Result<String, Failure> {
+/// Creates a key of 16, 24 or 32 bytes.
+pub(crate) fn random(length: u8) -> Result<Key, Failure> {
     let mut bytes = vec![0; length.into()];
     getrandom::fill(&mut bytes).map_err(|_| {
         Failure::Failed(
@@ -177,7 +184,7 @@ fn random(length: u8) -> Result<String, Failure> {
                 .to_owned(),
         )
     })?;
-    Ok(STANDARD.encode(bytes))
+    Ok(Key::from_bytes(&bytes).expect("the caller has checked the length"))
 }
 
 /// Creates a keyring file that only its owner can read.

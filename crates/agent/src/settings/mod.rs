@@ -23,6 +23,7 @@ mod passphrases;
 pub(crate) mod plan;
 pub(crate) mod reconnect;
 pub(crate) mod secret_files;
+pub(crate) mod serf;
 pub(crate) mod services;
 pub(crate) mod size;
 pub(crate) mod stores;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use mingle::encryption::Ciphers;
 use mingle::registry::PeerFile;
+use mingle::serf::Snapshot;
 use mingle::transport::Directory;
 use mingle::{
     Advertise, BindAddress, Builder, Cluster, DEFAULT_PORT, Delegate, JoinAddress, Keyring,
@@ -19,6 +20,7 @@ use crate::settings::endpoint::{self, ListenAddress};
 use crate::settings::handlers::HandlerArgs;
 use crate::settings::keys::{self, KeySource};
 use crate::settings::otel::Collector;
+use crate::settings::serf::{self, SerfArgs};
 use crate::settings::services::{Definition, ServiceArgs};
 use crate::settings::stores::StoreArgs;
 use crate::settings::timing::Timing;
@@ -56,6 +58,8 @@ pub(crate) struct Plan {
     pub(crate) state: Option<PathBuf>,
     pub(crate) stores: StoreArgs,
     pub(crate) services: ServiceArgs,
+    pub(crate) serf: SerfArgs,
+    pub(crate) snapshot: Snapshot,
     /// The services of the flags and of their files.
     pub(crate) offers: Vec<Definition>,
     /// The commands that react to events.
@@ -133,7 +137,10 @@ impl Plan {
         if let Some(consul) = args.services.consul_api {
             access.check_exposure(&args.http, "--consul-api", &ListenAddress::Address(consul))?;
         }
+        args.serf.check_exposure(&access)?;
         Ok(Self {
+            serf: args.serf.clone(),
+            snapshot: args.serf.snapshot(args.state.is_some(), &mut warnings)?,
             access: Arc::new(access),
             http,
             name,
@@ -192,6 +199,7 @@ impl Plan {
             .label(&self.label)
             .resolver(self.resolver.clone())
             .seeds(self.join.iter().chain(&self.retry_join))
+            .serf_snapshot(self.snapshot.clone())
             .compress(self.compress);
         let builder = if self.host_tags { builder.host_tags() } else { builder };
         let builder = match &self.advertised {
@@ -260,6 +268,13 @@ fn check_seed(
 }
 
 fn advertised(args: &AgentArgs) -> Result<Advertised, Failure> {
+    if let Some(path) = &args.serf.tags_file {
+        if args.delegate == Application::None || args.meta.is_some() || !args.tag.is_empty() {
+            let sentence = "--tags-file excludes --tag, --meta and --delegate none; move the tags to that file";
+            return Err(Failure::Invalid(sentence.to_owned()));
+        }
+        return serf::read_tags(path).map(Advertised::Serf);
+    }
     match (args.delegate, &args.meta) {
         (Application::Serf, None) => Ok(Advertised::Serf(tags("--tag", &args.tag)?)),
         (Application::Serf, Some(_)) => Err(Failure::Invalid(

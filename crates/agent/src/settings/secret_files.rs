@@ -71,24 +71,10 @@ const fn is_open_to_all(_metadata: &std::fs::Metadata) -> bool {
 
 /// Reads a file of certificates.
 pub(super) fn public(path: &Path) -> Result<Vec<u8>, Failure> {
-    let file = files::open(path).map_err(|error| unreadable("certificate", path, &error))?;
-    content("certificate", path, file)
+    plain("certificate", path)
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_token_instead_of_its_path_is_not_repeated() {
-        let refusal = |path: &str| match secret("token", Path::new(path)) {
-            Err(Failure::Invalid(sentence)) => sentence,
-            other => panic!("{path:?}: {other:?}"),
-        };
-        let token = "9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08";
-        assert!(!refusal(token).contains(token));
-        for path in ["production-mingle-token", "/srv/9f86d081884c7d659a2feaa0c55ad015"] {
-            assert!(refusal(path).contains(path));
-        }
-    }
+/// Reads a file that every user may read.
+pub(super) fn plain(what: &str, path: &Path) -> Result<Vec<u8>, Failure> {
+    content(what, path, files::open(path).map_err(|error| unreadable(what, path, &error))?)
 }

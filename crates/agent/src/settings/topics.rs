@@ -8,7 +8,7 @@ const TOPICS: [(&str, &[&str]); 6] = [
     ("Run an agent", &["demo", "agent", "config", "reload"]),
     ("Members and services", &["members", "services", "join", "leave", "force-leave", "tags"]),
     ("Events, data and locks", &["event", "query", "kv", "lock", "elect", "council"]),
-    ("Find out what happens", &["info", "why", "monitor", "top"]),
+    ("Find out what happens", &["info", "why", "monitor", "top", "rtt", "reachability"]),
     ("Encryption", &["keygen", "keys"]),
     ("This program", &["completions", "man", "version"]),
 ];

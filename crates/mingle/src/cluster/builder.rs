@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use mingle_proto::{Config, ConfigError, Local, Node, Room, Rules, check_name};
+use mingle_serf::{Clocks, Snapshot};
 use mingle_wire::{
     Address, Ciphers, Delegate, Envelope, EnvelopeError, Incarnation, Keyring, Label, MAX_LABEL,
     MAX_META, Mark, TagsError, Versions, memberlist,
@@ -19,6 +20,7 @@ use crate::addresses::bind::{BindAddress, DEFAULT_PORT};
 use crate::addresses::resolver::Resolver;
 use crate::clock::Clock;
 use crate::cluster::Cluster;
+use crate::disk::clocks::ClockFile;
 use crate::disk::recorder::{self, Folder};
 use crate::disk::state::{Opened, Plan};
 use crate::driver::{self, Launch};
@@ -54,6 +56,7 @@ pub struct Builder {
     advertise: Option<Advertise>,
     config: Config,
     delegate: Delegate,
+    snapshot: Snapshot,
     mark: Mark,
     tags: BTreeMap<String, String>,
     metadata: Option<Result<Fields, MetadataError>>,
@@ -99,6 +102,7 @@ impl Builder {
             advertise: None,
             config: Config::lan(),
             delegate: Delegate::SERF,
+            snapshot: Snapshot::default(),
             mark: Mark::Mingle,
             tags: BTreeMap::new(),
             metadata: None,
@@ -369,6 +373,15 @@ impl Builder {
         self
     }
 
+    /// Continues the run of a Serf agent that this node replaces. Default: none.
+    ///
+    /// The node joins the members in it, unless it remembers some itself. It gets the events that the agent
+    /// has not run. Use it with [`Builder::state`], because each start would otherwise repeat those.
+    pub fn serf_snapshot(mut self, snapshot: Snapshot) -> Self {
+        self.snapshot = snapshot;
+        self
+    }
+
     /// Starts the node on UDP and TCP. It joins its seeds in the background.
     ///
     /// # Errors
@@ -524,6 +537,14 @@ impl Builder {
         if let (Some(state), Some(directory)) = (&state, &directory) {
             state.teach(&**directory);
         }
+        let clock_file = self.state.as_deref().map(ClockFile::open).transpose()?;
+        let (clock_file, stored) = clock_file.map(|(file, it)| (Arc::new(file), it)).unzip();
+        let resumed = stored.flatten().into_iter().chain(self.snapshot.clocks).reduce(Clocks::max);
+        let mut remembered = state.as_ref().map(Plan::remembered).unwrap_or_default();
+        if remembered.is_empty() {
+            self.snapshot.members.remove(&name);
+            remembered.extend(self.snapshot.members.values());
+        }
         let room = self.packet_size - sealer.largest_overhead();
         let replicas = replication::Plan::new(&name, room, self.state.clone())?;
         // Nothing can fail after this, so a failed start leaves no empty recording.
@@ -542,12 +563,15 @@ impl Builder {
                 seeds: Peers::new(lookup, self.seeds, self.registries),
                 retry_interval: self.retry_interval,
                 record,
-                remembered: state.as_ref().map(Plan::remembered).unwrap_or_default(),
+                remembered,
+                resumed,
+                seed,
                 state,
             },
             |shared| Layers::new(shared, replicas, self.compression),
         );
-        Ok(Cluster { node, layers, state_file, metadata, changing_meta: Arc::default() })
+        let (serf, changing_meta) = Default::default();
+        Ok(Cluster { node, layers, state_file, clock_file, serf, metadata, changing_meta })
     }
 
     fn open_state(&self) -> Result<Option<Opened>, StartError> {

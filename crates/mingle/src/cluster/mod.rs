@@ -1,7 +1,6 @@
 //! The handle of a node, and its builder. The documentation lists the methods of the handle in the
 //! order of these modules.
 
-pub(crate) mod agents;
 pub(crate) mod builder;
 mod layers;
 mod membership;
@@ -11,8 +10,9 @@ mod replicas;
 mod settings;
 mod status;
 
+use std::any::Any;
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 pub(crate) use builder::host_name;
 pub use membership::LeaveReceipt;
@@ -20,6 +20,7 @@ use mingle_proto::RequestError;
 use tokio::sync::Mutex;
 
 use self::layers::Layers;
+use crate::disk::clocks::ClockFile;
 use crate::disk::state;
 use crate::driver::Handle;
 use crate::tags::Fields;
@@ -39,9 +40,12 @@ use crate::tags::Fields;
 /// | [monitor](crate::monitoring) it | [`stats`](Self::stats), [`why`](Self::why) |
 #[derive(Clone)]
 pub struct Cluster {
-    node: Handle,
+    pub(crate) node: Handle,
     layers: Arc<Layers>,
     state_file: Option<Arc<state::Status>>,
+    pub(crate) clock_file: Option<Arc<ClockFile>>,
+    /// The state of [`crate::serf::Serf`], while somebody has that handle.
+    pub(crate) serf: Arc<std::sync::Mutex<Option<Weak<dyn Any + Send + Sync>>>>,
     /// The fields of the last metadata. It is locked while some tags change and the others stay.
     metadata: Arc<Mutex<Fields>>,
     /// It is locked from reading the meta until it is replaced, so that no hidden tag gets lost.

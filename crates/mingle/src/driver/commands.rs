@@ -56,6 +56,9 @@ pub(crate) enum Command {
         to: Recipient,
         reply: oneshot::Sender<Result<Option<Lane>, RequestError>>,
     },
+    /// Works with the state machine for Serf. The channel closes when its outputs are carried out.
+    Serf(super::serf::Work, oneshot::Sender<()>),
+    AskAgents(super::serf::Asking),
     /// Runs a task as long as the node runs.
     Run(Task),
     Stats(oneshot::Sender<Stats>),
@@ -84,7 +87,13 @@ impl<T: Transport> Driver<T> {
                 self.submit(Waiting::Done(reply), order);
             }
             Command::SpreadMeta => self.handle(self.clock.now(), Input::Command(Order::SpreadMeta)),
+            Command::Serf(work, _done) => {
+                work(&mut self.serf, self.clock.now(), &self.node);
+                self.serve_serf();
+            }
+            Command::AskAgents(asking) => self.ask_agents(asking),
             Command::SetAckPayload(payload) => {
+                self.has_ack_payload = !payload.is_empty();
                 self.handle(self.clock.now(), Input::Command(Order::SetAckPayload(&payload)));
             }
             Command::SetUserState(state) => self.user_state = state,

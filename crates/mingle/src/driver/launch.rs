@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mingle_proto::Node;
-use mingle_serf::Serf;
+use mingle_serf::{Clocks, Serf};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
@@ -19,6 +19,7 @@ use crate::packets::nonces::Nonces;
 use crate::packets::sealer::Sealer;
 use crate::shared::{Lifetime, Published, Shared, Traffic};
 use crate::streams::exchange::Detail;
+use crate::sync::lock;
 use crate::transport::Transport;
 
 /// The components and settings that a node starts with.
@@ -34,6 +35,9 @@ pub(crate) struct Launch {
     pub(crate) state: Option<state::Plan>,
     /// The addresses of members from before the restart.
     pub(crate) remembered: Vec<SocketAddr>,
+    /// The times that Serf's events and queries had reached then.
+    pub(crate) resumed: Option<Clocks>,
+    pub(crate) seed: u64,
 }
 
 /// Ends all subscriptions and pending calls when the driver ends, even after a panic.
@@ -71,6 +75,7 @@ pub(crate) fn launch<T: Transport, H: Hooks<T::Stream>>(
     let transport = Arc::new(transport);
     let given = Arc::new(launch.seeds);
     let published = Published::new(&*transport, &local, &clock);
+    *lock(&published.serf_since_start) = launch.resumed.map(|_| published.serf.subscribe());
     let traffic = Traffic::new(sealer, &transport, packet_size, node.config().tcp_timeout);
     let lifetime = Lifetime::new(Arc::clone(&given));
     let admission = Admission { app: launch.app, ..Admission::default() };
@@ -92,7 +97,9 @@ pub(crate) fn launch<T: Transport, H: Hooks<T::Stream>>(
         reported: Reported::default(),
         state_file: state.as_ref().map(state::Plan::status),
         state_saver: state.map(|plan| StateSaver::start(plan, &shared)),
-        serf: Serf::new(&node),
+        serf: Serf::new(&node, launch.resumed, launch.seed),
+        askers: BTreeMap::new(),
+        has_ack_payload: false,
         goodbyes: Vec::new(),
         node,
         clock,

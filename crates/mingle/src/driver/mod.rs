@@ -57,6 +57,10 @@ pub(crate) use replies::{Failed, Reply};
 struct Driver<T: Transport> {
     node: Node,
     serf: Serf,
+    /// The callers that wait for the replies of Serf agents, by the id of their query.
+    askers: BTreeMap<u32, mpsc::UnboundedSender<mingle_serf::Reply>>,
+    /// `true` if acks have a payload of the application, which leaves no room for a coordinate.
+    has_ack_payload: bool,
     /// Callers of `leave`, until Serf agents know that this node leaves.
     goodbyes: Vec<Reply<Vec<Arc<str>>>>,
     recorder: Option<Recorder>,

@@ -1,16 +1,48 @@
 //! Connects the node to the protocol that Serf agents use on top of membership.
 
+use std::collections::BTreeSet;
 use std::iter::from_fn;
 use std::sync::Arc;
 
-use mingle_proto::{Command as Order, Event};
-use mingle_serf::{Counters, Heard};
-use tokio::sync::oneshot;
+use mingle_proto::{Command as Order, Event, Input, Instant, Node};
+use mingle_serf::{Counters, Heard, Question, Serf, TooLong};
+use tokio::sync::{mpsc, oneshot};
 
 use super::replies::Waiting;
-use super::{Driver, Reply};
+use super::{Command, Driver, Handle, Reply};
 use crate::stats::Stats;
 use crate::transport::Transport;
+
+pub(crate) type Work = Box<dyn FnOnce(&mut Serf, Instant, &Node) + Send>;
+type Replies = Result<mpsc::UnboundedReceiver<mingle_serf::Reply>, TooLong>;
+
+/// A query, with the names of the agents to ask.
+pub(crate) struct Asking(Question, BTreeSet<Arc<str>>, oneshot::Sender<Replies>);
+
+impl Handle {
+    /// Calls the state machine on the driver's task. Returns `None` if the node has stopped.
+    pub(crate) async fn with_serf<R: Send + 'static>(
+        &self,
+        work: impl FnOnce(&mut Serf, Instant, &Node) -> R + Send + 'static,
+    ) -> Option<R> {
+        let ((sender, result), (done, end)) = (oneshot::channel(), oneshot::channel());
+        let work: Work = Box::new(move |serf, now, node| drop(sender.send(work(serf, now, node))));
+        self.command(Command::Serf(work, done)).await.ok()?;
+        let _ = end.await;
+        result.await.ok()
+    }
+
+    /// Returns `None` if the node has stopped.
+    pub(crate) async fn ask_agents(
+        &self,
+        question: Question,
+        agents: BTreeSet<Arc<str>>,
+    ) -> Option<Replies> {
+        let (sender, replies) = oneshot::channel();
+        self.command(Command::AskAgents(Asking(question, agents, sender))).await.ok()?;
+        replies.await.ok()
+    }
+}
 
 impl<T: Transport> Driver<T> {
     /// Passes messages to the Serf protocol. Serf sends them as user messages, so the application
@@ -20,9 +52,34 @@ impl<T: Transport> Driver<T> {
             self.serf.receive(self.clock.now(), &self.node, payload);
         } else if let Event::UserState { state, .. } = event {
             self.serf.merge(state);
-        } else if let Event::Member { member, .. } = event {
-            self.serf.member_changed(member);
+        } else if let Event::Member { change, member, .. } = event {
+            self.serf.member_changed(*change, member);
+        } else if let Event::Pong { member, rtt, payload } = event {
+            self.serf.measured(member.name(), *rtt, payload);
         }
+    }
+
+    pub(super) fn ask_agents(&mut self, Asking(question, agents, reply): Asking) {
+        // Nobody can guess the number, and so forge a response. Go's has 31 bits.
+        let id = u32::try_from(crate::random::number() >> 33).unwrap_or_default();
+        let asked =
+            self.serf.ask(self.clock.now(), &self.node, Question { id, ..question }, agents);
+        let (sender, replies) = mpsc::unbounded_channel();
+        self.askers.insert(id, sender);
+        // The caller may be gone.
+        let _ = reply.send(asked.map(|()| replies));
+    }
+
+    fn pass_replies(&mut self) {
+        while let Some(reply) = self.serf.poll_reply() {
+            let _ = self.askers.get(&reply.id).map(|asker| asker.send(reply));
+        }
+        self.askers.retain(|&id, asker| {
+            if asker.is_closed() {
+                self.serf.cancel(id);
+            }
+            self.serf.is_asking(id)
+        });
     }
 
     /// Marks a dead member as left, here and for Serf agents.
@@ -63,9 +120,13 @@ impl<T: Transport> Driver<T> {
             let bytes = match &heard {
                 Heard::Event(event) => event.payload.len(),
                 Heard::Query(query) => query.payload.len(),
-                _ => 0,
+                Heard::Clocks(_) | Heard::Missed(_) => 0,
             };
             self.shared.published.serf.publish(&self.shared.traffic.tallies, bytes, || heard);
+        }
+        self.pass_replies();
+        if let Some(payload) = self.serf.poll_ack_payload().filter(|_| !self.has_ack_payload) {
+            self.handle(self.clock.now(), Input::Command(Order::SetAckPayload(&payload)));
         }
         // It fails only if the node has stopped.
         let _ = self.shared.traffic.send_to_serf(from_fn(|| self.serf.poll_output()));
@@ -79,7 +140,7 @@ impl<T: Transport> Driver<T> {
     pub(super) fn add_serf_stats(&self, stats: &mut Stats) {
         let help = "Messages of Serf agents that were not passed on or answered because there were too many.";
         stats.counter("serf_queries_refused", help, self.serf.refused());
-        let Counters { passed_on, untimely, filters_unread, .. } = self.serf.counters();
+        let counters @ Counters { passed_on, untimely, filters_unread, .. } = self.serf.counters();
         stats.counter(
             "serf_messages_passed_on",
             "Messages of Serf agents that were passed on.",
@@ -90,5 +151,13 @@ impl<T: Transport> Driver<T> {
         let help =
             "Queries of Serf agents that were ignored because a filter was invalid or too complex.";
         stats.counter("serf_filters_unread", help, filters_unread);
+        let help =
+            "Events in Serf's gossip that no member had any longer when this node caught up.";
+        stats.counter("serf_events_missed", help, counters.events_missed);
+        let help = "Events that did not run because a later one with the same name replaced them.";
+        stats.counter("events_coalesced", help, counters.events_coalesced);
+        let help =
+            "Responses of Serf agents that were ignored because they were forged, late or copies.";
+        stats.counter("serf_responses_unasked", help, counters.responses_unasked);
     }
 }

@@ -111,6 +111,17 @@ pub enum NotSent {
         /// The name of the message's codec.
         codec: Arc<str>,
     },
+    /// The member is a Serf agent, and the event or query is too long for it.
+    #[error("it has {length} bytes in Serf's encoding, and Serf agents take {limit}; shorten it")]
+    TooLongForSerf {
+        /// The length of the encoded message, in bytes.
+        length: usize,
+        /// The greatest length, in bytes.
+        limit: usize,
+    },
+    /// The member is a Serf agent, and the event is not for all members.
+    #[error("Serf agents only get events for all members; leave out the filter, or send a query")]
+    FilteredForSerf,
 }
 
 /// The reason why nobody knows whether a request was carried out.
@@ -179,6 +190,15 @@ impl CallError {
         match self {
             Self::NotSent { member, .. } => member.as_deref(),
             Self::Unclear { member, .. } => Some(member),
+        }
+    }
+
+    /// Returns the reason without the name of the member.
+    #[must_use]
+    pub fn reason(&self) -> String {
+        match self {
+            Self::NotSent { why, .. } => why.to_string(),
+            Self::Unclear { why, .. } => why.to_string(),
         }
     }
 

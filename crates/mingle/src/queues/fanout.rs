@@ -103,6 +103,7 @@ trait AnyQueue<E>: Debug + Send + Sync {
     fn push_selected(&self, item: &E, bytes: usize, tallies: &Tallies);
     fn is_awaited(&self, patience: Duration) -> bool;
     fn room(&self) -> &Notify;
+    fn miss(&self, count: u64);
     fn close(&self);
 }
 
@@ -119,6 +120,12 @@ impl<E, T: Select<E>> AnyQueue<E> for Queue<T> {
 
     fn room(&self) -> &Notify {
         &self.room
+    }
+
+    fn miss(&self, count: u64) {
+        let mut state = lock(&self.state);
+        state.missed = state.missed.saturating_add(count);
+        wake(state);
     }
 
     fn close(&self) {
@@ -173,6 +180,15 @@ impl<E> Topic<E> {
             queue.push_selected(&item, bytes, tallies);
         }
         true
+    }
+
+    /// Gives all subscribers a gap, for items that were lost before they came here.
+    pub(crate) fn miss(&self, count: u64) {
+        lock(&self.subscribers)
+            .queues
+            .iter()
+            .filter_map(Weak::upgrade)
+            .for_each(|it| it.miss(count));
     }
 
     /// Returns `true` if there are subscribers.
@@ -263,7 +279,7 @@ impl<T> Queue<T> {
             state.bytes -= bytes;
             dropped += 1;
         }
-        state.missed += dropped as u64;
+        state.missed = state.missed.saturating_add(dropped as u64);
         wake(state);
         dropped
     }

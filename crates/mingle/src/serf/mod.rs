@@ -1,8 +1,10 @@
-//! Share a cluster with Serf agents, or with Go programs that use memberlist.
+//! Named events and queries, keys and round-trip times for a whole cluster, which may have Serf agents.
+//!
+//! [`Serf`] is the handle for all of them. A cluster can also be shared with Go programs that use memberlist:
 //!
 //! | the other members run | settings |
 //! |---|---|
-//! | Serf | The defaults fit. Tags have Serf's encoding, and Serf sees a node that leaves as left. [`Agents`] has their events and queries. |
+//! | Serf | The defaults fit. Tags have Serf's encoding, and Serf sees a node that leaves as left. |
 //! | a program on memberlist | Set [`Builder::delegate`] to [`Delegate::NONE`], and use [`Builder::meta`] instead of tags. |
 //!
 //! Keys and the label must be equal on all nodes. mingle uses its own extensions only with members whose
@@ -56,9 +58,34 @@
 //! [`Cluster::user_states`]: crate::Cluster::user_states
 //! [`Member::meta`]: crate::Member::meta
 
-pub use mingle_proto::Rules;
-pub use mingle_serf::{Heard, KeyAnswer, KeyRequest, Query, UserEvent};
-pub use mingle_wire::{Capabilities, Delegate, Mark, Versions};
+mod asking;
+mod coordinates;
+mod error;
+mod events;
+mod handle;
+mod keys;
+mod order;
+mod outbox;
+mod query;
+mod receiving;
+mod rotation;
+#[cfg(test)]
+mod tests;
+mod wire;
 
-pub use crate::cluster::agents::Agents;
+pub use asking::{Response, Responses, SendingQuery};
+pub use coordinates::Rtt;
+pub use error::{MAX_NAME, MAX_PAYLOAD, MessageError};
+pub use events::{EventReceipt, SendingEvent};
+pub use handle::{Listener, Serf};
+pub use keys::{KeyQuery, KeyReport, KeyReports};
+pub use mingle_proto::Rules;
+pub use mingle_serf::{
+    Clocks, Coordinate, INTERNAL, KeyRequest, Pattern, Snapshot, UserEvent, is_agent,
+};
+pub use mingle_wire::{Capabilities, Delegate, Mark, Versions};
+pub use query::Query;
+pub use receiving::Incoming;
+pub use rotation::{Rotation, RotationError};
+
 pub use crate::user_messages::{PeerState, PeerStates, Pong, Pongs};

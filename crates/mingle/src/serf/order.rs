@@ -1,21 +1,23 @@
 //! Recognises events that arrive after later ones of the same sender.
 //!
-//! Stamps decide within one run of both agents. After a restart of either, the sender is asked
+//! Stamps decide within one run of both nodes. After a restart of either, the sender is asked
 //! once. Wall clocks decide nothing.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use mingle::{CallError, Cluster, State};
+use mingle_wire::State;
 use tokio::time::sleep;
 
 use super::wire::{Age, Stamp};
+use crate::cluster::Cluster;
+use crate::messaging::CallError;
 
 /// The time after which no member or network still tries to deliver an event.
 const LIFETIME: Duration = Duration::from_secs(15 * 60);
 /// The longest time that events wait for the answer of a sender.
-pub(super) const PATIENCE: Duration = Duration::from_secs(3);
+const PATIENCE: Duration = Duration::from_secs(3);
 /// The pause before a sender that cannot be reached is asked again.
 const PAUSE: Duration = Duration::from_millis(100);
 /// The most senders to remember. The one that was silent for the longest time is forgotten.
@@ -26,7 +28,7 @@ const MAX_SENDERS: usize = 16_384;
 pub(super) struct Order(BTreeMap<Arc<str>, (Stamp, Instant)>);
 
 impl Order {
-    /// Notes a batch. Returns `false` if this agent may have run a later one of the same sender.
+    /// Notes a batch. Returns `false` if this node may have run a later one of the same sender.
     pub(super) async fn admit(&mut self, cluster: &Cluster, from: &Arc<str>, stamp: Stamp) -> bool {
         let is_next = match self.0.get(from) {
             Some((last, _)) if last.run == stamp.run => stamp.number > last.number,
@@ -37,7 +39,7 @@ impl Order {
                 is_current.unwrap_or(stamp.incarnation >= last.incarnation)
             }
             None if **from == *cluster.name() || cluster.uptime() > LIFETIME => true,
-            // An earlier run of this agent may have had later events.
+            // An earlier run of this node may have had later events.
             None => is_current(cluster, from, stamp).await.unwrap_or(true),
         };
         if is_next && self.0.insert(Arc::clone(from), (stamp, Instant::now())).is_none() {
@@ -62,7 +64,7 @@ impl Order {
     }
 }
 
-/// Asks the sender whether a batch is of its present run, and was still being sent when this agent
+/// Asks the sender whether a batch is of its present run, and was still being sent when this node
 /// started. Returns `None` if the sender does not answer, or no longer knows.
 async fn is_current(cluster: &Cluster, from: &str, stamp: Stamp) -> Option<bool> {
     let start = Instant::now();

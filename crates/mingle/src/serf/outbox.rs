@@ -1,19 +1,24 @@
-//! Sends the user events of this agent, one batch at a time.
+//! Sends the events of this node, one batch at a time.
 //!
 //! A batch begins when the one before it has ended. So a member that receives an older batch after
-//! a newer one can drop it: its clients have been told that the member did not confirm it.
+//! a newer one can drop it: its receipt has said that the member did not confirm it.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use mingle::{CallError, Cluster, NotSent, Receipt, Target};
+use mingle_serf::{TooLong, is_agent};
 use tokio::sync::{mpsc, oneshot};
+use tokio::task::coop::consume_budget;
 
-use super::wire::{Age, Batch, Stamp, UserEvent};
-use super::{LamportClock, lock};
+use super::wire::{Age, Batch, Stamp, Unstamped};
+use super::{EventReceipt, UserEvent};
+use crate::cluster::Cluster;
+use crate::history::member::Member;
+use crate::messaging::{CallError, NotSent, Receipt, Requests, Target};
+use crate::sync::lock;
 
-/// The most events in a batch. Further clients wait in the order in which they came.
+/// The most events in a batch. Further callers wait in the order in which they came.
 const MAX_BATCH: usize = 64;
 /// The number of batches whose end is remembered.
 const MAX_ENDS: usize = 256;
@@ -28,28 +33,57 @@ pub(super) struct Outbox {
 
 /// An event that waits for the next batch.
 pub(super) struct Queued {
-    name: String,
-    payload: Vec<u8>,
-    reply: oneshot::Sender<Result<Receipt, CallError>>,
+    event: UserEvent,
+    to: Target,
+    reply: oneshot::Sender<EventReceipt>,
 }
 
 impl Outbox {
     pub(super) fn new() -> (Self, mpsc::Receiver<Queued>) {
         let (queue, queued) = mpsc::channel(MAX_BATCH);
-        let run = getrandom::u64().expect("the node has started, so there are random numbers");
-        (Self { run, queue, ends: Mutex::default() }, queued)
+        (Self { run: crate::random::number(), queue, ends: Mutex::default() }, queued)
     }
 
-    /// Sends an event to all members. Once it is queued, dropping the future does not cancel it.
-    pub(super) async fn send(&self, name: String, payload: Vec<u8>) -> Result<Receipt, CallError> {
-        let stopped = || CallError::NotSent { member: None, why: NotSent::Stopped };
+    /// Returns `None` if the node has stopped. Once the event is queued, dropping the future does not cancel it.
+    pub(super) async fn send(&self, event: UserEvent, to: Target) -> Option<EventReceipt> {
         let (reply, receipt) = oneshot::channel();
-        self.queue.send(Queued { name, payload, reply }).await.map_err(|_| stopped())?;
-        receipt.await.map_err(|_| stopped())?
+        self.queue.send(Queued { event, to, reply }).await.ok()?;
+        receipt.await.ok()
     }
 
-    /// Answers the question of a member about a batch.
-    pub(super) fn age(&self, cluster: &Cluster, stamp: &Stamp) -> Age {
+    /// Sends the queued events, and answers the questions of members about them, until the node stops.
+    pub(super) async fn run(
+        &self,
+        cluster: &Cluster,
+        mut queued: mpsc::Receiver<Queued>,
+        mut stamps: Requests<Stamp>,
+    ) {
+        let sending = async {
+            let mut taken = Vec::new();
+            for number in 1.. {
+                if taken.is_empty() {
+                    queued.recv_many(&mut taken, MAX_BATCH).await;
+                }
+                let to = taken.first()?.to.clone();
+                let alike = taken.iter().take_while(|it| it.to == to).count();
+                self.send_batch(cluster, number, to, taken.drain(..alike).collect()).await?;
+            }
+            Some(())
+        };
+        let answering = async {
+            while let Some(call) = stamps.next().await {
+                // This fails if the member no longer waits.
+                let _ = call.respond(&self.age(cluster, &call));
+                consume_budget().await;
+            }
+        };
+        tokio::select! {
+            _ = sending => {}
+            () = answering => {}
+        }
+    }
+
+    fn age(&self, cluster: &Cluster, stamp: &Stamp) -> Age {
         if stamp.run != self.run {
             return Age::Restarted(cluster.uptime());
         }
@@ -58,34 +92,52 @@ impl Outbox {
         Age::Ended(end.map_or(Duration::ZERO, |(_, at)| at.elapsed()))
     }
 
-    /// Sends the queued events. Never returns.
-    pub(super) async fn run(
+    async fn send_batch(
         &self,
         cluster: &Cluster,
-        clock: &LamportClock,
-        mut queued: mpsc::Receiver<Queued>,
-    ) {
-        let mut taken = Vec::new();
-        for number in 1.. {
-            queued.recv_many(&mut taken, MAX_BATCH).await;
-            let split = |Queued { name, payload, reply }| {
-                (UserEvent { name, ltime: clock.tick(), payload }, reply)
-            };
-            let (events, replies): (Vec<_>, Vec<_>) = taken.drain(..).map(split).unzip();
-            let incarnation = cluster.local().incarnation.get();
-            let batch = Batch { stamp: Stamp { run: self.run, incarnation, number }, events };
-            let newer = cluster.publish(Target::all().except(older(cluster)), &batch).await;
-            self.note_end(number);
-            let mut older = Unbatched::new(cluster);
-            for (event, reply) in batch.events.iter().zip(replies) {
-                let receipt = match newer.clone() {
-                    Ok(receipt) => older.send(cluster, event, receipt).await,
-                    Err(error) => Err(error),
-                };
-                // The client may have disconnected.
-                let _ = reply.send(receipt);
-            }
+        number: u64,
+        to: Target,
+        queued: Vec<Queued>,
+    ) -> Option<()> {
+        let members = cluster.select(&to);
+        let names = |is_of_kind: fn(&Member) -> bool| {
+            BTreeSet::from_iter(
+                members.iter().filter(|it| is_of_kind(it)).map(|it| Arc::from(it.name())),
+            )
+        };
+        let agents = names(|member| is_agent(member.versions()));
+        let is_for_all = to == Target::all();
+        if is_for_all && !agents.is_empty() {
+            tokio::time::sleep(cluster.node.with_serf(|serf, now, _| serf.pause(now)).await?).await;
         }
+        let (mut events, replies): (Vec<_>, Vec<_>) =
+            queued.into_iter().map(|it| (it.event, it.reply)).unzip();
+        let stamped = cluster.node.with_serf(move |serf, now, node| {
+            let fits = Vec::from_iter(
+                events.iter_mut().map(|it| serf.send_event(now, node, it, is_for_all)),
+            );
+            (events, fits)
+        });
+        let (events, fits) = stamped.await?;
+        let stamp = Stamp { run: self.run, incarnation: cluster.local().incarnation.get(), number };
+        let batch = Batch { stamp, events: events.into_iter().map(Into::into).collect() };
+        let newer = cluster.publish(to.clone().except(older(cluster, &to)), &batch).await.ok()?;
+        self.note_end(number);
+        let mut older = Unbatched { names: older(cluster, &to), failed: Vec::new() };
+        for ((sent, fits), reply) in batch.events.iter().zip(fits).zip(replies) {
+            let Receipt { reached, mut missing } =
+                older.send(cluster, &sent.event, newer.clone()).await.ok()?;
+            missing.retain(|error| !error.member().is_some_and(|name| agents.contains(name)));
+            let mut gossiped = Vec::from_iter(agents.iter().cloned());
+            if !sent.is_gossiped {
+                let why = fits.err().map_or(NotSent::FilteredForSerf, too_long);
+                missing
+                    .extend(gossiped.drain(..).map(|name| CallError::not_sent(&name, why.clone())));
+            }
+            // The caller may be gone.
+            let _ = reply.send(EventReceipt { reached, gossiped, missing });
+        }
+        Some(())
     }
 
     fn note_end(&self, number: u64) {
@@ -97,9 +149,13 @@ impl Outbox {
     }
 }
 
-/// Returns the names of the live members that run mingle 0.2, which has events but no batches.
-fn older(cluster: &Cluster) -> Vec<Arc<str>> {
-    let members = cluster.select(&Target::others()).into_iter();
+pub(super) const fn too_long(TooLong { length, limit }: TooLong) -> NotSent {
+    NotSent::TooLongForSerf { length, limit }
+}
+
+/// Returns the names of the members that run mingle 0.2, which has events but no batches.
+fn older(cluster: &Cluster, among: &Target) -> Vec<Arc<str>> {
+    let members = cluster.select(among).into_iter();
     let older = members.filter(|member| member.versions().dialect() == Some(1));
     older.map(|member| member.name().into()).collect()
 }
@@ -113,15 +169,11 @@ struct Unbatched {
 }
 
 impl Unbatched {
-    fn new(cluster: &Cluster) -> Self {
-        Self { names: older(cluster), failed: Vec::new() }
-    }
-
     /// Sends an event, and adds the result to the receipt of the batch.
     async fn send(
         &mut self,
         cluster: &Cluster,
-        event: &UserEvent,
+        event: &Unstamped,
         mut receipt: Receipt,
     ) -> Result<Receipt, CallError> {
         // One that joined while the batch was sent has confirmed it without understanding it.

@@ -1,35 +1,30 @@
-//! Agents in one process. A test delays a batch by sending a copy of it later.
+//! Nodes in one process. A test delays a batch by sending a copy of it later.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
-use mingle::transport::MemoryNetwork;
-use mingle::{Config, Incarnation, Item, Subscriber};
-
-use super::wire::{Batch, UserEvent};
+use super::wire::{Batch, Unstamped};
 use super::*;
-use crate::api::{DecisionView, StreamEvent};
-use crate::settings::handlers::USER;
+use crate::transport::MemoryNetwork;
+use crate::{Cluster, Config, Incarnation, Item, Subscriber};
 
 const DEADLINE: Duration = Duration::from_secs(40);
 
-struct Agent {
-    messages: Arc<Messages>,
-    handled: QueueReceiver,
+struct Node {
+    cluster: Cluster,
+    incoming: Listener<Incoming>,
     batches: Subscriber<Batch>,
 }
 
-impl Agent {
-    /// Starts an agent whose clock gives it this incarnation, and joins another one.
+impl Node {
+    /// Starts a node whose clock gives it this incarnation, and joins another one.
     async fn start(network: &MemoryNetwork, n: u8, incarnation: u32, seed: Option<&Self>) -> Self {
         let address = SocketAddr::from(([10, 0, 0, n], 7946));
         let builder = Cluster::builder(format!("n{n}")).config(Config::lan());
         let builder = builder.incarnation(Incarnation::new(incarnation).unwrap());
         let cluster = builder.start_on(network.transport(address).unwrap()).unwrap();
-        let messages = Messages::new(cluster.clone(), Feed::new(SystemTime::now()));
-        let (listener, handled) = Listener::new(vec![EventType::all_of(USER)], Takes::Events);
-        messages.set_handlers(vec![listener]);
-        messages.start();
-        if let Some(seed) = seed.map(|seed| &seed.messages.cluster) {
+        let incoming = Serf::open(&cluster).listen();
+        if let Some(seed) = seed.map(|seed| &seed.cluster) {
             assert!(cluster.join([seed.local_addr()]).await.succeeded());
             let is_known = || seed.member(cluster.name()).is_some_and(|it| it.state.is_live());
             let known = async {
@@ -39,7 +34,7 @@ impl Agent {
             };
             tokio::time::timeout(DEADLINE, known).await.unwrap();
         }
-        Self { messages, handled, batches: cluster.subscribe() }
+        Self { batches: cluster.subscribe(), cluster, incoming }
     }
 
     async fn pair(network: &MemoryNetwork) -> (Self, Self) {
@@ -50,78 +45,65 @@ impl Agent {
 
     /// Sends an event, and returns its batch.
     async fn send(&mut self, name: &str) -> Batch {
-        let receipt = self.messages.outbox.send(name.to_owned(), Vec::new()).await.unwrap();
-        assert!(receipt.is_complete(), "{receipt}");
+        assert_eq!(Serf::open(&self.cluster).event(name, "").await.unwrap().missing, []);
         let Some(Item::Item(batch)) = self.batches.next().await else { panic!("no batch") };
         batch.message
     }
 
     async fn send_late(&self, batch: &Batch) {
-        assert!(self.messages.cluster.publish("n2", batch).await.unwrap().is_complete());
+        assert!(self.cluster.publish("n2", batch).await.unwrap().is_complete());
     }
 
-    async fn expect(&mut self, name: &str) {
-        match tokio::time::timeout(DEADLINE, self.handled.next()).await.unwrap() {
-            Some(Delivery::Notice(notice)) => assert_eq!(notice.name(), Some(name)),
-            other => panic!("{other:?}"),
-        }
-    }
-
-    fn dropped(&self) -> Vec<String> {
-        let (history, _) = self.messages.journal.history();
-        let dropped = history.iter().filter(|entry| entry.kind == "event_dropped");
-        dropped.map(DecisionView::sentence).collect()
-    }
-
-    async fn stop(self) {
-        self.messages.cluster.stop().await;
+    async fn expect(&mut self, expected: &str) {
+        let text = match tokio::time::timeout(DEADLINE, self.incoming.next()).await.unwrap() {
+            Some(Item::Item(Incoming::Event(event))) => event.name.clone(),
+            Some(Item::Item(Incoming::Late(event))) => format!("late {}", event.name),
+            other => format!("{other:?}"),
+        };
+        assert_eq!(text, expected);
     }
 }
 
 #[tokio::test]
-async fn a_late_event_is_dropped_and_reported() {
+async fn an_event_after_a_later_one_is_late() {
     let network = MemoryNetwork::new();
-    let mut sender = Agent::start(&network, 1, 1000, None).await;
+    let mut sender = Node::start(&network, 1, 1000, None).await;
     let late = sender.send("1").await;
-    let mut receiver = Agent::start(&network, 2, 1000, Some(&sender)).await;
+    let mut receiver = Node::start(&network, 2, 1000, Some(&sender)).await;
     sender.send("2").await;
-    receiver.expect("2").await;
-    let mut client = receiver.messages.subscribe(vec![EventType::all_of(USER)]).unwrap();
     sender.send_late(&late).await;
     sender.send("3").await;
-    receiver.expect("3").await;
-    let [sentence] = &receiver.dropped()[..] else { panic!("{:?}", receiver.dropped()) };
-    assert!(sentence.starts_with("\"n1\" sent the event \"1\", which was dropped"), "{sentence}");
-    assert_eq!(receiver.messages.late.load(Ordering::Relaxed), 1);
-    assert!(matches!(client.next().await, Some(StreamEvent::Gap(_))));
+    for expected in ["2", "late 1", "3"] {
+        receiver.expect(expected).await;
+    }
 }
 
 #[tokio::test]
 async fn a_restarted_receiver_runs_no_event_from_before_its_start() {
     let network = MemoryNetwork::new();
-    let (mut sender, mut receiver) = Agent::pair(&network).await;
+    let (mut sender, mut receiver) = Node::pair(&network).await;
     let late = sender.send("1").await;
     receiver.expect("1").await;
     sender.send("2").await;
     receiver.expect("2").await;
-    receiver.stop().await;
-    let mut receiver = Agent::start(&network, 2, 1001, Some(&sender)).await;
+    receiver.cluster.stop().await;
+    let mut receiver = Node::start(&network, 2, 1001, Some(&sender)).await;
     sender.send_late(&late).await;
     sender.send("3").await;
+    receiver.expect("late 1").await;
     receiver.expect("3").await;
-    assert_eq!(receiver.dropped().len(), 1);
 }
 
 #[tokio::test]
 async fn events_of_a_restarted_sender_are_later_whatever_its_clock_says() {
     for incarnation in [1, 1000, 5000] {
         let network = MemoryNetwork::new();
-        let (mut sender, mut receiver) = Agent::pair(&network).await;
+        let (mut sender, mut receiver) = Node::pair(&network).await;
         let mut late = sender.send("1").await;
         receiver.expect("1").await;
         late.stamp.number += 1;
-        sender.stop().await;
-        let mut sender = Agent::start(&network, 1, incarnation, Some(&receiver)).await;
+        sender.cluster.stop().await;
+        let mut sender = Node::start(&network, 1, incarnation, Some(&receiver)).await;
         sender.send("2").await;
         receiver.expect("2").await;
         sender.send_late(&late).await;
@@ -130,21 +112,21 @@ async fn events_of_a_restarted_sender_are_later_whatever_its_clock_says() {
         late.stamp.incarnation += 10_000;
         sender.send_late(&late).await;
         sender.send("3").await;
-        receiver.expect("3").await;
-        assert_eq!(receiver.dropped().len(), 2, "{incarnation}");
+        for expected in ["late 1", "late 1", "3"] {
+            receiver.expect(expected).await;
+        }
     }
 }
 
 #[tokio::test]
 async fn the_last_event_of_a_sender_that_is_gone_still_runs() {
     let network = MemoryNetwork::new();
-    let mut sender = Agent::start(&network, 1, 1000, None).await;
+    let mut sender = Node::start(&network, 1, 1000, None).await;
     let last = sender.send("1").await;
-    let mut receiver = Agent::start(&network, 2, 1000, Some(&sender)).await;
-    let address = |agent: &Agent| agent.messages.cluster.local_addr();
+    let mut receiver = Node::start(&network, 2, 1000, Some(&sender)).await;
     // A node that only has the sender's name cannot answer a question about the batch.
-    let (from, to) = (address(&sender), address(&receiver));
-    sender.stop().await;
+    let (from, to) = (sender.cluster.local_addr(), receiver.cluster.local_addr());
+    sender.cluster.stop().await;
     let builder = Cluster::builder("n1").config(Config::lan());
     let silent = builder.start_on(network.transport(from).unwrap()).unwrap();
     assert!(silent.join([to]).await.succeeded());
@@ -156,41 +138,48 @@ async fn the_last_event_of_a_sender_that_is_gone_still_runs() {
 #[tokio::test]
 async fn events_in_the_released_form_run_until_their_sender_uses_batches() {
     let network = MemoryNetwork::new();
-    let (mut sender, mut receiver) = Agent::pair(&network).await;
-    let cluster = sender.messages.cluster.clone();
+    let (mut sender, mut receiver) = Node::pair(&network).await;
+    let cluster = sender.cluster.clone();
     let released = async |name: &str| {
-        let event = UserEvent { name: name.to_owned(), ltime: 1, payload: Vec::new() };
+        let event = Unstamped { name: name.to_owned(), ltime: 1, payload: Vec::new() };
         assert!(cluster.publish("n2", &event).await.unwrap().is_complete());
     };
     released("1").await;
     receiver.expect("1").await;
     sender.send("2").await;
     receiver.expect("2").await;
-    released("late").await;
-    sender.send("3").await;
-    receiver.expect("3").await;
+    released("3").await;
+    receiver.expect("late 3").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_flush_passes_on_the_events_that_wait_to_be_coalesced() {
+    let network = MemoryNetwork::new();
+    let (sender, mut receiver) = Node::pair(&network).await;
+    let start = tokio::time::Instant::now();
+    assert_eq!(
+        Serf::open(&sender.cluster).event("1", "").coalesce(true).await.unwrap().missing,
+        []
+    );
+    Serf::open(&receiver.cluster).flush().await;
+    receiver.expect("1").await;
+    assert!(start.elapsed() < Duration::from_millis(500));
 }
 
 #[tokio::test]
-async fn a_flush_passes_on_confirmed_events_and_later_ones_are_reported() {
-    let network = MemoryNetwork::new();
-    let (mut sender, mut receiver) = Agent::pair(&network).await;
-    let messages = Arc::clone(&receiver.messages);
-    sender.send("1").await;
-    messages.flush().await;
-    messages.end();
-    sender.send("2").await;
-    messages.flush().await;
-    receiver.expect("1").await;
-    assert!(receiver.handled.next().await.is_none());
-    assert!(receiver.dropped()[0].ends_with("the agent is stopping"));
+async fn a_node_stops_when_its_handles_and_listeners_are_dropped() {
+    let node = Node::start(&MemoryNetwork::new(), 1, 1000, None).await;
+    let mut events = node.cluster.events();
+    drop(node);
+    tokio::time::timeout(DEADLINE, async { while events.next().await.is_some() {} }).await.unwrap();
 }
 
-#[test]
-fn the_next_event_is_later_than_all_received_ones() {
-    let clock = LamportClock(AtomicU64::new(1));
-    assert_eq!([clock.tick(), clock.tick()], [1, 2]);
-    clock.witness(9);
-    clock.witness(4);
-    assert_eq!(clock.tick(), 10);
+#[tokio::test]
+async fn an_event_is_later_than_those_that_its_sender_has_received() {
+    let network = MemoryNetwork::new();
+    let (mut one, mut other) = Node::pair(&network).await;
+    one.send("1").await;
+    other.expect("1").await;
+    let _ = other.batches.next().await;
+    assert_eq!(other.send("2").await.events[0].event.ltime, 2);
 }

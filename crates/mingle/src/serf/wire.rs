@@ -1,35 +1,56 @@
-//! The messages that agents send to each other.
+//! The messages that mingle members send to each other.
 //!
 //! Postcard has no field names, so a field that is added later needs a message with a new name.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use mingle::{Request, TypedMessage};
 use serde::{Deserialize, Serialize};
 
-use crate::api::MAX_PAYLOAD;
-
-/// The most bytes in the name of an event or a query.
-pub(super) const MAX_NAME: usize = 255;
+use super::UserEvent;
+use crate::messaging::{Request, TypedMessage};
 
 /// A named event for all members. Only members that run mingle 0.2 send or get it on its own.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct UserEvent {
-    pub(crate) name: String,
+pub(super) struct Unstamped {
+    pub(super) name: String,
     /// The Lamport time.
-    pub(crate) ltime: u64,
-    pub(crate) payload: Vec<u8>,
+    pub(super) ltime: u64,
+    pub(super) payload: Vec<u8>,
 }
 
-impl TypedMessage for UserEvent {
+impl TypedMessage for Unstamped {
     const NAME: &'static str = "mingle/user-event";
+}
+
+/// An event in a batch.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Sent {
+    pub(super) event: Unstamped,
+    pub(super) is_gossiped: bool,
+    pub(super) may_coalesce: bool,
+}
+
+impl From<UserEvent> for Sent {
+    fn from(UserEvent { name, time, payload, is_gossiped, may_coalesce, .. }: UserEvent) -> Self {
+        Self { event: Unstamped { name, ltime: time, payload }, is_gossiped, may_coalesce }
+    }
+}
+
+impl Sent {
+    pub(super) fn of(self, sender: &Arc<str>) -> UserEvent {
+        let mut event = UserEvent::new(self.event.name, self.event.payload);
+        (event.time, event.from) = (self.event.ltime, Some(Arc::clone(sender)));
+        (event.is_gossiped, event.may_coalesce) = (self.is_gossiped, self.may_coalesce);
+        event
+    }
 }
 
 /// Events of one sender in their order, for members of dialect 2.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Batch {
     pub(super) stamp: Stamp,
-    pub(super) events: Vec<UserEvent>,
+    pub(super) events: Vec<Sent>,
 }
 
 impl TypedMessage for Batch {
@@ -64,11 +85,11 @@ pub(super) enum Age {
 
 /// A named question.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Query {
-    pub(crate) name: String,
+pub(super) struct Query {
+    pub(super) name: String,
     /// The Lamport time.
-    pub(crate) ltime: u64,
-    pub(crate) payload: Vec<u8>,
+    pub(super) ltime: u64,
+    pub(super) payload: Vec<u8>,
 }
 
 impl Request for Query {
@@ -78,7 +99,7 @@ impl Request for Query {
 
 /// The answer of a member to a query.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum QueryAnswer {
+pub(super) enum QueryAnswer {
     Answered {
         payload: Vec<u8>,
         /// The number of further bytes that were cut off.
@@ -92,47 +113,20 @@ pub(crate) enum QueryAnswer {
     FailedWith { reason: String, payload: Vec<u8>, dropped: u64 },
 }
 
-/// Checks the name and the payload of an event or a query.
-///
-/// # Errors
-///
-/// Returns a sentence for the user.
-pub(crate) fn check(name: &str, payload: &[u8]) -> Result<(), String> {
-    if !(1..=MAX_NAME).contains(&name.len()) || name.chars().any(char::is_control) {
-        return Err(format!(
-            "the name {name:?} is invalid; use 1 to {MAX_NAME} bytes without control characters"
-        ));
-    }
-    check_payload(payload)
+/// Asks for the round-trip time that a member has measured to one member, or to all.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Measured(pub(super) Option<String>);
+
+impl Request for Measured {
+    const NAME: &'static str = "mingle/rtts";
+    type Response = Vec<(String, Duration)>;
 }
 
-/// Checks the length of a payload.
-///
-/// # Errors
-///
-/// Returns a sentence for the user.
-pub(crate) fn check_payload(payload: &[u8]) -> Result<(), String> {
-    let length = payload.len();
-    if length > MAX_PAYLOAD {
-        return Err(format!(
-            "the payload has {length} bytes, and at most {MAX_PAYLOAD} are allowed; send the place \
-             of the data instead"
-        ));
-    }
-    Ok(())
-}
+/// A request without a subscriber. A member that says so can be reached.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Ping;
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn names_and_payloads_have_limits() {
-        assert_eq!(check("deploy", &[0; MAX_PAYLOAD]), Ok(()));
-        assert_eq!(check(&"ü".repeat(127), &[]), Ok(()));
-        for name in ["", "a\nb", "\0", &"ü".repeat(128)] {
-            assert!(check(name, &[]).unwrap_err().contains("is invalid"), "{name:?}");
-        }
-        assert!(check("a", &[0; MAX_PAYLOAD + 1]).unwrap_err().contains("65537 bytes"));
-    }
+impl Request for Ping {
+    const NAME: &'static str = "mingle/ping";
+    type Response = ();
 }

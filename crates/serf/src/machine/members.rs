@@ -123,9 +123,13 @@ impl Serf {
     }
 
     /// Handles a change of a member that the node has reported.
-    pub fn member_changed(&mut self, member: &Member) {
+    pub fn member_changed(&mut self, change: Change, member: &Member) {
         if !member.state.is_live() {
             self.leavers.remove(member.name());
+        }
+        if change == Change::Reaped {
+            self.statuses.remove(member.name());
+            self.positions.remove(member.name());
         }
     }
 
@@ -203,7 +207,7 @@ impl Serf {
     }
 
     pub(super) fn send_own_intents(&mut self, now: Instant, node: &Node) {
-        let has_real_agents = self.has_agents && self.has_received;
+        let has_real_agents = self.has_real_agents();
         if has_real_agents && !self.own.is_announced {
             // The agents may remember that this node left before its restart.
             self.own.join_soon(now);
@@ -239,7 +243,9 @@ impl Serf {
     }
 
     fn send(&mut self, node: &Node, intent: Intent<'_>) {
-        self.statuses.note(intent);
+        if node.member(intent.node).is_some() {
+            self.statuses.note(intent);
+        }
         let to = Vec::from_iter(self.peers(node).agents().take(MAX_RECIPIENTS));
         if !to.is_empty() {
             self.outputs.push_back(Packets { to, payload: intent.encode() });

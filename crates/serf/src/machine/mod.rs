@@ -1,21 +1,31 @@
-//! The state machine. `members` handles intents, and `messages` events and queries.
+//! The state machine, with a file for each kind of message.
 
+mod asking;
+mod events;
 mod members;
-mod messages;
+mod queries;
 #[cfg(test)]
 mod tests;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
 
 use mingle_proto::{Instant, Node};
 
+use self::asking::Open;
+pub use self::asking::{Question, Reaction, Reply};
 use self::members::Own;
+pub use self::queries::INTERNAL;
 use crate::budget::Budget;
 use crate::clock::{Clock, FAR_FUTURE};
+use crate::coalescer::Coalescer;
+use crate::coordinate::Coordinate;
 use crate::heard::{Heard, Packets};
 use crate::leavers::Leavers;
 use crate::message::{EventMessage, Message, kind};
 use crate::peers::{Peers, is_agent, speaks_serf};
+use crate::positions::Positions;
+use crate::snapshot::Clocks;
 use crate::state::State;
 use crate::statuses::Statuses;
 use crate::window::Window;
@@ -29,9 +39,25 @@ pub struct Serf {
     events: Window<(Vec<u8>, Vec<u8>)>,
     /// The ids of the recent queries.
     queries: Window<u32>,
-    /// The Lamport times of the next event and query in the first state that has arrived. Earlier ones
-    /// are from before this node's time.
-    first_times: Option<[u64; 2]>,
+    /// The times that an earlier run of this node has reached.
+    resumed: Option<Clocks>,
+    /// The time of the next event in the first state that has arrived, or after those of an earlier run.
+    /// Earlier ones are from before this node's time.
+    first_event: Option<u64>,
+    /// The same for queries, but the later of the two, because nobody waits for old ones.
+    first_query: u64,
+    /// The times up to which a later run must skip messages, and the last ones that the driver has taken.
+    run: Clocks,
+    reported: Clocks,
+    /// The time at which the recent events would have ended at the pace for agents.
+    paced_until: Instant,
+    coalescer: Coalescer,
+    /// This node's queries by their ids.
+    open: BTreeMap<u32, Open>,
+    replies: VecDeque<Reply>,
+    positions: Positions,
+    /// The coordinate in the node's acks.
+    in_acks: Option<Coordinate>,
     /// The version of the node's view when it was last searched for agents.
     view: Option<u64>,
     /// The members in that view, once they were needed.
@@ -40,6 +66,7 @@ pub struct Serf {
     has_agents: bool,
     /// `true` once a Serf message or state has arrived, which proves that there are real agents.
     has_received: bool,
+    has_merged: bool,
     /// The states that have arrived since the last call with the node.
     states: Vec<Vec<u8>>,
     own: Own,
@@ -66,6 +93,12 @@ pub struct Counters {
     pub untimely: u64,
     /// Queries that were not answered, because a filter was invalid or too complex.
     pub filters_unread: u64,
+    /// Events that were over before a push/pull could bring them.
+    pub events_missed: u64,
+    /// Events that a later one with the same name has replaced.
+    pub events_coalesced: u64,
+    /// Responses that were forged, late or copies.
+    pub responses_unasked: u64,
 }
 
 impl Serf {
@@ -73,13 +106,28 @@ impl Serf {
     ///
     /// The clock starts at the node's incarnation, which rises with every restart. Serf agents
     /// remember old intents, so new ones need a later time.
+    ///
+    /// `resumed` is the last [`Heard::Clocks`] of an earlier run. The node then gets the events that it
+    /// has missed since. Otherwise it begins with those after its join.
     #[must_use]
-    pub fn new(node: &Node) -> Self {
+    pub fn new(node: &Node, resumed: Option<Clocks>, seed: u64) -> Self {
+        let run = resumed.unwrap_or_default();
         Self {
             clock: Clock::new(node.local_incarnation().get().into()),
-            events: Window::new(),
-            queries: Window::new(),
-            first_times: None,
+            events: Window::after(run.event),
+            queries: Window::after(run.query),
+            resumed,
+            first_event: resumed.map(|run| run.event + 1),
+            first_query: run.query + 1,
+            run,
+            reported: run,
+            paced_until: Instant::from_nanos(0),
+            coalescer: Coalescer::default(),
+            open: BTreeMap::new(),
+            replies: VecDeque::new(),
+            positions: Positions::new(seed),
+            in_acks: None,
+            has_merged: false,
             view: None,
             peers: None,
             has_agents: false,
@@ -114,7 +162,41 @@ impl Serf {
             Message::Event(event) => self.on_event(now, node, event, payload),
             Message::Query(query) => self.on_query(now, node, &query, payload),
             Message::Relay(relay) => self.on_relay(now, node, relay),
+            Message::Response(response) => self.on_response(response),
         }
+    }
+
+    /// Handles the payload of a direct ack. It may belong to another application.
+    pub fn measured(&mut self, name: &str, rtt: Duration, payload: &[u8]) {
+        if let Some(theirs) = Coordinate::decode(payload).filter(|_| self.has_agents) {
+            self.has_received = true;
+            self.positions.update(name, theirs, rtt);
+        }
+    }
+
+    /// Returns the payload for the node's acks if it has changed. It is empty without Serf agents.
+    pub fn poll_ack_payload(&mut self) -> Option<Vec<u8>> {
+        let own = self.has_real_agents().then_some(self.positions.vivaldi.own);
+        (std::mem::replace(&mut self.in_acks, own) != own)
+            .then(|| own.as_ref().map(Coordinate::encode).unwrap_or_default())
+    }
+
+    /// Returns the coordinates of this node and of the members that it has probed, or `None` without Serf agents.
+    #[must_use]
+    pub fn coordinates(&self, node: &Node) -> Option<BTreeMap<String, Coordinate>> {
+        let local = node.local();
+        let all = self.positions.others().chain([(local.name(), self.positions.vivaldi.own)]);
+        self.has_real_agents().then(|| all.map(|(name, it)| (name.to_owned(), it)).collect())
+    }
+
+    /// Returns the Lamport times of the next intent, event and query.
+    #[must_use]
+    pub fn times(&self) -> [u64; 3] {
+        [self.clock, self.events.clock, self.queries.clock].map(Clock::time)
+    }
+
+    const fn has_real_agents(&self) -> bool {
+        self.has_agents && self.has_received
     }
 
     /// Handles the application state of a push/pull. It may belong to another application.
@@ -128,29 +210,32 @@ impl Serf {
     /// learns the time from it, without which it would run old events, and others would drop its own.
     pub fn state(&mut self, now: Instant, node: &Node) -> Option<Vec<u8>> {
         self.catch_up(now, node);
-        (self.has_agents && self.has_received).then(|| {
-            let times = [self.clock, self.events.clock, self.queries.clock].map(Clock::time);
+        self.has_real_agents().then(|| {
             let events = self.events.iter().map(|(time, (name, payload))| EventMessage {
                 time: *time,
                 name,
                 payload,
+                ..EventMessage::default()
             });
             let intents = self.statuses.to_send(node).collect();
-            State { times, intents, events: events.collect() }.encode()
+            State { times: self.times(), intents, events: events.collect() }.encode()
         })
     }
 
-    /// Checks for new agents if the node's view has changed, and sends the intents that are due.
+    /// Checks for new agents if the node's view has changed, and does what is due.
     pub fn advance(&mut self, now: Instant, node: &Node) {
         self.catch_up(now, node);
         self.leavers.expire(now);
         self.send_own_intents(now, node);
+        self.continue_asking(now, node);
+        self.release_if_due(now);
     }
 
     /// Returns when [`Serf::advance`] must be called next.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Instant> {
-        self.own.due().into_iter().chain(self.leavers.next_expiry()).min()
+        let dues = [self.own.due(), self.leavers.next_expiry(), self.coalescer.due()];
+        dues.into_iter().flatten().chain(self.open.values().map(|open| open.due)).min()
     }
 
     /// Returns the next message to send, or `None` if all have been returned.
@@ -160,6 +245,9 @@ impl Serf {
 
     /// Returns the next event or query for the application. Each comes once in a run.
     pub fn poll_heard(&mut self) -> Option<Heard> {
+        if std::mem::replace(&mut self.reported, self.run) != self.run {
+            return Some(Heard::Clocks(self.run));
+        }
         self.heard.pop_front()
     }
 
@@ -172,7 +260,7 @@ impl Serf {
     /// Returns the other counters.
     #[must_use]
     pub const fn counters(&self) -> Counters {
-        self.counters
+        Counters { events_coalesced: self.coalescer.replaced, ..self.counters }
     }
 
     /// Applies the changes of the node's view, and the states that have arrived.
@@ -180,7 +268,6 @@ impl Serf {
         if self.view != Some(node.view_version()) {
             (self.view, self.peers) = (Some(node.view_version()), None);
             self.has_agents = speaks_serf(node.local().versions()) && node.versions().any(is_agent);
-            self.statuses.tidy(node);
         }
         for bytes in std::mem::take(&mut self.states) {
             if let Some(state) =
@@ -192,17 +279,22 @@ impl Serf {
     }
 
     /// Merges a state. Nothing in it is passed on, as in Serf's `MergeRemoteState`.
-    fn on_state(&mut self, now: Instant, node: &Node, State { times, intents, events }: State<'_>) {
-        let inner = intents.iter().map(|it| it.time).chain(events.iter().map(|it| it.time));
-        if inner.chain(times).any(|time| time >= FAR_FUTURE) {
-            self.counters.untimely += 1;
-            return;
-        }
+    fn on_state(&mut self, now: Instant, node: &Node, state: State<'_>) {
+        let State { mut times, mut intents, mut events } = state;
+        let entries = intents.len() + events.len();
+        intents.retain(|intent| intent.time < FAR_FUTURE);
+        events.retain(|event| event.time < FAR_FUTURE);
+        let is_whole =
+            entries == intents.len() + events.len() && times.iter().all(|&it| it < FAR_FUTURE);
+        self.counters.untimely += u64::from(!is_whole);
+        times = times.map(|time| if time < FAR_FUTURE { time } else { 0 });
         self.has_received = true;
-        let [first_event, _] = *self.first_times.get_or_insert([times[1], times[2]]);
-        for event in events {
-            self.note_event(event, event.time >= first_event);
+        if !std::mem::replace(&mut self.has_merged, true) {
+            self.first_query = self.first_query.max(times[2]);
         }
+        let first = *self.first_event.get_or_insert(times[1]);
+        self.run.event = self.run.event.max(first.saturating_sub(1));
+        self.merge_events(now, &events, [first, times[1]]);
         for intent in intents {
             self.merge_intent(now, node, intent);
         }

@@ -1,49 +1,24 @@
-//! Events and queries: passes them on, answers what Serf answers itself, and keeps the rest for the
+//! The queries of agents: passes them on, answers what Serf answers itself, and keeps the rest for the
 //! application.
 
 use mingle_proto::{Instant, Node};
 use mingle_wire::memberlist::tags;
 
 use super::Serf;
-use crate::heard::{Heard, Packets, Query, UserEvent};
-use crate::keys::{KeyAnswer, KeyRequest};
-use crate::message::{EventMessage, QueryMessage, Relay};
+use crate::heard::{Heard, Packets, Query};
+use crate::keys::KeyRequest;
+use crate::message::{QueryMessage, Relay};
 use crate::window::Seen;
 use crate::{conflict, filter};
 
-/// The beginning of the names of queries that no handler gets.
-const INTERNAL: &str = "_serf_";
+/// The beginning of the names of the queries that belong to the protocol. No listener gets them.
+pub const INTERNAL: &str = "_serf_";
 /// The bytes of the budget for the answer to a query, and again for each filter.
 pub(super) const QUERY_COST: usize = 512;
 /// The most members through which an answer is sent too. A peer chooses the number, and each costs a packet.
 const MAX_RELAYS: u8 = 5;
 
 impl Serf {
-    pub(super) fn on_event(
-        &mut self,
-        now: Instant,
-        node: &Node,
-        event: EventMessage<'_>,
-        payload: &[u8],
-    ) {
-        match self.note_event(event, true) {
-            Seen::Never => self.pass_on(now, node, payload),
-            Seen::Before => {}
-            Seen::Perhaps => self.counters.untimely += 1,
-        }
-    }
-
-    pub(super) fn note_event(&mut self, event: EventMessage<'_>, is_wanted: bool) -> Seen {
-        let EventMessage { time, name, payload } = event;
-        let seen =
-            self.events.note(time, (name.into(), payload.into()), name.len() + payload.len());
-        if seen == Seen::Never && is_wanted {
-            let (name, payload) = (String::from_utf8_lossy(name).into_owned(), payload.to_vec());
-            self.heard.push_back(Heard::Event(UserEvent { name, time, payload }));
-        }
-        seen
-    }
-
     pub(super) fn on_query(
         &mut self,
         now: Instant,
@@ -60,9 +35,7 @@ impl Serf {
         }
         let is_due = match seen {
             // An earlier run of this node may have had it.
-            Seen::Never => {
-                is_conflict || self.first_times.is_none_or(|[_, first]| query.time >= first)
-            }
+            Seen::Never => is_conflict || query.time >= self.first_query,
             Seen::Before => false,
             Seen::Perhaps => is_conflict,
         };
@@ -99,24 +72,18 @@ impl Serf {
         if message.wants_ack {
             self.outputs.extend(query.packets(None));
         }
-        match KeyRequest::decode(&query.name, payload) {
-            Some(Ok(request)) => self.heard.push_back(Heard::Keys(query, request)),
-            Some(Err(why)) => {
-                self.outputs.extend(query.packets(Some(&KeyAnswer::Failed(why).encode())));
+        if query.name == conflict::QUERY {
+            // A node that claims the name itself has no vote.
+            let disputed = str::from_utf8(payload).ok().filter(|&name| name != query.local);
+            if let Some(owner) = disputed.and_then(|name| node.member(name)) {
+                self.outputs.extend(query.packets(Some(&conflict::answer(&owner, query.room()))));
             }
-            None if query.name == conflict::QUERY => {
-                // A node that claims the name itself has no vote.
-                let disputed = str::from_utf8(payload).ok().filter(|&name| name != query.local);
-                if let Some(owner) = disputed.and_then(|name| node.member(name)) {
-                    self.outputs
-                        .extend(query.packets(Some(&conflict::answer(&owner, query.room()))));
-                }
-            }
-            None if query.name.starts_with(INTERNAL) => {}
-            None => {
-                query.payload = payload.to_vec();
-                self.heard.push_back(Heard::Query(query));
-            }
+        } else if !query.name.starts_with(INTERNAL)
+            || KeyRequest::decode(&query.name, payload).is_some()
+        {
+            query.payload = payload.to_vec();
+            self.run.query = self.run.query.max(time);
+            self.heard.push_back(Heard::Query(query));
         }
     }
 

@@ -7,11 +7,11 @@ use mingle_wire::msgpack::Writer;
 use mingle_wire::{Delegate, Incarnation, Mark, Versions};
 
 use super::members::{LEAD, MIN_JOIN_INTERVAL, REPEAT_AFTER};
-use super::messages::QUERY_COST;
+use super::queries::QUERY_COST;
 use super::*;
 use crate::leavers::PATIENCE;
-use crate::message::{Intent, IntentKind};
-use crate::{budget, conflict};
+use crate::message::{Intent, IntentKind, Response};
+use crate::{UserEvent, budget, coalescer, conflict};
 
 const NOW: Instant = Instant::from_nanos(1_000_000_000);
 
@@ -30,7 +30,7 @@ fn member(name: &str, mark: Mark) -> Member {
 /// Creates the mingle node `m` in a cluster of `members`, and advances its state machine once.
 fn cluster_of(members: &[Member]) -> (Node, Serf, Vec<Packets>) {
     let node = Node::among(Config::lan(), local("m", Mark::Mingle), 0, NOW, members).unwrap();
-    let mut serf = Serf::new(&node);
+    let mut serf = Serf::new(&node, None, 0);
     serf.merge(&state(1));
     serf.advance(NOW, &node);
     let sent = drain(&mut serf);
@@ -100,7 +100,7 @@ fn without_agents_nothing_is_sent_and_the_node_leaves_at_once() {
 fn no_join_intent_is_sent_before_a_serf_message_arrives() {
     let members = [member("s", Mark::Plain)];
     let node = Node::among(Config::lan(), local("m", Mark::Mingle), 0, NOW, &members).unwrap();
-    let mut serf = Serf::new(&node);
+    let mut serf = Serf::new(&node, None, 0);
     serf.receive(NOW, &node, b"a message of the application");
     serf.advance(NOW, &node);
     assert_eq!((drain(&mut serf), serf.poll_timeout()), (vec![], None));
@@ -161,10 +161,12 @@ fn event(time: u64, name: &str) -> Vec<u8> {
 
 fn heard(serf: &mut Serf) -> Vec<String> {
     let name = |heard| match heard {
-        Heard::Event(event) => event.name,
-        Heard::Query(query) | Heard::Keys(query, _) => query.name,
+        Heard::Event(event) => Some(event.name.clone()),
+        Heard::Query(query) => Some(query.name),
+        Heard::Missed(count) => Some(format!("{count} missed")),
+        Heard::Clocks(_) => None,
     };
-    std::iter::from_fn(|| serf.poll_heard()).map(name).collect()
+    std::iter::from_fn(|| serf.poll_heard()).filter_map(name).collect()
 }
 
 #[test]
@@ -179,7 +181,7 @@ fn a_message_that_one_node_has_reaches_all_members_in_any_mix_without_help_from_
             let others = all.iter().filter(|it| it.name() != here.name());
             let node = Node::among(Config::lan(), local(here.name(), Mark::Mingle), 0, NOW, others);
             let node = node.unwrap();
-            (address(here), (Serf::new(&node), node))
+            (address(here), (Serf::new(&node, None, 0), node))
         };
         let mut nodes =
             BTreeMap::from_iter(all.iter().filter(|it| !is_agent(it.versions())).map(start));
@@ -203,10 +205,14 @@ fn a_message_that_one_node_has_reaches_all_members_in_any_mix_without_help_from_
 fn events_from_before_the_first_state_are_kept_for_others_and_missed_ones_are_caught_up() {
     let members = [member("s", Mark::Plain)];
     let node = Node::among(Config::lan(), local("m", Mark::Mingle), 0, NOW, &members).unwrap();
-    let mut serf = Serf::new(&node);
+    let mut serf = Serf::new(&node, None, 0);
     assert_eq!(serf.state(NOW, &node), None);
     let ring = [(700, "old"), (701, "gossiped"), (702, "missed")];
-    let ring = ring.map(|(time, name)| EventMessage { time, name: name.as_bytes(), payload: &[] });
+    let ring = ring.map(|(time, name)| EventMessage {
+        time,
+        name: name.as_bytes(),
+        ..EventMessage::default()
+    });
     let state = |count: usize| {
         let times = [1, 700 + count as u64, 9];
         State { times, intents: vec![], events: ring[..count].to_vec() }.encode()
@@ -275,7 +281,10 @@ fn a_leave_intent_ends_with_the_agent_or_expires() {
     let (node, mut serf, _) = cluster_of(std::slice::from_ref(&agent));
     let leaves = |time| Intent { kind: IntentKind::Leave, time, node: "s" }.encode();
     serf.receive(NOW, &node, &leaves(9));
-    serf.member_changed(&Member { state: mingle_wire::State::Left, ..agent });
+    serf.member_changed(
+        mingle_proto::Change::Left,
+        &Member { state: mingle_wire::State::Left, ..agent },
+    );
     assert!(!serf.is_leaving("s") && serf.poll_update(&node).is_none());
     serf.receive(NOW, &node, &leaves(10));
     assert!(serf.is_leaving("s") && serf.poll_update(&node).is_some());
@@ -341,7 +350,7 @@ fn a_query_that_selects_the_node_is_acknowledged_and_reaches_the_application_unl
         ("load", Some(b"\x01\x81\xa4Expr\xa1("), 0, 0),
         ("load", Some(b""), 0, 0),
         ("_serf_ping", None, 1, 0),
-        ("_serf_use-key", None, 2, 0),
+        ("_serf_use-key", None, 1, 1),
     ];
     for (id, (name, filter, responses, notices)) in (0..).zip(table) {
         serf.receive(NOW, &node, &query(id, name, "", true, filter));
@@ -392,4 +401,163 @@ fn an_agent_that_joins_later_receives_a_join_intent() {
         drain(&mut serf).iter().map(intent).collect::<Vec<_>>(),
         [(IntentKind::Join, 500 + LEAD)]
     );
+}
+
+fn ring(events: &[(u64, &str)], next: u64) -> Vec<u8> {
+    let events = events.iter().map(|&(time, name)| EventMessage {
+        time,
+        name: name.as_bytes(),
+        ..EventMessage::default()
+    });
+    State { times: [1, next, 1], intents: vec![], events: events.collect() }.encode()
+}
+
+#[test]
+fn an_event_of_a_mingle_node_runs_once_in_whatever_order_its_three_copies_come() {
+    let (node, mut sender, _) = cluster_of(&[member("s", Mark::Plain)]);
+    let mut sent = UserEvent::new("deploy", "");
+    sender.send_event(NOW, &node, &mut sent, true).unwrap();
+    let [Packets { payload: gossip, .. }] = &drain(&mut sender)[..] else { panic!() };
+    for order in ["dgs", "dsg", "gds", "gsd", "sdg", "sgd"] {
+        let (node, mut serf, _) = cluster_of(&[member("s", Mark::Plain)]);
+        for copy in order.chars() {
+            match copy {
+                'd' => serf.take_event(NOW, &node, sent.clone()),
+                'g' => serf.receive(NOW, &node, gossip),
+                _ => serf.merge(&ring(&[(sent.time, "deploy")], sent.time + 1)),
+            }
+        }
+        assert_eq!(heard(&mut serf), ["deploy"], "{order}");
+        assert_eq!(drain(&mut serf).len(), usize::from(!order.starts_with('s')), "{order}");
+        // Serf would merge it with an equal event of another sender.
+        serf.take_event(NOW, &node, sent.clone());
+        assert_eq!(heard(&mut serf), ["deploy"], "{order}");
+    }
+}
+
+#[test]
+fn events_that_agents_do_not_get_stay_out_of_the_ring_and_hardly_move_the_clock() {
+    for (members, last) in [(vec![member("s", Mark::Plain)], 1), (vec![], 1000)] {
+        let (node, mut serf, _) = cluster_of(&members);
+        for number in 0..1000 {
+            let (mut event, is_long) =
+                (UserEvent::new("a", vec![0; number % 2 * 500]), number % 2 == 1);
+            let fits = serf.send_event(NOW, &node, &mut event, is_long);
+            assert_eq!((fits.is_err(), event.is_gossiped), (is_long && last == 1, false));
+            serf.take_event(NOW, &node, event);
+        }
+        assert_eq!((serf.times()[1], heard(&mut serf).len()), (last + 1, 1000));
+        assert!(drain(&mut serf).is_empty() && serf.events.iter().next().is_none());
+    }
+}
+
+#[test]
+fn the_events_of_all_senders_count_for_the_pace() {
+    let (node, mut serf, _) = cluster_of(&[member("s", Mark::Plain)]);
+    let mut pause_after = |times: std::ops::Range<u64>| {
+        times.for_each(|time| serf.receive(NOW, &node, &event(time, "a")));
+        serf.pause(NOW).as_millis()
+    };
+    assert_eq!([1..65, 65..101, 101..5000].map(&mut pause_after), [0, 360, 1360]);
+}
+
+#[test]
+fn a_restarted_node_runs_what_it_has_missed_and_nothing_else_even_through_a_seed_that_is_behind() {
+    let members = [member("s", Mark::Plain)];
+    let (node, mut serf, _) = cluster_of(&members);
+    (1..=3).for_each(|time| serf.receive(NOW, &node, &event(time, "old")));
+    let Some(Heard::Clocks(stored)) = serf.poll_heard() else {
+        panic!("the clocks do not come first")
+    };
+    let mut serf = Serf::new(&node, Some(stored), 0);
+    serf.merge(&ring(&[(1, "old")], 2));
+    serf.receive(NOW, &node, &event(2, "old"));
+    serf.merge(&ring(
+        &[(1, "old"), (2, "old"), (3, "old"), (4, "missed"), (u64::MAX, "forged")],
+        5,
+    ));
+    serf.merge(&ring(&[(1000, "latest")], 1001));
+    serf.advance(NOW, &node);
+    assert_eq!(heard(&mut serf), ["missed", "484 missed", "latest"]);
+}
+
+#[test]
+fn of_a_burst_that_may_be_coalesced_only_the_latest_of_each_name_run() {
+    let (node, mut serf, _) = cluster_of(&[member("s", Mark::Plain)]);
+    let send = |serf: &mut Serf, now, time, name: &str, payload: &[u8]| {
+        let event = EventMessage {
+            time,
+            name: name.as_bytes(),
+            payload,
+            may_coalesce: true,
+            is_marked: false,
+        };
+        serf.receive(now, &node, &event.encode());
+    };
+    for (time, name, payload) in
+        [(1, "a", b"1"), (4, "a", b"2"), (4, "a", b"3"), (3, "a", b"4"), (2, "b", b"5")]
+    {
+        send(&mut serf, NOW, time, name, payload);
+    }
+    assert_eq!((heard(&mut serf).len(), serf.poll_timeout()), (0, Some(NOW + coalescer::QUIET)));
+    serf.advance(NOW + coalescer::QUIET, &node);
+    assert_eq!(
+        (heard(&mut serf).concat(), serf.counters().events_coalesced),
+        ("baa".to_owned(), 2)
+    );
+    (0..6).for_each(|step| {
+        send(&mut serf, NOW + coalescer::QUIET * step / 2, 9 + u64::from(step), "a", b"");
+    });
+    assert_eq!(serf.poll_timeout(), Some(NOW + coalescer::PERIOD));
+}
+
+#[test]
+fn a_query_is_repeated_until_it_is_acknowledged_and_each_agent_has_one_last_reaction() {
+    let agents = ["a", "b", "c"];
+    let (node, mut serf, _) = cluster_of(&agents.map(|name| member(name, Mark::Plain)));
+    let (name, timeout) = ("load".to_owned(), Duration::from_secs(10));
+    let question = Question { id: 7, time: 3, name, payload: Vec::new(), timeout, relays: 0 };
+    let long = Question { payload: vec![0; 1000], ..question.clone() };
+    assert_eq!(serf.ask(NOW, &node, long, [].into_iter()).unwrap_err().limit, 1024);
+    serf.ask(NOW, &node, question, agents.map(Into::into)).unwrap();
+    assert_eq!(drain(&mut serf).len(), 3);
+    let answer = Some(&b"1"[..]);
+    for (id, from, answer) in
+        [(7, "a", answer), (7, "a", answer), (7, "b", None), (7, "x", answer), (8, "c", answer)]
+    {
+        serf.receive(NOW, &node, &Response { time: 3, id, from, answer }.encode());
+    }
+    while let Some(due) = serf.poll_timeout() {
+        assert!(due <= NOW + timeout);
+        serf.advance(due, &node);
+    }
+    let again = Vec::from_iter(drain(&mut serf).into_iter().flat_map(|it| it.to));
+    assert_eq!(
+        again,
+        [member("c", Mark::Plain).address().socket_addr(); asking::MAX_SENDS as usize - 1]
+    );
+    let replies = std::iter::from_fn(|| serf.poll_reply())
+        .map(|it| format!("{} {:?}", it.member, it.reaction));
+    assert_eq!(
+        Vec::from_iter(replies),
+        ["a Acknowledged", "a Answered([49])", "b Acknowledged", "b Silent", "c Unreached"]
+    );
+    assert_eq!((serf.counters().responses_unasked, serf.is_asking(7)), (3, false));
+}
+
+#[test]
+fn acks_have_a_coordinate_only_while_an_agent_is_a_member() {
+    let agent = member("s", Mark::Plain);
+    let (mut node, mut serf, _) = cluster_of(std::slice::from_ref(&agent));
+    let first = serf.poll_ack_payload().unwrap();
+    assert_eq!(serf.poll_ack_payload(), None);
+    serf.measured("s", Duration::from_millis(20), &first);
+    assert!(
+        serf.poll_ack_payload().is_some_and(|moved| moved != first && moved.len() == first.len())
+    );
+    assert_eq!(serf.coordinates(&node).unwrap().len(), 2);
+    kill(&mut node, &agent);
+    node.handle(NOW, Input::Command(Command::Forget { request: RequestId(1), name: "s" }));
+    serf.advance(NOW, &node);
+    assert_eq!((serf.poll_ack_payload(), serf.coordinates(&node)), (Some(Vec::new()), None));
 }

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use mingle::Member;
 use mingle_services::{Instance, Instances, Service};
 
-use crate::agent::messages::notice::Notice;
+use crate::agent::messages::notice::{Notice, sender};
 use crate::output::escape;
 use crate::settings::handlers::SERVICE;
 
@@ -62,14 +62,14 @@ fn variables(notice: &Notice, local: &Member) -> Vec<(String, String)> {
     let mut variables = Vec::new();
     match notice {
         Notice::Member(..) => {}
-        Notice::User(sent) => variables.extend([
-            ("USER_EVENT", sent.event.name.clone()),
-            ("USER_LTIME", sent.event.ltime.to_string()),
-            ("FROM", sent.from.to_string()),
+        Notice::User(event) => variables.extend([
+            ("USER_EVENT", event.name.clone()),
+            ("USER_LTIME", event.time.to_string()),
+            ("FROM", sender(event).to_owned()),
         ]),
         Notice::Query(query) => variables.extend([
-            ("QUERY_NAME", query.call.name.clone()),
-            ("QUERY_LTIME", query.call.ltime.to_string()),
+            ("QUERY_NAME", query.call.name().to_owned()),
+            ("QUERY_LTIME", query.call.time().to_string()),
             ("FROM", query.call.from().to_owned()),
         ]),
     }
@@ -120,15 +120,15 @@ mod tests {
     use std::sync::Arc;
 
     use mingle::Cluster;
+    use mingle::serf::UserEvent;
     use mingle::transport::MemoryNetwork;
 
     use super::*;
-    use crate::agent::messages::notice::ReceivedEvent;
-    use crate::agent::messages::wire::UserEvent;
 
     fn user(payload: &[u8]) -> Notice {
-        let event = UserEvent { name: "a\0b".to_owned(), ltime: 7, payload: payload.to_vec() };
-        Notice::User(Arc::new(ReceivedEvent { event, from: "b".into() }))
+        let mut event = UserEvent::new("a\0b", payload);
+        (event.time, event.from) = (7, Some("b".into()));
+        Notice::User(Arc::new(event))
     }
 
     #[tokio::test]

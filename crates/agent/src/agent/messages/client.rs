@@ -32,31 +32,37 @@ impl Client {
 
     /// Waits for the next event of the stream. Returns `None` after the end.
     pub(crate) async fn next(&mut self) -> Option<StreamEvent> {
-        let next = timeout(KEEP_ALIVE, self.waiting.as_mut()?.next()).await;
-        self.open.retain(|query| !query.is_over());
-        let event = match next {
-            Ok(Some(Delivery::Notice(Notice::User(sent)))) => {
-                StreamEvent::UserEvent(Box::new((&*sent).into()))
+        self.waiting.as_ref()?;
+        Some(match timeout(KEEP_ALIVE, self.next_delivery()).await {
+            Ok(Some(Delivery::Notice(Notice::User(event)))) => {
+                StreamEvent::UserEvent(Box::new((&*event).into()))
             }
-            Ok(Some(Delivery::Notice(Notice::Query(query)))) => self.ask(query),
+            Ok(Some(Delivery::Notice(Notice::Query(query)))) => {
+                StreamEvent::Query(Box::new(query.view()))
+            }
             Ok(Some(Delivery::Missed(missed))) => StreamEvent::Gap(GapEvent { missed }),
-            Ok(None) => {
-                self.waiting = None;
-                StreamEvent::End
-            }
+            Ok(None) => StreamEvent::End,
             // Clients do not subscribe to members here.
             Ok(Some(Delivery::Notice(Notice::Member(..)))) | Err(_) => StreamEvent::Still,
-        };
-        Some(event)
+        })
     }
 
-    fn ask(&mut self, query: Arc<ReceivedQuery>) -> StreamEvent {
-        if self.open.len() >= MAX_OPEN {
-            let oldest = self.open.remove(0);
-            oldest.fail("its listener has too many unanswered queries".to_owned());
+    /// Waits for the next item, and keeps a query open. Dropping the future loses nothing.
+    pub(crate) async fn next_delivery(&mut self) -> Option<Delivery> {
+        self.open.retain(|query| !query.is_over());
+        let next = self.waiting.as_mut()?.next().await;
+        match &next {
+            Some(Delivery::Notice(Notice::Query(query))) => {
+                if self.open.len() >= MAX_OPEN {
+                    self.open
+                        .remove(0)
+                        .fail("its listener has too many unanswered queries".to_owned());
+                }
+                self.open.push(Arc::clone(query));
+            }
+            Some(_) => {}
+            None => self.waiting = None,
         }
-        let view = query.view();
-        self.open.push(query);
-        StreamEvent::Query(Box::new(view))
+        next
     }
 }

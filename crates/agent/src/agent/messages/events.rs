@@ -2,60 +2,51 @@
 
 use std::collections::BTreeSet;
 
-use mingle::{CallError, Member, Receipt};
+use mingle::serf::EventReceipt;
+use mingle::{CallError, State, Target};
 
-use super::{Messages, wire};
+use super::Messages;
+use super::targets::{Chosen, choose};
 use crate::api::{EventAnswer, EventRequest, MissingMember, Payload, SKIPPED};
-use crate::error::{Code, Error};
+use crate::error::Error;
 
 impl Messages {
-    /// Sends a user event to all members, this agent included.
+    /// Sends a user event to the members that match, or to all of them.
     pub(crate) async fn send(&self, request: EventRequest) -> Result<EventAnswer, Error> {
-        let EventRequest { name, payload, all } = request;
-        let payload = bytes(&payload)?;
-        wire::check(&name, &payload).map_err(Error::invalid)?;
-        let before = self.cluster.members();
-        let receipt = self.outbox.send(name, payload).await;
-        let Receipt { reached, missing, .. } =
-            receipt.map_err(|error| Error::new(Code::Conflict, error.to_string()))?;
-        let sent: BTreeSet<&str> = reached
-            .iter()
-            .map(|name| &**name)
-            .chain(missing.iter().filter_map(CallError::member))
-            .collect();
+        let EventRequest { name, payload, nodes, tags, coalesce, all } = request;
+        let (payload, is_for_all) = (bytes(&payload)?, nodes.is_empty() && tags.is_empty());
+        let Chosen { live, dead, absent } = choose(&self.cluster, &nodes, tags).await?;
+        let to = if is_for_all { Target::all() } else { live };
+        let before = self.cluster.select(&to);
+        let EventReceipt { reached, gossiped, missing, .. } =
+            self.serf.event(name, payload).to(to).coalesce(coalesce).await?;
+        let sent = reached.iter().chain(&gossiped).map(|name| &**name);
+        let sent = BTreeSet::from_iter(sent.chain(missing.iter().filter_map(CallError::member)));
         // A member may have failed while the event waited, or have come back while it was sent.
-        let after = self.cluster.members();
-        let dead = before.iter().chain(&after).filter(|member| is_dead(member));
-        let skipped: BTreeSet<&str> =
-            dead.map(|member| member.name()).filter(|name| !sent.contains(name)).collect();
+        let has_failed =
+            |name: &&str| self.cluster.member(name).is_some_and(|it| it.state == State::Dead);
+        let failed = before.iter().map(|member| member.name()).filter(has_failed);
+        let skipped =
+            dead.iter().map(String::as_str).chain(failed).filter(|name| !sent.contains(name));
+        let skipped = Vec::from_iter(BTreeSet::from_iter(skipped).into_iter().map(str::to_owned));
+        let required = skipped.iter().filter(|_| all);
         let required =
-            skipped.iter().filter(|_| all).map(|&name| (name.to_owned(), SKIPPED.to_owned()));
-        let missing = missing.iter().map(reason).chain(required);
+            required.map(|name| MissingMember { name: name.clone(), error: SKIPPED.to_owned() });
+        let missing = missing.iter().map(|error| MissingMember {
+            name: error.member().unwrap_or_default().to_owned(),
+            error: error.reason(),
+        });
         Ok(EventAnswer {
             reached: reached.iter().map(ToString::to_string).collect(),
-            missing: missing.map(|(name, error)| MissingMember { name, error }).collect(),
-            skipped: skipped.iter().map(|&name| name.to_owned()).collect(),
+            gossiped: gossiped.iter().map(ToString::to_string).collect(),
+            missing: missing.chain(absent).chain(required).collect(),
+            skipped,
         })
     }
-}
-
-pub(super) fn is_dead(member: &Member) -> bool {
-    member.state == mingle::State::Dead
 }
 
 pub(super) fn bytes(payload: &Payload) -> Result<Vec<u8>, Error> {
     payload.bytes().ok_or_else(|| {
         Error::invalid("the payload is not valid base64; send text, or {\"base64\": \"AP8=\"}")
     })
-}
-
-/// Returns the name of a member that did not confirm a message, and the reason.
-pub(super) fn reason(error: &CallError) -> (String, String) {
-    match error {
-        CallError::NotSent { member, why } => {
-            (member.as_deref().unwrap_or_default().to_owned(), why.to_string())
-        }
-        CallError::Unclear { member, why } => (member.to_string(), why.to_string()),
-        error => (String::new(), error.to_string()),
-    }
 }

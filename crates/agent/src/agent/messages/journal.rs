@@ -5,11 +5,11 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant, SystemTime};
 
+use mingle::serf::{MAX_NAME, Query, UserEvent};
 use tracing::{debug, info, warn};
 
 use super::lock;
-use super::notice::{ReceivedEvent, ReceivedQuery};
-use super::wire::{Query, UserEvent};
+use super::notice::sender;
 use crate::agent::feed::Feed;
 use crate::api::{DecisionView, Details, DroppedView, GapEvent, HandlerFailedView, ReceivedView};
 use crate::output;
@@ -50,23 +50,24 @@ impl Journal {
         self.add("handler_failed", text, details);
     }
 
-    pub(super) fn event(&self, sent: &ReceivedEvent) {
-        let (UserEvent { name, ltime, payload }, from) = (&sent.event, &*sent.from);
+    pub(super) fn event(&self, event: &UserEvent) {
+        let (UserEvent { name, time: ltime, payload, .. }, from) = (event, sender(event));
         info!(target: TARGET, name, from, ltime, bytes = payload.len(), "received an event");
         let text = format!("{} the event {name:?}{}", verb(from), preview(payload));
         self.add("user_event", text, Details::UserEvent(received(name, from, *ltime)));
     }
 
-    pub(super) fn query(&self, query: &ReceivedQuery) {
-        let (Query { name, ltime, payload }, from) = (&*query.call, query.call.from());
+    pub(super) fn query(&self, query: &Query) {
+        let (name, ltime, payload, from) =
+            (query.name(), query.time(), query.payload(), query.from());
         debug!(target: TARGET, name, from, ltime, bytes = payload.len(), "received a query");
         let text = format!("sent the query {name:?}{}", preview(payload));
-        self.add("query", text, Details::Query(received(name, from, *ltime)));
+        self.add("query", text, Details::Query(received(name, from, ltime)));
     }
 
     /// Records an event that no listener gets.
-    pub(super) fn dropped(&self, sent: &ReceivedEvent, why: &str) {
-        let (name, from, ltime) = (beginning(&sent.event.name), &*sent.from, sent.event.ltime);
+    pub(super) fn dropped(&self, event: &UserEvent, why: &str) {
+        let (name, from, ltime) = (beginning(&event.name), sender(event), event.time);
         warn!(target: TARGET, name, from, ltime, why, "dropped an event");
         let text = format!("{} the event {name:?}, which was dropped: {why}", verb(from));
         self.add("event_dropped", text, Details::EventDropped(received(name, from, ltime)));
@@ -74,8 +75,10 @@ impl Journal {
 
     /// Records messages with events that were lost before the agent read them.
     pub(super) fn missed(&self, missed: u64) {
-        warn!(target: TARGET, missed, "events were dropped because they arrived too fast");
-        let text = format!("at least {missed} events were dropped because they arrived too fast");
+        warn!(target: TARGET, missed, "events were dropped because they arrived too fast, or while this agent was away");
+        let text = format!(
+            "at least {missed} events were dropped because they arrived too fast, or while this agent was away"
+        );
         self.add("events_missed", text, Details::EventsMissed(GapEvent { missed }));
     }
 
@@ -102,7 +105,7 @@ fn received(name: &str, from: &str, ltime: u64) -> ReceivedView {
 
 /// Cuts a name that may be invalid to the length of valid ones.
 fn beginning(name: &str) -> &str {
-    &name[..name.floor_char_boundary(super::wire::MAX_NAME)]
+    &name[..name.floor_char_boundary(MAX_NAME)]
 }
 
 /// The most characters of a payload in a description.

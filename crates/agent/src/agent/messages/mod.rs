@@ -1,20 +1,15 @@
 //! User events and queries: sends them to other agents, and passes received ones on to handlers and
 //! clients.
 
-mod asking;
 mod client;
 mod events;
 mod journal;
 mod members;
-pub(super) mod notice;
-mod order;
+pub(crate) mod notice;
 mod queries;
 mod queue;
 mod receiving;
-mod sending;
-#[cfg(test)]
-mod tests;
-pub(super) mod wire;
+mod targets;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -22,6 +17,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use mingle::Cluster;
+use mingle::serf::{MessageError, Serf};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use self::client::MAX_CLIENTS;
@@ -30,7 +26,6 @@ pub(crate) use self::journal::Journal;
 use self::notice::{Notice, ReceivedQuery};
 pub(crate) use self::queue::{Delivery, QueueReceiver};
 use self::queue::{QueueSender, queue};
-use self::sending::{Outbox, Queued};
 use super::feed::Feed;
 use crate::error::{Code, Error};
 use crate::settings::handlers::EventType;
@@ -38,9 +33,8 @@ use crate::settings::handlers::EventType;
 /// The state that sending and receiving share.
 pub(crate) struct Messages {
     cluster: Cluster,
+    pub(crate) serf: Serf,
     pub(crate) journal: Journal,
-    event_clock: LamportClock,
-    query_clock: LamportClock,
     handlers: Mutex<Vec<Listener>>,
     clients: Mutex<Vec<Listener>>,
     client_permits: Arc<Semaphore>,
@@ -49,11 +43,10 @@ pub(crate) struct Messages {
     last_query: AtomicU64,
     /// The queries that clients may answer.
     open: Mutex<BTreeMap<u64, Weak<ReceivedQuery>>>,
-    outbox: Outbox,
     /// The queues of [`Messages::flush`]: for events, and for changes of members.
     flushes: [mpsc::UnboundedSender<oneshot::Sender<()>>; 2],
     /// `None` once [`Messages::start`] was called.
-    work: Mutex<Option<Work>>,
+    work: Mutex<Option<[Flushes; 2]>>,
     has_ended: AtomicBool,
     /// The number of events that were dropped because they arrived too late.
     pub(crate) late: AtomicU64,
@@ -61,27 +54,11 @@ pub(crate) struct Messages {
     pub(crate) refused: AtomicU64,
 }
 
-/// The receivers of the queues that [`Messages::start`] serves.
-struct Work {
-    queued: mpsc::Receiver<Queued>,
-    flushes: [Flushes; 2],
-}
+/// Longer than the 3 s for which the library may ask a sender about an event.
+const FLUSH_TIME: Duration = Duration::from_secs(4);
 
 /// Requests to report when nothing is left to pass on. Dropping one answers it.
 type Flushes = mpsc::UnboundedReceiver<oneshot::Sender<()>>;
-
-/// The Lamport time of the next event, which is later than that of all received ones.
-struct LamportClock(AtomicU64);
-
-impl LamportClock {
-    fn tick(&self) -> u64 {
-        self.0.fetch_add(1, Ordering::Relaxed)
-    }
-
-    fn witness(&self, time: u64) {
-        self.0.fetch_max(time.saturating_add(1), Ordering::Relaxed);
-    }
-}
 
 /// A handler or a client.
 pub(crate) struct Listener {
@@ -118,22 +95,19 @@ impl Listener {
 impl Messages {
     pub(super) fn new(cluster: Cluster, feed: Arc<Feed>) -> Arc<Self> {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
-        let (outbox, queued) = Outbox::new();
         let [(events, of_events), (changes, of_changes)] =
             [(); 2].map(|()| mpsc::unbounded_channel());
         Arc::new(Self {
+            serf: Serf::open(&cluster),
             cluster,
             journal: Journal::new(feed),
-            event_clock: LamportClock(AtomicU64::new(1)),
-            query_clock: LamportClock(AtomicU64::new(1)),
             handlers: Mutex::default(),
             clients: Mutex::default(),
             client_permits: Arc::new(Semaphore::new(MAX_CLIENTS)),
             last_query: AtomicU64::new(u64::try_from(now).unwrap_or_default()),
             open: Mutex::default(),
-            outbox,
             flushes: [events, changes],
-            work: Mutex::new(Some(Work { queued, flushes: [of_events, of_changes] })),
+            work: Mutex::new(Some([of_events, of_changes])),
             has_ended: AtomicBool::new(false),
             late: AtomicU64::new(0),
             refused: AtomicU64::new(0),
@@ -162,6 +136,7 @@ impl Messages {
     /// During a flood of events, it gives up after a few seconds.
     pub(crate) async fn flush(&self) {
         let flushing = async {
+            self.serf.flush().await;
             for queue in &self.flushes {
                 let (done, end) = oneshot::channel();
                 // Both fail only if nothing is left.
@@ -169,7 +144,7 @@ impl Messages {
                 let _ = end.await;
             }
         };
-        let _ = tokio::time::timeout(order::PATIENCE + Duration::from_secs(1), flushing).await;
+        let _ = tokio::time::timeout(FLUSH_TIME, flushing).await;
     }
 
     /// Ends all handlers and the streams of all clients. Later events are logged as dropped.
@@ -192,6 +167,14 @@ impl Messages {
             }
         };
         listeners.map(push).count()
+    }
+}
+
+impl From<MessageError> for Error {
+    fn from(error: MessageError) -> Self {
+        let code =
+            if error == MessageError::Stopped { Code::Conflict } else { Code::InvalidRequest };
+        Self::new(code, error.to_string())
     }
 }
 

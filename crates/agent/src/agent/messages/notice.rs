@@ -1,10 +1,9 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use mingle::serf::{Query, UserEvent};
 use mingle::{Member, RespondError};
 
-use super::asking::Asking;
-use super::wire::{Query, QueryAnswer, UserEvent};
 use crate::api::{Payload, QueryView, UserEventView};
 use crate::settings::handlers::{QUERY, USER};
 
@@ -13,15 +12,13 @@ use crate::settings::handlers::{QUERY, USER};
 pub(crate) enum Notice {
     /// A change of a member. The text is its type, such as `member-join`.
     Member(&'static str, Arc<Member>),
-    User(Arc<ReceivedEvent>),
+    User(Arc<UserEvent>),
     Query(Arc<ReceivedQuery>),
 }
 
-/// A user event, with the name of the member that sent it. The name is empty for a Serf agent.
-#[derive(Debug)]
-pub(crate) struct ReceivedEvent {
-    pub(crate) event: UserEvent,
-    pub(crate) from: Arc<str>,
+/// Returns the name of the member that has sent an event. It is empty for a Serf agent.
+pub(crate) fn sender(event: &UserEvent) -> &str {
+    event.from.as_deref().unwrap_or_default()
 }
 
 impl Notice {
@@ -38,25 +35,24 @@ impl Notice {
     pub(crate) fn name(&self) -> Option<&str> {
         match self {
             Self::Member(..) => None,
-            Self::User(sent) => Some(&sent.event.name),
-            Self::Query(query) => Some(&query.call.name),
+            Self::User(event) => Some(&event.name),
+            Self::Query(query) => Some(query.call.name()),
         }
     }
 
     pub(crate) fn payload(&self) -> &[u8] {
         match self {
             Self::Member(..) => &[],
-            Self::User(sent) => &sent.event.payload,
-            Self::Query(query) => &query.call.payload,
+            Self::User(event) => &event.payload,
+            Self::Query(query) => query.call.payload(),
         }
     }
 }
 
-impl From<&ReceivedEvent> for UserEventView {
-    fn from(ReceivedEvent { event, from }: &ReceivedEvent) -> Self {
-        let UserEvent { name, ltime, payload } = event;
-        let (name, from) = (name.clone(), from.to_string());
-        Self { name, payload: Payload::new(payload), from, ltime: *ltime }
+impl From<&UserEvent> for UserEventView {
+    fn from(event: &UserEvent) -> Self {
+        let (name, from) = (event.name.clone(), sender(event).to_owned());
+        Self { name, payload: Payload::new(&event.payload), from, ltime: event.time }
     }
 }
 
@@ -68,17 +64,21 @@ impl From<&ReceivedEvent> for UserEventView {
 pub(crate) struct ReceivedQuery {
     /// The number by which clients answer it.
     pub(crate) id: u64,
-    pub(crate) call: Asking,
+    pub(crate) call: Arc<Query>,
+    /// `true` once it has an answer, or needs none.
     is_answered: AtomicBool,
-    /// The dialect of the asking member.
-    dialect: Option<u8>,
-    /// The answer about the first listener that failed.
-    failure: Mutex<Option<QueryAnswer>>,
+    /// The reason, the output and the bytes cut off from it, of the first listener that failed.
+    failure: Mutex<Option<(String, Vec<u8>, u64)>>,
 }
 
 impl ReceivedQuery {
-    pub(super) fn new(id: u64, call: Asking, dialect: Option<u8>) -> Self {
-        Self { id, call, dialect, is_answered: AtomicBool::new(false), failure: Mutex::default() }
+    pub(super) fn new(id: u64, call: Arc<Query>) -> Self {
+        Self { id, call, is_answered: AtomicBool::new(false), failure: Mutex::default() }
+    }
+
+    /// Lets the asking member know that nothing listens.
+    pub(super) fn ignore(&self) {
+        self.is_answered.store(true, Ordering::Relaxed);
     }
 
     /// Answers the query.
@@ -88,7 +88,7 @@ impl ReceivedQuery {
     /// Fails if it has an answer already, or if the asking member no longer waits.
     pub(crate) fn answer(&self, payload: Vec<u8>, dropped: u64) -> Result<(), RespondError> {
         self.is_answered.store(true, Ordering::Relaxed);
-        self.call.respond(&QueryAnswer::Answered { payload, dropped })
+        self.call.answer_partly(payload, dropped)
     }
 
     /// Notes why a listener did not answer. Others may still do so.
@@ -98,15 +98,10 @@ impl ReceivedQuery {
 
     /// Notes why a handler failed, and what it has written. `dropped` more bytes were cut off.
     pub(crate) fn fail_with(&self, reason: String, payload: Vec<u8>, dropped: u64) {
-        let answer = if payload.is_empty() {
-            QueryAnswer::Failed { reason }
-        } else if self.dialect > Some(1) {
-            QueryAnswer::FailedWith { reason, payload, dropped }
-        } else {
-            let output = String::from_utf8_lossy(&payload);
-            QueryAnswer::Failed { reason: format!("{reason}; its output: {}", output.trim_end()) }
-        };
-        self.failure.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert(answer);
+        self.failure
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .get_or_insert((reason, payload, dropped));
     }
 
     /// Returns `true` if there is an answer, or if the asking member no longer waits.
@@ -115,13 +110,12 @@ impl ReceivedQuery {
     }
 
     pub(crate) fn view(&self) -> QueryView {
-        let Query { name, ltime, payload } = &*self.call;
         QueryView {
             id: self.id,
-            name: name.clone(),
-            payload: Payload::new(payload),
+            name: self.call.name().to_owned(),
+            payload: Payload::new(self.call.payload()),
             from: self.call.from().to_owned(),
-            ltime: *ltime,
+            ltime: self.call.time(),
             left_ms: u64::try_from(self.call.time_left().as_millis()).unwrap_or(u64::MAX),
         }
     }
@@ -130,8 +124,11 @@ impl ReceivedQuery {
 impl Drop for ReceivedQuery {
     fn drop(&mut self) {
         let failure = self.failure.get_mut().unwrap_or_else(PoisonError::into_inner).take();
-        let reason = "its listener ended without an answer".to_owned();
-        // This has no effect if there was an answer.
-        let _ = self.call.respond(&failure.unwrap_or(QueryAnswer::Failed { reason }));
+        let ended = || ("its listener ended without an answer".to_owned(), Vec::new(), 0);
+        if !*self.is_answered.get_mut() {
+            let (reason, payload, dropped) = failure.unwrap_or_else(ended);
+            // It fails if the member no longer waits.
+            let _ = self.call.fail(reason, payload, dropped);
+        }
     }
 }

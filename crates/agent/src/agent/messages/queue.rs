@@ -71,18 +71,14 @@ impl QueueReceiver {
 
 #[cfg(test)]
 mod tests {
+    use mingle::serf::UserEvent;
+
     use super::*;
-    use crate::agent::messages::notice::ReceivedEvent;
-    use crate::agent::messages::wire::UserEvent;
     use crate::api::MAX_PAYLOAD;
 
     #[tokio::test]
     async fn a_full_queue_drops_notices_and_reports_their_number() {
-        let event = |length| {
-            let payload = vec![0; length];
-            let event = UserEvent { name: "a".to_owned(), ltime: 1, payload };
-            Notice::User(Arc::new(ReceivedEvent { event, from: "b".into() }))
-        };
+        let event = |length| Notice::User(Arc::new(UserEvent::new("a", vec![0; length])));
         for (length, fit) in [(0, 2048), (1023, 2048), (1024, 1024), (MAX_PAYLOAD, 31)] {
             let (queue, mut waiting) = queue();
             let pushed = (0..fit + 5).filter(|_| queue.push(event(length))).count();

@@ -135,6 +135,7 @@ impl State {
             | StreamEvent::UserEvent(_)
             | StreamEvent::Query(_)
             | StreamEvent::Answer(_)
+            | StreamEvent::Rotation(_)
             | StreamEvent::Entry(_)
             | StreamEvent::Holder(_)
             | StreamEvent::Turn(_)

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use clap::{Arg, ArgAction};
 use toml::{Table, Value};
 
+use super::import::{self, Imported};
 use super::{foreign, settings};
 use crate::exit::Failure;
 use crate::output;
@@ -46,7 +47,8 @@ const SERVICE: &str = "service";
 
 /// Settings that must not be in `[tags]` by mistake. All members would see the secret, and the
 /// agent would run without it.
-const SECRETS: [&str; 6] = [
+const SECRETS: [&str; 7] = [
+    "serf_rpc_auth",
     "encrypt",
     "encrypt_key",
     "keyring_file",
@@ -56,10 +58,16 @@ const SECRETS: [&str; 6] = [
 ];
 
 impl Values {
-    /// Reads files. The last file that has a setting determines its value.
-    pub(super) fn read(files: &[PathBuf]) -> Result<Self, Failure> {
+    /// Reads those of Serf, and then ours. The last file that has a setting determines its value.
+    pub(super) fn read(of_serf: &[PathBuf], files: &[PathBuf]) -> Result<Self, Failure> {
         let mut values = Self::default();
         let known = settings();
+        if let Some(first) = of_serf.first() {
+            let Imported { table, notes } = import::read(of_serf)?;
+            table.iter().for_each(|(key, value)| values.add(first, &known, key, value));
+            // Serf's tags are in their place, whatever their names.
+            values.warnings = notes;
+        }
         for path in files {
             for (key, value) in table(path)? {
                 values.add(path, &known, &key, &value);

@@ -24,8 +24,8 @@ const EQUAL: [(&str, &str, Conversion); 21] = [
     ("advertise_addr", "advertise", Same),
     ("interface", "bind", This("\"the IP of that interface\"")),
     ("client_addr", "http", Same),
-    ("rpc_addr", "http", This("\"127.0.0.1:7374\"")),
-    ("rpc_auth", "http_token_file", This("\"a file with the token\"")),
+    ("rpc_addr", "serf_rpc", Same),
+    ("rpc_auth", "serf_rpc_auth", This("\"the key\"")),
     ("start_join", "join", Same),
     ("encrypt_key", "encrypt", This("\"the key\"")),
     ("snapshot_path", "state", This("\"a folder\"")),
@@ -43,10 +43,9 @@ const EQUAL: [(&str, &str, Conversion); 21] = [
 ];
 
 /// Settings without an equivalent in mingle.
-const NOTHING: [&str; 13] = [
+const NOTHING: [&str; 12] = [
     "broadcast_timeout",
     "datacenter",
-    "discover",
     "enable_syslog",
     "protocol",
     "reconnect_interval",

@@ -6,6 +6,7 @@
 mod dashes;
 mod file;
 mod foreign;
+mod import;
 mod show;
 mod variables;
 
@@ -19,6 +20,7 @@ use clap::error::ErrorKind;
 use clap::{Arg, ArgMatches, CommandFactory, FromArgMatches};
 
 use self::file::Values;
+use self::import::Imported;
 pub(crate) use self::show::value;
 use crate::exit::Failure;
 use crate::output;
@@ -63,7 +65,8 @@ pub(crate) fn parse(line: &[OsString]) -> Result<Parsed, Stop> {
         let again = Cli::command().try_get_matches_from(line).err();
         Stop::Usage(again.filter(|again| again.kind() == error.kind()).unwrap_or(error))
     })?;
-    let mut values = Values::read(&files(&given)).map_err(Stop::Files)?;
+    let mut values = Values::read(&paths(&given, "from_serf_config"), &paths(&given, "config"))
+        .map_err(Stop::Files)?;
     let (path, command, own) = command_of(&given);
     let args: Vec<_> = command.get_arguments().cloned().collect();
     values.add_variables(variables::read(&args, own));
@@ -102,9 +105,9 @@ impl From<Stop> for Failure {
     }
 }
 
-/// Returns the files from `--config`.
-fn files(matches: &ArgMatches) -> Vec<PathBuf> {
-    let given = agent(matches).and_then(|agent| agent.try_get_many("config").ok().flatten());
+/// Returns the paths that a flag of the agent names.
+fn paths(matches: &ArgMatches, id: &str) -> Vec<PathBuf> {
+    let given = agent(matches).and_then(|agent| agent.try_get_many(id).ok().flatten());
     given.map(|files| files.cloned().collect()).unwrap_or_default()
 }
 
@@ -252,6 +255,7 @@ pub(crate) fn run(command: &ConfigCommand, given: Option<&Settings>) -> Result<(
     match command {
         ConfigCommand::Check { files, variables } => check(files, *variables),
         ConfigCommand::Print(_) => print(given.expect("`config print` has settings")),
+        ConfigCommand::Import { paths } => print_imported(paths),
         ConfigCommand::Init { file } => init(file.as_deref()),
     }
 }
@@ -266,7 +270,7 @@ fn check(files: &[PathBuf], with_variables: bool) -> Result<(), Failure> {
         plan(&settings.matches).map_err(Failure::Invalid)?;
         return output::print("the settings are valid\n");
     }
-    let values = Values::read(files)?;
+    let values = Values::read(&[], files)?;
     let matches = with_values(&["agent".to_owned()], &line, &values)?;
     warn(values.warnings());
     plan(agent(&matches).expect("the line is for an agent")).map_err(Failure::Invalid)?;
@@ -288,6 +292,15 @@ fn print(settings: &Settings) -> Result<(), Failure> {
     output::print(&show::effective(matches, values))
 }
 
+fn print_imported(paths: &[PathBuf]) -> Result<(), Failure> {
+    let line = ["mingle", "agent"].map(OsString::from);
+    with_values(&["agent".to_owned()], &line, &Values::read(paths, &[])?)?;
+    let Imported { table, notes } = import::read(paths)?;
+    warn(&notes);
+    let notes = String::from_iter(notes.iter().map(|note| ["# ", note, "\n"].concat()));
+    output::print(&format!("{notes}{table}"))
+}
+
 fn init(file: Option<&Path>) -> Result<(), Failure> {
     let text = show::template();
     let Some(path) = file else { return output::print(&text) };
@@ -302,7 +315,7 @@ fn settings() -> Vec<Arg> {
     let agent = program.find_subcommand_mut("agent").expect("there is a command `agent`");
     let is_setting = |arg: &&Arg| {
         let id = arg.get_id().as_str();
-        arg.get_long().is_some() && !["config", "json", "help"].contains(&id)
+        arg.get_long().is_some() && !["config", "from_serf_config", "json", "help"].contains(&id)
     };
     agent.get_arguments().filter(is_setting).cloned().collect()
 }

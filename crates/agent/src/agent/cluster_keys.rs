@@ -1,0 +1,117 @@
+//! Lists, changes and rotates the keys of all members.
+
+use mingle::serf::{KeyReports, KeyRequest, Rotation, Serf};
+use mingle::{Key, State};
+use tokio::sync::mpsc;
+use tracing::{info, warn};
+
+use super::Agent;
+use super::keys::{check, find, unencrypted};
+use crate::api::keys::{ClusterKeysView, MemberKeys, RotationStep};
+use crate::api::{KeysRequest, MissingMember};
+use crate::error::{Code, Error};
+use crate::settings::keys::{self, TARGET, fingerprint};
+
+pub(crate) async fn list(serf: &Serf) -> Result<ClusterKeysView, Error> {
+    Ok(view(serf.keys(&KeyRequest::List).await?))
+}
+
+fn view(reports: KeyReports) -> ClusterKeysView {
+    let members = reports.into_iter().map(|(name, result)| {
+        let (report, error) = (result.clone().unwrap_or_default(), result.err());
+        let keys = report.keys.iter().map(fingerprint).collect();
+        MemberKeys { name: name.to_string(), keys, warning: report.warning, error }
+    });
+    ClusterKeysView { members: members.collect() }
+}
+
+/// Changes the keys of all members, and returns what they have afterwards. Without `force`, it refuses a
+/// change that could cut one of them off.
+pub(crate) async fn change(
+    serf: &Serf,
+    change: &KeysRequest,
+    force: bool,
+) -> Result<ClusterKeysView, Error> {
+    check(change)?;
+    let before = serf.keys(&KeyRequest::List).await?;
+    let mut known: Vec<Key> = before.values().flatten().flat_map(|it| it.keys.clone()).collect();
+    known.sort_by(|one, other| one.as_bytes().cmp(other.as_bytes()));
+    known.dedup();
+    let meant = |text| keys::given(text).or_else(|_| find(&known, text));
+    let (request, key) = match change {
+        KeysRequest::Install(text) => {
+            keys::given(text).map(|key| (KeyRequest::Install(key.clone()), key))?
+        }
+        KeysRequest::Use(text) => meant(text).map(|key| (KeyRequest::Use(key.clone()), key))?,
+        KeysRequest::Remove(text) => {
+            meant(text).map(|key| (KeyRequest::Remove(key.clone()), key))?
+        }
+    };
+    if let Some(danger) = view(before).danger(change, &fingerprint(&key), true).filter(|_| !force) {
+        return Err(Error::new(Code::Conflict, format!("{danger}, or use --force")));
+    }
+    let changed = serf.keys(&request).await?;
+    let mut after = view(serf.keys(&KeyRequest::List).await?);
+    for member in &mut after.members {
+        if let Some(Err(why)) = changed.get(&*member.name) {
+            member.error = Some(why.clone());
+        }
+    }
+    Ok(after)
+}
+
+/// Starts a rotation, and returns its steps. It goes on if the caller stops reading them.
+pub(crate) fn rotate(
+    agent: &Agent,
+    is_compromised: bool,
+) -> Result<mpsc::UnboundedReceiver<RotationStep>, Error> {
+    if agent.cluster.list_keys().is_empty() {
+        return Err(unencrypted().into());
+    }
+    let new = keys::random(32)?;
+    let left = agent.cluster.members().into_iter().filter(|member| member.state == State::Left);
+    let left = left.map(|member| member.name().to_owned()).collect();
+    let (sender, steps) = mpsc::unbounded_channel();
+    let last = RotationStep { key: fingerprint(&new), left, ..RotationStep::default() };
+    tokio::spawn(run(
+        agent.messages.serf.rotate(new).despite_missing(is_compromised),
+        last,
+        sender,
+    ));
+    Ok(steps)
+}
+
+async fn run(
+    mut rotation: Rotation,
+    mut last: RotationStep,
+    steps: mpsc::UnboundedSender<RotationStep>,
+) {
+    let error = loop {
+        let (step, key, members) = match rotation.next().await {
+            Ok(Some((KeyRequest::Install(key), members))) => ("install", key, members),
+            Ok(Some((KeyRequest::Use(key), members))) => ("use", key, members),
+            Ok(Some((KeyRequest::Remove(key), members))) => ("remove", key, members),
+            Ok(Some((KeyRequest::List, _))) => continue,
+            ended => break ended.err().map(|error| error.to_string()),
+        };
+        last.members = members;
+        let _ = steps.send(RotationStep {
+            step: step.to_owned(),
+            key: fingerprint(&key),
+            members,
+            ..RotationStep::default()
+        });
+    };
+    let missing = rotation.missing().iter();
+    last.missing = missing
+        .map(|(name, why)| MissingMember { name: name.to_string(), error: why.clone() })
+        .collect();
+    let missing = Vec::from_iter(last.missing.iter().map(|it| &it.name));
+    if let Some(why) = &error {
+        warn!(target: TARGET, why, ?missing, "the keys of the cluster were not replaced");
+    } else {
+        info!(target: TARGET, key = last.key, ?missing, "replaced the keys of the cluster");
+    }
+    let step = if error.is_some() { "stopped" } else { "done" }.to_owned();
+    let _ = steps.send(RotationStep { step, error, ..last });
+}

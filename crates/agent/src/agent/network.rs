@@ -1,0 +1,64 @@
+//! Round-trip times and direct ways between members.
+
+use std::time::Duration;
+
+use mingle::serf::{Coordinate, Rtt};
+use mingle::{Answer, CallError, NotSent, Target};
+
+use super::{Agent, members};
+use crate::api::MissingMember;
+use crate::api::network::{CoordinateView, CoordinatesView, ReachabilityView, RttView};
+use crate::error::{Code, Error};
+
+/// The time that each member has to answer a test.
+pub(crate) const TEST_TIME: Duration = Duration::from_secs(5);
+
+/// Returns the round-trip time between a member and another one, or this agent.
+pub(crate) async fn rtt(
+    agent: &Agent,
+    member: String,
+    other: Option<String>,
+) -> Result<RttView, Error> {
+    let other = other.unwrap_or_else(|| agent.cluster.name().to_owned());
+    for name in [&member, &other] {
+        if !members::find(&agent.cluster, name)?.state.is_live() {
+            return Err(Error::new(
+                Code::Conflict,
+                format!("{name:?} is not alive; see \"mingle why\""),
+            ));
+        }
+    }
+    let Rtt { time, is_measured, .. } =
+        agent.messages.serf.rtt(&member, &other).await.ok_or_else(|| {
+            Error::new(
+                Code::Conflict,
+                "too few probes have reached these members so far; try again in a minute",
+            )
+        })?;
+    Ok(RttView { member, other, rtt_ms: time.as_secs_f64() * 1e3, measured: is_measured })
+}
+
+pub(crate) async fn coordinates(agent: &Agent) -> CoordinatesView {
+    let view = |(name, it): (&String, &Coordinate)| {
+        let Coordinate { vector, height, adjustment, error, .. } = *it;
+        (name.clone(), CoordinateView { vector: vector.into(), height, adjustment, error })
+    };
+    CoordinatesView {
+        coordinates: agent.messages.serf.coordinates().await.iter().map(view).collect(),
+    }
+}
+
+pub(crate) async fn reachability(agent: &Agent) -> Result<ReachabilityView, Error> {
+    let mut view = ReachabilityView::default();
+    for Answer { member, result, .. } in
+        agent.messages.serf.reachability(Target::all(), TEST_TIME).await?
+    {
+        let name = member.to_string();
+        match result {
+            Ok(()) => view.reached.push(name),
+            Err(CallError::NotSent { why: NotSent::Unsupported, .. }) => view.untested.push(name),
+            Err(error) => view.missing.push(MissingMember { name, error: error.reason() }),
+        }
+    }
+    Ok(view)
+}

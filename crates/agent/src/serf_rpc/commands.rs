@@ -1,0 +1,230 @@
+//! The commands about members and about the agent itself.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use mingle::serf::{Coordinate, Pattern};
+use mingle::{Member, State};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use tracing::warn;
+
+use super::TARGET;
+use super::connection::Replies;
+use crate::agent::{Agent, joining};
+use crate::api::{ForceLeaveRequest, TagsRequest};
+use crate::error::Error;
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct SerfMember {
+    addr: Bytes,
+    delegate_cur: u8,
+    delegate_max: u8,
+    delegate_min: u8,
+    name: String,
+    port: u16,
+    protocol_cur: u8,
+    protocol_max: u8,
+    protocol_min: u8,
+    status: &'static str,
+    tags: BTreeMap<String, String>,
+}
+
+impl From<&Member> for SerfMember {
+    fn from(member: &Member) -> Self {
+        let [protocol_min, protocol_max, protocol_cur, delegate_min, delegate_max, delegate_cur] =
+            member.versions().0;
+        Self {
+            addr: match member.address().ip() {
+                IpAddr::V4(ip) => ip.octets().to_vec().into(),
+                IpAddr::V6(ip) => ip.octets().to_vec().into(),
+            },
+            delegate_cur,
+            delegate_max,
+            delegate_min,
+            name: member.name().to_owned(),
+            port: member.address().port(),
+            protocol_cur,
+            protocol_max,
+            protocol_min,
+            status: status(member),
+            tags: member.tags(),
+        }
+    }
+}
+
+fn status(member: &Member) -> &'static str {
+    match member.state {
+        State::Alive | State::Suspect if member.is_leaving() => "leaving",
+        State::Alive | State::Suspect => "alive",
+        State::Dead => "failed",
+        State::Left => "left",
+    }
+}
+
+/// The most expressions in a request, each of which takes time and memory to compile.
+const MAX_PATTERNS: usize = 64;
+
+fn pattern(expression: &str) -> Result<Pattern, Error> {
+    Pattern::new(expression).ok_or_else(|| {
+        Error::invalid(format!(
+            "{expression:?} is not a regular expression of Go, or is too complex"
+        ))
+    })
+}
+
+/// Returns the members whose tags match a part of these expressions. A missing tag is empty.
+pub(super) fn with_tags(
+    agent: &Agent,
+    tags: &BTreeMap<String, String>,
+) -> Result<Vec<Arc<Member>>, Error> {
+    if tags.len() > MAX_PATTERNS {
+        return Err(Error::invalid(format!("send at most {MAX_PATTERNS} filters")));
+    }
+    let mut members = agent.cluster.members();
+    for (key, expression) in tags {
+        let pattern = pattern(expression)?;
+        members.retain(|member| pattern.is_match(member.tags().get(key).map_or("", |it| it)));
+    }
+    Ok(members)
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(super) struct Filter {
+    tags: Option<BTreeMap<String, String>>,
+    status: String,
+    name: String,
+}
+
+pub(super) async fn members(
+    agent: &Agent,
+    filter: Filter,
+    replies: &Replies,
+) -> Result<(), String> {
+    // Serf adds no group, so `a|b` means `^a` or `b$`.
+    let whole = |expression: &str| format!("^{expression}$");
+    let or_any = |expression: &str| {
+        pattern(&if expression.is_empty() { String::new() } else { whole(expression) })
+    };
+    let tags = filter.tags.into_iter().flatten().map(|(key, it)| (key, whole(&it))).collect();
+    let selected = with_tags(agent, &tags).and_then(|members| {
+        let (name, state) = (or_any(&filter.name)?, or_any(&filter.status)?);
+        let members =
+            members.iter().filter(|it| name.is_match(it.name()) && state.is_match(status(it)));
+        Ok(Vec::from_iter(members.map(|member| SerfMember::from(&**member))))
+    });
+    let error = selected.as_ref().err().map(ToString::to_string).unwrap_or_default();
+    replies.with_body(&error, &BTreeMap::from([("Members", selected.unwrap_or_default())])).await;
+    Ok(())
+}
+
+pub(super) async fn stats(agent: &Agent, replies: &Replies) -> Result<(), String> {
+    let (cluster, members) = (&agent.cluster, agent.cluster.members());
+    let count = |state| members.iter().filter(|member| member.state == state).count().to_string();
+    let [member_time, event_time, query_time] =
+        agent.messages.serf.times().await.unwrap_or_default().map(|it| it.to_string());
+    let stats = json!({
+        "agent": { "name": cluster.name() },
+        "runtime": {
+            "os": std::env::consts::OS,
+            "arch": std::env::consts::ARCH,
+            "version": concat!("mingle ", env!("CARGO_PKG_VERSION")),
+        },
+        "serf": {
+            "members": members.len().to_string(),
+            "failed": count(State::Dead),
+            "left": count(State::Left),
+            "health_score": cluster.stats().await.get("health_score").unwrap_or_default().to_string(),
+            "member_time": member_time,
+            "event_time": event_time,
+            "query_time": query_time,
+            "encrypted": agent.security.is_encrypted().to_string(),
+        },
+        "tags": cluster.local().tags(),
+    });
+    replies.with_body("", &stats).await;
+    Ok(())
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(super) struct Named {
+    node: String,
+    prune: bool,
+}
+
+/// The coordinates that a connection has just read. `serf rtt` asks twice, and compares the results.
+#[derive(Default)]
+pub(super) struct Coordinates(Option<(Arc<BTreeMap<String, Coordinate>>, Instant)>);
+
+impl Coordinates {
+    pub(super) async fn send(
+        &mut self,
+        agent: &Agent,
+        named: Named,
+        replies: &Replies,
+    ) -> Result<(), String> {
+        self.0.take_if(|(_, at)| at.elapsed() > Duration::from_secs(1));
+        let (all, _) = match &self.0 {
+            Some(known) => known,
+            None => self.0.insert((agent.messages.serf.coordinates().await, Instant::now())),
+        };
+        let found = all.get(&named.node);
+        let Coordinate { vector, error, adjustment, height, .. } =
+            found.copied().unwrap_or_default();
+        let coordinate =
+            json!({ "Adjustment": adjustment, "Error": error, "Height": height, "Vec": vector });
+        replies.with_body("", &json!({ "Coord": coordinate, "Ok": found.is_some() })).await;
+        Ok(())
+    }
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(super) struct Join {
+    existing: Option<Vec<String>>,
+    replay: bool,
+}
+
+pub(super) async fn join(
+    agent: &Agent,
+    Join { existing, replay }: Join,
+    replies: &Replies,
+) -> Result<(), String> {
+    if replay {
+        warn!(target: TARGET, "ignored -replay of \"serf join\"; the agent runs no event from before its first join");
+    }
+    let (count, error) = match joining::join(&agent.cluster, existing.unwrap_or_default()).await {
+        Ok(answer) if answer.joined => {
+            (answer.attempts.iter().filter(|it| it.error.is_none()).count(), String::new())
+        }
+        Ok(answer) => {
+            (0, Vec::from_iter(answer.attempts.into_iter().filter_map(|it| it.error)).join("; "))
+        }
+        Err(error) => (0, error.detail),
+    };
+    replies.with_body(&error, &json!({ "Num": count })).await;
+    Ok(())
+}
+
+pub(super) async fn force_leave(agent: &Agent, Named { node, prune }: Named) -> Result<(), Error> {
+    joining::force_leave(&agent.cluster, ForceLeaveRequest { name: node, prune }).await.map(drop)
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(super) struct Tags {
+    tags: Option<BTreeMap<String, String>>,
+    delete_tags: Option<Vec<String>>,
+}
+
+pub(super) async fn tags(agent: &Agent, Tags { tags, delete_tags }: Tags) -> Result<(), Error> {
+    let request =
+        TagsRequest { set: tags.unwrap_or_default(), delete: delete_tags.unwrap_or_default() };
+    agent.change_tags(request).await.map(drop)
+}

@@ -1,0 +1,223 @@
+//! The state of one connection: its handshake, its rights and its streams. Commands run in turn.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+use subtle::ConstantTimeEq as _;
+use tokio::net::TcpStream;
+use tokio::sync::{mpsc, watch};
+use tokio::task::{AbortHandle, JoinSet};
+use tokio::time::{Instant, sleep, sleep_until};
+
+use super::connection::{self, Objects, PATIENCE, Replies, Request};
+use super::{commands, keys, messages, streams};
+use crate::agent::Agent;
+use crate::error::Error;
+use crate::settings::tokens::{Scope, Token};
+
+/// The most streams, monitors and queries of one connection.
+const MAX_STREAMS: usize = 256;
+/// The time after which the streams of a token end, once a reload has removed it.
+const RECHECK: Duration = Duration::from_secs(1);
+
+/// Returns the scope that a command needs, and whether its request has a body.
+fn described(command: &str) -> Option<(Scope, bool)> {
+    Some(match command {
+        "members" | "stats" => (Scope::Read, false),
+        "members-filtered" | "get-coordinate" | "stop" => (Scope::Read, true),
+        "event" | "query" | "respond" | "stream" => (Scope::Write, true),
+        "leave" | "list-keys" => (Scope::Admin, false),
+        "force-leave" | "join" | "tags" | "monitor" | "install-key" | "use-key" | "remove-key" => {
+            (Scope::Admin, true)
+        }
+        _ => return None,
+    })
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct Control {
+    version: i64,
+    auth_key: String,
+    stop: u64,
+}
+
+struct Session {
+    agent: Arc<Agent>,
+    key: Option<Arc<str>>,
+    objects: Objects,
+    has_shaken_hands: bool,
+    /// The key or token that the client has sent.
+    given: Option<String>,
+    tasks: JoinSet<()>,
+    /// The tasks by the number of their request.
+    streams: BTreeMap<u64, AbortHandle>,
+    coordinates: commands::Coordinates,
+}
+
+/// Serves a connection. An error is the reason why the agent has closed it.
+pub(super) async fn serve(
+    stream: TcpStream,
+    agent: Arc<Agent>,
+    key: Option<Arc<str>>,
+    stopped: watch::Receiver<()>,
+) -> Result<(), String> {
+    let _ = stream.set_nodelay(true);
+    // A client whose machine is gone would otherwise keep its place for ever.
+    let keepalive = socket2::TcpKeepalive::new().with_time(Duration::from_secs(60));
+    let _ = socket2::SockRef::from(&stream).set_tcp_keepalive(&keepalive);
+    let ((reading, writing), (queue, queued)) = (stream.into_split(), mpsc::channel(16));
+    let (tasks, streams, coordinates) = Default::default();
+    let objects = Objects::new(reading);
+    let session = Session {
+        agent,
+        key,
+        objects,
+        has_shaken_hands: false,
+        given: None,
+        tasks,
+        streams,
+        coordinates,
+    };
+    let (served, written) =
+        tokio::join!(session.run(queue, stopped), connection::write(writing, queued));
+    written.and(served)
+}
+
+impl Session {
+    async fn run(
+        mut self,
+        queue: mpsc::Sender<Vec<u8>>,
+        mut stopped: watch::Receiver<()>,
+    ) -> Result<(), String> {
+        let (admitted_by, mut held) = (Instant::now() + PATIENCE, None);
+        loop {
+            let scope = self.scope().filter(|_| self.has_shaken_hands);
+            if scope < std::mem::replace(&mut held, scope) {
+                return Err("its token has lost rights".to_owned());
+            }
+            tokio::select! {
+                has_more = self.objects.has_more() => if !has_more { return Ok(()) },
+                Some(_) = self.tasks.join_next() => continue,
+                () = sleep(RECHECK), if self.given.is_some() => continue,
+                () = sleep_until(admitted_by), if scope.is_none() => return Err("it has not authenticated in time".to_owned()),
+                () = queue.closed() => return Ok(()),
+                _ = stopped.changed() => return Ok(()),
+            }
+            let Request { command, seq } = self.objects.next().await?;
+            let replies = Replies { seq, queue: queue.clone() };
+            if let Err(why) = self.handle(&command, &replies).await {
+                replies.header(&why).await;
+                return Err(why);
+            }
+        }
+    }
+
+    fn scope(&self) -> Option<Scope> {
+        self.scope_of(self.given.as_deref())
+    }
+
+    fn scope_of(&self, given: Option<&str>) -> Option<Scope> {
+        match (&self.key, given) {
+            (Some(key), Some(given)) if key.as_bytes().ct_eq(given.as_bytes()).into() => {
+                Some(Scope::Admin)
+            }
+            (Some(_), _) if self.agent.access.token().is_none() => None,
+            _ => self.agent.access.scope_of(given.and_then(Token::new).as_ref()),
+        }
+    }
+
+    /// An error closes the connection. Clients compare the texts that Serf has too.
+    async fn handle(&mut self, command: &str, replies: &Replies) -> Result<(), String> {
+        let error = match command {
+            "handshake" => match self.objects.next::<Control>().await?.version {
+                1 if std::mem::replace(&mut self.has_shaken_hands, true) => {
+                    "Handshake already performed"
+                }
+                1 => "",
+                _ => "Unsupported IPC version",
+            },
+            _ if !self.has_shaken_hands => return Err("Handshake required".to_owned()),
+            "auth" => {
+                let Control { auth_key, .. } = self.objects.next().await?;
+                let is_valid = self.scope_of(Some(&auth_key)).is_some();
+                self.given = is_valid.then_some(auth_key).or(self.given.take());
+                if is_valid { "" } else { "Invalid authentication token" }
+            }
+            _ => {
+                let (needed, has_body) = described(command).ok_or("Unsupported command")?;
+                if self.scope() >= Some(needed) {
+                    return self.carry_out(command, replies).await;
+                }
+                if has_body {
+                    self.objects.next::<IgnoredAny>().await?;
+                }
+                // With any other text, a client would wait for a body.
+                "Authentication required"
+            }
+        };
+        replies.header(error).await;
+        Ok(())
+    }
+
+    async fn carry_out(&mut self, command: &str, replies: &Replies) -> Result<(), String> {
+        let (agent, objects) = (&Arc::clone(&self.agent), &mut self.objects);
+        let result = match command {
+            "members" => {
+                return commands::members(agent, commands::Filter::default(), replies).await;
+            }
+            "members-filtered" => {
+                return commands::members(agent, objects.next().await?, replies).await;
+            }
+            "stats" => return commands::stats(agent, replies).await,
+            "get-coordinate" => {
+                return self.coordinates.send(agent, objects.next().await?, replies).await;
+            }
+            "join" => return commands::join(agent, objects.next().await?, replies).await,
+            "list-keys" => return keys::send(agent, command, keys::Body::default(), replies).await,
+            "install-key" | "use-key" | "remove-key" => {
+                return keys::send(agent, command, objects.next().await?, replies).await;
+            }
+            "force-leave" => commands::force_leave(agent, objects.next().await?).await,
+            "tags" => commands::tags(agent, objects.next().await?).await,
+            "leave" => agent.leave().await.map(drop),
+            "event" => messages::event(agent, objects.next().await?).await,
+            "respond" => messages::respond(agent, objects.next().await?),
+            "stop" => {
+                self.streams
+                    .remove(&objects.next::<Control>().await?.stop)
+                    .inspect(|task| task.abort());
+                Ok(())
+            }
+            _ => return self.start(command, replies).await,
+        };
+        replies.header(&result.err().map(|error| error.detail).unwrap_or_default()).await;
+        Ok(())
+    }
+
+    /// Starts a command whose records follow its response.
+    async fn start(&mut self, command: &str, replies: &Replies) -> Result<(), String> {
+        self.streams.retain(|_, task| !task.is_finished());
+        let (agent, records) = (Arc::clone(&self.agent), replies.clone());
+        let task = match command {
+            "query" => messages::query(agent, self.objects.next().await?, records).await,
+            "stream" => streams::events(&agent, &self.objects.next().await?, records),
+            _ => streams::logs(&agent, &self.objects.next().await?, records),
+        };
+        let task = task.and_then(|task| match self.streams.len() {
+            _ if self.streams.contains_key(&replies.seq) => {
+                Err(Error::invalid("Stream with given sequence exists"))
+            }
+            MAX_STREAMS.. => {
+                Err(Error::invalid(format!("{MAX_STREAMS} streams are open; stop one")))
+            }
+            _ => Ok(task),
+        });
+        replies.header(task.as_ref().err().map_or("", |error| &error.detail)).await;
+        self.streams.extend(task.ok().map(|task| (replies.seq, self.tasks.spawn(task))));
+        Ok(())
+    }
+}

@@ -1,0 +1,159 @@
+//! The settings for clusters that come from Serf.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use mingle::serf::Snapshot;
+
+use crate::exit::Failure;
+use crate::output;
+use crate::settings::access::Access;
+use crate::settings::secret_files::{self, shown};
+use crate::settings::{endpoint, files, heading};
+
+pub(crate) const RPC_PORT: u16 = 7373;
+
+/// Flags of `mingle agent` that Serf's settings and tools need.
+#[derive(Args, Clone, Default)]
+pub(crate) struct SerfArgs {
+    /// Read the settings of a Serf agent from this JSON file, or from those in this folder (repeatable)
+    ///
+    /// The agent then takes that agent's place: its name, ports, keys, tags, handlers and snapshot. It
+    /// warns about each setting that has no equal. Files of --config, variables and flags override these
+    /// settings. `mingle config import` prints them as TOML.
+    #[arg(long, value_name = "PATH", hide_short_help = true, help_heading = heading::SERF)]
+    pub(crate) from_serf_config: Vec<PathBuf>,
+    /// Answer the command `serf` and Serf's RPC clients on this address
+    ///
+    /// A port alone means the loopback address, and Serf's own is 7373. If other machines can reach the
+    /// address, it needs --serf-rpc-auth or --http-token-file. It never uses TLS.
+    #[arg(
+        long,
+        value_name = "ADDR",
+        env = "MINGLE_SERF_RPC",
+        value_parser = |text: &str| endpoint::beside(text, RPC_PORT),
+        hide_short_help = true,
+        help_heading = heading::SERF
+    )]
+    pub(crate) serf_rpc: Option<SocketAddr>,
+    /// The key that clients of --serf-rpc must send, which has all rights
+    ///
+    /// A token from --http-token-file works too, with its scope. Other users of this machine can list
+    /// command lines, so prefer the variable or a file.
+    #[arg(
+        long,
+        value_name = "KEY",
+        env = "MINGLE_SERF_RPC_AUTH",
+        hide_env_values = true,
+        value_parser = clap::builder::NonEmptyStringValueParser::new(),
+        hide_short_help = true,
+        help_heading = heading::SERF
+    )]
+    pub(crate) serf_rpc_auth: Option<String>,
+    /// Continue from the snapshot of the Serf agent that this one replaces
+    ///
+    /// The agent joins the members in it, and runs the events that Serf has not run. It only reads the
+    /// file, and needs --state to note its own progress.
+    #[arg(long, value_name = "FILE", env = "MINGLE_SERF_SNAPSHOT", hide_short_help = true, help_heading = heading::SERF)]
+    pub(crate) serf_snapshot: Option<PathBuf>,
+    /// Keep the tags in this JSON file, so that changes by `mingle tags` survive a restart
+    ///
+    /// The file has one object of strings, as in Serf, and may be missing at first. It excludes --tag.
+    #[arg(long, value_name = "FILE", env = "MINGLE_TAGS_FILE", hide_short_help = true, help_heading = heading::MEMBER)]
+    pub(crate) tags_file: Option<PathBuf>,
+    /// Find and join the agents with this cluster name on the local network, by multicast DNS
+    ///
+    /// It finds Serf agents with the same -discover too, and uses IPv4. Any host on that network can offer
+    /// itself, so use a key.
+    #[arg(
+        long,
+        value_name = "NAME",
+        env = "MINGLE_DISCOVER",
+        value_parser = cluster_name,
+        hide_short_help = true,
+        help_heading = heading::GOSSIP
+    )]
+    pub(crate) discover: Option<String>,
+}
+
+fn cluster_name(text: &str) -> Result<String, String> {
+    /// A label of DNS has 63 bytes, and begins with `_serf_` here.
+    const LONGEST: usize = 57;
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
+    if text.len() <= LONGEST
+        && text.split('.').all(|part| !part.is_empty())
+        && text.bytes().all(is_plain)
+    {
+        return Ok(text.to_owned());
+    }
+    Err(format!("use 1 to {LONGEST} letters, digits, dashes, underscores and dots between them"))
+}
+
+impl SerfArgs {
+    /// Refuses an RPC port that other machines could use without a secret.
+    pub(super) fn check_exposure(&self, access: &Access) -> Result<(), Failure> {
+        let open = self.serf_rpc.filter(|it| !it.ip().to_canonical().is_loopback());
+        match open.filter(|_| self.serf_rpc_auth.is_none() && access.token().is_none()) {
+            Some(address) => Err(Failure::Invalid(format!(
+                "Serf's RPC on {address} can be reached from other machines; give it --serf-rpc-auth, or \
+                 use --serf-rpc {}",
+                address.port()
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    pub(super) fn snapshot(
+        &self,
+        has_state: bool,
+        warnings: &mut Vec<String>,
+    ) -> Result<Snapshot, Failure> {
+        let Some(path) = &self.serf_snapshot else { return Ok(Snapshot::default()) };
+        if !has_state {
+            let sentence =
+                "--serf-snapshot needs --state, because each start would repeat events; add that";
+            return Err(Failure::Invalid(sentence.to_owned()));
+        }
+        let snapshot = Snapshot::parse(&read("snapshot", path)?.unwrap_or_default());
+        if snapshot.damaged_lines > 0 {
+            let (count, name) = (snapshot.damaged_lines, shown(path));
+            warnings.push(format!("skipped the damaged lines of the snapshot {name}: {count}"));
+        }
+        Ok(snapshot)
+    }
+}
+
+/// Returns `None` for a file that Serf would create.
+fn read(what: &str, path: &Path) -> Result<Option<Vec<u8>>, Failure> {
+    match path.metadata() {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        _ => secret_files::plain(what, path).map(Some),
+    }
+}
+
+pub(super) fn read_tags(path: &Path) -> Result<BTreeMap<String, String>, Failure> {
+    let Some(content) = read("tags", path)? else { return Ok(BTreeMap::new()) };
+    let text = secret_files::text("tags", path, &content)?;
+    let tags: Option<_> = serde_json::from_str(if text.trim().is_empty() { "null" } else { text })
+        .map_err(|error| {
+            let (name, why) = (shown(path), output::printable(&error.to_string()));
+            Failure::Invalid(format!(
+                "the tags file {name} is invalid: {why}; write it as {{\"role\": \"web\"}}"
+            ))
+        })?;
+    Ok(tags.unwrap_or_default())
+}
+
+pub(crate) fn write_tags(path: &Path, tags: &BTreeMap<String, String>) -> Result<(), Failure> {
+    // Replace the target of a symbolic link, not the link.
+    let path = std::fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
+    files::replace(&path, &output::json(tags)).map_err(|error| {
+        let (name, reason) = (shown(&path), output::reason(&error));
+        Failure::Failed(format!(
+            "the tags file {name} can't be written: {reason}; the agent needs free space and write access to its folder"
+        ))
+    })
+}

@@ -1,0 +1,162 @@
+//! Requests about keys, to all members and from any of them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use mingle_serf::{KeyAnswer, KeyRequest, is_agent};
+use mingle_wire::{Key, State};
+
+use super::{Listener, MessageError, Query, Response, Serf};
+use crate::history::member::Member;
+use crate::messaging::{Answer, CallError, Target};
+use crate::queues::fanout::Queued;
+use crate::stats::Tally;
+
+/// The time for each of the two attempts. All requests can be repeated.
+const ATTEMPT: Duration = Duration::from_secs(5);
+
+/// The state of a member that has carried out a [`KeyRequest`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct KeyReport {
+    /// The keys for [`KeyRequest::List`], with the one that encrypts first.
+    pub keys: Vec<Key>,
+    /// Something that the operator must know, such as that a restart undoes changes.
+    pub warning: Option<String>,
+}
+
+/// The result of each member by its name. An error is a sentence. Escape all text before you show it.
+pub type KeyReports = BTreeMap<Arc<str>, Result<KeyReport, String>>;
+
+impl Serf {
+    /// Sends a request to all members that have not left, as `serf keys` does.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the node has stopped.
+    pub async fn keys(&self, request: &KeyRequest) -> Result<KeyReports, MessageError> {
+        self.keys_of(request, |_| true).await
+    }
+
+    pub(super) async fn keys_of(
+        &self,
+        request: &KeyRequest,
+        is_asked: impl Fn(&str) -> bool,
+    ) -> Result<KeyReports, MessageError> {
+        let (mut reports, mut waiting) = (KeyReports::new(), Vec::new());
+        for member in self.0.core.cluster.members().iter().filter(|it| is_asked(it.name())) {
+            match obstacle(member) {
+                Some(why) => drop(reports.insert(member.name().into(), Err(why.to_owned()))),
+                None if member.state.is_live() => waiting.push(Arc::from(member.name())),
+                None => {}
+            }
+        }
+        let (name, payload) = request.encode();
+        for _ in 0..2 {
+            let to = Target::members(std::mem::take(&mut waiting));
+            let mut responses = self.query(name, &*payload).to(to).within(ATTEMPT).await?;
+            while let Some(Answer { member, result }) = responses.next().await {
+                if matches!(result, Err(_) | Ok(Response::Silent)) {
+                    waiting.push(Arc::clone(&member));
+                }
+                reports.insert(member, report(result));
+            }
+            if waiting.is_empty() {
+                break;
+            }
+        }
+        Ok(reports)
+    }
+
+    /// Subscribes to the requests of `mingle keys` and `serf keys`. Without a subscriber, those fail for this node.
+    ///
+    /// Any member can send them. Store a change before you apply it with
+    /// [`Cluster::set_keyring`](crate::Cluster::set_keyring) and answer.
+    #[must_use]
+    pub fn key_queries(&self) -> Listener<KeyQuery> {
+        self.listener(self.0.core.keys.subscribe())
+    }
+}
+
+/// Returns the reason why a member is not asked. mingle 0.2 would pass the key to its handlers.
+fn obstacle(member: &Member) -> Option<&'static str> {
+    if member.has_withdrawn() {
+        Some("it rests; wait until it is back")
+    } else if member.state == State::Dead {
+        Some("it counts as dead; start it, or mark it as left with force-leave")
+    } else if member.state.is_live()
+        && !is_agent(member.versions())
+        && member.versions().dialect() < Some(2)
+    {
+        Some("it must run Serf, or mingle 0.3 or newer")
+    } else {
+        None
+    }
+}
+
+fn report(result: Result<Response, CallError>) -> Result<KeyReport, String> {
+    let payload = match result.map_err(|error| error.reason())? {
+        Response::Answered { payload, .. } => payload,
+        Response::Failed { reason, .. } => return Err(reason),
+        Response::Unheard => return Err("its program does not answer Serf::key_queries".to_owned()),
+        Response::Acknowledged | Response::Silent => return Err("no answer in time".to_owned()),
+    };
+    let invalid = || "its answer is invalid".to_owned();
+    let KeyAnswer { is_done, message, keys } = KeyAnswer::decode(&payload).ok_or_else(invalid)?;
+    if !is_done {
+        return Err(message.to_owned());
+    }
+    let keys = keys.iter().map(|text| Key::from_bytes(&STANDARD.decode(text).ok()?).ok());
+    let warning = (!message.is_empty()).then(|| message.to_owned());
+    Ok(KeyReport { keys: keys.collect::<Option<_>>().ok_or_else(invalid)?, warning })
+}
+
+/// An item of [`Serf::key_queries`].
+#[derive(Clone, Debug)]
+pub struct KeyQuery {
+    query: Arc<Query>,
+    request: KeyRequest,
+}
+
+impl Queued for KeyQuery {
+    const MISSED: Tally = Tally::SerfMessagesMissed;
+}
+
+impl KeyQuery {
+    pub(super) fn of(query: Query) -> Option<Self> {
+        let decoded = KeyRequest::decode(query.name(), query.payload())?;
+        let request = decoded.inspect_err(|why| answer(&query, &Err((*why).to_owned()))).ok()?;
+        Some(Self { query: Arc::new(query), request })
+    }
+
+    /// Returns the request.
+    #[must_use]
+    pub const fn request(&self) -> &KeyRequest {
+        &self.request
+    }
+
+    /// Returns the name of the member that has sent it.
+    #[must_use]
+    pub fn from(&self) -> &str {
+        self.query.from()
+    }
+
+    /// Sends the result, if the member still waits.
+    pub fn answer(&self, result: &Result<KeyReport, String>) {
+        answer(&self.query, result);
+    }
+}
+
+fn answer(query: &Query, result: &Result<KeyReport, String>) {
+    let keys = Vec::from_iter(
+        result.iter().flat_map(|it| &it.keys).map(|key| STANDARD.encode(key.as_bytes())),
+    );
+    let message = match result {
+        Ok(report) => report.warning.as_deref().unwrap_or_default(),
+        Err(why) => why,
+    };
+    let keys = keys.iter().map(String::as_str).collect();
+    let _ = query.answer(KeyAnswer { is_done: result.is_ok(), message, keys }.encode());
+}

@@ -1,0 +1,187 @@
+//! The task that passes events and queries on to the listeners.
+
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::task::Poll;
+
+use futures_core::Stream;
+use mingle_serf::{Heard, INTERNAL};
+use tokio::sync::{mpsc, oneshot};
+use tokio::task::coop::consume_budget;
+use tokio::time::Instant;
+
+use super::error::check;
+use super::handle::{Core, PATIENCE};
+use super::keys::KeyQuery;
+use super::order::Order;
+use super::wire::{self, Batch, Sent, Unstamped};
+use super::{Query, UserEvent};
+use crate::messaging::{Received, Requests, Subscriber};
+use crate::queues::fanout::{Item, Queued, Subscription};
+use crate::stats::Tally;
+use crate::sync::lock;
+
+/// An item of [`Serf::listen`](super::Serf::listen).
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub enum Incoming {
+    /// An event to act on.
+    Event(Arc<UserEvent>),
+    /// A query. All listeners share it.
+    Query(Arc<Query>),
+    /// An event that must not be acted on, because it could undo later events of its sender.
+    Late(Arc<UserEvent>),
+    /// An event whose name or payload no mingle member could send.
+    InvalidEvent(Arc<UserEvent>),
+    /// A query of that kind, which has been refused.
+    InvalidQuery,
+}
+
+impl Queued for Incoming {
+    const MISSED: Tally = Tally::SerfMessagesMissed;
+}
+
+type Flushes = mpsc::UnboundedReceiver<oneshot::Sender<()>>;
+
+/// Subscribes before the task runs, so that no message arrives without a subscriber.
+pub(super) fn start(core: Arc<Core>, flushes: Flushes) -> impl Future<Output = ()> {
+    let (cluster, published) = (&core.cluster, &core.cluster.node.shared.published);
+    let heard =
+        lock(&published.serf_since_start).take().unwrap_or_else(|| published.serf.subscribe());
+    let (batches, unstamped, queries) =
+        (cluster.subscribe(), cluster.subscribe(), cluster.requests());
+    async move {
+        // Each subscription is read to its own end, because that of requests comes first.
+        tokio::join!(core.events(heard, batches, unstamped, flushes), core.queries(queries));
+        core.incoming.close();
+        core.keys.close();
+    }
+}
+
+impl Core {
+    /// The events of mingle members go to the state machine, and come back among those of Serf agents.
+    async fn events(
+        &self,
+        mut heard: Subscription<Heard>,
+        mut batches: Subscriber<Batch>,
+        mut unstamped: Subscriber<Unstamped>,
+        mut flushes: Flushes,
+    ) {
+        let (cluster, mut order) = (&self.cluster, Order::default());
+        loop {
+            // Other tasks of this thread get their turn, even during a flood of events.
+            consume_budget().await;
+            tokio::select! {
+                biased;
+                Some(first) = heard.next() => self.pass_on(Some(first), &mut heard).await,
+                Some(item) = unstamped.next() => {
+                    let Some(Received { message, from }) = self.unless_gap(item) else { continue };
+                    let sent = Sent { event: message, is_gossiped: false, may_coalesce: false };
+                    self.take(vec![sent], &from, order.admits_unstamped(cluster, &from)).await;
+                }
+                item = batches.next() => {
+                    let Some(item) = item else { return };
+                    let Some(Received { message, from }) = self.unless_gap(item) else { continue };
+                    self.take(message.events, &from, order.admit(cluster, &from, message.stamp).await).await;
+                }
+                Some(done) = flushes.recv() => {
+                    cluster.node.with_serf(|serf, _, _| serf.release_events()).await;
+                    self.pass_on(None, &mut heard).await;
+                    drop(done);
+                }
+            }
+        }
+    }
+
+    fn unless_gap<T>(&self, item: Item<T>) -> Option<T> {
+        match item {
+            Item::Item(item) => Some(item),
+            Item::Gap { missed } => {
+                self.incoming.miss(missed);
+                None
+            }
+        }
+    }
+
+    async fn take(&self, events: Vec<Sent>, from: &Arc<str>, is_next: bool) {
+        let events = Vec::from_iter(events.into_iter().map(|sent| sent.of(from)));
+        if !is_next {
+            return events
+                .into_iter()
+                .for_each(|event| self.publish(Incoming::Late(Arc::new(event))));
+        }
+        let count = events.len() as u64;
+        let taking = self.cluster.node.with_serf(move |serf, now, node| {
+            events.into_iter().for_each(|event| serf.take_event(now, node, event));
+        });
+        if taking.await.is_none() {
+            self.incoming.miss(count);
+        }
+    }
+
+    /// Passes on all items that are ready. They share one write of the clocks.
+    async fn pass_on(&self, first: Option<Item<Heard>>, heard: &mut Subscription<Heard>) {
+        let mut items = Vec::from_iter(first);
+        poll_fn(|context| {
+            while let Poll::Ready(Some(item)) = Pin::new(&mut *heard).poll_next(context) {
+                items.push(item);
+            }
+            Poll::Ready(())
+        })
+        .await;
+        let clocks = items.iter().rev().find_map(|item| match item {
+            Item::Item(Heard::Clocks(clocks)) => Some(*clocks),
+            _ => None,
+        });
+        if let Some((file, clocks)) = self.cluster.clock_file.as_ref().zip(clocks) {
+            file.store(clocks, &self.cluster.node.shared.traffic.tallies).await;
+        }
+        for item in items {
+            match self.unless_gap(item) {
+                Some(Heard::Event(event)) if check(&event.name, &event.payload).is_err() => {
+                    self.publish(Incoming::InvalidEvent(event));
+                }
+                Some(Heard::Event(event)) => {
+                    self.incoming.wait_for_room(Instant::now() + PATIENCE).await;
+                    self.publish(Incoming::Event(event));
+                }
+                Some(Heard::Query(query)) => self.take_query(Query::of_agent(&self.cluster, query)),
+                Some(Heard::Missed(missed)) => self.incoming.miss(missed),
+                Some(Heard::Clocks(_)) | None => {}
+            }
+        }
+    }
+
+    async fn queries(&self, mut queries: Requests<wire::Query>) {
+        while let Some(call) = queries.next().await {
+            self.seen_query.fetch_max(call.ltime, Ordering::Relaxed);
+            self.take_query(Query::of_member(&self.cluster, call));
+            consume_budget().await;
+        }
+    }
+
+    fn take_query(&self, query: Query) {
+        let tallies = &self.cluster.node.shared.traffic.tallies;
+        if let Err(error) = check(query.name(), query.payload()) {
+            let _ = query.fail(error.to_string(), Vec::new(), 0);
+            self.publish(Incoming::InvalidQuery);
+        } else if !query.name().starts_with(INTERNAL) {
+            self.publish(Incoming::Query(Arc::new(query)));
+        } else if let Some(query) = KeyQuery::of(query) {
+            self.keys.publish(tallies, 0, || query);
+        }
+    }
+
+    fn publish(&self, item: Incoming) {
+        let bytes = match &item {
+            Incoming::Event(event) | Incoming::Late(event) | Incoming::InvalidEvent(event) => {
+                event.payload.len()
+            }
+            Incoming::Query(query) => query.payload().len(),
+            Incoming::InvalidQuery => 0,
+        };
+        self.incoming.publish(&self.cluster.node.shared.traffic.tallies, bytes, || item);
+    }
+}

@@ -1,0 +1,120 @@
+//! Replaces the keys of all members.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use mingle_serf::{KeyRequest, Step};
+use mingle_wire::Key;
+
+use super::{KeyReport, Serf};
+
+impl Serf {
+    /// Begins to replace the keys of all members with a new one. It installs it, uses it, and removes the others.
+    ///
+    /// ```no_run
+    /// # async fn rotate(serf: mingle::serf::Serf, key: mingle::Key) -> Result<(), Box<dyn std::error::Error>> {
+    /// let mut rotation = serf.rotate(key);
+    /// while let Some((request, members)) = rotation.next().await? {
+    ///     println!("{members} members have carried out {request:?}");
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// All members can read each other wherever it ends, and a later rotation completes the work. The new key
+    /// travels under the old one, so somebody who has that and records the traffic gets the new one too.
+    pub fn rotate(&self, new: Key) -> Rotation {
+        Rotation {
+            serf: self.clone(),
+            steps: mingle_serf::Rotation::new(new),
+            is_urgent: false,
+            missing: BTreeMap::new(),
+            failed: BTreeSet::new(),
+        }
+    }
+}
+
+/// The steps of [`Serf::rotate`].
+#[derive(Debug)]
+#[must_use = "nothing happens until you wait for the steps"]
+pub struct Rotation {
+    serf: Serf,
+    steps: mingle_serf::Rotation,
+    is_urgent: bool,
+    missing: BTreeMap<Arc<str>, String>,
+    /// The missing members that are not asked again.
+    failed: BTreeSet<Arc<str>>,
+}
+
+/// The reason why a [`Rotation`] has stopped. Nobody is locked out by that.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum RotationError {
+    /// [`Rotation::missing`] has the members that are in the way.
+    #[error("stopped, because it could lock members out; repeat it when they are ready")]
+    Members,
+    /// Somebody else changes the keys.
+    #[error("stopped, because somebody else changes the keys too; repeat it afterwards")]
+    Disturbed,
+    /// This node has stopped.
+    #[error("this node has stopped")]
+    Stopped,
+}
+
+impl Rotation {
+    /// Goes on without the other members that fail or cannot save the key. They are locked out, at once or after
+    /// their restart.
+    pub const fn despite_missing(mut self, goes_on: bool) -> Self {
+        self.is_urgent = goes_on;
+        self
+    }
+
+    /// Returns the members that have failed or warned, with the reason. Escape it before you show it.
+    #[must_use]
+    pub const fn missing(&self) -> &BTreeMap<Arc<str>, String> {
+        &self.missing
+    }
+
+    /// Carries out the next step, and returns it with the number of members. Returns `None` when all have only
+    /// the new key.
+    ///
+    /// # Errors
+    ///
+    /// Fails if it is not safe to go on.
+    pub async fn next(&mut self) -> Result<Option<(KeyRequest, usize)>, RotationError> {
+        let rings = self.send(&KeyRequest::List).await?;
+        match self.steps.next(&rings) {
+            Step::Send(request) => {
+                let members = self.send(&request).await?.len();
+                Ok(Some((request, members)))
+            }
+            Step::Done => Ok(None),
+            Step::Disturbed => Err(RotationError::Disturbed),
+        }
+    }
+
+    /// Returns the keys that each member has reported.
+    async fn send(&mut self, request: &KeyRequest) -> Result<Vec<Vec<Key>>, RotationError> {
+        let is_asked = |name: &str| !self.failed.contains(name);
+        let reports =
+            self.serf.keys_of(request, is_asked).await.map_err(|_| RotationError::Stopped)?;
+        let mut done = Vec::new();
+        for (member, result) in reports {
+            match result {
+                Ok(KeyReport { keys, warning }) => {
+                    self.missing.extend(warning.map(|why| (member, why)));
+                    done.push(keys);
+                }
+                Err(why) => {
+                    self.failed.insert(Arc::clone(&member));
+                    self.missing.insert(member, why);
+                }
+            }
+        }
+        let has_failed_here = self.failed.contains(self.serf.0.core.cluster.name());
+        if has_failed_here || !(self.is_urgent || self.missing.is_empty()) {
+            return Err(RotationError::Members);
+        }
+        Ok(done)
+    }
+}

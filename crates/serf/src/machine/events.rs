@@ -1,0 +1,165 @@
+//! User events: stamps this node's, passes on those in Serf's gossip, and lets each reach the application once.
+//!
+//! An event of a mingle node can arrive twice: from its sender, and through Serf's gossip. The copy in the
+//! gossip has a mark, and is only passed on, because the other one has the sender and the order. Agents drop
+//! the mark in push/pulls, so of those two forms the first one counts.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use mingle_proto::{Instant, Node};
+
+use super::Serf;
+use crate::clock::FAR_FUTURE;
+use crate::heard::{Heard, TooLong, UserEvent};
+use crate::message::EventMessage;
+use crate::window::{Seen, TIMES};
+
+/// The most bytes in an encoded event: the default of Serf's `UserEventSizeLimit`.
+const MAX_LENGTH: usize = 512;
+/// The pace of events in the gossip. Agents drop those that are [`TIMES`] behind the latest, so an event
+/// has five seconds to spread.
+const SPACING: Duration = Duration::from_millis(10);
+/// The lead that the events of all senders may have over that pace, and the most that is remembered.
+const BURST: Duration = Duration::from_millis(640);
+const MAX_LEAD: Duration = Duration::from_secs(2);
+
+impl Serf {
+    /// Returns how long to wait before the next events for all members, so that agents lose none.
+    #[must_use]
+    pub fn pause(&self, now: Instant) -> Duration {
+        self.paced_until.since(now + BURST)
+    }
+
+    /// Gives an event of this node its time, and sends it to the agents if it is for all members. Pass it
+    /// to [`Serf::take_event`] of each mingle member afterwards, and of this node too.
+    ///
+    /// # Errors
+    ///
+    /// Fails if it is too long for the agents. It has its time even then.
+    pub fn send_event(
+        &mut self,
+        now: Instant,
+        node: &Node,
+        event: &mut UserEvent,
+        is_for_all: bool,
+    ) -> Result<(), TooLong> {
+        self.catch_up(now, node);
+        let is_for_agents = self.has_agents && is_for_all;
+        event.time = self.events.clock.time();
+        let unmarked = || EventMessage { is_marked: false, ..event.message() }.encode().len();
+        let fits = if is_for_agents { TooLong::check(unmarked(), MAX_LENGTH) } else { Ok(()) };
+        event.is_gossiped = is_for_agents && fits.is_ok();
+        if event.is_gossiped {
+            self.gossip(now, node, event.message());
+        } else {
+            event.time = self.events.tick_aside(now, self.has_agents);
+        }
+        fits
+    }
+
+    /// Handles an event that a mingle member has sent to this node directly.
+    pub fn take_event(&mut self, now: Instant, node: &Node, mut event: UserEvent) {
+        self.catch_up(now, node);
+        event.is_gossiped &= event.time < FAR_FUTURE && event.payload.len() <= MAX_LENGTH;
+        if event.is_gossiped {
+            self.has_received = true;
+            self.gossip(now, node, event.message());
+            if self.events.set_run(event.time, event.message().identity(), false) {
+                return;
+            }
+        } else if !self.has_agents && event.time < FAR_FUTURE {
+            self.events.clock.witness(event.time);
+        }
+        self.deliver(now, event);
+    }
+
+    fn gossip(&mut self, now: Instant, node: &Node, event: EventMessage<'_>) {
+        if self.note_event(now, event) == Seen::Never {
+            self.pass_on(now, node, &event.encode());
+        }
+    }
+
+    /// Handles an event in Serf's gossip.
+    pub(super) fn on_event(
+        &mut self,
+        now: Instant,
+        node: &Node,
+        event: EventMessage<'_>,
+        payload: &[u8],
+    ) {
+        match self.note_event(now, event) {
+            Seen::Never => {
+                self.pass_on(now, node, payload);
+                if !event.is_marked && self.resumed.is_none_or(|run| event.time > run.event) {
+                    self.deliver_of_agent(now, event);
+                }
+            }
+            Seen::Before => {}
+            Seen::Perhaps => self.counters.untimely += 1,
+        }
+    }
+
+    /// Handles the events of a push/pull, and the time of the peer's next one. Those before `first` are
+    /// from before this node's time.
+    pub(super) fn merge_events(
+        &mut self,
+        now: Instant,
+        events: &[EventMessage<'_>],
+        [first, next]: [u64; 2],
+    ) {
+        let known = self.events.clock.time().max(first);
+        let forgotten = next.saturating_sub(TIMES).saturating_sub(known);
+        if forgotten > 0 && !events.is_empty() {
+            self.counters.events_missed = self.counters.events_missed.saturating_add(forgotten);
+            self.heard.push_back(Heard::Missed(forgotten));
+        }
+        for &event in events {
+            if self.note_event(now, event) == Seen::Never && event.time >= first {
+                self.deliver_of_agent(now, event);
+            }
+        }
+    }
+
+    fn note_event(&mut self, now: Instant, event: EventMessage<'_>) -> Seen {
+        let seen =
+            self.events.note(event.time, event.identity(), event.name.len() + event.payload.len());
+        if seen == Seen::Never {
+            self.paced_until = (self.paced_until.max(now) + SPACING).min(now + MAX_LEAD);
+        }
+        seen
+    }
+
+    fn deliver_of_agent(&mut self, now: Instant, message: EventMessage<'_>) {
+        let EventMessage { time, name, payload, may_coalesce, .. } = message;
+        self.events.set_run(time, message.identity(), true);
+        let event = UserEvent::new(String::from_utf8_lossy(name), payload);
+        self.deliver(now, UserEvent { time, may_coalesce, is_gossiped: true, ..event });
+    }
+
+    fn deliver(&mut self, now: Instant, event: UserEvent) {
+        if !event.may_coalesce {
+            return self.run(event);
+        }
+        self.coalescer.hold(now, event);
+        self.release_if_due(now);
+    }
+
+    pub(super) fn release_if_due(&mut self, now: Instant) {
+        if self.coalescer.due().is_some_and(|due| due <= now) {
+            self.release_events();
+        }
+    }
+
+    /// Passes on the events that wait to be coalesced. Call it before the application stops.
+    pub fn release_events(&mut self) {
+        self.coalescer.release().into_iter().for_each(|event| self.run(event));
+    }
+
+    fn run(&mut self, event: UserEvent) {
+        if event.is_gossiped {
+            self.run.event = self.run.event.max(event.time);
+        }
+        self.heard.push_back(Heard::Event(Arc::new(event)));
+    }
+}
