@@ -138,6 +138,12 @@ impl<'a> Message<'a> {
     }
 }
 
+/// Returns `true` if a message begins like an event or a query that Go has encoded. The decoder takes more
+/// forms, and another application could use those by chance.
+pub(crate) fn is_unmistakable(payload: &[u8]) -> bool {
+    [&b"\x03\x84\xa2CC"[..], b"\x04\x8b\xa4Addr"].iter().any(|start| payload.starts_with(start))
+}
+
 fn intent(mut reader: Reader<'_>, mut kind: IntentKind) -> Option<Intent<'_>> {
     let (mut time, mut node) = (0, "");
     let fields = ["LTime", "Node", "Prune"];

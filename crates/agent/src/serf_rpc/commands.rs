@@ -146,6 +146,8 @@ pub(super) async fn stats(agent: &Agent, replies: &Replies) -> Result<(), String
             "encrypted": agent.security.is_encrypted().to_string(),
         },
         "tags": cluster.local().tags(),
+        // Commands can have secrets, and any reader may ask for this.
+        "event_handlers": {},
     });
     replies.with_body("", &stats).await;
     Ok(())
@@ -213,6 +215,10 @@ pub(super) async fn join(
 }
 
 pub(super) async fn force_leave(agent: &Agent, Named { node, prune }: Named) -> Result<(), Error> {
+    // Scripts repeat it, and Serf accepts any name.
+    if agent.cluster.member(&node).is_none() {
+        return Ok(());
+    }
     joining::force_leave(&agent.cluster, ForceLeaveRequest { name: node, prune }).await.map(drop)
 }
 

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use mingle::serf::{INTERNAL, Response, Responses};
 use mingle::{Answer, CallError, NotSent, Target};
 use serde::{Deserialize, Serialize};
+use tokio::time::sleep;
 use tracing::warn;
 
 use super::connection::Replies;
@@ -15,7 +16,7 @@ use super::streams::Task;
 use super::{TARGET, commands};
 use crate::agent::Agent;
 use crate::api::{AnswerRequest, Payload};
-use crate::error::Error;
+use crate::error::{Code, Error};
 
 /// The fields of all three commands.
 #[derive(Default, Deserialize)]
@@ -52,15 +53,12 @@ pub(super) async fn event(agent: &Agent, body: Body) -> Result<(), Error> {
 
 pub(super) fn respond(agent: &Agent, body: Body) -> Result<(), Error> {
     let payload = Payload::encoded(&body.payload.unwrap_or_default());
-    agent.messages.answer(&AnswerRequest { id: body.id, payload })
-}
-
-#[derive(Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct Record<'a> {
-    from: &'a str,
-    payload: Option<Bytes>,
-    r#type: &'static str,
+    agent.messages.answer(&AnswerRequest { id: body.id, payload }).map_err(|error| {
+        match error.code {
+            Code::QueryClosed => Error::new(error.code, "No pending queries matching ID"),
+            _ => error,
+        }
+    })
 }
 
 const MAX_TIMEOUT: Duration = Duration::from_secs(3600);
@@ -86,34 +84,63 @@ pub(super) async fn query(agent: Arc<Agent>, body: Body, records: Replies) -> Re
             Some(query.within(within).relays(body.relay_factor).await?)
         }
     };
+    let mut records = Records { replies: records, sent: 0 };
     Ok(Box::pin(async move {
         if let Some(responses) = responses {
-            forward(responses, body.request_ack, &records).await;
+            forward(responses, body.request_ack, &mut records).await;
         } else {
             let results = agent.messages.serf.reachability(to, within).await.unwrap_or_default();
             for Answer { member, .. } in results.iter().filter(|it| it.result.is_ok()) {
-                records.with_body("", &Record { from: member, payload: None, r#type: "ack" }).await;
+                records.send("ack", member, None).await;
             }
         }
-        records.with_body("", &Record { from: "", payload: None, r#type: "done" }).await;
+        sleep(LAST_PAUSE).await;
+        records.send("done", "", None).await;
     }))
 }
 
-async fn forward(mut responses: Responses, wants_acks: bool, records: &Replies) {
+async fn forward(mut responses: Responses, wants_acks: bool, records: &mut Records) {
     let mut acked = BTreeSet::new();
     while let Some(Answer { member, result, .. }) = responses.next().await {
         if let Err(CallError::NotSent { why: why @ NotSent::TooLongForSerf { .. }, .. }) = &result {
             warn!(target: TARGET, member = &*member, %why, "a query was not sent");
         }
         if wants_acks && result.is_ok() && acked.insert(Arc::clone(&member)) {
-            records.with_body("", &Record { from: &member, payload: None, r#type: "ack" }).await;
+            records.send("ack", &member, None).await;
         }
         // A handler of Serf that writes nothing does not answer.
         if let Ok(Response::Answered { payload, .. }) = result
             && !payload.is_empty()
         {
-            let payload = Some(payload.into());
-            records.with_body("", &Record { from: &member, payload, r#type: "response" }).await;
+            records.send("response", &member, Some(payload.into())).await;
+        }
+    }
+}
+
+/// The command `serf` drops the records that it has not printed when the end comes, and those beyond 128
+/// that wait. So the end follows after a pause, and a burst has pauses too.
+const LAST_PAUSE: Duration = Duration::from_secs(1);
+const BURST: usize = 32;
+const PAUSE: Duration = Duration::from_millis(10);
+
+struct Records {
+    replies: Replies,
+    sent: usize,
+}
+
+impl Records {
+    async fn send(&mut self, r#type: &str, from: &str, payload: Option<Bytes>) {
+        #[derive(Serialize)]
+        #[serde(rename_all = "PascalCase")]
+        struct Record<'a> {
+            from: &'a str,
+            payload: Option<Bytes>,
+            r#type: &'a str,
+        }
+        self.replies.with_body("", &Record { from, payload, r#type }).await;
+        self.sent += 1;
+        if self.sent.is_multiple_of(BURST) {
+            sleep(PAUSE).await;
         }
     }
 }

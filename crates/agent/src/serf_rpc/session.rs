@@ -55,6 +55,8 @@ struct Session {
     tasks: JoinSet<()>,
     /// The tasks by the number of their request.
     streams: BTreeMap<u64, AbortHandle>,
+    /// The number of the last request for the log.
+    monitor: Option<u64>,
     coordinates: commands::Coordinates,
 }
 
@@ -78,6 +80,7 @@ pub(super) async fn serve(
         objects,
         has_shaken_hands: false,
         given: None,
+        monitor: None,
         tasks,
         streams,
         coordinates,
@@ -205,7 +208,13 @@ impl Session {
         let task = match command {
             "query" => messages::query(agent, self.objects.next().await?, records).await,
             "stream" => streams::events(&agent, &self.objects.next().await?, records),
-            _ => streams::logs(&agent, &self.objects.next().await?, records),
+            _ => streams::logs(&agent, &self.objects.next().await?, records).and_then(|task| {
+                if self.monitor.is_some_and(|seq| self.streams.contains_key(&seq)) {
+                    return Err(Error::invalid("Monitor already exists"));
+                }
+                self.monitor = Some(replies.seq);
+                Ok(task)
+            }),
         };
         let task = task.and_then(|task| match self.streams.len() {
             _ if self.streams.contains_key(&replies.seq) => {

@@ -29,6 +29,8 @@ mod recording;
 mod replicas;
 #[cfg(unix)]
 mod resting;
+#[cfg(unix)]
+mod serf;
 #[cfg(target_os = "linux")]
 mod services;
 mod state;

@@ -22,13 +22,17 @@ use crate::coalescer::Coalescer;
 use crate::coordinate::Coordinate;
 use crate::heard::{Heard, Packets};
 use crate::leavers::Leavers;
-use crate::message::{EventMessage, Message, kind};
+use crate::message::{EventMessage, Message, is_unmistakable, kind};
 use crate::peers::{Peers, is_agent, speaks_serf};
 use crate::positions::Positions;
 use crate::snapshot::Clocks;
 use crate::state::State;
 use crate::statuses::Statuses;
 use crate::window::Window;
+
+/// The time for which push/pulls still have the state when the last agent is gone. The node that replaces that
+/// agent gets the events of its restart from it.
+const LINGER: Duration = Duration::from_secs(60);
 
 /// Handles the Serf messages that a mingle node exchanges with the agents in its cluster.
 #[derive(Clone, Debug)]
@@ -67,6 +71,8 @@ pub struct Serf {
     /// `true` once a Serf message or state has arrived, which proves that there are real agents.
     has_received: bool,
     has_merged: bool,
+    /// The end of [`LINGER`].
+    state_until: Instant,
     /// The states that have arrived since the last call with the node.
     states: Vec<Vec<u8>>,
     own: Own,
@@ -121,13 +127,14 @@ impl Serf {
             first_query: run.query + 1,
             run,
             reported: run,
-            paced_until: Instant::from_nanos(0),
+            paced_until: Instant::ORIGIN,
             coalescer: Coalescer::default(),
             open: BTreeMap::new(),
             replies: VecDeque::new(),
             positions: Positions::new(seed),
             in_acks: None,
             has_merged: false,
+            state_until: Instant::ORIGIN,
             view: None,
             peers: None,
             has_agents: false,
@@ -148,7 +155,8 @@ impl Serf {
     /// Handles a user message that the node received. It may belong to another application.
     pub fn receive(&mut self, now: Instant, node: &Node, payload: &[u8]) {
         self.catch_up(now, node);
-        if !self.has_agents {
+        // The first event of a new agent can come before the news of that agent.
+        if !(self.has_agents || speaks_serf(node.local().versions()) && is_unmistakable(payload)) {
             return;
         }
         let Some(message) = Message::decode(payload) else { return };
@@ -210,7 +218,7 @@ impl Serf {
     /// learns the time from it, without which it would run old events, and others would drop its own.
     pub fn state(&mut self, now: Instant, node: &Node) -> Option<Vec<u8>> {
         self.catch_up(now, node);
-        self.has_real_agents().then(|| {
+        (self.has_real_agents() || now < self.state_until).then(|| {
             let events = self.events.iter().map(|(time, (name, payload))| EventMessage {
                 time: *time,
                 name,
@@ -267,7 +275,11 @@ impl Serf {
     fn catch_up(&mut self, now: Instant, node: &Node) {
         if self.view != Some(node.view_version()) {
             (self.view, self.peers) = (Some(node.view_version()), None);
+            let had_agents = self.has_real_agents();
             self.has_agents = speaks_serf(node.local().versions()) && node.versions().any(is_agent);
+            if had_agents && !self.has_agents {
+                self.state_until = now + LINGER;
+            }
         }
         for bytes in std::mem::take(&mut self.states) {
             if let Some(state) =

@@ -546,7 +546,7 @@ fn a_query_is_repeated_until_it_is_acknowledged_and_each_agent_has_one_last_reac
 }
 
 #[test]
-fn acks_have_a_coordinate_only_while_an_agent_is_a_member() {
+fn coordinates_and_states_end_with_the_last_agent() {
     let agent = member("s", Mark::Plain);
     let (mut node, mut serf, _) = cluster_of(std::slice::from_ref(&agent));
     let first = serf.poll_ack_payload().unwrap();
@@ -560,4 +560,17 @@ fn acks_have_a_coordinate_only_while_an_agent_is_a_member() {
     node.handle(NOW, Input::Command(Command::Forget { request: RequestId(1), name: "s" }));
     serf.advance(NOW, &node);
     assert_eq!((serf.poll_ack_payload(), serf.coordinates(&node)), (Some(Vec::new()), None));
+    assert_eq!([NOW, NOW + LINGER].map(|now| serf.state(now, &node).is_some()), [true, false]);
+}
+
+#[test]
+fn a_node_that_knows_no_agent_yet_takes_only_what_is_certainly_an_event_of_one() {
+    let (node, mut serf, _) = cluster_of(&[member("o", Mark::Mingle)]);
+    serf.receive(NOW, &node, &event(1, "of an application"));
+    serf.receive(
+        NOW,
+        &node,
+        &EventMessage { time: 1, name: b"first", ..EventMessage::default() }.encode(),
+    );
+    assert_eq!((heard(&mut serf), drain(&mut serf).len()), (vec!["first".to_owned()], 1));
 }

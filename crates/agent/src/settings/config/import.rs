@@ -67,6 +67,8 @@ pub(super) fn read(paths: &[PathBuf]) -> Result<Imported, Failure> {
     table.insert("leave_on_terminate".to_owned(), false.into());
     // Serf never ends a handler.
     table.insert("on_timeout".to_owned(), "1day".into());
+    // Serf takes at least as long to declare a member failed, so a quick restart runs no handlers.
+    table.insert("restart_grace".to_owned(), "5s".into());
     let (mut imported, mut wrong) = (Imported { table, notes: Vec::new() }, Vec::new());
     for path in files(paths)? {
         for (key, value) in object(&path)? {

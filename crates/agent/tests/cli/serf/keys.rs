@@ -1,0 +1,109 @@
+//! The keys of all members.
+
+use tempfile::TempDir;
+
+use super::cluster;
+use crate::process::{Agent, run, run_fine, run_refused, write_secret};
+
+struct Rings {
+    _folder: TempDir,
+    key: String,
+    files: [String; 3],
+}
+
+impl Rings {
+    fn new() -> Self {
+        let (folder, key) = (tempfile::tempdir().unwrap(), run_fine(&["keygen"]).trim().to_owned());
+        let files =
+            ["a", "b", "c"].map(|name| folder.path().join(name).to_str().unwrap().to_owned());
+        files.iter().for_each(|file| write_secret(file.as_ref(), &format!("[{key:?}]")));
+        Self { _folder: folder, key, files }
+    }
+
+    fn start(&self) -> [Agent; 3] {
+        let [a, b, c] = self.files.each_ref().map(|file| ["--keyring-file", file]);
+        cluster([&a, &b, &c])
+    }
+
+    fn saved(&self) -> [Vec<String>; 3] {
+        self.files
+            .each_ref()
+            .map(|file| serde_json::from_slice(&std::fs::read(file).unwrap()).unwrap())
+    }
+}
+
+fn failed(agent: &Agent, args: &[&str]) -> String {
+    let output = run(&[args, &["--http", &agent.http]].concat());
+    assert_eq!(output.status.code(), Some(1), "{output:?}");
+    String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
+}
+
+#[test]
+fn a_rotation_completes_an_interrupted_one_and_stops_for_a_dead_member() {
+    let rings = Rings::new();
+    let [a, b, mut c] = rings.start();
+    let halfway = run_fine(&["keygen"]);
+    a.ask(&["keys", "install", halfway.trim(), "--everywhere"]);
+    b.ask(&["keys", "use", halfway.trim()]);
+    let steps = a.ask(&["keys", "rotate"]);
+    let verbs = Vec::from_iter(steps.lines().filter_map(|line| line.split(' ').next()));
+    assert_eq!(verbs[..4], ["installed", "switched", "removed", "removed"], "{steps}");
+    let [new, of_b, of_c] = rings.saved();
+    assert!(new.len() == 1 && new[0] != rings.key && new == of_b && new == of_c);
+    assert!(!steps.contains(&new[0]));
+
+    c.kill();
+    a.wait_for_state("c", "dead");
+    assert!(failed(&a, &["keys", "rotate"]).starts_with("c: it counts as dead"));
+    assert_eq!(rings.saved()[0], new);
+    assert!(a.ask(&["keys", "rotate", "--compromised"]).contains("c: locked out"));
+    assert!(rings.saved()[1] != new && b.ask(&["event", "any"]).starts_with("2 of 3"));
+}
+
+#[test]
+fn a_rotation_changes_nothing_if_a_member_could_not_save_the_key() {
+    let rings = Rings::new();
+    let [a, _b] = cluster([&["--keyring-file", &rings.files[0]], &["--encrypt", &rings.key]]);
+    assert!(failed(&a, &["keys", "rotate"]).starts_with("b: a restart would undo"));
+    assert_eq!(rings.saved()[0], [&*rings.key]);
+    let plain = Agent::start("plain", &[]);
+    assert!(
+        run_refused(&["keys", "rotate", "--http", &plain.http], 1).contains("does not encrypt")
+    );
+}
+
+#[test]
+fn a_change_that_would_cut_members_off_is_refused_everywhere_and_warned_about_in_a_script() {
+    let rings = Rings::new();
+    let [a, _b, _c] = rings.start();
+    let new = run_fine(&["keygen"]).trim().to_owned();
+    a.ask(&["keys", "install", &new]);
+    assert!(a.ask(&["keys", "list", "--everywhere"]).contains("on 1 of 3 members, encrypts on 0"));
+    assert!(
+        failed(&a, &["keys", "use", &new, "--everywhere"])
+            .contains("\"b\", \"c\" may lack this key")
+    );
+    assert!(
+        failed(&a, &["keys", "remove", &rings.key, "--everywhere"]).contains("may still encrypt")
+    );
+    assert_eq!(rings.saved().map(|keys| keys[0] == rings.key), [true; 3]);
+    let output = run(&["keys", "use", &new, "--http", &a.http]);
+    assert!(
+        output.status.success() && format!("{output:?}").contains("can cut members off"),
+        "{output:?}"
+    );
+}
+
+#[test]
+fn queries_about_keys_need_the_scope_admin() {
+    let (folder, token) = (tempfile::tempdir().unwrap(), "w".repeat(16));
+    let file = folder.path().join("tokens");
+    write_secret(&file, &format!("write {token}\n"));
+    let agent = Agent::start("a", &["--http-token-file", file.to_str().unwrap()]);
+    let head = format!(
+        "POST /v1/queries HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nAuthorization: Bearer {token}"
+    );
+    for (name, status) in [("load", "200"), ("_serf_list-keys", "403")] {
+        assert_eq!(&agent.request(&head, &format!("{{\"name\": {name:?}}}"))[9..12], status);
+    }
+}
