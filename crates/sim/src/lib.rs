@@ -29,6 +29,7 @@ mod rng;
 mod run;
 mod scenario;
 pub mod script;
+pub mod serf;
 pub mod services;
 mod story;
 pub mod swarm;

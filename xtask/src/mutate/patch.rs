@@ -30,6 +30,8 @@ pub(super) enum Search {
     Replicas,
     /// Worlds with services.
     Services,
+    /// Worlds with events and keys.
+    Serf,
 }
 
 impl Search {
@@ -41,6 +43,7 @@ impl Search {
             Self::Messages => (&["messages"], 20),
             Self::Replicas => (&["replicas"], 200),
             Self::Services => (&["services"], 1),
+            Self::Serf => (&["serf"], 5),
         }
     }
 }
@@ -92,7 +95,7 @@ impl Patch {
         let files: Vec<String> =
             lines.filter_map(|line| line.strip_prefix("+++ b/")).map(str::to_owned).collect();
         ensure!(!files.is_empty(), "changes no file");
-        let mut search = Search::Services;
+        let mut search = Search::Serf;
         for file in &files {
             let known = FOLDERS.iter().find(|(folder, _)| file.starts_with(folder));
             let unknown = || format!("changes {file}, which is not part of the protocol");
@@ -134,7 +137,8 @@ impl Patch {
 }
 
 /// The sources that a mutation may change, each with the command that must notice it.
-const FOLDERS: [(&str, Search); 6] = [
+const FOLDERS: [(&str, Search); 7] = [
+    ("crates/serf/src/", Search::Serf),
     ("crates/catalogue/src/", Search::Services),
     ("crates/proto/src/", Search::Swarm),
     ("crates/wire/src/", Search::Swarm),

@@ -55,6 +55,7 @@ const ALLOWED: [(&str, &[&str]); 18] = [
             "mingle-messaging",
             "mingle-leases",
             "mingle-catalogue",
+            "mingle-serf",
             "mingle-reconcile",
             "mingle-rumor",
         ],
@@ -62,7 +63,7 @@ const ALLOWED: [(&str, &[&str]); 18] = [
     // The simulator has the checker for histories of locks.
     ("mingle-interop", &["mingle", "mingle-council", "mingle-sim"]),
     ("mingle-bench", &["mingle-wire", "mingle-proto", "mingle-catalogue", "mingle", "mingle-sim"]),
-    ("mingle-fuzz-targets", &["mingle-wire", "mingle-proto", "mingle-messaging"]),
+    ("mingle-fuzz-targets", &["mingle-wire", "mingle-proto", "mingle-serf", "mingle-messaging"]),
     ("xtask", &[]),
 ];
 

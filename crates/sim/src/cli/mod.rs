@@ -91,6 +91,12 @@ enum Command {
     #[command(after_help = "Example: mingle-sim services --seeds 10000")]
     Services(sweep::Options),
     Statuses(statuses::Options),
+    /// Run many random worlds with events and rotations of keys, and stop at the first that fails.
+    ///
+    /// In each world, mingle nodes and Serf agents send events, while packets get lost and nodes restart. Each
+    /// event must run once. Then rotations overlap and are killed, and must lock nobody out.
+    #[command(after_help = "Example: mingle-sim serf --seeds 10000")]
+    Serf(sweep::Options),
     Publish(publish::Options),
     Script(script::Options),
     Lifeguard(lifeguard::Options),
@@ -215,6 +221,7 @@ pub(crate) fn run() -> ExitCode {
         Command::Replicas(options) => sweep::run(&sweep::REPLICAS, &options),
         Command::Leases(options) => sweep::run(&sweep::LEASES, &options),
         Command::Services(options) => sweep::run(&sweep::SERVICES, &options),
+        Command::Serf(options) => sweep::run(&sweep::SERF, &options),
         Command::Statuses(options) => statuses::run(&options),
         Command::Rumors(options) => rumors::run(&options),
         Command::Plan(options) => plan::run(&options),

@@ -8,7 +8,7 @@ use std::time::Instant;
 use clap::value_parser;
 use indicatif::{ProgressBar, ProgressStyle};
 use mingle_sim::swarm::{Summary, Trouble, sweep_small};
-use mingle_sim::{leases, messaging, replication, services};
+use mingle_sim::{leases, messaging, replication, serf, services};
 use serde_json::json;
 
 use super::{BETWEEN_LINES, Failure, stop_on_interrupt};
@@ -26,6 +26,7 @@ pub(super) const LEASES: Worlds =
     Worlds { command: "leases", run: leases::run, story: leases::story };
 pub(super) const SERVICES: Worlds =
     Worlds { command: "services", run: services::run, story: services::story };
+pub(super) const SERF: Worlds = Worlds { command: "serf", run: serf::run, story: serf::story };
 pub(super) const REPLICAS: Worlds =
     Worlds { command: "replicas", run: replication::run, story: replication::story };
 

@@ -8,6 +8,7 @@ mod replay;
 mod replicas;
 mod scenarios;
 mod scripts;
+mod serf;
 mod services;
 mod swarm;
 

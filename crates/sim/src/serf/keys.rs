@@ -1,0 +1,160 @@
+//! Members rotate the keys, several at once, and are killed at any point.
+
+use std::collections::BTreeMap;
+
+use mingle_serf::{KeyRequest, Rotation, Step};
+use mingle_wire::{Key, Keyring};
+
+use super::trouble;
+use crate::rng::Rng;
+use crate::swarm::Trouble;
+
+/// The least and the most milliseconds for a message. With these, no rotation can take all its steps while
+/// another one takes one, which the manual excludes too.
+const DELAY: (u64, u64) = (10, 20);
+const ROTATIONS: u8 = 8;
+
+enum Happening {
+    Begin,
+    Request(usize, KeyRequest),
+    /// The keys of a member after a request, or `None` if it has refused that.
+    Answer(Option<Vec<Key>>),
+}
+
+struct Running {
+    steps: Rotation,
+    is_listing: bool,
+    answers: Vec<Vec<Key>>,
+}
+
+pub(super) struct World {
+    rng: Rng,
+    now: u64,
+    rings: Vec<Keyring>,
+    /// The happenings by their time and number, each with the number of its rotation.
+    queue: BTreeMap<(u64, usize), (u8, Happening)>,
+    planned: usize,
+    running: BTreeMap<u8, Running>,
+    pub(super) begun: u8,
+}
+
+fn key(number: u8) -> Key {
+    Key::from_bytes(&[number; 32]).expect("the length is valid")
+}
+
+impl World {
+    pub(super) fn draw(seed: u64) -> Self {
+        let mut rng = Rng::new(seed);
+        let rings = vec![Keyring::new(vec![key(0)]); 2 + rng.index(6)];
+        Self {
+            rng,
+            now: 0,
+            rings,
+            queue: BTreeMap::new(),
+            planned: 0,
+            running: BTreeMap::new(),
+            begun: 0,
+        }
+    }
+
+    pub(super) fn run(&mut self, story: &mut Vec<String>) -> Result<(), Trouble> {
+        for rotation in 1..ROTATIONS {
+            let after = self.rng.below(1500);
+            self.plan(after, rotation, Happening::Begin);
+        }
+        self.play(true, story)?;
+        self.plan(0, ROTATIONS, Happening::Begin);
+        self.play(false, story)?;
+        match self.rings.iter().position(|ring| !ring.iter().eq([&key(ROTATIONS)])) {
+            Some(member) => trouble(
+                "rotation",
+                format!("n{member} has other keys than that of an undisturbed rotation"),
+            ),
+            None => Ok(()),
+        }
+    }
+
+    fn play(&mut self, has_kills: bool, story: &mut Vec<String>) -> Result<(), Trouble> {
+        while let Some(((at, _), (rotation, happening))) = self.queue.pop_first() {
+            self.now = at;
+            match happening {
+                Happening::Begin => {
+                    self.begun += 1;
+                    let steps = Rotation::new(key(rotation));
+                    self.running
+                        .insert(rotation, Running { steps, is_listing: true, answers: Vec::new() });
+                    self.send(rotation, &KeyRequest::List);
+                }
+                Happening::Request(..) if has_kills && self.rng.below(60) == 0 => {
+                    story.push(format!(
+                        "{at} ms: rotation {rotation} loses a request, or is killed"
+                    ));
+                    self.running.remove(&rotation);
+                }
+                Happening::Request(member, request) => {
+                    story.push(format!(
+                        "{at} ms: n{member} gets {request:?} of rotation {rotation}"
+                    ));
+                    let answer = apply(&mut self.rings[member], request);
+                    self.check()?;
+                    let after = self.rng.within(DELAY.0, DELAY.1);
+                    self.plan(after, rotation, Happening::Answer(answer));
+                }
+                Happening::Answer(Some(keys)) => self.take(rotation, keys),
+                Happening::Answer(None) => drop(self.running.remove(&rotation)),
+            }
+        }
+        Ok(())
+    }
+
+    fn take(&mut self, rotation: u8, keys: Vec<Key>) {
+        let Some(running) = self.running.get_mut(&rotation) else { return };
+        running.answers.push(keys);
+        if running.answers.len() < self.rings.len() {
+            return;
+        }
+        let rings = std::mem::take(&mut running.answers);
+        running.is_listing = !running.is_listing;
+        let step = if running.is_listing {
+            Step::Send(KeyRequest::List)
+        } else {
+            running.steps.next(&rings)
+        };
+        if let Step::Send(request) = step {
+            self.send(rotation, &request);
+        }
+    }
+
+    fn send(&mut self, rotation: u8, request: &KeyRequest) {
+        for member in 0..self.rings.len() {
+            let after = self.rng.within(DELAY.0, DELAY.1);
+            self.plan(after, rotation, Happening::Request(member, request.clone()));
+        }
+    }
+
+    fn plan(&mut self, after: u64, rotation: u8, happening: Happening) {
+        self.planned += 1;
+        self.queue.insert((self.now + after, self.planned), (rotation, happening));
+    }
+
+    fn check(&self) -> Result<(), Trouble> {
+        for (sender, ring) in self.rings.iter().enumerate() {
+            if let Some(deaf) =
+                self.rings.iter().position(|it| it.iter().all(|key| Some(key) != ring.primary()))
+            {
+                return trouble("lockout", format!("n{deaf} cannot read n{sender}"));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn apply(ring: &mut Keyring, request: KeyRequest) -> Option<Vec<Key>> {
+    match request {
+        KeyRequest::Install(key) => ring.add(key).ok()?,
+        KeyRequest::Use(key) => ring.use_key(&key).ok()?,
+        KeyRequest::Remove(key) if ring.iter().any(|it| *it == key) => ring.remove(&key).ok()?,
+        KeyRequest::Remove(_) | KeyRequest::List => {}
+    }
+    Some(ring.iter().cloned().collect())
+}
