@@ -10,22 +10,25 @@ mod envelopes;
 mod messages;
 mod node;
 mod packet;
+mod serf;
 mod stream;
 
 pub use envelope::envelope;
 pub use messages::messages;
 pub use node::node;
 pub use packet::packet;
+pub use serf::serf;
 pub use stream::stream;
 
 /// The function of a target, which takes the fuzzer's input.
 pub type Target = fn(&[u8]);
 
 /// All targets with their names.
-pub const TARGETS: [(&str, Target); 5] = [
+pub const TARGETS: [(&str, Target); 6] = [
     ("packet", packet),
     ("stream", stream),
     ("envelope", envelope),
     ("node", node),
     ("messages", messages),
+    ("serf", serf),
 ];
