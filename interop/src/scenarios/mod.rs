@@ -5,12 +5,15 @@ mod control;
 mod delegates;
 mod goodbyes;
 mod live;
+mod machines;
 mod mark;
 mod names;
 mod record;
 mod refusals;
 mod released;
 mod serf_gossip;
+mod serf_move;
+mod serf_tools;
 mod timeouts;
 mod upgrade;
 
@@ -168,6 +171,26 @@ pub const SCENARIOS: &[Scenario] = &[
         name: "serf-gossip",
         shows: "among many mingle agents, serf's events, queries, changes of keys and force-leave reach all members once",
         run: serf_gossip::among_mingle_agents,
+    },
+    Scenario {
+        name: "serf-move-plain",
+        shows: "20 serf agents become mingle agents one by one, and back; no event is lost or repeated, and nobody fails",
+        run: serf_move::plain,
+    },
+    Scenario {
+        name: "serf-move-encrypted",
+        shows: "the same with a key, which changes once on each way",
+        run: serf_move::encrypted,
+    },
+    Scenario {
+        name: "serf-tools",
+        shows: "each command of serf works against a mingle agent, and those of mingle reach a serf agent",
+        run: serf_tools::every_command,
+    },
+    Scenario {
+        name: "serf-discover",
+        shows: "both kinds of agent find each other by multicast DNS, but not another cluster",
+        run: serf_tools::discovery,
     },
     Scenario {
         name: "serf-name-conflict",
