@@ -35,6 +35,9 @@ pub enum Error {
     /// This node offers no service with this id.
     #[error("this member offers no service with the id {0:?}")]
     Unknown(String),
+    /// This node advertises only a URL, and the service with this id has no address of its own.
+    #[error("the service {0:?} has no address, and this member advertises only a URL; give it one")]
+    NoAddress(String),
 }
 
 impl Services {
@@ -226,6 +229,10 @@ impl Services {
         let (shared, mut state) = (&self.shared, self.shared.lock());
         let mut own = state.own.clone();
         change(&mut own)?;
+        let unreachable = own.iter().find(|(_, (service, _))| service.address.is_none());
+        if let Some((id, _)) = unreachable.filter(|_| shared.cluster.local().url().is_some()) {
+            return Err(Error::NoAddress(id.clone()));
+        }
         let offer = Offer::new(own.values().cloned())?;
         // Only a longer tag can fail to fit. A status must change even if the tags are full.
         if let Some(tag) = offer.tag().filter(|_| own.len() > state.own.len()) {

@@ -148,7 +148,6 @@ async fn open(
     let council = Council::join(&cluster).await?;
     let base = Agent::new(cluster.clone(), council, http, plan.profile, security);
     base.catalogue.has_seeds.store(plan.has_seeds(), Ordering::Relaxed);
-    base.offers.has_url.store(plan.transport.url().is_some(), Ordering::Relaxed);
     base.offers.open(&plan.offers)?;
     let (messages, catalogue) = (Arc::clone(&base.messages), Arc::clone(&base.catalogue));
     Ok(Agent {

@@ -145,9 +145,10 @@ impl Member {
         self.meta() == other.meta() || self.differs_invisibly(&other.profile)
     }
 
-    /// Returns the text by which a transport with a directory reaches the member. It is encoded as a
-    /// tag with any delegate.
-    pub(crate) fn url(&self) -> Option<String> {
+    /// Returns the text by which a transport with a directory, such as WebSocket, reaches the member. Its
+    /// [address](Member::address) is then only a placeholder.
+    #[must_use]
+    pub fn url(&self) -> Option<String> {
         memberlist::tags::decode(self.meta()).remove(crate::transport::directory::TAG)
     }
 

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::future::pending;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -29,8 +28,6 @@ pub(crate) struct Offers {
     cluster: Cluster,
     services: Services,
     table: Mutex<Table>,
-    /// `true` if the agent's address only stands for its URL, so that no client can connect to it.
-    pub(crate) has_url: AtomicBool,
     /// Wakes [`Offers::run`] after a check has changed its status.
     changed: Arc<Notify>,
     /// The file in the folder of `--state`. It is locked while it is written.
@@ -94,7 +91,6 @@ impl Offers {
             cluster,
             services,
             table: Mutex::default(),
-            has_url: AtomicBool::default(),
             changed: Arc::default(),
             file,
             written: Mutex::default(),
@@ -323,15 +319,6 @@ impl Offers {
         let mut table = lock(&self.table);
         let mut new = table.clone();
         let result = change(&mut new)?;
-        if self.has_url.load(Ordering::Relaxed)
-            && let Some((id, _)) =
-                new.iter().find(|(_, it)| it.definition.service.address.is_none())
-        {
-            return Err(Error::invalid(format!(
-                "the service {id:?} has no address, and with --transport websocket the agent advertises \
-                 only a URL; give it address=IP"
-            )));
-        }
         Definition::check_together(new.values().map(|it| &*it.definition))
             .map_err(Error::invalid)?;
         self.services
@@ -458,6 +445,9 @@ impl From<mingle_services::Error> for Error {
             ),
             mingle_services::Error::Tag(MetaError::Stopped | MetaError::Request(_)) => {
                 Self::new(Code::Stopping, error.to_string())
+            }
+            mingle_services::Error::NoAddress(_) => {
+                Self::invalid(format!("{error} with address=IP"))
             }
             _ => Self::invalid(error.to_string()),
         }
