@@ -8,6 +8,7 @@ mod flapping;
 mod heap;
 mod long;
 mod operations;
+mod serf;
 mod services;
 mod stage;
 mod trend;

@@ -8,8 +8,8 @@ use std::thread;
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
 
-use super::services;
 use super::stage::{PATIENCE, RUNNER, Stage};
+use super::{serf, services};
 use crate::interrupt;
 use crate::peers::{Key, MingleAgent};
 use crate::view::View as _;
@@ -37,7 +37,7 @@ impl Operation {
     }
 }
 
-pub(super) const OPERATIONS: [Operation; 11] = [
+pub(super) const OPERATIONS: [Operation; 12] = [
     Operation::new("read", |_, agent, number| read(agent, number)),
     Operation::new("tag", |_, agent, number| tag(agent, number)),
     Operation::new("join", |stage, agent, _| join(stage, agent)),
@@ -49,6 +49,7 @@ pub(super) const OPERATIONS: [Operation; 11] = [
     Operation::new("query", |_, agent, _| query(agent)),
     Operation::new("handler", |_, agent, number| handler(agent, number)),
     Operation::new("service", |_, agent, number| services::run(agent, number)),
+    Operation::new("serf", |_, agent, number| serf::run(agent, number)),
     Operation::new("write", |_, agent, number| write(agent, number)),
     // A council saves the commands of all waiting clients at once, and remembers 8,192 ended leases.
     Operation { clients: 20, remembered: 8_200, ..Operation::new("lock", lock) },

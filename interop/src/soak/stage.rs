@@ -77,6 +77,7 @@ impl Stage {
             "--reap-time=5m".to_owned(),
             "--rest-time=10s".to_owned(),
             format!("--service=agent:{},address={},http=/healthz", http.port(), http.ip()),
+            format!("--serf-rpc={}", super::serf::rpc(http)),
             format!("--dns={}", services::dns(http)),
             format!("--consul-api={}", services::consul(http)),
         ];
