@@ -414,7 +414,7 @@ groups:
         annotations:
           summary: "{{ $value | humanize }} messages were encrypted with key {{ $labels.key }}; the limit is 4.29G."
           description: >-
-            Change the key of the cluster in three steps: "mingle keys install", "mingle keys use", "mingle keys remove". At the
+            Change the key of the cluster with "mingle keys rotate". At the
             current rate, the time left is as long as the time since the last change.
           runbook_url: https://github.com/mingle-rs/mingle/blob/main/docs/operating/troubleshooting/agent.md#a-key-is-nearly-used-up
 
@@ -430,5 +430,5 @@ groups:
           summary: "{{ $value | humanize }} messages were encrypted with key {{ $labels.key }}; the limit is 4.29G."
           description: >-
             After 2^32 messages a nonce may repeat, which breaks the encryption of two messages and the authentication of all.
-            Change the key now, in three steps: "mingle keys install", "mingle keys use", "mingle keys remove".
+            Change the key now, with "mingle keys rotate".
           runbook_url: https://github.com/mingle-rs/mingle/blob/main/docs/operating/troubleshooting/agent.md#a-key-is-nearly-used-up

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::wire::{Batch, Unstamped};
 use super::*;
 use crate::transport::MemoryNetwork;
-use crate::{Cluster, Config, Incarnation, Item, Subscriber};
+use crate::{Cluster, Config, Incarnation, Item, Key, Keyring, Subscriber, Target};
 
 const DEADLINE: Duration = Duration::from_secs(40);
 
@@ -182,4 +182,64 @@ async fn an_event_is_later_than_those_that_its_sender_has_received() {
     other.expect("1").await;
     let _ = other.batches.next().await;
     assert_eq!(other.send("2").await.events[0].event.ltime, 2);
+}
+
+/// Starts so many nodes that apply changes of keys, and returns the time of a rotation.
+async fn rotate_among(count: u16) -> Duration {
+    let (network, [old, new]) =
+        (MemoryNetwork::new(), [1, 2].map(|byte| Key::from_bytes(&[byte; 32]).unwrap()));
+    let mut nodes: Vec<Cluster> = Vec::new();
+    for number in 0..count {
+        let transport = network.transport(SocketAddr::from(([10, 0, 0, 1], 1 + number))).unwrap();
+        let builder =
+            Cluster::builder(format!("n{number}")).keyring(Keyring::new(vec![old.clone()]));
+        let node = builder.start_on(transport).unwrap();
+        if let Some(seed) = nodes.first() {
+            assert!(node.join([seed.local_addr()]).await.succeeded());
+        }
+        let mut queries = Serf::open(&node).key_queries();
+        nodes.push(node.clone());
+        tokio::spawn(async move {
+            while let Some(Item::Item(query)) = queries.next().await {
+                let mut ring = Keyring::new(node.list_keys());
+                match query.request() {
+                    KeyRequest::Install(key) => ring.add(key.clone()).unwrap(),
+                    KeyRequest::Use(key) => ring.use_key(key).unwrap(),
+                    KeyRequest::Remove(key) => ring.remove(key).unwrap(),
+                    KeyRequest::List => {}
+                }
+                node.set_keyring(ring).unwrap();
+                query.answer(&Ok(KeyReport { keys: node.list_keys(), warning: None }));
+            }
+        });
+    }
+    let has_all = |node: &Cluster| node.select(&Target::all()).len() == nodes.len();
+    let met = async {
+        while !nodes.iter().all(has_all) {
+            tokio::time::sleep(Duration::from_millis(200)).await;
+        }
+    };
+    tokio::time::timeout(10 * DEADLINE, met).await.unwrap();
+    let (start, mut rotation) =
+        (std::time::Instant::now(), Serf::open(&nodes[0]).rotate(new.clone()));
+    for expected in
+        [KeyRequest::Install(new.clone()), KeyRequest::Use(new.clone()), KeyRequest::Remove(old)]
+    {
+        assert_eq!(
+            rotation.next().await,
+            Ok(Some((expected, nodes.len()))),
+            "{:?}",
+            rotation.missing()
+        );
+    }
+    assert_eq!(rotation.next().await, Ok(None));
+    let took = start.elapsed();
+    assert!(nodes.iter().all(|node| node.list_keys() == [new.clone()] && has_all(node)));
+    took
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn programs_take_part_in_a_rotation() {
+    let count = std::env::var("TEST_MEMBERS").map_or(5, |text| text.parse().unwrap());
+    println!("{count} members have taken {:.2?}", rotate_among(count).await);
 }
