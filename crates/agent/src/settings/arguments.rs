@@ -374,7 +374,8 @@ pub(crate) struct ForceLeaveArgs {
 Examples:
   mingle keys rotate
   mingle keys list --everywhere
-  mingle keys install - < new-key")]
+  (umask 077; mingle keygen > new-key)
+  mingle keys install --everywhere - < new-key")]
 pub(crate) enum KeysCommand {
     /// Replace the keys of all members with a new one
     ///

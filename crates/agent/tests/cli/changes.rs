@@ -302,23 +302,23 @@ fn a_reload_keeps_the_tags_and_keys_that_changed_at_run_time() {
 #[test]
 fn the_example_in_the_help_replaces_the_key_of_a_cluster() {
     let folder = tempfile::tempdir().unwrap();
-    let key = "AAAAAAAAAAAAAAAAAAAAAA==";
-    let a = Agent::start("a", &["--encrypt", key]);
-    let b = Agent::start("b", &["--encrypt", key, "--join", &a.gossip()]);
-    let old = fingerprints(&a);
-    let help = run_fine(&["keys", "--help"]).replace("90de41aa", &old[0]);
+    let [of_a, of_b] = ["a", "b"].map(|name| folder.path().join(name).display().to_string());
+    for file in [&of_a, &of_b] {
+        write_secret(file.as_ref(), r#"["AAAAAAAAAAAAAAAAAAAAAA=="]"#);
+    }
+    let a = Agent::start("a", &["--keyring-file", &of_a]);
+    let b = Agent::start("b", &["--keyring-file", &of_b, "--join", &a.gossip()]);
+    a.wait_for_state("b", "alive");
+    let (old, help) = (fingerprints(&a), run_fine(&["keys", "--help"]));
     let (_, example) = help.split_once("Example").unwrap();
     for line in example.lines().filter(|line| line.starts_with("  ")) {
-        let agents = if line.contains("mingle keys") { &[&a, &b][..] } else { &[&a] };
-        for agent in agents {
-            let script = format!("mingle() {{ \"$PROGRAM\" \"$@\"; }}; {line}");
-            let mut shell = std::process::Command::new("sh");
-            shell.args(["-c", &script]).current_dir(&folder).env("MINGLE_HTTP", &agent.http);
-            let output = shell.env("PROGRAM", env!("CARGO_BIN_EXE_mingle")).output().unwrap();
-            assert!(output.status.success(), "{line}: {output:?}");
-        }
+        let script = format!("mingle() {{ \"$PROGRAM\" \"$@\"; }}; {line}");
+        let mut shell = std::process::Command::new("sh");
+        shell.args(["-c", &script]).current_dir(&folder).env("MINGLE_HTTP", &a.http);
+        let output = shell.env("PROGRAM", env!("CARGO_BIN_EXE_mingle")).output().unwrap();
+        assert!(output.status.success(), "{line}: {output:?}");
     }
     let new = fingerprints(&a);
-    assert!(new.len() == 1 && new != old && new == fingerprints(&b), "{new:?}");
+    assert!(new.len() == 2 && !new.contains(&old[0]) && new == fingerprints(&b), "{new:?}");
     assert_eq!(a.ask(&["event", "still-together"]), "2 members have the event\n");
 }

@@ -430,7 +430,7 @@ fn members_that_count_as_dead_are_named_and_all_makes_that_a_failure() {
     let told = "1 of 2 members have the event\nb: skipped, because it counts as dead\n";
     assert_eq!(a.ask(&["event", "deploy"]), told);
     let answer: Value = serde_json::from_str(&a.ask(&["event", "deploy", "--json"])).unwrap();
-    assert_eq!(answer, json!({"reached": ["a"], "missing": [], "skipped": ["b"]}));
+    assert_eq!(answer, json!({"reached": ["a"], "gossiped": [], "missing": [], "skipped": ["b"]}));
     let output = run_with(&a.http, &["event", "deploy", "--all"], b"");
     assert_eq!((output.status.code(), &*output.stdout), (Some(1), told.as_bytes()));
 

@@ -194,7 +194,7 @@ fn agents_behind_http_join_by_url_and_need_the_same_token() {
     let (_b, _) = start("b", second, &join);
     a.wait_for_state("b", "alive");
     let refusal = run_refused(&["services", "add", "web:80,check=none", "--http", &a.http], 2);
-    assert!(refusal.contains("give it address=IP"), "{refusal}");
+    assert!(refusal.contains("give it one with address=IP"), "{refusal}");
     assert!(a.ask(&["services", "add", "web:80,check=none,address=10.0.0.1"]).contains("passing"));
     let table = a.ask(&["members"]);
     assert!(table.contains(&url), "{table}");

@@ -79,7 +79,7 @@ pub(super) fn strange(variables: impl Iterator<Item = (OsString, OsString)>) -> 
         let of_file = known.iter().find(|known| known.strip_suffix("_FILE") == Some(&name));
         let nearest =
             known.iter().min_by_key(distance).filter(|known| distance(known) <= MISSPELLED);
-        let nearest = of_file.or(nearest)?;
+        let nearest = nearest.or(of_file)?;
         Some(format!("the variable {name} is not a setting; did you mean {nearest}?"))
     };
     strange.filter_map(sentence).collect()
