@@ -139,6 +139,7 @@ fn requests_about_keys_decode_and_their_answers_have_the_bytes_of_an_agent() {
     let request = |verb: &str| {
         let payload = captured(&format!("enc32-query-{verb}.bin"));
         let query = query_in(&payload);
+        assert_eq!(crate::may_have_keys(&payload), verb != "list-keys");
         let name = str::from_utf8(query.name).unwrap();
         let request = KeyRequest::decode(name, query.payload).unwrap().unwrap();
         assert_eq!(request.encode(), (name, query.payload.to_vec()));
@@ -164,6 +165,7 @@ fn requests_about_keys_decode_and_their_answers_have_the_bytes_of_an_agent() {
     ] {
         let (answer, response) = (KeyAnswer { is_done, message, keys }, captured(file));
         assert_eq!(answer.encode(), asked_for(&response).1, "{file}");
+        assert!(crate::may_have_keys(&response));
         assert!(KeyAnswer::decode(&answer.encode()) == Some(answer.clone()), "{file}");
     }
 }

@@ -28,6 +28,8 @@ impl Coalescer {
     pub(crate) fn hold(&mut self, now: Instant, event: UserEvent) {
         let same = self.held.entry(event.name.clone()).or_default();
         let before = same.len();
+        // The events of a mingle member come in order, whatever their times are.
+        same.retain(|it| it.from.is_none() || it.from != event.from);
         same.push(event);
         let latest = same.iter().map(|it| it.time).max();
         same.retain(|it| Some(it.time) == latest);

@@ -55,6 +55,14 @@ impl KeyRequest {
     }
 }
 
+/// Returns `true` if a user message may be a request about keys or an answer to one, and so have a key.
+#[must_use]
+pub fn may_have_keys(message: &[u8]) -> bool {
+    let has = |text: &str| message.windows(text.len()).any(|part| part == text.as_bytes());
+    matches!(message.first(), Some(&(kind::QUERY | kind::RESPONSE | kind::RELAY)))
+        && [INSTALL, USE, REMOVE, "PrimaryKey"].into_iter().any(has)
+}
+
 fn key(payload: &[u8]) -> Option<Key> {
     let (mut reader, mut key) = (Reader::new(payload.strip_prefix(&[kind::KEY_REQUEST])?), &[][..]);
     let read = reader.structure(&["Key"], |reader, field| -> Result<(), ReadError> {

@@ -84,6 +84,7 @@ impl Machine {
         self.start(Command::new(mingle_program()?).args([
             "agent",
             "--from-serf-config=serf.json",
+            "--record=recording",
             &http,
         ]))
     }
@@ -137,6 +138,15 @@ impl Machine {
     /// Returns the content of one of its files, or nothing.
     pub(super) fn read(&self, file: &str) -> String {
         fs::read_to_string(self.folder.join(file)).unwrap_or_default()
+    }
+
+    /// Returns `true` if the recordings of mingle have these bytes. They are complete once it has stopped.
+    pub(super) fn has_recorded(&self, bytes: &[u8]) -> Result<bool> {
+        let mut all = Vec::new();
+        for file in fs::read_dir(self.folder.join("recording"))? {
+            all.extend(fs::read(file?.path())?);
+        }
+        Ok(all.windows(bytes.len()).any(|part| part == bytes))
     }
 
     /// Waits until the agent lists so many members with this status.

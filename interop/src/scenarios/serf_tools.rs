@@ -46,7 +46,13 @@ pub(super) fn every_command(context: &Context) -> Result<()> {
         one.wait_for(2, "left")?;
         one.serf("force-leave", &["-prune", &serf.name])?;
         one.wait_for(1, "left")
-    })
+    })?;
+    other.process()?.wait_for_exit(timeouts::MESSAGE)?;
+    ensure!(other.has_recorded(b"deploy")?, "the recording lacks an event");
+    for secret in [key.to_base64().as_bytes(), b"_serf_install-key"] {
+        ensure!(!other.has_recorded(secret)?, "the recording has a key");
+    }
+    Ok(())
 }
 
 fn of_serf(context: &Context, here: &Machine, [mingle, serf]: [&Machine; 2]) -> Result<()> {
@@ -101,6 +107,7 @@ fn of_mingle(here: &Machine, serf: &Machine) -> Result<()> {
     has(here.mingle(&["query", "other", "--timeout=500ms"]), "no member listens")?;
     has(here.mingle(&["reachability"]), "reached 3 of 3")?;
     will_have(" ms between", || here.mingle(&["rtt", &serf.name, "m1"]))?;
+    serf.serf("keys", &["-install", &Key::of_32_bytes(3).to_base64()])?;
     has(here.mingle(&["keys", "rotate"]), "switched 3 members")?;
     has(here.mingle(&["keys", "list", "--everywhere"]), "on 3 of 3 members, encrypts on 3")?;
     ensure!(

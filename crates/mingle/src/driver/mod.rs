@@ -233,12 +233,16 @@ impl<T: Transport> Driver<T> {
         self.shared.traffic.tallies.count(Tally::DatagramsIn);
         self.shared.traffic.tallies.add(Tally::DatagramBytesIn, length);
         let sealing = self.shared.traffic.sealer.current();
-        let Self { node, recorder, hooks, .. } = self;
+        let Self { node, recorder, hooks, serf, .. } = self;
         let refused = node.counters().refused_in_all();
         let opened = sealing.envelope.open_packet(datagram, scratch, |body| {
             match Replicated::decode(body).filter(|_| node.config().allows(from.ip())) {
                 Some(packet) => hooks.on_replica_packet(packet),
                 None => {
+                    let must_hide = recorder.is_some() && node.config().allows(from.ip());
+                    let blanked =
+                        must_hide.then(|| serf::take_keys(serf, now, node, body)).flatten();
+                    let body = blanked.as_deref().unwrap_or(body);
                     feed(node, recorder.as_mut(), now, Input::Packet { from, received: now, body });
                 }
             }

@@ -5,7 +5,8 @@ use std::iter::from_fn;
 use std::sync::Arc;
 
 use mingle_proto::{Command as Order, Event, Input, Instant, Node};
-use mingle_serf::{Counters, Heard, Question, Serf, TooLong};
+use mingle_serf::{Counters, Heard, Question, Serf, TooLong, may_have_keys};
+use mingle_wire::{Message, memberlist};
 use tokio::sync::{mpsc, oneshot};
 
 use super::replies::Waiting;
@@ -42,6 +43,27 @@ impl Handle {
         self.command(Command::AskAgents(Asking(question, agents, sender))).await.ok()?;
         replies.await.ok()
     }
+}
+
+/// Passes the messages of a packet that may have keys to the state machine, and returns the packet with zeros
+/// in their place, for the node and its recording. Returns `None` if it has no such message.
+pub(super) fn take_keys(
+    serf: &mut Serf,
+    now: Instant,
+    node: &Node,
+    body: &[u8],
+) -> Option<Vec<u8>> {
+    let mut blanked = None;
+    for message in memberlist::messages(body) {
+        if let Ok(Message::User(payload)) = message
+            && may_have_keys(payload)
+        {
+            serf.receive(now, node, payload);
+            let at = payload.as_ptr().addr() - body.as_ptr().addr();
+            blanked.get_or_insert_with(|| body.to_vec())[at..][..payload.len()].fill(0);
+        }
+    }
+    blanked
 }
 
 impl<T: Transport> Driver<T> {

@@ -106,7 +106,7 @@ impl Outbox {
             )
         };
         let agents = names(|member| is_agent(member.versions()));
-        let is_for_all = to == Target::all();
+        let is_for_all = to.is_everybody();
         if is_for_all && !agents.is_empty() {
             tokio::time::sleep(cluster.node.with_serf(|serf, now, _| serf.pause(now)).await?).await;
         }
@@ -121,12 +121,15 @@ impl Outbox {
         let (events, fits) = stamped.await?;
         let stamp = Stamp { run: self.run, incarnation: cluster.local().incarnation.get(), number };
         let batch = Batch { stamp, events: events.into_iter().map(Into::into).collect() };
-        let newer = cluster.publish(to.clone().except(older(cluster, &to)), &batch).await.ok()?;
+        let newer = cluster
+            .publish(to.clone().except(older(cluster, &to)), &batch)
+            .await
+            .unwrap_or_else(failed);
         self.note_end(number);
         let mut older = Unbatched { names: older(cluster, &to), failed: Vec::new() };
         for ((sent, fits), reply) in batch.events.iter().zip(fits).zip(replies) {
             let Receipt { reached, mut missing } =
-                older.send(cluster, &sent.event, newer.clone()).await.ok()?;
+                older.send(cluster, &sent.event, newer.clone()).await.unwrap_or_else(failed);
             missing.retain(|error| !error.member().is_some_and(|name| agents.contains(name)));
             let mut gossiped = Vec::from_iter(agents.iter().cloned());
             if !sent.is_gossiped {
@@ -147,6 +150,10 @@ impl Outbox {
         }
         ends.push_back((number, Instant::now()));
     }
+}
+
+fn failed(error: CallError) -> Receipt {
+    Receipt { reached: Vec::new(), missing: vec![error] }
 }
 
 pub(super) const fn too_long(TooLong { length, limit }: TooLong) -> NotSent {

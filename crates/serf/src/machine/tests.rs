@@ -509,6 +509,12 @@ fn of_a_burst_that_may_be_coalesced_only_the_latest_of_each_name_run() {
         send(&mut serf, NOW + coalescer::QUIET * step / 2, 9 + u64::from(step), "a", b"");
     });
     assert_eq!(serf.poll_timeout(), Some(NOW + coalescer::PERIOD));
+    for time in [5, 5, 1] {
+        let (from, event) = (Some("o".into()), UserEvent::new("c", ""));
+        serf.take_event(NOW, &node, UserEvent { time, from, may_coalesce: true, ..event });
+    }
+    serf.release_events();
+    assert_eq!(heard(&mut serf), ["c", "a"]);
 }
 
 #[test]
