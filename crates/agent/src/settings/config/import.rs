@@ -67,8 +67,6 @@ pub(super) fn read(paths: &[PathBuf]) -> Result<Imported, Failure> {
     table.insert("leave_on_terminate".to_owned(), false.into());
     // Serf never ends a handler.
     table.insert("on_timeout".to_owned(), "1day".into());
-    // Serf takes at least as long to declare a member failed, so a quick restart runs no handlers.
-    table.insert("restart_grace".to_owned(), "5s".into());
     let (mut imported, mut wrong) = (Imported { table, notes: Vec::new() }, Vec::new());
     for path in files(paths)? {
         for (key, value) in object(&path)? {
@@ -212,6 +210,13 @@ impl Imported {
 
     /// Adds the settings that depend on others.
     fn finish(&mut self) -> Result<(), String> {
+        // Serf takes about as long to declare a member failed, so a quick restart runs no handlers.
+        let is_wan = self
+            .table
+            .get("profile")
+            .and_then(Value::as_str)
+            .is_some_and(|it| it.eq_ignore_ascii_case("wan"));
+        self.table.insert("restart_grace".to_owned(), if is_wan { "30s" } else { "5s" }.into());
         if let Some(snapshot) = self.table.get("serf_snapshot").and_then(Value::as_str) {
             self.table.insert("state".to_owned(), format!("{snapshot}.mingle").into());
         }
