@@ -1,8 +1,12 @@
 // The directions of distant members on the map.
 
+import { readFileSync } from 'node:fs';
+
 import { expect, test } from '@playwright/test';
 
-import { bearingsOf } from '../crates/agent/page/bearings.js';
+// Node takes a file without a package.json for CommonJS.
+const source = readFileSync(new URL('../crates/agent/page/bearings.js', import.meta.url), 'base64');
+const { bearingsOf } = await import(`data:text/javascript;base64,${source}`);
 
 test('members of one site lie in one direction, and near ones have none', () => {
   const at = (axis, seconds, noise) => ({ vector: Array.from({ length: 8 }, (_, part) => (part === axis ? seconds : noise)) });
