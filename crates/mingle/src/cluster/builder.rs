@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use mingle_proto::{Config, ConfigError, Local, Node, Room, Rules, check_name};
-use mingle_serf::{Clocks, Snapshot};
+use mingle_serf::Snapshot;
 use mingle_wire::{
     Address, Ciphers, Delegate, Envelope, EnvelopeError, Incarnation, Keyring, Label, MAX_LABEL,
     MAX_META, Mark, TagsError, Versions, memberlist,
@@ -537,9 +537,10 @@ impl Builder {
         if let (Some(state), Some(directory)) = (&state, &directory) {
             state.teach(&**directory);
         }
-        let clock_file = self.state.as_deref().map(ClockFile::open).transpose()?;
-        let (clock_file, stored) = clock_file.map(|(file, it)| (Arc::new(file), it)).unzip();
-        let resumed = stored.flatten().into_iter().chain(self.snapshot.clocks).reduce(Clocks::max);
+        let inherited = self.snapshot.clocks;
+        let opened = self.state.as_deref().map(|it| ClockFile::open(it, inherited)).transpose()?;
+        let (clock_file, resumed) =
+            opened.map_or((None, inherited), |(file, it)| (Some(Arc::new(file)), it));
         let mut remembered = state.as_ref().map(Plan::remembered).unwrap_or_default();
         if remembered.is_empty() {
             self.snapshot.members.remove(&name);

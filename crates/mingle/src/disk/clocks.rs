@@ -1,5 +1,6 @@
 //! The file with the times of the last event and query in Serf's gossip that the node has run.
 
+use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -7,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use mingle_serf::{Clocks, Snapshot};
 use tracing::warn;
 
-use super::files::{check_file, refused, replace};
+use super::files::{check_file, create_file, refused, replace};
 use crate::error::StartError;
 use crate::stats::{Tallies, Tally};
 
@@ -24,20 +25,27 @@ pub(crate) struct ClockFile {
 
 impl ClockFile {
     /// Reads the file in a locked state folder. It exists only once the node has met Serf agents.
-    pub(crate) fn open(folder: &Path) -> Result<(Self, Option<Clocks>), StartError> {
-        let (path, mut bytes) = (folder.join(NAME), Vec::new());
-        check_file(&path)?;
-        match std::fs::File::open(&path).and_then(|it| it.take(MAX_BYTES).read_to_end(&mut bytes)) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                return Err(refused(folder, &error));
-            }
-            Ok(_) | Err(_) => {}
+    ///
+    /// `inherited` are the times of the Serf agent that the node has replaced. They are old once the file
+    /// exists, so they do not stand in for times that it has lost.
+    pub(crate) fn open(
+        folder: &Path,
+        inherited: Option<Clocks>,
+    ) -> Result<(Self, Option<Clocks>), StartError> {
+        let (file, mut bytes) =
+            (Self { path: folder.join(NAME), is_failing: false.into() }, vec![]);
+        check_file(&file.path)?;
+        match File::open(&file.path).and_then(|it| it.take(MAX_BYTES).read_to_end(&mut bytes)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok((file, inherited)),
+            Err(error) => return Err(refused(folder, &error)),
+            Ok(_) => {}
         }
         let Snapshot { clocks, damaged_lines, .. } = Snapshot::parse(&bytes);
-        if damaged_lines > 0 {
-            warn!(target: TARGET, file = ?path, "the file is damaged, so the node skips Serf's events from before its join");
-        }
-        Ok((Self { path, is_failing: false.into() }, clocks.filter(|_| damaged_lines == 0)))
+        let Some(stored) = clocks.filter(|_| damaged_lines == 0) else {
+            warn!(target: TARGET, file = ?file.path, "the file is empty or damaged, so the node skips Serf's events from before its join");
+            return Ok((file, None));
+        };
+        Ok((file, Some(stored.max(inherited.unwrap_or_default()))))
     }
 
     /// Waits until the times are on the disk, or that has failed.
@@ -46,8 +54,11 @@ impl ClockFile {
         let write = move || {
             let written =
                 replace(&path, &path.with_added_extension("tmp"), clocks.to_string().as_bytes());
-            // Old times would make the next run repeat events. Without any, it skips them.
-            written.inspect_err(|_| drop(std::fs::remove_file(&path)))
+            // Old times would make the next run repeat events. With an empty file, it skips them.
+            written.inspect_err(|_| {
+                let _ = fs::remove_file(&path);
+                let _ = create_file(&path);
+            })
         };
         let Ok(written) = tokio::task::spawn_blocking(write).await else { return };
         let was_failing = self.is_failing.swap(written.is_err(), Ordering::Relaxed);
@@ -60,5 +71,30 @@ impl ClockFile {
                 );
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn event(time: u64) -> Option<Clocks> {
+        Snapshot::parse(format!("event-clock: {time}\n").as_bytes()).clocks
+    }
+
+    #[tokio::test]
+    async fn the_times_of_serf_do_not_replace_times_that_were_lost() {
+        let (folder, tallies) = (tempfile::tempdir().unwrap(), Tallies::new());
+        let resumed = |time| ClockFile::open(folder.path(), event(time)).unwrap().1;
+        let (file, first) = ClockFile::open(folder.path(), event(3)).unwrap();
+        assert_eq!(first, event(3));
+        file.store(event(7).unwrap(), &tallies).await;
+        assert_eq!((resumed(3), resumed(9)), (event(7), event(9)));
+        // A folder in the place of the draft makes the next write fail.
+        fs::create_dir(file.path.with_added_extension("tmp")).unwrap();
+        file.store(event(8).unwrap(), &tallies).await;
+        assert_eq!(resumed(3), None);
+        fs::write(&file.path, "event-clock: 8").unwrap();
+        assert_eq!(resumed(3), None);
     }
 }
