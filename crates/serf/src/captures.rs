@@ -165,9 +165,16 @@ fn requests_about_keys_decode_and_their_answers_have_the_bytes_of_an_agent() {
     ] {
         let (answer, response) = (KeyAnswer { is_done, message, keys }, captured(file));
         assert_eq!(answer.encode(), asked_for(&response).1, "{file}");
-        assert!(crate::may_have_keys(&response));
+        let to = SocketAddr::from(([127, 0, 0, 1], 1)).into();
+        let relayed = Relay { to, name: "a", response: &response }.encode();
+        assert!(crate::may_have_keys(&response) && crate::may_have_keys(&relayed));
         assert!(KeyAnswer::decode(&answer.encode()) == Some(answer.clone()), "{file}");
     }
+}
+
+#[test]
+fn messages_of_other_applications_are_not_taken_for_keys() {
+    assert!(!crate::may_have_keys(b"\x05 rows with a PrimaryKey"));
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use mingle_wire::Key;
 use mingle_wire::msgpack::{ReadError, Reader, Writer};
 
-use crate::message::kind;
+use crate::message::{Message, Response, kind};
 
 /// A request about the keys of a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,9 +58,19 @@ impl KeyRequest {
 /// Returns `true` if a user message may be a request about keys or an answer to one, and so have a key.
 #[must_use]
 pub fn may_have_keys(message: &[u8]) -> bool {
-    let has = |text: &str| message.windows(text.len()).any(|part| part == text.as_bytes());
-    matches!(message.first(), Some(&(kind::QUERY | kind::RESPONSE | kind::RELAY)))
-        && [INSTALL, USE, REMOVE, "PrimaryKey"].into_iter().any(has)
+    let is_answer = |message| {
+        matches!(
+            message,
+            Some(Message::Response(Response { answer: Some([kind::KEY_RESPONSE, ..]), .. }))
+        )
+    };
+    match Message::decode(message) {
+        Some(Message::Query(query)) => {
+            [INSTALL, USE, REMOVE].map(str::as_bytes).contains(&query.name)
+        }
+        Some(Message::Relay(relay)) => is_answer(Message::decode(relay.response)),
+        other => is_answer(other),
+    }
 }
 
 fn key(payload: &[u8]) -> Option<Key> {
