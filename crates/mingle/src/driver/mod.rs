@@ -239,9 +239,8 @@ impl<T: Transport> Driver<T> {
             match Replicated::decode(body).filter(|_| node.config().allows(from.ip())) {
                 Some(packet) => hooks.on_replica_packet(packet),
                 None => {
-                    let must_hide = recorder.is_some() && node.config().allows(from.ip());
-                    let blanked =
-                        must_hide.then(|| serf::take_keys(serf, now, node, body)).flatten();
+                    let take = |_| serf::take_keys(serf, now, node, from, body);
+                    let blanked = recorder.as_ref().and_then(take);
                     let body = blanked.as_deref().unwrap_or(body);
                     feed(node, recorder.as_mut(), now, Input::Packet { from, received: now, body });
                 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::iter::from_fn;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use mingle_proto::{Command as Order, Event, Input, Instant, Node};
@@ -51,6 +52,7 @@ pub(super) fn take_keys(
     serf: &mut Serf,
     now: Instant,
     node: &Node,
+    from: SocketAddr,
     body: &[u8],
 ) -> Option<Vec<u8>> {
     let mut blanked = None;
@@ -58,7 +60,9 @@ pub(super) fn take_keys(
         if let Ok(Message::User(payload)) = message
             && may_have_keys(payload)
         {
-            serf.receive(now, node, payload);
+            if node.config().allows(from.ip()) {
+                serf.receive(now, node, payload);
+            }
             let at = payload.as_ptr().addr() - body.as_ptr().addr();
             blanked.get_or_insert_with(|| body.to_vec())[at..][..payload.len()].fill(0);
         }
