@@ -417,6 +417,7 @@ fn an_event_of_a_mingle_node_runs_once_in_whatever_order_its_three_copies_come()
     let (node, mut sender, _) = cluster_of(&[member("s", Mark::Plain)]);
     let mut sent = UserEvent::new("deploy", "");
     sender.send_event(NOW, &node, &mut sent, true).unwrap();
+    sent.from = Some("o".into());
     let [Packets { payload: gossip, .. }] = &drain(&mut sender)[..] else { panic!() };
     for order in ["dgs", "dsg", "gds", "gsd", "sdg", "sgd"] {
         let (node, mut serf, _) = cluster_of(&[member("s", Mark::Plain)]);
@@ -427,6 +428,8 @@ fn an_event_of_a_mingle_node_runs_once_in_whatever_order_its_three_copies_come()
                 _ => serf.merge(&ring(&[(sent.time, "deploy")], sent.time + 1)),
             }
         }
+        let has_sender = |it: &Heard| matches!(it, Heard::Event(event) if event.from.is_some());
+        assert_eq!(serf.heard.iter().any(has_sender), !order.starts_with('s'), "{order}");
         assert_eq!(heard(&mut serf), ["deploy"], "{order}");
         assert_eq!(drain(&mut serf).len(), usize::from(!order.starts_with('s')), "{order}");
         // Serf would merge it with an equal event of another sender.
