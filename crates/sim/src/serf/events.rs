@@ -9,9 +9,8 @@ use mingle_serf::{Clocks, Heard, Serf, UserEvent};
 use mingle_wire::{Delegate, Mark, Versions};
 
 use super::agent::Agent;
-use super::trouble;
 use crate::rng::Rng;
-use crate::swarm::Trouble;
+use crate::swarm::{Trouble, trouble};
 
 const ACTIONS: usize = 120;
 /// The number of members to which an agent gossips an event: its retransmissions among up to 99.

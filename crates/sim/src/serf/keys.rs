@@ -5,9 +5,8 @@ use std::collections::BTreeMap;
 use mingle_serf::{KeyRequest, Rotation, Step};
 use mingle_wire::{Key, Keyring};
 
-use super::trouble;
 use crate::rng::Rng;
-use crate::swarm::Trouble;
+use crate::swarm::{Trouble, trouble};
 
 /// The least and the most milliseconds for a message. With these, no rotation can take all its steps while
 /// another one takes one, which the manual excludes too.

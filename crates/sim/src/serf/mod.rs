@@ -7,7 +7,7 @@ mod events;
 mod keys;
 
 use crate::rng::Rng;
-use crate::swarm::{Summary, Trouble};
+use crate::swarm::Summary;
 
 /// Runs the world of a seed.
 #[must_use]
@@ -29,8 +29,4 @@ fn play(seed: u64, story: &mut Vec<String>) -> Summary {
     let trouble = events.run(story).and_then(|()| keys.run(story)).err();
     let counts = [("events", events.sent()), ("rotations", keys.begun.into())];
     Summary { simulated: events.elapsed(), counts, trouble }
-}
-
-fn trouble(checker: &str, what: String) -> Result<(), Trouble> {
-    Err(Trouble { checker: checker.to_owned(), what })
 }

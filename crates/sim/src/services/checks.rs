@@ -8,7 +8,7 @@ use mingle_proto::Instant;
 use mingle_wire::State;
 
 use super::agents::{Agent, Agents};
-use crate::swarm::Trouble;
+use crate::swarm::{Trouble, trouble};
 use crate::tape::labelled;
 
 /// The promise of the manual. It is written again here, so that a wrong constant is noticed.
@@ -28,10 +28,6 @@ fn instances(agent: &Agent) -> impl Iterator<Item = &Instance> {
 
 fn running(agents: &Agents) -> impl Iterator<Item = (u32, &Agent)> {
     (0..).zip(&agents.all).filter_map(|(host, agent)| Some((host, agent.as_ref()?)))
-}
-
-fn trouble(checker: &str, what: String) -> Result<(), Trouble> {
-    Err(Trouble { checker: checker.to_owned(), what })
 }
 
 impl Checks {

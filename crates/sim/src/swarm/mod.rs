@@ -58,6 +58,11 @@ pub fn sweep_small(
     until_failure(seeds, threads, stop, run, report)
 }
 
+/// Returns the failure of a checker.
+pub(crate) fn trouble(checker: &str, what: String) -> Result<(), Trouble> {
+    Err(Trouble { checker: checker.to_owned(), what })
+}
+
 impl Trouble {
     /// Returns the first failure of a run, if there is one.
     #[must_use]
