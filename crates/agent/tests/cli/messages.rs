@@ -10,25 +10,8 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 
 use crate::http::{JSON, refused};
-use crate::process::{Agent, mingle, run_refused, sentence, wait};
+use crate::process::{Agent, cluster, mingle, run_refused, sentence, wait};
 use crate::watch::Events;
-
-/// Starts agents that see each other, with these flags each.
-fn cluster<const N: usize>(flags: [&[&str]; N]) -> [Agent; N] {
-    let mut agents = Vec::<Agent>::new();
-    for (name, flags) in ('a'..).zip(flags) {
-        let seed = agents.first().map(Agent::gossip);
-        let join = seed.iter().flat_map(|seed| ["--join", seed]);
-        let flags: Vec<_> = flags.iter().copied().chain(join).collect();
-        agents.push(Agent::start(&name.to_string(), &flags));
-    }
-    for agent in &agents {
-        for name in ('a'..).take(N) {
-            agent.wait_for_state(&name.to_string(), "alive");
-        }
-    }
-    agents.try_into().ok().unwrap()
-}
 
 /// Runs a command against an agent, with this text on stdin.
 fn run_with(http: &str, args: &[&str], stdin: &[u8]) -> Output {

@@ -221,3 +221,20 @@ pub(crate) fn send_signal(child: &Child, signal: &str) {
     let kill = format!("kill {signal} {}", child.id());
     assert!(Command::new("sh").args(["-c", &kill]).status().unwrap().success());
 }
+
+/// Starts agents that see each other, with these flags each.
+pub(crate) fn cluster<const N: usize>(flags: [&[&str]; N]) -> [Agent; N] {
+    let mut agents = Vec::<Agent>::new();
+    for (name, flags) in ('a'..).zip(flags) {
+        let seed = agents.first().map(Agent::gossip);
+        let join = seed.iter().flat_map(|seed| ["--join", seed]);
+        let flags: Vec<_> = flags.iter().copied().chain(join).collect();
+        agents.push(Agent::start(&name.to_string(), &flags));
+    }
+    for agent in &agents {
+        for name in ('a'..).take(N) {
+            agent.wait_for_state(&name.to_string(), "alive");
+        }
+    }
+    agents.try_into().ok().unwrap()
+}

@@ -2,8 +2,7 @@
 
 use tempfile::TempDir;
 
-use super::cluster;
-use crate::process::{Agent, run, run_fine, run_refused, write_secret};
+use crate::process::{Agent, cluster, run, run_fine, run_refused, write_secret};
 
 struct Rings {
     _folder: TempDir,

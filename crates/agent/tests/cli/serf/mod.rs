@@ -4,21 +4,7 @@ mod keys;
 mod rpc;
 mod settings;
 
-use crate::process::{Agent, run, run_refused, wait};
-
-fn cluster<const N: usize>(flags: [&[&str]; N]) -> [Agent; N] {
-    let (mut seed, mut names) = (None::<String>, ["a", "b", "c", "d"].into_iter());
-    let agents = flags.map(|flags| {
-        let join = Vec::from_iter(seed.iter().flat_map(|it| ["--join", it]));
-        let agent = Agent::start(names.next().unwrap(), &[flags, &join].concat());
-        seed.get_or_insert(agent.gossip());
-        agent
-    });
-    for agent in &agents {
-        ["a", "b", "c", "d"][..N].iter().for_each(|name| agent.wait_for_state(name, "alive"));
-    }
-    agents
-}
+use crate::process::{cluster, run, run_refused, wait};
 
 #[test]
 fn an_event_with_a_filter_runs_only_on_those_members() {

@@ -8,8 +8,7 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::json;
 
-use super::cluster;
-use crate::process::{Agent, DEADLINE, wait, write_secret};
+use crate::process::{Agent, DEADLINE, cluster, wait, write_secret};
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
