@@ -1,6 +1,8 @@
 //! Encryption keys for test clusters.
 
-use std::fmt;
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::Path;
+use std::{fmt, fs};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -10,6 +12,12 @@ use base64::engine::general_purpose::STANDARD;
 pub struct Key(Vec<u8>);
 
 impl Key {
+    /// Creates a keyring file that only its owner can read, as mingle demands.
+    pub(crate) fn write_keyring(file: &Path, keys: &[Self]) -> anyhow::Result<()> {
+        let file = fs::File::options().write(true).create_new(true).mode(0o600).open(file)?;
+        Ok(serde_json::to_writer(file, &Vec::from_iter(keys.iter().map(Self::to_base64)))?)
+    }
+
     /// Creates a 32-byte key. Different seeds give different keys.
     #[must_use]
     pub fn of_32_bytes(seed: u8) -> Self {

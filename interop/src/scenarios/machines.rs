@@ -3,7 +3,6 @@
 use std::fs;
 use std::io::Write as _;
 use std::net::SocketAddr;
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::PathBuf;
 use std::process::Command;
 
@@ -56,12 +55,7 @@ impl Machine {
             ],
         });
         if let Some(key) = key {
-            let file = fs::File::options()
-                .write(true)
-                .create_new(true)
-                .mode(0o600)
-                .open(folder.join("keys.json"))?;
-            serde_json::to_writer(file, &[key.to_base64()])?;
+            Key::write_keyring(&folder.join("keys.json"), std::slice::from_ref(key))?;
             settings["keyring_file"] = json!("keys.json");
         }
         fs::write(folder.join("serf.json"), settings.to_string())?;

@@ -1,7 +1,6 @@
 //! The cluster of a soak test.
 
 use std::fs;
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -63,8 +62,7 @@ impl Stage {
         let files = self.files_of(name);
         let keyring = files.join("keys.json");
         fs::create_dir_all(&files)?;
-        let file = fs::File::options().write(true).create_new(true).mode(0o600).open(&keyring)?;
-        serde_json::to_writer(file, &[1, 2].map(|seed| Key::of_32_bytes(seed).to_base64()))?;
+        Key::write_keyring(&keyring, &[1, 2].map(Key::of_32_bytes))?;
         let http = loopback_v4()?;
         let mut extra = vec![
             format!("--keyring-file={}", keyring.display()),
