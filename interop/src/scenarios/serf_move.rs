@@ -92,11 +92,9 @@ impl Cluster {
         self.machines.iter().try_for_each(|machine| machine.wait_for(MACHINES, "alive"))?;
         self.send(number)?;
         self.send(next)?;
-        // A Serf agent always waits for its timeout, so only some moves have queries.
-        let askers = [number, next].into_iter().filter(|_| number.is_multiple_of(9));
-        askers
-            .into_iter()
-            .try_for_each(|asker| self.machines[asker].ask(&[], &Vec::from_iter(&self.machines)))
+        // `serf query` always waits for its timeout, so only some moves have queries.
+        let mut askers = [number, next].into_iter().filter(|_| number.is_multiple_of(9));
+        askers.try_for_each(|asker| self.machines[asker].ask(&[], &Vec::from_iter(&self.machines)))
     }
 
     /// Sends an event, and waits until each machine has run all events once.

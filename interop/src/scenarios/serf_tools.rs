@@ -40,6 +40,7 @@ pub(super) fn every_command(context: &Context) -> Result<()> {
     context.step("leave and force-leave", || {
         serf.process()?.kill()?;
         one.wait_for(1, "failed")?;
+        will_have(&serf.name, || Ok(one.read("failed")))?;
         has(one.mingle(&["keys", "rotate"]), "could lock members out")?;
         one.serf("force-leave", &[&serf.name])?;
         has(other.serf("leave", &[]), "Graceful leave complete")?;
