@@ -40,6 +40,8 @@ pub(super) struct World {
     last_direct: BTreeMap<(usize, usize), Instant>,
     /// For each event, whether agents must get it too. Its name is its number.
     is_for_all: Vec<bool>,
+    /// The names of the events of mingle nodes.
+    of_mingle: BTreeSet<String>,
     run: Vec<BTreeSet<usize>>,
     /// The last event of each sender on each member.
     latest: BTreeMap<(usize, String), usize>,
@@ -85,6 +87,7 @@ impl World {
             posted,
             last_direct,
             is_for_all,
+            of_mingle: BTreeSet::new(),
             run,
             latest,
             restarted,
@@ -165,6 +168,7 @@ impl World {
         };
         serf.send_event(self.now, node, &mut event, is_for_all).expect("it is short");
         event.from = Some(format!("n{from}").into());
+        self.of_mingle.insert(event.name.clone());
         for to in (0..self.members.len()).filter(|&to| to != from) {
             let delay = self.rng.time_within(Duration::ZERO, Duration::from_millis(300));
             let last = self.last_direct.entry((from, to)).or_insert(self.now);
@@ -198,7 +202,7 @@ impl World {
                 }
                 (_, None) => {}
             }
-            self.drain(to)?;
+            self.drain(to, true)?;
         }
         Ok(())
     }
@@ -232,10 +236,10 @@ impl World {
             }
             (Member::Agent(_), Mail::Direct(_)) => {}
         }
-        self.drain(to)
+        self.drain(to, false)
     }
 
-    fn drain(&mut self, member: usize) -> Result<(), Trouble> {
+    fn drain(&mut self, member: usize, is_exchange: bool) -> Result<(), Trouble> {
         let Member::Mingle { node, serf, stored } = &mut self.members[member] else {
             return Ok(());
         };
@@ -254,7 +258,13 @@ impl World {
                 .iter()
                 .for_each(|to| self.post(usize::from(to.port() - 1), &packets.payload));
         }
-        events.iter().try_for_each(|event| self.note(member, &event.name, event.from.as_deref()))
+        events.iter().try_for_each(|event| {
+            if !is_exchange && event.from.is_none() && self.of_mingle.contains(&event.name) {
+                let what = format!("n{member} runs event {} without its sender", event.name);
+                return trouble("sender", what);
+            }
+            self.note(member, &event.name, event.from.as_deref())
+        })
     }
 
     fn post(&mut self, to: usize, bytes: &[u8]) {
