@@ -156,6 +156,9 @@ fn requests_about_keys_decode_and_their_answers_have_the_bytes_of_an_agent() {
         panic!("{all:?}")
     };
     assert!(new == used && new != old);
+    let conditional = KeyRequest::UseAmong(new.clone(), vec![old.fingerprint(), new.fingerprint()]);
+    let (name, payload) = conditional.encode();
+    assert_eq!(KeyRequest::decode(name, &payload), Some(Ok(conditional)));
     assert!(KeyRequest::decode("_serf_use-key", b"\x07\x81\xa3Key\xa1x").unwrap().is_err());
     let key = "AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=";
     for (file, is_done, message, keys) in [

@@ -1,21 +1,37 @@
 //! The queries of `serf keys`, and their answers.
 
-use mingle_wire::Key;
 use mingle_wire::msgpack::{ReadError, Reader, Writer};
+use mingle_wire::{Key, KeyError, Keyring};
 
 use crate::message::{Message, Response, kind};
 
 /// A request about the keys of a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum KeyRequest {
     /// Decrypt with this key too.
     Install(Key),
     /// Encrypt with this installed key.
     Use(Key),
+    /// The same, but only on a member that has no other keys than those with these fingerprints. Another key
+    /// shows that a later rotation has begun, which may remove this one. Serf agents ignore the condition.
+    UseAmong(Key, Vec<u32>),
     /// Remove this key, if it is there.
     Remove(Key),
     /// List the keys.
     List,
+}
+
+/// The reason why a member does not carry out a [`KeyRequest`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum KeyRefusal {
+    /// The keyring does not allow the change.
+    #[error(transparent)]
+    Keyring(#[from] KeyError),
+    /// The condition of [`KeyRequest::UseAmong`] does not hold.
+    #[error("it has a key that this rotation does not know, so somebody else changes the keys too")]
+    Overtaken,
 }
 
 const INSTALL: &str = "_serf_install-key";
@@ -24,19 +40,41 @@ const REMOVE: &str = "_serf_remove-key";
 const LIST: &str = "_serf_list-keys";
 
 impl KeyRequest {
+    /// Changes a keyring as the request says. To repeat that changes nothing.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the member must refuse the request. The keyring is unchanged then.
+    pub fn apply(&self, ring: &mut Keyring) -> Result<(), KeyRefusal> {
+        match self {
+            Self::Install(key) => ring.add(key.clone())?,
+            Self::UseAmong(_, known)
+                if ring.iter().any(|it| !known.contains(&it.fingerprint())) =>
+            {
+                return Err(KeyRefusal::Overtaken);
+            }
+            Self::Use(key) | Self::UseAmong(key, _) => ring.use_key(key)?,
+            Self::Remove(key) => ring.remove(key)?,
+            Self::List => {}
+        }
+        Ok(())
+    }
+
     /// Reads the name and the payload of a query. Returns `None` for another query, and an error for one
     /// with an invalid key.
     #[doc(hidden)]
     #[must_use]
     pub fn decode(name: &str, payload: &[u8]) -> Option<Result<Self, &'static str>> {
-        let change = match name {
-            INSTALL => Self::Install,
-            USE => Self::Use,
-            REMOVE => Self::Remove,
-            LIST => return Some(Ok(Self::List)),
+        let request = match name {
+            INSTALL => fields(payload).map(|(key, _)| Self::Install(key)),
+            USE => fields(payload).map(|(key, known)| {
+                if known.is_empty() { Self::Use(key) } else { Self::UseAmong(key, known) }
+            }),
+            REMOVE => fields(payload).map(|(key, _)| Self::Remove(key)),
+            LIST => Some(Self::List),
             _ => return None,
         };
-        Some(key(payload).map(change).ok_or("the key must have 16, 24 or 32 bytes"))
+        Some(request.ok_or("the key must have 16, 24 or 32 bytes"))
     }
 
     /// Returns the name and the payload of the query.
@@ -45,12 +83,19 @@ impl KeyRequest {
     pub fn encode(&self) -> (&'static str, Vec<u8>) {
         let (name, key) = match self {
             Self::Install(key) => (INSTALL, key.as_bytes()),
-            Self::Use(key) => (USE, key.as_bytes()),
+            Self::Use(key) | Self::UseAmong(key, _) => (USE, key.as_bytes()),
             Self::Remove(key) => (REMOVE, key.as_bytes()),
             Self::List => (LIST, &[][..]),
         };
         let mut payload = vec![kind::KEY_REQUEST];
-        Writer::new(&mut payload).map(1).str("Key").bytes(key);
+        let mut writer = Writer::new(&mut payload);
+        if let Self::UseAmong(_, known) = self {
+            let known = Vec::from_iter(known.iter().flat_map(|it| it.to_be_bytes()));
+            writer.map(2).str("Among").bytes(&known);
+        } else {
+            writer.map(1);
+        }
+        writer.str("Key").bytes(key);
         (name, payload)
     }
 }
@@ -73,16 +118,20 @@ pub fn may_have_keys(message: &[u8]) -> bool {
     }
 }
 
-fn key(payload: &[u8]) -> Option<Key> {
-    let (mut reader, mut key) = (Reader::new(payload.strip_prefix(&[kind::KEY_REQUEST])?), &[][..]);
+/// Returns the key of a request, and the fingerprints of its condition.
+fn fields(payload: &[u8]) -> Option<(Key, Vec<u32>)> {
+    let mut reader = Reader::new(payload.strip_prefix(&[kind::KEY_REQUEST])?);
+    let (mut key, mut known) = (&[][..], &[][..]);
     let read = reader.structure(&["Key"], |reader, field| -> Result<(), ReadError> {
         match field {
             b"Key" => key = reader.bytes()?,
+            b"Among" => known = reader.bytes()?,
             _ => reader.skip()?,
         }
         Ok(())
     });
-    Key::from_bytes(key).ok().filter(|_| read.is_ok())
+    let known = known.as_chunks().0.iter().copied().map(u32::from_be_bytes).collect();
+    Some((read.ok().and_then(|()| Key::from_bytes(key).ok())?, known))
 }
 
 /// The answer to a [`KeyRequest`].

@@ -39,7 +39,7 @@ mod window;
 pub use coordinate::Coordinate;
 pub use filter::Pattern;
 pub use heard::{Heard, Packets, Query, TooLong, UserEvent};
-pub use keys::{KeyAnswer, KeyRequest, may_have_keys};
+pub use keys::{KeyAnswer, KeyRefusal, KeyRequest, may_have_keys};
 pub use machine::{Counters, INTERNAL, Question, Reaction, Reply, Serf};
 pub use peers::is_agent;
 pub use rotation::{Rotation, Step};

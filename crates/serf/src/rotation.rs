@@ -50,7 +50,8 @@ impl Rotation {
         } else if rings.iter().any(|ring| !ring.contains(&self.new)) {
             Step::Send(KeyRequest::Install(self.new.clone()))
         } else if rings.iter().any(|ring| ring.first() != Some(&self.new)) {
-            Step::Send(KeyRequest::Use(self.new.clone()))
+            let known = old.iter().chain([&self.new]).map(Key::fingerprint).collect();
+            Step::Send(KeyRequest::UseAmong(self.new.clone(), known))
         } else {
             others.pop().map_or(Step::Done, |key| Step::Send(KeyRequest::Remove(key)))
         }

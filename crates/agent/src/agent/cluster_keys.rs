@@ -89,9 +89,9 @@ async fn run(
     let error = loop {
         let (step, key, members) = match rotation.next().await {
             Ok(Some((KeyRequest::Install(key), members))) => ("install", key, members),
-            Ok(Some((KeyRequest::Use(key), members))) => ("use", key, members),
+            Ok(Some((KeyRequest::UseAmong(key, _), members))) => ("use", key, members),
             Ok(Some((KeyRequest::Remove(key), members))) => ("remove", key, members),
-            Ok(Some((KeyRequest::List, _))) => continue,
+            Ok(Some(_)) => continue,
             ended => break ended.err().map(|error| error.to_string()),
         };
         last.members = members;

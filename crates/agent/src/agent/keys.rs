@@ -2,8 +2,6 @@
 
 use std::sync::Arc;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use mingle::serf::{KeyReport, KeyRequest};
 use mingle::{Item, Key, Keyring};
 use tracing::{info, warn};
@@ -40,7 +38,8 @@ pub(crate) async fn view(agent: &Agent) -> KeysView {
 /// agree.
 pub(crate) async fn change(agent: &Arc<Agent>, request: KeysRequest) -> Result<KeysView, Error> {
     let changed = Arc::clone(agent);
-    let changing = tokio::spawn(async move { apply(&changed, &request).await });
+    let changing =
+        tokio::spawn(async move { apply(&changed, &resolve(&changed, &request)?).await });
     changing.await.expect("changing keys does not panic")?;
     Ok(view(agent).await)
 }
@@ -70,16 +69,11 @@ pub(super) fn answer_members(agent: Arc<Agent>) -> impl Future<Output = ()> {
 }
 
 async fn carry_out(agent: &Agent, request: &KeyRequest) -> Result<KeyReport, Failure> {
-    let (held, text) = (agent.cluster.list_keys(), |key: &Key| STANDARD.encode(key.as_bytes()));
-    match request {
-        _ if held.is_empty() => return Err(unencrypted()),
-        KeyRequest::Install(key) => apply(agent, &KeysRequest::Install(text(key))).await?,
-        KeyRequest::Use(key) => apply(agent, &KeysRequest::Use(text(key))).await?,
-        KeyRequest::Remove(key) if held.contains(key) => {
-            apply(agent, &KeysRequest::Remove(text(key))).await?;
-        }
-        // An operator repeats a removal that has failed on another member.
-        KeyRequest::Remove(_) | KeyRequest::List => {}
+    let held = agent.cluster.list_keys();
+    if held.is_empty() {
+        return Err(unencrypted());
+    } else if *request != KeyRequest::List {
+        apply(agent, request).await?;
     }
     let warning = match agent.changing.lock().await.key_source {
         KeySource::KeyringFile(_) => None,
@@ -101,28 +95,30 @@ pub(super) fn unencrypted() -> Failure {
     )
 }
 
-async fn apply(agent: &Agent, request: &KeysRequest) -> Result<(), Failure> {
+/// Finds the key that a client means.
+fn resolve(agent: &Agent, request: &KeysRequest) -> Result<KeyRequest, Failure> {
     check(request)?;
-    let changing = agent.changing.lock().await;
-    let held = Keyring::new(agent.cluster.list_keys());
-    let (mut ring, all) = (held.clone(), agent.cluster.list_keys());
-    if ring.is_empty() {
-        return Err(unencrypted());
+    let held = agent.cluster.list_keys();
+    match request {
+        _ if held.is_empty() => Err(unencrypted()),
+        KeysRequest::Install(text) => keys::given(text).map(KeyRequest::Install),
+        KeysRequest::Use(text) => find(&held, text).map(KeyRequest::Use),
+        KeysRequest::Remove(text) => find(&held, text).map(KeyRequest::Remove),
     }
+}
+
+async fn apply(agent: &Agent, request: &KeyRequest) -> Result<(), Failure> {
+    let changing = agent.changing.lock().await;
     if let KeySource::PassphraseFile(_) = changing.key_source {
         return Err(Failure::Failed(PASSPHRASE.to_owned()));
     }
-    let result = match request {
-        KeysRequest::Install(text) => {
-            let key = keys::given(text)?;
-            // The agent would not start again with such a key in its file.
-            agent.ciphers.check(&key).map_err(|error| Failure::Invalid(error.to_string()))?;
-            ring.add(key)
-        }
-        KeysRequest::Use(text) => ring.use_key(&find(&all, text)?),
-        KeysRequest::Remove(text) => ring.remove(&find(&all, text)?),
-    };
-    result.map_err(|error| Failure::Failed(error.to_string()))?;
+    if let KeyRequest::Install(key) = request {
+        // The agent would not start again with such a key in its file.
+        agent.ciphers.check(key).map_err(|error| Failure::Invalid(error.to_string()))?;
+    }
+    let held = Keyring::new(agent.cluster.list_keys());
+    let mut ring = held.clone();
+    request.apply(&mut ring).map_err(|error| Failure::Failed(error.to_string()))?;
     if let KeySource::KeyringFile(path) = changing.key_source.clone() {
         let new = ring.clone();
         let writing = tokio::task::spawn_blocking(move || keys::replace(&path, &held, &new));

@@ -72,8 +72,8 @@ impl Serf {
 
     /// Subscribes to the requests of `mingle keys` and `serf keys`. Without a subscriber, those fail for this node.
     ///
-    /// Any member can send them. Store a change before you apply it with
-    /// [`Cluster::set_keyring`](crate::Cluster::set_keyring) and answer.
+    /// Any member can send them. Change a copy of the keyring with [`KeyRequest::apply`], store that, pass it to
+    /// [`Cluster::set_keyring`](crate::Cluster::set_keyring), and answer.
     #[must_use]
     pub fn key_queries(&self) -> Listener<KeyQuery> {
         self.listener(self.0.core.keys.subscribe())

@@ -81,7 +81,7 @@ pub use handle::{Listener, Serf};
 pub use keys::{KeyQuery, KeyReport, KeyReports};
 pub use mingle_proto::Rules;
 pub use mingle_serf::{
-    Clocks, Coordinate, INTERNAL, KeyRequest, Pattern, Snapshot, UserEvent, is_agent,
+    Clocks, Coordinate, INTERNAL, KeyRefusal, KeyRequest, Pattern, Snapshot, UserEvent, is_agent,
 };
 pub use mingle_wire::{Capabilities, Delegate, Mark, Versions};
 pub use query::Query;

@@ -202,12 +202,7 @@ async fn rotate_among(count: u16) -> Duration {
         tokio::spawn(async move {
             while let Some(Item::Item(query)) = queries.next().await {
                 let mut ring = Keyring::new(node.list_keys());
-                match query.request() {
-                    KeyRequest::Install(key) => ring.add(key.clone()).unwrap(),
-                    KeyRequest::Use(key) => ring.use_key(key).unwrap(),
-                    KeyRequest::Remove(key) => ring.remove(key).unwrap(),
-                    KeyRequest::List => {}
-                }
+                query.request().apply(&mut ring).unwrap();
                 node.set_keyring(ring).unwrap();
                 query.answer(&Ok(KeyReport { keys: node.list_keys(), warning: None }));
             }
@@ -222,9 +217,8 @@ async fn rotate_among(count: u16) -> Duration {
     tokio::time::timeout(10 * DEADLINE, met).await.unwrap();
     let (start, mut rotation) =
         (std::time::Instant::now(), Serf::open(&nodes[0]).rotate(new.clone()));
-    for expected in
-        [KeyRequest::Install(new.clone()), KeyRequest::Use(new.clone()), KeyRequest::Remove(old)]
-    {
+    let using = KeyRequest::UseAmong(new.clone(), vec![old.fingerprint(), new.fingerprint()]);
+    for expected in [KeyRequest::Install(new.clone()), using, KeyRequest::Remove(old)] {
         assert_eq!(
             rotation.next().await,
             Ok(Some((expected, nodes.len()))),

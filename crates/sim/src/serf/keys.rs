@@ -1,4 +1,4 @@
-//! Members rotate the keys, several at once, and are killed at any point.
+//! Members rotate the keys, several at once, and are paused or killed at any point.
 
 use std::collections::BTreeMap;
 
@@ -8,9 +8,9 @@ use mingle_wire::{Key, Keyring};
 use crate::rng::Rng;
 use crate::swarm::{Trouble, trouble};
 
-/// The least and the most milliseconds for a message. With these, no rotation can take all its steps while
-/// another one takes one, which the manual excludes too.
+/// The least and the most milliseconds for a message, and for one of a member that is paused.
 const DELAY: (u64, u64) = (10, 20);
+const PAUSE: (u64, u64) = (20, 400);
 const ROTATIONS: u8 = 8;
 
 enum Happening {
@@ -94,9 +94,10 @@ impl World {
                     story.push(format!(
                         "{at} ms: n{member} gets {request:?} of rotation {rotation}"
                     ));
-                    let answer = apply(&mut self.rings[member], request);
+                    let ring = &mut self.rings[member];
+                    let answer = request.apply(ring).ok().map(|()| ring.iter().cloned().collect());
                     self.check()?;
-                    let after = self.rng.within(DELAY.0, DELAY.1);
+                    let after = self.delay();
                     self.plan(after, rotation, Happening::Answer(answer));
                 }
                 Happening::Answer(Some(keys)) => self.take(rotation, keys),
@@ -126,9 +127,14 @@ impl World {
 
     fn send(&mut self, rotation: u8, request: &KeyRequest) {
         for member in 0..self.rings.len() {
-            let after = self.rng.within(DELAY.0, DELAY.1);
+            let after = self.delay();
             self.plan(after, rotation, Happening::Request(member, request.clone()));
         }
+    }
+
+    fn delay(&mut self) -> u64 {
+        let (least, most) = if self.rng.below(30) == 0 { PAUSE } else { DELAY };
+        self.rng.within(least, most)
     }
 
     fn plan(&mut self, after: u64, rotation: u8, happening: Happening) {
@@ -146,14 +152,4 @@ impl World {
         }
         Ok(())
     }
-}
-
-fn apply(ring: &mut Keyring, request: KeyRequest) -> Option<Vec<Key>> {
-    match request {
-        KeyRequest::Install(key) => ring.add(key).ok()?,
-        KeyRequest::Use(key) => ring.use_key(&key).ok()?,
-        KeyRequest::Remove(key) if ring.iter().any(|it| *it == key) => ring.remove(&key).ok()?,
-        KeyRequest::Remove(_) | KeyRequest::List => {}
-    }
-    Some(ring.iter().cloned().collect())
 }
