@@ -130,6 +130,26 @@ fn a_query_ends_when_the_last_member_has_answered() {
     assert!(run_refused(&args, 1).contains("no live member matches"));
 }
 
+#[test]
+fn a_handler_without_output_hides_neither_the_answer_nor_the_failure_of_another() {
+    let folder = tempfile::tempdir().unwrap();
+    let pid = format!("{}/$MINGLE_QUERY_NAME", folder.path().display());
+    let later = format!("until [ -s {pid} ] && ! kill -0 $(cat {pid}) 2>&-; do sleep 0.1; done");
+    let handlers = [
+        format!("--on=query=echo $$ > {pid}"),
+        format!("--on=query:good={later}; echo real"),
+        format!("--on=query:bad={later}; exit 3"),
+        "--on=query:quiet=true".to_owned(),
+    ];
+    let agent = Agent::start("a", &handlers.each_ref().map(String::as_str));
+    for (name, outcome, payload) in
+        [("good", "answered", "real\n"), ("bad", "failed", ""), ("quiet", "answered", "")]
+    {
+        let answer = query(&agent.http, &[name]).1.remove(0);
+        assert_eq!([&answer["outcome"], &answer["payload"]], [outcome, payload], "{answer}");
+    }
+}
+
 fn run_refused_after_output(args: &[&str]) -> String {
     sentence(args, &mingle(args).output().unwrap(), 1)
 }

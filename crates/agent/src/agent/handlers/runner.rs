@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use mingle::serf::is_agent;
 use tokio::task::JoinSet;
 use tracing::{debug, warn};
 
@@ -90,7 +91,11 @@ impl Runner {
         }
         let limit = self.time_limit.min(query.call.time_left());
         let (Output { bytes, dropped }, failure) = self.run(&occasion, limit).await;
+        let asker = || self.handlers.cluster.member(query.call.from());
         match failure {
+            None if bytes.is_empty() && !query.note_silence() => {}
+            // Serf's users expect no answer from a handler without output.
+            None if bytes.is_empty() && asker().is_some_and(|it| is_agent(it.versions())) => {}
             // It fails if another listener was faster.
             None => drop(query.answer(bytes, dropped)),
             Some(reason) => query.fail_with(reason, bytes, dropped),

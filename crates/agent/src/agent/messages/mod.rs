@@ -158,6 +158,9 @@ impl Messages {
     fn pass_on(&self, notice: &Notice) -> usize {
         let (handlers, mut clients) = (lock(&self.handlers), lock(&self.clients));
         clients.retain(|client| !client.queue.is_closed());
+        if let Notice::Query(query) = notice {
+            query.expect_handlers(handlers.iter().filter(|it| it.wants(notice)).count());
+        }
         let listeners = handlers.iter().chain(&*clients).filter(|listener| listener.wants(notice));
         let push = |listener: &Listener| {
             if !listener.queue.push(notice.clone())

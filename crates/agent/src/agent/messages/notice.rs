@@ -1,4 +1,4 @@
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use mingle::serf::{Query, UserEvent};
@@ -67,13 +67,27 @@ pub(crate) struct ReceivedQuery {
     pub(crate) call: Arc<Query>,
     /// `true` once it has an answer, or needs none.
     is_answered: AtomicBool,
+    /// The number of its handlers that have not ended in silence.
+    handlers: AtomicUsize,
     /// The reason, the output and the bytes cut off from it, of the first listener that failed.
     failure: Mutex<Option<(String, Vec<u8>, u64)>>,
 }
 
 impl ReceivedQuery {
     pub(super) fn new(id: u64, call: Arc<Query>) -> Self {
-        Self { id, call, is_answered: AtomicBool::new(false), failure: Mutex::default() }
+        let (is_answered, handlers, failure) = Default::default();
+        Self { id, call, is_answered, handlers, failure }
+    }
+
+    /// Notes how many handlers will run for it.
+    pub(super) fn expect_handlers(&self, count: usize) {
+        self.handlers.store(count, Ordering::Relaxed);
+    }
+
+    /// Notes that a handler has succeeded without output. Returns `true` if all handlers have. Until then, an
+    /// empty answer would hide the answer or the failure of another one.
+    pub(crate) fn note_silence(&self) -> bool {
+        self.handlers.fetch_sub(1, Ordering::Relaxed) == 1
     }
 
     /// Lets the asking member know that nothing listens.
