@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 
 use super::machines::Machine;
 use super::timeouts;
@@ -11,9 +11,16 @@ use crate::peers::{Key, Process, SerfVersion, mingle_program, run_to_end};
 use crate::poll::{Attempt, wait_until};
 
 fn has(output: Result<String>, expected: &str) -> Result<()> {
-    let text = output.unwrap_or_else(|error| format!("failed: {error:#}"));
+    let text = output?;
     ensure!(text.contains(expected), "{expected:?} is not in {text:?}");
     Ok(())
+}
+
+fn fails_with(output: Result<String>, expected: &str) -> Result<()> {
+    match output {
+        Ok(text) => bail!("expected the failure {expected:?}, but got {text:?}"),
+        Err(error) => has(Ok(format!("{error:#}")), expected),
+    }
 }
 
 fn will_have(expected: &str, output: impl Fn() -> Result<String>) -> Result<()> {
@@ -41,7 +48,7 @@ pub(super) fn every_command(context: &Context) -> Result<()> {
         serf.process()?.kill()?;
         one.wait_for(1, "failed")?;
         will_have(&serf.name, || Ok(one.read("failed")))?;
-        has(one.mingle(&["keys", "rotate"]), "could lock members out")?;
+        fails_with(one.mingle(&["keys", "rotate"]), "could lock members out")?;
         one.serf("force-leave", &[&serf.name])?;
         has(other.serf("leave", &[]), "Graceful leave complete")?;
         one.wait_for(2, "left")?;
@@ -71,7 +78,7 @@ fn of_serf(context: &Context, here: &Machine, [mingle, serf]: [&Machine; 2]) -> 
         here.serf("members", &["-detailed", "-tag", r"role=web-m\d", "-name", name]),
         "Protocol Version: 5",
     )?;
-    has(here.serf("members", &["-name", "("]), "not a regular expression")?;
+    fails_with(here.serf("members", &["-name", "("]), "not a regular expression")?;
     // The monitor starts in the background, so it may miss the first events.
     will_have("user", || {
         here.serf("event", &["-coalesce=false", "watched"]).and_then(|_| monitor.log())
@@ -84,7 +91,8 @@ fn of_serf(context: &Context, here: &Machine, [mingle, serf]: [&Machine; 2]) -> 
     for machine in [here, mingle, serf] {
         will_have(&format!("burst-{name}"), || Ok(machine.read("events")))?;
     }
-    has(here.serf("event", &["long", &"x".repeat(600)]), "Serf agents take 512")?;
+    fails_with(here.serf("event", &["long", &"x".repeat(600)]), "Serf agents take 512")?;
+    fails_with(here.serf("query", &["who", &"x".repeat(1000)]), "Serf agents take 1024")?;
     here.ask(&[], &[here, mingle, serf])?;
     here.ask(&["-node", &serf.name, "-relay-factor=2"], &[serf])?;
     here.ask(&["-tag", &format!("role=b-{name}")], &[here])?;
@@ -96,16 +104,16 @@ fn of_serf(context: &Context, here: &Machine, [mingle, serf]: [&Machine; 2]) -> 
     for (verb, key) in [("-install", &new), ("-use", &new), ("-use", &old), ("-remove", &new)] {
         here.serf("keys", &[verb, key])?;
     }
-    has(here.serf("keys", &["-use", &new]), "3/3 nodes reported failure")?;
+    fails_with(here.serf("keys", &["-use", &new]), "3/3 nodes reported failure")?;
     has(here.serf("keys", &["-list"]), &format!("{old}  [3/3]"))
 }
 
 fn of_mingle(here: &Machine, serf: &Machine) -> Result<()> {
     has(here.mingle(&["event", "deploy"]), "gossiped to 1 Serf agent")?;
     will_have("deploy", || Ok(serf.read("events")))?;
-    has(here.mingle(&["event", "filtered", "--node", &serf.name]), "did not confirm")?;
+    fails_with(here.mingle(&["event", "filtered", "--node", &serf.name]), "did not confirm")?;
     has(here.mingle(&["query", "who"]), &format!("{0}: {0}", serf.name))?;
-    has(here.mingle(&["query", "other", "--timeout=500ms"]), "no member listens")?;
+    fails_with(here.mingle(&["query", "other", "--timeout=500ms"]), "no member listens")?;
     has(here.mingle(&["reachability"]), "reached 3 of 3")?;
     will_have(" ms between", || here.mingle(&["rtt", &serf.name, "m1"]))?;
     serf.serf("keys", &["-install", &Key::of_32_bytes(3).to_base64()])?;

@@ -84,6 +84,9 @@ pub(super) async fn query(agent: Arc<Agent>, body: Body, records: Replies) -> Re
             Some(query.within(within).relays(body.relay_factor).await?)
         }
     };
+    if let Some(error) = responses.as_ref().and_then(Responses::refusal) {
+        return Err(Error::invalid(format!("the query was not sent: {}", error.reason())));
+    }
     let mut records = Records { replies: records, sent: 0 };
     Ok(Box::pin(async move {
         if let Some(responses) = responses {
@@ -102,9 +105,6 @@ pub(super) async fn query(agent: Arc<Agent>, body: Body, records: Replies) -> Re
 async fn forward(mut responses: Responses, wants_acks: bool, records: &mut Records) {
     let mut acked = BTreeSet::new();
     while let Some(Answer { member, result, .. }) = responses.next().await {
-        if let Err(CallError::NotSent { why: why @ NotSent::TooLongForSerf { .. }, .. }) = &result {
-            warn!(target: TARGET, member = &*member, %why, "a query was not sent");
-        }
         if wants_acks && result.is_ok() && acked.insert(Arc::clone(&member)) {
             records.send("ack", &member, None).await;
         }

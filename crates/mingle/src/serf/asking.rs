@@ -159,7 +159,7 @@ pub enum Response {
     },
     /// Nothing on the member listens to queries with this name.
     Unheard,
-    /// A Serf agent has not answered in time. It has no handler, or that has failed or written nothing.
+    /// A Serf agent has not answered in time. It has no handler, or that has failed, or written nothing or too much.
     Silent,
 }
 
@@ -174,6 +174,13 @@ pub struct Responses {
 }
 
 impl Responses {
+    /// Returns the reason why the Serf agents cannot be asked, if it is among the next responses. Drop the
+    /// responses then if no member may get the query.
+    #[must_use]
+    pub fn refusal(&self) -> Option<&CallError> {
+        self.ready.front()?.result.as_ref().err()
+    }
+
     /// Waits for the next response. Returns `None` after the last one of all members. Dropping the future loses
     /// nothing.
     pub async fn next(&mut self) -> Option<Answer<Response>> {

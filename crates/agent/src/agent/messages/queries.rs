@@ -113,7 +113,8 @@ async fn next_answer(responses: &mut Responses) -> Option<AnswerView> {
             },
             Ok(Response::Unheard) => unheard("nothing there listens to this query"),
             Ok(Response::Silent) => unheard(
-                "this Serf agent got the query, but has no handler that answered it in time",
+                "this Serf agent got the query but sent no answer; it has no handler, or that was \
+                 silent or late, failed, or wrote more than about 980 bytes",
             ),
             Ok(_) => continue,
             Err(error @ CallError::NotSent { why: NotSent::Unsupported, .. }) => {
