@@ -130,7 +130,9 @@ fn an_answer_fills_the_limit_of_serf_and_no_more() {
     let (keys, reason) = ("k".repeat(44), "ü".repeat(999));
     for count in [0, 1, 12, 99] {
         let answer = KeyAnswer { is_done: true, message: &reason, keys: vec![&keys; count] };
-        assert!(answer.encode().len() <= query.room());
+        let bytes = answer.encode(query.room());
+        let cut = KeyAnswer::decode(&bytes).unwrap();
+        assert!(bytes.len() <= query.room() && cut.is_truncated() == (count > 0));
     }
 }
 
@@ -167,11 +169,11 @@ fn requests_about_keys_decode_and_their_answers_have_the_bytes_of_an_agent() {
         ("keyresponse-error.bin", false, "Keyring is empty (encryption not enabled)", vec![]),
     ] {
         let (answer, response) = (KeyAnswer { is_done, message, keys }, captured(file));
-        assert_eq!(answer.encode(), asked_for(&response).1, "{file}");
+        assert_eq!(answer.encode(900), asked_for(&response).1, "{file}");
         let to = SocketAddr::from(([127, 0, 0, 1], 1)).into();
         let relayed = Relay { to, name: "a", response: &response }.encode();
         assert!(crate::may_have_keys(&response) && crate::may_have_keys(&relayed));
-        assert!(KeyAnswer::decode(&answer.encode()) == Some(answer.clone()), "{file}");
+        assert!(KeyAnswer::decode(&answer.encode(900)) == Some(answer.clone()), "{file}");
     }
 }
 

@@ -146,22 +146,34 @@ pub struct KeyAnswer<'a> {
     pub keys: Vec<&'a str>,
 }
 
-/// The most keys, and the most bytes of a message, that fit into an answer beside any name of a member.
-const MAX_KEYS: usize = 11;
-const MAX_MESSAGE: usize = 560;
-const MIN_MESSAGE: usize = 24;
-/// The most keys to read. Serf's limit of 1,024 bytes leaves room for fewer.
-const MAX_READ: u32 = 64;
+/// The beginning of Serf's message for a list that does not fit into an answer.
+const TRUNCATED: &str = "truncated key list response";
 
 impl<'a> KeyAnswer<'a> {
-    /// Returns the payload of the answer. It is cut so that it fits.
+    /// Returns `true` if the member has more keys than these.
     #[must_use]
-    pub fn encode(&self) -> Vec<u8> {
-        let keys = &self.keys[..self.keys.len().min(MAX_KEYS)];
-        let message =
-            if keys.len() < self.keys.len() { "the list is truncated" } else { self.message };
-        let room = MAX_MESSAGE
-            - keys.iter().chain(keys.first()).map(|key| key.len()).sum::<usize>().min(MAX_MESSAGE);
+    pub fn is_truncated(&self) -> bool {
+        self.message.starts_with(TRUNCATED)
+    }
+
+    /// Returns the payload of the answer. It drops keys or the end of the message to fit into `room` bytes.
+    #[must_use]
+    pub fn encode(&self, room: usize) -> Vec<u8> {
+        let (mut keys, mut message) = (&self.keys[..], self.message);
+        loop {
+            let bytes = Self::write(self.is_done, message, keys);
+            match (bytes.len().saturating_sub(room), keys) {
+                (1.., [first @ .., _]) => (keys, message) = (first, TRUNCATED),
+                (excess @ 1.., []) if !message.is_empty() => {
+                    let end = message.len().saturating_sub(excess);
+                    message = &message[..message.floor_char_boundary(end)];
+                }
+                _ => return bytes,
+            }
+        }
+    }
+
+    fn write(is_done: bool, message: &str, keys: &[&str]) -> Vec<u8> {
         let mut bytes = vec![kind::KEY_RESPONSE];
         let mut writer = Writer::new(&mut bytes);
         writer.map(4).str("Keys");
@@ -169,12 +181,8 @@ impl<'a> KeyAnswer<'a> {
         for key in keys {
             writer.str(key);
         }
-        writer.str("Message").str(&message[..message.floor_char_boundary(room.max(MIN_MESSAGE))]);
-        writer
-            .str("PrimaryKey")
-            .str(keys.first().map_or("", |it| it))
-            .str("Result")
-            .bool(self.is_done);
+        writer.str("Message").str(message);
+        writer.str("PrimaryKey").str(keys.first().map_or("", |it| it)).str("Result").bool(is_done);
         bytes
     }
 
@@ -188,7 +196,8 @@ impl<'a> KeyAnswer<'a> {
                 b"Result" => answer.is_done = reader.bool()?,
                 b"Message" => answer.message = reader.str()?,
                 b"Keys" => {
-                    let count = Some(reader.array()?).filter(|&count| count <= MAX_READ);
+                    let count = usize::try_from(reader.array()?).ok();
+                    let count = count.filter(|&count| count <= Keyring::MAX_KEYS);
                     let each = 0..count.ok_or(ReadError::Type)?;
                     answer.keys = each.map(|_| reader.str()).collect::<Result<_, _>>()?;
                 }

@@ -14,6 +14,8 @@ pub struct Rotation {
     /// The keys in the first list.
     old: Option<Vec<Key>>,
     steps: usize,
+    is_installed: bool,
+    is_used: bool,
 }
 
 /// The next step of a [`Rotation`].
@@ -31,7 +33,13 @@ impl Rotation {
     /// Begins a rotation to a key that no member has.
     #[must_use]
     pub const fn new(new: Key) -> Self {
-        Self { new, old: None, steps: 0 }
+        Self { new, old: None, steps: 0, is_installed: false, is_used: false }
+    }
+
+    /// Returns the request to send if the rotation stops now, so that failed ones do not fill the keyrings.
+    #[must_use]
+    pub fn undo(&self) -> Option<KeyRequest> {
+        (self.is_installed && !self.is_used).then(|| KeyRequest::Remove(self.new.clone()))
     }
 
     /// Returns the next step. Each ring has the keys of one member, with the one that encrypts first.
@@ -48,8 +56,10 @@ impl Rotation {
         if self.steps > 2 * (old.len() + 3) || others.iter().any(|key| !old.contains(key)) {
             Step::Disturbed
         } else if rings.iter().any(|ring| !ring.contains(&self.new)) {
+            self.is_installed = true;
             Step::Send(KeyRequest::Install(self.new.clone()))
         } else if rings.iter().any(|ring| ring.first() != Some(&self.new)) {
+            self.is_used = true;
             let known = old.iter().chain([&self.new]).map(Key::fingerprint).collect();
             Step::Send(KeyRequest::UseAmong(self.new.clone(), known))
         } else {

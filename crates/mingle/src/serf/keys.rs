@@ -11,12 +11,16 @@ use mingle_wire::{Key, State};
 
 use super::{Listener, MessageError, Query, Response, Serf};
 use crate::history::member::Member;
-use crate::messaging::{Answer, CallError, Target};
+use crate::messaging::{Answer, CallError, NotSent, Target};
 use crate::queues::fanout::Queued;
 use crate::stats::Tally;
 
 /// The time for each of the two attempts. All requests can be repeated.
 const ATTEMPT: Duration = Duration::from_secs(5);
+
+const DEAD: &str = "it counts as dead; start it, or mark it as left with force-leave";
+/// The warning of a Serf agent whose list is incomplete.
+pub(super) const TOO_MANY: &str = "it has more keys than it can list; remove unused ones with \"mingle keys remove --everywhere\"";
 
 /// The state of a member that has carried out a [`KeyRequest`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -85,7 +89,7 @@ fn obstacle(member: &Member) -> Option<&'static str> {
     if member.has_withdrawn() {
         Some("it rests; wait until it is back")
     } else if member.state == State::Dead {
-        Some("it counts as dead; start it, or mark it as left with force-leave")
+        Some(DEAD)
     } else if member.state.is_live()
         && !is_agent(member.versions())
         && member.versions().dialect() < Some(2)
@@ -97,14 +101,20 @@ fn obstacle(member: &Member) -> Option<&'static str> {
 }
 
 fn report(result: Result<Response, CallError>) -> Result<KeyReport, String> {
-    let payload = match result.map_err(|error| error.reason())? {
+    let reason = |error| match error {
+        CallError::NotSent { why: NotSent::NoMember { .. }, .. } => DEAD.to_owned(),
+        error => error.reason(),
+    };
+    let payload = match result.map_err(reason)? {
         Response::Answered { payload, .. } => payload,
         Response::Failed { reason, .. } => return Err(reason),
         Response::Unheard => return Err("its program does not answer Serf::key_queries".to_owned()),
         Response::Acknowledged | Response::Silent => return Err("no answer in time".to_owned()),
     };
     let invalid = || "its answer is invalid".to_owned();
-    let KeyAnswer { is_done, message, keys } = KeyAnswer::decode(&payload).ok_or_else(invalid)?;
+    let answer = KeyAnswer::decode(&payload).ok_or_else(invalid)?;
+    let message = if answer.is_truncated() { TOO_MANY } else { answer.message };
+    let KeyAnswer { is_done, keys, .. } = answer;
     if !is_done {
         return Err(message.to_owned());
     }
@@ -158,5 +168,5 @@ fn answer(query: &Query, result: &Result<KeyReport, String>) {
         Err(why) => why,
     };
     let keys = keys.iter().map(String::as_str).collect();
-    let _ = query.answer(KeyAnswer { is_done: result.is_ok(), message, keys }.encode());
+    let _ = query.answer(KeyAnswer { is_done: result.is_ok(), message, keys }.encode(query.room()));
 }

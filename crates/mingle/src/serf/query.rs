@@ -85,7 +85,15 @@ impl Query {
         }
     }
 
-    /// Sends the answer. It is cut after 64 KiB, or after about 950 bytes for a Serf agent.
+    /// Returns the most bytes of an answer.
+    pub(super) fn room(&self) -> usize {
+        match &self.asker {
+            Asker::Member(_) => MAX_PAYLOAD,
+            Asker::Agent { query, .. } => query.room(),
+        }
+    }
+
+    /// Sends the answer. It is cut after 64 KiB, or after about 980 bytes for a Serf agent.
     ///
     /// # Errors
     ///

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use mingle_serf::{KeyRequest, Step};
 use mingle_wire::Key;
 
+use super::keys::TOO_MANY;
 use super::{KeyReport, Serf};
 
 impl Serf {
@@ -80,8 +81,17 @@ impl Rotation {
     ///
     /// # Errors
     ///
-    /// Fails if it is not safe to go on.
+    /// Fails if it is not safe to go on. If no member uses the new key yet, it is removed again.
     pub async fn next(&mut self) -> Result<Option<(KeyRequest, usize)>, RotationError> {
+        let result = self.step().await;
+        if let Some(undo) = self.steps.undo().filter(|_| result.is_err()) {
+            // A member that misses this only keeps a spare key.
+            let _ = self.serf.keys_of(&undo, |name| !self.failed.contains(name)).await;
+        }
+        result
+    }
+
+    async fn step(&mut self) -> Result<Option<(KeyRequest, usize)>, RotationError> {
         let rings = self.send(&KeyRequest::List).await?;
         match self.steps.next(&rings) {
             Step::Send(request) => {
@@ -112,7 +122,8 @@ impl Rotation {
             }
         }
         let has_failed_here = self.failed.contains(self.serf.0.core.cluster.name());
-        if has_failed_here || !(self.is_urgent || self.missing.is_empty()) {
+        let is_blind = self.missing.values().any(|why| why == TOO_MANY);
+        if has_failed_here || is_blind || !(self.is_urgent || self.missing.is_empty()) {
             return Err(RotationError::Members);
         }
         Ok(done)

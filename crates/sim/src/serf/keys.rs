@@ -101,7 +101,7 @@ impl World {
                     self.plan(after, rotation, Happening::Answer(answer));
                 }
                 Happening::Answer(Some(keys)) => self.take(rotation, keys),
-                Happening::Answer(None) => drop(self.running.remove(&rotation)),
+                Happening::Answer(None) => self.stop(rotation),
             }
         }
         Ok(())
@@ -120,8 +120,16 @@ impl World {
         } else {
             running.steps.next(&rings)
         };
-        if let Step::Send(request) = step {
-            self.send(rotation, &request);
+        match step {
+            Step::Send(request) => self.send(rotation, &request),
+            Step::Disturbed => self.stop(rotation),
+            Step::Done => {}
+        }
+    }
+
+    fn stop(&mut self, rotation: u8) {
+        if let Some(undo) = self.running.remove(&rotation).and_then(|it| it.steps.undo()) {
+            self.send(rotation, &undo);
         }
     }
 

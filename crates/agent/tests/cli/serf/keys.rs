@@ -72,6 +72,35 @@ fn a_rotation_changes_nothing_if_a_member_could_not_save_the_key() {
 }
 
 #[test]
+fn a_failed_rotation_takes_its_key_back_and_a_later_one_removes_many() {
+    let rings = Rings::new();
+    let [a, _b, _c] = rings.start();
+    let file = std::fs::read_to_string(&rings.files[2]).unwrap();
+    write_secret(rings.files[2].as_ref(), &format!("[{:?}]", run_fine(&["keygen"]).trim()));
+    assert!(failed(&a, &["keys", "rotate"]).contains("has other keys than the agent"));
+    write_secret(rings.files[2].as_ref(), &file);
+    assert_eq!(rings.saved(), [[&*rings.key]; 3]);
+    for _ in 0..30 {
+        a.ask(&["keys", "install", run_fine(&["keygen"]).trim()]);
+    }
+    a.ask(&["keys", "rotate"]);
+    assert_eq!(rings.saved().map(|keys| keys.len()), [1; 3]);
+}
+
+#[test]
+fn a_member_that_was_locked_out_comes_back_with_a_copy_of_a_keyring_file() {
+    let rings = Rings::new();
+    let [a, _b, c] = rings.start();
+    c.pause();
+    a.wait_for_state("c", "dead");
+    a.ask(&["keys", "rotate", "--compromised"]);
+    c.signal("-CONT");
+    std::fs::copy(&rings.files[0], &rings.files[2]).unwrap();
+    c.ask(&["reload"]);
+    a.wait_for_state("c", "alive");
+}
+
+#[test]
 fn a_change_that_would_cut_members_off_is_refused_everywhere_and_warned_about_in_a_script() {
     let rings = Rings::new();
     let [a, _b, _c] = rings.start();
