@@ -51,7 +51,7 @@ pub enum NotSent {
     #[error("the member has too many messages to store another one; send it again later")]
     Busy,
     /// The time was over before the member's application could take the request.
-    #[error("there was not enough time; allow more with `within`")]
+    #[error("the member did not take it in time; check that it can be reached, or allow more time")]
     TimedOut,
     /// The message is too long.
     #[error("the message has {length} bytes, and at most {limit} are allowed; send it as a stream")]
