@@ -15,6 +15,7 @@
 //!
 //! The messages are those of Serf's protocol versions 2 to 5.
 
+mod awaited;
 mod budget;
 #[cfg(test)]
 mod captures;

@@ -1,7 +1,7 @@
 //! User events: stamps this node's, passes on those in Serf's gossip, and lets each reach the application once.
 //!
 //! An event of a mingle node can arrive twice: from its sender, and through Serf's gossip. The copy in the
-//! gossip has a mark, and is only passed on, because the other one has the sender and the order. Agents drop
+//! gossip has a mark, and waits for the other one, because that has the sender and the order. Agents drop
 //! the mark in push/pulls, so of those two forms the first one counts.
 
 use std::sync::Arc;
@@ -65,6 +65,7 @@ impl Serf {
         if event.is_gossiped {
             self.has_received = true;
             self.gossip(now, node, event.message());
+            self.awaited.cancel(&event);
             if self.events.set_run(event.time, event.message().identity(), false) {
                 return;
             }
@@ -91,8 +92,14 @@ impl Serf {
         match self.note_event(now, event) {
             Seen::Never => {
                 self.pass_on(now, node, payload);
-                if !event.is_marked && self.resumed.is_none_or(|run| event.time > run.event) {
-                    self.deliver_of_agent(now, event);
+                if self.resumed.is_some_and(|run| event.time <= run.event) {
+                    return;
+                }
+                if event.is_marked && event.name.len() + event.payload.len() <= MAX_LENGTH {
+                    self.awaited.hold(now, received(event));
+                    self.deliver_overdue(now);
+                } else {
+                    self.deliver_without_sender(now, received(event));
                 }
             }
             Seen::Before => {}
@@ -116,7 +123,7 @@ impl Serf {
         }
         for &event in events {
             if self.note_event(now, event) == Seen::Never && event.time >= first {
-                self.deliver_of_agent(now, event);
+                self.deliver_without_sender(now, received(event));
             }
         }
     }
@@ -130,11 +137,15 @@ impl Serf {
         seen
     }
 
-    fn deliver_of_agent(&mut self, now: Instant, message: EventMessage<'_>) {
-        let EventMessage { time, name, payload, may_coalesce, .. } = message;
-        self.events.set_run(time, message.identity(), true);
-        let event = UserEvent::new(String::from_utf8_lossy(name), payload);
-        self.deliver(now, UserEvent { time, may_coalesce, is_gossiped: true, ..event });
+    pub(super) fn deliver_overdue(&mut self, now: Instant) {
+        while let Some(event) = self.awaited.overdue(now) {
+            self.deliver_without_sender(now, event);
+        }
+    }
+
+    fn deliver_without_sender(&mut self, now: Instant, event: UserEvent) {
+        self.events.set_run(event.time, event.message().identity(), true);
+        self.deliver(now, event);
     }
 
     fn deliver(&mut self, now: Instant, event: UserEvent) {
@@ -162,4 +173,9 @@ impl Serf {
         }
         self.heard.push_back(Heard::Event(Arc::new(event)));
     }
+}
+
+fn received(EventMessage { time, name, payload, may_coalesce, .. }: EventMessage<'_>) -> UserEvent {
+    let event = UserEvent::new(String::from_utf8_lossy(name), payload);
+    UserEvent { time, may_coalesce, is_gossiped: true, ..event }
 }

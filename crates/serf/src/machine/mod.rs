@@ -16,6 +16,7 @@ use self::asking::Open;
 pub use self::asking::{Question, Reaction, Reply};
 use self::members::Own;
 pub use self::queries::INTERNAL;
+use crate::awaited::Awaited;
 use crate::budget::Budget;
 use crate::clock::{Clock, FAR_FUTURE};
 use crate::coalescer::Coalescer;
@@ -55,6 +56,7 @@ pub struct Serf {
     reported: Clocks,
     /// The time at which the recent events would have ended at the pace for agents.
     paced_until: Instant,
+    awaited: Awaited,
     coalescer: Coalescer,
     /// This node's queries by their ids.
     open: BTreeMap<u32, Open>,
@@ -128,6 +130,7 @@ impl Serf {
             run,
             reported: run,
             paced_until: Instant::ORIGIN,
+            awaited: Awaited::default(),
             coalescer: Coalescer::default(),
             open: BTreeMap::new(),
             replies: VecDeque::new(),
@@ -236,13 +239,15 @@ impl Serf {
         self.leavers.expire(now);
         self.send_own_intents(now, node);
         self.continue_asking(now, node);
+        self.deliver_overdue(now);
         self.release_if_due(now);
     }
 
     /// Returns when [`Serf::advance`] must be called next.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Instant> {
-        let dues = [self.own.due(), self.leavers.next_expiry(), self.coalescer.due()];
+        let dues =
+            [self.own.due(), self.leavers.next_expiry(), self.awaited.due(), self.coalescer.due()];
         dues.into_iter().flatten().chain(self.open.values().map(|open| open.due)).min()
     }
 

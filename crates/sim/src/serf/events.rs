@@ -40,8 +40,8 @@ pub(super) struct World {
     last_direct: BTreeMap<(usize, usize), Instant>,
     /// For each event, whether agents must get it too. Its name is its number.
     is_for_all: Vec<bool>,
-    /// The names of the events of mingle nodes.
-    of_mingle: BTreeSet<String>,
+    /// The direct copies that have arrived or will, each by its recipient and its name.
+    direct: BTreeSet<(usize, String)>,
     run: Vec<BTreeSet<usize>>,
     /// The last event of each sender on each member.
     latest: BTreeMap<(usize, String), usize>,
@@ -87,7 +87,7 @@ impl World {
             posted,
             last_direct,
             is_for_all,
-            of_mingle: BTreeSet::new(),
+            direct: BTreeSet::new(),
             run,
             latest,
             restarted,
@@ -129,7 +129,7 @@ impl World {
             let pause = self.rng.time_within(Duration::ZERO, Duration::from_millis(longest));
             self.wait(pause)?;
         }
-        self.wait(Duration::from_secs(10))?;
+        self.wait(Duration::from_secs(30))?;
         all.clone().chain(all).try_for_each(|member| self.exchange(member, agents[0]))?;
         self.conclude(&agents)
     }
@@ -168,8 +168,12 @@ impl World {
         };
         serf.send_event(self.now, node, &mut event, is_for_all).expect("it is short");
         event.from = Some(format!("n{from}").into());
-        self.of_mingle.insert(event.name.clone());
         for to in (0..self.members.len()).filter(|&to| to != from) {
+            // The sender takes the member for dead.
+            if is_for_all && self.rng.below(500) < self.loss {
+                continue;
+            }
+            self.direct.insert((to, event.name.clone()));
             let delay = self.rng.time_within(Duration::ZERO, Duration::from_millis(300));
             let last = self.last_direct.entry((from, to)).or_insert(self.now);
             *last = (self.now + delay).max(*last);
@@ -183,6 +187,7 @@ impl World {
         if let Member::Mingle { node, serf, stored } = &mut self.members[member] {
             **serf = Serf::new(node, *stored, 0);
             self.restarted.insert(member);
+            self.direct.retain(|(to, _)| *to != member);
             // The library asks the sender, and drops those.
             self.mail.retain(|_, (to, mail)| *to != member || matches!(mail, Mail::Packet(_)));
         }
@@ -259,7 +264,8 @@ impl World {
                 .for_each(|to| self.post(usize::from(to.port() - 1), &packets.payload));
         }
         events.iter().try_for_each(|event| {
-            if !is_exchange && event.from.is_none() && self.of_mingle.contains(&event.name) {
+            let has_direct = || self.direct.contains(&(member, event.name.clone()));
+            if !is_exchange && event.from.is_none() && has_direct() {
                 let what = format!("n{member} runs event {} without its sender", event.name);
                 return trouble("sender", what);
             }
