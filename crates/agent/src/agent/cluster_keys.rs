@@ -60,7 +60,7 @@ pub(crate) async fn change(
     Ok(after)
 }
 
-/// Starts a rotation, and returns its steps. It goes on if the caller stops reading them.
+/// Starts a rotation, and returns its steps. It stops if the caller drops them.
 pub(crate) fn rotate(
     agent: &Agent,
     is_compromised: bool,
@@ -87,7 +87,15 @@ async fn run(
     steps: mpsc::UnboundedSender<RotationStep>,
 ) {
     let error = loop {
-        let (step, key, members) = match rotation.next().await {
+        let next = tokio::select! {
+            biased;
+            () = steps.closed() => {
+                rotation.abort().await;
+                break Some("its client has gone; run it again".to_owned());
+            }
+            next = rotation.next() => next,
+        };
+        let (step, key, members) = match next {
             Ok(Some((KeyRequest::Install(key), members))) => ("install", key, members),
             Ok(Some((KeyRequest::UseAmong(key, _), members))) => ("use", key, members),
             Ok(Some((KeyRequest::Remove(key), members))) => ("remove", key, members),
@@ -109,8 +117,10 @@ async fn run(
     let missing = Vec::from_iter(last.missing.iter().map(|it| &it.name));
     if let Some(why) = &error {
         warn!(target: TARGET, why, ?missing, "the keys of the cluster were not replaced");
+    } else if missing.is_empty() {
+        info!(target: TARGET, key = last.key, "replaced the keys of the cluster");
     } else {
-        info!(target: TARGET, key = last.key, ?missing, "replaced the keys of the cluster");
+        warn!(target: TARGET, key = last.key, ?missing, "replaced the keys, and locked members out");
     }
     let step = if error.is_some() { "stopped" } else { "done" }.to_owned();
     let _ = steps.send(RotationStep { step, error, ..last });

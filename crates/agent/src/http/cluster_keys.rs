@@ -49,7 +49,7 @@ pub(super) async fn change(State(agent): AgentState, body: Body) -> Result<Respo
 /// - `still`: no step has ended for a second.
 /// - `end`: it follows the result, or the agent stops.
 ///
-/// The rotation goes on if the client disconnects. Fails with 409 if the agent does not encrypt.
+/// The rotation stops if the client disconnects. Fails with 409 if the agent does not encrypt.
 #[utoipa::path(
     post,
     path = "/v1/cluster/keys/rotate",

@@ -381,7 +381,8 @@ pub(crate) enum KeysCommand {
     ///
     /// It creates a key, installs it on all members, makes them use it, and removes the other keys. Each
     /// member saves each step in its keyring file first. The command stops and names the members that are
-    /// dead, do not answer or have no such file. Nobody is locked out if it stops or is killed; run it again.
+    /// dead, do not answer or have no such file. If it stops or is killed, run it again. Only --compromised
+    /// locks members out.
     ///
     /// The new key travels under the old one, so this does not lock out a thief who reads the traffic.
     #[command(after_help = "Example:\n  mingle keys rotate")]

@@ -81,14 +81,21 @@ impl Rotation {
     ///
     /// # Errors
     ///
-    /// Fails if it is not safe to go on. If no member uses the new key yet, it is removed again.
+    /// Fails if it is not safe to go on. It has called [`Rotation::abort`] then.
     pub async fn next(&mut self) -> Result<Option<(KeyRequest, usize)>, RotationError> {
         let result = self.step().await;
-        if let Some(undo) = self.steps.undo().filter(|_| result.is_err()) {
+        if result.is_err() {
+            self.abort().await;
+        }
+        result
+    }
+
+    /// Removes the new key again, unless a member may use it. Call it if you stop before the end.
+    pub async fn abort(&self) {
+        if let Some(undo) = self.steps.undo() {
             // A member that misses this only keeps a spare key.
             let _ = self.serf.keys_of(&undo, |name| !self.failed.contains(name)).await;
         }
-        result
     }
 
     async fn step(&mut self) -> Result<Option<(KeyRequest, usize)>, RotationError> {

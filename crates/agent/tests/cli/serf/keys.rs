@@ -1,5 +1,8 @@
 //! The keys of all members.
 
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
+
 use tempfile::TempDir;
 
 use crate::process::{Agent, cluster, run, run_fine, run_refused, write_secret};
@@ -85,6 +88,21 @@ fn a_failed_rotation_takes_its_key_back_and_a_later_one_removes_many() {
     }
     a.ask(&["keys", "rotate"]);
     assert_eq!(rings.saved().map(|keys| keys.len()), [1; 3]);
+}
+
+#[test]
+fn a_rotation_stops_when_its_client_has_gone() {
+    let rings = Rings::new();
+    let [a, _b, c] = rings.start();
+    c.pause();
+    let mut client = TcpStream::connect(&a.http).unwrap();
+    let body = r#"{"compromised": true}"#;
+    let head = "POST /v1/cluster/keys/rotate HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json";
+    write!(client, "{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len()).unwrap();
+    client.read_exact(&mut [0]).unwrap();
+    drop(client);
+    a.wait_for_log("its client has gone");
+    assert_eq!(rings.saved(), [[&*rings.key]; 3]);
 }
 
 #[test]
