@@ -242,16 +242,19 @@ fn coordinates_have_the_bits_of_an_agent() {
 }
 
 #[test]
-fn a_captured_snapshot_has_members_and_clocks_until_the_agent_leaves() {
+fn a_captured_snapshot_has_clocks_and_has_members_until_the_agent_leaves() {
     let text = String::from_utf8(vector("golden/snapshot.txt")).unwrap();
-    let Snapshot { members, clocks, damaged_lines } =
+    let Snapshot { members, clocks, damaged_lines, .. } =
         Snapshot::parse(text.split("leave").next().unwrap().as_bytes());
     assert_eq!(
         Vec::from_iter(members),
         [("node-a".to_owned(), "127.0.0.1:17946".parse().unwrap())]
     );
     assert_eq!((clocks, damaged_lines), (Some(Clocks { event: 2, query: 4 }), 0));
-    assert_eq!(Snapshot::parse(text.as_bytes()), Snapshot::default());
+    assert_eq!(
+        Snapshot::parse(text.as_bytes()),
+        Snapshot { clocks, has_left: true, ..Snapshot::default() }
+    );
 }
 
 /// Creates a member as other nodes see it.

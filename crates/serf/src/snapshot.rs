@@ -37,8 +37,10 @@ impl fmt::Display for Clocks {
 pub struct Snapshot {
     /// The members that were alive, with their addresses.
     pub members: BTreeMap<String, SocketAddr>,
-    /// `None` if the agent has left, or has stored no clock.
+    /// `None` if the agent has stored no clock.
     pub clocks: Option<Clocks>,
+    /// `true` if the agent has left. It has not noted the events that it ran while it did that.
+    pub has_left: bool,
     /// The number of lines that could not be read.
     pub damaged_lines: usize,
 }
@@ -68,7 +70,7 @@ impl Snapshot {
             ("not-alive", name) => drop(self.members.remove(name)),
             ("event-clock", text) => self.raise(Clocks { event: time(text)?, query: 0 }),
             ("query-clock", text) => self.raise(Clocks { event: 0, query: time(text)? }),
-            ("leave", "") => (self.members, self.clocks) = (BTreeMap::new(), None),
+            ("leave", "") => (self.members, self.has_left) = (BTreeMap::new(), true),
             ("clock" | "coordinate" | "", _) => {}
             _ => return line.starts_with('#').then_some(()),
         }
@@ -76,6 +78,7 @@ impl Snapshot {
     }
 
     fn raise(&mut self, clocks: Clocks) {
+        self.has_left = false;
         self.clocks = Some(self.clocks.unwrap_or_default().max(clocks));
     }
 }
@@ -90,10 +93,13 @@ mod tests {
             event-clock: 7\n\xff\0\nalive: d\nquery-clock: 18446744073709551615\nevent-clock: 9";
         let members = BTreeMap::from([("a b".to_owned(), "[::1]:1".parse().unwrap())]);
         let clocks = Some(Clocks { event: 7, query: 0 });
-        assert_eq!(Snapshot::parse(text), Snapshot { members, clocks, damaged_lines: 4 });
+        assert_eq!(
+            Snapshot::parse(text),
+            Snapshot { members, clocks, has_left: false, damaged_lines: 4 }
+        );
         assert_eq!(
             Snapshot::parse(b"alive: c 10.0.0.1:2\nevent-clock: 7\nleave\n"),
-            Snapshot::default()
+            Snapshot { clocks, has_left: true, ..Snapshot::default() }
         );
         let clocks = Clocks { event: 3, query: 5 };
         assert_eq!(Snapshot::parse(clocks.to_string().as_bytes()).clocks, Some(clocks));

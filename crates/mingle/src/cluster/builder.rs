@@ -20,7 +20,7 @@ use crate::addresses::bind::{BindAddress, DEFAULT_PORT};
 use crate::addresses::resolver::Resolver;
 use crate::clock::Clock;
 use crate::cluster::Cluster;
-use crate::disk::clocks::ClockFile;
+use crate::disk::clocks::{self, ClockFile};
 use crate::disk::recorder::{self, Folder};
 use crate::disk::state::{Opened, Plan};
 use crate::driver::{self, Launch};
@@ -537,10 +537,12 @@ impl Builder {
         if let (Some(state), Some(directory)) = (&state, &directory) {
             state.teach(&**directory);
         }
-        let inherited = self.snapshot.clocks;
+        let inherited = &self.snapshot;
         let opened = self.state.as_deref().map(|it| ClockFile::open(it, inherited)).transpose()?;
-        let (clock_file, resumed) =
-            opened.map_or((None, inherited), |(file, it)| (Some(Arc::new(file)), it));
+        let (clock_file, resumed) = opened.map_or_else(
+            || (None, clocks::resume(None, inherited)),
+            |(file, it)| (Some(Arc::new(file)), it),
+        );
         let mut remembered = state.as_ref().map(Plan::remembered).unwrap_or_default();
         if remembered.is_empty() {
             self.snapshot.members.remove(&name);

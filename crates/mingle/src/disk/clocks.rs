@@ -26,17 +26,19 @@ pub(crate) struct ClockFile {
 impl ClockFile {
     /// Reads the file in a locked state folder. It exists only once the node has met Serf agents.
     ///
-    /// `inherited` are the times of the Serf agent that the node has replaced. They are old once the file
+    /// `inherited` has the times of the Serf agent that the node has replaced. They are old once the file
     /// exists, so they do not stand in for times that it has lost.
     pub(crate) fn open(
         folder: &Path,
-        inherited: Option<Clocks>,
+        inherited: &Snapshot,
     ) -> Result<(Self, Option<Clocks>), StartError> {
         let (file, mut bytes) =
             (Self { path: folder.join(NAME), is_failing: false.into() }, vec![]);
         check_file(&file.path)?;
         match File::open(&file.path).and_then(|it| it.take(MAX_BYTES).read_to_end(&mut bytes)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok((file, inherited)),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                return Ok((file, resume(None, inherited)));
+            }
             Err(error) => return Err(refused(folder, &error)),
             Ok(_) => {}
         }
@@ -45,7 +47,7 @@ impl ClockFile {
             warn!(target: TARGET, file = ?file.path, "the file is empty or damaged, so the node skips Serf's events from before its join");
             return Ok((file, None));
         };
-        Ok((file, Some(stored.max(inherited.unwrap_or_default()))))
+        Ok((file, resume(Some(stored), inherited)))
     }
 
     /// Waits until the times are on the disk, or that has failed.
@@ -74,19 +76,39 @@ impl ClockFile {
     }
 }
 
+/// Returns the times after which a node continues, or `None` if it does not know which events have run.
+pub(crate) fn resume(stored: Option<Clocks>, inherited: &Snapshot) -> Option<Clocks> {
+    let Some(theirs) = inherited.clocks else { return stored };
+    if inherited.has_left && stored.is_none_or(|own| own.event < theirs.event) {
+        warn!(target: TARGET, "the Serf agent has left, so the node skips the events from before its join");
+        return None;
+    }
+    Some(theirs.max(stored.unwrap_or_default()))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    fn snapshot(time: u64, end: &str) -> Snapshot {
+        Snapshot::parse(format!("event-clock: {time}\n{end}").as_bytes())
+    }
+
     fn event(time: u64) -> Option<Clocks> {
-        Snapshot::parse(format!("event-clock: {time}\n").as_bytes()).clocks
+        snapshot(time, "").clocks
+    }
+
+    #[test]
+    fn a_serf_agent_that_has_left_outdates_only_earlier_times() {
+        let resumed = [None, event(3), event(9)].map(|own| resume(own, &snapshot(7, "leave\n")));
+        assert_eq!(resumed, [None, None, event(9)]);
     }
 
     #[tokio::test]
     async fn the_times_of_serf_do_not_replace_times_that_were_lost() {
         let (folder, tallies) = (tempfile::tempdir().unwrap(), Tallies::new());
-        let resumed = |time| ClockFile::open(folder.path(), event(time)).unwrap().1;
-        let (file, first) = ClockFile::open(folder.path(), event(3)).unwrap();
+        let resumed = |time| ClockFile::open(folder.path(), &snapshot(time, "")).unwrap().1;
+        let (file, first) = ClockFile::open(folder.path(), &snapshot(3, "")).unwrap();
         assert_eq!(first, event(3));
         file.store(event(7).unwrap(), &tallies).await;
         assert_eq!((resumed(3), resumed(9)), (event(7), event(9)));
