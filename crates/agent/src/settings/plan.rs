@@ -138,6 +138,7 @@ impl Plan {
             access.check_exposure(&args.http, "--consul-api", &ListenAddress::Address(consul))?;
         }
         args.serf.check_exposure(&access)?;
+        warnings.extend(args.serf.warnings(&access, bind.is_none_or(|it| it.ip.is_loopback())));
         Ok(Self {
             serf: args.serf.clone(),
             snapshot: args.serf.snapshot(args.state.is_some(), &mut warnings)?,

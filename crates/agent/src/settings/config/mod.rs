@@ -196,11 +196,11 @@ fn problem(path: &[String], flag: &str, id: &str, texts: &[String]) -> Option<St
 const ALONE: [&str; 6] = ["name", "label", "bind", "advertise", "join", "retry_join"];
 
 /// Checks whether an agent could start with these settings, without starting it.
-fn plan(args: &ArgMatches) -> Result<(), String> {
+fn plan(args: &ArgMatches) -> Result<Plan, String> {
     let args = AgentArgs::from_arg_matches(args);
     let plan = Plan::new(&args.map_err(|error| reason_of(&error))?);
     let plan = plan.map_err(|failure| failure.sentence().to_owned())?;
-    plan.builder().validate().map_err(|error| error.to_string())
+    plan.builder().validate().map(|()| plan).map_err(|error| error.to_string())
 }
 
 /// Returns the command line parser without variables, which [`variables`] reads. It ignores the
@@ -267,13 +267,14 @@ fn check(files: &[PathBuf], with_variables: bool) -> Result<(), Failure> {
     if with_variables {
         let settings = parse(&line)?.settings.expect("`agent` has settings");
         warn(&settings.warnings());
-        plan(&settings.matches).map_err(Failure::Invalid)?;
+        warn(&plan(&settings.matches).map_err(Failure::Invalid)?.warnings);
         return output::print("the settings are valid\n");
     }
     let values = Values::read(&[], files)?;
     let matches = with_values(&["agent".to_owned()], &line, &values)?;
     warn(values.warnings());
-    plan(agent(&matches).expect("the line is for an agent")).map_err(Failure::Invalid)?;
+    let args = agent(&matches).expect("the line is for an agent");
+    warn(&plan(args).map_err(Failure::Invalid)?.warnings);
     output::print("the settings are valid; environment variables were not checked\n")
 }
 

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::process::{Agent, run, run_fine, run_refused};
+use crate::process::{Agent, run, run_fine, run_refused, write_secret};
 
 #[test]
 fn imported_files_merge_as_in_serf_and_the_result_is_valid() {
@@ -89,4 +89,22 @@ fn an_agent_joins_through_a_damaged_snapshot_and_keeps_its_tags_in_their_file() 
     assert!(run(&set).status.success());
     agent.kill();
     assert!(Agent::start("a", &flags).ask(&["tags"]).contains("role=web"));
+}
+
+#[test]
+fn a_check_warns_about_settings_that_do_less_than_they_seem_to() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("mingle.toml");
+    for (text, expected) in [
+        ("serf_rpc_auth = 'sesame'", Some("does not protect HTTP")),
+        ("serf_rpc_auth = 'sesame'\nhttp = 'unix:/run/mingle.sock'", None),
+        ("discover = 'blue'", Some("finds no other machine")),
+        ("discover = 'blue'\nbind = '10.0.0.1'", None),
+    ] {
+        write_secret(&file, text);
+        let output = run(&["config", "check", file.to_str().unwrap()]);
+        let warned = String::from_utf8(output.stderr).unwrap();
+        let is_right = expected.map_or(warned.is_empty(), |it| warned.contains(it));
+        assert!(output.status.success() && is_right, "{text}: {warned}");
+    }
 }
