@@ -232,6 +232,11 @@ pub const SCENARIOS: &[Scenario] = &[
         shows: "a memberlist node with another version of the application cannot join, and learns why",
         run: refusals::refuse_application,
     },
+    Scenario {
+        name: "refuse-delegate",
+        shows: "mingle with Serf's versions cannot join another program on memberlist, and names the flag",
+        run: refusals::refuse_delegate,
+    },
 ];
 
 /// Scenarios with released nodes of mingle. They need the repository's history, and no other peers.

@@ -8,8 +8,8 @@ use anyhow::{Result, bail, ensure};
 use super::timeouts;
 use crate::context::Context;
 use crate::peers::{
-    GoPeer, GoPeerOptions, Key, MingleAgent, MingleNode, MingleOptions, NodeOptions, SerfAgent,
-    SerfOptions, SerfVersion, loopback_v4,
+    DelegateVersions, GoPeer, GoPeerOptions, Key, MingleAgent, MingleNode, MingleOptions,
+    NodeOptions, SerfAgent, SerfOptions, SerfVersion, loopback_v4,
 };
 use crate::poll::{Attempt, wait_until};
 use crate::view::{Expectation, View, wait_until_views_agree};
@@ -100,6 +100,16 @@ pub(super) fn refuse_application(context: &Context) -> Result<()> {
     wait_until_views_agree(&[&node], &Expectation::alive(["old-shop"]), timeouts::JOIN)?;
     wait_until_views_agree(&[&peer], &Expectation::alive(["new-shop"]), timeouts::JOIN)?;
     Ok(())
+}
+
+pub(super) fn refuse_delegate(context: &Context) -> Result<()> {
+    let peer = GoPeer::start(context, &GoPeerOptions::named("other"))?;
+    let agent = MingleAgent::start(context, &MingleOptions::named("default"))?;
+    let Err(error) = agent.join(peer.addr()) else { bail!("mingle could join") };
+    ensure!(format!("{error:#}").contains("use --delegate none"), "the reason is {error:#}");
+    let delegate = DelegateVersions::default();
+    MingleAgent::start(context, &MingleOptions { delegate, ..MingleOptions::named("fitting") })?
+        .join(peer.addr())
 }
 
 fn joins_are_refused(context: &Context, difference: Difference) -> Result<()> {
