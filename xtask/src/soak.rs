@@ -4,7 +4,7 @@ use anyhow::Result;
 use clap::Args;
 
 use crate::agent;
-use crate::interop::interop;
+use crate::interop::{install_peers, interop};
 use crate::shell::{cargo, run as shell, target_folder};
 
 /// Options of `cargo xtask soak`.
@@ -32,6 +32,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         ("count", agent::for_tests(&["count-allocations", "quic"])?)
     } else {
         agent::for_tests(&[])?;
+        install_peers()?;
         let build = ["build", "--release", "-p", "mingle-agent", "--features"];
         shell(cargo(build).arg("count-allocations,quic"))?;
         ("soak", target_folder().join("release/mingle"))

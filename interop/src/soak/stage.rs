@@ -147,7 +147,7 @@ pub(super) enum End {
     Terminate,
 }
 
-fn ensure_no_panic(agent: &MingleAgent) -> Result<()> {
+pub(super) fn ensure_no_panic(agent: &MingleAgent) -> Result<()> {
     let log = agent.logs()?;
     let panic = log.lines().find(|line| line.contains("panicked"));
     ensure!(panic.is_none(), "{} logs {}", agent.name(), panic.unwrap_or_default());
