@@ -67,7 +67,9 @@ impl Claim {
                 self.fence = self.fence.or(fence);
                 self.renewed = self.renewed.max(Some(sent));
             }
-            Reply::Lease(..) | Reply::Ended | Reply::Holder(_) | Reply::Full => self.end(),
+            Reply::Lease(..) | Reply::Ended | Reply::Holder(_) | Reply::Full | Reply::Slot(..) => {
+                self.end();
+            }
         }
     }
 

@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::{Demand, Slot};
+
 /// The possible times to live. A holder that crashes blocks all others for that long.
 pub const TTL: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(3600);
 /// The longest name of a lock, an election or a group, in bytes.
@@ -113,10 +115,39 @@ pub enum Command {
     Expire(Ticket, u64),
     /// Returns the holder.
     Read(Name),
+    /// Refuses further renewals of the holder with this fence, and returns the holder.
+    Revoke(Name, u64),
+    /// Asks for the present slot of a job.
+    Inquire {
+        /// The name of the job's lock.
+        name: String,
+        /// The length of its slots.
+        period: Duration,
+        /// The time of day, which the leader sets.
+        now: Duration,
+    },
+    /// Notes that a holder runs its job, unless the slot is done.
+    Begin {
+        /// The lease of the holder.
+        ticket: Ticket,
+        /// The result of [`Command::Inquire`] from before its wait in line.
+        slot: Slot,
+        /// The time of day, which the leader sets.
+        now: Duration,
+    },
+    /// Notes the result of a run.
+    Finish {
+        /// The lease of the run.
+        ticket: Ticket,
+        /// The slot of the run.
+        slot: Slot,
+        /// `true` if the slot is done.
+        has_succeeded: bool,
+    },
 }
 
 impl Command {
-    /// Returns the lease that the command is about.
+    /// Returns the lease that the command may create, renew or end.
     #[must_use]
     pub const fn ticket(&self) -> Option<Ticket> {
         match self {
@@ -124,7 +155,27 @@ impl Command {
             | Self::Renew(ticket)
             | Self::Release(ticket)
             | Self::Expire(ticket, _) => Some(*ticket),
-            Self::Read(_) => None,
+            Self::Read(_)
+            | Self::Revoke(..)
+            | Self::Inquire { .. }
+            | Self::Begin { .. }
+            | Self::Finish { .. } => None,
+        }
+    }
+
+    /// Returns `true` if mingle 0.2 cannot read the command, which needs the [`Extension`](crate::Extension).
+    #[must_use]
+    pub const fn is_extended(&self) -> bool {
+        matches!(
+            self,
+            Self::Revoke(..) | Self::Inquire { .. } | Self::Begin { .. } | Self::Finish { .. }
+        )
+    }
+
+    /// Sets the time of day of a command about a job.
+    pub const fn stamp(&mut self, time: Duration) {
+        if let Self::Inquire { now, .. } | Self::Begin { now, .. } = self {
+            *now = time;
         }
     }
 }
@@ -139,6 +190,8 @@ pub enum Reply {
     Ended,
     /// The present holder, for a read or for a request that does not wait.
     Holder(Option<Holder>),
-    /// There are too many leases.
+    /// There are too many leases, or too many jobs.
     Full,
+    /// The state of a job's slot.
+    Slot(Slot, Demand),
 }

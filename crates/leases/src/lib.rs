@@ -18,14 +18,17 @@
 //! assert_eq!((claim.fence(4 * second), claim.fence(5 * second)), (Some(1), None));
 //! ```
 //!
-//! All times are durations since an origin of the caller's monotonic clock.
+//! A table also remembers the last [`Run`] of each job, by the time of day in its commands. All other times are
+//! durations since an origin of the caller's monotonic clock.
 
 mod claim;
 mod command;
+mod jobs;
 mod table;
 mod timers;
 
 pub use claim::{Claim, safe_time};
 pub use command::{Command, Holder, MAX_NAME, MAX_VALUE, Name, Reply, Request, TTL, Ticket};
-pub use table::{MAX_LEASES, Table};
+pub use jobs::{Demand, MAX_JOBS, Outcome, PERIOD, Run, Slot};
+pub use table::{Extension, MAX_LEASES, Table};
 pub use timers::Timers;

@@ -1,8 +1,10 @@
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Command, Holder, Name, Reply, Request, Ticket};
+use crate::jobs::Jobs;
+use crate::{Command, Holder, Name, Reply, Request, Run, Slot, Ticket};
 
 /// The most holders and waiters of all locks and elections together.
 pub const MAX_LEASES: usize = 16_384;
@@ -21,6 +23,17 @@ pub struct Table {
     ended: Vec<Ticket>,
     /// The same tickets, the oldest first.
     ended_in_order: VecDeque<Ticket>,
+    /// `None` until the first [extended](Command::is_extended) command. Store it separately, because the
+    /// serialized table has the format of mingle 0.2.
+    #[serde(skip)]
+    pub extension: Option<Extension>,
+}
+
+/// The part of a [`Table`] that has jobs and revoked leases.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Extension {
+    jobs: Jobs,
+    revoked: BTreeSet<Ticket>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -42,7 +55,37 @@ impl Table {
                 Some(_) | None => self.state(ticket),
             },
             Command::Read(ref name) => Reply::Holder(self.holder(name)),
+            Command::Revoke(ref name, fence) => {
+                let holder = self.holder(name);
+                let meant = self
+                    .first(name)
+                    .filter(|_| holder.as_ref().is_some_and(|it| it.fence == fence));
+                self.extension.get_or_insert_default().revoked.extend(meant);
+                Reply::Holder(holder)
+            }
+            Command::Inquire { ref name, period, now } => {
+                let slot = Slot::at(now, period);
+                Reply::Slot(
+                    slot,
+                    self.extension.get_or_insert_default().jobs.demand(name, slot, now),
+                )
+            }
+            Command::Begin { ticket, slot, now } => self.begin(ticket, slot, now),
+            Command::Finish { ticket, slot, has_succeeded } => {
+                let demand =
+                    self.extension.get_or_insert_default().jobs.finish(ticket, slot, has_succeeded);
+                demand.map_or(Reply::Ended, |demand| Reply::Slot(slot, demand))
+            }
         }
+    }
+
+    fn begin(&mut self, ticket: Ticket, slot: Slot, now: Duration) -> Reply {
+        let Extension { jobs, revoked } = self.extension.get_or_insert_default();
+        let holder =
+            self.leases.get(&ticket).filter(|it| it.fence.is_some() && !revoked.contains(&ticket));
+        let Some(Lease { request, .. }) = holder else { return Reply::Ended };
+        jobs.begin(ticket, request, slot, now)
+            .map_or(Reply::Full, |demand| Reply::Slot(slot, demand))
     }
 
     fn acquire(&mut self, ticket: Ticket, request: &Request) -> Reply {
@@ -62,6 +105,10 @@ impl Table {
     }
 
     fn renew(&mut self, ticket: Ticket) -> Reply {
+        // The lease stays until it expires, because its holder may rely on an earlier renewal.
+        if self.extension.as_ref().is_some_and(|it| it.revoked.contains(&ticket)) {
+            return Reply::Ended;
+        }
         if let Some(lease) = self.leases.get_mut(&ticket) {
             lease.renewals += 1;
         }
@@ -75,6 +122,10 @@ impl Table {
         {
             line.retain(|&other| other != ticket);
             self.grant(&request.name);
+            if let Some(Extension { jobs, revoked }) = &mut self.extension {
+                jobs.abandon(&request.name.text, ticket);
+                revoked.remove(&ticket);
+            }
         }
         Reply::Ended
     }
@@ -150,6 +201,11 @@ impl Table {
         self.leases.keys().copied()
     }
 
+    /// Returns the last run of each job, ordered by name.
+    pub fn runs(&self) -> impl Iterator<Item = &Run> {
+        self.extension.iter().flat_map(|it| it.jobs.runs())
+    }
+
     /// Skips 2^32 fences, and all up to `least`. A council does that when it may have lost history.
     pub fn skip_fences(&mut self, least: u64) {
         self.last_fence = (self.last_fence + (1 << 32)).max(least);
@@ -163,6 +219,23 @@ impl Table {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_revoked_lease_is_not_renewed_and_holds_until_it_expires() {
+        let (mut table, name) = (Table::default(), Name::lock("a"));
+        let request = Request::new(name.clone(), "a", *crate::TTL.start());
+        for ticket in [1, 2] {
+            table.apply(&Command::Acquire(Ticket(ticket), request.clone()));
+        }
+        table.apply(&Command::Revoke(name.clone(), 1));
+        assert_eq!(table.apply(&Command::Renew(Ticket(1))), Reply::Ended);
+        assert_eq!(table.first(&name), Some(Ticket(1)));
+        table.apply(&Command::Expire(Ticket(1), 0));
+        // A late copy must not hit the next holder.
+        table.apply(&Command::Revoke(name, 1));
+        assert_eq!(table.apply(&Command::Renew(Ticket(2))), Reply::Lease(request, Some(2)));
+        assert_eq!(table.extension, Some(Extension::default()));
+    }
 
     #[test]
     fn the_table_is_bounded_and_keeps_nothing_of_free_locks() {
