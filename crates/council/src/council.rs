@@ -185,11 +185,24 @@ impl Council {
         Ok(())
     }
 
+    /// Refuses further renewals of the present holder, and returns it. The lock passes on when that holder
+    /// releases it, or when its lease expires.
+    ///
+    /// # Errors
+    ///
+    /// Fails without a majority, and while a voter runs mingle 0.2.
+    pub async fn revoke(&self, name: &Name) -> Result<Option<Holder>, Error> {
+        let Some(holder) = self.holder(name).await? else { return Ok(None) };
+        client::apply(self.node(), Command::Revoke(name.clone(), holder.fence)).await?;
+        Ok(Some(holder))
+    }
+
     /// Replaces a council whose majority is gone for good. This node becomes the only voter.
     ///
     /// **This can create two holders.** Leases that this node does not know are lost, and their
     /// holders continue until their time to live ends. If the old majority still runs behind a
     /// partition, it continues to grant locks. New fences are higher than all old ones.
+    /// The runs of jobs are forgotten.
     ///
     /// # Errors
     ///
@@ -207,7 +220,7 @@ impl Council {
         let (mut status, mut next) = self.status_in_pages().await?;
         while let Some(page) = next {
             let Ok((held, rest)) = page.fetch().await else {
-                return Ok(Status { leader: None, held: vec![], ..status });
+                return Ok(Status { leader: None, held: vec![], runs: vec![], ..status });
             };
             status.held.extend(held);
             next = rest;
@@ -237,12 +250,14 @@ impl Council {
     /// Fails if there is no council.
     pub async fn status_in_pages(&self) -> Result<(Status, Option<NextPage>), Error> {
         let (node, mut status) =
-            (self.node(), Status { voters: vec![], leader: None, held: vec![] });
+            (self.node(), Status { voters: vec![], leader: None, held: vec![], runs: vec![] });
         let (roster, mut next) = (node.rosters.current()?, None);
         for (name, condition) in node.hello_all(roster.voters).join_all().await {
             if condition.as_ref().is_ok_and(|condition| condition.leads)
                 && let Ok((held, rest)) = NextPage::first(node, roster.council, &name).fetch().await
+                && let Ok(runs) = self.runs(roster.council, &name).await
             {
+                status.runs = runs;
                 (status.leader, status.held, next) = (Some(name.clone()), held, rest);
             }
             status.voters.push(VoterStatus { name, problem: condition.err() });

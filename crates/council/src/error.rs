@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-use mingle_leases::{Holder, MAX_LEASES, MAX_NAME, MAX_VALUE};
+use mingle_leases::{Holder, MAX_JOBS, MAX_LEASES, MAX_NAME, MAX_VALUE};
 use serde::{Deserialize, Serialize};
 
 /// The reason why a call failed, or why a lock is no longer held.
@@ -106,6 +106,20 @@ pub enum Error {
     /// The council has too many leases.
     #[error("the council already has {MAX_LEASES} holders and waiters; release some locks")]
     Full,
+    /// These voters may run mingle 0.2, which has neither jobs nor revocations.
+    #[error(
+        "all voters need mingle 0.3 or newer for this, which is not known of {voters:?}; upgrade, start or remove them"
+    )]
+    Outdated {
+        /// The voters that are too old, or are not among the members.
+        voters: Vec<String>,
+    },
+    /// The period of a job is out of range.
+    #[error("the period is {0:?}; use 1s to 366 days")]
+    Period(Duration),
+    /// The council has too many jobs.
+    #[error("the council already has {MAX_JOBS} jobs whose period is not over; use fewer names")]
+    TooManyJobs,
 }
 
 /// The reason why a member does not vote, or can't become a voter.

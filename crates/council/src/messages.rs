@@ -1,6 +1,6 @@
 //! The requests of clients and operators. New variants go to the end.
 
-use mingle_leases::{Command, Name, Reply, Ticket};
+use mingle_leases::{Command, Name, Reply, Run, Ticket};
 use openraft::LogId;
 use serde::{Deserialize, Serialize};
 
@@ -36,6 +36,8 @@ pub(crate) enum Order {
     Remove(String),
     /// Asks for a part of [`Order::List`], which begins after this name. Since dialect 2.
     Page(Option<Name>),
+    /// Asks for the last runs of all jobs. Since dialect 2.
+    Runs,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -49,6 +51,7 @@ pub(crate) enum Response {
     List(Vec<Held>),
     /// A part of the list, and `true` if more follows.
     Page(Vec<Held>, bool),
+    Runs(Vec<Run>),
 }
 
 impl mingle::Request for Request {

@@ -157,6 +157,11 @@ impl Node {
         }
     }
 
+    /// Returns `true` if a member is known to run mingle 0.3 or newer, and `None` if it is unknown.
+    pub(crate) fn is_current(&self, member: &str) -> Option<bool> {
+        Some(self.cluster.member(member)?.versions().dialect() >= Some(2))
+    }
+
     /// Asks the voter with this id and name for its condition.
     pub(crate) async fn hello(self: Arc<Self>, id: u64, name: String) -> Greeting {
         let condition = match self.request(&name, Request::Hello, HELLO).await {

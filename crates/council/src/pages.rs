@@ -3,7 +3,6 @@
 use std::fmt;
 use std::sync::Arc;
 
-use mingle::Target;
 use mingle_leases::Name;
 
 use crate::client::DECISION;
@@ -30,9 +29,7 @@ impl NextPage {
     ///
     /// Fails if the leader does not answer, or no longer leads.
     pub async fn fetch(self) -> Result<(Vec<Held>, Option<Self>), Error> {
-        let leaders = self.node.cluster.select(&Target::from(self.leader.as_str()));
-        let has_pages = leaders.iter().all(|leader| leader.versions().dialect() >= Some(2));
-        let is_whole = !has_pages && self.after.is_none();
+        let is_whole = self.node.is_current(&self.leader) == Some(false) && self.after.is_none();
         let order = if is_whole { Order::List } else { Order::Page(self.after.clone()) };
         match self.node.request(&self.leader, Request::Leader(self.council, order), DECISION).await
         {

@@ -1,4 +1,4 @@
-use mingle_leases::{Holder, Name};
+use mingle_leases::{Holder, Name, Run};
 use serde::{Deserialize, Serialize};
 
 use crate::Problem;
@@ -13,6 +13,8 @@ pub struct Status {
     pub leader: Option<String>,
     /// The locks and elections that have a holder; empty without a leader.
     pub held: Vec<Held>,
+    /// The last run of each job, ordered by name; empty without a leader.
+    pub runs: Vec<Run>,
 }
 
 /// One voter.

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use mingle_leases::{Command, Holder, MAX_NAME, MAX_VALUE, Name, Reply, TTL};
+use mingle_leases::{Command, Holder, MAX_NAME, MAX_VALUE, Name, PERIOD, Reply, TTL};
 use tokio::time::{Instant, sleep};
 
 use super::locator::ROUND;
 use crate::Error;
 use crate::messages::{Order, Request, Response};
 use crate::node::{HELLO, Node};
-use crate::roster::Roster;
+use crate::roster::{Roster, names};
 
 /// The longest time for a decision while a majority answers.
 pub(crate) const DECISION: Duration = Duration::from_secs(10);
@@ -24,7 +24,11 @@ pub(crate) fn check(command: &Command) -> Result<(), Error> {
         Command::Acquire(_, it) => {
             it.name.is_valid() && it.member.len() <= MAX_NAME && it.value.len() <= MAX_VALUE
         }
-        Command::Read(name) => name.is_valid(),
+        Command::Read(name) | Command::Revoke(name, _) => name.is_valid(),
+        Command::Inquire { period, .. } if !PERIOD.contains(period) => {
+            return Err(Error::Period(*period));
+        }
+        Command::Inquire { name, .. } => Name::lock(name).is_valid(),
         _ => true,
     };
     if fits { Ok(()) } else { Err(Error::Length) }
@@ -50,6 +54,15 @@ pub(crate) async fn find_leader(node: &Arc<Node>) -> Result<(Roster, String), Er
 
 async fn decide(node: &Arc<Node>, command: Command) -> Result<(String, Reply), Error> {
     check(&command)?;
+    // An older leader could not even refuse it.
+    if command.is_extended() {
+        let rosters = node.rosters.all();
+        let mut voters = Vec::from_iter(rosters.iter().flat_map(|it| names(&it.voters)));
+        voters.retain(|name| node.is_current(name) == Some(false));
+        if !voters.is_empty() {
+            return Err(Error::Outdated { voters });
+        }
+    }
     let retries = async {
         loop {
             if let Some(decided) = attempt(node, Order::Apply(command.clone()), DECISION).await {
@@ -59,24 +72,29 @@ async fn decide(node: &Arc<Node>, command: Command) -> Result<(String, Reply), E
     };
     tokio::select! {
         biased;
-        decided = retries => Ok(decided),
+        decided = retries => decided,
         error = give_up(node) => Err(error),
     }
 }
 
 /// Asks the leader to report a change. Returns `None` if the leader is unknown or has failed.
 pub(super) async fn poll(node: &Arc<Node>, order: Order) -> Option<Reply> {
-    Some(attempt(node, order, HELLO * 3 / 2).await?.1)
+    Some(attempt(node, order, HELLO * 3 / 2).await?.ok()?.1)
 }
 
 /// Sends an order to the known leader. After a failure, it pauses until a retry makes sense.
-async fn attempt(node: &Arc<Node>, order: Order, within: Duration) -> Option<(String, Reply)> {
+async fn attempt(
+    node: &Arc<Node>,
+    order: Order,
+    within: Duration,
+) -> Option<Result<(String, Reply), Error>> {
     let mut leaders = node.locator.leader.subscribe();
     let leader = leaders.borrow_and_update().clone();
     let request = async {
         if let (Ok(roster), Some(leader)) = (node.rosters.current(), leader) {
             match node.request(&leader, Request::Leader(roster.council, order), within).await {
-                Ok(Response::Reply(reply)) => return Some((leader, reply)),
+                Ok(Response::Reply(reply)) => return Some(Ok((leader, reply))),
+                Ok(Response::Failed(error)) => return Some(Err(error)),
                 Ok(_) | Err(_) => node.locator.forget(&leader),
             }
         }

@@ -23,6 +23,12 @@ impl Voter {
     pub(super) async fn add(&self, node: &Arc<Node>, name: &str) -> Result<(), Error> {
         let _changing = self.changing.lock().await;
         self.finish_change().await?;
+        if self.state.is_extended() && node.is_current(name) == Some(false) {
+            // The operator's member may be too old for another error.
+            return Err(Error::Unfinished(
+                Error::Outdated { voters: vec![name.to_owned()] }.to_string(),
+            ));
+        }
         let mut voters = voters_of(&self.membership());
         let old = voters.extract_if(.., |_, other| other == name).next();
         if let Some((id, _)) = old {

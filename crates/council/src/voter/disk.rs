@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::SystemTime;
 
-use mingle_leases::Table;
+use mingle_leases::{Command, Table};
 use openraft::{Entry, EntryPayload, LogId, StorageError, StorageIOError, Vote};
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
 use serde::de::DeserializeOwned;
@@ -24,7 +24,20 @@ use crate::node::{lock, random};
 const LOG: TableDefinition<u64, &[u8]> = TableDefinition::new("log");
 /// The values `version`, `header`, `vote`, `purged` and `snapshot`, and `trial` for a moment.
 const META: TableDefinition<&str, &[u8]> = TableDefinition::new("meta");
-const VERSION: u8 = 1;
+
+/// The version of a file. It rises only with the first content that needs it, so mingle 0.2 opens it until then.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Format {
+    Plain = 1,
+    /// It has extended commands, or a snapshot with the extension of the table.
+    Extended = 2,
+}
+
+impl Format {
+    pub(super) const fn of(is_extended: bool) -> Self {
+        if is_extended { Self::Extended } else { Self::Plain }
+    }
+}
 
 /// The part of a file that never changes.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -100,18 +113,31 @@ pub(super) enum Write {
     /// Deletes the entries up to this one.
     Purge(LogId<u64>),
     /// An encoded [`Applied`].
-    Snapshot(Vec<u8>),
+    Snapshot(Vec<u8>, Format),
     /// Sets or removes a value that only takes up room.
     Trial(Option<Vec<u8>>),
 }
 
 impl Write {
+    fn format(&self) -> Format {
+        let is_extended = |entry: &Entry<Types>| matches!(&entry.payload, EntryPayload::Normal(all) if all.iter().any(Command::is_extended));
+        match self {
+            Self::Append(entries) => Format::of(entries.iter().any(is_extended)),
+            Self::Snapshot(_, format) => *format,
+            Self::Header(_)
+            | Self::Vote(_)
+            | Self::Truncate(_)
+            | Self::Purge(_)
+            | Self::Trial(_) => Format::Plain,
+        }
+    }
+
     fn promise(&self) -> Option<Promise> {
         match self {
             Self::Vote(vote) => Some(Promise::of_vote(vote)),
             Self::Append(entries) => entries.last().map(|entry| Promise::of_entry(&entry.log_id)),
             Self::Purge(last) => Some(Promise::of_entry(last)),
-            Self::Header(_) | Self::Truncate(_) | Self::Snapshot(_) | Self::Trial(_) => None,
+            Self::Header(_) | Self::Truncate(_) | Self::Snapshot(..) | Self::Trial(_) => None,
         }
     }
 }
@@ -244,7 +270,7 @@ struct Open {
 impl Disk {
     /// Returns when the change is synced.
     pub(super) async fn write(&self, write: Write) -> Result<(), StorageError<u64>> {
-        let room = if let Write::Snapshot(bytes) = &write { bytes.len() } else { 0 };
+        let room = if let Write::Snapshot(bytes, _) = &write { bytes.len() } else { 0 };
         let written = self.change(room, move |Open { database, mark }| {
             let promise = write.promise();
             commit(database, write)?;
@@ -341,9 +367,12 @@ fn commit(database: &Database, write: Write) -> Result<(), redb::Error> {
     // redb would drop it. The voter would then forget what it has confirmed.
     transaction.set_two_phase_commit(true);
     let (mut log, mut meta) = (transaction.open_table(LOG)?, transaction.open_table(META)?);
+    if write.format() == Format::Extended {
+        meta.insert("version", &[Format::Extended as u8][..])?;
+    }
     match write {
         Write::Header(header) => {
-            meta.insert("version", &[VERSION][..])?;
+            meta.insert("version", &[Format::Plain as u8][..])?;
             meta.insert("header", &*encode(&header))?;
         }
         Write::Vote(vote) => _ = meta.insert("vote", &*encode(&vote))?,
@@ -357,7 +386,7 @@ fn commit(database: &Database, write: Write) -> Result<(), redb::Error> {
             log.retain_in(..=last.index, |_, _| false)?;
             meta.insert("purged", &*encode(&last))?;
         }
-        Write::Snapshot(bytes) => _ = meta.insert("snapshot", &*bytes)?,
+        Write::Snapshot(bytes, _) => _ = meta.insert("snapshot", &*bytes)?,
         Write::Trial(Some(bytes)) => _ = meta.insert("trial", &*bytes)?,
         Write::Trial(None) => _ = meta.remove("trial")?,
     }
@@ -368,7 +397,7 @@ fn commit(database: &Database, write: Write) -> Result<(), redb::Error> {
 fn read(database: &Database) -> Result<Contents, redb::Error> {
     let transaction = database.begin_read()?;
     let meta = transaction.open_table(META)?;
-    if get(&meta, "version")? != Some(VERSION) {
+    if get(&meta, "version")?.is_none_or(|version: u8| version > Format::Extended as u8) {
         return Err(io::Error::other("a newer version of mingle wrote it, so run that one").into());
     }
     let mut by_index = BTreeMap::new();
@@ -380,7 +409,7 @@ fn read(database: &Database) -> Result<Contents, redb::Error> {
         header: get(&meta, "header")?
             .ok_or_else(|| redb::Error::Corrupted("it has no header".into()))?,
         log: Entries { vote: get(&meta, "vote")?, purged: get(&meta, "purged")?, by_index },
-        snapshot: get(&meta, "snapshot")?,
+        snapshot: meta.get("snapshot")?.map(|bytes| Applied::decode(bytes.value())).transpose()?,
     })
 }
 

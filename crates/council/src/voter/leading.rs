@@ -1,13 +1,14 @@
 //! The work of the leader: commands of clients, and the expiry of leases.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use mingle_leases::{Command, Reply};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout_at};
 
 use super::Voter;
+use crate::Error;
 use crate::client::check;
 use crate::messages::{Order, Response};
 use crate::node::Node;
@@ -27,10 +28,9 @@ impl Voter {
             _ if !self.leads() => Response::NotLeader,
             // Only a leader's own timers may end a lease.
             Order::Apply(Command::Expire(..)) => Response::NotLeader,
-            Order::Apply(command) => match check(&command) {
-                Ok(()) => self.propose(command).await.map_or(Response::NotLeader, Response::Reply),
-                Err(error) => Response::Failed(error),
-            },
+            Order::Apply(command) => {
+                self.decide(node, command).await.unwrap_or_else(Response::Failed)
+            }
             Order::AwaitGrant(ticket) => Response::Reply(self.state.await_grant(ticket).await),
             Order::AwaitChange(name, fence) => {
                 Response::Reply(self.state.await_change(name, fence).await)
@@ -40,9 +40,27 @@ impl Voter {
                 let (held, has_more) = self.state.list(after.as_ref(), PAGE);
                 Response::Page(held, has_more)
             }
+            Order::Runs => Response::Runs(self.state.runs()),
             Order::Add(name) => Box::pin(self.add(node, &name)).await.into(),
             Order::Remove(name) => Box::pin(self.remove(node, &name)).await.into(),
         }
+    }
+
+    async fn decide(&self, node: &Node, mut command: Command) -> Result<Response, Error> {
+        check(&command)?;
+        // All voters must be able to read the log. After the first such command, no older one is added.
+        let _changing;
+        if command.is_extended() && !self.state.is_extended() {
+            _changing = self.changing.lock().await;
+            let mut voters =
+                Vec::from_iter(self.membership().nodes().map(|(_, it)| it.addr.clone()));
+            voters.retain(|name| node.is_current(name) != Some(true));
+            if !voters.is_empty() {
+                return Err(Error::Outdated { voters });
+            }
+        }
+        command.stamp(SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default());
+        Ok(self.propose(command).await.map_or(Response::NotLeader, Response::Reply))
     }
 
     async fn propose(&self, command: Command) -> Option<Reply> {

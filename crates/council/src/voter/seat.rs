@@ -169,6 +169,7 @@ impl Seat {
         let _changing = self.changing.lock().await;
         check_name(node)?;
         self.set(Err(Problem::NotAVoter)).await;
+        // A header has no room for the extension of the table, so the runs of jobs are forgotten.
         let table = self.read().await?.map(Contents::into_table).unwrap_or_default();
         let header = Header::new(random(), node.cluster.name(), with_new_fences(table));
         self.file()?.create(header.clone()).await.map(|()| header)

@@ -1,12 +1,12 @@
 //! The state machine for openraft: the table of leases, its timers and its snapshots.
 
 use std::collections::BTreeMap;
-use std::io::Cursor;
+use std::io::{self, Cursor};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use mingle::Cluster;
-use mingle_leases::{Command, Name, Reply, Table, Ticket, Timers};
+use mingle_leases::{Command, Name, Reply, Run, Table, Ticket, Timers};
 use openraft::storage::RaftStateMachine;
 use openraft::{
     BasicNode, Entry, EntryPayload, LogId, RaftSnapshotBuilder, Snapshot, SnapshotMeta,
@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use super::disk::{Disk, Write, decode, encode};
+use super::disk::{Disk, Format, Write, decode, encode};
 use super::log::Stored;
 use super::{Header, Types};
 use crate::Held;
@@ -60,11 +60,25 @@ impl Applied {
         Self { last: None, membership: StoredMembership::default(), table }
     }
 
+    /// The extension of the table follows the format of mingle 0.2, once there is one.
+    fn encode(&self) -> Vec<u8> {
+        let mut bytes = encode(self);
+        bytes.extend(self.table.extension.iter().flat_map(encode));
+        bytes
+    }
+
+    pub(super) fn decode(bytes: &[u8]) -> io::Result<Self> {
+        let (mut applied, rest): (Self, _) = postcard::take_from_bytes(bytes)
+            .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
+        applied.table.extension = (!rest.is_empty()).then(|| decode(rest)).transpose()?;
+        Ok(applied)
+    }
+
     fn to_snapshot(&self) -> Snapshot<Types> {
         let (last_log_id, last_membership) = (self.last, self.membership.clone());
         let snapshot_id = format!("{last_log_id:?}");
         let meta = SnapshotMeta { last_log_id, last_membership, snapshot_id };
-        Snapshot { meta, snapshot: Box::new(Cursor::new(encode(self))) }
+        Snapshot { meta, snapshot: Box::new(Cursor::new(self.encode())) }
     }
 }
 
@@ -111,6 +125,14 @@ impl State {
     pub(crate) fn counts(&self) -> (usize, usize) {
         let table = &lock(&self.live).applied.table;
         (table.names().len(), table.tickets().len() - table.names().len())
+    }
+
+    pub(super) fn is_extended(&self) -> bool {
+        lock(&self.live).applied.table.extension.is_some()
+    }
+
+    pub(super) fn runs(&self) -> Vec<Run> {
+        lock(&self.live).applied.table.runs().cloned().collect()
     }
 
     /// Returns about `room` bytes of the holders after a name, and `true` if more follow.
@@ -181,7 +203,12 @@ impl State {
     async fn save(&self, applied: Applied) -> Stored<()> {
         let _saving = self.saving.lock().await;
         if self.snapshot.borrow().as_ref().is_none_or(|saved| saved.last < applied.last) {
-            self.disk.write(Write::Snapshot(encode(&applied))).await?;
+            self.disk
+                .write(Write::Snapshot(
+                    applied.encode(),
+                    Format::of(applied.table.extension.is_some()),
+                ))
+                .await?;
             self.snapshot.send_replace(Some(applied));
         }
         Ok(())
@@ -230,7 +257,7 @@ impl RaftStateMachine<Types> for State {
         _: &SnapshotMeta<u64, BasicNode>,
         bytes: Box<Cursor<Vec<u8>>>,
     ) -> Stored<()> {
-        let applied: Applied = decode(bytes.get_ref()).map_err(|it| StorageIOError::read(&it))?;
+        let applied = Applied::decode(bytes.get_ref()).map_err(|it| StorageIOError::read(&it))?;
         self.save(applied.clone()).await?;
         *lock(&self.live) = Live::new(applied, self.cluster.uptime());
         Ok(())

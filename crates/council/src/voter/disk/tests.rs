@@ -74,6 +74,21 @@ async fn a_damaged_last_write_of_version_0_2_is_not_dropped_either() {
 }
 
 #[tokio::test]
+async fn a_file_keeps_the_version_of_0_2_until_it_has_an_extended_command() {
+    let (disk, _folder) = written().await;
+    let version = || {
+        let transaction = lock(&disk.open).as_ref().unwrap().database.begin_read().unwrap();
+        get::<u8>(&transaction.open_table(META).unwrap(), "version").unwrap()
+    };
+    assert_eq!(version(), Some(1));
+    let payload = EntryPayload::Normal(vec![Command::Revoke(Name::lock("a"), 1)]);
+    disk.write(Write::Append(vec![Entry { payload, ..entry(ENTRIES) }])).await.unwrap();
+    assert_eq!(version(), Some(2));
+    disk.close().await;
+    assert!(disk.place.open().await.unwrap().unwrap().1.into_table().extension.is_some());
+}
+
+#[tokio::test]
 async fn a_log_that_a_later_leader_has_shortened_has_not_gone_back() {
     let (disk, _folder) = written().await;
     disk.write(Write::Vote(Vote::new_committed(2, 8))).await.unwrap();
