@@ -49,4 +49,12 @@ faults! {
     FencesRestart,
     /// A renewal moves a waiter to the end of the line.
     WaiterLosesPlace,
+    /// A holder runs a job whose slot is done.
+    IgnoresLastRun,
+    /// A holder reports a run that has failed as a success.
+    CountsFailedRun,
+    /// The runs of jobs are not on the disks.
+    RestartForgetsRuns,
+    /// The clock of a leader is further behind than the tolerance of a slot.
+    LeaderFarBehind,
 }

@@ -1,8 +1,9 @@
-//! Simulates a lock, with the state machines of `mingle-leases`.
+//! Simulates a lock and an hourly job, with the state machines of `mingle-leases`.
 //!
 //! These worlds assume that consensus works: there is one log, which each voter applies with a delay.
 //! The live tests run real voters, and pass their histories to the same [`check`].
 
+mod cron;
 mod faults;
 mod history;
 mod voters;
@@ -17,13 +18,19 @@ use world::World;
 /// Runs the world of a seed.
 #[must_use]
 pub fn run(seed: u64) -> Summary {
-    World::draw(seed, None).run()
+    play(seed, None)
 }
 
 /// Runs the world of a seed with a deliberate fault, to test the checker.
 #[must_use]
 pub fn run_with(seed: u64, fault: Fault) -> Summary {
-    World::draw(seed, Some(fault)).run()
+    play(seed, Some(fault))
+}
+
+fn play(seed: u64, fault: Option<Fault>) -> Summary {
+    let mut summary = World::draw(seed, fault).run();
+    summary.trouble = summary.trouble.or_else(|| cron::World::draw(seed, fault).run().err());
+    summary
 }
 
 /// Runs the world of a seed, and returns a line for each operation of a client.

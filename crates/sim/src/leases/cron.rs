@@ -1,0 +1,184 @@
+//! Machines start a job in each hour, while messages get lost, callers crash and the leader changes.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use mingle_leases::{Command, Demand, Name, Reply, Request, Slot, Table, Ticket, Timers};
+
+use super::Fault;
+use crate::rng::Rng;
+use crate::swarm::{Trouble, trouble};
+
+const HOURS: u32 = 12;
+const MACHINES: usize = 5;
+const HOUR: Duration = Duration::from_secs(3600);
+const MINUTE: Duration = Duration::from_secs(60);
+const TTL: Duration = Duration::from_secs(600);
+
+pub(super) struct World {
+    rng: Rng,
+    fault: Option<Fault>,
+    now: Duration,
+    table: Table,
+    timers: Timers,
+    /// The time of the leader's clock at the start. It is up to a minute wrong, and so is that of each machine.
+    epoch: Duration,
+    /// The steps of callers and the late copies of their commands, by time and number.
+    queue: BTreeMap<(Duration, usize), Happening>,
+    planned: usize,
+    hours: Vec<Hour>,
+}
+
+enum Happening {
+    Step(Caller, Step),
+    Copy(Command),
+}
+
+#[derive(Clone, Copy)]
+struct Caller {
+    hour: usize,
+    ticket: Ticket,
+}
+
+#[derive(Clone, Copy)]
+enum Step {
+    Inquire,
+    Acquire(Slot),
+    Begin(Slot),
+    /// The job ends at this time.
+    Work(Slot, Duration),
+    Finish(Slot, bool),
+    Release,
+}
+
+#[derive(Clone, Default)]
+struct Hour {
+    /// The jobs that have ended well, and those of them whose caller crashed before it reported that.
+    successes: usize,
+    unreported: usize,
+    /// The callers that have left the job to another one.
+    skipped: usize,
+}
+
+impl World {
+    pub(super) fn draw(seed: u64, fault: Option<Fault>) -> Self {
+        let (table, timers, queue, now) = Default::default();
+        let (rng, hours) = (Rng::new(seed), vec![Hour::default(); HOURS as usize]);
+        Self { rng, fault, now, table, timers, epoch: 999 * HOUR, queue, planned: 0, hours }
+    }
+
+    pub(super) fn run(&mut self) -> Result<(), Trouble> {
+        for (hour, start) in (1..=HOURS).map(|hour| hour * HOUR).enumerate() {
+            for _ in 0..MACHINES {
+                let late = if self.rng.below(3) == 0 { 20 * MINUTE } else { 2 * MINUTE };
+                let caller = Caller { hour, ticket: Ticket(self.planned as u128) };
+                let at = start.saturating_sub(MINUTE) + self.rng.time_within(Duration::ZERO, late);
+                self.plan(at, Happening::Step(caller, Step::Inquire));
+            }
+        }
+        while let Some(((at, _), happening)) = self.queue.pop_first() {
+            self.now = at;
+            for expiry in Vec::from_iter(self.timers.due(at)) {
+                self.decide(expiry);
+            }
+            match happening {
+                Happening::Copy(command) => drop(self.decide(command)),
+                Happening::Step(caller, step) => self.act(caller, step),
+            }
+        }
+        for (hour, &Hour { successes, unreported, skipped }) in self.hours.iter().enumerate() {
+            if successes > 1 + unreported {
+                return trouble(
+                    "once",
+                    format!("the job of hour {hour} has succeeded {successes} times"),
+                );
+            } else if successes == 0 && skipped > 0 {
+                return trouble(
+                    "skipped",
+                    format!("callers have skipped hour {hour}, in which no job has succeeded"),
+                );
+            }
+        }
+        Ok(())
+    }
+
+    fn act(&mut self, caller: Caller, step: Step) {
+        if self.rng.below(200) == 0 {
+            self.hours[caller.hour].unreported +=
+                usize::from(matches!(step, Step::Finish(_, true)));
+        } else if let Some(next) = self.next(caller, step) {
+            let pause = if matches!(next, Step::Acquire(_) | Step::Work(..)) {
+                MINUTE
+            } else {
+                MINUTE / 60
+            };
+            let at = self.now + self.rng.time_within(pause / 10, pause);
+            self.plan(at, Happening::Step(caller, next));
+        }
+    }
+
+    fn next(&mut self, Caller { hour, ticket }: Caller, step: Step) -> Option<Step> {
+        let (name, now) = ("job".to_owned(), Duration::ZERO);
+        let command = match step {
+            Step::Inquire => Command::Inquire { name, period: HOUR, now },
+            Step::Acquire(_) => Command::Acquire(ticket, Request::new(Name::lock(name), "", TTL)),
+            Step::Begin(slot) => Command::Begin { ticket, slot, now },
+            Step::Work(..) => Command::Renew(ticket),
+            Step::Finish(slot, has_succeeded) => Command::Finish { ticket, slot, has_succeeded },
+            Step::Release => Command::Release(ticket),
+        };
+        let Some(reply) = self.send(command) else { return Some(step) };
+        Some(match (step, reply) {
+            (Step::Inquire | Step::Begin(_), Reply::Slot(_, Demand::Done))
+                if self.fault != Some(Fault::IgnoresLastRun) =>
+            {
+                self.hours[hour].skipped += 1;
+                Step::Release
+            }
+            (Step::Inquire, Reply::Slot(slot, _))
+            | (Step::Acquire(slot), Reply::Lease(_, None)) => Step::Acquire(slot),
+            (Step::Acquire(slot), Reply::Lease(..)) => Step::Begin(slot),
+            (Step::Begin(slot), Reply::Slot(..)) => {
+                Step::Work(slot, self.now + self.rng.time_within(Duration::ZERO, 5 * MINUTE))
+            }
+            (Step::Work(_, end), Reply::Lease(..)) if self.now < end => step,
+            (Step::Work(slot, _), Reply::Lease(..)) => {
+                let has_succeeded = self.rng.below(4) > 0;
+                self.hours[hour].successes += usize::from(has_succeeded);
+                Step::Finish(slot, has_succeeded || self.fault == Some(Fault::CountsFailedRun))
+            }
+            (Step::Finish(..), _) => Step::Release,
+            _ => return None,
+        })
+    }
+
+    /// Returns `None` if the command or its reply gets lost.
+    fn send(&mut self, command: Command) -> Option<Reply> {
+        if self.rng.below(10) == 0 {
+            let at = self.now + self.rng.time_within(Duration::ZERO, 5 * MINUTE);
+            self.plan(at, Happening::Copy(command.clone()));
+        }
+        let fate = self.rng.below(20);
+        (fate > 0).then(|| self.decide(command)).filter(|_| fate > 1)
+    }
+
+    fn decide(&mut self, mut command: Command) -> Reply {
+        if self.rng.below(50) == 0 {
+            let skew =
+                if self.fault == Some(Fault::LeaderFarBehind) { 10 * MINUTE } else { MINUTE };
+            self.epoch =
+                self.rng.time_within((999 * HOUR).saturating_sub(skew), 999 * HOUR + MINUTE);
+            self.timers = Timers::new(&self.table, self.now);
+            self.table.extension.take_if(|_| self.fault == Some(Fault::RestartForgetsRuns));
+        }
+        command.stamp(self.epoch + self.now);
+        let reply = self.table.apply(&command);
+        command.ticket().into_iter().for_each(|it| self.timers.update(&self.table, it, self.now));
+        reply
+    }
+
+    fn plan(&mut self, at: Duration, happening: Happening) {
+        self.planned += 1;
+        self.queue.insert((at, self.planned), happening);
+    }
+}
