@@ -26,7 +26,9 @@ pub(crate) use self::messages::{
     MissingMember, Payload, QueryRequest, QueryView, ReceivedView, SKIPPED, UserEventView,
 };
 pub(crate) use self::problem::Problem;
-pub(crate) use self::stores::{EntryEvent, EntryView, StoreView, WriteAnswer};
+pub(crate) use self::stores::{
+    BatchAnswer, BatchRequest, EntryEvent, EntryView, MAX_BATCH, NewEntry, StoreView, WriteAnswer,
+};
 use crate::output::{escape, printable};
 
 /// The most addresses in one request to join.

@@ -92,6 +92,8 @@ codes! {
     CouncilExists = "council_exists",
     /// A member cannot be added or removed as a voter, or a voter does not answer.
     VoterRefused = "voter_refused",
+    /// A voter runs a version of mingle that does not know this request.
+    VoterOutdated = "voter_outdated",
     /// Too few of the new voters take part.
     WouldLoseMajority = "would_lose_majority",
     /// The agent lacks the tag that the candidates of an election need.
@@ -130,7 +132,7 @@ codes! {
     Undecided = "undecided",
     /// Clusters with separate councils have merged.
     SeveralCouncils = "several_councils",
-    /// The council has too many holders and waiters.
+    /// The council has too many holders and waiters, or too many jobs.
     CouncilFull = "council_full",
     /// The request took longer than 60 s.
     TimedOut = "timed_out",

@@ -190,3 +190,26 @@ fn a_command_that_proc_hides_does_not_outlive_its_lock() {
     ));
     assert_eq!(out, "76\nended\nended\n");
 }
+
+#[test]
+fn a_full_disk_leaves_the_files_of_a_mirror_and_an_earlier_export_whole() {
+    let out = in_own_network(&format!(
+        "{UNTIL}
+         mount -t tmpfs -o size=64k none /mnt; mount -t tmpfs none /srv; cd /mnt
+         mingle agent --name a 2>/dev/null >/dev/null &
+         until_it 'mingle kv put a old' written
+         mingle kv export backup >/dev/null
+         mingle kv mirror '' files >/dev/null 2>/srv/log &
+         until_it 'cat files/a' old
+         printf '{{\"key\":\"a\",\"value\":\"new\"}} {{\"key\":\"b/c\",\"value\":\"%100000s\"}}' | mingle kv import - >/dev/null
+         until_it 'cat /srv/log' 'free some disk space'
+         mingle kv export backup 2>&1 || ls -A . files; cat files/a; grep -c old backup
+         mount -o remount,size=1m /mnt
+         until_it 'cat files/a' new"
+    ));
+    assert!(
+        out.contains("free some space")
+            && out.ends_with("backup\nfiles\n\nfiles:\n.mingle-mirror\na\nold1\n"),
+        "{out}"
+    );
+}

@@ -7,17 +7,18 @@ use mingle_council::{
 };
 
 use crate::api::council::{
-    CouncilView, HeldView, HolderState, HolderView, LeaseView, TurnEvent, VoterView,
+    CouncilView, HeldView, HolderState, HolderView, LeaseView, RunView, TurnEvent, VoterView,
 };
 use crate::error::{Code, Error};
 
 /// Returns the voters, their leader, and the first page of the holders. [`pages`] fetches the rest.
 pub(crate) async fn status(council: &Council) -> Result<(CouncilView, Option<NextPage>), Error> {
-    let (Status { voters, leader, held, .. }, next) = council.status_in_pages().await?;
+    let (Status { voters, leader, held, runs, .. }, next) = council.status_in_pages().await?;
     let voter =
         |it: VoterStatus| VoterView { name: it.name, problem: it.problem.map(|it| it.to_string()) };
     let (voters, held) = (voters.into_iter().map(voter), held.into_iter().map(HeldView::from));
-    Ok((CouncilView { voters: voters.collect(), leader, held: held.collect() }, next))
+    let runs = runs.into_iter().map(RunView::from).collect();
+    Ok((CouncilView { voters: voters.collect(), leader, runs, held: held.collect() }, next))
 }
 
 /// Fetches each further page of holders from the leader when it is needed.
@@ -55,6 +56,11 @@ pub(crate) async fn change(council: &Council, change: Change) -> Result<(), Erro
 /// Returns the holder of a lock, as confirmed by a majority.
 pub(crate) async fn holder(council: &Council, name: &Name) -> Result<HolderState, Error> {
     Ok(known(council.holder(name).await?))
+}
+
+/// Refuses further renewals of the holder, and returns it.
+pub(crate) async fn revoke(council: &Council, name: &Name) -> Result<HolderState, Error> {
+    Ok(known(council.revoke(name).await?))
 }
 
 /// Returns the holder at once and after each change, or the reason why it is unknown.
@@ -114,9 +120,10 @@ impl From<Holder> for HolderView {
 impl From<CouncilError> for Error {
     fn from(error: CouncilError) -> Self {
         let code = match error {
-            CouncilError::Ttl(_) | CouncilError::Length | CouncilError::Voters { .. } => {
-                Code::InvalidRequest
-            }
+            CouncilError::Ttl(_)
+            | CouncilError::Period(_)
+            | CouncilError::Length
+            | CouncilError::Voters { .. } => Code::InvalidRequest,
             CouncilError::Busy(_) => Code::LockHeld,
             CouncilError::Lost => Code::LeaseLost,
             CouncilError::NotInGroup { .. } => Code::NotInGroup,
@@ -128,7 +135,8 @@ impl From<CouncilError> for Error {
             CouncilError::NoMajority { .. } => Code::NoMajority,
             CouncilError::TimedOut | CouncilError::Unfinished(_) => Code::Undecided,
             CouncilError::SeveralCouncils { .. } => Code::SeveralCouncils,
-            CouncilError::Full => Code::CouncilFull,
+            CouncilError::Outdated { .. } => Code::VoterOutdated,
+            CouncilError::Full | CouncilError::TooManyJobs => Code::CouncilFull,
             _ => Code::Unavailable,
         };
         Self::new(code, error.to_string())

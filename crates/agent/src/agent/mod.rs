@@ -13,6 +13,7 @@ mod health;
 mod heap;
 mod hints;
 pub(crate) mod invitation;
+pub(crate) mod jobs;
 pub(crate) mod joining;
 pub(crate) mod keys;
 pub(crate) mod logs;
@@ -147,6 +148,7 @@ impl Agent {
                 cluster.clone(),
                 Arc::clone(&messages),
                 Arc::clone(&catalogue),
+                Stores::default(),
                 contact,
             ),
             offers: Offers::new(&cluster, &catalogue),

@@ -1,19 +1,24 @@
 //! The stores of a running agent.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::iter;
 use std::sync::Arc;
+use std::time::Duration;
 
-use mingle::Cluster;
-use mingle_store::{Entry, HoldError, OpenError, Store, Write, WriteError};
+use mingle::replication::Item;
+use mingle::{Cluster, Target};
+use mingle_store::{Entry, HoldError, MAX_KEY, MAX_VALUE, OpenError, Store, Write, WriteError};
+use tokio::time::{sleep, timeout};
+use tracing::info;
 
-use crate::api::{StoreView, WriteAnswer};
+use super::services::Catalogue;
+use crate::api::{BatchAnswer, NewEntry, StoreView, WriteAnswer};
 use crate::error::{Code, Error};
 use crate::exit::Failure;
 use crate::settings::stores::{DEFAULT_STORE, StoreArgs};
 
 /// The open stores, by name.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Stores(pub(crate) BTreeMap<String, Store>);
 
 impl Stores {
@@ -22,7 +27,14 @@ impl Stores {
         let mut stores = BTreeMap::new();
         for name in args.store.iter().map(String::as_str).chain([DEFAULT_STORE]) {
             match Store::open_with_limit(cluster, name, limit).await {
-                Ok(store) => _ = stores.insert(name.to_owned(), store),
+                Ok(store) => {
+                    tokio::spawn(report_outdated_file(
+                        name.to_owned(),
+                        store.status().writes,
+                        store.clone(),
+                    ));
+                    stores.insert(name.to_owned(), store);
+                }
                 Err(OpenError::AlreadyOpen { .. }) => {}
                 Err(error) => return Err(error.into()),
             }
@@ -60,6 +72,85 @@ impl Stores {
         };
         self.0.iter().map(view).collect()
     }
+}
+
+/// Logs that peers have overruled a file with so many writes, because that undoes the restore of a backup.
+async fn report_outdated_file(name: String, saved: u64, store: Store) {
+    if saved > 0
+        && store.caught_up().await
+        && let writes @ 1.. = store.status().writes.saturating_sub(saved)
+    {
+        info!(
+            target: "mingle::state", store = name, writes,
+            "the file of a store was outdated, so the later writes of its peers win; to restore old entries, use \"mingle kv import\""
+        );
+    }
+}
+
+/// The time in which a member with the same store answers.
+const FIRST_ANSWER: Duration = Duration::from_secs(5);
+
+/// Waits until a store has the entries from its file or from its peers. A reader would take an empty store for the truth.
+pub(crate) async fn await_entries(store: &Store, cluster: &Cluster, catalogue: &Catalogue) {
+    let is_saved = || Some(store.status()).is_some_and(|it| it.file.is_some() && it.writes > 0);
+    while !is_saved() && catalogue.check_met().is_err() {
+        sleep(FIRST_ANSWER / 50).await;
+    }
+    while !is_saved() && !cluster.select(&Target::others()).is_empty() {
+        if timeout(FIRST_ANSWER, store.caught_up()).await.is_ok() || store.status().contacts == 0 {
+            return;
+        }
+    }
+}
+
+/// Checks all entries, and then writes those that differ from the store. With `held_by` `None`, it only checks.
+pub(crate) async fn put_all(
+    store: &Store,
+    entries: Vec<NewEntry>,
+    held_by: Option<usize>,
+) -> Result<BatchAnswer, Error> {
+    let (mut answer, mut writes) = (BatchAnswer::default(), Vec::new());
+    let mut earlier = HashSet::new();
+    for NewEntry { key, value, ttl_ms } in entries {
+        let value = value
+            .bytes()
+            .ok_or_else(|| Error::invalid(format!("the value of {key:?} is not base64")))?;
+        if !(1..=MAX_KEY).contains(&key.len()) {
+            return Err(WriteError::Key { length: key.len() }.into());
+        } else if value.len() > MAX_VALUE {
+            return Err(WriteError::Value { length: value.len() }.into());
+        } else if ttl_ms == Some(0) {
+            return Err(WriteError::Ttl.into());
+        }
+        let (old, is_first) = (store.get(&key), earlier.insert(key.clone()));
+        match old {
+            Some(old)
+                if is_first && old.value == value && old.ttl.is_none() && ttl_ms.is_none() =>
+            {
+                answer.unchanged += 1;
+                continue;
+            }
+            Some(old) => {
+                answer.replaced += 1;
+                answer.growth_bytes += value.len().saturating_sub(old.value.len());
+            }
+            None => {
+                answer.added += 1;
+                answer.growth_bytes += Item::OVERHEAD + key.len() + value.len();
+            }
+        }
+        let write = store.put(key, value);
+        writes
+            .push(ttl_ms.into_iter().fold(write, |write, ms| write.ttl(Duration::from_millis(ms))));
+    }
+    if let Some((held_by, last)) = held_by.zip(writes.pop()) {
+        for write in writes {
+            write.await?;
+        }
+        // A member that has a write has the earlier ones too.
+        last.held_by(held_by).await?;
+    }
+    Ok(answer)
 }
 
 pub(crate) fn entry(store: &Store, key: &str) -> Result<Entry, Error> {

@@ -12,6 +12,9 @@ pub(crate) struct CouncilView {
     pub(crate) voters: Vec<VoterView>,
     /// The voter that a majority follows; `null` if the agent reaches no majority.
     pub(crate) leader: Option<String>,
+    /// The last run of each job, ordered by name; empty without a leader.
+    #[serde(default)]
+    pub(crate) runs: Vec<RunView>,
     /// The locks and elections that have a holder; empty without a leader.
     pub(crate) held: Vec<HeldView>,
 }
@@ -72,6 +75,51 @@ pub(crate) struct LeaseView {
     pub(crate) fence: u64,
     /// The milliseconds for which the client is the holder, from when it *sent* this request.
     pub(crate) valid_ms: u64,
+}
+
+/// The last run of a job.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub(crate) struct RunView {
+    /// The name of the job, and of its lock.
+    pub(crate) name: String,
+    /// The name of the holder's member.
+    pub(crate) member: String,
+    /// The time at which it began, by the leader's clock.
+    pub(crate) began: String,
+    /// `running`, `succeeded`, `failed`, or `lost` if its lease has ended without a result.
+    pub(crate) outcome: String,
+    /// The slot for which it ran.
+    pub(crate) slot: SlotView,
+}
+
+/// One period of a job.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub(crate) struct SlotView {
+    /// Its beginning, in milliseconds since 1970.
+    pub(crate) start_ms: u64,
+    /// Its length in milliseconds.
+    pub(crate) period_ms: u64,
+}
+
+/// The state of a job in a slot.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub(crate) struct JobView {
+    /// The slot.
+    pub(crate) slot: SlotView,
+    /// `true` if a run of this slot has succeeded, so that the caller must skip the job.
+    pub(crate) done: bool,
+    /// `true` if a run of this slot is in progress.
+    pub(crate) running: bool,
+}
+
+/// The beginning or the end of a run.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct RunRequest {
+    /// The slot that the client got before it waited for the lock.
+    pub(crate) slot: SlotView,
+    /// The result of the run; `null` before it.
+    pub(crate) succeeded: Option<bool>,
 }
 
 /// The data of a `turn` event, which ends a wait.

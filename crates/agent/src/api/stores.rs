@@ -52,6 +52,43 @@ pub(crate) struct WriteAnswer {
     pub(crate) holders: Vec<String>,
 }
 
+/// The longest body of a [`BatchRequest`], in bytes. The largest entry fits in base64.
+pub(crate) const MAX_BATCH: usize = 2 << 20;
+
+/// Entries to write.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct BatchRequest {
+    /// The entries.
+    pub(crate) entries: Vec<NewEntry>,
+}
+
+/// An entry to write.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct NewEntry {
+    /// The key.
+    pub(crate) key: String,
+    /// The value.
+    pub(crate) value: Payload,
+    /// The milliseconds until it expires. By default it stays.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) ttl_ms: Option<u64>,
+}
+
+/// The effect of a batch.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub(crate) struct BatchAnswer {
+    /// The number of new keys.
+    pub(crate) added: usize,
+    /// The number of keys with another value, or with a time to live.
+    pub(crate) replaced: usize,
+    /// The number of entries that the store has already.
+    pub(crate) unchanged: usize,
+    /// The most bytes by which the store grows.
+    pub(crate) growth_bytes: usize,
+}
+
 /// The data of an `entry` event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub(crate) struct EntryEvent {

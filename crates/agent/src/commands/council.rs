@@ -1,15 +1,18 @@
 //! `mingle council`.
 
+use std::time::Duration;
+
 use mingle_council::Council;
 
 use crate::api::council::{
-    CouncilView, HeldView, InitRequest, RECOVERY_RISK, RecoverRequest, VoterView,
+    CouncilView, HeldView, HolderState, InitRequest, RECOVERY_RISK, RecoverRequest, RunView,
+    VoterView,
 };
-use crate::commands::LONG_TIMEOUT;
 use crate::commands::client::{Client, encode};
+use crate::commands::{LONG_TIMEOUT, needs_current_agent};
 use crate::exit::Failure;
 use crate::output::{self, cell, printable};
-use crate::settings::council::{CouncilArgs, CouncilCommand, VoterArgs};
+use crate::settings::council::{CouncilArgs, CouncilCommand, ReleaseArgs, VoterArgs};
 
 /// Runs a subcommand of `mingle council`, and prints the council.
 pub(crate) fn council(command: CouncilCommand) -> Result<(), Failure> {
@@ -22,6 +25,7 @@ pub(crate) fn council(command: CouncilCommand) -> Result<(), Failure> {
             show(&of, |client| client.post("/v1/council", InitRequest { voters }))
         }
         CouncilCommand::Status(of) => show(&of, |client| client.get("/v1/council")),
+        CouncilCommand::Release(args) => release(&args),
         CouncilCommand::Add(VoterArgs { name, of }) => show(&of, |it| it.put(&voter(&name), &[])),
         CouncilCommand::Remove(VoterArgs { name, of }) => show(&of, |it| it.delete(&voter(&name))),
         CouncilCommand::Recover { accept_loss: false, .. } => {
@@ -31,6 +35,20 @@ pub(crate) fn council(command: CouncilCommand) -> Result<(), Failure> {
             show(&of, |client| client.post("/v1/council/recover", RecoverRequest { accept_loss }))
         }
     }
+}
+
+fn release(ReleaseArgs { name, election, among, of }: &ReleaseArgs) -> Result<(), Failure> {
+    let kind = if *election { "election" } else { "lock" };
+    let among = among.as_ref().map(|tag| format!("?among={}", encode(tag))).unwrap_or_default();
+    let path = format!("/v1/council/{kind}s/{}{among}", encode(name));
+    let state = Client::new(&of.agent, LONG_TIMEOUT)?.delete::<HolderState>(&path);
+    let state = state.map_err(|failure| needs_current_agent("this command", failure))?;
+    let free = || {
+        Failure::Failed(format!("the {kind} {name:?} has no holder; see \"mingle council status\""))
+    };
+    let member = cell(&state.holder.as_ref().ok_or_else(free)?.member);
+    let text = format!("{member} can no longer renew it; it passes on within its time to live\n");
+    output::print(&if of.json { output::json(&state) } else { text })
 }
 
 fn show(
@@ -44,7 +62,7 @@ fn show(
     view.leader.map(drop).ok_or_else(|| Failure::Failed(sentence.to_owned()))
 }
 
-fn text(CouncilView { voters, leader, held }: &CouncilView) -> String {
+fn text(CouncilView { voters, leader, runs, held }: &CouncilView) -> String {
     let voter = |VoterView { name, problem }: &VoterView| {
         let role = if leader.as_ref() == Some(name) { "leads" } else { "votes" };
         vec![cell(name), printable(problem.as_deref().unwrap_or(role))]
@@ -53,6 +71,10 @@ fn text(CouncilView { voters, leader, held }: &CouncilView) -> String {
     let mut text = output::table(&header, &Vec::from_iter(voters.iter().map(voter)));
     if voters.iter().filter(|voter| voter.problem.is_none()).count() == voters.len() / 2 + 1 {
         text += "If one more voter fails, the council stops.\n";
+    }
+    if !runs.is_empty() {
+        let header = ["JOB", "PERIOD", "LAST RUN", "MEMBER", "OUTCOME"].map(str::to_owned);
+        text = text + "\n" + &output::table(&header, &Vec::from_iter(runs.iter().map(run_row)));
     }
     if !held.is_empty() {
         let header = ["KIND", "NAME", "HOLDER", "FENCE", "WAITING"].map(str::to_owned);
@@ -68,4 +90,9 @@ fn row(HeldView { kind, name, among, holder, waiters }: &HeldView) -> Vec<String
     waiting.extend((waiters.len() > SHOWN).then(|| format!("{} more", waiters.len() - SHOWN)));
     let waiting = if waiting.is_empty() { "-".to_owned() } else { waiting.join(", ") };
     vec![cell(kind), cell(name) + &among, cell(&holder.member), holder.fence.to_string(), waiting]
+}
+
+fn run_row(RunView { name, member, began, outcome, slot }: &RunView) -> Vec<String> {
+    let period = humantime::format_duration(Duration::from_millis(slot.period_ms)).to_string();
+    vec![cell(name), period.replace(' ', ""), cell(began), cell(member), cell(outcome)]
 }

@@ -8,6 +8,7 @@ use mingle::Selection;
 use crate::api::{MemberView, StreamEvent, place};
 use crate::commands::TIMEOUT;
 use crate::commands::client::{Client, gap_json};
+use crate::commands::format::Template;
 use crate::exit::Failure;
 use crate::output::{self, cell, escape};
 use crate::settings::cli::{MembersArgs, SortBy};
@@ -17,6 +18,7 @@ pub(crate) fn members(args: &MembersArgs) -> Result<ExitCode, Failure> {
     let pairs = pairs(args);
     let selection = Selection::new(pairs.iter().copied());
     let selection = selection.map_err(|error| Failure::Invalid(error.to_string()))?;
+    let template = args.format.as_deref().map(Template::new).transpose()?;
     let client = Client::new(&args.agent, TIMEOUT)?;
     if args.watch {
         return watch(&client.reconnecting(&args.reconnect), args, &selection)
@@ -34,6 +36,8 @@ pub(crate) fn members(args: &MembersArgs) -> Result<ExitCode, Failure> {
     members.sort_by(|one, other| compare(args.sort, one, other));
     output::print(&if args.json {
         output::json(&members)
+    } else if let Some(template) = template {
+        template.lines(&members)
     } else {
         table(&members, args, &Layout::new(&members, args, output::columns()))
     })?;

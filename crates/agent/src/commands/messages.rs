@@ -7,7 +7,7 @@ use crate::api::{
     AnswerView, EventAnswer, EventRequest, MAX_PAYLOAD, Payload, QueryRequest, SKIPPED, StreamEvent,
 };
 use crate::commands::client::{Client, read_ahead};
-use crate::commands::{LONG_TIMEOUT, content};
+use crate::commands::{LONG_TIMEOUT, content, needs_current_agent};
 use crate::exit::Failure;
 use crate::output::{self, Reader, escape, printable};
 use crate::settings::cli::{EventArgs, QueryArgs};
@@ -22,22 +22,12 @@ pub(crate) fn event(args: EventArgs) -> Result<(), Failure> {
     let flags = if all { "--all" } else { "--node, --tag and --coalesce" };
     let answer: EventAnswer = client
         .post("/v1/events", EventRequest { name, payload, nodes, tags, coalesce, all })
-        .map_err(|failure| if is_new { too_old_for(flags, failure) } else { failure })?;
+        .map_err(|failure| if is_new { needs_current_agent(flags, failure) } else { failure })?;
     output::print(&if args.json { output::json(&answer) } else { event_text(&answer) })?;
     match answer.missing.len() {
         0 => Ok(()),
         1 => Err(Failure::Failed("1 member did not confirm the event".to_owned())),
         more => Err(Failure::Failed(format!("{more} members did not confirm the event"))),
-    }
-}
-
-/// Explains why an agent refuses a request with these flags: one that sends no codes lacks their fields.
-fn too_old_for(flags: &str, failure: Failure) -> Failure {
-    match failure {
-        Failure::Refused { status: 400, code: None, .. } => Failure::Invalid(format!(
-            "the agent is too old for {flags}; restart it with mingle 0.3 or newer"
-        )),
-        other => other,
     }
 }
 
@@ -91,7 +81,9 @@ pub(crate) fn query(args: QueryArgs) -> Result<(), Failure> {
     let (mut answered, mut unheard, mut failed) = (0_usize, 0_usize, 0_usize);
     let events = client.post_for_events("/v1/queries", request);
     let events =
-        events.map_err(|failure| if args.all { too_old_for("--all", failure) } else { failure })?;
+        events.map_err(
+            |failure| if args.all { needs_current_agent("--all", failure) } else { failure },
+        )?;
     for event in read_ahead(events) {
         // The agent sends at least one event a second, so this soon notices a closed pipe.
         if output::reader() == Reader::Gone {

@@ -3,6 +3,7 @@
 pub(crate) mod about;
 pub(crate) mod client;
 pub(crate) mod council;
+mod format;
 pub(crate) mod keys;
 pub(crate) mod lock;
 pub(crate) mod members;
@@ -38,6 +39,16 @@ const LONG_TIMEOUT: Duration = Duration::from_secs(65);
 /// Writes a number of members.
 fn members_text(count: usize) -> String {
     format!("{count} member{}", if count == 1 { "" } else { "s" })
+}
+
+/// Explains why an agent refuses a request for this feature: one that sends no codes lacks its route or its fields.
+fn needs_current_agent(feature: &str, failure: Failure) -> Failure {
+    match failure {
+        Failure::Refused { status: 400 | 404 | 405, code: None, .. } => Failure::Invalid(format!(
+            "the agent is too old for {feature}; restart it with mingle 0.3 or newer"
+        )),
+        other => other,
+    }
 }
 
 /// Returns the bytes of an argument, or those of stdin for `-`. `what` names them in errors.

@@ -11,6 +11,7 @@ use crate::api::services::{
 };
 use crate::commands::TIMEOUT;
 use crate::commands::client::{Client, encode, gap_json, gap_line};
+use crate::commands::format::Template;
 use crate::exit::Failure;
 use crate::output::{self, cell, printable};
 use crate::settings::services::arguments::{
@@ -19,7 +20,8 @@ use crate::settings::services::arguments::{
 
 /// Runs `mingle services`.
 pub(crate) fn services(args: ServicesArgs) -> Result<(), Failure> {
-    let ServicesArgs { command: None, name, healthy, tag, watch, reconnect, of } = &args else {
+    let ServicesArgs { command: None, name, healthy, tag, format, watch, reconnect, of } = &args
+    else {
         return args.command.map_or(Ok(()), own);
     };
     let mut path = "services".to_owned();
@@ -43,10 +45,16 @@ pub(crate) fn services(args: ServicesArgs) -> Result<(), Failure> {
     }
     let path = format!("/v1/{path}");
     let Some(name) = name else {
-        return print(of, &client.get::<Vec<_>>(&path)?, |all| services_text(all));
+        let template = format.as_deref().map(Template::new).transpose()?;
+        return print(of, &client.get::<Vec<_>>(&path)?, |all| {
+            template.as_ref().map_or_else(|| services_text(all), |it| it.lines(all))
+        });
     };
+    let template = format.as_deref().map(Template::new).transpose()?;
     let all: Vec<_> = client.get(&path)?;
-    print(of, &all, |all| instances_text(all))?;
+    print(of, &all, |all| {
+        template.as_ref().map_or_else(|| instances_text(all), |it| it.lines(all))
+    })?;
     let which = if *healthy || tag.is_some() { "such " } else { "" };
     let none =
         || Failure::Failed(format!("{name} has no {which}instance; see \"mingle services\""));

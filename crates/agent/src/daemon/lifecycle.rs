@@ -151,7 +151,7 @@ async fn open(
     base.offers.open(&plan.offers)?;
     let (messages, catalogue) = (Arc::clone(&base.messages), Arc::clone(&base.catalogue));
     Ok(Agent {
-        handlers: Handlers::new(cluster.clone(), messages, catalogue, contact),
+        handlers: Handlers::new(cluster.clone(), messages, catalogue, stores.clone(), contact),
         label: plan.label.clone(),
         ciphers: plan.ciphers.clone().unwrap_or_default(),
         transport: plan.transport.clone(),

@@ -158,7 +158,30 @@ pub(super) async fn release(
     Ok(json(&Nothing {}))
 }
 
-fn ticket(text: parameters::Name) -> Result<Ticket, Error> {
+/// Refuses further renewals of the present holder.
+///
+/// The lock passes on when that holder releases it, or when its lease expires. Fails with 409 while a voter
+/// runs mingle 0.2.
+#[utoipa::path(
+    delete,
+    path = "/v1/council/{kind}/{name}",
+    params(
+        ("kind" = String, Path, description = "`locks` or `elections`"),
+        ("name" = String, Path, description = "The name"),
+        ("among" = Option<String>, Query, description = "The tag that candidates need, as `KEY=VALUE`")
+    ),
+    responses((status = 200, description = "The holder that was refused", body = HolderState), Problems)
+)]
+pub(super) async fn revoke(
+    State(agent): AgentState,
+    place: Place,
+    query: Pairs,
+) -> Result<Response, Error> {
+    let [among] = parameters::read(query, ["among"])?;
+    Ok(json(&council::revoke(&agent.council, &name(place, among)?).await?))
+}
+
+pub(super) fn ticket(text: parameters::Name) -> Result<Ticket, Error> {
     named(text)?.parse().map_err(|_| Error::invalid("the ticket is invalid; use that of the lease"))
 }
 

@@ -7,6 +7,7 @@ mod events;
 mod guard;
 mod health;
 mod itself;
+mod jobs;
 mod joining;
 mod leases;
 mod logs;

@@ -11,7 +11,7 @@ use utoipa::{Modify, OpenApi};
 
 use super::problem::{self, Problems};
 use super::{
-    cluster_keys, council, health, itself, joining, leases, logs, members, messages, metrics,
+    cluster_keys, council, health, itself, jobs, joining, leases, logs, members, messages, metrics,
     network, offers, response, services, settings, stores, watch, why,
 };
 use crate::api::council::TurnEvent;
@@ -57,6 +57,7 @@ use crate::settings::choices::LogLevel;
         stores::entries,
         stores::value,
         stores::put,
+        stores::put_all,
         stores::remove,
         stores::remove_prefix,
         stores::watch_store,
@@ -69,6 +70,9 @@ use crate::settings::choices::LogLevel;
         leases::acquire,
         leases::renew,
         leases::release,
+        leases::revoke,
+        jobs::inquire,
+        jobs::report,
         itself::tags,
         joining::join,
         joining::leave,

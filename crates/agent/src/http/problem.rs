@@ -48,6 +48,7 @@ const fn status(code: Code) -> StatusCode {
         | Code::QueryClosed
         | Code::CouncilExists
         | Code::VoterRefused
+        | Code::VoterOutdated
         | Code::WouldLoseMajority
         | Code::NotInGroup => StatusCode::CONFLICT,
         Code::LeaseLost => StatusCode::GONE,

@@ -10,14 +10,16 @@ use axum::routing::{MethodRouter, delete, get, post, put};
 
 use super::parameters::{AgentState, Name};
 use super::{
-    body, cluster_keys, council, guard, health, itself, joining, leases, logs, members, messages,
-    metrics, network, offers, openapi, page, services, settings, stores, watch, why,
+    body, cluster_keys, council, guard, health, itself, jobs, joining, leases, logs, members,
+    messages, metrics, network, offers, openapi, page, services, settings, stores, watch, why,
 };
 use crate::agent::Agent;
+use crate::api::MAX_BATCH;
 use crate::error::{Code, Error};
 
 pub(super) fn router(agent: Arc<Agent>) -> Router {
     let entry = get(stores::value).put(stores::put).delete(stores::remove);
+    let batch = post(stores::put_all).layer(DefaultBodyLimit::max(MAX_BATCH));
     Router::new()
         .route("/", get(|| ready(page::index())))
         .route("/page/{name}", get(|name: Name| ready(page::file(name))))
@@ -48,13 +50,18 @@ pub(super) fn router(agent: Arc<Agent>) -> Router {
         .route("/v1/offers/{id}/drain", put(offers::drain).delete(offers::resume))
         .route("/v1/offers/{id}/report", post(offers::report))
         .route("/v1/kv", get(stores::stores))
-        .route("/v1/kv/{store}", get(stores::entries).delete(stores::remove_prefix))
+        .route("/v1/kv/{store}", get(stores::entries).delete(stores::remove_prefix).merge(batch))
         .route("/v1/kv/{store}/{*key}", entry.layer(DefaultBodyLimit::max(mingle_store::MAX_VALUE)))
         .route("/v1/watch/kv/{store}", get(stores::watch_store))
         .route("/v1/council", get(council::status).post(council::init))
         .route("/v1/council/recover", post(council::recover))
         .route("/v1/council/voters/{name}", put(council::add_voter).delete(council::remove_voter))
-        .route("/v1/council/{kind}/{name}", get(leases::holder).post(leases::acquire))
+        .route(
+            "/v1/council/{kind}/{name}",
+            get(leases::holder).post(leases::acquire).delete(leases::revoke),
+        )
+        .route("/v1/council/jobs/{name}", get(jobs::inquire))
+        .route("/v1/leases/{ticket}/run", post(jobs::report))
         .route("/v1/leases/{ticket}", put(leases::renew).delete(leases::release))
         .route("/v1/stats", get(itself::stats))
         .route("/v1/openapi.json", get(|| ready(openapi::document())))

@@ -33,6 +33,7 @@ pub(super) fn of(method: &Method, route: &str) -> Option<Scope> {
         | "/healthz"
         | "/readyz"
         | "/v1/council" => to_change(Scope::Admin),
+        "/v1/council/{kind}/{name}" if method == Method::DELETE => Scope::Admin,
         "/v1/offers"
         | "/v1/offers/{id}"
         | "/v1/offers/{id}/drain"
@@ -45,6 +46,8 @@ pub(super) fn of(method: &Method, route: &str) -> Option<Scope> {
         | "/v1/queries"
         | "/v1/answers"
         | "/v1/reachability"
+        | "/v1/council/jobs/{name}"
+        | "/v1/leases/{ticket}/run"
         | "/v1/leases/{ticket}" => Scope::Write,
         "/v1/logs"
         | "/v1/keys"

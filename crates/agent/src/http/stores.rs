@@ -2,6 +2,7 @@
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::iter;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use axum::body::Bytes;
@@ -9,7 +10,7 @@ use axum::extract::rejection::{BytesRejection, PathRejection};
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use futures_util::StreamExt;
+use futures_util::{FutureExt, StreamExt};
 use mingle_store::{Change, Entry, MAX_VALUE, Store, Write};
 
 use super::parameters::{self, AgentState, Name, Pairs, named};
@@ -18,7 +19,9 @@ use super::response::json;
 use super::response::pieces::{self, Text, Value};
 use super::{body, events};
 use crate::agent::stores::{self, Stores, pages};
-use crate::api::{EntryEvent, EntryView, StoreView, StreamEvent, WriteAnswer};
+use crate::api::{
+    BatchAnswer, BatchRequest, EntryEvent, EntryView, StoreView, StreamEvent, WriteAnswer,
+};
 use crate::error::Error;
 use crate::output::{self, timestamp_millis};
 
@@ -194,6 +197,36 @@ pub(super) async fn put(
     write(put, held_by, &headers).await
 }
 
+/// Sets the values of many keys.
+///
+/// The body may have 2 MiB. If an entry is invalid, none is written. It is no transaction: members can see some of
+/// the entries before others, and the earlier ones stay if the store becomes full.
+#[utoipa::path(
+    post,
+    path = "/v1/kv/{store}",
+    params(
+        ("store" = String, Path, description = "The name of the store"),
+        ("dry_run" = Option<bool>, Query, description = "`true` to write nothing"),
+        ("held_by" = Option<u8>, Query, description = "The number of members that must confirm them")
+    ),
+    request_body = BatchRequest,
+    responses((status = 200, description = "The effect", body = BatchAnswer), Problems)
+)]
+pub(super) async fn put_all(
+    State(agent): AgentState,
+    name: Name,
+    query: Pairs,
+    body: body::Body,
+) -> Result<Response, Error> {
+    let store = agent.stores.get(&named(name)?)?;
+    let [dry_run, held_by] = parameters::read(query, ["dry_run", "held_by"])?;
+    let (is_dry, held_by) =
+        (parameters::flag("dry_run", dry_run.as_deref())?, holders(held_by.as_deref())?);
+    let BatchRequest { entries } =
+        body.read(r#"the body is not a batch; send {"entries": [{"key": "a", "value": "1"}]}"#)?;
+    Ok(json(&stores::put_all(&store, entries, (!is_dry).then_some(held_by)).await?))
+}
+
 /// Removes a key.
 ///
 /// It also succeeds if the key does not exist.
@@ -253,9 +286,14 @@ async fn write(
              If-Match and If-None-Match",
         ));
     }
-    let held_by = held_by.as_deref().unwrap_or("1");
-    let invalid = |_| Error::invalid(format!("held_by {held_by:?} is not a number; use 0 to 64"));
-    Ok(json(&stores::write(write.held_by(held_by.parse().map_err(invalid)?)).await?))
+    Ok(json(&stores::write(write.held_by(holders(held_by.as_deref())?)).await?))
+}
+
+fn holders(held_by: Option<&str>) -> Result<usize, Error> {
+    let held_by = held_by.unwrap_or("1");
+    held_by
+        .parse()
+        .map_err(|_| Error::invalid(format!("held_by {held_by:?} is not a number; use 0 to 64")))
 }
 
 /// Streams the entries of a store and their changes as server-sent events.
@@ -276,7 +314,8 @@ async fn write(
     path = "/v1/watch/kv/{store}",
     params(
         ("store" = String, Path, description = "The name of the store"),
-        ("prefix" = Option<String>, Query, description = "Only keys that start with this text")
+        ("prefix" = Option<String>, Query, description = "Only keys that start with this text"),
+        ("loaded" = Option<bool>, Query, description = "`true` to begin only when an agent that has just started has the entries from its file or its peers")
     ),
     responses(
         (
@@ -294,9 +333,16 @@ pub(super) async fn watch_store(
     query: Pairs,
     headers: HeaderMap,
 ) -> Result<Response, Error> {
-    let (store, [prefix]) =
-        (agent.stores.get(&named(name)?)?, parameters::read(query, ["prefix"])?);
-    let changes = store.follow(prefix.unwrap_or_default()).map(text_of);
+    let (store, [prefix, loaded]) =
+        (agent.stores.get(&named(name)?)?, parameters::read(query, ["prefix", "loaded"])?);
+    let waiting = parameters::flag("loaded", loaded.as_deref())?.then(|| Arc::clone(&agent));
+    let changes = async move {
+        if let Some(agent) = waiting {
+            stores::await_entries(&store, &agent.cluster, &agent.catalogue).await;
+        }
+        store.follow(prefix.unwrap_or_default())
+    };
+    let changes = changes.flatten_stream().map(text_of);
     events::follow(&agent, &headers, &event("gap", None, None), changes)
 }
 

@@ -118,6 +118,9 @@ pub(crate) struct MembersArgs {
     /// Print the API's JSON array; with --watch, one line of JSON for each event
     #[arg(long)]
     pub(crate) json: bool,
+    /// Print a line for each member, with the fields of --json in braces, such as '{ip} {name} {tags.role}'
+    #[arg(long, value_name = "TEMPLATE", conflicts_with_all = ["watch", "json", "quiet", "wide"])]
+    pub(crate) format: Option<String>,
     /// Print nothing, and exit with 0 if a member matches or 1 if none does
     #[arg(long, conflicts_with_all = ["watch", "json"])]
     pub(crate) quiet: bool,

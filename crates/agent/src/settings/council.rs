@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
-use mingle_council::{Error, TTL};
+use mingle_council::{Error, PERIOD, TTL};
 
 use crate::settings::arguments::AgentAddress;
 use crate::settings::reconnect::ReconnectArgs;
@@ -24,9 +24,17 @@ pub(crate) enum CouncilCommand {
         #[command(flatten)]
         of: CouncilArgs,
     },
-    /// Show the voters, and all holders and waiters; the exit code is 1 without a majority
+    /// Show the voters, holders, waiters and last runs; the exit code is 1 without a majority
     #[command(after_help = "Example:\n  mingle council status --json")]
     Status(CouncilArgs),
+    /// Take a lock or a lead away from its holder
+    ///
+    /// The council refuses its next renewal, so `mingle lock` ends its command. The lock passes on when the
+    /// holder has done that, or when its time to live is over.
+    #[command(
+        after_help = "Examples:\n  mingle council release backup\n  mingle council release --election scheduler"
+    )]
+    Release(ReleaseArgs),
     /// Make a member a voter, or replace a voter that has lost its disk
     #[command(after_help = "Example:\n  mingle council add db-4")]
     Add(VoterArgs),
@@ -56,6 +64,22 @@ pub(crate) struct CouncilArgs {
     pub(crate) json: bool,
     #[command(flatten)]
     pub(crate) agent: AgentAddress,
+}
+
+/// Arguments of `mingle council release`.
+#[derive(Args)]
+pub(crate) struct ReleaseArgs {
+    /// Name of the lock or election
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
+    pub(crate) name: String,
+    /// Release the election with this name, instead of the lock
+    #[arg(long)]
+    pub(crate) election: bool,
+    /// Use the election of the members with this tag
+    #[arg(long, value_name = "KEY=VALUE", requires = "election")]
+    pub(crate) among: Option<String>,
+    #[command(flatten)]
+    pub(crate) of: CouncilArgs,
 }
 
 /// Arguments for changing one voter.
@@ -90,10 +114,17 @@ Exit codes, besides that of the command:
 #[command(after_help = with_exit_codes!("\
 Examples:
   mingle lock backup -- ./backup.sh
-  mingle lock nightly --no-wait -- sh -c './report --fence $MINGLE_FENCE'"))]
+  mingle lock nightly --once-per 1d -- sh -c './report --fence $MINGLE_FENCE'"))]
 pub(crate) struct LockArgs {
     #[command(flatten)]
     pub(crate) lease: LeaseArgs,
+    /// Skip the command, with the exit code 0, if it has succeeded in this period, such as 1h or 1d
+    ///
+    /// Use it for a job that cron starts on all machines. Periods are counted in UTC, and a caller may be
+    /// early by an eighth of one, but at most 150 s. Callers wait for a run that is in progress, and the next
+    /// one repeats it if it fails or is lost. With --no-wait they skip it instead.
+    #[arg(long, value_name = "TIME", value_parser = period)]
+    pub(crate) once_per: Option<Duration>,
     /// Program to run, and its arguments
     #[arg(last = true, required = true)]
     pub(crate) command: Vec<OsString>,
@@ -150,4 +181,9 @@ pub(crate) struct LeaseArgs {
 fn ttl(text: &str) -> Result<Duration, String> {
     let ttl = time(text)?;
     if TTL.contains(&ttl) { Ok(ttl) } else { Err(Error::Ttl(ttl).to_string()) }
+}
+
+fn period(text: &str) -> Result<Duration, String> {
+    let period = time(text)?;
+    if PERIOD.contains(&period) { Ok(period) } else { Err(Error::Period(period).to_string()) }
 }

@@ -25,7 +25,12 @@ pub(crate) fn can_be_read_again(path: &Path) -> bool {
 
 /// Writes a file atomically: to a temporary file first, which then replaces the old one.
 pub(crate) fn replace(path: &Path, text: &str) -> io::Result<()> {
-    let file = beside(path, text)?;
+    put_in_place(beside(path, text)?, path)
+}
+
+/// Replaces a file by a temporary one in the same folder.
+pub(crate) fn put_in_place(file: NamedTempFile, path: &Path) -> io::Result<()> {
+    file.as_file().sync_all()?;
     if let Ok(old) = fs::metadata(path) {
         file.as_file().set_permissions(old.permissions())?;
     }

@@ -20,7 +20,8 @@ pub(crate) struct HandlerArgs {
     /// with 0, its output is the answer to a query.
     ///
     /// The type service:NAME runs the command at the start and after each change of the healthy
-    /// instances of that service, with all of them on its standard input.
+    /// instances of that service, with all of them on its standard input. The type kv:PREFIX does the
+    /// same for the entries of the default store whose keys begin with PREFIX, as lines of JSON.
     ///
     /// The events of one handler run one after the other, and queries at the same time. The variable
     /// sets a single handler.
@@ -60,9 +61,13 @@ pub(crate) struct Handler {
 }
 
 impl Handler {
-    /// Returns the name of the service that it follows, if it is such a handler.
-    pub(crate) fn service(&self) -> Option<&str> {
-        self.types.iter().find(|it| it.kind == SERVICE)?.name.as_deref()
+    /// Returns the service or the keys that it follows, if it is such a handler.
+    pub(crate) fn subject(&self) -> Option<Subject> {
+        self.types.iter().find_map(|it| match (it.kind, it.name.clone()?) {
+            (SERVICE, name) => Some(Subject::Service(name)),
+            (KV, prefix) => Some(Subject::Keys(prefix)),
+            _ => None,
+        })
     }
 
     /// Returns `true` if this handler continues the work of an `old` one after a reload: it is the
@@ -71,6 +76,13 @@ impl Handler {
         let is_shared = |own: &EventType| old.types.iter().any(|other| own.overlaps(other));
         self == old || (!current.contains(old) && self.types.iter().any(is_shared))
     }
+}
+
+/// A state whose changes run a command.
+pub(crate) enum Subject {
+    Service(String),
+    /// The entries of the default store with this prefix.
+    Keys(String),
 }
 
 /// A type of events, or all of them.
@@ -83,7 +95,7 @@ pub(crate) struct EventType {
 }
 
 /// The kinds of events, as in Serf.
-const KINDS: [&str; 9] = [
+const KINDS: [&str; 10] = [
     "member-join",
     "member-leave",
     "member-failed",
@@ -92,12 +104,14 @@ const KINDS: [&str; 9] = [
     USER,
     QUERY,
     SERVICE,
+    KV,
     ALL,
 ];
 pub(crate) const USER: &str = "user";
 pub(crate) const QUERY: &str = "query";
-/// Not one of Serf's, and not a part of `*`.
+/// These two are not Serf's, and not a part of `*`.
 pub(crate) const SERVICE: &str = "service";
+pub(crate) const KV: &str = "kv";
 const ALL: &str = "*";
 
 impl EventType {
@@ -139,13 +153,16 @@ impl FromStr for EventType {
                 let name = name.ok_or("name the service, as in service:web=./upstreams")?;
                 Ok(Self { kind: SERVICE, name: Some(services::name(name)?) })
             }
+            (Some(KV), prefix) => {
+                Ok(Self { kind: KV, name: Some(prefix.unwrap_or_default().to_owned()) })
+            }
             (Some(kind), None) => Ok(Self { kind, name: None }),
             (Some(kind), Some(name)) if can_have_name && !name.is_empty() => {
                 Ok(Self { kind, name: Some(name.to_owned()) })
             }
             _ => Err(format!(
                 "{text:?} is not a type of events; use member-join, member-leave, member-failed, \
-                 member-update, member-reap, user, user:NAME, query, query:NAME, * or service:NAME"
+                 member-update, member-reap, user, user:NAME, query, query:NAME, *, service:NAME or kv:PREFIX"
             )),
         }
     }
@@ -175,10 +192,10 @@ impl FromStr for Handler {
             return Err(format!("there is no command after {types}=; write {types}=./command"));
         }
         let types: Vec<EventType> = types.split(',').map(str::parse).collect::<Result<_, _>>()?;
-        if types.len() > 1 && types.iter().any(|it| it.kind == SERVICE) {
-            return Err(
-                "service:NAME cannot share a handler; give it an --on of its own".to_owned()
-            );
+        if let Some(it) =
+            types.iter().find(|it| types.len() > 1 && [SERVICE, KV].contains(&it.kind))
+        {
+            return Err(format!("{it} cannot share a handler; give it an --on of its own"));
         }
         Ok(Self { types, command: command.to_owned() })
     }

@@ -3,6 +3,7 @@
 pub(crate) mod access;
 pub(crate) mod agent;
 pub(crate) mod arguments;
+pub(crate) mod bursts;
 pub(crate) mod choices;
 pub(crate) mod ciphers;
 pub(crate) mod cli;

@@ -1,5 +1,7 @@
 //! The stores of an agent, and the arguments of `mingle kv`.
 
+use std::ffi::OsString;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::builder::NonEmptyStringValueParser;
@@ -124,6 +126,9 @@ Examples:
     List {
         /// List only keys that start with this text
         prefix: Option<String>,
+        /// Print a line for each entry, with the fields of --json in braces, such as '{key}={value}'
+        #[arg(long, value_name = "TEMPLATE", conflicts_with = "json")]
+        format: Option<String>,
         #[command(flatten)]
         of: KvArgs,
     },
@@ -137,6 +142,77 @@ Examples:
         #[command(flatten)]
         of: KvArgs,
     },
+    /// Keep a folder of files equal to the entries with a prefix, and run a command after each change
+    ///
+    /// The rest of a key is the path of its file. Each file is replaced atomically, once all new ones are on
+    /// the disk. The folder must be empty at first, because all other files in it are removed. It goes on
+    /// while the agent restarts.
+    #[command(after_help = "\
+Examples:
+  mingle kv mirror nginx/ /etc/nginx/shared -- nginx -s reload
+  mingle kv mirror web/ settings --once")]
+    Mirror(MirrorArgs),
+    /// Save entries as lines of JSON, with their exact bytes and their expiry
+    #[command(
+        after_help = "Examples:\n  mingle kv export backup.jsonl\n  mingle kv export --prefix web/ | gzip > web.jsonl.gz"
+    )]
+    Export(ExportArgs),
+    /// Write the entries of an export of mingle, Consul or etcd
+    ///
+    /// It reads the output of "mingle kv export", "consul kv export" and "etcdctl get --prefix '' -w json". It
+    /// checks the whole file, and that it fits, before it writes. Other keys of the store stay.
+    #[command(
+        after_help = "Examples:\n  mingle kv import backup.jsonl --dry-run\n  consul kv export | mingle kv import -"
+    )]
+    Import(ImportArgs),
+}
+
+/// Arguments of `mingle kv mirror`.
+#[derive(Args)]
+pub(crate) struct MirrorArgs {
+    /// Beginning of the keys, up to a slash; '' for all keys
+    pub(crate) prefix: String,
+    /// Folder for the files, which is created if it is missing
+    pub(crate) folder: PathBuf,
+    /// Write the files and run the command once, and then end
+    #[arg(long)]
+    pub(crate) once: bool,
+    /// Program to run at the start and after each change, and its arguments
+    #[arg(last = true)]
+    pub(crate) command: Vec<OsString>,
+    #[command(flatten)]
+    pub(crate) of: KvArgs,
+}
+
+/// Arguments of `mingle kv export`.
+#[derive(Args)]
+pub(crate) struct ExportArgs {
+    /// File to create or replace when the export is complete, or - for stdout
+    #[arg(default_value = "-")]
+    pub(crate) file: PathBuf,
+    /// Export only keys that start with this text
+    #[arg(long)]
+    pub(crate) prefix: Option<String>,
+    /// Only count the entries
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+    #[command(flatten)]
+    pub(crate) of: KvArgs,
+}
+
+/// Arguments of `mingle kv import`.
+#[derive(Args)]
+pub(crate) struct ImportArgs {
+    /// File to read, or - for stdin
+    pub(crate) file: PathBuf,
+    /// Import only keys that start with this text
+    #[arg(long)]
+    pub(crate) prefix: Option<String>,
+    /// Check the file and print what would change, but write nothing
+    #[arg(long)]
+    pub(crate) dry_run: bool,
+    #[command(flatten)]
+    pub(crate) write: WriteArgs,
 }
 
 /// Arguments of all subcommands of `mingle kv`.

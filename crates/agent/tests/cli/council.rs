@@ -1,5 +1,6 @@
 //! `mingle council`, `mingle lock`, `mingle elect`, and their routes.
 
+mod cron;
 mod voters;
 
 use std::process::{Child, Command, Stdio};

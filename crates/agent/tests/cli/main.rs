@@ -5,6 +5,7 @@
 mod access;
 mod addresses;
 mod agents;
+mod backups;
 mod changes;
 mod commands;
 mod config;
@@ -20,6 +21,8 @@ mod input;
 #[cfg(target_os = "linux")]
 mod jobs;
 mod messages;
+#[cfg(unix)]
+mod mirror;
 mod otlp;
 #[cfg(target_os = "linux")]
 mod pressure;

@@ -24,9 +24,9 @@ pub(crate) struct Block {
 /// The word after the language of a block that no test runs.
 const BY_HAND: &str = "by-hand";
 
-/// The allowed languages. Only `sh` and `console` contain commands.
-const LANGUAGES: [&str; 10] =
-    ["sh", "console", "json", "text", "toml", "ini", "yaml", "rust", "mermaid", "promql"];
+/// The allowed languages. Only `sh` and `console` contain commands. The client's tests run `python`.
+const LANGUAGES: [&str; 11] =
+    ["sh", "console", "json", "text", "toml", "ini", "yaml", "rust", "python", "mermaid", "promql"];
 
 /// Returns the root of the repository.
 pub(crate) fn root() -> PathBuf {

@@ -1,45 +1,79 @@
-//! Runs the command of a handler whenever the healthy instances of a service have changed.
+//! Runs the command of a handler whenever the healthy instances of a service, or some entries of the store, have changed.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::{Stream, StreamExt as _, stream};
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::input::Occasion;
 use super::runner::Runner;
+use crate::agent::stores::await_entries;
+use crate::settings::bursts::{LONGEST_BURST, QUIET, RETRY};
+use crate::settings::handlers::Subject;
+use crate::settings::stores::DEFAULT_STORE;
 
-/// The time in which further changes of a burst are collected.
-const BURST: Duration = Duration::from_millis(100);
-/// The time after which a command that has failed runs again.
-const RETRY: Duration = Duration::from_secs(5);
+/// Follows a subject until `generation` closes. A command that runs then may finish.
+pub(super) async fn run(runner: Arc<Runner>, subject: Subject, generation: watch::Receiver<()>) {
+    let (cluster, catalogue) = (&runner.handlers.cluster, &runner.handlers.catalogue);
+    match &subject {
+        Subject::Service(name) => {
+            let changes = stream::unfold(catalogue.services.watch(name), |mut watch| async {
+                Some((watch.next().await?, watch))
+            });
+            let read = || async {
+                loop {
+                    if let Ok(services) = catalogue.read().await {
+                        return Occasion::of_service(
+                            name,
+                            &services.instances(name),
+                            &cluster.local(),
+                        );
+                    }
+                    sleep(QUIET).await;
+                }
+            };
+            follow(&runner, Box::pin(changes), read, generation).await;
+        }
+        Subject::Keys(prefix) => {
+            let Ok(store) = &runner.handlers.stores.get(DEFAULT_STORE) else { return };
+            let loaded = &tokio::sync::OnceCell::new();
+            let read = || async {
+                loaded.get_or_init(|| await_entries(store, cluster, catalogue)).await;
+                Occasion::of_entries(prefix, &store.list(prefix), &cluster.local())
+            };
+            follow(&runner, store.follow(prefix), read, generation).await;
+        }
+    }
+}
 
-/// Follows a service until `generation` closes. A command that runs then may finish.
-pub(super) async fn run(runner: Arc<Runner>, name: String, mut generation: watch::Receiver<()>) {
-    let catalogue = &runner.handlers.catalogue;
-    let mut watch = catalogue.services.watch(&name);
+/// `changes` has an item at once, and after each change.
+async fn follow<'a, F: Future<Output = Occasion<'a>>>(
+    runner: &Runner,
+    changes: impl Stream + Unpin,
+    read: impl Fn() -> F,
+    mut generation: watch::Receiver<()>,
+) {
+    let mut changes = changes.map(drop).chain(stream::pending());
     // The input of the last run, unless that has failed or there was none.
     let (mut done, mut has_failed) = (None, false);
     loop {
         let waiting = async {
-            if has_failed {
-                let _ = timeout(RETRY, watch.next()).await;
-            } else {
-                watch.next().await?;
+            let _ = timeout(if has_failed { RETRY } else { Duration::MAX }, changes.next()).await;
+            let end = Instant::now() + LONGEST_BURST;
+            while Instant::now() < end
+                && timeout_at(end.min(Instant::now() + QUIET), changes.next()).await.is_ok()
+            {
+                tokio::task::coop::consume_budget().await;
             }
-            loop {
-                sleep(BURST).await;
-                if let Ok(services) = catalogue.read().await {
-                    return Some(services.instances(&name));
-                }
-            }
+            read().await
         };
-        let instances = tokio::select! {
+        let occasion = tokio::select! {
             biased;
             _ = generation.changed() => return,
-            Some(instances) = waiting => instances,
+            occasion = waiting => occasion,
         };
-        let occasion = Occasion::of_service(&name, &instances, &runner.handlers.cluster.local());
         if done.as_deref() != Some(&*occasion.stdin) {
             has_failed = runner.run(&occasion, runner.time_limit).await.1.is_some();
             done = (!has_failed).then(|| occasion.stdin.into_owned());

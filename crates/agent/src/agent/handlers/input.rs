@@ -4,10 +4,12 @@ use std::borrow::Cow;
 
 use mingle::Member;
 use mingle_services::{Instance, Instances, Service};
+use mingle_store::Entry;
 
 use crate::agent::messages::notice::{Notice, sender};
-use crate::output::escape;
-use crate::settings::handlers::SERVICE;
+use crate::api::{NewEntry, Payload};
+use crate::output::{escape, json_line};
+use crate::settings::handlers::{KV, SERVICE};
 
 /// The reason for one run of a command, and what the command gets to know about it.
 pub(super) struct Occasion<'a> {
@@ -45,6 +47,24 @@ impl<'a> Occasion<'a> {
             description: format!("{SERVICE}:{name}"),
             variables: with_local(SERVICE, vec![("SERVICE_NAME", name.to_owned())], local),
             stdin: instances.healthy().map(line).collect::<String>().into_bytes().into(),
+        }
+    }
+
+    /// Has a line of JSON for each entry, with its key and its value.
+    pub(super) fn of_entries(prefix: &'a str, entries: &[Entry], local: &Member) -> Self {
+        let line = |it: &Entry| {
+            json_line(&NewEntry {
+                key: it.key.to_string(),
+                value: Payload::new(&it.value),
+                ttl_ms: None,
+            })
+        };
+        Self {
+            kind: KV,
+            name: Some(prefix),
+            description: format!("{KV}:{prefix}"),
+            variables: with_local(KV, vec![("KV_PREFIX", prefix.to_owned())], local),
+            stdin: entries.iter().map(line).collect::<String>().into_bytes().into(),
         }
     }
 }

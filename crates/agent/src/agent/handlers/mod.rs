@@ -1,4 +1,4 @@
-//! Runs the commands of `--on` for events, queries and services.
+//! Runs the commands of `--on` for events, queries, services and keys.
 //!
 //! Each handler has a queue for events, which it handles in order, and one for queries. A handler
 //! that hangs therefore delays only itself, and queries do not wait for events.
@@ -19,6 +19,7 @@ use tokio::time::timeout;
 use self::runner::Runner;
 use crate::agent::messages::{Listener, Messages, Takes};
 use crate::agent::services::Catalogue;
+use crate::agent::stores::Stores;
 use crate::process::{GRACE, Variables};
 use crate::settings::handlers::{Handler, HandlerArgs};
 
@@ -35,6 +36,7 @@ pub(crate) struct Handlers {
     cluster: Cluster,
     messages: Arc<Messages>,
     catalogue: Arc<Catalogue>,
+    stores: Stores,
     state: Mutex<State>,
     /// `true` when commands must end, and no further one may start.
     cut: watch::Sender<bool>,
@@ -50,7 +52,7 @@ pub(crate) type ContactRequest = oneshot::Sender<Variables>;
 struct State {
     /// The tasks of the current handlers, and of replaced ones that may still work.
     workers: Vec<Worker>,
-    /// Replacing it ends the handlers that follow services, which have no queue to close.
+    /// Replacing it ends the handlers that follow services or keys, which have no queue to close.
     generation: watch::Sender<()>,
     is_stopping: bool,
 }
@@ -81,10 +83,11 @@ impl Handlers {
         cluster: Cluster,
         messages: Arc<Messages>,
         catalogue: Arc<Catalogue>,
+        stores: Stores,
         contact: mpsc::UnboundedSender<ContactRequest>,
     ) -> Arc<Self> {
         let (state, cut, counters) = Default::default();
-        Arc::new(Self { cluster, messages, catalogue, state, cut, contact, counters })
+        Arc::new(Self { cluster, messages, catalogue, stores, state, cut, contact, counters })
     }
 
     /// Replaces all handlers. The old ones first finish what waits for them.
@@ -100,9 +103,8 @@ impl Handlers {
             let (time_limit, handlers) = (settings.on_timeout, Arc::clone(self));
             let runner = Arc::new(Runner { handler: handler.clone(), time_limit, handlers });
             let mut works = Vec::new();
-            if let Some(name) = handler.service() {
-                let following =
-                    following::run(runner, name.to_owned(), state.generation.subscribe());
+            if let Some(subject) = handler.subject() {
+                let following = following::run(runner, subject, state.generation.subscribe());
                 works.push((Takes::Events, following.boxed()));
             } else {
                 for (takes, at_once) in [(Takes::Events, 1), (Takes::Queries, MAX_QUERIES)] {

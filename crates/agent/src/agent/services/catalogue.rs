@@ -67,11 +67,16 @@ impl Catalogue {
         Ok(())
     }
 
+    /// Fails until the agent has met its cluster, or must assume that it is alone.
+    pub(crate) fn check_met(&self) -> Result<(), Error> {
+        self.check_joined().and_then(|()| self.check_rejoined())
+    }
+
     /// Returns the services. Before the first join it fails, because a load balancer would take an empty
     /// list for the truth.
     pub(crate) async fn read(&self) -> Result<&Services, Error> {
         if !self.is_complete.load(Ordering::Relaxed) {
-            self.check_joined().and_then(|()| self.check_rejoined())?;
+            self.check_met()?;
             // A member that does not answer must not hide all others. Its definitions are a warning.
             let _ = timeout(CATCH_UP, self.services.caught_up()).await;
             self.is_complete.store(true, Ordering::Relaxed);

@@ -216,6 +216,19 @@ impl Client {
         self.answer(self.limited(self.http.post(self.url(path))).send_json(body))
     }
 
+    /// Sends a body that is JSON already.
+    pub(crate) fn post_text<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        json: &str,
+    ) -> Result<T, Failure> {
+        self.answer(
+            self.limited(self.http.post(self.url(path)))
+                .content_type("application/json")
+                .send(json),
+        )
+    }
+
     pub(crate) fn put<T: DeserializeOwned>(&self, path: &str, body: &[u8]) -> Result<T, Failure> {
         self.answer(self.limited(self.http.put(self.url(path))).send(body))
     }

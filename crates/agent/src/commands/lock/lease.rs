@@ -68,7 +68,7 @@ impl Lease {
     }
 
     /// Returns the time until only the grace time is left of the lease.
-    fn left(&self) -> Duration {
+    pub(super) fn left(&self) -> Duration {
         self.deadline().terminate.saturating_sub(now())
     }
 
@@ -102,7 +102,10 @@ impl Lease {
 }
 
 /// Repeats a call for some time while the agent or the council is unavailable.
-fn retry<T>(time: Duration, call: impl Fn() -> Result<T, Failure>) -> Result<T, Failure> {
+pub(super) fn retry<T>(
+    time: Duration,
+    call: impl Fn() -> Result<T, Failure>,
+) -> Result<T, Failure> {
     let end = now() + time;
     loop {
         match call() {
@@ -114,7 +117,7 @@ fn retry<T>(time: Duration, call: impl Fn() -> Result<T, Failure>) -> Result<T, 
     }
 }
 
-fn path_of(ticket: &str) -> String {
+pub(super) fn path_of(ticket: &str) -> String {
     format!("/v1/leases/{}", encode(ticket))
 }
 
@@ -153,7 +156,7 @@ fn with_parameters(path: &str, args: &LeaseArgs) -> String {
 }
 
 /// Gives a refusal the exit code of `mingle lock`.
-fn not_acquired(name: &str, failure: Failure) -> Failure {
+pub(super) fn not_acquired(name: &str, failure: Failure) -> Failure {
     let (exit_code, why) = match failure {
         Failure::Refused { status: 423, why, .. } => (BUSY, why),
         Failure::Refused { status: 410, why, .. } => {

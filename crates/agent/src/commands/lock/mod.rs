@@ -1,6 +1,7 @@
 //! `mingle lock` and `mingle elect`.
 
 mod lease;
+mod once;
 
 use std::ffi::OsString;
 use std::process::ExitCode;
@@ -22,10 +23,15 @@ const BUSY: u8 = 75;
 const LOST: u8 = 76;
 
 /// Runs `mingle lock`.
-pub(crate) fn lock(LockArgs { lease, command, agent }: &LockArgs) -> Result<ExitCode, Failure> {
+pub(crate) fn lock(
+    LockArgs { lease, once_per, command, agent }: &LockArgs,
+) -> Result<ExitCode, Failure> {
     check_lengths(lease, None)?;
     let path = format!("/v1/council/locks/{}?", encode(&lease.name));
-    hold(&mut Lease::acquire(agent, &path, lease)?, command, "")
+    match *once_per {
+        Some(period) => once::run(agent, &path, lease, period, command),
+        None => hold(&mut Lease::acquire(agent, &path, lease)?, command, "", |_, _| {}),
+    }
 }
 
 /// Runs `mingle elect`.
@@ -51,7 +57,7 @@ pub(crate) fn elect(args: &ElectArgs) -> Result<ExitCode, Failure> {
         [] => format!("leading, term {}\n", lease.view.fence),
         _ => String::new(),
     };
-    hold(&mut lease, command, &news)
+    hold(&mut lease, command, &news, |_, _| {})
 }
 
 /// The most bytes of text in a request. The agent has lower limits, but could not read a longer
@@ -77,8 +83,14 @@ fn leader(state: HolderState) -> String {
     }
 }
 
-/// Prints `news`, and runs the command while the lease lasts. Releases it when no process is left.
-fn hold(lease: &mut Lease, command: &[OsString], news: &str) -> Result<ExitCode, Failure> {
+/// Prints `news`, and runs the command while the lease lasts. When no process is left, it calls
+/// `conclude` and releases the lease.
+fn hold(
+    lease: &mut Lease,
+    command: &[OsString],
+    news: &str,
+    conclude: impl FnOnce(&Lease, &Result<ExitCode, Failure>),
+) -> Result<ExitCode, Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime =
         runtime.map_err(|it| Failure::Failed(format!("can't start the runtime: {it}")))?;
@@ -98,6 +110,7 @@ fn hold(lease: &mut Lease, command: &[OsString], news: &str) -> Result<ExitCode,
             },
         }
     });
+    conclude(lease, &result);
     lease.release();
     #[cfg(unix)]
     if let Ok(code) = result {

@@ -1,5 +1,12 @@
 //! `mingle kv`.
 
+mod archive;
+mod export;
+mod folder;
+mod import;
+mod mirror;
+mod progress;
+
 use std::io::IsTerminal;
 use std::time::Duration;
 
@@ -7,6 +14,7 @@ use mingle_store::MAX_VALUE;
 
 use crate::api::{EntryEvent, EntryView, Payload, StoreView, StreamEvent, WriteAnswer};
 use crate::commands::client::{Client, encode};
+use crate::commands::format::Template;
 use crate::commands::{LONG_TIMEOUT, TIMEOUT, content};
 use crate::error::Code;
 use crate::exit::Failure;
@@ -25,7 +33,13 @@ pub(crate) fn kv(command: KvCommand) -> Result<(), Failure> {
         KvCommand::Rm { prefix, write, .. } => {
             (remove(&format!("{}&", query(prefix)), &write), write.of)
         }
-        KvCommand::List { prefix, of } => (list(&query(prefix), &of), of),
+        KvCommand::List { prefix, format: None, of } => (list(&query(prefix), &of), of),
+        KvCommand::List { prefix, format: Some(format), of } => {
+            (list_as(&format, &query(prefix), &of), of)
+        }
+        KvCommand::Mirror(args) => (mirror::run(&args), args.of),
+        KvCommand::Export(args) => (export::run(&args), args.of),
+        KvCommand::Import(args) => (import::run(&args), args.write.of),
         KvCommand::Watch { prefix, reconnect, of } => (watch(&query(prefix), &reconnect, &of), of),
     };
     match result {
@@ -90,6 +104,16 @@ fn report(answer: &WriteAnswer, done: &str, of: &KvArgs) -> Result<(), Failure> 
         [] => format!("{done}\n"),
         _ => format!("{done}, confirmed by {}\n", holders.join(", ")),
     })
+}
+
+fn list_as(format: &str, query: &str, of: &KvArgs) -> Result<(), Failure> {
+    let template = Template::new(format)?;
+    let path = format!("/v1/kv/{}{query}", of.store);
+    client(of)?.list(&path, |entry: EntryView| output::write(&template.line(&entry)))
+}
+
+fn entries_text(count: usize) -> String {
+    format!("{count} entr{}", if count == 1 { "y" } else { "ies" })
 }
 
 /// Prints the entries. It keeps only one value in memory, however large the store is.

@@ -38,7 +38,11 @@ pub(super) async fn answer(request: Request, next: Next) -> Result<Response, Err
 fn purpose(request: &Request) -> Purpose {
     let is_read = [Method::GET, Method::HEAD].contains(request.method());
     match request.extensions().get().map_or("", MatchedPath::as_str) {
-        "/healthz" | "/readyz" | "/v1/leases/{ticket}" | "/v1/offers/{id}/report" => Purpose::Vital,
+        "/healthz"
+        | "/readyz"
+        | "/v1/leases/{ticket}"
+        | "/v1/leases/{ticket}/run"
+        | "/v1/offers/{id}/report" => Purpose::Vital,
         "/metrics" | "/v1/self" | "/v1/answers" => Purpose::Brief,
         // Other streams are recognised by their response, but this one may wait for its snapshot.
         "/v1/watch" => Purpose::Watch,

@@ -28,6 +28,9 @@ pub(crate) struct ServicesArgs {
     /// Only instances with this tag
     #[arg(long, requires = "name", value_name = "WORD")]
     pub(crate) tag: Option<String>,
+    /// Print a line for each service or instance, with the fields of --json in braces, such as '{ip} {port}'
+    #[arg(long, value_name = "TEMPLATE", conflicts_with_all = ["watch", "json"])]
+    pub(crate) format: Option<String>,
     /// Print the list again after each change
     #[arg(long)]
     pub(crate) watch: bool,

@@ -1,0 +1,135 @@
+//! The templates of `--format`.
+
+use std::marker::PhantomData;
+use std::net::SocketAddr;
+
+use serde::Serialize;
+use serde_json::Value;
+use utoipa::PartialSchema;
+use utoipa::openapi::{RefOr, Schema};
+
+use crate::exit::Failure;
+use crate::output::printable;
+
+/// A line with the fields of a `T` in braces, as its JSON has them. An `address` also gives `ip` and `port`.
+pub(super) struct Template<T> {
+    /// Each text, with the field after it and the key within that.
+    parts: Vec<(String, String, Option<String>)>,
+    end: String,
+    item: PhantomData<T>,
+}
+
+impl<T: Serialize + PartialSchema> Template<T> {
+    pub(super) fn new(text: &str) -> Result<Self, Failure> {
+        let fields = fields::<T>();
+        let refuse = |why: String| {
+            Failure::Invalid(format!(
+                "--format {why}; write fields in braces: {{{}}}",
+                fields.join("}, {")
+            ))
+        };
+        let (mut parts, mut plain, mut rest) = (Vec::new(), String::new(), text);
+        while let Some(first) = rest.chars().next() {
+            let escapes = [("{{", '{'), ("}}", '}'), ("\\t", '\t'), ("\\n", '\n'), ("\\\\", '\\')];
+            if let Some((escape, meant)) =
+                escapes.iter().find(|(escape, _)| rest.starts_with(escape))
+            {
+                plain.push(*meant);
+                rest = &rest[escape.len()..];
+            } else if first == '{' {
+                let (inner, after) =
+                    rest[1..].split_once('}').ok_or_else(|| refuse("lacks a }".to_owned()))?;
+                let (field, key) = inner
+                    .trim()
+                    .split_once('.')
+                    .map_or((inner.trim(), None), |(it, key)| (it, Some(key)));
+                let field = fields.iter().find(|known| known.eq_ignore_ascii_case(field));
+                let field = field.ok_or_else(|| refuse(format!("has no field {inner:?}")))?;
+                parts.push((std::mem::take(&mut plain), field.clone(), key.map(str::to_owned)));
+                rest = after;
+            } else {
+                plain.push(first);
+                rest = &rest[first.len_utf8()..];
+            }
+        }
+        if parts.is_empty() {
+            return Err(refuse("has no field".to_owned()));
+        }
+        Ok(Self { parts, end: plain + "\n", item: PhantomData })
+    }
+
+    /// Returns the line for an item. No field can break it, because control characters are escaped.
+    pub(super) fn line(&self, item: &T) -> String {
+        let mut item = serde_json::to_value(item).unwrap_or_default();
+        if let Some(address) = item["address"].as_str().and_then(|it| it.parse::<SocketAddr>().ok())
+        {
+            (item["ip"], item["port"]) = (address.ip().to_string().into(), address.port().into());
+        }
+        let part = |(plain, field, key): &(String, String, Option<String>)| {
+            format!("{plain}{}", text(key.iter().fold(&item[field], |value, key| &value[key])))
+        };
+        self.parts.iter().map(part).collect::<String>() + &self.end
+    }
+
+    pub(super) fn lines(&self, items: &[T]) -> String {
+        items.iter().map(|item| self.line(item)).collect()
+    }
+}
+
+fn fields<T: PartialSchema>() -> Vec<String> {
+    let RefOr::T(Schema::Object(object)) = T::schema() else { return Vec::new() };
+    let mut fields = Vec::from_iter(object.properties.into_keys());
+    if fields.iter().any(|it| it == "address") {
+        fields.extend(["ip", "port"].map(str::to_owned));
+    }
+    fields
+}
+
+fn text(value: &Value) -> String {
+    let join = |texts: Vec<String>| texts.join(",");
+    match value {
+        Value::Null => String::new(),
+        Value::String(text) => printable(text),
+        Value::Array(all) => join(all.iter().map(text).collect()),
+        Value::Object(all) => {
+            join(all.iter().map(|(key, it)| format!("{}={}", printable(key), text(it))).collect())
+        }
+        Value::Bool(_) | Value::Number(_) => value.to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::*;
+
+    #[derive(Serialize, utoipa::ToSchema)]
+    struct Item {
+        name: String,
+        address: String,
+        tags: BTreeMap<String, String>,
+    }
+
+    #[test]
+    fn fields_are_filled_in_and_cannot_add_lines() {
+        let tags = [("dc.eu", "1"), ("role", "web")]
+            .map(|(key, value)| (key.to_owned(), value.to_owned()));
+        let item =
+            Item { name: "a\n{ip}".to_owned(), address: "[::1]:80".to_owned(), tags: tags.into() };
+        for (template, expected) in [
+            (r"{ip}\t{ Name }", "::1\ta\\n{ip}\n"),
+            ("ü{{{port}}} {tags.dc.eu}{tags.none}", "ü{80} 1\n"),
+            ("{tags}", "dc.eu=1,role=web\n"),
+        ] {
+            assert_eq!(Template::new(template).unwrap().line(&item), expected);
+        }
+        for template in ["", "json", "{name", "{nmae}", "{{.Name}}"] {
+            let error = Template::<Item>::new(template).err().unwrap();
+            assert!(
+                error.sentence().ends_with("{address}, {name}, {tags}, {ip}, {port}"),
+                "{error:?}"
+            );
+        }
+    }
+}

@@ -1,0 +1,366 @@
+//! Reads the exports of mingle, Consul and etcd, one entry at a time.
+
+use std::cell::Cell;
+use std::fmt;
+use std::io::{self, BufRead, BufReader, Read};
+use std::time::SystemTime;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use mingle_store::{MAX_KEY, MAX_VALUE};
+use serde::de::{self, DeserializeSeed, IgnoredAny, MapAccess, SeqAccess, Visitor};
+use serde::{Deserialize, Deserializer, Serialize};
+
+use crate::api::Payload;
+use crate::output;
+
+/// The version of the format, in the first line of an export.
+pub(super) const VERSION: u64 = 1;
+/// The most bytes of JSON for an entry. One byte of a value can take six.
+const MAX_ENTRY: usize = 8 * MAX_VALUE;
+const FORMATS: &str =
+    "use the output of \"mingle kv export\", \"consul kv export\" or \"etcdctl get -w json\"";
+
+/// An entry in an export of mingle.
+#[derive(Serialize)]
+pub(super) struct Line {
+    pub(super) key: String,
+    pub(super) value: Payload,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) expires: Option<String>,
+}
+
+/// An entry that a store accepts.
+pub(super) struct Entry {
+    pub(super) key: String,
+    pub(super) value: Vec<u8>,
+    pub(super) expires: Option<SystemTime>,
+    /// `true` if it had flags in Consul or a lease in etcd, which it loses.
+    pub(super) is_reduced: bool,
+}
+
+/// Passes each entry to `take`. The error says what is wrong with the input and where, or is that of `take`.
+pub(super) fn read(
+    input: impl Read,
+    take: impl FnMut(Entry) -> Result<(), String>,
+) -> Result<(), String> {
+    let since_entry = Cell::new(0);
+    let mut input =
+        BufReader::with_capacity(64 << 10, Limited { input, since_entry: &since_entry });
+    skip_mark(&mut input)?;
+    let mut archive = Archive { take, since_entry: &since_entry, open: None };
+    let (mut json, mut is_empty) = (serde_json::Deserializer::from_reader(input), true);
+    // `end` only looks at the next byte that is not white space.
+    while let Err(more) = json.end() {
+        let read = if more.is_io() { Err(more) } else { json.deserialize_any(&mut archive) };
+        read.map_err(|error| match error {
+            _ if error.is_eof() => {
+                format!("it ends within line {}, so it was cut off; export it again", error.line())
+            }
+            _ if error.is_syntax() => format!("it is not JSON: {error}; {FORMATS}"),
+            _ => error.to_string(),
+        })?;
+        is_empty = false;
+    }
+    match archive.open {
+        _ if is_empty => Err(format!("it is empty; {FORMATS}")),
+        Some(count) => Err(format!(
+            "it lacks its last line after {count} entries, so it was cut off; export it again"
+        )),
+        None => Ok(()),
+    }
+}
+
+fn skip_mark(input: &mut impl BufRead) -> Result<(), String> {
+    match input.fill_buf().map_err(|error| output::reason(&error))? {
+        [0xef, ..] => input.read_exact(&mut [0; 3]).map_err(|error| output::reason(&error)),
+        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => Err("it is UTF-16; save it as UTF-8".to_owned()),
+        [0x1f, 0x8b, ..] => {
+            Err("it is compressed; use \"gunzip < FILE | mingle kv import -\"".to_owned())
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Keeps a single entry from filling the memory.
+struct Limited<'a, R> {
+    input: R,
+    since_entry: &'a Cell<usize>,
+}
+
+impl<R: Read> Read for Limited<'_, R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if self.since_entry.get() > MAX_ENTRY {
+            return Err(io::Error::other(format!(
+                "an entry has far more than {MAX_VALUE} bytes; leave it out"
+            )));
+        }
+        self.input.read(buffer).inspect(|length| self.since_entry.update(|it| it + length))
+    }
+}
+
+/// Visits the outermost values of a file.
+struct Archive<'a, F> {
+    take: F,
+    since_entry: &'a Cell<usize>,
+    /// The number of entries since the first line of an export of mingle, until its last line.
+    open: Option<u64>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Field {
+    Key,
+    Value,
+    Expires,
+    MingleExport,
+    Store,
+    Time,
+    Entries,
+    // The others are those of etcd.
+    Header,
+    Kvs,
+    More,
+    Count,
+    #[serde(other)]
+    Unknown,
+}
+
+/// An entry of Consul, which has `flags`, or of etcd. Their values are in base64.
+#[derive(Deserialize)]
+#[serde(expecting = "an entry of Consul or etcd")]
+struct Foreign {
+    key: String,
+    #[serde(default)]
+    value: Option<String>,
+    flags: Option<u64>,
+    #[serde(default)]
+    lease: i64,
+}
+
+impl<F: FnMut(Entry) -> Result<(), String>> Archive<'_, F> {
+    fn accept<E: de::Error>(&mut self, entry: Entry) -> Result<(), E> {
+        let (key, length) =
+            (|| output::without_end(&output::cell(&entry.key), 60), entry.value.len());
+        self.since_entry.set(0);
+        if !(1..=MAX_KEY).contains(&entry.key.len()) {
+            return Err(E::custom(format!(
+                "the key {} does not have 1 to {MAX_KEY} bytes; change it",
+                key()
+            )));
+        } else if length > MAX_VALUE {
+            return Err(E::custom(format!(
+                "the value of {} has {length} bytes, and at most {MAX_VALUE} fit; leave it out",
+                key()
+            )));
+        }
+        (self.take)(entry).map_err(E::custom)
+    }
+
+    fn accept_own<E: de::Error>(
+        &mut self,
+        key: String,
+        value: Option<Payload>,
+        expires: Option<&str>,
+    ) -> Result<(), E> {
+        let value = value.and_then(|it| it.bytes());
+        let value = value.ok_or_else(|| {
+            E::custom("an entry needs a value, as text or as valid base64; correct it")
+        })?;
+        let expires = expires.map(humantime::parse_rfc3339_weak).transpose();
+        let expires = expires.map_err(|_| {
+            E::custom("expires is not a time in UTC; write it as 2030-01-31T12:00:00Z")
+        })?;
+        self.open = self.open.map(|count| count + 1);
+        self.accept(Entry { key, value, expires, is_reduced: false })
+    }
+
+    fn begin<E: de::Error>(&mut self, version: u64) -> Result<(), E> {
+        match self.open.replace(0) {
+            _ if version != VERSION => {
+                Err(E::custom("a newer version of mingle wrote it; import it with that one"))
+            }
+            Some(_) => Err(E::custom("an export lacks its last line before the next one begins")),
+            None => Ok(()),
+        }
+    }
+
+    fn end<E: de::Error>(&mut self, expected: u64) -> Result<(), E> {
+        match self.open.take() {
+            Some(count) if count == expected => Ok(()),
+            _ => Err(E::custom(format!(
+                "it does not have the {expected} entries that were exported; if you have edited it, remove its first line and the one"
+            ))),
+        }
+    }
+}
+
+impl<'de, F: FnMut(Entry) -> Result<(), String>> Visitor<'de> for &mut Archive<'_, F> {
+    type Value = ();
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "an export; {FORMATS}")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, list: A) -> Result<(), A::Error> {
+        List { archive: self, is_etcd: false }.visit_seq(list)
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
+        let (mut key, mut value, mut expires, mut is_known) = (None, None, None, false);
+        let foreign = || de::Error::custom(format!("{FORMATS}, because it has an unknown object"));
+        while let Some(field) = map.next_key()? {
+            is_known |= matches!(field, Field::MingleExport | Field::Entries | Field::Header);
+            match field {
+                Field::Key => key = Some(map.next_value()?),
+                Field::Value => value = Some(map.next_value().map_err(unless_cut)?),
+                Field::Expires => expires = map.next_value::<Option<String>>()?,
+                Field::MingleExport => self.begin(map.next_value()?)?,
+                Field::Entries => self.end(map.next_value()?)?,
+                Field::Kvs => map.next_value_seed(List { archive: self, is_etcd: true })?,
+                Field::More if map.next_value()? => {
+                    return Err(de::Error::custom(
+                        "etcd has sent only some of its keys; export them without --limit",
+                    ));
+                }
+                Field::More => {}
+                Field::Store | Field::Time | Field::Header | Field::Count => {
+                    map.next_value::<IgnoredAny>()?;
+                }
+                Field::Unknown => return Err(foreign()),
+            }
+        }
+        match key {
+            Some(key) => self.accept_own(key, value, expires.as_deref()),
+            None => is_known.then_some(()).ok_or_else(foreign),
+        }
+    }
+}
+
+/// Replaces the name of a Rust type in the error for a value.
+fn unless_cut<E: de::Error>(error: E) -> E {
+    let is_wrong = error.to_string().contains("untagged");
+    if is_wrong {
+        E::custom(r#"a value must be text in quotes, or {"base64": "..."}"#)
+    } else {
+        error
+    }
+}
+
+struct List<'a, 'b, F> {
+    archive: &'a mut Archive<'b, F>,
+    is_etcd: bool,
+}
+
+impl<'de, F: FnMut(Entry) -> Result<(), String>> DeserializeSeed<'de> for List<'_, '_, F> {
+    type Value = ();
+
+    fn deserialize<D: Deserializer<'de>>(self, json: D) -> Result<(), D::Error> {
+        json.deserialize_seq(self)
+    }
+}
+
+impl<'de, F: FnMut(Entry) -> Result<(), String>> Visitor<'de> for List<'_, '_, F> {
+    type Value = ();
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a list of entries")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<(), A::Error> {
+        while let Some(Foreign { mut key, value, flags, lease }) = list.next_element()? {
+            let wrong = |what: &str| de::Error::custom(format!("{FORMATS}, because {what}"));
+            if self.is_etcd {
+                let text =
+                    STANDARD.decode(&key).ok().and_then(|bytes| String::from_utf8(bytes).ok());
+                key = text.ok_or_else(|| {
+                    de::Error::custom(format!("keys must be UTF-8; leave out {key:?}"))
+                })?;
+            } else if flags.is_none() {
+                return Err(wrong("it has a list that is not Consul's"));
+            }
+            let value = STANDARD
+                .decode(value.unwrap_or_default())
+                .map_err(|_| wrong("a value is not base64"))?;
+            let is_reduced = flags.unwrap_or(0) != 0 || lease != 0;
+            self.archive.accept(Entry { key, value, expires: None, is_reduced })?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn entries(input: &[u8]) -> Result<String, String> {
+        let mut text = String::new();
+        read(input, |Entry { key, value, is_reduced, .. }| {
+            text +=
+                &format!("{key}={}{} ", value.escape_ascii(), if is_reduced { "!" } else { "" });
+            Ok(())
+        })?;
+        Ok(text)
+    }
+
+    const OWN: &str =
+        "{\"mingle_export\":1}\n{\"key\":\"a\",\"value\":{\"base64\":\"/w==\"}}\n{\"entries\":1}";
+
+    #[test]
+    fn each_format_is_read_as_people_save_it() {
+        for (text, expected) in [
+            (OWN, "a=\\xff "),
+            (
+                &format!("\u{feff}\r\n{}\r\n\r\n{OWN}\n", OWN.replace('\n', "\r\n")),
+                "a=\\xff a=\\xff ",
+            ),
+            (r#"{"key": "a", "value": "", "expires": null}"#, "a= "),
+            (
+                r#"[{"key": "a/", "flags": 0, "value": ""}, {"key": "b", "flags": 7, "value": "MQ=="}]"#,
+                "a/= b=1! ",
+            ),
+            (
+                r#"{"header": {"revision": 2}, "kvs": [{"key": "YQ==", "version": 1, "lease": 5}], "count": 1}"#,
+                "a=! ",
+            ),
+            (r#"{"header": {"revision": 1}}"#, ""),
+            ("[]", ""),
+        ] {
+            assert_eq!(entries(text.as_bytes()).as_deref(), Ok(expected), "{text}");
+        }
+    }
+
+    #[test]
+    fn an_export_that_is_cut_anywhere_is_refused() {
+        for length in 1..OWN.len() {
+            let error = entries(&OWN.as_bytes()[..length]).unwrap_err();
+            assert!(error.contains("was cut off"), "{length}: {error}");
+        }
+    }
+
+    #[test]
+    fn other_files_are_refused_with_the_cause() {
+        let long = |length| format!(r#"{{"key": "a", "value": "{}"}}"#, "x".repeat(length));
+        for (text, expected) in [
+            (&b" \n"[..], "it is empty"),
+            (b"\xff\xfe{\0", "UTF-16"),
+            (b"\x1f\x8b", "gunzip"),
+            (b"a=1", "is not JSON"),
+            (b"{}", "unknown object"),
+            (br#"{"colour": "blue"}"#, "unknown object at line 1"),
+            (br#"[{"key": "a", "value": "blue", "version": "1"}]"#, "not Consul's"),
+            (br#"{"key": "a", "value": 1}"#, "text in quotes"),
+            (br#"{"key": "", "value": ""}"#, "1 to 1024 bytes"),
+            (br#"{"key": "a", "value": "", "expires": "soon"}"#, "not a time"),
+            (br#"{"header": {}, "kvs": [{"key": "/w=="}]}"#, "must be UTF-8"),
+            (br#"{"header": {}, "more": true}"#, "--limit"),
+            (br#"{"mingle_export": 2}"#, "newer version"),
+            (OWN.replace("entries\":1", "entries\":2").as_bytes(), "the 2 entries"),
+            (long(MAX_VALUE + 1).as_bytes(), "1048577 bytes"),
+            (long(2 * MAX_ENTRY).as_bytes(), "far more than"),
+        ] {
+            let error = entries(text).unwrap_err();
+            assert!(error.contains(expected), "{expected}: {error}");
+        }
+    }
+}

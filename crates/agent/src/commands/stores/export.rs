@@ -1,0 +1,91 @@
+//! `mingle kv export`.
+
+use std::fs::{self, File};
+use std::io::{self, BufWriter, Write};
+use std::path::Path;
+use std::time::{Duration, SystemTime};
+
+use serde_json::json;
+
+use super::archive::{Line, VERSION};
+use super::progress::Progress;
+use super::{client, entries_text, query};
+use crate::api::EntryView;
+use crate::exit::{Failure, is_closed};
+use crate::output::{self, Reader, json_line, timestamp_millis};
+use crate::settings::files;
+use crate::settings::stores::ExportArgs;
+
+pub(super) fn run(args: &ExportArgs) -> Result<(), Failure> {
+    let ExportArgs { file, dry_run, of, .. } = args;
+    let count = if *dry_run {
+        write(args, io::sink())?
+    } else if file == "-" {
+        return write(args, io::stdout().lock()).map(drop);
+    } else if file.starts_with("/dev") || fs::metadata(file).is_ok_and(|it| !it.is_file()) {
+        let opened = File::options().append(true).open(file);
+        return write(args, opened.map_err(|error| unwritten(file, &error))?).map(drop);
+    } else {
+        // Replace the target of a symbolic link, not the link.
+        let file = fs::canonicalize(file).unwrap_or_else(|_| file.clone());
+        let mut draft = files::beside(&file, "").map_err(|error| unwritten(&file, &error))?;
+        let count = write(args, draft.as_file_mut())?;
+        files::put_in_place(draft, &file).map_err(|error| unwritten(&file, &error))?;
+        count
+    };
+    let verb = if *dry_run { "would export" } else { "exported" };
+    let text = format!("{verb} {}\n", entries_text(count));
+    output::print(&if of.json { output::json(&json!({ "entries": count })) } else { text })
+}
+
+/// Returns the number of entries. Without the last line, an import knows that the file was cut.
+fn write(
+    ExportArgs { file, prefix, of, .. }: &ExportArgs,
+    to: impl Write,
+) -> Result<usize, Failure> {
+    let (mut to, mut progress) =
+        (BufWriter::with_capacity(64 << 10, to), Progress::new("exported"));
+    let check = |result: io::Result<()>| match result {
+        Ok(()) => Ok(Reader::There),
+        Err(error) if is_closed(&error) => Ok(Reader::Gone),
+        Err(error) => Err(unwritten(file, &error)),
+    };
+    let head = json!({ "mingle_export": VERSION, "store": of.store, "time": timestamp_millis(SystemTime::now()) });
+    check(to.write_all(json_line(&head).as_bytes()))?;
+    client(of)?.list(
+        &format!("/v1/kv/{}{}", of.store, query(prefix.clone())),
+        |entry: EntryView| {
+            progress.add(1);
+            let expires = entry.ttl_ms.map(|ms| {
+                timestamp_millis(SystemTime::now() + Duration::from_millis(ms).min(LONGEST))
+            });
+            check(to.write_all(
+                json_line(&Line { key: entry.key, value: entry.value, expires }).as_bytes(),
+            ))
+        },
+    )?;
+    check(
+        to.write_all(json_line(&json!({ "entries": progress.count })).as_bytes())
+            .and_then(|()| to.flush()),
+    )?;
+    Ok(progress.count)
+}
+
+/// The longest time to live whose end has a year of four digits.
+const LONGEST: Duration = Duration::from_secs(7000 * 365 * 24 * 3600);
+
+fn unwritten(file: &Path, error: &io::Error) -> Failure {
+    let name = if file == "-" {
+        "the export".to_owned()
+    } else {
+        output::escape(&file.display().to_string())
+    };
+    let reason = if error.kind() == io::ErrorKind::NotFound {
+        output::reason(error)
+    } else {
+        error.kind().to_string()
+    };
+    Failure::Failed(format!(
+        "can't write {name}: {reason}; free some space, or choose another place"
+    ))
+}

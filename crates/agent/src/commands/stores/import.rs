@@ -1,0 +1,162 @@
+//! `mingle kv import`. It checks the input while it copies it to a temporary file, because a pipe can be read only once.
+
+use std::fs::File;
+use std::io::{self, BufRead, BufReader, Read, Seek, Write};
+use std::time::SystemTime;
+
+use serde::Serialize;
+
+use super::archive::{self, Entry};
+use super::progress::Progress;
+use super::{client, entries_text};
+use crate::api::{BatchAnswer, BatchRequest, MAX_BATCH, NewEntry, Payload, StoreView};
+use crate::commands::client::Client;
+use crate::commands::needs_current_agent;
+use crate::exit::Failure;
+use crate::output::{self, escape, printable};
+use crate::settings::size;
+use crate::settings::stores::{ImportArgs, WriteArgs};
+
+/// The bytes from which a batch is full. The largest entry still fits after them.
+const BATCH: usize = MAX_BATCH / 8;
+
+#[derive(Default, Serialize)]
+struct Summary {
+    #[serde(flatten)]
+    effect: BatchAnswer,
+    expired: usize,
+}
+
+pub(super) fn run(args: &ImportArgs) -> Result<(), Failure> {
+    let ImportArgs { dry_run, write: WriteArgs { held_by, of }, .. } = args;
+    let (client, path) = (client(of)?, format!("/v1/kv/{}", of.store));
+    let dry = format!("{path}?dry_run=true");
+    // A missing agent, store or scope must not wait for a long input.
+    let trial = client.post::<BatchAnswer>(&dry, BatchRequest { entries: Vec::new() });
+    trial.map_err(|failure| needs_current_agent("imports", failure))?;
+    let (batches, expired) = check(args)?;
+    let mut effect = send(&client, &dry, &batches, &mut Progress::new("compared"))?;
+    check_room(&client, &of.store, effect.growth_bytes)?;
+    if !dry_run {
+        let mut progress = Progress::new("imported");
+        effect = send(&client, &format!("{path}?held_by={held_by}"), &batches, &mut progress)
+            .inspect_err(|_| {
+                output::warn(&format!(
+                    "at least {} are imported; run it again for the rest",
+                    entries_text(progress.count)
+                ));
+            })?;
+    }
+    let BatchAnswer { added, replaced, unchanged, .. } = effect;
+    let (verb, count) = (
+        if *dry_run { "would import" } else { "imported" },
+        entries_text(added + replaced + unchanged),
+    );
+    let late = if expired > 0 { format!("; {expired} more had expired") } else { String::new() };
+    let text =
+        format!("{verb} {count}: {added} new, {replaced} replaced, {unchanged} unchanged{late}\n");
+    output::print(&if of.json { output::json(&Summary { effect, expired }) } else { text })
+}
+
+/// Returns a file with a request on each line, and the number of entries that have expired.
+fn check(ImportArgs { file, prefix, .. }: &ImportArgs) -> Result<(File, usize), Failure> {
+    let name = if file == "-" { "stdin".to_owned() } else { escape(&file.display().to_string()) };
+    let refuse = |why: String| {
+        Failure::Invalid(format!("nothing was imported from {name}: {}", printable(&why)))
+    };
+    let input: Box<dyn Read> = match file.to_str() {
+        Some("-") => Box::new(io::stdin()),
+        _ => Box::new(File::open(file).map_err(|error| refuse(output::reason(&error)))?),
+    };
+    let mut batches = Batches {
+        file: tempfile::tempfile().map_err(|it| refuse(no_copy(&it)))?,
+        open: Vec::new(),
+    };
+    let (mut progress, mut expired, mut reduced) = (Progress::new("checked"), 0, 0);
+    let take = |Entry { key, value, expires, is_reduced }| {
+        progress.add(1);
+        let left =
+            expires.map(|it: SystemTime| it.duration_since(SystemTime::now()).unwrap_or_default());
+        match left.map(|left| u64::try_from(left.as_millis()).unwrap_or(u64::MAX)) {
+            _ if !key.starts_with(prefix.as_deref().unwrap_or_default()) => {}
+            Some(0) => expired += 1,
+            ttl_ms => {
+                reduced += usize::from(is_reduced);
+                batches
+                    .add(&NewEntry { key, value: Payload::encoded(&value), ttl_ms })
+                    .map_err(|it| no_copy(&it))?;
+            }
+        }
+        Ok(())
+    };
+    archive::read(input, take)
+        .and_then(|()| batches.close().map_err(|it| no_copy(&it)))
+        .map_err(refuse)?;
+    drop(progress);
+    if reduced > 0 {
+        output::warn(&format!(
+            "Consul's flags and etcd's leases are dropped, so nothing expires; that concerns {}",
+            entries_text(reduced)
+        ));
+    }
+    Ok((batches.file, expired))
+}
+
+fn no_copy(error: &io::Error) -> String {
+    format!("its temporary copy has failed: {}; free some space, or set TMPDIR", error.kind())
+}
+
+struct Batches {
+    file: File,
+    open: Vec<u8>,
+}
+
+impl Batches {
+    fn add(&mut self, entry: &NewEntry) -> io::Result<()> {
+        self.open.extend(if self.open.is_empty() { &br#"{"entries":["#[..] } else { b"," });
+        serde_json::to_writer(&mut self.open, entry)?;
+        if self.open.len() >= BATCH { self.close() } else { Ok(()) }
+    }
+
+    fn close(&mut self) -> io::Result<()> {
+        if !self.open.is_empty() {
+            self.open.extend(b"]}\n");
+        }
+        self.file.write_all(&std::mem::take(&mut self.open))
+    }
+}
+
+fn send(
+    client: &Client,
+    path: &str,
+    mut batches: &File,
+    progress: &mut Progress,
+) -> Result<BatchAnswer, Failure> {
+    let (mut sum, unread) = (BatchAnswer::default(), |error| Failure::Failed(no_copy(&error)));
+    batches.rewind().map_err(unread)?;
+    for batch in BufReader::new(batches).lines() {
+        let BatchAnswer { added, replaced, unchanged, growth_bytes } =
+            client.post_text(path, &batch.map_err(unread)?)?;
+        sum.added += added;
+        sum.replaced += replaced;
+        sum.unchanged += unchanged;
+        sum.growth_bytes += growth_bytes;
+        progress.add(added + replaced + unchanged);
+    }
+    Ok(sum)
+}
+
+fn check_room(client: &Client, store: &str, growth: usize) -> Result<(), Failure> {
+    let stores: Vec<StoreView> = client.get("/v1/kv")?;
+    let Some(full) = stores
+        .iter()
+        .find(|it| it.name == store && growth > it.limit_bytes.saturating_sub(it.bytes))
+    else {
+        return Ok(());
+    };
+    let [needed, limit] = [(full.bytes + growth).next_multiple_of(1 << 20), full.limit_bytes]
+        .map(|it| size::spell(it as u64));
+    Err(Failure::Failed(format!(
+        "nothing was imported, because the store needs {needed} for that and has {limit}; raise --store-size on all agents, or use --prefix"
+    )))
+}

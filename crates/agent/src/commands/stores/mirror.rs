@@ -1,0 +1,193 @@
+//! `mingle kv mirror`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::process::{Command, Stdio};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
+use std::time::{Duration, Instant};
+
+use serde_json::json;
+
+use super::folder::{Folder, path_of};
+use super::{client, query};
+use crate::api::{EntryEvent, StreamEvent};
+use crate::commands::client::Step;
+use crate::commands::needs_current_agent;
+use crate::exit::Failure;
+use crate::output::{self, cell, escape};
+use crate::secrets;
+use crate::settings::bursts::{LONGEST_BURST, QUIET, RETRY};
+use crate::settings::reconnect::ReconnectArgs;
+use crate::settings::stores::MirrorArgs;
+
+struct Mirror<'a> {
+    args: &'a MirrorArgs,
+    folder: Folder,
+    prefix: String,
+    entries: BTreeMap<String, Vec<u8>>,
+    /// `true` while `entries` is complete.
+    is_ready: bool,
+    /// `true` until the command has succeeded with the present files.
+    owes_command: bool,
+    /// The problems that were printed, and still exist.
+    warned: BTreeSet<String>,
+}
+
+pub(super) fn run(args: &MirrorArgs) -> Result<(), Failure> {
+    let slash = if args.prefix.is_empty() || args.prefix.ends_with('/') { "" } else { "/" };
+    let prefix = format!("{}{slash}", args.prefix);
+    let client = client(&args.of)?.reconnecting(&ReconnectArgs { reconnect: !args.once });
+    let steps = client.follow(&format!(
+        "/v1/watch/kv/{}{}&loaded=true",
+        args.of.store,
+        query(Some(prefix.clone()))
+    ));
+    let folder =
+        Folder::open(&args.folder).map_err(|error| Failure::Invalid(unusable(args, &error)))?;
+    let (sender, received) = sync_channel(64);
+    std::thread::spawn(move || steps.into_iter().try_for_each(|step| sender.send(step)).is_ok());
+    let (entries, warned) = Default::default();
+    let mut mirror =
+        Mirror { args, folder, prefix, entries, is_ready: false, owes_command: true, warned };
+    mirror.follow(&received)?;
+    if mirror.is_ready { Ok(()) } else { Err(client.lost()) }
+}
+
+fn unusable(args: &MirrorArgs, error: &io::Error) -> String {
+    let remedy = match error.kind() {
+        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => "; free some disk space",
+        io::ErrorKind::Other => "",
+        _ => "; check its path and its rights",
+    };
+    format!(
+        "can't write to the folder {}: {}{remedy}",
+        escape(&args.folder.display().to_string()),
+        output::reason(error)
+    )
+}
+
+impl Mirror<'_> {
+    /// Returns after the first update with `--once`, or if the stream ends before it.
+    fn follow(&mut self, steps: &Receiver<Result<Step, Failure>>) -> Result<(), Failure> {
+        // The time of the next update, and the latest to which further changes can move it.
+        let mut due: Option<(Instant, Instant)> = None;
+        loop {
+            let left = due
+                .filter(|_| self.is_ready)
+                .map_or(Duration::MAX, |(at, _)| at.saturating_duration_since(Instant::now()));
+            if left.is_zero() || self.is_ready && self.args.once {
+                let (problems, may_pass) = self.update();
+                if self.args.once {
+                    return problems
+                        .into_iter()
+                        .reduce(|a, b| a + "\n       " + &b)
+                        .map_or(Ok(()), |it| Err(Failure::Failed(it)));
+                }
+                problems.difference(&self.warned).for_each(|problem| output::warn(problem));
+                (self.warned, due) =
+                    (problems, may_pass.then(|| (Instant::now() + RETRY, Instant::now() + RETRY)));
+                continue;
+            }
+            match steps.recv_timeout(left) {
+                Ok(step) => {
+                    if self.take(step.map_err(|it| needs_current_agent("mirrors", it))?) {
+                        let latest = due
+                            .map_or_else(|| Instant::now() + LONGEST_BURST, |(_, latest)| latest);
+                        due = Some((latest.min(Instant::now() + QUIET), latest));
+                    }
+                }
+                Err(RecvTimeoutError::Timeout) => {}
+                Err(RecvTimeoutError::Disconnected) => return Ok(()),
+            }
+        }
+    }
+
+    /// Returns `true` if the files may be out of date afterwards.
+    fn take(&mut self, step: Step) -> bool {
+        let (change, entry) = match step {
+            Step::Event(StreamEvent::Entry(event)) => {
+                let EntryEvent { change, entry, .. } = *event;
+                (change, entry)
+            }
+            Step::Event(StreamEvent::Gap(_)) => ("gap".to_owned(), None),
+            Step::Event(_) => return false,
+            Step::Outage(why) => {
+                let problem =
+                    format!("{}; the files stay until it is back", secrets::hide(why.sentence()));
+                if self.warned.insert(problem.clone()) {
+                    output::warn(&problem);
+                }
+                return false;
+            }
+        };
+        match (change.as_str(), entry) {
+            ("put", Some(entry)) => {
+                self.entries.insert(entry.key, entry.value.bytes().unwrap_or_default());
+            }
+            ("removed" | "expired", Some(entry)) => drop(self.entries.remove(&entry.key)),
+            ("gap", _) => (self.entries, self.is_ready) = (BTreeMap::new(), false),
+            ("ready", _) => self.is_ready = true,
+            _ => return false,
+        }
+        true
+    }
+
+    /// Writes the files, and runs the command. Returns the problems, and `true` if another attempt may solve one.
+    fn update(&mut self) -> (BTreeSet<String>, bool) {
+        let (mut files, mut problems) = (BTreeMap::new(), BTreeSet::new());
+        // Consul marks its folders with such keys.
+        for (key, value) in
+            self.entries.iter().filter(|(key, value)| !(key.ends_with('/') && value.is_empty()))
+        {
+            let inner = format!("{key}/");
+            let is_folder = self
+                .entries
+                .range(inner.clone()..)
+                .next()
+                .is_some_and(|(next, _)| next.starts_with(&inner));
+            match path_of(key.strip_prefix(&self.prefix).unwrap_or_default()) {
+                Ok(path) if !is_folder => drop(files.insert(path, &value[..])),
+                other => {
+                    let why = other.err().unwrap_or("other keys need its path for a folder");
+                    problems.insert(format!(
+                        "the key {} has no file, because {why}; rename it",
+                        cell(key)
+                    ));
+                }
+            }
+        }
+        let result =
+            self.folder.update(&files).map_err(|error| unusable(self.args, &error)).and_then(
+                |changes| {
+                    self.owes_command |= changes > 0;
+                    if changes > 0 {
+                        let count = files.len();
+                        let text = format!(
+                            "the folder now has {count} file{}\n",
+                            if count == 1 { "" } else { "s" }
+                        );
+                        // The files matter more than their report.
+                        let _ = output::print(&if self.args.of.json {
+                            output::json_line(&json!({ "files": count }))
+                        } else {
+                            text
+                        });
+                    }
+                    if self.owes_command { run_command(self.args) } else { Ok(()) }
+                },
+            );
+        self.owes_command = result.is_err();
+        problems.extend(result.err());
+        (problems, self.owes_command)
+    }
+}
+
+fn run_command(args: &MirrorArgs) -> Result<(), String> {
+    let [program, arguments @ ..] = &args.command[..] else { return Ok(()) };
+    let name = escape(&program.to_string_lossy());
+    match Command::new(program).args(arguments).stdin(Stdio::null()).status() {
+        Ok(status) if status.success() => Ok(()),
+        Ok(status) => Err(format!("the command {name} has failed with {status}")),
+        Err(error) => Err(format!("can't run {name}: {}", output::reason(&error))),
+    }
+}

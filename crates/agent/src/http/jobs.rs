@@ -1,0 +1,62 @@
+//! Jobs that must succeed once in each period.
+
+use std::time::Duration;
+
+use axum::extract::State;
+use axum::response::Response;
+
+use super::body::Body;
+use super::leases::ticket;
+use super::parameters::{self, AgentState, Name, Pairs, named};
+use super::problem::Problems;
+use super::response::json;
+use crate::agent::jobs;
+use crate::api::council::{JobView, RunRequest};
+use crate::error::Error;
+
+/// Returns the present slot of a job, by the leader's clock.
+///
+/// Unless it is done, acquire the lock with the same name, and report the run with its ticket. Fails with 409
+/// while a voter runs mingle 0.2.
+#[utoipa::path(
+    get,
+    path = "/v1/council/jobs/{name}",
+    params(
+        ("name" = String, Path, description = "The name of the job"),
+        ("period" = String, Query, description = "The length of its slots, from `1s` to `366d`")
+    ),
+    responses((status = 200, description = "The slot", body = JobView), Problems)
+)]
+pub(super) async fn inquire(
+    State(agent): AgentState,
+    name: Name,
+    query: Pairs,
+) -> Result<Response, Error> {
+    let [period] = parameters::read(query, ["period"])?;
+    let period = parameters::time("period", period.as_deref())?;
+    let period =
+        period.ok_or_else(|| Error::invalid("give the length of a slot, as in ?period=1h"))?;
+    let whole = Duration::new(period.as_secs(), period.subsec_millis() * 1_000_000);
+    Ok(json(&jobs::inquire(&agent.council, &named(name)?, whole).await?))
+}
+
+/// Reports the beginning or the end of a job's run.
+///
+/// Send it without `succeeded` when you have the lock, and skip the job if the answer has `done`. Send the
+/// result before you release the lock. Both can be repeated. Fails with 410 if the lease is lost.
+#[utoipa::path(
+    post,
+    path = "/v1/leases/{ticket}/run",
+    params(("ticket" = String, Path, description = "The ticket of the lease")),
+    request_body = RunRequest,
+    responses((status = 200, description = "The slot afterwards", body = JobView), Problems)
+)]
+pub(super) async fn report(
+    State(agent): AgentState,
+    text: Name,
+    body: Body,
+) -> Result<Response, Error> {
+    let request =
+        body.explain(r#"{"slot": {"start_ms": 0, "period_ms": 1000}, "succeeded": true}"#)?;
+    Ok(json(&jobs::report(&agent.council, ticket(text)?, request).await?))
+}

@@ -1,0 +1,110 @@
+//! `mingle kv export` and `import`, and lists with `--format`.
+
+use std::fs;
+
+use crate::process::{Agent, cluster, run, run_refused};
+
+const ENTRIES: &str = r#"{"key":"a/\u001b\n\"","value":{"base64":"/wAK"}}
+{"key":"a/empty","value":""}
+{"key":"b","value":"ü\r\n","expires":"2126-01-01T00:00:00.000Z"}
+"#;
+
+/// Returns the entries of an export, with their expiry in days.
+fn exported(agent: &Agent) -> Vec<String> {
+    let text = agent.ask(&["kv", "export"]).replace("2125-12-31T23:59", "2126-01-01T00:00");
+    let entries = text.lines().filter(|line| line.starts_with(r#"{"key""#));
+    entries.map(|line| line.split("T00:00").next().unwrap().to_owned()).collect()
+}
+
+#[test]
+fn an_export_restores_exact_bytes_and_expiry_on_another_cluster() {
+    let (folder, [a, b]) =
+        (tempfile::tempdir().unwrap(), ["a", "b"].map(|name| Agent::start(name, &[])));
+    let file = folder.path().join("backup").to_str().unwrap().to_owned();
+    let large = format!("{{\"key\":\"c\",\"value\":\"{}\"}}\n", "\\u0000".repeat(1 << 20));
+    fs::write(
+        &file,
+        [ENTRIES, &large, r#"{"key":"old","value":"","expires":"2020-01-01T00:00:00Z"}"#].concat(),
+    )
+    .unwrap();
+    let text = "imported 4 entries: 4 new, 0 replaced, 0 unchanged; 1 more had expired\n";
+    assert_eq!(a.ask(&["kv", "import", &file]), text);
+    assert_eq!(a.ask(&["kv", "export", &file]), "exported 4 entries\n");
+    assert!(
+        b.ask(&["kv", "import", &file, "--dry-run"]).starts_with("would import 4")
+            && exported(&b).is_empty()
+    );
+    assert!(b.ask(&["kv", "import", &file, "--prefix", "a/"]).starts_with("imported 2 "));
+    b.ask(&["kv", "put", "a/empty", "changed"]);
+    assert!(b.ask(&["kv", "import", &file]).ends_with("2 new, 1 replaced, 1 unchanged\n"));
+    let expected =
+        ENTRIES.lines().chain(large.lines()).map(|line| line.split("T00:00").next().unwrap());
+    assert!(exported(&b).iter().eq(expected));
+    assert_eq!(
+        b.ask(&["kv", "list", "b", "--format", "{key}={value} by {writer}"]),
+        "b=ü\\r\\n by b\n"
+    );
+}
+
+#[test]
+fn a_file_that_is_cut_or_does_not_fit_writes_nothing() {
+    let (folder, mut a) =
+        (tempfile::tempdir().unwrap(), Agent::start("a", &["--store-size", "1MiB"]));
+    let file = folder.path().join("backup").to_str().unwrap().to_owned();
+    let many = |count| {
+        (0..count)
+            .map(|n| format!("{{\"key\":\"{n}\",\"value\":\"{:100}\"}}\n", ""))
+            .collect::<String>()
+    };
+    for (text, code, expected) in
+        [(many(2500) + "{\"key", 2, "within line 2501"), (many(3000), 1, "needs 2")]
+    {
+        fs::write(&file, text).unwrap();
+        let error = run_refused(&["kv", "import", &file, "--http", &a.http], code);
+        assert!(error.contains(expected) && exported(&a).is_empty(), "{error}");
+    }
+    // Entries that replace others need no further room.
+    fs::write(&file, many(2500)).unwrap();
+    a.ask(&["kv", "import", &file]);
+    fs::write(&file, many(2500).replace(' ', "x")).unwrap();
+    assert!(a.ask(&["kv", "import", &file]).contains("2500 replaced"));
+    a.kill();
+    assert_eq!(run(&["kv", "export", &file, "--http", &a.http]).status.code(), Some(3));
+    assert_eq!(
+        (
+            fs::read_to_string(&file).unwrap().lines().count(),
+            folder.path().read_dir().unwrap().count()
+        ),
+        (2500, 1)
+    );
+}
+
+#[test]
+fn an_agent_logs_that_its_peers_overrule_a_restored_file() {
+    let folder = tempfile::tempdir().unwrap();
+    let (state, file) =
+        (["--state", folder.path().to_str().unwrap()], folder.path().join("store.default.replica"));
+    let [a, mut b] = cluster([&[], &state]);
+    a.ask(&["kv", "put", "colour", "blue", "--held-by", "2"]);
+    let backup = fs::read(&file).unwrap();
+    a.ask(&["kv", "rm", "colour", "--held-by", "2"]);
+    b.kill();
+    fs::write(&file, backup).unwrap();
+    let b = Agent::start("b", &[&state[..], &["--join", &a.gossip()]].concat());
+    assert!(b.wait_for_log("was outdated").contains("kv import"));
+}
+
+#[test]
+fn members_and_services_can_be_listed_with_a_template() {
+    let [a, _b] = cluster([&["--tag", "role=web", "--service", "web:8080"], &[]]);
+    assert_eq!(
+        a.ask(&["members", "--format", r"{ip}\t{name} {tags.role}"]),
+        "127.0.0.1\ta web\n127.0.0.1\tb \n"
+    );
+    assert_eq!(a.ask(&["services", "--format", "{name}"]), "web\n");
+    assert_eq!(
+        a.ask(&["services", "web", "--format", "server {ip}:{port};"]),
+        "server 127.0.0.1:8080;\n"
+    );
+    assert!(run_refused(&["members", "--format", "{host}"], 2).contains("{name}"));
+}

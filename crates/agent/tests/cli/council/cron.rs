@@ -1,0 +1,76 @@
+//! `mingle lock --once-per`, and `mingle council release`.
+
+use std::process::Output;
+
+use super::*;
+
+/// The longest period, so that a test almost never meets the end of a slot.
+const YEARLY: &str = "--once-per 366d";
+
+#[test]
+fn a_job_is_repeated_after_a_failure_or_a_loss_and_then_skipped_in_silence() {
+    let (a, _folder) = founded(&[]);
+    let words = format!("lock job --ttl 2s {YEARLY}");
+    let outcome = || a.ask(&["council", "status"]);
+    assert_eq!(command(&a, &words, "exit 9").status().unwrap().code(), Some(9));
+    assert!(outcome().ends_with("a       failed\n"), "{}", outcome());
+    let mut stuck = Running::start(&a, &words, STAY);
+    stuck.line();
+    assert_eq!(Running::start(&a, &format!("{words} --no-wait"), "echo early").end(), Some(0));
+    let mut waiters = [(); 2].map(|()| Running::start(&a, &words, "echo ran"));
+    wait("both wait", || outcome().ends_with("a, a\n"));
+    assert!(a.ask(&["council", "release", "job"]).starts_with("a can no longer renew it"));
+    assert_eq!(stuck.end(), Some(76));
+    assert!(waiters.iter_mut().all(|it| it.0.wait().unwrap().success()));
+    assert_eq!(Vec::from_iter(waiters.iter().flat_map(|it| &it.1)), ["ran"]);
+    let skipped = command(&a, &words, "echo again").output().unwrap();
+    assert!(skipped.status.success() && skipped.stdout.is_empty() && skipped.stderr.is_empty());
+    assert!(outcome().ends_with("succeeded\n"));
+    assert!(fails(&a, "council release job", 1).contains("has no holder"));
+}
+
+#[test]
+fn five_machines_run_each_job_once_while_their_agents_are_killed() {
+    let is_full = std::env::var_os("MINGLE_TESTS").is_some_and(|value| value == "full");
+    let (folder, names) = (tempfile::tempdir().unwrap(), ["a", "b", "c", "d", "e"]);
+    let mut agents =
+        vec![voter("a", &folder, &["--bind", "127.0.0.78:0", "--http", "127.0.0.78:0"])];
+    for name in &names[1..] {
+        agents.push(voter(
+            name,
+            &folder,
+            &["--bind", "127.0.0.78:0", "--http", "127.0.0.78:0", "--join", &agents[0].gossip()],
+        ));
+    }
+    names.iter().for_each(|name| agents[0].wait_for_state(name, "alive"));
+    agents[0].ask(&["council", "init", "a", "b", "c"]);
+    let (rounds, mut lost) = (if is_full { 200 } else { 20 }, 0);
+    for round in 0_usize..rounds {
+        let start = |agent| {
+            let mut job = command(
+                agent,
+                &format!("lock job-{round} --ttl 2s {YEARLY}"),
+                "sleep 0.03; echo ran",
+            );
+            job.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
+        };
+        let callers = Vec::from_iter(agents.iter().map(start));
+        if round % 10 == 5 {
+            // The kills hit each phase of a round.
+            std::thread::sleep(std::time::Duration::from_millis(round as u64 / 2));
+            let (victim, name) = (&mut agents[round / 10 % 5], names[round / 10 % 5]);
+            victim.kill();
+            *victim = voter(name, &folder, &["--bind", &victim.gossip(), "--http", &victim.http]);
+        }
+        let results = Vec::from_iter(callers.into_iter().map(|it| it.wait_with_output().unwrap()));
+        let has_lost = |it: &&Output| {
+            it.status.code() == Some(76) || format!("{it:?}").contains("was not recorded")
+        };
+        let runs = results.iter().filter(|it| !it.stdout.is_empty() && !has_lost(it)).count();
+        let losses = results.iter().filter(has_lost).count();
+        assert!(runs == 1 || runs == 0 && losses > 0, "round {round}: {results:?}");
+        lost += losses;
+    }
+    println!("{lost} holders were lost in {rounds} rounds");
+    assert!(lost <= rounds / 10);
+}

@@ -1,0 +1,106 @@
+//! `mingle kv mirror`, and handlers for keys.
+
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::process::{Child, Stdio};
+
+use crate::process::{Agent, DEADLINE, cluster, lines, mingle, run, run_refused, wait};
+
+struct Killed(Child);
+
+impl Drop for Killed {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+#[test]
+fn a_mirror_follows_the_store_and_keeps_its_files_while_an_agent_without_state_restarts() {
+    let (folder, [a, mut b]) = (tempfile::tempdir().unwrap(), cluster([&[], &[]]));
+    let path = folder.path().to_str().unwrap();
+    a.ask(&["kv", "put", "webcam", "0"]);
+    a.ask(&["kv", "put", "web/site", "1", "--held-by", "2"]);
+    let mut mirror = mingle(&[
+        "kv",
+        "mirror",
+        "web",
+        path,
+        "--http",
+        &b.http,
+        "--",
+        "sh",
+        "-c",
+        "echo ran $(grep -r .)",
+    ]);
+    let mut mirror = Killed(mirror.current_dir(path).stdout(Stdio::piped()).spawn().unwrap());
+    let printed = lines(mirror.0.stdout.take().unwrap());
+    let next = || {
+        std::iter::repeat_with(|| printed.recv_timeout(DEADLINE).unwrap())
+            .find(|it| it.starts_with("ran"))
+            .unwrap()
+    };
+    assert_eq!(next(), "ran site:1");
+    assert!(run_refused(&["kv", "mirror", "web", path], 2).contains("another mirror"));
+    a.ask(&["kv", "put", "web/site/a/b", "2"]);
+    assert_eq!(next(), "ran site/a/b:2");
+    b.kill();
+    let _b =
+        Agent::start("b", &["--http", &b.http, "--bind", &b.gossip(), "--retry-join", &a.gossip()]);
+    a.ask(&["kv", "rm", "web/site/a/b"]);
+    assert_eq!(next(), "ran site:1");
+}
+
+#[test]
+fn no_key_or_link_leads_out_of_the_folder_and_foreign_folders_are_refused() {
+    let (outside, a) = (tempfile::tempdir().unwrap(), Agent::start("a", &[]));
+    let folder = outside.path().join("inside");
+    let once = |folder: &std::path::Path| {
+        run(&["kv", "mirror", "", folder.to_str().unwrap(), "--once", "--http", &a.http])
+    };
+    assert!(once(&folder).status.success());
+    assert!(format!("{:?}", once(outside.path())).contains("it has other files"));
+    symlink(outside.path(), folder.join("link")).unwrap();
+    let absolute = format!("{}/x", outside.path().display());
+    let wrong = [
+        "../x",
+        "link/../../x",
+        &absolute,
+        "a//b",
+        "./a",
+        ".mingle-mirror/lock",
+        "line\nbreak",
+        &"x".repeat(256),
+        "link",
+    ];
+    for key in wrong.iter().chain(&["link/x"]) {
+        a.ask(&["kv", "put", key, "1"]);
+    }
+    let output = once(&folder);
+    let errors = String::from_utf8(output.stderr).unwrap();
+    assert_eq!(
+        (output.status.code(), errors.matches("has no file").count()),
+        (Some(1), wrong.len()),
+        "{errors}"
+    );
+    assert_eq!([outside.path(), &folder].map(|it| it.read_dir().unwrap().count()), [1, 2]);
+    assert_eq!(fs::read(folder.join("link/x")).unwrap(), b"1");
+}
+
+#[test]
+fn a_handler_gets_all_entries_at_the_start_and_after_each_change() {
+    let (folder, a) = (tempfile::tempdir().unwrap(), Agent::start("a", &[]));
+    let file = folder.path().join("runs");
+    for key in ["web/a", "web/b"] {
+        a.ask(&["kv", "put", key, "1"]);
+    }
+    let on = format!("kv:web/=echo $MINGLE_KV_PREFIX $(cat) >> {}", file.display());
+    let _b = Agent::start("b", &["--retry-join", &a.gossip(), "--on", &on]);
+    let has = |text: &str| fs::read_to_string(&file).is_ok_and(|it| it == text);
+    let first = "web/ {\"key\":\"web/a\",\"value\":\"1\"} {\"key\":\"web/b\",\"value\":\"1\"}\n";
+    wait("the first run", || has(first));
+    a.ask(&["kv", "put", "other", "1"]);
+    a.ask(&["kv", "put", "web/a", "1"]);
+    a.ask(&["kv", "rm", "--prefix", "web/"]);
+    wait("the second run", || has(&format!("{first}web/\n")));
+}
