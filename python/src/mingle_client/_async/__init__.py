@@ -1,0 +1,1 @@
+"""The client for asyncio. `tools/blocking.py` generates the package `_sync` from it."""

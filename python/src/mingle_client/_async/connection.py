@@ -1,0 +1,75 @@
+"""Sends requests to one agent."""
+
+import os
+from collections.abc import AsyncGenerator
+
+import httpx
+
+from .. import _http
+from .._endpoint import Endpoint
+from .._http import Call, EventParser
+from .._values import Json
+from ..errors import Unreachable
+
+_SILENCE = 10.0
+"""The longest seconds without a byte of a stream. An agent sends at least one event a second."""
+
+
+class AsyncConnection:
+    """A pool of connections. A forked child gets one of its own."""
+
+    def __init__(self, endpoint: Endpoint, timeout: float) -> None:
+        self.endpoint, self.timeout = endpoint, timeout
+        self._pools: dict[int, httpx.AsyncHTTPTransport] = {}
+
+    def _pool(self) -> httpx.AsyncHTTPTransport:
+        if (pool := self._pools.get(os.getpid())) is None:
+            # Waiters and watches must never keep a renewal from getting a connection.
+            limits = httpx.Limits(max_connections=None, max_keepalive_connections=16)
+            pool = httpx.AsyncHTTPTransport(verify=self.endpoint.trust or False, uds=self.endpoint.socket, limits=limits)
+            pool = self._pools.setdefault(os.getpid(), pool)
+        return pool
+
+    async def aclose(self) -> None:
+        if pool := self._pools.pop(os.getpid(), None):
+            await pool.aclose()
+
+    async def _open(self, call: Call, timeout: float) -> httpx.Response:
+        while True:
+            response = await self._pool().handle_async_request(call.request(self.endpoint, timeout))
+            if response.is_success:
+                return response
+            error = _http.failure(self.endpoint, await response.aread())
+            if response.status_code != 401 or not self.endpoint.read_token():
+                raise error
+
+    async def content(self, call: Call, timeout: float | None = None) -> bytes:
+        timeout = timeout or self.timeout
+        try:
+            response = await self._open(call, timeout)
+            return await response.aread()
+        except httpx.TransportError as error:
+            raise _http.unreachable(self.endpoint, error, timeout) from error
+
+    async def json(self, call: Call, timeout: float | None = None) -> Json:
+        return _http.parse(self.endpoint, await self.content(call, timeout))
+
+    async def events(self, call: Call) -> AsyncGenerator[tuple[str, Json], None]:
+        """Yields `open` when the agent has accepted the request, and then each event with its data, up to `end`."""
+        parser, timeout = EventParser(self.endpoint), min(max(self.timeout, 2), _SILENCE)
+        try:
+            response = await self._open(call, timeout)
+            try:
+                if not response.headers.get("Content-Type", "").startswith("text/event-stream"):
+                    raise _http.not_an_agent(self.endpoint)
+                yield "open", None
+                async for piece in response.aiter_raw():
+                    for kind, data in parser.feed(piece):
+                        if kind == "end":
+                            return
+                        yield kind, data
+            finally:
+                await response.aclose()
+        except httpx.TransportError as error:
+            raise _http.unreachable(self.endpoint, error, timeout) from error
+        raise Unreachable(f"the agent at {self.endpoint.shown} has closed the stream; see its log")

@@ -1,0 +1,57 @@
+"""A replicated map."""
+
+import builtins
+
+from .. import _items, _values
+from .._http import Call, duration, segment
+from .._values import Data, Entry, EntryChange, Ready
+from ..errors import UnknownKey
+from .connection import AsyncConnection
+from .watch import AsyncWatch
+
+
+class AsyncStore:
+    """The agent's copy of a store. Reads and writes are local, and the later of two writes wins."""
+
+    def __init__(self, connection: AsyncConnection, name: str) -> None:
+        self._connection, self._path = connection, f"/kv/{segment(name)}"
+
+    async def get(self, key: str) -> bytes | None:
+        """Returns the value, or None if the key does not exist."""
+        try:
+            return await self._connection.content(Call("GET", self._path_of(key)))
+        except UnknownKey:
+            return None
+
+    async def entry(self, key: str) -> Entry | None:
+        """Returns the value with its writer and its time to live, or None if the key does not exist."""
+        try:
+            return _values.entry(await self._connection.json(Call("GET", self._path_of(key), {"format": "json"})))
+        except UnknownKey:
+            return None
+
+    async def put(self, key: str, value: Data, *, ttl: float | None = None, held_by: int = 1) -> None:
+        """Sets a value, for `ttl` seconds or for ever. Returns when so many members have it. Text is stored as UTF-8."""
+        parameters = {"ttl": duration(ttl), "held_by": str(held_by)}
+        await self._connection.json(Call("PUT", self._path_of(key), parameters, _values.to_bytes(value)))
+
+    async def delete(self, key: str, *, held_by: int = 1) -> bool:
+        """Removes a key, and returns True if it has existed."""
+        written = await self._connection.json(Call("DELETE", self._path_of(key), {"held_by": held_by}))
+        return bool(written["removed"])
+
+    async def delete_prefix(self, prefix: str, *, held_by: int = 1) -> int:
+        """Removes all keys that start with this text, and returns their number."""
+        written = await self._connection.json(Call("DELETE", f"/v1{self._path}", {"prefix": prefix, "held_by": held_by}))
+        return int(written["removed"])
+
+    async def list(self, prefix: str = "") -> builtins.list[Entry]:
+        """Returns the entries whose keys start with this text, ordered by key."""
+        return [_values.entry(it) for it in await self._connection.json(Call("GET", f"/v1{self._path}", {"prefix": prefix}))]
+
+    def watch(self, prefix: str = "") -> AsyncWatch[EntryChange | Ready]:
+        """Yields a `put` for each entry, then `Ready`, and then each change. After a `Gap`, it begins again."""
+        return AsyncWatch(self._connection, Call("GET", f"/v1/watch{self._path}", {"prefix": prefix}), _items.of_store)
+
+    def _path_of(self, key: str) -> str:
+        return f"/v1{self._path}/{segment(key)}"

@@ -1,0 +1,77 @@
+"""Follows a stream of events, and the streams after it."""
+
+import logging
+from collections import deque
+from collections.abc import AsyncGenerator, Callable, Iterable
+from typing import Generic, TypeVar
+
+from .._clock import async_sleep
+from .._http import Call
+from .._values import Gap, Json
+from ..errors import Unavailable, Unreachable
+from .connection import AsyncConnection
+
+T = TypeVar("T")
+_LOG = logging.getLogger("mingle_client")
+_RETRY = 0.5
+
+
+class AsyncWatch(Generic[T]):
+    """An endless iterator. If it loses the agent, it yields a `Gap` once it has connected again.
+
+    It connects at the beginning of a `with` block, or else for its first item. Only that first attempt fails without an agent.
+    """
+
+    def __init__(self, connection: AsyncConnection, call: Call, parse: Callable[[str, Json], Iterable[T | Gap]]) -> None:
+        self._connection, self._call, self._parse = connection, call, parse
+        self._events: AsyncGenerator[tuple[str, Json], None] | None = None
+        self._items: deque[T | Gap] = deque()
+        self._has_connected = self._is_closed = False
+
+    async def __aenter__(self) -> "AsyncWatch[T]":
+        await self._connect()
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.aclose()
+
+    async def aclose(self) -> None:
+        """Ends the iteration, and closes the connection."""
+        self._is_closed = True
+        if self._events:
+            await self._events.aclose()
+
+    def __aiter__(self) -> "AsyncWatch[T]":
+        return self
+
+    async def __anext__(self) -> T | Gap:
+        warned = None
+        while not self._is_closed:
+            if self._items:
+                return self._items.popleft()
+            try:
+                await self._receive()
+            except (Unreachable, Unavailable) as error:
+                if not self._has_connected:
+                    raise
+                if warned != str(error):
+                    _LOG.warning("%s; reconnecting", warned := str(error))
+                await async_sleep(_RETRY)
+        raise StopAsyncIteration
+
+    async def _connect(self) -> None:
+        events = self._connection.events(self._call)
+        await anext(events)
+        if self._has_connected:
+            self._items.append(Gap())
+        self._events, self._has_connected = events, True
+
+    async def _receive(self) -> None:
+        # An error or a cancellation ends the stream, so it is put back only after a success.
+        events, self._events = self._events, None
+        if events is None:
+            return await self._connect()
+        if (event := await anext(events, None)) is None:
+            raise Unreachable(f"the stream of the agent at {self._connection.endpoint.shown} has ended")
+        self._events, (kind, data) = events, event
+        return self._items.extend([Gap(data["missed"] or None)] if kind == "gap" else self._parse(kind, data))

@@ -1,0 +1,141 @@
+# Generated. Change the file in ../_async, and run tools/blocking.py.
+"""The client of one agent."""
+
+import math
+from collections.abc import Mapping, Sequence
+
+from .. import _items, _values
+from .._endpoint import Endpoint, FilePath
+from .._http import TIMEOUT, Call, duration, segment, words
+from .._renewer import Renewals
+from .._values import Answer, Data, Event, Holder, Json, Member, MemberChange, Query, Receipt, Snapshot
+from ..errors import Undelivered
+from .connection import Connection
+from .lease import Lease
+from .services import Services
+from .store import Store
+from .watch import Watch
+
+
+class Client:
+    """The client of one agent. It connects when it is first used, and again in a forked child.
+
+    The first four arguments are by default `MINGLE_HTTP` or else 127.0.0.1:7374, `MINGLE_HTTP_TOKEN_FILE`, `MINGLE_HTTP_CA` and
+    `MINGLE_HTTP_INSECURE`. A request fails if the agent is silent for `timeout`. All times are in seconds.
+    """
+
+    def __init__(
+        self,
+        address: str | None = None,
+        *,
+        token_file: FilePath | None = None,
+        ca: FilePath | None = None,
+        insecure: bool | None = None,
+        timeout: float = TIMEOUT,
+    ) -> None:
+        endpoint = Endpoint(address, token_file, ca, insecure)
+        self._connection, self._renewals = Connection(endpoint, timeout), Renewals(endpoint, timeout)
+        self.kv = self.store("default")
+        """The store that every agent has."""
+        self.services = Services(self._connection)
+        """Finds and offers services."""
+
+    def __enter__(self) -> "Client":
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """Closes the connections. A later request opens a new one."""
+        self._renewals.close()
+        self._connection.close()
+
+    def store(self, name: str) -> Store:
+        """Returns a store that the agent has opened with `--store`."""
+        return Store(self._connection, name)
+
+    def members(self, *, state: str | Sequence[str] = (), tags: Mapping[str, str] | None = None) -> list[Member]:
+        """Returns the members, ordered by name. The value of a tag is a regular expression."""
+        call = Call("GET", "/v1/members", {"state": words(state), "tag": _filters(tags)})
+        return [_values.member(it) for it in self._connection.json(call)]
+
+    def watch_members(self) -> Watch[Snapshot | MemberChange]:
+        """Yields all members, and then each change."""
+        return Watch(self._connection, Call("GET", "/v1/watch"), _items.of_members)
+
+    def event(
+        self,
+        name: str,
+        payload: Data = b"",
+        *,
+        nodes: str | Sequence[str] | None = None,
+        tags: Mapping[str, str] | None = None,
+        coalesce: bool = False,
+    ) -> Receipt:
+        """Sends an event to all live members, or to some. Raises `Undelivered` unless all of them confirm it."""
+        body = _message(name, payload, nodes, tags) | ({"coalesce": True} if coalesce else {})
+        receipt = _values.receipt(self._connection.json(Call("POST", "/v1/events", body=body)))
+        if receipt.missing:
+            raise Undelivered(receipt)
+        return receipt
+
+    def query(
+        self,
+        name: str,
+        payload: Data = b"",
+        *,
+        nodes: str | Sequence[str] | None = None,
+        tags: Mapping[str, str] | None = None,
+        timeout: float = 10,
+    ) -> list[Answer]:
+        """Asks all live members, or some. Returns a result for each, in the order of their arrival."""
+        body = _message(name, payload, nodes, tags) | {"timeout_ms": math.ceil(timeout * 1000)}
+        events = self._connection.events(Call("POST", "/v1/queries", body=body))
+        return [_values.answer(data) for kind, data in events if kind in ("answer", "skipped")]
+
+    def listen(self, *types: str) -> Watch[Event | Query]:
+        """Yields the events and queries of these types: `user`, which is the default, `user:NAME`, `query` or `query:NAME`."""
+        return Watch(self._connection, Call("GET", "/v1/events", {"type": types}), _items.of_messages)
+
+    def answer(self, query: Query, payload: Data = b"") -> None:
+        """Answers a query of `listen`, which must still be open. Raises `QueryClosed` if it is too late."""
+        self._connection.json(Call("POST", "/v1/answers", body={"id": query.id, "payload": _values.encoded(payload)}))
+
+    def lock(self, name: str, *, ttl: float = 10, timeout: float | None = None, value: str = "") -> Lease:
+        """Waits in line for a lock at the beginning of a `with` block. Others wait for `ttl` after this process has crashed.
+
+        It raises `LockHeld` up to a second after the `timeout`, or at once if that is 0. Others see the `value` with the holder.
+        """
+        call = Call("POST", f"/v1/council/locks/{segment(name)}", {"ttl": duration(ttl), "value": value}, {})
+        return Lease(self._connection, self._renewals, call, ttl, timeout)
+
+    def elect(
+        self, name: str, *, ttl: float = 10, timeout: float | None = None, value: str = "", among: str | None = None
+    ) -> Lease:
+        """Waits for the lead of an election, as `lock` does. `among` limits it to the members with a tag, such as `dc=eu`."""
+        call = Call("POST", _election(name), {"ttl": duration(ttl), "value": value, "among": among}, {})
+        return Lease(self._connection, self._renewals, call, ttl, timeout)
+
+    def leader(self, name: str, *, among: str | None = None) -> Holder | None:
+        """Returns the leader of an election, as confirmed by a majority."""
+        return _values.holder(self._connection.json(Call("GET", _election(name), {"among": among})))
+
+    def watch_leader(self, name: str, *, among: str | None = None) -> Watch[Holder | None]:
+        """Yields the leader or None at once, and after each change. It yields a `Gap` too when the leader becomes unknown."""
+        return Watch(self._connection, Call("GET", _election(name), {"among": among, "watch": "true"}), _items.of_election)
+
+
+def _election(name: str) -> str:
+    return f"/v1/council/elections/{segment(name)}"
+
+
+def _filters(tags: Mapping[str, str] | None) -> list[str]:
+    return [f"{key}={value}" for key, value in (tags or {}).items()]
+
+
+def _message(name: str, payload: Data, nodes: str | Sequence[str] | None, tags: Mapping[str, str] | None) -> dict[str, Json]:
+    if nodes is not None and not nodes:
+        raise ValueError("nodes is empty; leave it out to reach all members")
+    targets = {"nodes": words(nodes or ()), "tags": _filters(tags)}
+    return {"name": name, "payload": _values.encoded(payload)} | {key: value for key, value in targets.items() if value}

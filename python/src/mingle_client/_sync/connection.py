@@ -1,0 +1,76 @@
+# Generated. Change the file in ../_async, and run tools/blocking.py.
+"""Sends requests to one agent."""
+
+import os
+from collections.abc import Generator
+
+import httpx
+
+from .. import _http
+from .._endpoint import Endpoint
+from .._http import Call, EventParser
+from .._values import Json
+from ..errors import Unreachable
+
+_SILENCE = 10.0
+"""The longest seconds without a byte of a stream. An agent sends at least one event a second."""
+
+
+class Connection:
+    """A pool of connections. A forked child gets one of its own."""
+
+    def __init__(self, endpoint: Endpoint, timeout: float) -> None:
+        self.endpoint, self.timeout = endpoint, timeout
+        self._pools: dict[int, httpx.HTTPTransport] = {}
+
+    def _pool(self) -> httpx.HTTPTransport:
+        if (pool := self._pools.get(os.getpid())) is None:
+            # Waiters and watches must never keep a renewal from getting a connection.
+            limits = httpx.Limits(max_connections=None, max_keepalive_connections=16)
+            pool = httpx.HTTPTransport(verify=self.endpoint.trust or False, uds=self.endpoint.socket, limits=limits)
+            pool = self._pools.setdefault(os.getpid(), pool)
+        return pool
+
+    def close(self) -> None:
+        if pool := self._pools.pop(os.getpid(), None):
+            pool.close()
+
+    def _open(self, call: Call, timeout: float) -> httpx.Response:
+        while True:
+            response = self._pool().handle_request(call.request(self.endpoint, timeout))
+            if response.is_success:
+                return response
+            error = _http.failure(self.endpoint, response.read())
+            if response.status_code != 401 or not self.endpoint.read_token():
+                raise error
+
+    def content(self, call: Call, timeout: float | None = None) -> bytes:
+        timeout = timeout or self.timeout
+        try:
+            response = self._open(call, timeout)
+            return response.read()
+        except httpx.TransportError as error:
+            raise _http.unreachable(self.endpoint, error, timeout) from error
+
+    def json(self, call: Call, timeout: float | None = None) -> Json:
+        return _http.parse(self.endpoint, self.content(call, timeout))
+
+    def events(self, call: Call) -> Generator[tuple[str, Json], None]:
+        """Yields `open` when the agent has accepted the request, and then each event with its data, up to `end`."""
+        parser, timeout = EventParser(self.endpoint), min(max(self.timeout, 2), _SILENCE)
+        try:
+            response = self._open(call, timeout)
+            try:
+                if not response.headers.get("Content-Type", "").startswith("text/event-stream"):
+                    raise _http.not_an_agent(self.endpoint)
+                yield "open", None
+                for piece in response.iter_raw():
+                    for kind, data in parser.feed(piece):
+                        if kind == "end":
+                            return
+                        yield kind, data
+            finally:
+                response.close()
+        except httpx.TransportError as error:
+            raise _http.unreachable(self.endpoint, error, timeout) from error
+        raise Unreachable(f"the agent at {self.endpoint.shown} has closed the stream; see its log")

@@ -1,0 +1,197 @@
+"""The results of requests, and the items of watches."""
+
+import base64
+from dataclasses import dataclass, field
+from datetime import datetime
+from typing import Any, Literal
+
+Json = Any
+Data = bytes | bytearray | memoryview | str
+
+
+@dataclass(frozen=True)
+class Member:
+    """A member, as the agent sees it. Other machines choose its name and its tags."""
+
+    name: str
+    state: Literal["alive", "suspect", "dead", "left"]
+    ip: str
+    port: int
+    tags: dict[str, str]
+    since: datetime
+    leaving: bool
+    """True while it is on its way out, and should get no new work."""
+
+
+@dataclass(frozen=True)
+class Snapshot:
+    """All members. It comes first and after each gap, and replaces all earlier items."""
+
+    members: list[Member]
+
+
+@dataclass(frozen=True)
+class MemberChange:
+    """One change of a member. After `reaped`, the agent has forgotten it."""
+
+    kind: Literal["joined", "suspected", "recovered", "updated", "renewed", "failed", "left", "reaped"]
+    member: Member
+    reason: str
+
+
+@dataclass(frozen=True)
+class Gap:
+    """Items are missing, because the watch has reconnected or was read too slowly."""
+
+    missed: int | None = None
+    """Their number, if it is known."""
+
+
+@dataclass(frozen=True)
+class Event:
+    """An event of a member. The sender is empty for a Serf agent."""
+
+    name: str
+    payload: bytes
+    sender: str
+
+
+@dataclass(frozen=True)
+class Query:
+    """A question of a member, which waits `timeout` seconds for `Client.answer`."""
+
+    name: str
+    payload: bytes
+    sender: str
+    timeout: float
+    id: int = field(repr=False)
+
+
+@dataclass(frozen=True)
+class Answer:
+    """The answer of one member to a query, or the reason why it has not answered."""
+
+    member: str
+    outcome: Literal["answered", "unheard", "failed", "skipped"]
+    payload: bytes
+    error: str | None
+    dropped_bytes: int
+
+
+@dataclass(frozen=True)
+class Receipt:
+    """The members that have an event."""
+
+    reached: list[str]
+    gossiped: list[str]
+    """The Serf agents, which never confirm an event."""
+    skipped: list[str]
+    """The members that count as dead."""
+    missing: dict[str, str]
+    """The members that did not confirm it, each with the reason."""
+
+
+@dataclass(frozen=True)
+class Entry:
+    """A key with its value."""
+
+    key: str
+    value: bytes
+    version: str
+    writer: str
+    written: datetime
+    ttl: float | None
+    """The seconds that were left when it was read."""
+
+
+@dataclass(frozen=True)
+class EntryChange:
+    """One change of a key. With `lost`, this write of the agent has lost to a later one."""
+
+    kind: Literal["put", "removed", "expired", "lost"]
+    entry: Entry
+
+
+@dataclass(frozen=True)
+class Ready:
+    """The items since the start or the last gap add up to all present entries."""
+
+
+@dataclass(frozen=True)
+class Instance:
+    """One member's offer of a service."""
+
+    service: str
+    id: str
+    member: str
+    ip: str
+    port: int
+    status: Literal["passing", "warning", "draining", "critical"]
+    tags: list[str]
+    meta: dict[str, str]
+    weight: int
+
+
+@dataclass(frozen=True)
+class Holder:
+    """The holder of a lock, or the leader of an election."""
+
+    member: str
+    value: str
+    fence: int
+
+
+def to_bytes(data: Data) -> bytes:
+    # `bytes(5)` would be five zeros.
+    if not isinstance(data, Data):
+        raise TypeError(f"a value must be bytes or str, not {type(data).__name__}; encode it, for example with json.dumps")
+    return data.encode() if isinstance(data, str) else bytes(data)
+
+
+def encoded(data: Data) -> Json:
+    return {"base64": base64.b64encode(to_bytes(data)).decode()}
+
+
+def decoded(payload: Json) -> bytes:
+    return payload.encode() if isinstance(payload, str) else base64.b64decode(payload["base64"])
+
+
+def _time(text: str) -> datetime:
+    return datetime.fromisoformat(text.replace("Z", "+00:00"))
+
+
+def _place(address: str) -> tuple[str, int]:
+    ip, _, port = address.rpartition(":")
+    return ip.strip("[]"), int(port)
+
+
+def member(it: Json) -> Member:
+    return Member(it["name"], it["state"], *_place(it["address"]), it["tags"], _time(it["since"]), it.get("leaving", False))
+
+
+def entry(it: Json) -> Entry:
+    ttl = None if it["ttl_ms"] is None else it["ttl_ms"] / 1000
+    return Entry(it["key"], decoded(it["value"]), it["version"], it["writer"], _time(it["written"]), ttl)
+
+
+def instances(every: Json) -> list[Instance]:
+    return [
+        Instance(
+            it["service"], it["id"], it["member"], *_place(it["address"]), it["status"], it["tags"], it["meta"], it["weight"]
+        )
+        for it in every
+    ]
+
+
+def holder(state: Json) -> Holder | None:
+    it = state["holder"]
+    return Holder(it["member"], it["value"], it["fence"]) if it else None
+
+
+def answer(it: Json) -> Answer:
+    return Answer(it["member"], it["outcome"], decoded(it["payload"]), it["error"], it["dropped_bytes"])
+
+
+def receipt(it: Json) -> Receipt:
+    missing = {member["name"]: member["error"] for member in it["missing"]}
+    return Receipt(it["reached"], it.get("gossiped", []), it.get("skipped", []), missing)
