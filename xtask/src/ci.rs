@@ -34,7 +34,7 @@ struct Step {
     work: fn() -> Result<()>,
 }
 
-const STEPS: [Step; 19] = [
+const STEPS: [Step; 20] = [
     Step {
         name: "fmt",
         command: "cargo fmt --all --check",
@@ -72,6 +72,7 @@ const STEPS: [Step; 19] = [
     },
     Step { name: "tidy", command: "cargo xtask tidy", work: tidy::check },
     Step { name: "types", command: "cargo xtask types", work: crate::types::check },
+    Step { name: "python", command: "cargo xtask python", work: crate::python::check },
     Step { name: "mutate", command: "cargo xtask mutate --some 1", work: mutate::run_some },
     Step {
         name: "interop",

@@ -20,6 +20,7 @@ mod mutate;
 mod notices;
 mod otel;
 mod package;
+mod python;
 mod separate;
 mod shell;
 mod soak;
@@ -54,6 +55,8 @@ enum Command {
     /// Test services with HAProxy, nginx, Traefik, Prometheus, dnsmasq and Consul's clients, and compare
     /// answers with Consul's; needs root and micromamba.
     Clients,
+    /// Check the Python client with ruff and mypy, and test it with real agents.
+    Python,
     /// Check the locks of real processes that are killed, paused and cut off; needs root.
     Council(council::Options),
     /// Use every feature of five agents in a loop, and fail if their memory, tasks, descriptors or
@@ -134,6 +137,7 @@ fn perform(command: Command) -> Result<ExitCode> {
         Command::E2e(options) => e2e::run(&options),
         Command::Types => types::check(),
         Command::Clients => clients::run(),
+        Command::Python => python::check(),
         Command::Bench(options) => bench::run(&options),
         Command::Ci(options) => ci::run(&options),
         Command::Tidy(options) => tidy::run(options),

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 
 use super::{container_file, folder};
 use crate::shell::{root, run as shell};
@@ -35,20 +35,7 @@ pub(super) fn settings() -> PathBuf {
 
 /// Returns the folder of the tools. Installs them first if their versions are missing.
 fn tools() -> Result<PathBuf> {
-    let place = folder().join("python");
-    let installed = place.join("requirements.txt");
-    if fs::read_to_string(&installed).is_ok_and(|text| text == REQUIREMENTS) {
-        return Ok(place.join("bin"));
-    }
-    shell(Command::new("python3").args(["-m", "venv", "--clear"]).arg(&place))
-        .context("python3 cannot create a virtual environment; install the package python3-venv")?;
-    let wanted = place.join("wanted.txt");
-    fs::write(&wanted, REQUIREMENTS)?;
-    let mut install = Command::new(place.join("bin/pip"));
-    install.args(["--quiet", "--disable-pip-version-check", "install", "--requirement"]);
-    shell(install.arg(&wanted))?;
-    fs::rename(wanted, installed)?;
-    Ok(place.join("bin"))
+    crate::python::environment(&folder().join("python"), REQUIREMENTS)
 }
 
 const REQUIREMENTS: &str = include_str!("requirements.txt");

@@ -7,6 +7,7 @@ mod debian;
 mod manifests;
 mod room;
 mod static_binary;
+mod wheels;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -40,6 +41,8 @@ enum Part {
     Container,
     /// The Debian package with its systemd unit, installed, run and purged in a fresh Debian.
     Debian,
+    /// The wheels of the agent and of the Python client, installed into a new environment.
+    Wheels,
 }
 
 /// The required programs, and the Debian packages that contain them.
@@ -98,6 +101,7 @@ impl Part {
             Self::Static => static_binary::check(),
             Self::Container => container::check(),
             Self::Debian => debian::check(),
+            Self::Wheels => wheels::check(),
         }
     }
 }

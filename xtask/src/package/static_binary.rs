@@ -13,7 +13,7 @@ use super::room::{Room, in_network_of};
 use super::{build, folder, fresh, megabytes};
 use crate::shell::{output, run as shell};
 
-const TARGET: &str = "x86_64-unknown-linux-musl";
+pub(super) const TARGET: &str = "x86_64-unknown-linux-musl";
 
 /// Builds the binary and runs it in an otherwise empty root folder.
 ///
@@ -36,13 +36,18 @@ pub(super) fn check() -> Result<()> {
     Ok(())
 }
 
-/// Compiles the binary and returns its path in `target/package`.
-pub(super) fn built() -> Result<PathBuf> {
+pub(super) fn install_target() -> Result<()> {
     let mut library = Command::new("rustc");
     let library = output(library.args(["--print", "target-libdir", "--target", TARGET]))?;
     if !Path::new(library.trim()).is_dir() {
         shell(Command::new("rustup").args(["target", "add", TARGET]))?;
     }
+    Ok(())
+}
+
+/// Compiles the binary and returns its path in `target/package`.
+pub(super) fn built() -> Result<PathBuf> {
+    install_target()?;
     let name = format!("mingle-{}-{TARGET}", env!("CARGO_PKG_VERSION"));
     let place = folder().join(name);
     fs::copy(build(Some(TARGET))?, &place)?;
