@@ -22,6 +22,7 @@ pub(super) fn live(context: &Context) -> Result<()> {
         step("the store", Cluster::share_entries)?;
         step("events and queries", Cluster::share_events)?;
         step("locks", |cluster, _| cluster.share_locks())?;
+        step("jobs", Cluster::refuse_jobs_until_upgraded)?;
         if upgraded < RELEASED {
             context.step("an upgrade", || cluster.upgrade(context, upgraded))?;
         }
@@ -150,6 +151,17 @@ impl Cluster {
                 next.call(method, &format!("/v1/leases/{ticket}"), &Value::Null)?;
             }
         }
+        Ok(())
+    }
+
+    fn refuse_jobs_until_upgraded(&self, upgraded: usize) -> Result<()> {
+        let answer = self.agents[RELEASED].text("/v1/council/jobs/job?period=1h");
+        let is_refused =
+            answer.as_ref().is_err_and(|error| format!("{error:#}").contains("voter_outdated"));
+        ensure!(
+            if upgraded < RELEASED { is_refused } else { answer.is_ok() },
+            "it gets {answer:?}"
+        );
         Ok(())
     }
 

@@ -3,6 +3,7 @@
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::ops::Range;
+use std::sync::Mutex;
 use std::thread;
 
 use anyhow::{Context as _, Result, ensure};
@@ -155,18 +156,49 @@ fn write(agent: &MingleAgent, number: usize) -> Result<()> {
         // Long values travel on streams, and make the store compact its file every few minutes.
         0 => put(format!("replaced/{}?held_by=2", round % 5), 16_000),
         1 => put(format!("expiring/{round}?ttl=1s"), 200),
-        2 => put(format!("removed/{round}?held_by=2"), 200),
+        2 if round.is_multiple_of(2) => put(format!("removed/{round}?held_by=2"), 200),
+        2 => {
+            let entries =
+                [0, 1].map(|it| json!({ "key": format!("removed/{round}/{it}"), "value": "v" }));
+            agent.call("POST", "/v1/kv/default?held_by=2", &json!({ "entries": entries }))
+        }
         _ => agent.call("DELETE", "/v1/kv/default?prefix=removed/", &Value::Null),
     }
     .map(drop)
 }
 
 fn lock(_: &Stage, agent: &MingleAgent, number: usize) -> Result<()> {
+    /// Keeps concurrent clients from wanting the same job.
+    static JOB: Mutex<()> = Mutex::new(());
+    if number.is_multiple_of(37)
+        && let Ok(_only) = JOB.try_lock()
+    {
+        return job(agent, number);
+    }
     let kind = if number.is_multiple_of(2) { "locks" } else { "elections" };
     let lease = agent.call("POST", &format!("/v1/council/{kind}/job-{number}"), &json!({}))?;
     let lease: Value = serde_json::from_str(&lease)?;
     let path = format!("/v1/leases/{}", lease["ticket"].as_str().context("there is no ticket")?);
     agent.call("PUT", &path, &Value::Null)?;
+    agent.call("DELETE", &path, &Value::Null).map(drop)
+}
+
+/// Runs a job, and takes its lock away. The council remembers each name, so there are few.
+fn job(agent: &MingleAgent, number: usize) -> Result<()> {
+    let name = format!("hourly-{}", number % 4);
+    let job: Value =
+        serde_json::from_str(&agent.text(&format!("/v1/council/jobs/{name}?period=1h"))?)?;
+    let lock = format!("/v1/council/locks/{name}");
+    let lease: Value = serde_json::from_str(&agent.call("POST", &lock, &json!({}))?)?;
+    let path = format!("/v1/leases/{}", lease["ticket"].as_str().context("there is no ticket")?);
+    for succeeded in [None, Some(false)] {
+        agent.call(
+            "POST",
+            &format!("{path}/run"),
+            &json!({ "slot": job["slot"], "succeeded": succeeded }),
+        )?;
+    }
+    agent.call("DELETE", &lock, &Value::Null)?;
     agent.call("DELETE", &path, &Value::Null).map(drop)
 }
 
@@ -176,7 +208,7 @@ pub(super) fn stall(agent: &MingleAgent, number: usize) -> Result<TcpStream> {
         ("GET /v1/watch", ""),
         ("GET /v1/logs", ""),
         ("GET /v1/events?type=user&type=query:ignored", ""),
-        ("GET /v1/watch/kv/default", ""),
+        ("GET /v1/watch/kv/default?loaded=true", ""),
         ("GET /v1/watch/services/agent", ""),
         ("GET /v1/council/locks/watched?watch=true", ""),
         ("POST /v1/council/locks/abandoned?wait=true&ttl=1s", "{}"),

@@ -86,6 +86,7 @@ impl Stage {
         });
         extra.extend((name == RUNNER).then(|| "--on=user:run=cat".to_owned()));
         extra.extend((name == RUNNER).then(|| "--on=service:agent=cat".to_owned()));
+        extra.extend((name == RUNNER).then(|| "--on=kv:removed/=cat".to_owned()));
         Ok(MingleOptions {
             bind: Some(loopback_v4()?),
             http: Some(http),
