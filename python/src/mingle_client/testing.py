@@ -16,7 +16,7 @@ def program() -> str:
     folders = os.pathsep.join([str(Path(sys.executable).parent), os.environ.get("PATH", "")])
     if found := os.environ.get("MINGLE_AGENT") or shutil.which("mingle", path=folders):
         return found
-    raise Error('the command mingle is missing; install the package mingle-agent, or name it in MINGLE_AGENT')
+    raise Error("the command mingle is missing; install the package mingle-agent, or name it in MINGLE_AGENT")
 
 
 class Agent:

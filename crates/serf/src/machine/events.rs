@@ -65,7 +65,7 @@ impl Serf {
         if event.is_gossiped {
             self.has_received = true;
             self.gossip(now, node, event.message());
-            self.awaited.cancel(&event);
+            self.gossiped.cancel(&event);
             if self.events.set_run(event.time, event.message().identity(), false) {
                 return;
             }
@@ -96,7 +96,7 @@ impl Serf {
                     return;
                 }
                 if event.is_marked && event.name.len() + event.payload.len() <= MAX_LENGTH {
-                    self.awaited.hold(now, received(event));
+                    self.gossiped.hold(now, received(event));
                     self.deliver_overdue(now);
                 } else {
                     self.deliver_without_sender(now, received(event));
@@ -138,7 +138,7 @@ impl Serf {
     }
 
     pub(super) fn deliver_overdue(&mut self, now: Instant) {
-        while let Some(event) = self.awaited.overdue(now) {
+        while let Some(event) = self.gossiped.overdue(now) {
             self.deliver_without_sender(now, event);
         }
     }

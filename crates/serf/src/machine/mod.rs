@@ -56,7 +56,7 @@ pub struct Serf {
     reported: Clocks,
     /// The time at which the recent events would have ended at the pace for agents.
     paced_until: Instant,
-    awaited: Awaited,
+    gossiped: Awaited,
     coalescer: Coalescer,
     /// This node's queries by their ids.
     open: BTreeMap<u32, Open>,
@@ -130,7 +130,7 @@ impl Serf {
             run,
             reported: run,
             paced_until: Instant::ORIGIN,
-            awaited: Awaited::default(),
+            gossiped: Awaited::default(),
             coalescer: Coalescer::default(),
             open: BTreeMap::new(),
             replies: VecDeque::new(),
@@ -247,7 +247,7 @@ impl Serf {
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Instant> {
         let dues =
-            [self.own.due(), self.leavers.next_expiry(), self.awaited.due(), self.coalescer.due()];
+            [self.own.due(), self.leavers.next_expiry(), self.gossiped.due(), self.coalescer.due()];
         dues.into_iter().flatten().chain(self.open.values().map(|open| open.due)).min()
     }
 
