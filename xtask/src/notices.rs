@@ -82,16 +82,20 @@ fn found() -> Result<Value> {
 fn of_crates(found: &Value) -> Result<String> {
     let (mut text, mut listed, mut missing) = (String::new(), BTreeSet::new(), BTreeSet::new());
     for licence in items(&found["licenses"]) {
-        let packages = items(&licence["used_by"]).map(|user| &user["crate"]);
-        let names: Vec<_> = packages.filter_map(foreign).collect();
+        let packages = || items(&licence["used_by"]).map(|user| &user["crate"]);
+        let names: Vec<_> = packages().filter_map(foreign).collect();
         if names.is_empty() {
             continue;
         }
-        // Without a file from the crate the text is a template, which names no copyright holder.
+        let (mut name, mut words) = (string(&licence["name"]), string(&licence["text"]));
+        // Without a file from the crate the text is a template, which names no copyright holder. Only
+        // Apache's licence needs none.
         if !licence["source_path"].is_string() {
-            missing.extend(names.iter().cloned());
+            let offers_apache =
+                |it: &&Value| string(&it["license"]).split(" OR ").any(|id| id == "Apache-2.0");
+            missing.extend(packages().filter(|it| !offers_apache(it)).filter_map(foreign));
+            (name, words) = ("Apache License 2.0", include_str!("../../LICENSE-APACHE"));
         }
-        let (name, words) = (string(&licence["name"]), string(&licence["text"]));
         writeln!(text, "{RULE}\n{}\n\n{name}\n\n{}\n", names.join(", "), words.trim_end())?;
         listed.extend(names);
     }
