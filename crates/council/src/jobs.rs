@@ -17,7 +17,7 @@ impl Council {
     /// # async fn example(council: mingle_council::Council) -> Result<(), mingle_council::Error> {
     /// let (slot, _) = council.slot("report", std::time::Duration::from_secs(3600)).await?;
     /// let lock = council.lock("report").await?;
-    /// if council.begin_run(lock.ticket(), slot).await? {
+    /// if let Some(slot) = council.begin_run(lock.ticket(), slot).await? {
     ///     let has_succeeded = report().await;
     ///     council.finish_run(lock.ticket(), slot, has_succeeded).await?;
     /// }
@@ -35,15 +35,16 @@ impl Council {
             .await
     }
 
-    /// Notes that the holder of a lock runs the job with its name. Returns `false` if the slot is done.
+    /// Notes that the holder of a lock runs the job with its name. Returns `None` if the slot is done, and otherwise
+    /// the slot for which the run counts. After a long wait, that is the present one.
     ///
     /// # Errors
     ///
     /// Fails with [`Error::Lost`] unless the lease is the holder.
-    pub async fn begin_run(&self, ticket: Ticket, slot: Slot) -> Result<bool, Error> {
-        let (_, demand) =
+    pub async fn begin_run(&self, ticket: Ticket, slot: Slot) -> Result<Option<Slot>, Error> {
+        let (slot, demand) =
             self.about_slot(Command::Begin { ticket, slot, now: Duration::ZERO }).await?;
-        Ok(demand != Demand::Done)
+        Ok((demand != Demand::Done).then_some(slot))
     }
 
     /// Notes the result of a run. Call it before you release the lock. Without a success, the next caller

@@ -107,19 +107,24 @@ impl Jobs {
     }
 
     /// Notes the run of a holder, unless its slot is done. Returns `None` if there is no room.
+    ///
+    /// After a long wait the run counts for the present slot, so that a slow job builds no backlog.
     pub(crate) fn begin(
         &mut self,
         ticket: Ticket,
         Request { name, member, .. }: &Request,
-        slot: Slot,
+        asked: Slot,
         now: Duration,
-    ) -> Option<Demand> {
+    ) -> Option<(Slot, Demand)> {
         let old = self.0.get(&name.text);
-        if self.demand(&name.text, slot, now) == Demand::Done {
-            return Some(Demand::Done);
-        } else if old.is_some_and(|job| (job.ticket, job.last.slot) == (ticket, slot)) {
-            return Some(Demand::Due);
+        if self.demand(&name.text, asked, now) == Demand::Done {
+            return Some((asked, Demand::Done));
+        } else if let Some(job) =
+            old.filter(|it| it.ticket == ticket && it.last.slot.start >= asked.start)
+        {
+            return Some((job.last.slot, Demand::Due));
         }
+        let slot = Slot { start: asked.start.max(Slot::at(now, asked.period).start), ..asked };
         let done = old.and_then(|job| job.done);
         if old.is_none() && self.0.len() >= MAX_JOBS {
             self.forget_one(now)?;
@@ -127,7 +132,7 @@ impl Jobs {
         let (name, member) = (name.text.clone(), member.clone());
         let last = Run { name: name.clone(), member, slot, began: now, outcome: Outcome::Running };
         self.0.insert(name, Job { last, ticket, done });
-        Some(Demand::Due)
+        Some((slot, Demand::Due))
     }
 
     fn forget_one(&mut self, now: Duration) -> Option<Job> {
@@ -204,6 +209,15 @@ mod tests {
             [8, 9, 10, 11].map(demand),
             [Demand::Due, Demand::Done, Demand::Done, Demand::Due]
         );
+    }
+
+    #[test]
+    fn one_late_run_makes_up_for_all_slots_that_have_waited() {
+        let (mut jobs, request) = (Jobs::default(), Request::new(Name::lock("a"), "a", HOUR));
+        let [first, second, present] = [1, 2, 3].map(|hours| Slot::at(hours * HOUR, HOUR));
+        assert_eq!(jobs.begin(Ticket(1), &request, first, 3 * HOUR), Some((present, Demand::Due)));
+        jobs.finish(Ticket(1), present, true);
+        assert_eq!(jobs.begin(Ticket(2), &request, second, 4 * HOUR), Some((second, Demand::Done)));
     }
 
     #[test]

@@ -85,7 +85,7 @@ impl Table {
             self.leases.get(&ticket).filter(|it| it.fence.is_some() && !revoked.contains(&ticket));
         let Some(Lease { request, .. }) = holder else { return Reply::Ended };
         jobs.begin(ticket, request, slot, now)
-            .map_or(Reply::Full, |demand| Reply::Slot(slot, demand))
+            .map_or(Reply::Full, |(slot, demand)| Reply::Slot(slot, demand))
     }
 
     fn acquire(&mut self, ticket: Ticket, request: &Request) -> Reply {

@@ -34,8 +34,12 @@ pub(crate) async fn report(
         return Err(Error::invalid("the slot is invalid; use that of GET /v1/council/jobs/NAME"));
     }
     let Some(done) = succeeded else {
-        let running = council.begin_run(ticket, slot).await?;
-        return Ok(JobView { slot: view, done: !running, running });
+        let begun = council.begin_run(ticket, slot).await?;
+        return Ok(JobView {
+            slot: begun.unwrap_or(slot).into(),
+            done: begun.is_none(),
+            running: begun.is_some(),
+        });
     };
     council.finish_run(ticket, slot, done).await?;
     Ok(JobView { slot: view, done, running: false })

@@ -116,7 +116,7 @@ pub(crate) struct JobView {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct RunRequest {
-    /// The slot that the client got before it waited for the lock.
+    /// The slot of the client's last answer about this job.
     pub(crate) slot: SlotView,
     /// The result of the run; `null` before it.
     pub(crate) succeeded: Option<bool>,

@@ -8,12 +8,12 @@ use super::*;
 async fn call(council: &Council, period: Duration, succeeds: bool) -> bool {
     let (slot, _) = council.slot("job", period).await.unwrap();
     let lock = council.lock("job").await.unwrap();
-    let is_due = council.begin_run(lock.ticket(), slot).await.unwrap();
-    if is_due {
+    let due = council.begin_run(lock.ticket(), slot).await.unwrap();
+    if let Some(slot) = due {
         council.finish_run(lock.ticket(), slot, succeeds).await.unwrap();
     }
     lock.release().await.unwrap();
-    is_due
+    due.is_some()
 }
 
 #[tokio::test]
@@ -21,7 +21,7 @@ async fn a_job_is_repeated_until_it_succeeds_and_snapshots_remember_that() {
     let (mut members, year) = (Members::founded().await, *PERIOD.end());
     let (slot, lock) =
         (members["a"].slot("job", year).await.unwrap().0, members["a"].lock("job").await.unwrap());
-    assert_eq!(members["a"].begin_run(lock.ticket(), slot).await, Ok(true));
+    assert_eq!(members["a"].begin_run(lock.ticket(), slot).await, Ok(Some(slot)));
     assert_eq!(members["b"].slot("job", year).await, Ok((slot, Demand::Running)));
     lock.release().await.unwrap();
     assert_eq!(members["b"].status().await.unwrap().runs[0].outcome, Outcome::Lost);

@@ -13,6 +13,7 @@ const HOURS: u32 = 12;
 const MACHINES: usize = 5;
 const HOUR: Duration = Duration::from_secs(3600);
 const MINUTE: Duration = Duration::from_secs(60);
+const EPOCH: Duration = Duration::from_secs(1000 * 3600);
 const TTL: Duration = Duration::from_secs(600);
 
 pub(super) struct World {
@@ -26,7 +27,9 @@ pub(super) struct World {
     /// The steps of callers and the late copies of their commands, by time and number.
     queue: BTreeMap<(Duration, usize), Happening>,
     planned: usize,
-    hours: Vec<Hour>,
+    /// The results by the start of their slot, of which only those with a success are there.
+    slots: BTreeMap<Duration, Successes>,
+    pub(super) story: Vec<String>,
 }
 
 enum Happening {
@@ -36,11 +39,12 @@ enum Happening {
 
 #[derive(Clone, Copy)]
 struct Caller {
-    hour: usize,
+    /// The time in its crontab.
+    hour: Duration,
     ticket: Ticket,
 }
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug)]
 enum Step {
     Inquire,
     Acquire(Slot),
@@ -48,30 +52,39 @@ enum Step {
     /// The job ends at this time.
     Work(Slot, Duration),
     Finish(Slot, bool),
+    Skip,
     Release,
 }
 
-#[derive(Clone, Default)]
-struct Hour {
-    /// The jobs that have ended well, and those of them whose caller crashed before it reported that.
-    successes: usize,
+/// The jobs that have ended well, and those of them whose caller crashed before it reported that.
+#[derive(Default)]
+struct Successes {
+    all: usize,
     unreported: usize,
-    /// The callers that have left the job to another one.
-    skipped: usize,
 }
 
 impl World {
     pub(super) fn draw(seed: u64, fault: Option<Fault>) -> Self {
-        let (table, timers, queue, now) = Default::default();
-        let (rng, hours) = (Rng::new(seed), vec![Hour::default(); HOURS as usize]);
-        Self { rng, fault, now, table, timers, epoch: 999 * HOUR, queue, planned: 0, hours }
+        let (table, timers, queue, now, slots, story) = Default::default();
+        Self {
+            rng: Rng::new(seed),
+            fault,
+            now,
+            table,
+            timers,
+            epoch: EPOCH,
+            queue,
+            planned: 0,
+            slots,
+            story,
+        }
     }
 
     pub(super) fn run(&mut self) -> Result<(), Trouble> {
-        for (hour, start) in (1..=HOURS).map(|hour| hour * HOUR).enumerate() {
+        for start in (1..=HOURS).map(|hour| hour * HOUR) {
             for _ in 0..MACHINES {
                 let late = if self.rng.below(3) == 0 { 20 * MINUTE } else { 2 * MINUTE };
-                let caller = Caller { hour, ticket: Ticket(self.planned as u128) };
+                let caller = Caller { hour: EPOCH + start, ticket: Ticket(self.planned as u128) };
                 let at = start.saturating_sub(MINUTE) + self.rng.time_within(Duration::ZERO, late);
                 self.plan(at, Happening::Step(caller, Step::Inquire));
             }
@@ -83,30 +96,36 @@ impl World {
             }
             match happening {
                 Happening::Copy(command) => drop(self.decide(command)),
-                Happening::Step(caller, step) => self.act(caller, step),
+                Happening::Step(caller, step) => self.act(caller, step)?,
             }
         }
-        for (hour, &Hour { successes, unreported, skipped }) in self.hours.iter().enumerate() {
-            if successes > 1 + unreported {
-                return trouble(
-                    "once",
-                    format!("the job of hour {hour} has succeeded {successes} times"),
-                );
-            } else if successes == 0 && skipped > 0 {
-                return trouble(
-                    "skipped",
-                    format!("callers have skipped hour {hour}, in which no job has succeeded"),
-                );
+        match self.slots.iter().find(|(_, it)| it.all > 1 + it.unreported) {
+            Some((slot, it)) => {
+                trouble("once", format!("the job of {slot:?} has succeeded {} times", it.all))
             }
+            None => Ok(()),
         }
-        Ok(())
     }
 
-    fn act(&mut self, caller: Caller, step: Step) {
-        if self.rng.below(200) == 0 {
-            self.hours[caller.hour].unreported +=
-                usize::from(matches!(step, Step::Finish(_, true)));
-        } else if let Some(next) = self.next(caller, step) {
+    fn act(&mut self, caller: Caller, step: Step) -> Result<(), Trouble> {
+        let is_crashed = self.rng.below(200) == 0;
+        let Caller { hour, ticket: Ticket(number) } = caller;
+        let what = if is_crashed { "crashes before" } else { "does" };
+        self.story
+            .push(format!("{:.0?}: caller {number} of {hour:?} {what} {step:?}", EPOCH + self.now));
+        match step {
+            Step::Skip if self.slots.range(hour..).next().is_none() => {
+                return trouble(
+                    "skipped",
+                    format!("caller {number} skips, although no job has succeeded since {hour:?}"),
+                );
+            }
+            Step::Finish(slot, true) if is_crashed => {
+                self.slots.entry(slot.start).and_modify(|it| it.unreported += 1);
+            }
+            _ => {}
+        }
+        if !is_crashed && let Some(next) = self.next(caller.ticket, step) {
             let pause = if matches!(next, Step::Acquire(_) | Step::Work(..)) {
                 MINUTE
             } else {
@@ -115,9 +134,10 @@ impl World {
             let at = self.now + self.rng.time_within(pause / 10, pause);
             self.plan(at, Happening::Step(caller, next));
         }
+        Ok(())
     }
 
-    fn next(&mut self, Caller { hour, ticket }: Caller, step: Step) -> Option<Step> {
+    fn next(&mut self, ticket: Ticket, step: Step) -> Option<Step> {
         let (name, now) = ("job".to_owned(), Duration::ZERO);
         let command = match step {
             Step::Inquire => Command::Inquire { name, period: HOUR, now },
@@ -125,26 +145,27 @@ impl World {
             Step::Begin(slot) => Command::Begin { ticket, slot, now },
             Step::Work(..) => Command::Renew(ticket),
             Step::Finish(slot, has_succeeded) => Command::Finish { ticket, slot, has_succeeded },
-            Step::Release => Command::Release(ticket),
+            Step::Skip | Step::Release => Command::Release(ticket),
         };
         let Some(reply) = self.send(command) else { return Some(step) };
         Some(match (step, reply) {
             (Step::Inquire | Step::Begin(_), Reply::Slot(_, Demand::Done))
                 if self.fault != Some(Fault::IgnoresLastRun) =>
             {
-                self.hours[hour].skipped += 1;
-                Step::Release
+                Step::Skip
             }
             (Step::Inquire, Reply::Slot(slot, _))
             | (Step::Acquire(slot), Reply::Lease(_, None)) => Step::Acquire(slot),
             (Step::Acquire(slot), Reply::Lease(..)) => Step::Begin(slot),
-            (Step::Begin(slot), Reply::Slot(..)) => {
+            (Step::Begin(_), Reply::Slot(slot, _)) => {
                 Step::Work(slot, self.now + self.rng.time_within(Duration::ZERO, 5 * MINUTE))
             }
             (Step::Work(_, end), Reply::Lease(..)) if self.now < end => step,
             (Step::Work(slot, _), Reply::Lease(..)) => {
                 let has_succeeded = self.rng.below(4) > 0;
-                self.hours[hour].successes += usize::from(has_succeeded);
+                if has_succeeded {
+                    self.slots.entry(slot.start).or_default().all += 1;
+                }
                 Step::Finish(slot, has_succeeded || self.fault == Some(Fault::CountsFailedRun))
             }
             (Step::Finish(..), _) => Step::Release,
@@ -166,8 +187,7 @@ impl World {
         if self.rng.below(50) == 0 {
             let skew =
                 if self.fault == Some(Fault::LeaderFarBehind) { 10 * MINUTE } else { MINUTE };
-            self.epoch =
-                self.rng.time_within((999 * HOUR).saturating_sub(skew), 999 * HOUR + MINUTE);
+            self.epoch = self.rng.time_within(EPOCH.saturating_sub(skew), EPOCH + MINUTE);
             self.timers = Timers::new(&self.table, self.now);
             self.table.extension.take_if(|_| self.fault == Some(Fault::RestartForgetsRuns));
         }

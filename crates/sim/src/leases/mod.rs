@@ -38,5 +38,8 @@ fn play(seed: u64, fault: Option<Fault>) -> Summary {
 pub fn story(seed: u64) -> Vec<String> {
     let mut world = World::draw(seed, None);
     world.run();
-    world.history.iter().map(ToString::to_string).collect()
+    let mut cron = cron::World::draw(seed, None);
+    // The summary has the trouble.
+    let _ = cron.run();
+    world.history.iter().map(ToString::to_string).chain(cron.story).collect()
 }

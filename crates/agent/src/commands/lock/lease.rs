@@ -44,8 +44,8 @@ impl Lease {
             request(&client, path, args).map_err(|it| not_acquired(&args.name, it))?;
         let (sender, validity) =
             watch::channel((sent + Duration::from_millis(view.valid_ms), None));
-        let (renewer, path) = (Client::new(agent, ttl / 2)?, path_of(&view.ticket));
-        thread::spawn(move || renew(&renewer, &path, sent, ttl, &sender));
+        let (renewer, lock, lease) = (Client::new(agent, ttl / 2)?, path.to_owned(), view.clone());
+        thread::spawn(move || renew(&renewer, (&lock, &lease), sent, ttl, &sender));
         Ok(Self { view, ttl, client: Client::new(agent, 20 * TICK)?, validity })
     }
 
@@ -244,10 +244,10 @@ fn await_turn(
     Err(client.lost())
 }
 
-/// Renews a lease until it has ended.
+/// Renews the lease of the lock at a path, until it has ended.
 fn renew(
     client: &Client,
-    path: &str,
+    (lock, lease): (&str, &LeaseView),
     mut renewed: Duration,
     ttl: Duration,
     validity: &watch::Sender<(Duration, Option<String>)>,
@@ -255,14 +255,23 @@ fn renew(
     while now() < validity.borrow().0 {
         thread::sleep((renewed + ttl / 5).saturating_sub(now()).max(TICK));
         let sent = now();
-        let result = client.put::<LeaseView>(path, &[]);
+        let result = client.put::<LeaseView>(&path_of(&lease.ticket), &[]);
+        let is_refused = matches!(result, Err(Failure::Refused { status: 410, .. }));
+        // A lease that an operator has revoked holds the lock until it expires, so the command gets its grace time.
+        let is_holder = |it: HolderState| it.holder.is_some_and(|it| it.fence == lease.fence);
+        let is_revoked = is_refused
+            && client.until(Some(Instant::now() + 5 * TICK)).get(lock).is_ok_and(is_holder);
         validity.send_modify(|(end, error)| {
             *error = result.as_ref().err().map(|failure| failure.sentence().to_owned());
             match result {
                 Ok(lease) => (renewed, *end) = (sent, sent + Duration::from_millis(lease.valid_ms)),
-                Err(Failure::Refused { status: 410, .. }) => *end = Duration::ZERO,
+                Err(_) if is_revoked => *end = (now() + ttl / 5).min(*end),
+                Err(_) if is_refused => *end = Duration::ZERO,
                 Err(_) => {}
             }
         });
+        if is_refused {
+            return;
+        }
     }
 }

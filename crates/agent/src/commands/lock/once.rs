@@ -32,17 +32,19 @@ pub(super) fn run(
         return Ok(ExitCode::SUCCESS);
     }
     let mut lease = match Lease::acquire(agent, path, args) {
-        Err(Failure::Exit(BUSY, _)) if is_another_caller(inquire)? => return Ok(ExitCode::SUCCESS),
+        Err(Failure::Exit(BUSY, _)) if args.no_wait && is_another_caller(inquire)? => {
+            return Ok(ExitCode::SUCCESS);
+        }
         acquired => acquired?,
     };
     let client = Client::new(agent, args.ttl)?;
-    match report(&client, &lease, slot, None) {
-        Ok(JobView { done: false, .. }) => {}
+    let slot = match report(&client, &lease, slot, None) {
+        Ok(JobView { done: false, slot, .. }) => slot,
         skipped => {
             lease.release();
             return skipped.map(|_| ExitCode::SUCCESS).map_err(refused);
         }
-    }
+    };
     hold(&mut lease, command, "", |lease, result| {
         let succeeded = match result {
             Ok(code) => *code == ExitCode::SUCCESS,
@@ -63,7 +65,7 @@ pub(super) fn run(
 /// Returns `true` if the holder of the lock runs the job, or has done so.
 fn is_another_caller(inquire: impl Fn() -> Result<JobView, Failure>) -> Result<bool, Failure> {
     // It begins its run a moment after it got the lock.
-    for pause in [0, 50, 200, 750, 2000] {
+    for pause in [0, 50, 200, 500] {
         std::thread::sleep(Duration::from_millis(pause));
         let JobView { done, running, .. } = inquire()?;
         if done || running {

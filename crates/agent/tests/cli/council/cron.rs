@@ -10,17 +10,20 @@ const YEARLY: &str = "--once-per 366d";
 #[test]
 fn a_job_is_repeated_after_a_failure_or_a_loss_and_then_skipped_in_silence() {
     let (a, _folder) = founded(&[]);
-    let words = format!("lock job --ttl 2s {YEARLY}");
+    let words = format!("lock job {YEARLY}");
     let outcome = || a.ask(&["council", "status"]);
     assert_eq!(command(&a, &words, "exit 9").status().unwrap().code(), Some(9));
     assert!(outcome().ends_with("a       failed\n"), "{}", outcome());
-    let mut stuck = Running::start(&a, &words, STAY);
+    let mut stuck =
+        Running::start(&a, &words, &format!("trap 'sleep 0.2; echo cleaned; exit' TERM; {STAY}"));
     stuck.line();
     assert_eq!(Running::start(&a, &format!("{words} --no-wait"), "echo early").end(), Some(0));
+    fails(&a, &format!("{words} --timeout 1s -- true"), 75);
+    wait("it has left the line", || outcome().ends_with("  -\n"));
     let mut waiters = [(); 2].map(|()| Running::start(&a, &words, "echo ran"));
     wait("both wait", || outcome().ends_with("a, a\n"));
     assert!(a.ask(&["council", "release", "job"]).starts_with("a can no longer renew it"));
-    assert_eq!(stuck.end(), Some(76));
+    assert_eq!((&*stuck.line(), stuck.end()), ("cleaned", Some(76)));
     assert!(waiters.iter_mut().all(|it| it.0.wait().unwrap().success()));
     assert_eq!(Vec::from_iter(waiters.iter().flat_map(|it| &it.1)), ["ran"]);
     let skipped = command(&a, &words, "echo again").output().unwrap();
