@@ -123,3 +123,15 @@ def test_a_busy_event_loop_keeps_its_lease_and_a_cancellation_releases_it(mingle
 
     asyncio.run(main())
     assert held(mingle_agent) == []
+
+
+def test_more_tasks_than_the_agent_admits_at_once_all_get_their_turn(mingle_agent):
+    async def work(client):
+        async with client.lock("job") as lease:
+            return lease.fence
+
+    async def main():
+        async with AsyncClient() as client:
+            return await asyncio.gather(*(work(client) for _ in range(200)))
+
+    assert len(set(asyncio.run(main()))) == 200

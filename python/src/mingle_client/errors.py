@@ -167,7 +167,7 @@ class NotJoined(Unavailable):
 
 
 class StoreBehind(Unavailable):
-    """A store is behind, because other agents have far more data than fits here."""
+    """A store is behind, because it is still being pulled or other agents have far more data than fits here."""
 
 
 class Resting(Unavailable):

@@ -14,7 +14,7 @@ from .errors import Error
 def program() -> str:
     """Finds the command `mingle`: in `MINGLE_AGENT`, next to this Python, or on the path."""
     folders = os.pathsep.join([str(Path(sys.executable).parent), os.environ.get("PATH", "")])
-    if found := os.environ.get("MINGLE_AGENT") or shutil.which("mingle", path=folders):
+    if found := shutil.which(os.environ.get("MINGLE_AGENT") or "mingle", path=folders):
         return found
     raise Error("the command mingle is missing; install the package mingle-agent, or name it in MINGLE_AGENT")
 

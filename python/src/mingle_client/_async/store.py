@@ -42,6 +42,8 @@ class AsyncStore:
 
     async def delete_prefix(self, prefix: str, *, held_by: int = 1) -> int:
         """Removes all keys that start with this text, and returns their number."""
+        if not prefix:
+            raise ValueError('the prefix is empty; to remove all keys, run "mingle kv rm --all"')
         written = await self._connection.json(Call("DELETE", f"/v1{self._path}", {"prefix": prefix, "held_by": held_by}))
         return int(written["removed"])
 
@@ -51,7 +53,8 @@ class AsyncStore:
 
     def watch(self, prefix: str = "") -> AsyncWatch[EntryChange | Ready]:
         """Yields a `put` for each entry, then `Ready`, and then each change. After a `Gap`, it begins again."""
-        return AsyncWatch(self._connection, Call("GET", f"/v1/watch{self._path}", {"prefix": prefix}), _items.of_store)
+        call = Call("GET", f"/v1/watch{self._path}", {"prefix": prefix, "loaded": "true"})
+        return AsyncWatch(self._connection, call, _items.of_store)
 
     def _path_of(self, key: str) -> str:
         return f"/v1{self._path}/{segment(key)}"

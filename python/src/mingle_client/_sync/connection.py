@@ -10,7 +10,7 @@ from .. import _http
 from .._endpoint import Endpoint
 from .._http import Call, EventParser
 from .._values import Json
-from ..errors import Unreachable
+from ..errors import Unauthorized, Unreachable
 
 _SILENCE = 10.0
 """The longest seconds without a byte of a stream. An agent sends at least one event a second."""
@@ -41,8 +41,12 @@ class Connection:
             if response.is_success:
                 return response
             error = _http.failure(self.endpoint, response.read())
-            if response.status_code != 401 or not self.endpoint.read_token():
+            if response.status_code != 401:
                 raise error
+            if not self.endpoint.read_token():
+                raise Unauthorized(
+                    "the agent needs another token; give token_file= or MINGLE_HTTP_TOKEN_FILE", 401, "unauthorized"
+                )
 
     def content(self, call: Call, timeout: float | None = None) -> bytes:
         timeout = timeout or self.timeout

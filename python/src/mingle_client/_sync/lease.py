@@ -11,7 +11,7 @@ from .._clock import TICK, now, sleep
 from .._http import Call
 from .._renewer import Renewals, Renewer
 from .._values import Json
-from ..errors import Error, LeaseLost, LockHeld, Stopping, Unavailable, Unreachable
+from ..errors import Error, LeaseLost, LockHeld, Stopping, TooManyRequests, Unavailable, Unreachable
 from .connection import Connection
 
 _LOG = logging.getLogger("mingle_client")
@@ -65,7 +65,7 @@ class Lease:
         try:
             sent = now()
             lease = self._connection.json(self._call)
-        except LockHeld as held:
+        except (LockHeld, TooManyRequests) as held:
             if self._timeout == 0:
                 raise
             ticket = self._await_turn(held, math.inf if self._timeout is None else sent + self._timeout)
@@ -100,7 +100,7 @@ class Lease:
                     raise
             sleep(TICK)
 
-    def _await_turn(self, held: LockHeld, end: float) -> str:
+    def _await_turn(self, held: Error, end: float) -> str:
         """Returns the ticket. If the agent restarts, it joins the line again, at its end."""
         call, last_event = replace(self._call, parameters={**self._call.parameters, "wait": "true"}), now()
         is_restarting = False
@@ -116,6 +116,9 @@ class Lease:
                             raise held
                         if kind == "still":
                             last_event = now()
+            except TooManyRequests:
+                if (last_event := now()) >= end:
+                    raise
             except (Unreachable, Unavailable) as error:
                 # An agent that has just started does not know the council yet.
                 is_restarting = is_restarting or isinstance(error, Unreachable | Stopping)
