@@ -116,7 +116,7 @@ codes! {
     Unresponsive = "unresponsive",
     /// The agent has seeds, but none has answered yet, and no member has joined it.
     NotJoined = "not_joined",
-    /// A store is behind, because other agents have far more data than fits here.
+    /// A store is behind, because it is still being pulled or other agents have far more data than fits here.
     StoreBehind = "store_behind",
     /// The agent kept failing and returning, and stays out of the cluster until its network works.
     Resting = "resting",

@@ -208,7 +208,7 @@ fn a_full_disk_leaves_the_files_of_a_mirror_and_an_earlier_export_whole() {
          until_it 'cat files/a' new"
     ));
     assert!(
-        out.contains("free some space")
+        out.contains("free some disk space")
             && out.ends_with("backup\nfiles\n\nfiles:\n.mingle-mirror\na\nold1\n"),
         "{out}"
     );

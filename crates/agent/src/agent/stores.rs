@@ -8,7 +8,7 @@ use std::time::Duration;
 use mingle::replication::Item;
 use mingle::{Cluster, Target};
 use mingle_store::{Entry, HoldError, MAX_KEY, MAX_VALUE, OpenError, Store, Write, WriteError};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 use tracing::info;
 
 use super::services::Catalogue;
@@ -88,18 +88,36 @@ async fn report_outdated_file(name: String, saved: u64, store: Store) {
 }
 
 /// The time in which a member with the same store answers.
-const FIRST_ANSWER: Duration = Duration::from_secs(5);
+const FIRST_ANSWER: Duration = Duration::from_secs(3);
 
-/// Waits until a store has the entries from its file or from its peers. A reader would take an empty store for the truth.
-pub(crate) async fn await_entries(store: &Store, cluster: &Cluster, catalogue: &Catalogue) {
-    let is_saved = || Some(store.status()).is_some_and(|it| it.file.is_some() && it.writes > 0);
-    while !is_saved() && catalogue.check_met().is_err() {
-        sleep(FIRST_ANSWER / 50).await;
+/// Fails until a store has the entries of its peers. A backup would take an empty store for the truth.
+pub(crate) async fn check_synced(
+    store: &Store,
+    cluster: &Cluster,
+    catalogue: &Catalogue,
+) -> Result<(), Error> {
+    catalogue.check_met()?;
+    let is_alone = cluster.select(&Target::others()).is_empty();
+    if is_alone
+        || timeout(FIRST_ANSWER, store.caught_up()).await.is_ok()
+        || store.status().contacts == 0
+    {
+        return Ok(());
     }
-    while !is_saved() && !cluster.select(&Target::others()).is_empty() {
-        if timeout(FIRST_ANSWER, store.caught_up()).await.is_ok() || store.status().contacts == 0 {
-            return;
-        }
+    Err(Error::new(Code::StoreBehind, "the agent still pulls the entries of its peers; try again"))
+}
+
+/// Fails until a store has the entries from its file or from its peers.
+pub(crate) async fn check_loaded(
+    store: &Store,
+    cluster: &Cluster,
+    catalogue: &Catalogue,
+) -> Result<(), Error> {
+    let status = store.status();
+    if status.file.is_some() && status.writes > 0 {
+        Ok(())
+    } else {
+        check_synced(store, cluster, catalogue).await
     }
 }
 

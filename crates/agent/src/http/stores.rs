@@ -2,7 +2,6 @@
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::iter;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use axum::body::Bytes;
@@ -10,7 +9,7 @@ use axum::extract::rejection::{BytesRejection, PathRejection};
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use futures_util::{FutureExt, StreamExt};
+use futures_util::StreamExt;
 use mingle_store::{Change, Entry, MAX_VALUE, Store, Write};
 
 use super::parameters::{self, AgentState, Name, Pairs, named};
@@ -49,7 +48,8 @@ pub(super) async fn stores(State(agent): AgentState) -> Response {
     path = "/v1/kv/{store}",
     params(
         ("store" = String, Path, description = "The name of the store, such as `default`"),
-        ("prefix" = Option<String>, Query, description = "Only keys that start with this text")
+        ("prefix" = Option<String>, Query, description = "Only keys that start with this text"),
+        ("synced" = Option<bool>, Query, description = "`true` to fail with 503 until the agent has the entries of its peers")
     ),
     responses(
         (status = 200, description = "The entries, ordered by key", body = [EntryView]),
@@ -63,8 +63,11 @@ pub(super) async fn entries(
     query: Pairs,
     headers: HeaderMap,
 ) -> Result<Response, Error> {
-    let (store, [prefix]) =
-        (agent.stores.get(&named(name)?)?, parameters::read(query, ["prefix"])?);
+    let (store, [prefix, synced]) =
+        (agent.stores.get(&named(name)?)?, parameters::read(query, ["prefix", "synced"])?);
+    if parameters::flag("synced", synced.as_deref())? {
+        stores::check_synced(&store, &agent.cluster, &agent.catalogue).await?;
+    }
     let prefix = prefix.unwrap_or_default();
     let (mut promised, mut sent) = (Fingerprint::default(), Fingerprint::default());
     for page in pages(store.clone(), prefix.clone()) {
@@ -315,7 +318,7 @@ fn holders(held_by: Option<&str>) -> Result<usize, Error> {
     params(
         ("store" = String, Path, description = "The name of the store"),
         ("prefix" = Option<String>, Query, description = "Only keys that start with this text"),
-        ("loaded" = Option<bool>, Query, description = "`true` to begin only when an agent that has just started has the entries from its file or its peers")
+        ("loaded" = Option<bool>, Query, description = "`true` to fail with 503 until the agent has the entries from its file or its peers")
     ),
     responses(
         (
@@ -335,14 +338,10 @@ pub(super) async fn watch_store(
 ) -> Result<Response, Error> {
     let (store, [prefix, loaded]) =
         (agent.stores.get(&named(name)?)?, parameters::read(query, ["prefix", "loaded"])?);
-    let waiting = parameters::flag("loaded", loaded.as_deref())?.then(|| Arc::clone(&agent));
-    let changes = async move {
-        if let Some(agent) = waiting {
-            stores::await_entries(&store, &agent.cluster, &agent.catalogue).await;
-        }
-        store.follow(prefix.unwrap_or_default())
-    };
-    let changes = changes.flatten_stream().map(text_of);
+    if parameters::flag("loaded", loaded.as_deref())? {
+        stores::check_loaded(&store, &agent.cluster, &agent.catalogue).await?;
+    }
+    let changes = store.follow(prefix.unwrap_or_default()).map(text_of);
     events::follow(&agent, &headers, &event("gap", None, None), changes)
 }
 

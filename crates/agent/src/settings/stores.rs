@@ -145,8 +145,7 @@ Examples:
     /// Keep a folder of files equal to the entries with a prefix, and run a command after each change
     ///
     /// The rest of a key is the path of its file. Each file is replaced atomically, once all new ones are on
-    /// the disk. The folder must be empty at first, because all other files in it are removed. It goes on
-    /// while the agent restarts.
+    /// the disk. The folder must be empty at first. The mirror goes on while the agent restarts.
     #[command(after_help = "\
 Examples:
   mingle kv mirror nginx/ /etc/nginx/shared -- nginx -s reload

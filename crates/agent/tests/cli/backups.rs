@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::process::{Agent, cluster, run, run_refused};
+use crate::process::{Agent, cluster, free, run, run_refused};
 
 const ENTRIES: &str = r#"{"key":"a/\u001b\n\"","value":{"base64":"/wAK"}}
 {"key":"a/empty","value":""}
@@ -107,4 +107,19 @@ fn members_and_services_can_be_listed_with_a_template() {
         "server 127.0.0.1:8080;\n"
     );
     assert!(run_refused(&["members", "--format", "{host}"], 2).contains("{name}"));
+}
+
+#[test]
+fn an_agent_that_has_not_met_its_cluster_gives_no_empty_export_or_mirror() {
+    let (folder, lonely) = (
+        tempfile::tempdir().unwrap(),
+        Agent::start("a", &["--retry-join", &free()[0].to_string()]),
+    );
+    let place = folder.path().join("new").to_str().unwrap().to_owned();
+    for words in [&["kv", "export", &place][..], &["kv", "mirror", "", &place, "--once"]] {
+        assert!(
+            run_refused(&[words, &["--http", &lonely.http]].concat(), 1)
+                .contains("has answered yet")
+        );
+    }
 }

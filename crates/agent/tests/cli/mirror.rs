@@ -31,7 +31,7 @@ fn a_mirror_follows_the_store_and_keeps_its_files_while_an_agent_without_state_r
         "--",
         "sh",
         "-c",
-        "echo ran $(grep -r .)",
+        "echo ran $(grep -rH . site)",
     ]);
     let mut mirror = Killed(mirror.current_dir(path).stdout(Stdio::piped()).spawn().unwrap());
     let printed = lines(mirror.0.stdout.take().unwrap());
@@ -85,6 +85,12 @@ fn no_key_or_link_leads_out_of_the_folder_and_foreign_folders_are_refused() {
     );
     assert_eq!([outside.path(), &folder].map(|it| it.read_dir().unwrap().count()), [1, 2]);
     assert_eq!(fs::read(folder.join("link/x")).unwrap(), b"1");
+    let typo = run_refused(&["kv", "mirror", "typo", folder.to_str().unwrap()], 2);
+    assert!(typo.contains("it mirrors"), "{typo}");
+    fs::write(folder.join("link/foreign"), "").unwrap();
+    a.ask(&["kv", "rm", "--all"]);
+    assert!(once(&folder).status.success());
+    assert_eq!(["link/x", "link/foreign"].map(|it| folder.join(it).exists()), [false, true]);
 }
 
 #[test]

@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::input::Occasion;
 use super::runner::Runner;
-use crate::agent::stores::await_entries;
+use crate::agent::stores::check_loaded;
 use crate::settings::bursts::{LONGEST_BURST, QUIET, RETRY};
 use crate::settings::handlers::Subject;
 use crate::settings::stores::DEFAULT_STORE;
@@ -40,7 +40,13 @@ pub(super) async fn run(runner: Arc<Runner>, subject: Subject, generation: watch
             let Ok(store) = &runner.handlers.stores.get(DEFAULT_STORE) else { return };
             let loaded = &tokio::sync::OnceCell::new();
             let read = || async {
-                loaded.get_or_init(|| await_entries(store, cluster, catalogue)).await;
+                while loaded
+                    .get_or_try_init(|| check_loaded(store, cluster, catalogue))
+                    .await
+                    .is_err()
+                {
+                    sleep(QUIET).await;
+                }
                 Occasion::of_entries(prefix, &store.list(prefix), &cluster.local())
             };
             follow(&runner, store.follow(prefix), read, generation).await;

@@ -58,7 +58,14 @@ pub(super) fn read(
                 format!("it ends within line {}, so it was cut off; export it again", error.line())
             }
             _ if error.is_syntax() => format!("it is not JSON: {error}; {FORMATS}"),
-            _ => error.to_string(),
+            _ => {
+                // The place comes first, because the sentence ends with a remedy.
+                let (text, line) = (error.to_string(), error.line());
+                format!(
+                    "line {line}: {}",
+                    text.rsplit_once(" at line ").map_or(&*text, |(it, _)| it)
+                )
+            }
         })?;
         is_empty = false;
     }
@@ -188,9 +195,12 @@ impl<F: FnMut(Entry) -> Result<(), String>> Archive<'_, F> {
     fn end<E: de::Error>(&mut self, expected: u64) -> Result<(), E> {
         match self.open.take() {
             Some(count) if count == expected => Ok(()),
-            _ => Err(E::custom(format!(
-                "it does not have the {expected} entries that were exported; if you have edited it, remove its first line and the one"
+            Some(count) => Err(E::custom(format!(
+                "it has {count} of {expected} entries; if you have edited it, remove its first and its last line"
             ))),
+            None => Err(E::custom(
+                "it lacks the first line of the export; if you have edited it, remove the last one too",
+            )),
         }
     }
 }
@@ -208,7 +218,11 @@ impl<'de, F: FnMut(Entry) -> Result<(), String>> Visitor<'de> for &mut Archive<'
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
         let (mut key, mut value, mut expires, mut is_known) = (None, None, None, false);
-        let foreign = || de::Error::custom(format!("{FORMATS}, because it has an unknown object"));
+        let foreign = || {
+            de::Error::custom(format!(
+                "an object needs the fields key and value, and may have expires; {FORMATS}"
+            ))
+        };
         while let Some(field) = map.next_key()? {
             is_known |= matches!(field, Field::MingleExport | Field::Entries | Field::Header);
             match field {
@@ -346,8 +360,8 @@ mod tests {
             (b"\xff\xfe{\0", "UTF-16"),
             (b"\x1f\x8b", "gunzip"),
             (b"a=1", "is not JSON"),
-            (b"{}", "unknown object"),
-            (br#"{"colour": "blue"}"#, "unknown object at line 1"),
+            (b"{}", "key and value"),
+            (br#"{"colour": "blue"}"#, "line 1: an object needs"),
             (br#"[{"key": "a", "value": "blue", "version": "1"}]"#, "not Consul's"),
             (br#"{"key": "a", "value": 1}"#, "text in quotes"),
             (br#"{"key": "", "value": ""}"#, "1 to 1024 bytes"),
@@ -355,7 +369,7 @@ mod tests {
             (br#"{"header": {}, "kvs": [{"key": "/w=="}]}"#, "must be UTF-8"),
             (br#"{"header": {}, "more": true}"#, "--limit"),
             (br#"{"mingle_export": 2}"#, "newer version"),
-            (OWN.replace("entries\":1", "entries\":2").as_bytes(), "the 2 entries"),
+            (OWN.replace("entries\":1", "entries\":2").as_bytes(), "1 of 2 entries"),
             (long(MAX_VALUE + 1).as_bytes(), "1048577 bytes"),
             (long(2 * MAX_ENTRY).as_bytes(), "far more than"),
         ] {

@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::archive::{Line, VERSION};
 use super::progress::Progress;
-use super::{client, entries_text, query};
+use super::{client, entries_text, explain, query};
 use crate::api::EntryView;
 use crate::exit::{Failure, is_closed};
 use crate::output::{self, Reader, json_line, timestamp_millis};
@@ -52,18 +52,19 @@ fn write(
     };
     let head = json!({ "mingle_export": VERSION, "store": of.store, "time": timestamp_millis(SystemTime::now()) });
     check(to.write_all(json_line(&head).as_bytes()))?;
-    client(of)?.list(
-        &format!("/v1/kv/{}{}", of.store, query(prefix.clone())),
-        |entry: EntryView| {
-            progress.add(1);
-            let expires = entry.ttl_ms.map(|ms| {
-                timestamp_millis(SystemTime::now() + Duration::from_millis(ms).min(LONGEST))
-            });
-            check(to.write_all(
-                json_line(&Line { key: entry.key, value: entry.value, expires }).as_bytes(),
-            ))
-        },
-    )?;
+    let (client, path) = (client(of)?, format!("/v1/kv/{}{}", of.store, query(prefix.clone())));
+    let mut take = |EntryView { key, value, ttl_ms, .. }| {
+        progress.add(1);
+        let expires = ttl_ms.map(|ms| SystemTime::now() + Duration::from_millis(ms).min(LONGEST));
+        check(to.write_all(
+            json_line(&Line { key, value, expires: expires.map(timestamp_millis) }).as_bytes(),
+        ))
+    };
+    match client.list(&format!("{path}&synced=true"), &mut take) {
+        // An agent of mingle 0.2 lacks the parameter, and a backup before its upgrade matters.
+        Err(Failure::Refused { status: 400, code: None, .. }) => client.list(&path, take),
+        listed => listed,
+    }?;
     check(
         to.write_all(json_line(&json!({ "entries": progress.count })).as_bytes())
             .and_then(|()| to.flush()),
@@ -80,12 +81,5 @@ fn unwritten(file: &Path, error: &io::Error) -> Failure {
     } else {
         output::escape(&file.display().to_string())
     };
-    let reason = if error.kind() == io::ErrorKind::NotFound {
-        output::reason(error)
-    } else {
-        error.kind().to_string()
-    };
-    Failure::Failed(format!(
-        "can't write {name}: {reason}; free some space, or choose another place"
-    ))
+    Failure::Failed(format!("can't write {name}: {}", explain(error)))
 }

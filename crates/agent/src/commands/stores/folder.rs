@@ -1,18 +1,33 @@
-//! A folder whose files are those of a mirror, and no others.
+//! The folder of a mirror. It removes only files that it has written, and follows no symbolic link.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::{Component, Path, PathBuf};
 
-/// The folder inside a mirror's that marks it as such. It has the lock, and new files until all are complete.
+use serde::{Deserialize, Serialize};
+
+use crate::output::escape;
+use crate::settings::files;
+
+/// The folder inside a mirror's that marks it as such. It has the lock, the manifest, and new files until all are
+/// complete.
 const OWN: &str = ".mingle-mirror";
 /// The longest name of a file on common file systems, in bytes.
 const MAX_NAME: usize = 255;
 
 pub(super) struct Folder {
     root: PathBuf,
+    manifest: Manifest,
     _lock: File,
+}
+
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+struct Manifest {
+    /// The prefix and the store.
+    source: String,
+    /// The files that the mirror may have written.
+    files: BTreeSet<PathBuf>,
 }
 
 /// Returns the path for the rest of a key, or the reason why it has none.
@@ -31,25 +46,45 @@ pub(super) fn path_of(rest: &str) -> Result<&Path, &'static str> {
 }
 
 impl Folder {
-    /// Takes a folder that is missing, empty or of an earlier mirror.
-    pub(super) fn open(root: &Path) -> io::Result<Self> {
+    /// Takes a folder that is missing, empty, or of an earlier mirror of this source.
+    pub(super) fn open(root: &Path, source: String) -> io::Result<Self> {
         fs::create_dir_all(root)?;
         let own = root.join(OWN);
         if !own.symlink_metadata().is_ok_and(|it| it.is_dir()) {
-            if root.read_dir()?.next().is_some() {
-                return Err(io::Error::other(
-                    "it has other files, which a mirror would remove; use an empty folder",
-                ));
+            if let Some(other) =
+                root.read_dir()?.flatten().find(|it| it.file_name() != "lost+found")
+            {
+                let name = other.file_name();
+                return Err(io::Error::other(format!(
+                    "it has other files, such as {name:?}; use an empty folder"
+                )));
             }
             fs::create_dir(&own)?;
         }
         let lock = File::options().append(true).create(true).open(own.join("lock"))?;
         lock.try_lock().map_err(|_| io::Error::other("another mirror uses it; stop that one"))?;
-        Ok(Self { root: root.to_owned(), _lock: lock })
+        let manifest = match fs::read(own.join(MANIFEST)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+            bytes => Some(
+                serde_json::from_slice(&bytes?)
+                    .map_err(|_| io::Error::other("its manifest is damaged; empty it"))?,
+            ),
+        };
+        let manifest = match manifest.filter(|it: &Manifest| !it.files.is_empty()) {
+            Some(other) if other.source != source => {
+                let why = format!(
+                    "it mirrors {}; use that prefix, or empty the folder",
+                    escape(&other.source)
+                );
+                return Err(io::Error::other(why));
+            }
+            known => known.unwrap_or(Manifest { source, files: BTreeSet::new() }),
+        };
+        Ok(Self { root: root.to_owned(), manifest, _lock: lock })
     }
 
-    /// Makes the folder have exactly these files. Returns the number that it has written or removed.
-    pub(super) fn update(&self, files: &BTreeMap<&Path, &[u8]>) -> io::Result<usize> {
+    /// Writes these files, and removes its others. Returns the number of changes.
+    pub(super) fn update(&mut self, files: &BTreeMap<&Path, &[u8]>) -> io::Result<usize> {
         let drafts = self.root.join(OWN).join("drafts");
         let clear = || if drafts.exists() { fs::remove_dir_all(&drafts) } else { Ok(()) };
         clear()?;
@@ -57,9 +92,22 @@ impl Folder {
         clear().and(updated)
     }
 
-    fn update_through(&self, drafts: &Path, files: &BTreeMap<&Path, &[u8]>) -> io::Result<usize> {
-        let folders = BTreeSet::from_iter(files.keys().flat_map(|path| path.ancestors().skip(1)));
-        let mut survey = Survey { files, folders, current: BTreeSet::new(), stale: Vec::new() };
+    fn update_through(
+        &mut self,
+        drafts: &Path,
+        files: &BTreeMap<&Path, &[u8]>,
+    ) -> io::Result<usize> {
+        let old = self.manifest.files.clone();
+        let (folders, old_folders) =
+            (parents(files.keys().copied()), parents(old.iter().map(|it| &**it)));
+        let mut survey = Survey {
+            files,
+            folders,
+            old: &old,
+            old_folders,
+            current: BTreeSet::new(),
+            stale: Vec::new(),
+        };
         survey.visit(&self.root, Path::new(""))?;
         // A full disk must fail here, before anything has changed. A new folder is moved as a whole.
         let mut moves = BTreeSet::new();
@@ -70,44 +118,76 @@ impl Folder {
             file.write_all(content).and_then(|()| file.sync_all())?;
             moves.extend(path.ancestors().take_while(|it| !survey.current.contains(*it)).last());
         }
+        let new = BTreeSet::from_iter(files.keys().map(PathBuf::from));
+        self.remember(&old | &new)?;
         for (path, is_folder) in &survey.stale {
-            if *is_folder { fs::remove_dir_all(path) } else { fs::remove_file(path) }?;
+            // A folder stays if it has files of others.
+            if *is_folder { drop(fs::remove_dir(path)) } else { fs::remove_file(path)? }
         }
-        moves.iter().try_for_each(|path| fs::rename(drafts.join(path), self.root.join(path)))?;
+        for path in &moves {
+            let named = |error: io::Error| {
+                io::Error::other(format!("{path:?}: {}; move that away", error.kind()))
+            };
+            fs::rename(drafts.join(path), self.root.join(path)).map_err(named)?;
+        }
+        // A manifest with more files does no harm, and the next update tries again.
+        let _ = self.remember(new);
         Ok(moves.len() + survey.stale.len())
+    }
+
+    fn remember(&mut self, files: BTreeSet<PathBuf>) -> io::Result<()> {
+        let manifest = Manifest { source: self.manifest.source.clone(), files };
+        if manifest != self.manifest {
+            files::replace(
+                &self.root.join(OWN).join(MANIFEST),
+                &serde_json::to_string(&manifest)?,
+            )?;
+            self.manifest = manifest;
+        }
+        Ok(())
     }
 }
 
-/// Compares a folder with the files that it should have. It follows no symbolic link.
+const MANIFEST: &str = "manifest";
+
+fn parents<'a>(files: impl Iterator<Item = &'a Path>) -> BTreeSet<&'a Path> {
+    files.flat_map(|path| path.ancestors().skip(1)).collect()
+}
+
+/// Compares a folder with the files that it should have.
 struct Survey<'a> {
     files: &'a BTreeMap<&'a Path, &'a [u8]>,
     folders: BTreeSet<&'a Path>,
+    old: &'a BTreeSet<PathBuf>,
+    old_folders: BTreeSet<&'a Path>,
     /// The files and folders that stay.
     current: BTreeSet<PathBuf>,
-    /// Those that go, each with `true` for a folder.
+    /// Those that go, each with `true` for a folder, which comes after its content.
     stale: Vec<(PathBuf, bool)>,
 }
 
 impl Survey<'_> {
     fn visit(&mut self, root: &Path, folder: &Path) -> io::Result<()> {
-        self.current.insert(folder.to_owned());
         for found in root.join(folder).read_dir()? {
             let found = found?;
             let (path, kind) = (folder.join(found.file_name()), found.file_type()?);
-            match self.files.get(&*path) {
-                _ if path == Path::new(OWN) => {}
-                None if kind.is_dir() && self.folders.contains(&*path) => {
+            let is_needed = self.folders.contains(&*path);
+            if kind.is_dir() {
+                if is_needed || self.old_folders.contains(&*path) {
                     self.visit(root, &path)?;
                 }
-                Some(content) if kind.is_file() => {
-                    if found.metadata()?.len() == content.len() as u64
-                        && fs::read(found.path())? == *content
-                    {
-                        self.current.insert(path);
-                    }
-                }
-                Some(_) | None => self.stale.push((found.path(), kind.is_dir())),
+            } else if let Some(&content) = self.files.get(&*path) {
+                let is_alike = kind.is_file() && found.metadata()?.len() == content.len() as u64;
+                self.current
+                    .extend((is_alike && fs::read(found.path())? == content).then_some(path));
+            } else if is_needed || self.old.contains(&path) {
+                self.stale.push((found.path(), false));
             }
+        }
+        if self.folders.contains(folder) || folder == Path::new("") {
+            self.current.insert(folder.to_owned());
+        } else {
+            self.stale.push((root.join(folder), true));
         }
         Ok(())
     }

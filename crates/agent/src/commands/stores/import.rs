@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use super::archive::{self, Entry};
 use super::progress::Progress;
-use super::{client, entries_text};
+use super::{client, entries_text, explain};
 use crate::api::{BatchAnswer, BatchRequest, MAX_BATCH, NewEntry, Payload, StoreView};
 use crate::commands::client::Client;
 use crate::commands::needs_current_agent;
@@ -42,7 +42,7 @@ pub(super) fn run(args: &ImportArgs) -> Result<(), Failure> {
         effect = send(&client, &format!("{path}?held_by={held_by}"), &batches, &mut progress)
             .inspect_err(|_| {
                 output::warn(&format!(
-                    "at least {} are imported; run it again for the rest",
+                    "the import has stopped after {}, and some more may be written; run it again",
                     entries_text(progress.count)
                 ));
             })?;
@@ -103,7 +103,7 @@ fn check(ImportArgs { file, prefix, .. }: &ImportArgs) -> Result<(File, usize), 
 }
 
 fn no_copy(error: &io::Error) -> String {
-    format!("its temporary copy has failed: {}; free some space, or set TMPDIR", error.kind())
+    format!("can't write its copy in TMPDIR: {}", explain(error))
 }
 
 struct Batches {

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 
 use super::folder::{Folder, path_of};
-use super::{client, query};
+use super::{client, explain, query};
 use crate::api::{EntryEvent, StreamEvent};
 use crate::commands::client::Step;
 use crate::commands::needs_current_agent;
@@ -42,8 +42,8 @@ pub(super) fn run(args: &MirrorArgs) -> Result<(), Failure> {
         args.of.store,
         query(Some(prefix.clone()))
     ));
-    let folder =
-        Folder::open(&args.folder).map_err(|error| Failure::Invalid(unusable(args, &error)))?;
+    let folder = Folder::open(&args.folder, format!("{prefix:?} of the store {}", args.of.store))
+        .map_err(|error| Failure::Invalid(unusable(args, &error)))?;
     let (sender, received) = sync_channel(64);
     std::thread::spawn(move || steps.into_iter().try_for_each(|step| sender.send(step)).is_ok());
     let (entries, warned) = Default::default();
@@ -54,15 +54,10 @@ pub(super) fn run(args: &MirrorArgs) -> Result<(), Failure> {
 }
 
 fn unusable(args: &MirrorArgs, error: &io::Error) -> String {
-    let remedy = match error.kind() {
-        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => "; free some disk space",
-        io::ErrorKind::Other => "",
-        _ => "; check its path and its rights",
-    };
     format!(
-        "can't write to the folder {}: {}{remedy}",
+        "can't write to the folder {}: {}",
         escape(&args.folder.display().to_string()),
-        output::reason(error)
+        explain(error)
     )
 }
 
@@ -112,8 +107,10 @@ impl Mirror<'_> {
             Step::Event(StreamEvent::Gap(_)) => ("gap".to_owned(), None),
             Step::Event(_) => return false,
             Step::Outage(why) => {
-                let problem =
-                    format!("{}; the files stay until it is back", secrets::hide(why.sentence()));
+                let problem = format!(
+                    "{}; the files stay as they are meanwhile",
+                    secrets::hide(why.sentence())
+                );
                 if self.warned.insert(problem.clone()) {
                     output::warn(&problem);
                 }

@@ -7,7 +7,7 @@ mod import;
 mod mirror;
 mod progress;
 
-use std::io::IsTerminal;
+use std::io::{self, IsTerminal};
 use std::time::Duration;
 
 use mingle_store::MAX_VALUE;
@@ -75,7 +75,7 @@ fn get(key: &str, of: &KvArgs) -> Result<(), Failure> {
         return output::print(&output::json(&entry));
     }
     let bytes = entry.value.bytes().ok_or_else(|| client.not_an_agent())?;
-    if !std::io::stdout().is_terminal() {
+    if !io::stdout().is_terminal() {
         return output::write(&bytes).map(drop);
     }
     let text = String::from_utf8_lossy(&bytes);
@@ -110,6 +110,18 @@ fn list_as(format: &str, query: &str, of: &KvArgs) -> Result<(), Failure> {
     let template = Template::new(format)?;
     let path = format!("/v1/kv/{}{query}", of.store);
     client(of)?.list(&path, |entry: EntryView| output::write(&template.line(&entry)))
+}
+
+/// Returns the reason why a file cannot be written, with its remedy.
+fn explain(error: &io::Error) -> String {
+    match error.kind() {
+        kind @ (io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) => {
+            format!("{kind}; free some disk space")
+        }
+        io::ErrorKind::Other => output::reason(error),
+        io::ErrorKind::NotFound => "there is no such folder; create it".to_owned(),
+        kind => format!("{kind}; check the path and its rights"),
+    }
 }
 
 fn entries_text(count: usize) -> String {
