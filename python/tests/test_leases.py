@@ -23,13 +23,13 @@ def hold(client, **options):
 
 def test_a_lease_renews_itself_and_others_wait_in_line(mingle_agent, mingle, client):
     with ThreadPoolExecutor() as pool:
-        with mingle.lock("job", ttl=2) as first:
+        with mingle.lock("job", ttl=4) as first:
             for timeout in (0, 0.5):
                 with pytest.raises(LockHeld, match="held by"):
                     hold(client, timeout=timeout)
             eventually(lambda: not held(mingle_agent)[0]["waiters"])
             waiter = pool.submit(hold, client)
-            assert not first.wait(2.5)
+            assert not first.wait(4.5)
             assert not waiter.done()
         assert waiter.result() > first.fence
     assert (first.lost, held(mingle_agent)) == (True, [])
@@ -38,7 +38,7 @@ def test_a_lease_renews_itself_and_others_wait_in_line(mingle_agent, mingle, cli
 def test_a_holder_and_a_waiter_outlast_a_restart_of_their_agent(mingle_agent, mingle, client):
     with ThreadPoolExecutor() as pool:
         with mingle.lock("job", ttl=20) as first:
-            waiter = pool.submit(hold, client, ttl=2)
+            waiter = pool.submit(hold, client, ttl=4)
             eventually(lambda: held(mingle_agent)[0]["waiters"])
             mingle_agent.kill()
             mingle_agent.start()
@@ -83,13 +83,13 @@ def test_a_paused_holder_knows_at_once_that_it_has_lost(mingle):
 FORKED = """
 import mingle_client, os, sys
 client = mingle_client.Client()
-with client.lock("job", ttl=2) as lease:
+with client.lock("job", ttl=4) as lease:
     child = os.fork()
     for number in range(200):
         client.kv.put(f"{child}", f"{child} {number}")
         assert client.kv.get(f"{child}") == f"{child} {number}".encode()
     if child == 0:
-        sys.exit(lease.wait(2.5))
+        sys.exit(lease.wait(4.5))
     assert os.wait()[1] == 0
     assert not lease.wait(1)
 """
@@ -110,8 +110,8 @@ def test_an_election_has_a_leader_that_others_see(client):
 
 def test_a_busy_event_loop_keeps_its_lease_and_a_cancellation_releases_it(mingle_agent):
     async def work(client):
-        async with client.lock("job", ttl=2) as lease:
-            time.sleep(2.5)  # noqa: ASYNC251
+        async with client.lock("job", ttl=4) as lease:
+            time.sleep(4.5)  # noqa: ASYNC251
             lease.check()
             asyncio.current_task().cancel()
             await lease.wait()

@@ -73,6 +73,14 @@ fn five_machines_run_each_job_once_while_their_agents_are_killed() {
         let losses = results.iter().filter(has_lost).count();
         assert!(runs == 1 || runs == 0 && losses > 0, "round {round}: {results:?}");
         lost += losses;
+        if round % 10 == 5 {
+            // The next kill must not cost the majority.
+            let is_whole = |agent| {
+                let status = command(agent, "council status", "").output().unwrap();
+                status.status.success() && !format!("{status:?}").contains("one more voter")
+            };
+            wait("all reach all voters", || agents.iter().all(is_whole));
+        }
     }
     println!("{lost} holders were lost in {rounds} rounds");
     assert!(lost <= rounds / 10);
