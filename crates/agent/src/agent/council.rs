@@ -2,8 +2,8 @@
 
 use futures_util::{Stream, stream};
 use mingle_council::{
-    Council, Error as CouncilError, Held, Holder, Lock, Locking, Name, NextPage, Status, Ticket,
-    VoterStatus,
+    Council, Error as CouncilError, Held, Holder, Lock, Locking, Name, NextPage, Renewal, Status,
+    Ticket, VoterStatus,
 };
 
 use crate::api::council::{
@@ -79,10 +79,9 @@ fn unknown(Error { code, detail }: Error) -> HolderState {
 }
 
 /// Acquires a lock if it is free, and leaves its renewal to the caller.
-pub(crate) async fn try_acquire(council: &Council, request: Locking) -> Result<LeaseView, Error> {
+pub(crate) async fn try_acquire(request: Locking) -> Result<LeaseView, Error> {
     let lock = request.no_wait().await?;
-    // If this fails or the caller stops waiting, dropping the lock releases it.
-    renew(council, lock.ticket()).await.inspect(|_| _ = lock.detach())
+    Ok(lease(lock.as_renewal(), lock.detach()))
 }
 
 /// Returns the end of a wait for a lock, and leaves its renewal to the client.
@@ -94,9 +93,12 @@ pub(crate) fn turn(lock: Result<Lock, CouncilError>) -> TurnEvent {
 }
 
 pub(crate) async fn renew(council: &Council, ticket: Ticket) -> Result<LeaseView, Error> {
-    let renewal = council.renew(ticket).await?;
+    Ok(lease(council.renew(ticket).await?, ticket))
+}
+
+fn lease(renewal: Renewal, ticket: Ticket) -> LeaseView {
     let valid_ms = u64::try_from(renewal.valid_for.as_millis()).unwrap_or(0);
-    Ok(LeaseView { ticket: ticket.to_string(), fence: renewal.fence, valid_ms })
+    LeaseView { ticket: ticket.to_string(), fence: renewal.fence, valid_ms }
 }
 
 impl From<Held> for HeldView {

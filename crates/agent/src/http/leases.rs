@@ -108,7 +108,7 @@ pub(super) async fn acquire(
         request = request.ttl(ttl);
     }
     if !parameters::flag("wait", wait.as_deref())? {
-        return Ok(json(&council::try_acquire(&agent.council, request).await?));
+        return Ok(json(&council::try_acquire(request).await?));
     }
     let lock = match slot.use_for(Purpose::LockWait) {
         Ok(()) => request.into_future().boxed(),

@@ -130,6 +130,13 @@ impl Lock {
         self.keeper.state.borrow().claim.ticket()
     }
 
+    /// Returns the fence and the time for a holder in another process, which counts from before it asked for the lock.
+    #[must_use]
+    pub fn as_renewal(&self) -> Renewal {
+        let ttl = self.keeper.state.borrow().claim.request().ttl;
+        Renewal { fence: self.fence, valid_for: safe_time(ttl) }
+    }
+
     /// Stops renewing the lease without releasing it, so that another process can take it over.
     #[must_use]
     pub fn detach(self) -> Ticket {
