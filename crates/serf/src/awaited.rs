@@ -10,7 +10,7 @@ use crate::heard::UserEvent;
 /// A sender gives up after 10 s. It sends nothing to a member that it takes for dead, or does not know yet.
 const PATIENCE: Duration = Duration::from_secs(15);
 /// The most events that wait. Further ones end the wait of the oldest.
-const MAX_WAITING: usize = 2048;
+pub(crate) const MAX_WAITING: usize = 2048;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Awaited(VecDeque<(Instant, UserEvent)>);

@@ -11,7 +11,7 @@ use super::queries::QUERY_COST;
 use super::*;
 use crate::leavers::PATIENCE;
 use crate::message::{Intent, IntentKind, Response};
-use crate::{UserEvent, budget, coalescer, conflict};
+use crate::{UserEvent, awaited, budget, coalescer, conflict};
 
 const NOW: Instant = Instant::from_nanos(1_000_000_000);
 
@@ -436,6 +436,24 @@ fn an_event_of_a_mingle_node_runs_once_in_whatever_order_its_three_copies_come()
         serf.take_event(NOW, &node, sent.clone());
         assert_eq!(heard(&mut serf), ["deploy"], "{order}");
     }
+}
+
+#[test]
+fn an_event_whose_sender_never_calls_runs_at_the_timeout_or_when_too_many_wait() {
+    let (node, mut serf, _) = cluster_of(&[member("s", Mark::Plain)]);
+    let gossip = |time| {
+        EventMessage { time, name: b"deploy", is_marked: true, ..EventMessage::default() }.encode()
+    };
+    serf.receive(NOW, &node, &gossip(1));
+    assert!(heard(&mut serf).is_empty());
+    let due = serf.poll_timeout().unwrap();
+    serf.advance(due, &node);
+    assert_eq!(heard(&mut serf), ["deploy"]);
+    assert_eq!(serf.poll_timeout(), None);
+    for time in (2..).take(awaited::MAX_WAITING + 3) {
+        serf.receive(due, &node, &gossip(time));
+    }
+    assert_eq!(heard(&mut serf), ["deploy"; 3]);
 }
 
 #[test]
