@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::process::{Agent, cluster, free, run, run_refused};
+use crate::process::{Agent, cluster, free, run, run_refused, wait};
 
 const ENTRIES: &str = r#"{"key":"a/\u001b\n\"","value":{"base64":"/wAK"}}
 {"key":"a/empty","value":""}
@@ -122,4 +122,23 @@ fn an_agent_that_has_not_met_its_cluster_gives_no_empty_export_or_mirror() {
                 .contains("has answered yet")
         );
     }
+}
+
+#[test]
+fn exports_and_handlers_of_a_new_agent_wait_for_all_entries() {
+    let (folder, a) = (tempfile::tempdir().unwrap(), Agent::start("a", &[]));
+    let [file, runs] =
+        ["backup", "runs"].map(|name| folder.path().join(name).to_str().unwrap().to_owned());
+    // So many take a while to pull.
+    let entries = (0..50_000).map(|n| format!("{{\"key\":\"k{n}\",\"value\":\"\"}}\n"));
+    fs::write(&file, entries.collect::<String>()).unwrap();
+    a.ask(&["kv", "import", &file]);
+    let on = format!("kv:k=wc -l >> {runs}");
+    let b = Agent::start("b", &["--retry-join", &a.gossip(), "--on", &on]);
+    wait("an export succeeds", || {
+        run(&["kv", "export", &file, "--http", &b.http]).status.success()
+    });
+    assert_eq!(fs::read_to_string(&file).unwrap().lines().last(), Some(r#"{"entries":50000}"#));
+    wait("the handler has run", || fs::read_to_string(&runs).is_ok_and(|it| it.ends_with('\n')));
+    assert_eq!(fs::read_to_string(&runs).unwrap().trim(), "50000");
 }
