@@ -142,3 +142,19 @@ fn exports_and_handlers_of_a_new_agent_wait_for_all_entries() {
     wait("the handler has run", || fs::read_to_string(&runs).is_ok_and(|it| it.ends_with('\n')));
     assert_eq!(fs::read_to_string(&runs).unwrap().trim(), "50000");
 }
+
+#[cfg(target_os = "linux")]
+#[test]
+fn an_export_replaces_a_file_in_shared_memory_and_appends_to_a_descriptor() {
+    let (folder, a) = (tempfile::tempdir_in("/dev/shm").unwrap(), Agent::start("a", &[]));
+    let file = folder.path().join("backup");
+    let lines = || fs::read_to_string(&file).unwrap().lines().count();
+    for _ in 0..2 {
+        a.ask(&["kv", "export", file.to_str().unwrap()]);
+        assert_eq!(lines(), 2);
+    }
+    let log = fs::File::options().append(true).open(&file).unwrap();
+    let mut export = crate::process::mingle(&["kv", "export", "/dev/stdout", "--http", &a.http]);
+    assert!(export.stdout(log).status().unwrap().success());
+    assert_eq!(lines(), 4);
+}

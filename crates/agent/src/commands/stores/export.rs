@@ -22,7 +22,7 @@ pub(super) fn run(args: &ExportArgs) -> Result<(), Failure> {
         write(args, io::sink())?
     } else if file == "-" {
         return write(args, io::stdout().lock()).map(drop);
-    } else if file.starts_with("/dev") || fs::metadata(file).is_ok_and(|it| !it.is_file()) {
+    } else if is_stream(file) {
         let opened = File::options().append(true).open(file);
         return write(args, opened.map_err(|error| unwritten(file, &error))?).map(drop);
     } else {
@@ -36,6 +36,13 @@ pub(super) fn run(args: &ExportArgs) -> Result<(), Failure> {
     let verb = if *dry_run { "would export" } else { "exported" };
     let text = format!("{verb} {}\n", entries_text(count));
     output::print(&if of.json { output::json(&json!({ "entries": count })) } else { text })
+}
+
+/// Returns `true` for what must not be replaced: a pipe, a device, or a file that the shell has opened.
+fn is_stream(file: &Path) -> bool {
+    let descriptors = ["/dev/stdout", "/dev/stderr", "/dev/fd", "/proc/self/fd"];
+    descriptors.iter().any(|it| file.starts_with(it))
+        || fs::metadata(file).is_ok_and(|it| !it.is_file())
 }
 
 /// Returns the number of entries. Without the last line, an import knows that the file was cut.
