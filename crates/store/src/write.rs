@@ -110,7 +110,12 @@ impl Write {
         self
     }
 
-    fn check(&self) -> Result<(), WriteError> {
+    /// Checks the write without making it, for example to refuse a list of writes before its first one.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the key, the value or an option is invalid. It does not check that the store has room.
+    pub fn check(&self) -> Result<(), WriteError> {
         let length = self.key.len();
         match &self.action {
             Action::Put(_) | Action::Remove if !(1..=MAX_KEY).contains(&length) => {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use mingle::replication::Item;
 use mingle::{Cluster, Target};
-use mingle_store::{Entry, HoldError, MAX_KEY, MAX_VALUE, OpenError, Store, Write, WriteError};
+use mingle_store::{Entry, HoldError, OpenError, Store, Write, WriteError};
 use tokio::time::timeout;
 use tracing::info;
 
@@ -133,13 +133,11 @@ pub(crate) async fn put_all(
         let value = value
             .bytes()
             .ok_or_else(|| Error::invalid(format!("the value of {key:?} is not base64")))?;
-        if !(1..=MAX_KEY).contains(&key.len()) {
-            return Err(WriteError::Key { length: key.len() }.into());
-        } else if value.len() > MAX_VALUE {
-            return Err(WriteError::Value { length: value.len() }.into());
-        } else if ttl_ms == Some(0) {
-            return Err(WriteError::Ttl.into());
+        let mut write = store.put(&key, value.clone());
+        if let Some(ms) = ttl_ms {
+            write = write.ttl(Duration::from_millis(ms));
         }
+        write.check()?;
         let (old, is_first) = (store.get(&key), earlier.insert(key.clone()));
         match old {
             Some(old)
@@ -157,16 +155,15 @@ pub(crate) async fn put_all(
                 answer.growth_bytes += Item::OVERHEAD + key.len() + value.len();
             }
         }
-        let write = store.put(key, value);
-        writes
-            .push(ttl_ms.into_iter().fold(write, |write, ms| write.ttl(Duration::from_millis(ms))));
+        writes.push(write);
     }
     if let Some((held_by, last)) = held_by.zip(writes.pop()) {
-        for write in writes {
+        // A member that has a write has the earlier ones too.
+        let last = last.held_by(held_by);
+        last.check()?;
+        for write in writes.into_iter().chain([last]) {
             write.await?;
         }
-        // A member that has a write has the earlier ones too.
-        last.held_by(held_by).await?;
     }
     Ok(answer)
 }

@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use crate::http::JSON;
 use crate::process::{Agent, cluster, free, run, run_refused, wait};
 
 const ENTRIES: &str = r#"{"key":"a/\u001b\n\"","value":{"base64":"/wAK"}}
@@ -157,4 +158,21 @@ fn an_export_replaces_a_file_in_shared_memory_and_appends_to_a_descriptor() {
     let mut export = crate::process::mingle(&["kv", "export", "/dev/stdout", "--http", &a.http]);
     assert!(export.stdout(log).status().unwrap().success());
     assert_eq!(lines(), 4);
+}
+
+#[test]
+fn a_batch_that_is_refused_writes_nothing_and_names_the_limit() {
+    let a = Agent::start("a", &[]);
+    let post = |query: &str, last: &str| {
+        let body = format!(r#"{{"entries":[{{"key":"first","value":""}},{last}]}}"#);
+        a.request(&format!("POST /v1/kv/default{query} HTTP/1.1\r\n{JSON}"), &body)
+    };
+    for (query, last, expected) in [
+        ("", r#"{"key":"","value":""}"#, "the key has 0 bytes"),
+        ("", r#"{"key":"b","value":"","ttl_ms":0}"#, "must be above 0"),
+        ("?held_by=65", r#"{"key":"b","value":""}"#, "at most 64"),
+    ] {
+        let response = post(query, last);
+        assert!(response.contains(expected) && exported(&a).is_empty(), "{response}");
+    }
 }
