@@ -15,9 +15,9 @@ pub(super) const MAX_BODY: usize = 64 * 1024;
 ///
 /// The type is required because browsers do not let a page of another site send it unless the agent
 /// allows that, which it never does.
-pub(super) struct Body(Bytes);
+pub(super) struct Body<const LIMIT: usize = MAX_BODY>(Bytes);
 
-impl<S: Send + Sync> FromRequest<S> for Body {
+impl<S: Send + Sync, const LIMIT: usize> FromRequest<S> for Body<LIMIT> {
     type Rejection = Error;
 
     async fn from_request(request: Request, state: &S) -> Result<Self, Error> {
@@ -26,7 +26,7 @@ impl<S: Send + Sync> FromRequest<S> for Body {
             return Err(Error::new(Code::UnsupportedMediaType, detail));
         }
         let bytes = Bytes::from_request(request, state).await;
-        bytes.map(Self).map_err(|rejection| error(&rejection, "body", MAX_BODY))
+        bytes.map(Self).map_err(|rejection| error(&rejection, "body", LIMIT))
     }
 }
 
@@ -39,7 +39,7 @@ pub(super) fn error(rejection: &BytesRejection, what: &str, limit: usize) -> Err
     Error::new(Code::InvalidBody, format!("the {what} is incomplete; send it again"))
 }
 
-impl Body {
+impl<const LIMIT: usize> Body<LIMIT> {
     /// Parses the body. `usage` is the error message if it is invalid.
     pub(super) fn read<T: DeserializeOwned>(&self, usage: &str) -> Result<T, Error> {
         // serde would take the elements of an array as the fields of a struct.
@@ -89,7 +89,9 @@ mod tests {
 
     #[test]
     fn a_body_must_be_an_object() {
-        let is_valid = |text: &'static str| Body(text.into()).read::<serde_json::Value>("").is_ok();
+        let is_valid = |text: &'static str| {
+            Body::<MAX_BODY>(text.into()).read::<serde_json::Value>("").is_ok()
+        };
         assert_eq!(["\r\n {}", "[]", "[{}]", ""].map(is_valid), [true, false, false, false]);
     }
 

@@ -19,7 +19,8 @@ use super::response::pieces::{self, Text, Value};
 use super::{body, events};
 use crate::agent::stores::{self, Stores, pages};
 use crate::api::{
-    BatchAnswer, BatchRequest, EntryEvent, EntryView, StoreView, StreamEvent, WriteAnswer,
+    BatchAnswer, BatchRequest, EntryEvent, EntryView, MAX_BATCH, StoreView, StreamEvent,
+    WriteAnswer,
 };
 use crate::error::Error;
 use crate::output::{self, timestamp_millis};
@@ -219,7 +220,7 @@ pub(super) async fn put_all(
     State(agent): AgentState,
     name: Name,
     query: Pairs,
-    body: body::Body,
+    body: body::Body<MAX_BATCH>,
 ) -> Result<Response, Error> {
     let store = agent.stores.get(&named(name)?)?;
     let [dry_run, held_by] = parameters::read(query, ["dry_run", "held_by"])?;

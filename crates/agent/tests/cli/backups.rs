@@ -175,4 +175,6 @@ fn a_batch_that_is_refused_writes_nothing_and_names_the_limit() {
         let response = post(query, last);
         assert!(response.contains(expected) && exported(&a).is_empty(), "{response}");
     }
+    let response = post("", &" ".repeat(2 << 20));
+    assert!(response.contains("at most 2097152 bytes"), "{response}");
 }
