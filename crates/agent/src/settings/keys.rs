@@ -190,8 +190,10 @@ pub(crate) fn random(length: u8) -> Result<Key, Failure> {
 /// Creates a keyring file that only its owner can read.
 fn make(path: &Path, key: &str) -> Result<(), Failure> {
     let name = output::escape(&path.display().to_string());
-    let made = files::beside(path, &output::json(&[key]))
-        .and_then(|file| Ok(file.persist_noclobber(path).map(|_| ())?));
+    let made = files::beside(path, &output::json(&[key])).and_then(|file| {
+        file.as_file().sync_all()?;
+        Ok(file.persist_noclobber(path).map(|_| ())?)
+    });
     made.map_err(|error| output::not_made(&name, &error))?;
     output::print(&format!("created {name} with a new key; copy it to all members\n"))
 }
