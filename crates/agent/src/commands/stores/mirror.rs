@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::time::{Duration, Instant};
@@ -131,52 +132,55 @@ impl Mirror<'_> {
 
     /// Writes the files, and runs the command. Returns the problems, and `true` if another attempt may solve one.
     fn update(&mut self) -> (BTreeSet<String>, bool) {
-        let (mut files, mut problems) = (BTreeMap::new(), BTreeSet::new());
-        // Consul marks its folders with such keys.
-        for (key, value) in
-            self.entries.iter().filter(|(key, value)| !(key.ends_with('/') && value.is_empty()))
-        {
-            let inner = format!("{key}/");
-            let is_folder = self
-                .entries
-                .range(inner.clone()..)
-                .next()
-                .is_some_and(|(next, _)| next.starts_with(&inner));
-            match path_of(key.strip_prefix(&self.prefix).unwrap_or_default()) {
-                Ok(path) if !is_folder => drop(files.insert(path, &value[..])),
-                other => {
-                    let why = other.err().unwrap_or("other keys need its path for a folder");
-                    problems.insert(format!(
-                        "the key {} has no file, because {why}; rename it",
-                        cell(key)
-                    ));
-                }
+        let (files, mut problems) = files_of(&self.entries, &self.prefix);
+        let result = match self.folder.update(&files) {
+            Ok(0) if !self.owes_command => Ok(()),
+            Ok(0) => run_command(self.args),
+            Ok(_) => {
+                report(self.args, files.len());
+                run_command(self.args)
             }
-        }
-        let result =
-            self.folder.update(&files).map_err(|error| unusable(self.args, &error)).and_then(
-                |changes| {
-                    self.owes_command |= changes > 0;
-                    if changes > 0 {
-                        let count = files.len();
-                        let text = format!(
-                            "the folder now has {count} file{}\n",
-                            if count == 1 { "" } else { "s" }
-                        );
-                        // The files matter more than their report.
-                        let _ = output::print(&if self.args.of.json {
-                            output::json_line(&json!({ "files": count }))
-                        } else {
-                            text
-                        });
-                    }
-                    if self.owes_command { run_command(self.args) } else { Ok(()) }
-                },
-            );
+            Err(error) => Err(unusable(self.args, &error)),
+        };
         self.owes_command = result.is_err();
         problems.extend(result.err());
         (problems, self.owes_command)
     }
+}
+
+/// Returns the content of each file, and a problem for each key that can have none.
+fn files_of<'a>(
+    entries: &'a BTreeMap<String, Vec<u8>>,
+    prefix: &str,
+) -> (BTreeMap<&'a Path, &'a [u8]>, BTreeSet<String>) {
+    let (mut files, mut problems) = (BTreeMap::new(), BTreeSet::new());
+    // Consul marks its folders with such keys.
+    for (key, value) in
+        entries.iter().filter(|(key, value)| !(key.ends_with('/') && value.is_empty()))
+    {
+        let inner = format!("{key}/");
+        let is_folder =
+            entries.range(inner.clone()..).next().is_some_and(|(next, _)| next.starts_with(&inner));
+        match path_of(key.strip_prefix(prefix).unwrap_or_default()) {
+            Ok(path) if !is_folder => drop(files.insert(path, &value[..])),
+            other => {
+                let why = other.err().unwrap_or("other keys need its path for a folder");
+                problems
+                    .insert(format!("the key {} has no file, because {why}; rename it", cell(key)));
+            }
+        }
+    }
+    (files, problems)
+}
+
+fn report(args: &MirrorArgs, count: usize) {
+    let text = if args.of.json {
+        output::json_line(&json!({ "files": count }))
+    } else {
+        format!("the folder now has {count} file{}\n", if count == 1 { "" } else { "s" })
+    };
+    // The files matter more than their report.
+    let _ = output::print(&text);
 }
 
 fn run_command(args: &MirrorArgs) -> Result<(), String> {
