@@ -30,7 +30,9 @@ pub enum KeyRefusal {
     #[error(transparent)]
     Keyring(#[from] KeyError),
     /// The condition of [`KeyRequest::UseAmong`] does not hold.
-    #[error("it has a key that this rotation does not know, so somebody else changes the keys too")]
+    #[error(
+        "it has a key that this rotation does not know, so another member is changing the keys too"
+    )]
     Overtaken,
 }
 

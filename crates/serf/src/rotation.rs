@@ -25,7 +25,7 @@ pub enum Step {
     Send(KeyRequest),
     /// All members have only the new key.
     Done,
-    /// Somebody else changes the keys too. To go on could remove the key that they are about to use.
+    /// Another member is changing the keys too. To go on could remove the key that it is about to use.
     Disturbed,
 }
 

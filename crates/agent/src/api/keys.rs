@@ -19,7 +19,7 @@ pub(crate) struct MemberKeys {
     pub(crate) name: String,
     /// The fingerprints of its keys. The first one encrypts. Empty if it has not answered.
     pub(crate) keys: Vec<String>,
-    /// The reason why it cannot save changes; `null` if there is none.
+    /// The reason why it cannot save changes; `null` if it can save them.
     pub(crate) warning: Option<String>,
     /// The reason why it has not carried out the request; `null` if it has.
     pub(crate) error: Option<String>,

@@ -23,7 +23,7 @@ impl Serf {
     /// ```
     ///
     /// All members can read each other wherever it ends, and a later rotation completes the work. The new key
-    /// travels under the old one, so somebody who has that and records the traffic gets the new one too.
+    /// travels under the old one, so an attacker who has the old key and records the traffic gets the new one too.
     pub fn rotate(&self, new: Key) -> Rotation {
         Rotation {
             serf: self.clone(),
@@ -54,8 +54,8 @@ pub enum RotationError {
     /// [`Rotation::missing`] has the members that are in the way.
     #[error("stopped, because it could lock members out; repeat it when they are ready")]
     Members,
-    /// Somebody else changes the keys.
-    #[error("stopped, because somebody else changes the keys too; repeat it afterwards")]
+    /// Another member is changing the keys.
+    #[error("stopped, because another member is changing the keys too; repeat it afterwards")]
     Disturbed,
     /// This node has stopped.
     #[error("this node has stopped")]
