@@ -1,7 +1,7 @@
 //! Looks for missing nodes: seeds without a live member at their address, and members that failed.
 //! Without this, a network split that outlasts the memory of dead members would never heal.
 //!
-//! It never gives up, but costs little: a node makes one attempt at a time, with pauses that double
+//! It never gives up, but costs little: a node in a cluster makes one attempt after each pause, which doubles
 //! up to `reconnect_interval`, and fewer attempts if many other members can make them too.
 
 use std::net::SocketAddr;
@@ -13,7 +13,7 @@ use crate::members::MemberKey;
 use crate::timers::Timer;
 use crate::{Counter, Done, Event, Missing, Reconnects, RequestError, SeedKind, Sought};
 
-/// The maximum number of attempts at once. One without any response lasts for `tcp_timeout`.
+/// The maximum number of attempts at once, and of those for remembered members besides. One without any response lasts for `tcp_timeout`.
 const MAX_ATTEMPTS: usize = 3;
 
 impl Node {
@@ -108,7 +108,8 @@ impl Node {
         if missing == 0 || self.leaving != Leaving::No {
             return;
         }
-        let seeds_first = self.is_first_attempt() && self.edition >= Edition::V5;
+        let is_first = self.is_first_attempt();
+        let seeds_first = is_first && self.edition >= Edition::V5;
         let at = self.after_reconnect_pause();
         self.timers.set(Timer::Reconnect, at);
         let longest = self.config.reconnect_interval;
@@ -120,6 +121,25 @@ impl Node {
         }
         if let Some((to, sought)) = self.pick_missing(seeds_first) {
             self.reconnect(to, sought);
+        }
+        if others == 0 && !is_first && self.edition >= Edition::V6 {
+            self.try_more_remembered();
+        }
+    }
+
+    /// Dials several different members from before the restart. Single random attempts can miss
+    /// the only live one until the pauses are long.
+    fn try_more_remembered(&mut self) {
+        let is_dialled = |address| {
+            self.exchanges
+                .values()
+                .any(|it| matches!(it, Purpose::Reconnect { to, .. } if *to == address))
+        };
+        let mut idle =
+            Vec::from_iter(self.missing_at(SeedKind::Remembered).filter(|&it| !is_dialled(it)));
+        for _ in 0..MAX_ATTEMPTS.min(idle.len()) {
+            let to = idle.swap_remove(self.rng.index(idle.len()));
+            self.reconnect(to, Sought::Remembered);
         }
     }
 
@@ -152,7 +172,9 @@ impl Node {
     }
 
     fn reconnect(&mut self, to: SocketAddr, sought: Sought) {
-        let is_attempt = |purpose: &&Purpose| matches!(purpose, Purpose::Reconnect { .. });
+        // Remembered members that are silent must not keep the node from its seeds.
+        let share = |sought| self.edition >= Edition::V6 && sought == Sought::Remembered;
+        let is_attempt = |purpose: &&Purpose| matches!(purpose, Purpose::Reconnect { sought: other, .. } if share(*other) == share(sought));
         if self.exchanges.values().filter(is_attempt).count() >= MAX_ATTEMPTS {
             return;
         }

@@ -141,6 +141,24 @@ fn a_seed_that_answered_while_leaving_is_found_after_its_restart() {
     assert!(world.all_see_all());
 }
 
+#[test]
+fn a_restarted_node_finds_its_cluster_at_once_although_two_members_are_down() {
+    for (seed, live) in (0..30).zip([1, 2, 3].into_iter().cycle()) {
+        let mut world = World::new(4, &Config::lan());
+        let local = Local::new(name(0), address(0).into());
+        world.nodes[0] = Node::new(Config::lan(), local, seed, world.now).unwrap();
+        for other in 1..4 {
+            world.up[other] = other == live;
+            world.command(
+                0,
+                Command::AddSeed { address: address(other), kind: SeedKind::Remembered },
+            );
+        }
+        world.run(2 * SECOND);
+        assert_eq!(world.state(0, live), Some(State::Alive), "seed {seed}");
+    }
+}
+
 fn add_seed(world: &mut World, node: usize, seed: usize) {
     let kind = SeedKind::Configured;
     world.command(node, Command::AddSeed { address: address(seed), kind });
