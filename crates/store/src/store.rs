@@ -51,7 +51,7 @@ impl Store {
     }
 
     /// Returns one page of [`Store::list`]: the entries after the key `after`, until they take
-    /// `bytes` as counted for the limit. The page has at least one entry, unless there are no more.
+    /// `bytes` as counted for the limit. The page has at least one entry, unless none is left.
     ///
     /// Pass `""` for the first page, and then the last key of the page before. The store may change
     /// between pages. A key that exists all the time appears exactly once.
@@ -81,6 +81,12 @@ impl Store {
     /// Removes all keys that start with this prefix. Each member sees all of them go at once.
     pub fn remove_prefix(&self, prefix: impl Into<String>) -> Write {
         Write::new(&self.0, prefix.into(), Action::RemovePrefix)
+    }
+
+    /// Returns a write that changes no entry. With [`Write::held_by`], it waits until that many members have all
+    /// that this one has now, so one confirmation covers many writes.
+    pub fn barrier(&self) -> Write {
+        Write::new(&self.0, String::new(), Action::Barrier)
     }
 
     /// Follows the keys that start with this prefix, beginning with a snapshot of them.

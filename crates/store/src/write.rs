@@ -33,6 +33,7 @@ pub(crate) enum Action {
     Put(Bytes),
     Remove,
     RemovePrefix,
+    Barrier,
 }
 
 /// The result of a [`Write`].
@@ -125,7 +126,9 @@ impl Write {
                 Err(WriteError::Value { length: value.len() })
             }
             Action::Put(_) if self.ttl == Some(Duration::ZERO) => Err(WriteError::Ttl),
-            Action::Remove | Action::RemovePrefix if self.ttl.is_some() => Err(WriteError::Ttl),
+            Action::Remove | Action::RemovePrefix | Action::Barrier if self.ttl.is_some() => {
+                Err(WriteError::Ttl)
+            }
             _ if self.held_by > MAX_HOLDERS => Err(WriteError::Holders { wanted: self.held_by }),
             _ => Ok(()),
         }
@@ -143,7 +146,8 @@ impl Write {
             Action::Put(value) => {
                 replica.put(&self.key, Bytes::copy_from_slice(value), self.ttl)?
             }
-            Action::Remove => replica.remove(&self.key),
+            // A barrier has the empty key, which no entry can have.
+            Action::Remove | Action::Barrier => replica.remove(&self.key),
             Action::RemovePrefix => replica.remove_prefix(&self.key),
         };
         let removed = before.saturating_sub(replica.count());

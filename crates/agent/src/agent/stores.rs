@@ -157,11 +157,11 @@ pub(crate) async fn put_all(
         }
         writes.push(write);
     }
-    if let Some((held_by, last)) = held_by.zip(writes.pop()) {
-        // A member that has a write has the earlier ones too.
-        let last = last.held_by(held_by);
-        last.check()?;
-        for write in writes.into_iter().chain([last]) {
+    if let Some(held_by) = held_by {
+        // It covers the unchanged entries too, which an earlier attempt may have left unconfirmed.
+        let barrier = store.barrier().held_by(held_by);
+        barrier.check()?;
+        for write in writes.into_iter().chain([barrier]) {
             write.await?;
         }
     }
