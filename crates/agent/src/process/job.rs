@@ -2,7 +2,6 @@
 
 use std::io;
 use std::path::PathBuf;
-use std::process::Stdio;
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_current_process_group, kill_process};
@@ -54,15 +53,14 @@ impl Job {
         let mut command = Command::new(own_program());
         command.arg0(supervisor::NAME).arg(supervisor::FLAG).arg(&listener.address);
         let mut tree = ProcessTree::Group(None);
-        if spec.mode == Mode::Background {
-            command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        } else if has_proc {
+        spec.mode.connect(&mut command);
+        if has_proc && spec.mode == Mode::Foreground {
             adopt_orphans();
             tree = ProcessTree::future_descendants();
         }
         let mut child = command.spawn()?;
         let id = child.id().expect("nothing has waited for the child");
-        if has_proc && spec.mode == Mode::Background {
+        if has_proc && spec.mode != Mode::Foreground {
             tree = ProcessTree::Session(id.cast_signed());
         }
         // Waiting for a child closes its input.

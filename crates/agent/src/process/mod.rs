@@ -23,6 +23,7 @@ mod watch;
 
 use std::ffi::OsString;
 use std::fmt;
+use std::process::Stdio;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -33,7 +34,7 @@ pub(crate) use self::plain::{Job, Signals, supervise};
 #[cfg(unix)]
 pub(crate) use self::{
     job::Job,
-    signals::{Signals, end_if_interrupted},
+    signals::{Signals, before_stop, end_if_interrupted},
     supervisor::supervise,
 };
 
@@ -80,6 +81,20 @@ pub(crate) enum Mode {
     Foreground,
     /// The command has pipes and no terminal. Processes in other sessions are always spared.
     Background,
+    /// Like `Background`, but the command has no input, and writes to the caller's streams.
+    Unattended,
+}
+
+impl Mode {
+    fn connect(self, command: &mut tokio::process::Command) {
+        match self {
+            Self::Foreground => command,
+            Self::Background => {
+                command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped())
+            }
+            Self::Unattended => command.stdin(Stdio::null()),
+        };
+    }
 }
 
 /// The times of [`now`] at which the processes of a command get SIGTERM and SIGKILL.

@@ -2,11 +2,11 @@
 
 use std::ffi::OsString;
 use std::io;
-use std::process::{ExitCode, Stdio};
+use std::process::ExitCode;
 
 use tokio::process::{Child, Command};
 
-use super::{Deadline, End, Event, Mode, Spec, Status, now};
+use super::{Deadline, End, Event, Spec, Status, now};
 
 /// Returns `None`, because these systems have no supervisor.
 pub(crate) fn supervise(_line: &[OsString]) -> Option<ExitCode> {
@@ -30,9 +30,7 @@ impl Job {
                 None => command.env_remove(name),
             };
         }
-        if spec.mode == Mode::Background {
-            command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        }
+        spec.mode.connect(&mut command);
         let child = command.spawn().map_err(|error| End::not_started(&spec.program, &error))?;
         Ok(Self { child, deadline: spec.deadline })
     }

@@ -67,6 +67,18 @@ pub(crate) fn end_if_interrupted(code: ExitCode) {
     }
 }
 
+/// Calls `tidy` when a signal asks this process to end, which then dies of that signal.
+pub(crate) fn before_stop(tidy: impl FnOnce() + Send + 'static) -> io::Result<()> {
+    let stops = STOPS.into_iter().filter(|&signal| !is_ignored(signal)).map(Signal::as_raw);
+    let mut signals = signal_hook_info::iterator::Signals::new(stops)?;
+    let wait = move || {
+        let signal = signals.forever().next()?;
+        tidy();
+        signal_hook_info::low_level::emulate_default_handler(signal).ok()
+    };
+    std::thread::Builder::new().spawn(wait).map(drop)
+}
+
 /// The origin of signals from a terminal on Linux.
 const SI_KERNEL: i32 = 0x80;
 

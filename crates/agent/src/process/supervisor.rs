@@ -112,7 +112,7 @@ fn start(spec: &Spec) -> Result<(Pid, Watch), End> {
     let command = command.map_err(|error| End::not_started(&spec.program, &error))?;
     let tree = match spec.mode {
         _ if !has_proc => ProcessTree::Group(Some(command)),
-        Mode::Background => ProcessTree::Session(own_id()),
+        Mode::Background | Mode::Unattended => ProcessTree::Session(own_id()),
         Mode::Foreground => {
             // A signal for the caller's whole group must not kill or pause the supervisor.
             let _ = setsid();

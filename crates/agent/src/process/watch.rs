@@ -223,7 +223,7 @@ impl Watch {
         let is_busy = members.iter().any(|it| it.is_busy() || it.is_zombie());
         let time = match self.mode {
             _ if is_busy => PATIENCE,
-            Mode::Foreground => LINGER,
+            Mode::Foreground | Mode::Unattended => LINGER,
             // The caller waits for the output, and needs it before the deadline.
             Mode::Background => LINGER.min(self.deadline.terminate.saturating_sub(self.since) / 2),
         };

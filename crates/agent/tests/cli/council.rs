@@ -3,14 +3,13 @@
 mod cron;
 mod voters;
 
-use std::process::{Child, Command, Stdio};
-use std::sync::mpsc::{Receiver, RecvTimeoutError};
+use std::process::{Command, Stdio};
 
 use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::http::{JSON, refused};
-use crate::process::{Agent, DEADLINE, free, lines, mingle, send_signal, sentence, wait};
+use crate::process::{Agent, Running, free, mingle, sentence, wait};
 
 fn voter(name: &str, folder: &TempDir, more: &[&str]) -> Agent {
     let state = folder.path().join(name);
@@ -39,36 +38,8 @@ fn fails(agent: &Agent, words: &str, code: i32) -> String {
     sentence(&[words], &command(agent, words, "").output().unwrap(), code)
 }
 
-/// A command in the background, with the lines of its output.
-struct Running(Child, Receiver<String>);
-
-impl Running {
-    fn start(agent: &Agent, words: &str, script: &str) -> Self {
-        let mut child = command(agent, words, script).stdout(Stdio::piped()).spawn().unwrap();
-        let lines = lines(child.stdout.take().unwrap());
-        Self(child, lines)
-    }
-
-    fn line(&self) -> String {
-        self.1.recv_timeout(DEADLINE).unwrap()
-    }
-
-    fn signal(&self, name: &str) {
-        send_signal(&self.0, &format!("-{name}"));
-    }
-
-    /// Waits until all its processes have closed their output, and returns the exit code.
-    fn end(&mut self) -> Option<i32> {
-        assert_eq!(self.1.recv_timeout(DEADLINE), Err(RecvTimeoutError::Disconnected));
-        self.0.wait().unwrap().code()
-    }
-}
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
+fn start(agent: &Agent, words: &str, script: &str) -> Running {
+    Running::start(&mut command(agent, words, script))
 }
 
 /// Prints the fence, and stays with a second process.
@@ -78,14 +49,14 @@ const STAY: &str = "sleep 100 & echo $MINGLE_FENCE; wait";
 fn a_lock_passes_on_when_its_holder_is_killed_and_takes_the_command_along() {
     let (a, _folder) = founded(&[]);
     let b = Agent::start("b", &["--join", &a.gossip()]);
-    let mut first = Running::start(&a, "lock job --ttl 3s", STAY);
+    let mut first = start(&a, "lock job --ttl 3s", STAY);
     let fence: u64 = first.line().parse().unwrap();
     wait("b knows the council", || b.ask(&["info"]).contains("council     a\n"));
     assert!(fails(&b, "lock job --no-wait -- true", 75).ends_with("it is held by \"a\""));
     assert!(fails(&b, "lock job --timeout 1s -- true", 75).ends_with("1s, by \"a\""));
     let status = || b.ask(&["council", "status"]);
     wait("the waiter that gave up is gone", || status().ends_with(&format!("{fence}  -\n")));
-    let mut second = Running::start(&b, "lock job", "sleep 100 & echo $MINGLE_FENCE; exit 9");
+    let mut second = start(&b, "lock job", "sleep 100 & echo $MINGLE_FENCE; exit 9");
     wait("the second waits", || status().ends_with(&format!("{fence}  b\n")));
     let metrics = a.request("GET /metrics HTTP/1.1\r\nHost: localhost", "");
     for name in ["voters", "leading", "holders", "waiters"] {
@@ -138,7 +109,7 @@ fn many_holders_are_listed_in_pages() {
 fn a_command_is_warned_and_then_killed_if_its_agent_hangs() {
     let (a, _folder) = founded(&[]);
     let stubborn = "trap 'echo warned' TERM; echo running; sleep 100 & wait; sleep 100";
-    let mut holder = Running::start(&a, "lock job --ttl 4s", stubborn);
+    let mut holder = start(&a, "lock job --ttl 4s", stubborn);
     assert_eq!(holder.line(), "running");
     a.pause();
     assert_eq!((holder.line(), holder.end()), ("warned".to_owned(), Some(76)));
@@ -148,10 +119,10 @@ fn a_command_is_warned_and_then_killed_if_its_agent_hangs() {
 fn holders_and_waiters_outlast_ctrl_z_and_a_restart_of_their_agent() {
     let http = free()[0].to_string();
     let (mut a, folder) = founded(&["--http", &http]);
-    let mut holder = Running::start(&a, "lock job --ttl 1m", STAY);
+    let mut holder = start(&a, "lock job --ttl 1m", STAY);
     let fence = holder.line();
     holder.signal("TSTP");
-    let mut waiter = Running::start(&a, "lock job --ttl 3s", "echo next");
+    let mut waiter = start(&a, "lock job --ttl 3s", "echo next");
     wait("it waits", || a.ask(&["council", "status"]).ends_with(&format!("{fence}  a\n")));
     a.kill();
     let a = voter("a", &folder, &["--http", &http]);
@@ -166,9 +137,9 @@ fn holders_and_waiters_outlast_ctrl_z_and_a_restart_of_their_agent() {
 #[test]
 fn a_watcher_sees_a_candidate_lead_and_resign() {
     let (a, _folder) = founded(&["--tag", "dc=eu"]);
-    let watcher = Running::start(&a, "elect x/y --among dc=eu --watch", "");
+    let watcher = start(&a, "elect x/y --among dc=eu --watch", "");
     assert_eq!(watcher.line(), "no leader");
-    let mut candidate = Running::start(&a, "elect x/y --among dc=eu --value \x1b[2J", "");
+    let mut candidate = start(&a, "elect x/y --among dc=eu --value \x1b[2J", "");
     let term = candidate.line().strip_prefix("leading, ").unwrap().to_owned();
     assert_eq!(watcher.line(), format!("a leads, {term}: \"\\u{{1b}}[2J\""));
     assert!(fails(&a, "elect x/y --among dc=us", 69).contains("lacks the tag \"dc\""));

@@ -2,18 +2,8 @@
 
 use std::fs;
 use std::os::unix::fs::symlink;
-use std::process::{Child, Stdio};
 
-use crate::process::{Agent, DEADLINE, cluster, lines, mingle, run, run_refused, wait};
-
-struct Killed(Child);
-
-impl Drop for Killed {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
+use crate::process::{Agent, Running, cluster, mingle, run, run_refused, wait};
 
 #[test]
 fn a_mirror_follows_the_store_and_keeps_its_files_while_an_agent_without_state_restarts() {
@@ -33,13 +23,9 @@ fn a_mirror_follows_the_store_and_keeps_its_files_while_an_agent_without_state_r
         "-c",
         "echo ran $(grep -rH . site)",
     ]);
-    let mut mirror = Killed(mirror.current_dir(path).stdout(Stdio::piped()).spawn().unwrap());
-    let printed = lines(mirror.0.stdout.take().unwrap());
-    let next = || {
-        std::iter::repeat_with(|| printed.recv_timeout(DEADLINE).unwrap())
-            .find(|it| it.starts_with("ran"))
-            .unwrap()
-    };
+    let mirror = Running::start(mirror.current_dir(path));
+    let next =
+        || std::iter::repeat_with(|| mirror.line()).find(|it| it.starts_with("ran")).unwrap();
     assert_eq!(next(), "ran site:1");
     assert!(run_refused(&["kv", "mirror", "web", path], 2).contains("another mirror"));
     a.ask(&["kv", "put", "web/site/a/b", "2"]);
@@ -49,6 +35,22 @@ fn a_mirror_follows_the_store_and_keeps_its_files_while_an_agent_without_state_r
         Agent::start("b", &["--http", &b.http, "--bind", &b.gossip(), "--retry-join", &a.gossip()]);
     a.ask(&["kv", "rm", "web/site/a/b"]);
     assert_eq!(next(), "ran site:1");
+}
+
+#[test]
+fn the_command_of_a_mirror_ends_with_it() {
+    let (folder, a) = (tempfile::tempdir().unwrap(), Agent::start("a", &[]));
+    let words = ["kv", "mirror", "", folder.path().to_str().unwrap(), "--http", &a.http, "--"];
+    for signal in ["TERM", "KILL"] {
+        let script = "trap 'sleep 0.3; touch $0; exit' TERM; sleep 100 & echo started; wait";
+        let ended = folder.path().join(signal);
+        let mut mirror = Running::start(mingle(&words).args(["sh", "-c", script]).arg(&ended));
+        assert_eq!([mirror.line(), mirror.line()], ["the folder now has 0 files", "started"]);
+        mirror.signal(signal);
+        mirror.0.wait().unwrap();
+        assert!(signal == "KILL" || ended.exists(), "the mirror waits for its command");
+        assert_eq!((mirror.end(), ended.exists()), (None, true));
+    }
 }
 
 #[test]

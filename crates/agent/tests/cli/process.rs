@@ -238,3 +238,38 @@ pub(crate) fn cluster<const N: usize>(flags: [&[&str]; N]) -> [Agent; N] {
     }
     agents.try_into().ok().unwrap()
 }
+
+/// A command in the background, with the lines of its output.
+#[cfg(unix)]
+pub(crate) struct Running(pub(crate) Child, pub(crate) Receiver<String>);
+
+#[cfg(unix)]
+impl Running {
+    pub(crate) fn start(command: &mut Command) -> Self {
+        let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
+        let lines = lines(child.stdout.take().unwrap());
+        Self(child, lines)
+    }
+
+    pub(crate) fn line(&self) -> String {
+        self.1.recv_timeout(DEADLINE).unwrap()
+    }
+
+    pub(crate) fn signal(&self, name: &str) {
+        send_signal(&self.0, &format!("-{name}"));
+    }
+
+    /// Waits until all its processes have closed their output, and returns the exit code.
+    pub(crate) fn end(&mut self) -> Option<i32> {
+        assert_eq!(self.1.recv_timeout(DEADLINE), Err(mpsc::RecvTimeoutError::Disconnected));
+        self.0.wait().unwrap().code()
+    }
+}
+
+#[cfg(unix)]
+impl Drop for Running {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}

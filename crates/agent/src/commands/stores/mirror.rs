@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
-use std::process::{Command, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::time::{Duration, Instant};
 
 use serde_json::json;
 
 use super::folder::{Folder, path_of};
+use super::reload::Reloader;
 use super::{client, explain, query};
 use crate::api::{EntryEvent, StreamEvent};
 use crate::commands::client::Step;
@@ -24,10 +24,12 @@ use crate::settings::stores::MirrorArgs;
 struct Mirror<'a> {
     args: &'a MirrorArgs,
     folder: Folder,
+    reloader: Reloader,
     prefix: String,
     entries: BTreeMap<String, Vec<u8>>,
     /// `true` while `entries` is complete.
     is_ready: bool,
+    has_reported: bool,
     /// `true` until the command has succeeded with the present files.
     owes_command: bool,
     /// The problems that were printed, and still exist.
@@ -47,9 +49,20 @@ pub(super) fn run(args: &MirrorArgs) -> Result<(), Failure> {
         .map_err(|error| Failure::Invalid(unusable(args, &error)))?;
     let (sender, received) = sync_channel(64);
     std::thread::spawn(move || steps.into_iter().try_for_each(|step| sender.send(step)).is_ok());
+    let reloader = Reloader::new()
+        .map_err(|error| Failure::Failed(format!("can't listen for signals: {error}")))?;
     let (entries, warned) = Default::default();
-    let mut mirror =
-        Mirror { args, folder, prefix, entries, is_ready: false, owes_command: true, warned };
+    let mut mirror = Mirror {
+        args,
+        folder,
+        reloader,
+        prefix,
+        entries,
+        is_ready: false,
+        has_reported: false,
+        owes_command: true,
+        warned,
+    };
     mirror.follow(&received)?;
     if mirror.is_ready { Ok(()) } else { Err(client.lost()) }
 }
@@ -133,12 +146,15 @@ impl Mirror<'_> {
     /// Writes the files, and runs the command. Returns the problems, and `true` if another attempt may solve one.
     fn update(&mut self) -> (BTreeSet<String>, bool) {
         let (files, mut problems) = files_of(&self.entries, &self.prefix);
+        let _busy = self.reloader.delay_stop();
         let result = match self.folder.update(&files) {
             Ok(0) if !self.owes_command => Ok(()),
-            Ok(0) => run_command(self.args),
-            Ok(_) => {
-                report(self.args, files.len());
-                run_command(self.args)
+            Ok(changes) => {
+                if changes > 0 || !self.has_reported {
+                    report(self.args, files.len());
+                    self.has_reported = true;
+                }
+                self.reloader.run(&self.args.command)
             }
             Err(error) => Err(unusable(self.args, &error)),
         };
@@ -181,14 +197,4 @@ fn report(args: &MirrorArgs, count: usize) {
     };
     // The files matter more than their report.
     let _ = output::print(&text);
-}
-
-fn run_command(args: &MirrorArgs) -> Result<(), String> {
-    let [program, arguments @ ..] = &args.command[..] else { return Ok(()) };
-    let name = escape(&program.to_string_lossy());
-    match Command::new(program).args(arguments).stdin(Stdio::null()).status() {
-        Ok(status) if status.success() => Ok(()),
-        Ok(status) => Err(format!("the command {name} has failed with {status}")),
-        Err(error) => Err(format!("can't run {name}: {}", output::reason(&error))),
-    }
 }

@@ -6,6 +6,7 @@ mod folder;
 mod import;
 mod mirror;
 mod progress;
+mod reload;
 
 use std::io::{self, IsTerminal};
 use std::time::Duration;
