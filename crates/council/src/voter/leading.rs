@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use mingle_leases::{Command, Reply};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{MutexGuard, mpsc, oneshot};
 use tokio::time::{Instant, timeout_at};
 
 use super::Voter;
@@ -13,6 +13,8 @@ use crate::client::check;
 use crate::messages::{Order, Response};
 use crate::node::Node;
 
+/// The time in which a leader that has restarted applies its log, and meets the other voters.
+const SETTLING: Duration = Duration::from_secs(3);
 /// The most commands in one log entry.
 pub(super) const MAX_BATCH: usize = 256;
 /// The bytes of memory from which a page of holders is full.
@@ -51,16 +53,28 @@ impl Voter {
         // All voters must be able to read the log. After the first such command, no older one is added.
         let _changing;
         if command.is_extended() && !self.state.is_extended() {
-            _changing = self.changing.lock().await;
-            let mut voters =
-                Vec::from_iter(self.membership().nodes().map(|(_, it)| it.addr.clone()));
-            voters.retain(|name| node.is_current(name) != Some(true));
-            if !voters.is_empty() {
-                return Err(Error::Outdated { voters });
-            }
+            _changing = self.check_versions(node).await?;
         }
         command.stamp(SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default());
         Ok(self.propose(command).await.map_or(Response::NotLeader, Response::Reply))
+    }
+
+    /// Fails unless all voters can read extended commands. The guard keeps others from being added.
+    async fn check_versions(&self, node: &Node) -> Result<MutexGuard<'_, ()>, Error> {
+        let end = Instant::now() + SETTLING;
+        loop {
+            let changing = self.changing.lock().await;
+            let mut voters =
+                Vec::from_iter(self.membership().nodes().map(|(_, it)| it.addr.clone()));
+            voters.retain(|name| node.is_current(name) != Some(true));
+            if voters.is_empty() || self.state.is_extended() {
+                return Ok(changing);
+            } else if Instant::now() >= end {
+                return Err(Error::Outdated { voters });
+            }
+            drop(changing);
+            tokio::time::sleep(SETTLING / 30).await;
+        }
     }
 
     async fn propose(&self, command: Command) -> Option<Reply> {

@@ -15,12 +15,12 @@ fn a_job_is_repeated_after_a_failure_or_a_loss_and_then_skipped_in_silence() {
     assert_eq!(command(&a, &words, "exit 9").status().unwrap().code(), Some(9));
     assert!(outcome().ends_with("a       failed\n"), "{}", outcome());
     let mut stuck =
-        Running::start(&a, &words, &format!("trap 'sleep 0.2; echo cleaned; exit' TERM; {STAY}"));
+        start(&a, &words, &format!("trap 'sleep 0.2; echo cleaned; exit' TERM; {STAY}"));
     stuck.line();
-    assert_eq!(Running::start(&a, &format!("{words} --no-wait"), "echo early").end(), Some(0));
+    assert_eq!(start(&a, &format!("{words} --no-wait"), "echo early").end(), Some(0));
     fails(&a, &format!("{words} --timeout 1s -- true"), 75);
     wait("it has left the line", || outcome().ends_with("  -\n"));
-    let mut waiters = [(); 2].map(|()| Running::start(&a, &words, "echo ran"));
+    let mut waiters = [(); 2].map(|()| start(&a, &words, "echo ran"));
     wait("both wait", || outcome().ends_with("a, a\n"));
     assert!(a.ask(&["council", "release", "job"]).starts_with("a can no longer renew it"));
     assert_eq!((&*stuck.line(), stuck.end()), ("cleaned", Some(76)));
@@ -84,4 +84,34 @@ fn five_machines_run_each_job_once_while_their_agents_are_killed() {
     }
     println!("{lost} holders were lost in {rounds} rounds");
     assert!(lost <= rounds / 10);
+}
+
+#[test]
+fn only_the_first_job_needs_the_versions_of_all_voters() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut voters = vec![voter("a", &folder, &["--bind", "127.0.0.79:0"])];
+    let seed = voters[0].gossip();
+    for name in ["b", "c"] {
+        voters.push(voter(name, &folder, &["--bind", "127.0.0.79:0", "--join", &seed]));
+        voters[0].wait_for_state(name, "alive");
+    }
+    voters[0].ask(&["council", "init", "a", "b", "c"]);
+    let places = Vec::from_iter(voters.iter().map(Agent::gossip));
+    // Restarts so many voters, and returns the first result after they have a majority.
+    let mut after_restart = |count: usize| {
+        voters.iter_mut().for_each(Agent::kill);
+        let started = ["a", "b", "c"].into_iter().zip(&places).take(count);
+        voters = started.map(|(name, place)| voter(name, &folder, &["--bind", place])).collect();
+        let (mut job, mut result) =
+            (command(&voters[0], &format!("lock job {YEARLY}"), "echo ran"), String::new());
+        wait("a majority", || {
+            let Output { stdout, stderr, .. } = job.output().unwrap();
+            result = String::from_utf8([stdout, stderr].concat()).unwrap();
+            !result.contains("majority")
+        });
+        result
+    };
+    let refusal = after_restart(2);
+    assert!(refusal.contains(r#"not known of ["c"]"#), "{refusal}");
+    assert_eq!([after_restart(3), after_restart(2)], ["ran\n", ""]);
 }
