@@ -210,6 +210,9 @@ pub(crate) struct ImportArgs {
     /// Check the file and print what would change, but write nothing
     #[arg(long)]
     pub(crate) dry_run: bool,
+    /// Also accept an export of another store, or one of etcd in which all values are empty
+    #[arg(long)]
+    pub(crate) force: bool,
     #[command(flatten)]
     pub(crate) write: WriteArgs,
 }

@@ -81,6 +81,70 @@ fn a_file_that_is_cut_or_does_not_fit_writes_nothing() {
 }
 
 #[test]
+fn an_export_goes_into_another_store_only_by_force() {
+    let (folder, a) = (tempfile::tempdir().unwrap(), Agent::start("a", &["--store", "carts"]));
+    let file = folder.path().join("backup").to_str().unwrap().to_owned();
+    a.ask(&["kv", "put", "cart", "1", "--store", "carts"]);
+    a.ask(&["kv", "export", &file, "--store", "carts"]);
+    let error = run_refused(&["kv", "import", &file, "--http", &a.http], 2);
+    assert!(error.contains("--store carts") && exported(&a).is_empty(), "{error}");
+    assert!(a.ask(&["kv", "import", &file, "--store", "carts"]).ends_with("1 unchanged\n"));
+    assert!(a.ask(&["kv", "import", &file, "--force"]).contains("1 new"));
+}
+
+#[test]
+fn an_import_waits_for_the_holders_of_entries_that_it_leaves_unchanged() {
+    let (folder, a) = (tempfile::tempdir().unwrap(), Agent::start("a", &[]));
+    let file = folder.path().join("backup").to_str().unwrap().to_owned();
+    let version = || a.ask(&["kv", "list", "--format", "{version}"]);
+    a.ask(&["kv", "put", "colour", "blue"]);
+    a.ask(&["kv", "export", &file]);
+    let (import, before) = (["kv", "import", &file, "--held-by", "2"], version());
+    let alone = run(&[&import[..], &["--http", &a.http]].concat());
+    assert!(format!("{alone:?}").contains("only 1 of 2 members confirmed"), "{alone:?}");
+    let b = Agent::start("b", &["--join", &a.gossip()]);
+    assert!(a.ask(&import).ends_with("1 unchanged\n"));
+    assert_eq!((b.ask(&["kv", "get", "colour"]), version()), ("blue".to_owned(), before));
+}
+
+#[cfg(unix)]
+#[test]
+fn an_export_that_is_stopped_leaves_no_file() {
+    let (folder, a) = (tempfile::tempdir().unwrap(), Agent::start("a", &[]));
+    // This listener takes the request, which comes after the file, and never answers.
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let file = folder.path().join("backup").to_str().unwrap().to_owned();
+    let http = silent.local_addr().unwrap().to_string();
+    a.ask(&["kv", "export", &file]);
+    let old = fs::read(&file).unwrap();
+    let mut export = crate::process::mingle(&["kv", "export", &file, "--http", &http]);
+    let (mut export, _request) =
+        (crate::process::Running::start(&mut export), silent.accept().unwrap());
+    let files = || folder.path().read_dir().unwrap().count();
+    assert_eq!(files(), 2);
+    export.signal("TERM");
+    assert_ne!(export.end(), Some(0));
+    assert_eq!((files(), fs::read(&file).unwrap()), (1, old));
+}
+
+#[test]
+fn an_empty_export_replaces_no_backup_and_one_without_peers_warns() {
+    let (folder, [a, mut b]) = (tempfile::tempdir().unwrap(), cluster([&[], &[]]));
+    let file = folder.path().join("backup").to_str().unwrap().to_owned();
+    let export = ["kv", "export", &file, "--http", &a.http];
+    a.ask(&["kv", "put", "web/colour", "blue", "--held-by", "2"]);
+    assert!(run(&export).stderr.is_empty());
+    let error = run_refused(&[&export[..], &["--prefix", "wbe/"]].concat(), 1);
+    assert!(
+        error.contains("has none") && fs::read_to_string(&file).unwrap().contains("blue"),
+        "{error}"
+    );
+    b.kill();
+    a.wait_for_state("b", "dead");
+    assert!(format!("{:?}", run(&export)).contains("may be outdated"));
+}
+
+#[test]
 fn an_agent_logs_that_its_peers_overrule_a_restored_file() {
     let folder = tempfile::tempdir().unwrap();
     let (state, file) =

@@ -39,16 +39,26 @@ pub(super) struct Entry {
     pub(super) is_reduced: bool,
 }
 
+/// The part of the input that an import takes.
+#[derive(Clone, Copy)]
+pub(super) struct Wanted<'a> {
+    /// Other keys are skipped, and need not fit into a store.
+    pub(super) prefix: &'a str,
+    /// A store whose entries the input must not replace by a probable mistake.
+    pub(super) protected: Option<&'a str>,
+}
+
 /// Passes each entry to `take`. The error says what is wrong with the input and where, or is that of `take`.
 pub(super) fn read(
     input: impl Read,
+    wanted: Wanted<'_>,
     take: impl FnMut(Entry) -> Result<(), String>,
 ) -> Result<(), String> {
     let since_entry = Cell::new(0);
     let mut input =
         BufReader::with_capacity(64 << 10, Limited { input, since_entry: &since_entry });
     skip_mark(&mut input)?;
-    let mut archive = Archive { take, since_entry: &since_entry, open: None };
+    let mut archive = Archive { take, wanted, since_entry: &since_entry, open: None };
     let (mut json, mut is_empty) = (serde_json::Deserializer::from_reader(input), true);
     // `end` only looks at the next byte that is not white space.
     while let Err(more) = json.end() {
@@ -109,6 +119,7 @@ impl<R: Read> Read for Limited<'_, R> {
 /// Visits the outermost values of a file.
 struct Archive<'a, F> {
     take: F,
+    wanted: Wanted<'a>,
     since_entry: &'a Cell<usize>,
     /// The number of entries since the first line of an export of mingle, until its last line.
     open: Option<u64>,
@@ -150,7 +161,9 @@ impl<F: FnMut(Entry) -> Result<(), String>> Archive<'_, F> {
         let (key, length) =
             (|| output::without_end(&output::cell(&entry.key), 60), entry.value.len());
         self.since_entry.set(0);
-        if !(1..=MAX_KEY).contains(&entry.key.len()) {
+        if !entry.key.starts_with(self.wanted.prefix) {
+            return Ok(());
+        } else if !(1..=MAX_KEY).contains(&entry.key.len()) {
             return Err(E::custom(format!(
                 "the key {} does not have 1 to {MAX_KEY} bytes; change it",
                 key()
@@ -190,6 +203,14 @@ impl<F: FnMut(Entry) -> Result<(), String>> Archive<'_, F> {
             Some(_) => Err(E::custom("an export lacks its last line before the next one begins")),
             None => Ok(()),
         }
+    }
+
+    fn check_store<E: de::Error>(&self, name: &str) -> Result<(), E> {
+        let Some(other) = self.wanted.protected.filter(|&it| it != name) else { return Ok(()) };
+        let name = output::without_end(&output::cell(name), 60);
+        Err(E::custom(format!(
+            "it is an export of the store {name}; use --store {name}, or --force to copy it into the store {other}"
+        )))
     }
 
     fn end<E: de::Error>(&mut self, expected: u64) -> Result<(), E> {
@@ -238,7 +259,8 @@ impl<'de, F: FnMut(Entry) -> Result<(), String>> Visitor<'de> for &mut Archive<'
                     ));
                 }
                 Field::More => {}
-                Field::Store | Field::Time | Field::Header | Field::Count => {
+                Field::Store => self.check_store(&map.next_value::<String>()?)?,
+                Field::Time | Field::Header | Field::Count => {
                     map.next_value::<IgnoredAny>()?;
                 }
                 Field::Unknown => return Err(foreign()),
@@ -282,14 +304,25 @@ impl<'de, F: FnMut(Entry) -> Result<(), String>> Visitor<'de> for List<'_, '_, F
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<(), A::Error> {
+        // etcd leaves out an empty value, so `--keys-only` shows only in the lack of any.
+        let mut has_only_keys = None;
         while let Some(Foreign { mut key, value, flags, lease }) = list.next_element()? {
+            *has_only_keys.get_or_insert(self.is_etcd) &= value.is_none();
             let wrong = |what: &str| de::Error::custom(format!("{FORMATS}, because {what}"));
             if self.is_etcd {
-                let text =
-                    STANDARD.decode(&key).ok().and_then(|bytes| String::from_utf8(bytes).ok());
-                key = text.ok_or_else(|| {
-                    de::Error::custom(format!("keys must be UTF-8; leave out {key:?}"))
-                })?;
+                let bytes = STANDARD.decode(&key).map_err(|_| wrong("a key is not base64"))?;
+                let is_wanted = bytes.starts_with(self.archive.wanted.prefix.as_bytes());
+                key = match String::from_utf8(bytes) {
+                    Ok(text) => text,
+                    Err(_) if !is_wanted => String::new(),
+                    Err(error) => {
+                        let key =
+                            output::without_end(&error.as_bytes().escape_ascii().to_string(), 60);
+                        return Err(de::Error::custom(format!(
+                            "keys must be UTF-8; leave out {key}"
+                        )));
+                    }
+                };
             } else if flags.is_none() {
                 return Err(wrong("it has a list that is not Consul's"));
             }
@@ -298,6 +331,11 @@ impl<'de, F: FnMut(Entry) -> Result<(), String>> Visitor<'de> for List<'_, '_, F
                 .map_err(|_| wrong("a value is not base64"))?;
             let is_reduced = flags.unwrap_or(0) != 0 || lease != 0;
             self.archive.accept(Entry { key, value, expires: None, is_reduced })?;
+        }
+        if has_only_keys == Some(true) && self.archive.wanted.protected.is_some() {
+            return Err(de::Error::custom(
+                "all its values are empty; export it without --keys-only, or use --force if that is right",
+            ));
         }
         Ok(())
     }
@@ -308,12 +346,23 @@ mod tests {
     use super::*;
 
     fn entries(input: &[u8]) -> Result<String, String> {
+        entries_with("", input)
+    }
+
+    fn entries_with(prefix: &str, input: &[u8]) -> Result<String, String> {
         let mut text = String::new();
-        read(input, |Entry { key, value, is_reduced, .. }| {
-            text +=
-                &format!("{key}={}{} ", value.escape_ascii(), if is_reduced { "!" } else { "" });
-            Ok(())
-        })?;
+        read(
+            input,
+            Wanted { prefix, protected: Some("default") },
+            |Entry { key, value, is_reduced, .. }| {
+                text += &format!(
+                    "{key}={}{} ",
+                    value.escape_ascii(),
+                    if is_reduced { "!" } else { "" }
+                );
+                Ok(())
+            },
+        )?;
         Ok(text)
     }
 
@@ -334,14 +383,20 @@ mod tests {
                 "a/= b=1! ",
             ),
             (
-                r#"{"header": {"revision": 2}, "kvs": [{"key": "YQ==", "version": 1, "lease": 5}], "count": 1}"#,
-                "a=! ",
+                r#"{"header": {"revision": 2}, "kvs": [{"key": "YQ==", "version": 1, "lease": 5}, {"key": "Yg==", "value": "MQ=="}], "count": 2}"#,
+                "a=! b=1 ",
             ),
             (r#"{"header": {"revision": 1}}"#, ""),
             ("[]", ""),
         ] {
             assert_eq!(entries(text.as_bytes()).as_deref(), Ok(expected), "{text}");
         }
+    }
+
+    #[test]
+    fn entries_outside_the_prefix_need_not_fit() {
+        let text = br#"{"header": {}, "kvs": [{"key": "/w=="}, {"key": ""}, {"key": "YQ==", "value": "MQ=="}]}"#;
+        assert_eq!(entries_with("a", text).as_deref(), Ok("a=1 "));
     }
 
     #[test]
@@ -368,6 +423,8 @@ mod tests {
             (br#"{"key": "a", "value": "", "expires": "soon"}"#, "not a time"),
             (br#"{"header": {}, "kvs": [{"key": "/w=="}]}"#, "must be UTF-8"),
             (br#"{"header": {}, "more": true}"#, "--limit"),
+            (br#"{"header": {}, "kvs": [{"key": "YQ=="}]}"#, "--keys-only"),
+            (br#"{"mingle_export": 1, "store": "carts"}"#, "use --store carts"),
             (br#"{"mingle_export": 2}"#, "newer version"),
             (OWN.replace("entries\":1", "entries\":2").as_bytes(), "1 of 2 entries"),
             (long(MAX_VALUE + 1).as_bytes(), "1048577 bytes"),

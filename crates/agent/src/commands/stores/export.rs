@@ -1,7 +1,7 @@
 //! `mingle kv export`.
 
 use std::fs::{self, File};
-use std::io::{self, BufWriter, Write};
+use std::io::{self, BufWriter, Read, Write};
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
@@ -10,7 +10,8 @@ use serde_json::json;
 use super::archive::{Line, VERSION};
 use super::progress::Progress;
 use super::{client, entries_text, explain, query};
-use crate::api::EntryView;
+use crate::api::{EntryView, MissingView, SelfView, StoreView};
+use crate::commands::client::Client;
 use crate::exit::{Failure, is_closed};
 use crate::output::{self, Reader, json_line, timestamp_millis};
 use crate::settings::files;
@@ -29,13 +30,37 @@ pub(super) fn run(args: &ExportArgs) -> Result<(), Failure> {
         // Replace the target of a symbolic link, not the link.
         let file = fs::canonicalize(file).unwrap_or_else(|_| file.clone());
         let mut draft = files::beside(&file, "").map_err(|error| unwritten(&file, &error))?;
+        #[cfg(unix)]
+        {
+            let path = draft.path().to_owned();
+            crate::process::before_stop(move || drop(fs::remove_file(path)))
+                .map_err(|error| unwritten(&file, &error))?;
+        }
         let count = write(args, draft.as_file_mut())?;
+        if count == 0 && has_entries(&file) {
+            let why = "it has entries, and this export has none; check --prefix, --store and the agent, or remove the file";
+            return Err(unwritten(&file, &io::Error::other(why)));
+        }
         files::put_in_place(draft, &file).map_err(|error| unwritten(&file, &error))?;
         count
     };
     let verb = if *dry_run { "would export" } else { "exported" };
     let text = format!("{verb} {}\n", entries_text(count));
     output::print(&if of.json { output::json(&json!({ "entries": count })) } else { text })
+}
+
+fn has_entries(export: &Path) -> bool {
+    let mut start = Vec::new();
+    let read = File::open(export).and_then(|file| file.take(1024).read_to_end(&mut start));
+    read.is_ok() && String::from_utf8_lossy(&start).contains(r#"{"key":"#)
+}
+
+/// Returns `true` if members are missing, and no other one has the store.
+fn is_cut_off(client: &Client, store: &str) -> Result<bool, Failure> {
+    let stores: Vec<StoreView> = client.get("/v1/kv")?;
+    let MissingView { failed, seeds, remembered } = client.get::<SelfView>("/v1/self")?.missing;
+    Ok(failed + seeds + remembered > 0
+        && stores.iter().any(|it| it.name == store && it.contacts == 0))
 }
 
 /// Returns `true` for what must not be replaced: a pipe, a device, or a file that the shell has opened.
@@ -76,7 +101,15 @@ fn write(
         to.write_all(json_line(&json!({ "entries": progress.count })).as_bytes())
             .and_then(|()| to.flush()),
     )?;
-    Ok(progress.count)
+    let count = progress.count;
+    drop(progress);
+    // The export is complete, even if the agent has stopped since.
+    if is_cut_off(&client, &of.store).unwrap_or(false) {
+        output::warn(
+            "the export may be outdated, because no other member with the store answers; see \"mingle members\"",
+        );
+    }
+    Ok(count)
 }
 
 /// The longest time to live whose end has a year of four digits.

@@ -4,9 +4,10 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read, Seek, Write};
 use std::time::SystemTime;
 
+use mingle::replication::Item;
 use serde::Serialize;
 
-use super::archive::{self, Entry};
+use super::archive::{self, Entry, Wanted};
 use super::progress::Progress;
 use super::{client, entries_text, explain};
 use crate::api::{BatchAnswer, BatchRequest, MAX_BATCH, NewEntry, Payload, StoreView};
@@ -34,9 +35,13 @@ pub(super) fn run(args: &ImportArgs) -> Result<(), Failure> {
     // A missing agent, store or scope must not wait for a long input.
     let trial = client.post::<BatchAnswer>(&dry, BatchRequest { entries: Vec::new() });
     trial.map_err(|failure| needs_current_agent("imports", failure))?;
-    let (batches, expired) = check(args)?;
-    let mut effect = send(&client, &dry, &batches, &mut Progress::new("compared"))?;
-    check_room(&client, &of.store, effect.growth_bytes)?;
+    let (Batches { file: batches, bytes, .. }, expired) = check(args)?;
+    let mut effect = BatchAnswer::default();
+    // A comparison takes a third of the time, and is not needed if all entries fit as new ones.
+    if *dry_run || check_room(&client, &of.store, bytes).is_err() {
+        effect = send(&client, &dry, &batches, &mut Progress::new("compared"))?;
+        check_room(&client, &of.store, effect.growth_bytes)?;
+    }
     if !dry_run {
         let mut progress = Progress::new("imported");
         effect = send(&client, &format!("{path}?held_by={held_by}"), &batches, &mut progress)
@@ -58,8 +63,10 @@ pub(super) fn run(args: &ImportArgs) -> Result<(), Failure> {
     output::print(&if of.json { output::json(&Summary { effect, expired }) } else { text })
 }
 
-/// Returns a file with a request on each line, and the number of entries that have expired.
-fn check(ImportArgs { file, prefix, .. }: &ImportArgs) -> Result<(File, usize), Failure> {
+/// Returns the requests, and the number of entries that have expired.
+fn check(
+    ImportArgs { file, prefix, force, write, .. }: &ImportArgs,
+) -> Result<(Batches, usize), Failure> {
     let name = if file == "-" { "stdin".to_owned() } else { escape(&file.display().to_string()) };
     let refuse = |why: String| {
         Failure::Invalid(format!("nothing was imported from {name}: {}", printable(&why)))
@@ -71,6 +78,7 @@ fn check(ImportArgs { file, prefix, .. }: &ImportArgs) -> Result<(File, usize), 
     let mut batches = Batches {
         file: tempfile::tempfile().map_err(|it| refuse(no_copy(&it)))?,
         open: Vec::new(),
+        bytes: 0,
     };
     let (mut progress, mut expired, mut reduced) = (Progress::new("checked"), 0, 0);
     let take = |Entry { key, value, expires, is_reduced }| {
@@ -78,18 +86,19 @@ fn check(ImportArgs { file, prefix, .. }: &ImportArgs) -> Result<(File, usize), 
         let left =
             expires.map(|it: SystemTime| it.duration_since(SystemTime::now()).unwrap_or_default());
         match left.map(|left| u64::try_from(left.as_millis()).unwrap_or(u64::MAX)) {
-            _ if !key.starts_with(prefix.as_deref().unwrap_or_default()) => {}
             Some(0) => expired += 1,
             ttl_ms => {
                 reduced += usize::from(is_reduced);
-                batches
-                    .add(&NewEntry { key, value: Payload::encoded(&value), ttl_ms })
-                    .map_err(|it| no_copy(&it))?;
+                batches.add(key, &value, ttl_ms).map_err(|it| no_copy(&it))?;
             }
         }
         Ok(())
     };
-    archive::read(input, take)
+    let wanted = Wanted {
+        prefix: prefix.as_deref().unwrap_or_default(),
+        protected: (!force).then_some(&write.of.store),
+    };
+    archive::read(input, wanted, take)
         .and_then(|()| batches.close().map_err(|it| no_copy(&it)))
         .map_err(refuse)?;
     drop(progress);
@@ -99,7 +108,7 @@ fn check(ImportArgs { file, prefix, .. }: &ImportArgs) -> Result<(File, usize), 
             entries_text(reduced)
         ));
     }
-    Ok((batches.file, expired))
+    Ok((batches, expired))
 }
 
 fn no_copy(error: &io::Error) -> String {
@@ -107,14 +116,21 @@ fn no_copy(error: &io::Error) -> String {
 }
 
 struct Batches {
+    /// A request on each line.
     file: File,
     open: Vec<u8>,
+    /// The size of all entries in a store.
+    bytes: usize,
 }
 
 impl Batches {
-    fn add(&mut self, entry: &NewEntry) -> io::Result<()> {
+    fn add(&mut self, key: String, value: &[u8], ttl_ms: Option<u64>) -> io::Result<()> {
+        self.bytes += Item::OVERHEAD + key.len() + value.len();
+        // Text is faster, but its escapes can take six times the room.
+        let value =
+            if value.len() < BATCH / 2 { Payload::new(value) } else { Payload::encoded(value) };
         self.open.extend(if self.open.is_empty() { &br#"{"entries":["#[..] } else { b"," });
-        serde_json::to_writer(&mut self.open, entry)?;
+        serde_json::to_writer(&mut self.open, &NewEntry { key, value, ttl_ms })?;
         if self.open.len() >= BATCH { self.close() } else { Ok(()) }
     }
 
