@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from conftest import eventually
 
-from mingle_client import AsyncClient, Holder, LeaseLost, LockHeld
+from mingle_client import AsyncClient, Gap, Holder, LeaseLost, LockHeld
 
 
 def held(agent):
@@ -106,6 +106,15 @@ def test_an_election_has_a_leader_that_others_see(client):
         with client.elect("scheduler", value="10.0.0.1:80") as lease:
             assert next(leaders) == client.leader("scheduler") == Holder("test", "10.0.0.1:80", lease.fence)
         assert next(leaders) is None
+
+
+def test_a_watch_forgets_the_leader_as_soon_as_it_loses_its_agent(mingle_agent, client):
+    with client.watch_leader("scheduler") as leaders:
+        assert next(leaders) is None
+        mingle_agent.kill()
+        assert next(leaders) == Gap()
+        mingle_agent.start()
+        assert next(it for it in leaders if it != Gap()) is None
 
 
 def test_a_busy_event_loop_keeps_its_lease_and_a_cancellation_releases_it(mingle_agent):

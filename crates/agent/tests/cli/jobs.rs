@@ -420,6 +420,7 @@ fn a_watcher_of_an_election_reconnects_and_reports_the_gap() {
         Holder::start(&mut mingle(&["elect", "x", "--watch", "--reconnect", "--http", &http]));
     assert_eq!(watcher.line(), "no leader");
     agent.kill();
+    assert!(watcher.line().starts_with("unknown: "));
     let _agent = Agent::start("a", &flags);
     assert!(watcher.line().starts_with('('));
     while watcher.line() != "no leader" {}

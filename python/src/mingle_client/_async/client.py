@@ -104,7 +104,8 @@ class AsyncClient:
     def lock(self, name: str, *, ttl: float = 10, timeout: float | None = None, value: str = "") -> AsyncLease:
         """Waits in line for a lock at the beginning of a `with` block. Others wait for `ttl` after this process has crashed.
 
-        It raises `LockHeld` up to a second after the `timeout`, or at once if that is 0. Others see the `value` with the holder.
+        It raises `LockHeld` up to a second after the `timeout`, or at once if that is 0. If the agent hangs, it raises
+        `Unreachable` instead, after the timeout of the client. Others see the `value` with the holder.
         """
         call = Call("POST", f"/v1/council/locks/{segment(name)}", {"ttl": duration(ttl), "value": value}, {})
         return AsyncLease(self._connection, self._renewals, call, ttl, timeout)
@@ -121,8 +122,9 @@ class AsyncClient:
         return _values.holder(await self._connection.json(Call("GET", _election(name), {"among": among})))
 
     def watch_leader(self, name: str, *, among: str | None = None) -> AsyncWatch[Holder | None]:
-        """Yields the leader or None at once, and after each change. It yields a `Gap` too when the leader becomes unknown."""
-        return AsyncWatch(self._connection, Call("GET", _election(name), {"among": among, "watch": "true"}), _items.of_election)
+        """Yields the leader or None at once, and after each change. It yields a `Gap` as soon as the leader becomes unknown."""
+        call = Call("GET", _election(name), {"among": among, "watch": "true"})
+        return AsyncWatch(self._connection, call, _items.of_election, early_gap=True)
 
 
 def _election(name: str) -> str:

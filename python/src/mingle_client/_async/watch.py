@@ -22,8 +22,11 @@ class AsyncWatch(Generic[T]):
     It connects at the beginning of a `with` block, or else for its first item. Only that first attempt fails without an agent.
     """
 
-    def __init__(self, connection: AsyncConnection, call: Call, parse: Callable[[str, Json], Iterable[T | Gap]]) -> None:
+    def __init__(
+        self, connection: AsyncConnection, call: Call, parse: Callable[[str, Json], Iterable[T | Gap]], *, early_gap: bool = False
+    ) -> None:
         self._connection, self._call, self._parse = connection, call, parse
+        self._early_gap = early_gap
         self._events: AsyncGenerator[tuple[str, Json], None] | None = None
         self._items: deque[T | Gap] = deque()
         self._has_connected = self._is_closed = False
@@ -49,11 +52,14 @@ class AsyncWatch(Generic[T]):
         while not self._is_closed:
             if self._items:
                 return self._items.popleft()
+            was_open = self._events is not None
             try:
                 await self._receive()
             except (Unreachable, Unavailable) as error:
                 if not self._has_connected:
                     raise
+                if was_open and self._early_gap:
+                    return Gap()
                 if warned != str(error):
                     _LOG.warning("%s; reconnecting", warned := str(error))
                 await async_sleep(_RETRY)

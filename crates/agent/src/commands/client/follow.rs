@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::Client;
 use super::streams::Events;
+use crate::api::council::HolderState;
 use crate::api::{GapEvent, StreamEvent};
 use crate::exit::Failure;
 use crate::output::{self, Reader};
@@ -18,6 +19,8 @@ pub(crate) struct Follow {
     state: State,
     /// `true` once a stream has been open, so that the next one begins with a gap.
     has_connected: bool,
+    /// `true` if this stream has reported the holder of a lock or an election, which an outage makes unknown.
+    knows_holder: bool,
 }
 
 enum State {
@@ -45,7 +48,7 @@ impl Client {
     /// Follows the events of a path. The first step connects.
     pub(crate) fn follow(&self, path: &str) -> Follow {
         let (client, path) = (self.clone(), path.to_owned());
-        Follow { client, path, state: State::New, has_connected: false }
+        Follow { client, path, state: State::New, has_connected: false, knows_holder: false }
     }
 
     /// Prints the text for each event of a path, until they end or stdout is closed.
@@ -92,9 +95,17 @@ impl Follow {
     pub(crate) fn wait(&mut self) -> Result<Option<StreamEvent>, Failure> {
         let mut warned = None;
         // There is about one step a second, so this soon notices a closed pipe.
-        for step in self.take_while(|_| output::reader() == Reader::There) {
+        while let Some(step) = self.next().filter(|_| output::reader() == Reader::There) {
             match step? {
-                Step::Event(event) => return Ok(Some(event)),
+                Step::Event(event) => {
+                    self.knows_holder |= matches!(event, StreamEvent::Holder(_));
+                    return Ok(Some(event));
+                }
+                Step::Outage(why) if std::mem::take(&mut self.knows_holder) => {
+                    let error = Some(secrets::hide(why.sentence()).into_owned());
+                    let unknown = HolderState { holder: None, error, code: None };
+                    return Ok(Some(StreamEvent::Holder(Box::new(unknown))));
+                }
                 Step::Outage(why) if warned.as_ref() == Some(&why) => {}
                 Step::Outage(why) => {
                     let sentence = secrets::hide(why.sentence()).into_owned();
