@@ -45,6 +45,9 @@ impl<T: Serialize + PartialSchema> Template<T> {
                     .map_or((inner.trim(), None), |(it, key)| (it, Some(key)));
                 let field = fields.iter().find(|known| known.eq_ignore_ascii_case(field));
                 let field = field.ok_or_else(|| refuse(format!("has no field {inner:?}")))?;
+                if key.is_some() && !has_keys::<T>(field) {
+                    return Err(refuse(format!("has no field {inner:?}")));
+                }
                 parts.push((std::mem::take(&mut plain), field.clone(), key.map(str::to_owned)));
                 rest = after;
             } else {
@@ -83,6 +86,13 @@ fn fields<T: PartialSchema>() -> Vec<String> {
         fields.extend(["ip", "port"].map(str::to_owned));
     }
     fields
+}
+
+/// Returns `false` for text and numbers. The keys of tags are not known in advance.
+fn has_keys<T: PartialSchema>(field: &str) -> bool {
+    let schema = serde_json::to_value(T::schema()).unwrap_or_default();
+    let field = &schema["properties"][field];
+    !field.is_null() && field["type"].as_str().is_none_or(|kind| kind == "object")
 }
 
 fn text(value: &Value) -> String {
@@ -124,7 +134,7 @@ mod tests {
         ] {
             assert_eq!(Template::new(template).unwrap().line(&item), expected);
         }
-        for template in ["", "json", "{name", "{nmae}", "{{.Name}}"] {
+        for template in ["", "json", "{name", "{nmae}", "{name.x}", "{ip.x}", "{{.Name}}"] {
             let error = Template::<Item>::new(template).err().unwrap();
             assert!(
                 error.sentence().ends_with("{address}, {name}, {tags}, {ip}, {port}"),
