@@ -1,11 +1,16 @@
 //! A rolling upgrade of agents that share a store, events and a council.
 
+use std::process::Command;
+
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
 
 use super::timeouts;
 use crate::context::Context;
-use crate::peers::{Key, MingleAgent, MingleOptions, Profile, Release, Transport, loopback_v4};
+use crate::peers::{
+    Key, MingleAgent, MingleOptions, Profile, Release, Transport, loopback_v4, mingle_program,
+    run_to_end,
+};
 use crate::poll::{Attempt, wait_until};
 use crate::view::{Expectation, View, wait_until_views_agree};
 
@@ -20,6 +25,7 @@ pub(super) fn live(context: &Context) -> Result<()> {
         };
         step("membership", |cluster, _| cluster.wait_until_together())?;
         step("the store", Cluster::share_entries)?;
+        step("an export", Cluster::export)?;
         step("events and queries", Cluster::share_events)?;
         step("locks", |cluster, _| cluster.share_locks())?;
         step("jobs", Cluster::refuse_jobs_until_upgraded)?;
@@ -27,7 +33,7 @@ pub(super) fn live(context: &Context) -> Result<()> {
             context.step("an upgrade", || cluster.upgrade(context, upgraded))?;
         }
     }
-    Ok(())
+    context.step("an old voter after the first job", || cluster.refuse_old_voter(context))
 }
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
@@ -120,6 +126,16 @@ impl Cluster {
         })
     }
 
+    /// Today's command must back up an agent before its upgrade.
+    fn export(&self, round: usize) -> Result<()> {
+        let mut export = Command::new(mingle_program()?);
+        export.args(["kv", "export", "--http", &self.agents[0].http().to_string()]);
+        let text = run_to_end(&mut export, timeouts::JOIN)?;
+        let end = json!({ "entries": (round + 1) * 9 }).to_string();
+        ensure!(text.lines().last() == Some(&end), "the export is {text}");
+        Ok(())
+    }
+
     /// Each agent sends an event. A query of each must then show that all have handled all, once.
     fn share_events(&self, round: usize) -> Result<()> {
         let note = |agent: &MingleAgent| format!("<{round} from {}>", agent.name());
@@ -163,6 +179,25 @@ impl Cluster {
             "it gets {answer:?}"
         );
         Ok(())
+    }
+
+    /// It could not read the log, which now has a job.
+    fn refuse_old_voter(&self, context: &Context) -> Result<()> {
+        let state = context.log_dir().join("old.state");
+        let options = MingleOptions {
+            name: "old".to_owned(),
+            program: Some(context.peers().released_agent(Release::V0_2)),
+            bind: Some(loopback_v4()?),
+            extra: vec![format!("--state={}", state.display())],
+            ..self.options[0].clone()
+        };
+        let _old = MingleAgent::start(context, &options)?;
+        self.wait_for_each("the refusal", |agent| {
+            let answer = agent.call("PUT", "/v1/council/voters/old", &Value::Null);
+            let refusal = format!("{:#}", answer.err().context("it is a voter")?);
+            ensure!(refusal.contains("mingle 0.3"), "it gets {refusal}");
+            Ok(())
+        })
     }
 
     fn wait_for_each(&self, what: &str, check: impl Fn(&MingleAgent) -> Result<()>) -> Result<()> {
