@@ -15,13 +15,12 @@ use crate::shell::{root, run as shell, target_folder};
 ///
 /// Fails if a tool can't be installed, or finds a fault.
 pub(crate) fn check() -> Result<()> {
-    let (tools, agent) = (tools()?, agent::for_tests(&[])?);
+    let (program, agent) = (with_client()?, agent::for_tests(&[])?);
     let python = |arguments: &str| {
-        let mut command = Command::new(tools.join("python"));
+        let mut command = Command::new(&program);
         command.args(arguments.split(' ')).env("MINGLE_AGENT", &agent);
         shell(command.current_dir(root().join("python")))
     };
-    python("-m pip --quiet --disable-pip-version-check install --no-deps --editable .")?;
     [
         "-m ruff check",
         "-m ruff format --check",
@@ -31,6 +30,14 @@ pub(crate) fn check() -> Result<()> {
     ]
     .into_iter()
     .try_for_each(python)
+}
+
+/// Returns a Python that imports the client of this checkout.
+pub(crate) fn with_client() -> Result<PathBuf> {
+    let python = tools()?.join("python");
+    let install = "-m pip --quiet --disable-pip-version-check install --no-deps --editable";
+    shell(Command::new(&python).args(install.split(' ')).arg(root().join("python")))?;
+    Ok(python)
 }
 
 /// Returns the folder with the programs of `python/requirements.txt`.

@@ -3,9 +3,9 @@
 use anyhow::Result;
 use clap::Args;
 
-use crate::agent;
 use crate::interop::{install_peers, interop};
 use crate::shell::{cargo, run as shell, target_folder};
+use crate::{agent, python};
 
 /// Options of `cargo xtask soak`.
 #[derive(Debug, Default, Args)]
@@ -28,16 +28,18 @@ pub(crate) struct Options {
 ///
 /// Fails if the agent does not compile, or if one of its costs grows.
 pub(crate) fn run(options: &Options) -> Result<()> {
+    let mut soak = interop();
     let (command, agent) = if options.count {
         ("count", agent::for_tests(&["count-allocations", "quic"])?)
     } else {
         agent::for_tests(&[])?;
         install_peers()?;
+        soak.env("MINGLE_PYTHON", python::with_client()?);
         let build = ["build", "--release", "-p", "mingle-agent", "--features"];
         shell(cargo(build).arg("count-allocations,quic"))?;
         ("soak", target_folder().join("release/mingle"))
     };
-    shell(interop().arg(command).args(&options.options).env("MINGLE_AGENT", agent))
+    shell(soak.arg(command).args(&options.options).env("MINGLE_AGENT", agent))
 }
 
 /// Runs the short form as a step of `cargo xtask ci`.

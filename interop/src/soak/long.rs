@@ -10,6 +10,7 @@ use clap::{Args, ValueEnum as _};
 use serde_json::json;
 
 use super::operations::{OPERATIONS, fill_histories, repeat, stall};
+use super::programs::Programs;
 use super::record::{Record, data};
 use super::stage::{End, RESTARTED, Stage, VISITOR};
 use super::{flapping, mixed};
@@ -73,6 +74,7 @@ fn soak(transport: Transport, time: Duration) -> Result<Record> {
     fill_histories(&stage)?;
     OPERATIONS.iter().try_for_each(|it| repeat(&stage, it, 0..it.remembered))?;
     let (mut record, mut stalled) = (Record::default(), VecDeque::new());
+    let programs = Programs::start(&stage)?;
     let (start, mut number) = (Instant::now(), 0);
     for round in (0_usize..).take_while(|_| start.elapsed() < time) {
         let end = Instant::now() + ROUND;
@@ -83,11 +85,16 @@ fn soak(transport: Transport, time: Duration) -> Result<Record> {
                 record.note(operation.name, (operation.run)(&stage, agent, number));
                 thread::sleep(PAUSE);
             }
+            record.note("relay", programs.relay(agent, number));
             number += 1;
         }
         let agent = &stage.agents[round % stage.agents.len()];
         record.note("stall", stall(agent, round).map(|client| stalled.push_front(client)));
         stalled.truncate(STALLED);
+        record.note("restore", programs.restore(agent));
+        for (name, program) in &programs.running {
+            record.measure_program(name, program, start.elapsed())?;
+        }
         let agents = stage.agents.iter().enumerate();
         for (_, agent) in agents.filter(|(index, _)| ![RESTARTED, VISITOR].contains(index)) {
             record.measure(agent, &stage.files_of(agent.name()), start.elapsed())?;
@@ -107,7 +114,8 @@ fn soak(transport: Transport, time: Duration) -> Result<Record> {
                 .note("prune", stage.agents[0].call("POST", "/v1/force-leave", &request).map(drop));
         }
         if round % 20 == 0 {
-            let (minutes, data) = (start.elapsed().as_secs() / 60, data(&stage.agents[0])?);
+            let (minutes, data) =
+                (start.elapsed().as_secs() / 60, data(stage.agents[0].process())?);
             println!(
                 "{transport:9} {minutes:3} min: {number} operations of each kind, a has {data:.0} kB"
             );

@@ -9,6 +9,7 @@ mod heap;
 mod long;
 mod mixed;
 mod operations;
+mod programs;
 mod record;
 mod serf;
 mod services;

@@ -9,41 +9,49 @@ use anyhow::{Context as _, Result};
 
 use super::heap::Heap;
 use super::trend::Trend;
-use crate::peers::MingleAgent;
+use crate::peers::{MingleAgent, Process};
 use crate::view::View as _;
 
-/// Something that an agent uses up.
+/// Something that an agent or a program uses up.
 struct Cost {
     name: &'static str,
     /// The growth in a third of the run that does not count as a leak.
     noise: f64,
-    measure: fn(&Path, &MingleAgent) -> Result<f64>,
+    measure: Measure,
 }
 
-const COSTS: [Cost; 5] = [
+enum Measure {
+    Agent(fn(&Path, &MingleAgent) -> Result<f64>),
+    Process(fn(&Process) -> Result<f64>),
+}
+
+const COSTS: [Cost; 6] = [
     Cost {
         name: "heap, kB",
         noise: 100.0,
-        measure: |_, agent| Ok(Heap::of(agent)?.bytes / 1000.0),
+        measure: Measure::Agent(|_, agent| Ok(Heap::of(agent)?.bytes / 1000.0)),
     },
     // The allocator returns memory in steps, so this moves by a megabyte while the heap is flat.
-    Cost { name: "data, kB", noise: 1500.0, measure: |_, agent| data(agent) },
-    Cost { name: "tasks", noise: 3.0, measure: |_, agent| agent.metrics()?.sum("mingle_tasks") },
+    Cost { name: "data, kB", noise: 1500.0, measure: Measure::Process(data) },
     Cost {
-        name: "descriptors",
+        name: "tasks",
         noise: 3.0,
-        measure: |_, agent| {
-            Ok(fs::read_dir(format!("/proc/{}/fd", agent.process().pid()))?.count() as f64)
-        },
+        measure: Measure::Agent(|_, agent| agent.metrics()?.sum("mingle_tasks")),
     },
-    Cost { name: "files, kB", noise: 200.0, measure: |files, _| Ok(size(files) as f64 / 1000.0) },
+    Cost { name: "threads", noise: 3.0, measure: Measure::Process(|it| count(it, "task")) },
+    Cost { name: "descriptors", noise: 3.0, measure: Measure::Process(|it| count(it, "fd")) },
+    Cost {
+        name: "files, kB",
+        noise: 200.0,
+        measure: Measure::Agent(|files, _| Ok(size(files) as f64 / 1000.0)),
+    },
 ];
 
 /// The results of one cluster.
 #[derive(Default)]
 pub(super) struct Record {
-    /// The costs of the agents that never restart, by name.
-    trends: BTreeMap<String, [Trend; COSTS.len()]>,
+    /// The costs of the agents and the programs that never restart, by name.
+    trends: BTreeMap<String, [Option<Trend>; COSTS.len()]>,
     outcomes: BTreeMap<&'static str, Outcomes>,
 }
 
@@ -71,9 +79,34 @@ impl Record {
         files: &Path,
         elapsed: Duration,
     ) -> Result<()> {
-        let trends = self.trends.entry(agent.name().to_owned()).or_default();
+        self.add(agent.name(), agent.process(), Some((files, agent)), elapsed)
+    }
+
+    pub(super) fn measure_program(
+        &mut self,
+        name: &str,
+        process: &Process,
+        elapsed: Duration,
+    ) -> Result<()> {
+        self.add(name, process, None, elapsed)
+    }
+
+    fn add(
+        &mut self,
+        name: &str,
+        process: &Process,
+        agent: Option<(&Path, &MingleAgent)>,
+        elapsed: Duration,
+    ) -> Result<()> {
+        process.ensure_running()?;
+        let trends = self.trends.entry(name.to_owned()).or_default();
         for (trend, cost) in trends.iter_mut().zip(&COSTS) {
-            trend.add(elapsed.as_secs_f64() / 3600.0, (cost.measure)(files, agent)?);
+            let value = match (&cost.measure, agent) {
+                (Measure::Process(measure), _) => measure(process)?,
+                (Measure::Agent(measure), Some((files, agent))) => measure(files, agent)?,
+                (Measure::Agent(_), None) => continue,
+            };
+            trend.get_or_insert_default().add(elapsed.as_secs_f64() / 3600.0, value);
         }
         Ok(())
     }
@@ -90,9 +123,13 @@ impl Record {
         for (agent, trends) in &self.trends {
             print!("{cluster:9} {agent:6}");
             for (trend, cost) in trends.iter().zip(&COSTS) {
+                let Some(trend) = trend else {
+                    print!("{:22}", "");
+                    continue;
+                };
                 print!("{:>13.0} {:>+8.1}", trend.last(), trend.slope());
                 if trend.grows(cost.noise) {
-                    problems.push(format!("{cluster}: agent {agent} grows in {}", cost.name));
+                    problems.push(format!("{cluster}: {agent} grows in {}", cost.name));
                 }
             }
             println!();
@@ -111,12 +148,17 @@ impl Record {
     }
 }
 
-/// Returns the kilobytes of an agent's memory that are not code.
-pub(super) fn data(agent: &MingleAgent) -> Result<f64> {
-    let status = fs::read_to_string(format!("/proc/{}/status", agent.process().pid()))?;
+/// Returns the number of entries in a folder of `/proc`.
+fn count(process: &Process, folder: &str) -> Result<f64> {
+    Ok(fs::read_dir(format!("/proc/{}/{folder}", process.pid()))?.count() as f64)
+}
+
+/// Returns the kilobytes of a process's memory that are not code.
+pub(super) fn data(process: &Process) -> Result<f64> {
+    let status = fs::read_to_string(format!("/proc/{}/status", process.pid()))?;
     let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:"));
     let kibibytes: f64 =
-        line.context("the agent has ended")?.trim_end_matches("kB").trim().parse()?;
+        line.context("the process has ended")?.trim_end_matches("kB").trim().parse()?;
     Ok(kibibytes * 1.024)
 }
 
