@@ -1,5 +1,6 @@
 //! The items of a replica, with indexes by number, key and expiry.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, Deref, RangeBounds};
 use std::sync::Arc;
@@ -121,13 +122,17 @@ impl Items {
         if key.is_empty() {
             return;
         }
-        let mut values = self.values(key).to_vec();
+        let entry = self.by_key.entry(Arc::clone(key));
+        let mut values = match &entry {
+            Entry::Occupied(old) => old.get().to_vec(),
+            Entry::Vacant(_) => Vec::new(),
+        };
         self.touched.entry(Arc::clone(key)).or_insert_with(|| Values::new(&values));
         change(&mut values);
-        if values.is_empty() {
-            self.by_key.remove(key);
-        } else {
-            self.by_key.insert(Arc::clone(key), Values::new(&values));
+        if !values.is_empty() {
+            entry.insert_entry(Values::new(&values));
+        } else if let Entry::Occupied(old) = entry {
+            old.remove();
         }
     }
 

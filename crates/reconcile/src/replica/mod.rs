@@ -196,7 +196,7 @@ impl Replica {
         let old = self.items.values(key);
         let freed = old.iter().map(|item| item.size()).sum();
         self.check_room(Item::size_of(key, &value).saturating_sub(freed))?;
-        let old = self.ids(|items| items.values(key));
+        let old = old.iter().chain(self.hidden.values(key)).map(|item| item.id).collect();
         let id = self.add(ENTRIES, key, value, ttl.map(|ttl| self.now.after(millis(ttl))));
         self.retire(old, id);
         Ok(id)
