@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::fmt;
 use std::io::{self, BufRead, BufReader, Read};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -187,10 +187,8 @@ impl<F: FnMut(Entry) -> Result<(), String>> Archive<'_, F> {
         let value = value.ok_or_else(|| {
             E::custom("an entry needs a value, as text or as valid base64; correct it")
         })?;
-        let expires = expires.map(humantime::parse_rfc3339_weak).transpose();
-        let expires = expires.map_err(|_| {
-            E::custom("expires is not a time in UTC; write it as 2030-01-31T12:00:00Z")
-        })?;
+        let wrong = || E::custom("expires is not a time; write it as 2030-01-31T12:00:00Z");
+        let expires = expires.map(|text| parse_time(text).ok_or_else(wrong)).transpose()?;
         self.open = self.open.map(|count| count + 1);
         self.accept(Entry { key, value, expires, is_reduced: false })
     }
@@ -271,6 +269,19 @@ impl<'de, F: FnMut(Entry) -> Result<(), String>> Visitor<'de> for &mut Archive<'
             None => is_known.then_some(()).ok_or_else(foreign),
         }
     }
+}
+
+/// Reads a time of RFC 3339. humantime knows no offsets.
+fn parse_time(text: &str) -> Option<SystemTime> {
+    let Some(sign) = text.rfind(['+', '-']).filter(|&at| at > "2030-01-31".len()) else {
+        return humantime::parse_rfc3339_weak(text).ok();
+    };
+    let (local, offset) = text.split_at(sign);
+    let digits = offset[1..].replacen(':', "", 1);
+    let number: u64 = digits.parse().ok().filter(|it| digits.len() == 4 && it % 100 < 60)?;
+    let shift = Duration::from_secs(number / 100 * 3600 + number % 100 * 60);
+    let local = humantime::parse_rfc3339_weak(local.trim_end()).ok()?;
+    if offset.starts_with('+') { local.checked_sub(shift) } else { local.checked_add(shift) }
 }
 
 /// Replaces the name of a Rust type in the error for a value.
@@ -397,6 +408,24 @@ mod tests {
     fn entries_outside_the_prefix_need_not_fit() {
         let text = br#"{"header": {}, "kvs": [{"key": "/w=="}, {"key": ""}, {"key": "YQ==", "value": "MQ=="}]}"#;
         assert_eq!(entries_with("a", text).as_deref(), Ok("a=1 "));
+    }
+
+    #[test]
+    fn a_time_may_have_an_offset() {
+        let noon = Some(humantime::parse_rfc3339("2030-01-31T12:00:00Z").unwrap());
+        for text in
+            ["2030-01-31 12:00:00", "2030-01-31T17:30:00.000+05:30", "2030-01-31 04:00:00 -0800"]
+        {
+            assert_eq!(parse_time(text), noon, "{text}");
+        }
+        for text in [
+            "2030-01-31",
+            "2030-01-31T12:00:00+",
+            "2030-01-31T12:00:00+2",
+            "2030-01-31T12:00:00+01:60",
+        ] {
+            assert_eq!(parse_time(text), None, "{text}");
+        }
     }
 
     #[test]
