@@ -2,10 +2,12 @@
 
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Read, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use serde_json::json;
+use tempfile::NamedTempFile;
 
 use super::archive::{Line, VERSION};
 use super::progress::Progress;
@@ -29,13 +31,7 @@ pub(super) fn run(args: &ExportArgs) -> Result<(), Failure> {
     } else {
         // Replace the target of a symbolic link, not the link.
         let file = fs::canonicalize(file).unwrap_or_else(|_| file.clone());
-        let mut draft = files::beside(&file, "").map_err(|error| unwritten(&file, &error))?;
-        #[cfg(unix)]
-        {
-            let path = draft.path().to_owned();
-            crate::process::before_stop(move || drop(fs::remove_file(path)))
-                .map_err(|error| unwritten(&file, &error))?;
-        }
+        let mut draft = draft_of(&file).map_err(|error| unwritten(&file, &error))?;
         let count = write(args, draft.as_file_mut())?;
         if count == 0 && has_entries(&file) {
             let why = "it has entries, and this export has none; check --prefix, --store and the agent, or remove the file";
@@ -47,6 +43,16 @@ pub(super) fn run(args: &ExportArgs) -> Result<(), Failure> {
     let verb = if *dry_run { "would export" } else { "exported" };
     let text = format!("{verb} {}\n", entries_text(count));
     output::print(&if of.json { output::json(&json!({ "entries": count })) } else { text })
+}
+
+/// Creates a temporary file next to `file`, which is also removed if a signal ends the process.
+fn draft_of(file: &Path) -> io::Result<NamedTempFile> {
+    static DRAFT: Mutex<Option<PathBuf>> = Mutex::new(None);
+    // With the lock, a signal waits until the file has a name.
+    let mut path = DRAFT.lock().unwrap_or_else(PoisonError::into_inner);
+    #[cfg(unix)]
+    crate::process::before_stop(|| drop(DRAFT.lock().map(|it| it.as_ref().map(fs::remove_file))))?;
+    files::beside(file, "").inspect(|draft| *path = Some(draft.path().to_owned()))
 }
 
 fn has_entries(export: &Path) -> bool {
