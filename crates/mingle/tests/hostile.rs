@@ -1,8 +1,8 @@
 //! Sends input to real nodes that has crashed other implementations. Each is refused and counted,
 //! and nothing else happens.
 //!
-//! These tests need the process for themselves, because the last one measures by how much a heavy
-//! load delays the node, and other tests would add to that load.
+//! These tests need the process for themselves, because the last one measures its processor time,
+//! and other tests would add to that.
 
 #![expect(clippy::unwrap_used, reason = "a test that panics has failed, as it should")]
 
@@ -148,9 +148,16 @@ fn compressed(message: &[u8]) -> Vec<u8> {
 }
 
 /// The node shares one thread with the test, so work that it does not move to other threads delays
-/// it.
+/// it. Unlike a delay, its share of the processor time does not depend on the machine and its load.
+#[cfg(unix)]
 #[tokio::test]
 async fn decompressing_small_messages_to_megabytes_does_not_delay_the_node() {
+    use rustix::time::{ClockId, clock_gettime};
+
+    let used = || {
+        [ClockId::ThreadCPUTime, ClockId::ProcessCPUTime]
+            .map(|it| Duration::try_from(clock_gettime(it)).unwrap())
+    };
     let mut user = Vec::new();
     StreamMessage::User(&vec![0; 20 << 20]).encode(&mut user);
     // A view that claims the highest number of members, but has no valid one.
@@ -169,15 +176,16 @@ async fn decompressing_small_messages_to_megabytes_does_not_delay_the_node() {
             let _ = stream.read(&mut [0]);
         })
     };
+    let before = used();
     let clients: Vec<_> = (0..100).map(|number| send(messages[number % 2].clone())).collect();
     eventually_stats("the node has read all messages", 60, &node, |stats| {
         let [user, view] = ["user_messages_received", "stream_messages_refused"];
         (stats.get(user), stats.get(view)) == (Some(50), Some(50))
     })
     .await;
-    let longest = node.stats().await.get("loop_lag_max_microseconds").unwrap();
-    println!("a deadline was delayed by at most {longest} us");
-    assert!(longest < 200_000, "a deadline was delayed by {longest} us");
+    let [own, all] = [0, 1].map(|it| used()[it] - before[it]);
+    println!("the thread of the node has used {own:?} of {all:?}");
+    assert!(own < all / 3);
     clients.into_iter().for_each(|client| client.join().unwrap());
     node.stop().await;
 }
