@@ -1,7 +1,8 @@
 //! A long soak with both kinds of agent. They exchange events and queries, and the key changes in each round.
 
+use std::collections::BTreeMap;
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -18,12 +19,13 @@ use crate::peers::{
 };
 use crate::view::{Expectation, View as _, wait_until_views_agree};
 
-/// Each counted event adds a byte to a file of the member.
+/// Each counted event adds its payload to a file of the member.
 const HANDLERS: [&str; 2] =
-    ["user:counted=printf x >> FOLDER/$SERF_SELF_NAME.events", "query:echo=cat"];
+    ["user:counted=echo $(cat) >> FOLDER/$SERF_SELF_NAME.events", "query:echo=cat"];
 
 type Operation = fn(&MingleAgent, &SerfAgent, &str) -> Result<()>;
 
+/// The first two send the counted events.
 const OPERATIONS: [(&str, Operation); 6] = [
     ("mingle event", |agent, _, text| {
         agent.call("POST", "/v1/events", &json!({ "name": "counted", "payload": text })).map(drop)
@@ -69,8 +71,7 @@ pub(super) fn soak(time: Duration) -> Result<Record> {
         while Instant::now() < end {
             interrupt::ensure_not_interrupted()?;
             for (name, operation) in OPERATIONS {
-                record
-                    .note(name, operation(&agents[number % 2], &serf, &format!("number-{number}")));
+                record.note(name, operation(&agents[number % 2], &serf, &text(name, number)));
                 thread::sleep(PAUSE);
             }
             number += 1;
@@ -82,12 +83,31 @@ pub(super) fn soak(time: Duration) -> Result<Record> {
             record.measure(agent, &machines.files_of(agent.name()), start.elapsed())?;
         }
     }
-    for name in ["a", "b", "s"] {
-        let count = fs::read(folder.path().join(format!("{name}.events")))?.len();
-        ensure!(count == 2 * number, "{name} has run {count} of {} events", 2 * number);
+    let checked = ["a", "b", "s"].iter().try_for_each(|it| check_events(folder.path(), it, number));
+    if let Err(error) = checked {
+        record.report("with serf").iter().for_each(|problem| println!("  {problem}"));
+        return Err(error.context(format!("see the logs in {}", folder.keep().display())));
     }
     agents.iter().try_for_each(ensure_no_panic)?;
     Ok(record)
+}
+
+fn text(operation: &str, number: usize) -> String {
+    format!("{}-{number}", operation.replace(' ', "-"))
+}
+
+/// Checks that a member has run the counted events of so many turns, once each.
+fn check_events(folder: &Path, member: &str, turns: usize) -> Result<()> {
+    let mut runs = BTreeMap::new();
+    for (operation, _) in &OPERATIONS[..2] {
+        runs.extend((0..turns).map(|number| (text(operation, number), 0)));
+    }
+    for line in fs::read_to_string(folder.join(format!("{member}.events")))?.lines() {
+        *runs.entry(line.to_owned()).or_default() += 1;
+    }
+    runs.retain(|_, count| *count != 1);
+    ensure!(runs.is_empty(), "{member} has not run these events once: {runs:?}");
+    Ok(())
 }
 
 struct Machines(Context);
