@@ -119,11 +119,12 @@ impl Node {
         if others > missing && self.rng.index(others) >= missing {
             return;
         }
-        if let Some((to, sought)) = self.pick_missing(seeds_first) {
-            self.reconnect(to, sought);
-        }
+        // This comes first, because a random pick may spend an attempt on an address that has one.
         if others == 0 && !is_first && self.edition >= Edition::V6 {
             self.try_more_remembered();
+        }
+        if let Some((to, sought)) = self.pick_missing(seeds_first) {
+            self.reconnect(to, sought);
         }
     }
 
