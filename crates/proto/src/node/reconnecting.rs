@@ -1,8 +1,8 @@
 //! Looks for missing nodes: seeds without a live member at their address, and members that failed.
 //! Without this, a network split that outlasts the memory of dead members would never heal.
 //!
-//! It never gives up, but costs little: a node in a cluster makes one attempt after each pause, which doubles
-//! up to `reconnect_interval`, and fewer attempts if many other members can make them too.
+//! It never gives up, but costs little: a node in a cluster makes one attempt after each pause,
+//! or fewer if many other members can make them too. The pauses double up to `reconnect_interval`.
 
 use std::net::SocketAddr;
 
@@ -13,7 +13,8 @@ use crate::members::MemberKey;
 use crate::timers::Timer;
 use crate::{Counter, Done, Event, Missing, Reconnects, RequestError, SeedKind, Sought};
 
-/// The maximum number of attempts at once, and of those for remembered members besides. One without any response lasts for `tcp_timeout`.
+/// The maximum number of attempts at once. Those for remembered members are counted apart.
+/// One without any response lasts for `tcp_timeout`.
 const MAX_ATTEMPTS: usize = 3;
 
 impl Node {
