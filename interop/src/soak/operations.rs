@@ -77,7 +77,11 @@ pub(super) fn repeat(stage: &Stage, operation: &Operation, numbers: Range<usize>
     };
     thread::scope(|scope| {
         let clients: Vec<_> = (0..clients).map(|n| scope.spawn(move || client(n))).collect();
-        clients.into_iter().try_for_each(|client| client.join().expect("clients do not panic"))
+        // One client's failure can cause those of others, so the error has them all.
+        let ends = clients.into_iter().map(|client| client.join().expect("clients do not panic"));
+        let errors = Vec::from_iter(ends.filter_map(|end| Some(format!("{:#}", end.err()?))));
+        ensure!(errors.is_empty(), "{}", errors.join("\n"));
+        Ok(())
     })
 }
 
@@ -183,20 +187,18 @@ fn lock(_: &Stage, agent: &MingleAgent, number: usize) -> Result<()> {
     agent.call("DELETE", &path, &Value::Null).map(drop)
 }
 
-/// Runs a job, and takes its lock away. The council remembers each name, so there are few.
+/// Runs a job, and takes its lock away. The council remembers each name, so there are few. The period is
+/// short, so that many runs begin in a later slot than they asked for.
 fn job(agent: &MingleAgent, number: usize) -> Result<()> {
-    let name = format!("hourly-{}", number % 4);
-    let job: Value =
-        serde_json::from_str(&agent.text(&format!("/v1/council/jobs/{name}?period=1h"))?)?;
+    let name = format!("report-{}", number % 4);
+    let mut job: Value =
+        serde_json::from_str(&agent.text(&format!("/v1/council/jobs/{name}?period=1s"))?)?;
     let lock = format!("/v1/council/locks/{name}");
     let lease: Value = serde_json::from_str(&agent.call("POST", &lock, &json!({}))?)?;
     let path = format!("/v1/leases/{}", lease["ticket"].as_str().context("there is no ticket")?);
     for succeeded in [None, Some(false)] {
-        agent.call(
-            "POST",
-            &format!("{path}/run"),
-            &json!({ "slot": job["slot"], "succeeded": succeeded }),
-        )?;
+        let report = json!({ "slot": job["slot"], "succeeded": succeeded });
+        job = serde_json::from_str(&agent.call("POST", &format!("{path}/run"), &report)?)?;
     }
     agent.call("DELETE", &lock, &Value::Null)?;
     agent.call("DELETE", &path, &Value::Null).map(drop)

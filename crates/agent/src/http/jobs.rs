@@ -43,7 +43,8 @@ pub(super) async fn inquire(
 /// Reports the beginning or the end of a job's run.
 ///
 /// Send it without `succeeded` when you have the lock, and skip the job if the answer has `done`. Send the
-/// result before you release the lock. Both can be repeated. Fails with 410 if the lease is lost.
+/// result before you release the lock, with the slot of that answer, which can be a later one. Both can be
+/// repeated. Fails with 410 if the lease is lost.
 #[utoipa::path(
     post,
     path = "/v1/leases/{ticket}/run",
