@@ -17,6 +17,7 @@ use crate::interrupt;
 use crate::peers::{
     Key, MingleAgent, MingleOptions, Peers, Profile, SerfAgent, SerfOptions, SerfVersion,
 };
+use crate::poll::{Attempt, wait_until};
 use crate::view::{Expectation, View as _, wait_until_views_agree};
 
 /// Each counted event adds its payload to a file of the member.
@@ -83,7 +84,11 @@ pub(super) fn soak(time: Duration) -> Result<Record> {
             record.measure(agent, &machines.files_of(agent.name()), start.elapsed())?;
         }
     }
-    let checked = ["a", "b", "s"].iter().try_for_each(|it| check_events(folder.path(), it, number));
+    // The last events may still wait for a handler, or for the next push/pull.
+    let checked = ["a", "b", "s"].iter().try_for_each(|member| {
+        let what = format!("{member} to run each event once");
+        wait_until(&what, PATIENCE, || check_events(folder.path(), member, number))
+    });
     if let Err(error) = checked {
         record.report("with serf").iter().for_each(|problem| println!("  {problem}"));
         return Err(error.context(format!("see the logs in {}", folder.keep().display())));
@@ -97,7 +102,7 @@ fn text(operation: &str, number: usize) -> String {
 }
 
 /// Checks that a member has run the counted events of so many turns, once each.
-fn check_events(folder: &Path, member: &str, turns: usize) -> Result<()> {
+fn check_events(folder: &Path, member: &str, turns: usize) -> Result<Attempt<()>> {
     let mut runs = BTreeMap::new();
     for (operation, _) in &OPERATIONS[..2] {
         runs.extend((0..turns).map(|number| (text(operation, number), 0)));
@@ -106,8 +111,7 @@ fn check_events(folder: &Path, member: &str, turns: usize) -> Result<()> {
         *runs.entry(line.to_owned()).or_default() += 1;
     }
     runs.retain(|_, count| *count != 1);
-    ensure!(runs.is_empty(), "{member} has not run these events once: {runs:?}");
-    Ok(())
+    Ok(if runs.is_empty() { Attempt::Done(()) } else { Attempt::NotYet(format!("{runs:?}")) })
 }
 
 struct Machines(Context);
