@@ -38,6 +38,11 @@ pub(crate) use self::{
     supervisor::supervise,
 };
 
+/// Returns a runtime for a program that only looks after a command.
+pub(crate) fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
+    tokio::runtime::Builder::new_current_thread().enable_all().build()
+}
+
 /// A command, and the rules for ending it.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Spec {

@@ -29,8 +29,7 @@ pub(crate) fn supervise(line: &[OsString]) -> Option<ExitCode> {
         return None;
     }
     let _ = std::fs::write("/proc/self/comm", NAME);
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let Err(error) = runtime.and_then(|runtime| runtime.block_on(serve(address))) else {
+    let Err(error) = super::runtime().and_then(|runtime| runtime.block_on(serve(address))) else {
         return Some(ExitCode::SUCCESS);
     };
     let _ = writeln!(io::stderr(), "error: the supervisor of a command can't start: {error}");

@@ -422,7 +422,8 @@ fn a_watcher_of_an_election_reconnects_and_reports_the_gap() {
     agent.kill();
     assert!(watcher.line().starts_with("unknown: "));
     let _agent = Agent::start("a", &flags);
-    assert!(watcher.line().starts_with('('));
+    let gap = std::iter::repeat_with(|| watcher.line()).find(|it| !it.starts_with("unknown: "));
+    assert!(gap.unwrap().starts_with('('));
     while watcher.line() != "no leader" {}
 }
 

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use super::Client;
 use super::streams::Events;
-use crate::api::council::HolderState;
 use crate::api::{GapEvent, StreamEvent};
 use crate::exit::Failure;
 use crate::output::{self, Reader};
@@ -19,8 +18,8 @@ pub(crate) struct Follow {
     state: State,
     /// `true` once a stream has been open, so that the next one begins with a gap.
     has_connected: bool,
-    /// `true` if this stream has reported the holder of a lock or an election, which an outage makes unknown.
-    knows_holder: bool,
+    /// The outage that [`Follow::news`] has returned last, until an event comes.
+    outage: Option<String>,
 }
 
 enum State {
@@ -36,6 +35,19 @@ pub(crate) enum Step {
     Outage(Failure),
 }
 
+impl Step {
+    fn event_or_warn(self) -> Option<StreamEvent> {
+        match self {
+            Self::Event(event) => Some(event),
+            Self::Outage(why) => {
+                let sentence = secrets::hide(why.sentence());
+                let _ = writeln!(std::io::stderr(), "warning: {sentence}; reconnecting");
+                None
+            }
+        }
+    }
+}
+
 /// The pause before each further attempt to connect.
 const RETRY: Duration = Duration::from_millis(500);
 
@@ -48,7 +60,7 @@ impl Client {
     /// Follows the events of a path. The first step connects.
     pub(crate) fn follow(&self, path: &str) -> Follow {
         let (client, path) = (self.clone(), path.to_owned());
-        Follow { client, path, state: State::New, has_connected: false, knows_holder: false }
+        Follow { client, path, state: State::New, has_connected: false, outage: None }
     }
 
     /// Prints the text for each event of a path, until they end or stdout is closed.
@@ -57,9 +69,18 @@ impl Client {
         path: &str,
         mut text: impl FnMut(StreamEvent) -> Option<String>,
     ) -> Result<(), Failure> {
+        self.print_steps(path, |step| step.event_or_warn().and_then(&mut text))
+    }
+
+    /// Prints like [`Client::print_events`], and leaves outages to `text` too.
+    pub(crate) fn print_steps(
+        &self,
+        path: &str,
+        mut text: impl FnMut(Step) -> Option<String>,
+    ) -> Result<(), Failure> {
         let mut steps = self.follow(path);
-        while let Some(event) = steps.wait()? {
-            if let Some(text) = text(event)
+        while let Some(step) = steps.news()? {
+            if let Some(text) = text(step)
                 && output::write(&text)? == Reader::Gone
             {
                 break;
@@ -93,25 +114,26 @@ impl Follow {
     /// Waits for the next event, and warns of outages on stderr. Returns `None` at the end, and if
     /// stdout is closed.
     pub(crate) fn wait(&mut self) -> Result<Option<StreamEvent>, Failure> {
-        let mut warned = None;
+        while let Some(step) = self.news()? {
+            if let Some(event) = step.event_or_warn() {
+                return Ok(Some(event));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the next step that does not repeat an outage.
+    fn news(&mut self) -> Result<Option<Step>, Failure> {
         // There is about one step a second, so this soon notices a closed pipe.
         while let Some(step) = self.next().filter(|_| output::reader() == Reader::There) {
-            match step? {
-                Step::Event(event) => {
-                    self.knows_holder |= matches!(event, StreamEvent::Holder(_));
-                    return Ok(Some(event));
-                }
-                Step::Outage(why) if std::mem::take(&mut self.knows_holder) => {
-                    let error = Some(secrets::hide(why.sentence()).into_owned());
-                    let unknown = HolderState { holder: None, error, code: None };
-                    return Ok(Some(StreamEvent::Holder(Box::new(unknown))));
-                }
-                Step::Outage(why) if warned.as_ref() == Some(&why) => {}
-                Step::Outage(why) => {
-                    let sentence = secrets::hide(why.sentence()).into_owned();
-                    let _ = writeln!(std::io::stderr(), "warning: {sentence}; reconnecting");
-                    warned = Some(why);
-                }
+            let step = step?;
+            let outage = match &step {
+                Step::Event(_) => None,
+                Step::Outage(why) => Some(why.sentence().to_owned()),
+            };
+            if outage.is_none() || outage != self.outage {
+                self.outage = outage;
+                return Ok(Some(step));
             }
         }
         Ok(None)

@@ -11,10 +11,11 @@ use self::lease::Lease;
 use crate::api::StreamEvent;
 use crate::api::council::{HolderState, HolderView};
 use crate::commands::TIMEOUT;
-use crate::commands::client::{Client, encode, gap_json, gap_line};
+use crate::commands::client::{Client, Step, encode, gap_json, gap_line};
 use crate::exit::Failure;
 use crate::output::{self, cell, printable};
-use crate::process::{End, Event, Job, Mode, Signals, Spec, script};
+use crate::process::{End, Event, Job, Mode, Signals, Spec, runtime, script};
+use crate::secrets;
 use crate::settings::council::{ElectArgs, LeaseArgs, LockArgs};
 
 // The exit codes are from sysexits.h, which programs rarely use for themselves.
@@ -41,14 +42,21 @@ pub(crate) fn elect(args: &ElectArgs) -> Result<ExitCode, Failure> {
     let among = among.as_ref().map(|tag| format!("among={}&", encode(tag))).unwrap_or_default();
     let path = format!("/v1/council/elections/{}?{among}", encode(&lease.name));
     if *watch {
-        let text = |event| match event {
-            StreamEvent::Holder(state) if of.json => Some(output::json_line(&state)),
-            StreamEvent::Holder(state) => Some(leader(*state)),
-            StreamEvent::Gap(gap) => Some(if of.json { gap_json(gap) } else { gap_line(gap) }),
-            _ => None,
+        let line = |state| if of.json { output::json_line(&state) } else { leader(state) };
+        let text = |step| match step {
+            Step::Event(StreamEvent::Holder(state)) => Some(line(*state)),
+            Step::Event(StreamEvent::Gap(gap)) => {
+                Some(if of.json { gap_json(gap) } else { gap_line(gap) })
+            }
+            Step::Event(_) => None,
+            // A reader must not go on believing the last leader.
+            Step::Outage(why) => {
+                let error = Some(secrets::hide(why.sentence()).into_owned());
+                Some(line(HolderState { holder: None, error, code: None }))
+            }
         };
         let client = Client::new(&of.agent, TIMEOUT)?.reconnecting(reconnect);
-        client.print_events(&format!("{path}watch=true"), text)?;
+        client.print_steps(&format!("{path}watch=true"), text)?;
         return Ok(ExitCode::SUCCESS);
     }
     let mut lease = Lease::acquire(&of.agent, &path, lease)?;
@@ -91,9 +99,8 @@ fn hold(
     news: &str,
     conclude: impl FnOnce(&Lease, &Result<ExitCode, Failure>),
 ) -> Result<ExitCode, Failure> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime =
-        runtime.map_err(|it| Failure::Failed(format!("can't start the runtime: {it}")))?;
+        runtime().map_err(|it| Failure::Failed(format!("can't start the runtime: {it}")))?;
     let result = runtime.block_on(async {
         let mut signals = Signals::listen()
             .map_err(|error| Failure::Failed(format!("can't listen for signals: {error}")))?;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::sync::{Mutex, MutexGuard, Notify};
 
 use crate::output::{self, escape};
-use crate::process::{Deadline, End, Event, GRACE, Job, Mode, Spec, Status};
+use crate::process::{Deadline, End, Event, GRACE, Job, Mode, Spec, Status, runtime};
 
 pub(super) struct Reloader(Arc<Shared>);
 
@@ -75,8 +75,4 @@ impl Reloader {
             }
         }
     }
-}
-
-fn runtime() -> io::Result<tokio::runtime::Runtime> {
-    tokio::runtime::Builder::new_current_thread().enable_all().build()
 }
