@@ -1,6 +1,6 @@
 //! The stores of a running agent.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::iter;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,34 +17,47 @@ use crate::error::{Code, Error};
 use crate::exit::Failure;
 use crate::settings::stores::{DEFAULT_STORE, StoreArgs};
 
-/// The open stores, by name.
+/// The stores of an agent.
 #[derive(Clone, Default)]
-pub(crate) struct Stores(pub(crate) BTreeMap<String, Store>);
+pub(crate) struct Stores {
+    open: BTreeMap<String, Store>,
+    /// The names of those whose file had writes at the start.
+    restored: BTreeSet<String>,
+}
 
 impl Stores {
     pub(crate) async fn open(cluster: &Cluster, args: &StoreArgs) -> Result<Self, Failure> {
         let limit = usize::try_from(args.store_size).unwrap_or(usize::MAX);
-        let mut stores = BTreeMap::new();
+        let mut stores = Self::default();
         for name in args.store.iter().map(String::as_str).chain([DEFAULT_STORE]) {
             match Store::open_with_limit(cluster, name, limit).await {
                 Ok(store) => {
-                    tokio::spawn(report_outdated_file(
-                        name.to_owned(),
-                        store.status().writes,
-                        store.clone(),
-                    ));
-                    stores.insert(name.to_owned(), store);
+                    let (name, status) = (name.to_owned(), store.status());
+                    if status.file.is_some() && status.writes > 0 {
+                        tokio::spawn(report_outdated_file(
+                            name.clone(),
+                            status.writes,
+                            store.clone(),
+                        ));
+                        stores.restored.insert(name.clone());
+                    }
+                    stores.open.insert(name, store);
                 }
                 Err(OpenError::AlreadyOpen { .. }) => {}
                 Err(error) => return Err(error.into()),
             }
         }
-        Ok(Self(stores))
+        Ok(stores)
+    }
+
+    /// Takes a new store as the default one.
+    pub(crate) fn only(store: Store) -> Self {
+        Self { open: [(DEFAULT_STORE.to_owned(), store)].into(), ..Self::default() }
     }
 
     pub(crate) fn get(&self, name: &str) -> Result<Store, Error> {
-        self.0.get(name).cloned().ok_or_else(|| {
-            let open = self.0.keys();
+        self.open.get(name).cloned().ok_or_else(|| {
+            let open = self.open.keys();
             let detail = format!(
                 "this agent has no store {name:?}, only {open:?}; start it with --store NAME"
             );
@@ -52,9 +65,22 @@ impl Stores {
         })
     }
 
+    /// Fails until a store has the entries from its file or from its peers.
+    pub(crate) async fn check_loaded(
+        &self,
+        name: &str,
+        cluster: &Cluster,
+        catalogue: &Catalogue,
+    ) -> Result<(), Error> {
+        if self.restored.contains(name) {
+            return Ok(());
+        }
+        check_synced(&self.get(name)?, cluster, catalogue).await
+    }
+
     /// Returns `true` if a store serves old data because of its limit.
     pub(crate) fn is_behind(&self) -> bool {
-        self.0.values().any(|store| store.status().is_behind)
+        self.open.values().any(|store| store.status().is_behind)
     }
 
     pub(crate) fn views(&self) -> Vec<StoreView> {
@@ -70,14 +96,13 @@ impl Stores {
                 saved: status.file.is_some(),
             }
         };
-        self.0.iter().map(view).collect()
+        self.open.iter().map(view).collect()
     }
 }
 
 /// Logs that peers have overruled a file with so many writes, because that undoes the restore of a backup.
 async fn report_outdated_file(name: String, saved: u64, store: Store) {
-    if saved > 0
-        && store.caught_up().await
+    if store.caught_up().await
         && let writes @ 1.. = store.status().writes.saturating_sub(saved)
     {
         info!(
@@ -107,54 +132,35 @@ pub(crate) async fn check_synced(
     Err(Error::new(Code::StoreBehind, "the agent still pulls the entries of its peers; try again"))
 }
 
-/// Fails until a store has the entries from its file or from its peers.
-pub(crate) async fn check_loaded(
-    store: &Store,
-    cluster: &Cluster,
-    catalogue: &Catalogue,
-) -> Result<(), Error> {
-    let status = store.status();
-    if status.file.is_some() && status.writes > 0 {
-        Ok(())
-    } else {
-        check_synced(store, cluster, catalogue).await
-    }
-}
-
 /// Checks all entries, and then writes those that differ from the store. With `held_by` `None`, it only checks.
 pub(crate) async fn put_all(
     store: &Store,
     entries: Vec<NewEntry>,
     held_by: Option<usize>,
 ) -> Result<BatchAnswer, Error> {
-    let (mut answer, mut writes) = (BatchAnswer::default(), Vec::new());
+    let (mut answer, mut writes) = (BatchAnswer::default(), Vec::with_capacity(entries.len()));
+    // The keys of the store that came earlier in this batch.
     let mut earlier = HashSet::new();
     for NewEntry { key, value, ttl_ms } in entries {
-        let value = value
-            .bytes()
-            .ok_or_else(|| Error::invalid(format!("the value of {key:?} is not base64")))?;
-        let mut write = store.put(&key, value.clone());
+        let invalid = || Error::invalid(format!("the value of {key:?} is not base64"));
+        let value = value.into_bytes().ok_or_else(invalid)?;
+        if let Some(old) = store.get(&key) {
+            let is_first = earlier.insert(old.key);
+            if is_first && old.value == value && old.ttl.is_none() && ttl_ms.is_none() {
+                answer.unchanged += 1;
+                continue;
+            }
+            answer.replaced += 1;
+            answer.growth_bytes += value.len().saturating_sub(old.value.len());
+        } else {
+            answer.added += 1;
+            answer.growth_bytes += Item::OVERHEAD + key.len() + value.len();
+        }
+        let mut write = store.put(key, value);
         if let Some(ms) = ttl_ms {
             write = write.ttl(Duration::from_millis(ms));
         }
         write.check()?;
-        let (old, is_first) = (store.get(&key), earlier.insert(key.clone()));
-        match old {
-            Some(old)
-                if is_first && old.value == value && old.ttl.is_none() && ttl_ms.is_none() =>
-            {
-                answer.unchanged += 1;
-                continue;
-            }
-            Some(old) => {
-                answer.replaced += 1;
-                answer.growth_bytes += value.len().saturating_sub(old.value.len());
-            }
-            None => {
-                answer.added += 1;
-                answer.growth_bytes += Item::OVERHEAD + key.len() + value.len();
-            }
-        }
         writes.push(write);
     }
     if let Some(held_by) = held_by {

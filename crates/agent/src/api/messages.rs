@@ -48,9 +48,9 @@ impl Payload {
     }
 
     /// Returns the bytes, or `None` if the base64 is invalid.
-    pub(crate) fn bytes(&self) -> Option<Vec<u8>> {
+    pub(crate) fn into_bytes(self) -> Option<Vec<u8>> {
         match self {
-            Self::Text(text) => Some(text.clone().into_bytes()),
+            Self::Text(text) => Some(text.into_bytes()),
             Self::Bytes(Base64 { base64 }) => STANDARD.decode(base64).ok(),
         }
     }
@@ -228,10 +228,10 @@ mod tests {
         for (bytes, json) in table {
             let payload = Payload::new(bytes);
             assert_eq!(serde_json::to_string(&payload).unwrap(), json);
-            assert_eq!(serde_json::from_str::<Payload>(json).unwrap().bytes().unwrap(), bytes);
-            assert_eq!(Payload::encoded(bytes).bytes().unwrap(), bytes);
+            assert_eq!(serde_json::from_str::<Payload>(json).unwrap().into_bytes().unwrap(), bytes);
+            assert_eq!(Payload::encoded(bytes).into_bytes().unwrap(), bytes);
         }
         let invalid = Payload::Bytes(Base64 { base64: "?".to_owned() });
-        assert_eq!(invalid.bytes(), None);
+        assert_eq!(invalid.into_bytes(), None);
     }
 }

@@ -123,7 +123,7 @@ fn result(answered: usize, unheard: usize, failed: usize) -> Result<(), Failure>
 fn answer_text(answer: &AnswerView) -> String {
     let AnswerView { member, payload, dropped_bytes, error, .. } = answer;
     let name = escape(member);
-    let bytes = payload.bytes().unwrap_or_default();
+    let bytes = payload.clone().into_bytes().unwrap_or_default();
     let text = String::from_utf8_lossy(&bytes);
     // Tabs are safe on a terminal, and common in the output of commands.
     let clean = |line: &str| line.split('\t').map(printable).collect::<Vec<_>>().join("\t");

@@ -177,7 +177,7 @@ async fn start(
     let store = Store::open(&cluster, DEFAULT_STORE).await?;
     let council = Council::join(&cluster).await?;
     let agent = Arc::new(Agent {
-        stores: Stores([(DEFAULT_STORE.to_owned(), store.clone())].into()),
+        stores: Stores::only(store.clone()),
         ..Agent::new(cluster.clone(), council, http.clone(), Profile::Local, Security::Loopback)
     });
     let server = Server::start(listener, ports, Arc::clone(&agent));

@@ -337,10 +337,11 @@ pub(super) async fn watch_store(
     query: Pairs,
     headers: HeaderMap,
 ) -> Result<Response, Error> {
+    let name = named(name)?;
     let (store, [prefix, loaded]) =
-        (agent.stores.get(&named(name)?)?, parameters::read(query, ["prefix", "loaded"])?);
+        (agent.stores.get(&name)?, parameters::read(query, ["prefix", "loaded"])?);
     if parameters::flag("loaded", loaded.as_deref())? {
-        stores::check_loaded(&store, &agent.cluster, &agent.catalogue).await?;
+        agent.stores.check_loaded(&name, &agent.cluster, &agent.catalogue).await?;
     }
     let changes = store.follow(prefix.unwrap_or_default()).map(text_of);
     events::follow(&agent, &headers, &event("gap", None, None), changes)

@@ -176,17 +176,20 @@ fn members_and_services_can_be_listed_with_a_template() {
 
 #[test]
 fn an_agent_that_has_not_met_its_cluster_gives_no_empty_export_or_mirror() {
-    let (folder, lonely) = (
-        tempfile::tempdir().unwrap(),
-        Agent::start("a", &["--retry-join", &free()[0].to_string()]),
-    );
-    let place = folder.path().join("new").to_str().unwrap().to_owned();
-    for words in [&["kv", "export", &place][..], &["kv", "mirror", "", &place, "--once"]] {
+    let (folder, seed) = (tempfile::tempdir().unwrap(), free()[0].to_string());
+    let [place, state] = ["new", "state"].map(|it| folder.path().join(it).display().to_string());
+    let start = || Agent::start("a", &["--retry-join", &seed, "--state", &state]);
+    let (mut lonely, mirror) = (start(), ["kv", "mirror", "", &place, "--once"]);
+    // A write of its own does not make it complete.
+    lonely.ask(&["kv", "put", "colour", "blue", "--held-by", "1"]);
+    for words in [&["kv", "export", &place][..], &mirror] {
         assert!(
             run_refused(&[words, &["--http", &lonely.http]].concat(), 1)
                 .contains("has answered yet")
         );
     }
+    lonely.kill();
+    assert_eq!(start().ask(&mirror), "the folder now has 1 file\n");
 }
 
 #[test]

@@ -9,7 +9,6 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::input::Occasion;
 use super::runner::Runner;
-use crate::agent::stores::check_loaded;
 use crate::settings::bursts::{LONGEST_BURST, QUIET, RETRY};
 use crate::settings::handlers::Subject;
 use crate::settings::stores::DEFAULT_STORE;
@@ -37,11 +36,12 @@ pub(super) async fn run(runner: Arc<Runner>, subject: Subject, generation: watch
             follow(&runner, Box::pin(changes), read, generation).await;
         }
         Subject::Keys(prefix) => {
-            let Ok(store) = &runner.handlers.stores.get(DEFAULT_STORE) else { return };
+            let stores = &runner.handlers.stores;
+            let Ok(store) = &stores.get(DEFAULT_STORE) else { return };
             let loaded = &tokio::sync::OnceCell::new();
             let read = || async {
                 while loaded
-                    .get_or_try_init(|| check_loaded(store, cluster, catalogue))
+                    .get_or_try_init(|| stores.check_loaded(DEFAULT_STORE, cluster, catalogue))
                     .await
                     .is_err()
                 {

@@ -46,7 +46,7 @@ impl Messages {
 }
 
 pub(super) fn bytes(payload: &Payload) -> Result<Vec<u8>, Error> {
-    payload.bytes().ok_or_else(|| {
+    payload.clone().into_bytes().ok_or_else(|| {
         Error::invalid("the payload is not valid base64; send text, or {\"base64\": \"AP8=\"}")
     })
 }

@@ -183,7 +183,7 @@ impl<F: FnMut(Entry) -> Result<(), String>> Archive<'_, F> {
         value: Option<Payload>,
         expires: Option<&str>,
     ) -> Result<(), E> {
-        let value = value.and_then(|it| it.bytes());
+        let value = value.and_then(Payload::into_bytes);
         let value = value.ok_or_else(|| {
             E::custom("an entry needs a value, as text or as valid base64; correct it")
         })?;

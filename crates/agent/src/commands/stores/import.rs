@@ -19,7 +19,7 @@ use crate::settings::size;
 use crate::settings::stores::{ImportArgs, WriteArgs};
 
 /// The bytes from which a batch is full. The largest entry still fits after them.
-const BATCH: usize = MAX_BATCH / 8;
+const BATCH: usize = MAX_BATCH / 4;
 
 #[derive(Default, Serialize)]
 struct Summary {
@@ -128,7 +128,7 @@ impl Batches {
         self.bytes += Item::OVERHEAD + key.len() + value.len();
         // Text is faster, but its escapes can take six times the room.
         let value =
-            if value.len() < BATCH / 2 { Payload::new(value) } else { Payload::encoded(value) };
+            if value.len() < BATCH / 4 { Payload::new(value) } else { Payload::encoded(value) };
         self.open.extend(if self.open.is_empty() { &br#"{"entries":["#[..] } else { b"," });
         serde_json::to_writer(&mut self.open, &NewEntry { key, value, ttl_ms })?;
         if self.open.len() >= BATCH { self.close() } else { Ok(()) }
@@ -138,7 +138,7 @@ impl Batches {
         if !self.open.is_empty() {
             self.open.extend(b"]}\n");
         }
-        self.file.write_all(&std::mem::take(&mut self.open))
+        self.file.write_all(&self.open).map(|()| self.open.clear())
     }
 }
 

@@ -133,7 +133,7 @@ impl Mirror<'_> {
         };
         match (change.as_str(), entry) {
             ("put", Some(entry)) => {
-                self.entries.insert(entry.key, entry.value.bytes().unwrap_or_default());
+                self.entries.insert(entry.key, entry.value.into_bytes().unwrap_or_default());
             }
             ("removed" | "expired", Some(entry)) => drop(self.entries.remove(&entry.key)),
             ("gap", _) => (self.entries, self.is_ready) = (BTreeMap::new(), false),

@@ -75,7 +75,7 @@ fn get(key: &str, of: &KvArgs) -> Result<(), Failure> {
     if of.json {
         return output::print(&output::json(&entry));
     }
-    let bytes = entry.value.bytes().ok_or_else(|| client.not_an_agent())?;
+    let bytes = entry.value.into_bytes().ok_or_else(|| client.not_an_agent())?;
     if !io::stdout().is_terminal() {
         return output::write(&bytes).map(drop);
     }
@@ -166,7 +166,7 @@ fn preview(entry: &EntryView) -> String {
         Payload::Text(text) => {
             output::without_end(&cell(&text.chars().take(COLUMNS + 1).collect::<String>()), COLUMNS)
         }
-        bytes => format!("({} bytes)", bytes.bytes().unwrap_or_default().len()),
+        bytes => format!("({} bytes)", bytes.clone().into_bytes().unwrap_or_default().len()),
     }
 }
 
