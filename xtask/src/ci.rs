@@ -128,7 +128,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     let (beside, steps): (Vec<_>, Vec<_>) =
         steps.into_iter().partition(|step| MEANWHILE.contains(&step.name));
     // apt refuses to run twice at once.
-    tools::install(&[bench::guard::VALGRIND, separate::PROTOC]);
+    tools::install(&[&[bench::guard::VALGRIND][..], &separate::PROTOC].concat());
     let meanwhile = Meanwhile::start(beside.iter().map(|step| alone(step)).collect());
     let mut report = Report::default();
     let result = perform(&steps, &beside, &meanwhile, &mut report);

@@ -10,8 +10,11 @@ const LINTED: [&str; 2] = ["bench/data", "bench/nats"];
 /// The packages that need a nightly toolchain, or that contain only other systems.
 const OTHERS: [&str; 2] = ["bench/peers/rust", "fuzz"];
 
-/// The program that the client of etcd needs to compile, and its Debian package.
-pub(crate) const PROTOC: (&str, &str) = ("protoc", "protobuf-compiler");
+/// What the client of etcd needs to compile. Debian packages the standard types separately.
+pub(crate) const PROTOC: [(&str, &str); 2] = [
+    ("protoc", "protobuf-compiler"),
+    ("/usr/include/google/protobuf/descriptor.proto", "libprotobuf-dev"),
+];
 
 /// Checks all lock files, and runs rustfmt and Clippy on the benchmarks.
 ///
@@ -25,7 +28,7 @@ pub(crate) fn lint() -> Result<()> {
             cargo(["update", "--quiet", "--workspace", "--locked", &manifest(package)]);
         shell(&mut update).with_context(|| format!("{package}/Cargo.lock is out of date"))?;
     }
-    tools::install(&[PROTOC]);
+    tools::install(&PROTOC);
     for package in LINTED {
         shell(&mut cargo(["fmt", "--check", &manifest(package)]))?;
         let mut clippy = cargo(["clippy", "--quiet", "--all-targets", &manifest(package)]);

@@ -11,8 +11,9 @@ use crate::shell::{cargo, output, root, run as shell};
 /// The programs that create networks and drop packets in them.
 pub(crate) const NETWORK: [(&str, &str); 2] = [("ip", "iproute2"), ("nft", "nftables")];
 
-/// Installs missing programs. `tools` has pairs of a program and the Debian package that contains
-/// it. A failure is only printed, because the caller checks which programs are available.
+/// Installs missing programs. `tools` has pairs of a program, or the absolute path of a file, and
+/// the Debian package that contains it. A failure is only printed, because the caller checks which
+/// programs are available.
 pub(crate) fn install(tools: &[(&str, &str)]) {
     let missing = tools.iter().filter(|(tool, _)| !is_installed(tool));
     let packages: Vec<_> = missing.map(|(_, package)| *package).collect();
