@@ -18,6 +18,7 @@ use crate::output;
 pub(super) const VERSION: u64 = 1;
 /// The most bytes of JSON for an entry. One byte of a value can take six.
 const MAX_ENTRY: usize = 8 * MAX_VALUE;
+const BUFFER: usize = 64 << 10;
 const FORMATS: &str =
     "use the output of \"mingle kv export\", \"consul kv export\" or \"etcdctl get -w json\"";
 
@@ -55,28 +56,28 @@ pub(super) fn read(
     take: impl FnMut(Entry) -> Result<(), String>,
 ) -> Result<(), String> {
     let since_entry = Cell::new(0);
-    let mut input =
-        BufReader::with_capacity(64 << 10, Limited { input, since_entry: &since_entry });
+    let mut input = BufReader::with_capacity(BUFFER, Limited { input, since_entry: &since_entry });
     skip_mark(&mut input)?;
     let mut archive = Archive { take, wanted, since_entry: &since_entry, open: None };
-    let (mut json, mut is_empty) = (serde_json::Deserializer::from_reader(input), true);
+    // Slices are parsed several times faster than streams, so lines come first while each is a value.
+    let (mut line, mut lines) = (Vec::new(), 0);
+    loop {
+        let read = (&mut input).take(BUFFER as u64).read_until(b'\n', &mut line);
+        read.map_err(|error| format!("line {}: {}", lines + 1, output::reason(&error)))?;
+        if !line.ends_with(b"\n") || serde_json::from_slice::<IgnoredAny>(&line).is_err() {
+            break;
+        }
+        let read = serde_json::Deserializer::from_slice(&line).deserialize_any(&mut archive);
+        read.map_err(|error| explain(&error, lines))?;
+        line.clear();
+        lines += 1;
+    }
+    let rest = BufReader::with_capacity(BUFFER, line.as_slice().chain(input));
+    let (mut json, mut is_empty) = (serde_json::Deserializer::from_reader(rest), lines == 0);
     // `end` only looks at the next byte that is not white space.
     while let Err(more) = json.end() {
         let read = if more.is_io() { Err(more) } else { json.deserialize_any(&mut archive) };
-        read.map_err(|error| match error {
-            _ if error.is_eof() => {
-                format!("it ends within line {}, so it was cut off; export it again", error.line())
-            }
-            _ if error.is_syntax() => format!("it is not JSON: {error}; {FORMATS}"),
-            _ => {
-                // The place comes first, because the sentence ends with a remedy.
-                let (text, line) = (error.to_string(), error.line());
-                format!(
-                    "line {line}: {}",
-                    text.rsplit_once(" at line ").map_or(&*text, |(it, _)| it)
-                )
-            }
-        })?;
+        read.map_err(|error| explain(&error, lines))?;
         is_empty = false;
     }
     match archive.open {
@@ -85,6 +86,20 @@ pub(super) fn read(
             "it lacks its last line after {count} entries, so it was cut off; export it again"
         )),
         None => Ok(()),
+    }
+}
+
+/// Describes an error of a parser that began after `skipped` lines.
+fn explain(error: &serde_json::Error, skipped: usize) -> String {
+    let (text, line) = (error.to_string(), skipped + error.line());
+    // The place comes first, because the sentence ends with a remedy.
+    let text = text.rsplit_once(" at line ").map_or(&*text, |(it, _)| it);
+    if error.is_eof() {
+        format!("it ends within line {line}, so it was cut off; export it again")
+    } else if error.is_syntax() {
+        format!("it is not JSON: {text} at line {line} column {}; {FORMATS}", error.column())
+    } else {
+        format!("line {line}: {text}")
     }
 }
 
@@ -425,6 +440,28 @@ mod tests {
             "2030-01-31T12:00:00+01:60",
         ] {
             assert_eq!(parse_time(text), None, "{text}");
+        }
+    }
+
+    #[test]
+    fn the_layout_changes_neither_the_entries_nor_the_line_of_an_error() {
+        let entry = r#"{"key": "a", "value": "1"}"#;
+        let long = format!("{}{entry}", " ".repeat(2 * BUFFER));
+        for (middle, count) in [
+            (format!("{entry}\n{entry}"), 4),
+            (format!("\n{entry}"), 3),
+            (format!("{entry}{entry}\n"), 4),
+            (entry.replace(',', ",\n"), 3),
+            (format!("{long}\n{entry}"), 4),
+        ] {
+            let with = |last: &[u8]| {
+                entries(&[format!("{entry}\n{middle}\n").as_bytes(), last, b"\n"].concat())
+            };
+            assert_eq!(with(entry.as_bytes()), Ok("a=1 ".repeat(count)));
+            for wrong in [&br#"{"key": "", "value": ""}"#[..], b"{\"key\": \"\xff\"}", b"a=1"] {
+                let error = with(wrong).unwrap_err();
+                assert!(error.contains("line 4"), "{error}");
+            }
         }
     }
 
