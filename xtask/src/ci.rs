@@ -48,7 +48,11 @@ const STEPS: [Step; 20] = [
             shell(clippy.args(SYSTEM_TESTS).args(["--", "-D", "warnings"]))
         },
     },
-    Step { name: "features", command: "cargo xtask features", work: features::check },
+    Step {
+        name: "features",
+        command: "cargo xtask features",
+        work: || features::check(&features::Options::default()),
+    },
     Step {
         name: "test",
         command: "MINGLE_TESTS=full cargo test --workspace",

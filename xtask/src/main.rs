@@ -62,8 +62,8 @@ enum Command {
     /// Use every feature of five agents in a loop, and fail if their memory, tasks, descriptors or
     /// files grow.
     Soak(soak::Options),
-    /// Check that each feature of the library and the agent compiles alone.
-    Features,
+    /// Check that each feature of the library compiles alone.
+    Features(features::Options),
     /// Send an agent thousands of valid and invalid requests, and compare the responses with its
     /// OpenAPI document.
     Api(api::Options),
@@ -129,7 +129,7 @@ fn perform(command: Command) -> Result<ExitCode> {
         Command::Chaos(options) => return chaos::run(&options),
         Command::Council(options) => return council::run(&options),
         Command::Soak(options) => soak::run(&options),
-        Command::Features => features::check(),
+        Command::Features(options) => features::check(&options),
         Command::Api(options) => api::run(&options),
         Command::Alerts(options) => alerts::run(&options),
         Command::Otel(options) => otel::run(&options),

@@ -30,7 +30,10 @@ pub(crate) struct Options {
 pub(crate) fn run(options: &Options) -> Result<()> {
     let mut soak = interop();
     let (command, agent) = if options.count {
-        ("count", agent::for_tests(&["count-allocations", "quic"])?)
+        // QUIC is a feature of the library, so most crates must be compiled again for it.
+        let quic = options.options.iter().any(|it| it.ends_with("quic")).then_some("quic");
+        let features: Vec<_> = ["count-allocations"].into_iter().chain(quic).collect();
+        ("count", agent::for_tests(&features)?)
     } else {
         agent::for_tests(&[])?;
         install_peers()?;
