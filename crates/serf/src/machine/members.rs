@@ -23,6 +23,11 @@ pub(super) const REPEAT_AFTER: Duration = Duration::from_secs(3);
 /// The lead of an intent over the clock. Agents advance the time of a member that has left with each
 /// push/pull between them, and ignore an intent that is not later.
 pub(super) const LEAD: u64 = 16;
+/// The lead of a leave intent about another member. The gossip of agents can miss this node, so its
+/// clock may be several leads behind the intents of that member.
+const FORCE_LEAD: u64 = 64 * LEAD;
+/// The same for a prune intent, which must also be later than a leave intent from another node.
+const PRUNE_LEAD: u64 = 2 * FORCE_LEAD;
 
 /// The intents about this node.
 #[derive(Clone, Copy, Debug, Default)]
@@ -181,7 +186,8 @@ impl Serf {
         if self.has_agents {
             // The clock of a mingle node begins at its incarnation.
             self.clock.witness(incarnation.into());
-            let time = self.leading_time();
+            let lead = if kind == IntentKind::Prune { PRUNE_LEAD } else { FORCE_LEAD };
+            let time = self.leading_time(lead);
             self.send(node, Intent { kind, time, node: name });
         }
     }
@@ -217,7 +223,7 @@ impl Serf {
             self.own.next_join =
                 std::mem::take(&mut self.own.repeats).then_some(now + REPEAT_AFTER);
             self.own.last_join = Some(now);
-            let time = self.leading_time();
+            let time = self.leading_time(LEAD);
             self.send(node, Intent { kind: IntentKind::Join, time, node: node.local().name() });
         }
         if let Some(leaving) = self.own.leaving.filter(|it| it.next.is_some_and(|due| due <= now)) {
@@ -236,8 +242,8 @@ impl Serf {
         Leaving { next: Some(now + node.config().gossip_interval), intents, ..leaving }
     }
 
-    fn leading_time(&mut self) -> u64 {
-        let time = self.clock.time() + LEAD;
+    fn leading_time(&mut self, lead: u64) -> u64 {
+        let time = self.clock.time() + lead;
         self.clock.witness(time);
         time
     }

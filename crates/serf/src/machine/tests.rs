@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use mingle_proto::{Command, Config, Input, Local, Member, RequestId};
 use mingle_wire::msgpack::Writer;
+use mingle_wire::native::Forget;
 use mingle_wire::{Delegate, Incarnation, Mark, Versions};
 
 use super::members::{LEAD, MIN_JOIN_INTERVAL, REPEAT_AFTER};
@@ -305,6 +306,35 @@ fn only_a_prune_intent_about_a_member_that_is_gone_makes_the_node_forget() {
         serf.receive(NOW, &node, &Intent { kind, time, node: name }.encode());
     }
     assert_eq!([serf.poll_pruned(), serf.poll_pruned()], [Some("d".into()), None]);
+}
+
+/// Agents ignore an intent that is not later than the last one, and their gossip can miss a node.
+#[test]
+fn a_removal_is_later_than_the_intents_that_the_node_has_missed() {
+    let members = [member("s", Mark::Plain), member("d", Mark::Mingle)];
+    let last_time = |serf: &mut Serf| {
+        let sent = drain(serf).pop().unwrap();
+        Message::decode(&sent.payload).unwrap().time().unwrap()
+    };
+    let (mut node, unaware, _) = cluster_of(&members);
+
+    let gone = Node::among(Config::lan(), local("d", Mark::Mingle), 0, NOW, &members[..1]).unwrap();
+    let mut serf = Serf::new(&gone, None, 0);
+    serf.merge(&state(unaware.times()[0]));
+    serf.leave(NOW, &gone);
+    let left = last_time(&mut serf);
+
+    kill(&mut node, &members[1]);
+    node.handle(NOW, Input::Command(Command::ForceLeave { request: RequestId(1), name: "d" }));
+    let mut serf = unaware.clone();
+    serf.force_leave(&node, "d");
+    let forced = last_time(&mut serf);
+
+    let mut serf = unaware;
+    let address = members[1].address().socket_addr();
+    serf.prune(&node, &Forget::new("d", members[1].incarnation, address));
+    let pruned = last_time(&mut serf);
+    assert!(left < forced && forced < pruned, "{left}, {forced}, {pruned}");
 }
 
 #[test]
