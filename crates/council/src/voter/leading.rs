@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use mingle_leases::{Command, Reply};
 use tokio::sync::{MutexGuard, mpsc, oneshot};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::Voter;
 use crate::Error;
@@ -26,8 +26,10 @@ pub(super) type Proposal = (Command, oneshot::Sender<Reply>);
 
 impl Voter {
     pub(crate) async fn lead(&self, node: &Arc<Node>, order: Order) -> Response {
+        let only_reads = !matches!(order, Order::Apply(_) | Order::Add(_) | Order::Remove(_));
         match order {
             _ if !self.leads() => Response::NotLeader,
+            _ if only_reads && !self.catch_up().await => Response::NotLeader,
             // Only a leader's own timers may end a lease.
             Order::Apply(Command::Expire(..)) => Response::NotLeader,
             Order::Apply(command) => {
@@ -46,6 +48,17 @@ impl Voter {
             Order::Add(name) => Box::pin(self.add(node, &name)).await.into(),
             Order::Remove(name) => Box::pin(self.remove(node, &name)).await.into(),
         }
+    }
+
+    /// Waits until this leader has applied an entry of its own term, and so all that earlier leaders have
+    /// decided. Returns `false` if that takes too long, or if it no longer leads.
+    async fn catch_up(&self) -> bool {
+        let mut metrics = self.raft.metrics();
+        let applied = metrics.wait_for(|now| {
+            now.last_applied.is_some_and(|entry| entry.leader_id.term == now.current_term)
+        });
+        let is_applied = timeout(SETTLING, applied).await.is_ok_and(|it| it.is_ok());
+        is_applied && self.leads()
     }
 
     async fn decide(&self, node: &Node, mut command: Command) -> Result<Response, Error> {

@@ -136,6 +136,31 @@ async fn leases_and_fences_survive_a_restart_of_everything() {
 }
 
 #[tokio::test]
+async fn the_first_status_of_a_new_leader_has_all_holders() {
+    let mut members = Members::founded().await;
+    for number in 0..200 {
+        let _ = members["d"].lock(number.to_string()).ttl(HOUR).await.unwrap().detach();
+    }
+    for name in VOTERS {
+        members.stop(name).await;
+    }
+    for name in VOTERS {
+        members.start(name).await;
+    }
+    let first = async {
+        // No pause, because the leader applies its log within milliseconds.
+        loop {
+            let status = members["a"].status().await?;
+            if status.leader.is_some() {
+                return Ok::<_, Error>(status);
+            }
+            tokio::task::yield_now().await;
+        }
+    };
+    assert_eq!(soon(first).await.unwrap().held.len(), 200);
+}
+
+#[tokio::test]
 async fn fifty_clients_see_no_error_while_all_voters_restart_in_turn() {
     let mut members = Members::founded().await;
     let (stop, done) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
