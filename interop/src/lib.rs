@@ -39,7 +39,7 @@ pub use peers::{
 };
 pub use poll::{Attempt, wait_until};
 pub use runner::{LogKeeping, RunOptions, Tally, run};
-pub use scenarios::{RELEASED, SCENARIOS, Scenario};
+pub use scenarios::{MOVES, RELEASED, SCENARIOS, Scenario};
 pub use soak::{CountOptions, SoakOptions, run_count, run_soak};
 pub use view::{
     Attributes, Expectation, Fate, MemberSeen, MemberState, View, wait_until_views_agree,

@@ -7,9 +7,9 @@ use std::process::ExitCode;
 use anyhow::Result;
 use clap::{Args, Parser, Subcommand};
 use mingle_interop::{
-    ChaosOptions, CouncilOptions, CountOptions, Length, LogKeeping, MemberOptions, Peers, RELEASED,
-    RunOptions, SCENARIOS, SoakOptions, Transport, crowds, install, install_released, run,
-    run_chaos, run_councils, run_count, run_member, run_soak, unmet_needs,
+    ChaosOptions, CouncilOptions, CountOptions, Length, LogKeeping, MOVES, MemberOptions, Peers,
+    RELEASED, RunOptions, SCENARIOS, SoakOptions, Transport, crowds, install, install_released,
+    run, run_chaos, run_councils, run_count, run_member, run_soak, unmet_needs,
 };
 
 /// Live tests against real Serf agents and real memberlist nodes.
@@ -112,14 +112,14 @@ fn perform(command: Command) -> Result<ExitCode> {
         Command::Run { filter, keep_logs, jobs, released } => {
             let logs = keep_logs.map_or(LogKeeping::Discard, LogKeeping::In);
             let peers = Peers::from_env();
-            let scenarios = if released {
+            let groups: &[_] = if released {
                 install_released(&peers)?;
-                RELEASED
+                &[RELEASED]
             } else {
                 peers.require_all()?;
-                SCENARIOS
+                &[SCENARIOS, MOVES]
             };
-            let tally = run(&peers, scenarios, &RunOptions { filter, logs, jobs })?;
+            let tally = run(&peers, groups, &RunOptions { filter, logs, jobs })?;
             return Ok(if tally.failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE });
         }
         Command::Chaos(_) | Command::Council(_) if !is_fit() => return Ok(ExitCode::from(2)),
@@ -168,7 +168,7 @@ fn build_crowds_and_show() -> Result<()> {
 }
 
 fn list() {
-    for scenario in SCENARIOS.iter().chain(RELEASED) {
+    for scenario in [SCENARIOS, MOVES, RELEASED].concat() {
         println!("{:24} {}", scenario.name, scenario.shows);
     }
 }

@@ -44,43 +44,41 @@ pub struct Tally {
     pub failed: usize,
 }
 
-/// Runs the selected scenarios. Prints one line for each as it ends, details of failures, and the
-/// totals.
+/// Runs the selected scenarios, one group after the other. Prints one line for each as it ends,
+/// details of failures, and the totals.
 ///
 /// # Errors
 ///
 /// Fails if no scenario is selected, or if a log directory cannot be created. A failed scenario is
 /// counted in the [`Tally`] and is not an error.
-pub fn run(peers: &Peers, scenarios: &[Scenario], options: &RunOptions) -> Result<Tally> {
+pub fn run(peers: &Peers, groups: &[&[Scenario]], options: &RunOptions) -> Result<Tally> {
     let scratch = tempfile::Builder::new().prefix("mingle-interop-").tempdir()?;
     let logs = match &options.logs {
         LogKeeping::Discard => scratch.path(),
         LogKeeping::In(folder) => folder,
     };
-    let mut queue = VecDeque::new();
-    for scenario in scenarios.iter().filter(|scenario| scenario.name.contains(&options.filter)) {
-        let log_dir = empty_folder(&logs.join(scenario.name))?;
-        queue.push_back((scenario, Context::new(peers.clone(), log_dir)));
+    let tally = Mutex::new(Tally::default());
+    for scenarios in groups {
+        let mut queue = VecDeque::new();
+        for scenario in scenarios.iter().filter(|it| it.name.contains(&options.filter)) {
+            let log_dir = empty_folder(&logs.join(scenario.name))?;
+            queue.push_back((scenario, Context::new(peers.clone(), log_dir)));
+        }
+        work_through(queue, options.jobs, |(scenario, context)| {
+            let (verdict, report) = run_one(scenario, &context);
+            let mut tally = tally.lock().unwrap_or_else(PoisonError::into_inner);
+            tally.count(verdict);
+            print!("{report}");
+        });
     }
+    let tally = tally.into_inner().unwrap_or_else(PoisonError::into_inner);
     ensure!(
-        !queue.is_empty(),
+        tally != Tally::default(),
         "no scenario has {:?} in its name; `list` shows them all",
         options.filter
     );
-    let tally = run_all(queue, options.jobs);
     println!("{} passed, {} failed", tally.passed, tally.failed);
     Ok(tally)
-}
-
-fn run_all(queue: VecDeque<(&Scenario, Context)>, jobs: NonZeroUsize) -> Tally {
-    let tally = Mutex::new(Tally::default());
-    work_through(queue, jobs, |(scenario, context)| {
-        let (verdict, report) = run_one(scenario, &context);
-        let mut tally = tally.lock().unwrap_or_else(PoisonError::into_inner);
-        tally.count(verdict);
-        print!("{report}");
-    });
-    tally.into_inner().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Processes the queue with `jobs` threads.
@@ -149,9 +147,9 @@ fn summary(scenario: &Scenario, elapsed: Duration, verdict: &str) -> String {
     format!("{verdict:6} {name:24} {:6.1} s  {shows}\n", elapsed.as_secs_f32())
 }
 
-pub(crate) fn log_tails(log_dir: &Path) -> String {
-    let mut logs: Vec<_> =
-        fs::read_dir(log_dir).into_iter().flatten().flatten().map(|entry| entry.path()).collect();
+fn log_tails(log_dir: &Path) -> String {
+    let entries = fs::read_dir(log_dir).into_iter().flatten().flatten();
+    let mut logs = Vec::from_iter(entries.map(|entry| entry.path()).filter(|it| it.is_file()));
     logs.sort();
     let mut tails = String::new();
     for log in logs {

@@ -34,7 +34,7 @@ pub struct Scenario {
     pub run: fn(&Context) -> Result<()>,
 }
 
-/// All scenarios, in the order in which they run. The control group comes first. If it fails, the
+/// The scenarios that share the machine, in order. The control group comes first. If it fails, the
 /// real peers do not work together on this machine, and the other results say nothing about mingle.
 pub const SCENARIOS: &[Scenario] = &[
     Scenario {
@@ -173,16 +173,6 @@ pub const SCENARIOS: &[Scenario] = &[
         run: serf_gossip::among_mingle_agents,
     },
     Scenario {
-        name: "serf-move-plain",
-        shows: "20 serf agents become mingle agents one by one, and back; no event is lost or repeated, and nobody fails",
-        run: serf_move::plain,
-    },
-    Scenario {
-        name: "serf-move-encrypted",
-        shows: "the same with a key, which changes once on each way",
-        run: serf_move::encrypted,
-    },
-    Scenario {
         name: "serf-tools",
         shows: "each command of serf works against a mingle agent, and those of mingle reach a serf agent",
         run: serf_tools::every_command,
@@ -236,6 +226,21 @@ pub const SCENARIOS: &[Scenario] = &[
         name: "refuse-delegate",
         shows: "mingle with Serf's versions cannot join another program on memberlist, and names the flag",
         run: refusals::refuse_delegate,
+    },
+];
+
+/// Scenarios that run after the others. They must restart an agent within 5 s, which the load of the
+/// others can prevent.
+pub const MOVES: &[Scenario] = &[
+    Scenario {
+        name: "serf-move-plain",
+        shows: "20 serf agents become mingle agents one by one, and back; no event is lost or repeated, and nobody fails",
+        run: serf_move::plain,
+    },
+    Scenario {
+        name: "serf-move-encrypted",
+        shows: "the same with a key, which changes once on each way",
+        run: serf_move::encrypted,
     },
 ];
 

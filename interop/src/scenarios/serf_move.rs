@@ -1,8 +1,9 @@
 //! Moves a cluster from Serf to mingle one machine at a time, and back.
 
 use std::thread;
+use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 
 use super::machines::Machine;
 use super::timeouts;
@@ -24,10 +25,13 @@ struct Cluster {
     machines: Vec<Machine>,
     /// The names of all events so far.
     events: Vec<String>,
+    /// The longest time between the stop of an agent and the first answer of its successor.
+    longest_gap: Duration,
 }
 
 fn there_and_back(context: &Context, key: Option<&Key>) -> Result<()> {
-    let mut cluster = Cluster { machines: Vec::new(), events: Vec::new() };
+    let mut cluster =
+        Cluster { machines: Vec::new(), events: Vec::new(), longest_gap: Duration::ZERO };
     context.step("Serf agents start", || {
         for number in 0..MACHINES {
             let mut machine = Machine::new(context, number, cluster.machines.first(), key)?;
@@ -52,15 +56,7 @@ fn there_and_back(context: &Context, key: Option<&Key>) -> Result<()> {
             }
         }
     }
-    for machine in &cluster.machines {
-        ensure!(
-            machine.read("failed").is_empty(),
-            "{} has seen {} fail",
-            machine.name,
-            machine.read("failed")
-        );
-    }
-    Ok(())
+    cluster.ensure_nobody_failed()
 }
 
 impl Cluster {
@@ -73,6 +69,7 @@ impl Cluster {
         let (next, name) = ((number + 1) % MACHINES, format!("meanwhile-{}", self.events.len()));
         let [machine, neighbour] = self.machines.get_disjoint_mut([number, next])?;
         machine.stop()?;
+        let stopped = Instant::now();
         thread::scope(|scope| {
             // A mingle agent waits for the stopped one, so the command runs beside the start.
             let event = with_event
@@ -86,6 +83,7 @@ impl Cluster {
                 })
             })?;
             start(machine)?;
+            self.longest_gap = self.longest_gap.max(stopped.elapsed());
             event.map(|event| event.join().expect("it does not panic")).transpose()
         })?;
         self.events.extend(with_event.then_some(name));
@@ -94,7 +92,24 @@ impl Cluster {
         self.send(next)?;
         // `serf query` always waits for its timeout, so only some moves have queries.
         let mut askers = [number, next].into_iter().filter(|_| number.is_multiple_of(9));
-        askers.try_for_each(|asker| self.machines[asker].ask(&[], &Vec::from_iter(&self.machines)))
+        let all = Vec::from_iter(&self.machines);
+        askers.try_for_each(|asker| self.machines[asker].ask(&[], &all))?;
+        self.ensure_nobody_failed()
+    }
+
+    fn ensure_nobody_failed(&self) -> Result<()> {
+        for machine in &self.machines {
+            if let Some(failed) = machine.read("failed").split_whitespace().next() {
+                let log = machine.process()?.log()?;
+                bail!(
+                    "{} has seen {failed} fail; the slowest restart took {:.1?}, and may take 5 s\n{}",
+                    machine.name,
+                    self.longest_gap,
+                    Vec::from_iter(log.lines().filter(|line| line.contains(failed))).join("\n")
+                );
+            }
+        }
+        Ok(())
     }
 
     /// Sends an event, and waits until each machine has run all events once.
