@@ -7,7 +7,7 @@ use anyhow::{Result, anyhow};
 use clap::Args;
 
 use crate::meanwhile::Meanwhile;
-use crate::shell::{cargo, run as shell, target_folder};
+use crate::shell::{cargo, run as shell, target_folder, turn_of_commit};
 use crate::{
     bench, chaos, council, deny, downstream, e2e, features, interop, mutate, separate, soak, tidy,
     tools,
@@ -22,6 +22,10 @@ pub(crate) struct Options {
     /// Run only this step.
     #[arg(long, value_name = "STEP", conflicts_with = "skip")]
     only: Option<String>,
+    /// For slow machines: run only one of the five longest steps besides the tests and Clippy. The
+    /// commit decides which.
+    #[arg(long, conflicts_with = "only")]
+    brief: bool,
     /// List the steps without running them.
     #[arg(long)]
     list: bool,
@@ -86,7 +90,7 @@ const STEPS: [Step; 20] = [
     Step { name: "chaos", command: "cargo xtask chaos", work: chaos::run_short },
     Step { name: "clients", command: "cargo xtask clients", work: crate::clients::run },
     Step { name: "council", command: "cargo xtask council", work: council::run_short },
-    Step { name: "soak", command: "cargo xtask soak --count", work: soak::run_short },
+    Step { name: "soak", command: "cargo xtask soak --count", work: || soak::run_short(&[]) },
     Step { name: "e2e", command: "cargo xtask e2e", work: || e2e::run(&e2e::Options::default()) },
     Step { name: "guard", command: "cargo xtask bench guard", work: bench::guard::check },
     Step { name: "downstream", command: "cargo xtask downstream", work: downstream::run },
@@ -97,6 +101,16 @@ const STEPS: [Step; 20] = [
 /// The steps that run beside the others, which often wait. They measure no time.
 const MEANWHILE: [&str; 7] =
     ["clippy", "features", "doc", "guard", "downstream", "separate", "deny"];
+
+/// The steps that take turns with `--brief`.
+const IN_TURN: [&str; 5] = ["features", "mutate", "soak", "guard", "downstream"];
+
+/// Replaces the soak with `--brief`, because that takes as long as three of the others.
+const BRIEF_SOAK: Step = Step {
+    name: "soak",
+    command: "cargo xtask soak --count --operations 4000",
+    work: || soak::run_short(&["--operations=4000"]),
+};
 
 /// Selects the tests that need more than Rust and a C compiler, which `cargo test` leaves out.
 const SYSTEM_TESTS: [&str; 3] = ["--test=docs", "--test=namespaces", "--test=proxies"];
@@ -122,7 +136,11 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     if let Some(name) = &options.only {
         return (named(&STEPS, name)?.work)();
     }
-    let steps = wanted(&STEPS, &options.skip)?;
+    let (mut steps, mut left_out) = (wanted(&STEPS, &options.skip)?, Vec::new());
+    if options.brief {
+        // The low bits choose the mutation.
+        (steps, left_out) = brief(steps, turn_of_commit()? >> 32);
+    }
     if options.list {
         for step in steps {
             println!("{:10} {}", step.name, step.command);
@@ -136,6 +154,9 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     let meanwhile = Meanwhile::start(beside.iter().map(|step| alone(step)).collect());
     let mut report = Report::default();
     let result = perform(&steps, &beside, &meanwhile, &mut report);
+    for step in left_out {
+        report.lines.push(format!("{:10} left out; run it with: {}", step.name, step.command));
+    }
     println!("{}", report.text(steps.len() + beside.len()));
     result
 }
@@ -148,6 +169,17 @@ fn named<'a>(steps: &'a [Step], name: &str) -> Result<&'a Step> {
 fn wanted<'a>(steps: &'a [Step], skip: &[String]) -> Result<Vec<&'a Step>> {
     skip.iter().try_for_each(|name| named(steps, name).map(drop))?;
     Ok(steps.iter().filter(|step| !skip.iter().any(|name| name == step.name)).collect())
+}
+
+/// Returns the steps to run in this turn, and those that are left out.
+fn brief(steps: Vec<&Step>, turn: u64) -> (Vec<&Step>, Vec<&Step>) {
+    let chosen =
+        IN_TURN[usize::try_from(turn % IN_TURN.len() as u64).expect("it is below a length")];
+    let (steps, left_out): (Vec<_>, _) =
+        steps.into_iter().partition(|step| step.name == chosen || !IN_TURN.contains(&step.name));
+    let steps =
+        steps.into_iter().map(|it| if it.name == BRIEF_SOAK.name { &BRIEF_SOAK } else { it });
+    (steps.collect(), left_out)
 }
 
 /// Returns the command that runs a step at the lowest priority. It has a target folder of its own,
@@ -232,6 +264,17 @@ mod tests {
         let left = names(&wanted(&STEPS, &["interop".to_owned(), "deny".to_owned()]).unwrap());
         assert_eq!(left.len(), all.len() - 2);
         assert!(left.iter().all(|name| all.contains(name) && !["interop", "deny"].contains(name)));
+    }
+
+    #[test]
+    fn successive_brief_runs_cover_all_steps() {
+        let mut missing = Vec::from_iter(STEPS.iter().map(|step| step.name));
+        for turn in 7..12 {
+            let (steps, left_out) = brief(STEPS.iter().collect(), turn);
+            assert_eq!((steps.len(), left_out.len()), (STEPS.len() - 4, 4));
+            missing.retain(|name| !names(&steps).contains(name));
+        }
+        assert!(missing.is_empty(), "{missing:?}");
     }
 
     #[test]

@@ -73,6 +73,17 @@ fn shown(command: &Command) -> String {
         .join(" ")
 }
 
+/// Returns a number that depends only on the commit, so that every machine chooses the same checks.
+///
+/// # Errors
+///
+/// Fails outside of a Git repository.
+pub(crate) fn turn_of_commit() -> Result<u64> {
+    let hash = output(Command::new("git").args(["rev-parse", "HEAD"]).current_dir(root()))?;
+    let start = hash.get(..12).context("git printed no commit hash")?;
+    Ok(u64::from_str_radix(start, 16)?)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

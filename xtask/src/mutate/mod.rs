@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::Args;
 
-use crate::shell::{output, root};
+use crate::shell::{root, turn_of_commit};
 use outcome::{Outcome, Verdict};
 use patch::{Patch, Search};
 use scratch::{Scratch, Swarm};
@@ -137,7 +137,8 @@ fn choose<'p>(patches: &'p [Patch], options: &Options) -> Result<Vec<&'p Patch>>
         return Ok(patches.iter().collect());
     }
     if let Some(count) = options.some {
-        let turn = options.turn.map_or_else(turn_of_commit, Ok)?;
+        let turn =
+            options.turn.map_or_else(turn_of_commit, Ok).context("without Git, use --turn T")?;
         return Ok(some(&patches.iter().collect::<Vec<_>>(), count, turn));
     }
     ensure!(!options.names.is_empty(), "name some mutations, or use --all, --some N or --check");
@@ -157,15 +158,6 @@ fn some<T: Copy>(all: &[T], count: usize, turn: u64) -> Vec<T> {
     let count = count.min(all.len()) as u64;
     let place = |i| usize::try_from((first + i) % length).expect("it is below a length");
     (0..count).map(|i| all[place(i)]).collect()
-}
-
-/// Returns a number that depends only on the commit, so that every machine runs the same mutations.
-fn turn_of_commit() -> Result<u64> {
-    let mut git = std::process::Command::new("git");
-    let hash = output(git.args(["rev-parse", "HEAD"]).current_dir(root()))
-        .context("without Git, use --turn T")?;
-    let start = hash.get(..12).context("git printed no commit hash")?;
-    Ok(u64::from_str_radix(start, 16)?)
 }
 
 /// Fails if the simulator reports an error without a mutation. Returns the time limits for mutations.
@@ -227,10 +219,5 @@ mod tests {
         assert_eq!(some(&all, 3, 2), [6, 0, 1]);
         assert_eq!(some(&all, 9, 1).len(), 7);
         assert_eq!(some(&all, 3, u64::MAX), some(&all, 3, u64::MAX % 7));
-    }
-
-    #[test]
-    fn the_turn_of_a_commit_is_always_the_same() {
-        assert_eq!(turn_of_commit().ok(), turn_of_commit().ok());
     }
 }
