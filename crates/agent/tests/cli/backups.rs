@@ -227,6 +227,21 @@ fn an_export_replaces_a_file_in_shared_memory_and_appends_to_a_descriptor() {
     assert_eq!(lines(), 4);
 }
 
+#[cfg(unix)]
+#[test]
+fn an_export_fails_if_a_reader_ends_that_is_no_part_of_a_pipeline() {
+    let a = Agent::start("a", &[]);
+    let export = |file| {
+        let (_, writer) = std::io::pipe().unwrap();
+        let mut export = crate::process::mingle(&["kv", "export", file, "--http", &a.http]);
+        let output = export.stdout(writer).stderr(std::process::Stdio::piped()).output().unwrap();
+        (output.status.code(), String::from_utf8(output.stderr).unwrap())
+    };
+    assert_eq!(export("-"), (Some(0), String::new()));
+    let (code, error) = export("/dev/fd/1");
+    assert!(code == Some(1) && error.contains("its reader has ended early"), "{code:?}: {error}");
+}
+
 #[test]
 fn a_batch_that_is_refused_writes_nothing_and_names_the_limit() {
     let a = Agent::start("a", &[]);

@@ -85,7 +85,8 @@ fn write(
         (BufWriter::with_capacity(64 << 10, to), Progress::new("exported"));
     let check = |result: io::Result<()>| match result {
         Ok(()) => Ok(Reader::There),
-        Err(error) if is_closed(&error) => Ok(Reader::Gone),
+        // A shell reports the failure of the next command in a pipeline, but not of one in `>(...)`.
+        Err(error) if is_closed(&error) && file == "-" => Ok(Reader::Gone),
         Err(error) => Err(unwritten(file, &error)),
     };
     let head = json!({ "mingle_export": VERSION, "store": of.store, "time": timestamp_millis(SystemTime::now()) });

@@ -119,6 +119,7 @@ fn explain(error: &io::Error) -> String {
         kind @ (io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) => {
             format!("{kind}; free some disk space")
         }
+        io::ErrorKind::BrokenPipe => "its reader has ended early; check that program".to_owned(),
         io::ErrorKind::Other => output::reason(error),
         io::ErrorKind::NotFound => "there is no such folder; create it".to_owned(),
         kind => format!("{kind}; check the path and its rights"),
