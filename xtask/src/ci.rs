@@ -22,8 +22,8 @@ pub(crate) struct Options {
     /// Run only this step.
     #[arg(long, value_name = "STEP", conflicts_with = "skip")]
     only: Option<String>,
-    /// For slow machines: run only one of the five longest steps besides the tests and Clippy. The
-    /// commit decides which.
+    /// For slow machines: run only one of five long steps, which the commit chooses. The report names
+    /// the others.
     #[arg(long, conflicts_with = "only")]
     brief: bool,
     /// List the steps without running them.
@@ -272,6 +272,7 @@ mod tests {
         for turn in 7..12 {
             let (steps, left_out) = brief(STEPS.iter().collect(), turn);
             assert_eq!((steps.len(), left_out.len()), (STEPS.len() - 4, 4));
+            assert!(steps.iter().all(|it| it.name != "soak" || it.command == BRIEF_SOAK.command));
             missing.retain(|name| !names(&steps).contains(name));
         }
         assert!(missing.is_empty(), "{missing:?}");
