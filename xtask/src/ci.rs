@@ -90,7 +90,7 @@ const STEPS: [Step; 20] = [
     Step { name: "chaos", command: "cargo xtask chaos", work: chaos::run_short },
     Step { name: "clients", command: "cargo xtask clients", work: crate::clients::run },
     Step { name: "council", command: "cargo xtask council", work: council::run_short },
-    Step { name: "soak", command: "cargo xtask soak --count", work: || soak::run_short(&[]) },
+    Step { name: "soak", command: "cargo xtask soak --count", work: soak::run_short },
     Step { name: "e2e", command: "cargo xtask e2e", work: || e2e::run(&e2e::Options::default()) },
     Step { name: "guard", command: "cargo xtask bench guard", work: bench::guard::check },
     Step { name: "downstream", command: "cargo xtask downstream", work: downstream::run },
@@ -104,13 +104,6 @@ const MEANWHILE: [&str; 7] =
 
 /// The steps that take turns with `--brief`.
 const IN_TURN: [&str; 5] = ["features", "mutate", "soak", "guard", "downstream"];
-
-/// Replaces the soak with `--brief`, because that takes as long as three of the others.
-const BRIEF_SOAK: Step = Step {
-    name: "soak",
-    command: "cargo xtask soak --count --operations 4000",
-    work: || soak::run_short(&["--operations=4000"]),
-};
 
 /// Selects the tests that need more than Rust and a C compiler, which `cargo test` leaves out.
 const SYSTEM_TESTS: [&str; 3] = ["--test=docs", "--test=namespaces", "--test=proxies"];
@@ -175,11 +168,7 @@ fn wanted<'a>(steps: &'a [Step], skip: &[String]) -> Result<Vec<&'a Step>> {
 fn brief(steps: Vec<&Step>, turn: u64) -> (Vec<&Step>, Vec<&Step>) {
     let chosen =
         IN_TURN[usize::try_from(turn % IN_TURN.len() as u64).expect("it is below a length")];
-    let (steps, left_out): (Vec<_>, _) =
-        steps.into_iter().partition(|step| step.name == chosen || !IN_TURN.contains(&step.name));
-    let steps =
-        steps.into_iter().map(|it| if it.name == BRIEF_SOAK.name { &BRIEF_SOAK } else { it });
-    (steps.collect(), left_out)
+    steps.into_iter().partition(|step| step.name == chosen || !IN_TURN.contains(&step.name))
 }
 
 /// Returns the command that runs a step at the lowest priority. It has a target folder of its own,
@@ -272,7 +261,6 @@ mod tests {
         for turn in 7..12 {
             let (steps, left_out) = brief(STEPS.iter().collect(), turn);
             assert_eq!((steps.len(), left_out.len()), (STEPS.len() - 4, 4));
-            assert!(steps.iter().all(|it| it.name != "soak" || it.command == BRIEF_SOAK.command));
             missing.retain(|name| !names(&steps).contains(name));
         }
         assert!(missing.is_empty(), "{missing:?}");

@@ -46,6 +46,6 @@ pub(crate) fn run(options: &Options) -> Result<()> {
 }
 
 /// Runs the short form as a step of `cargo xtask ci`.
-pub(crate) fn run_short(options: &[&str]) -> Result<()> {
-    run(&Options { count: true, options: options.iter().map(|&it| it.to_owned()).collect() })
+pub(crate) fn run_short() -> Result<()> {
+    run(&Options { count: true, options: Vec::new() })
 }

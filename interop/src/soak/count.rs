@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
-use clap::builder::RangedU64ValueParser;
 
 use super::heap::Heap;
 use super::operations::{ASKED, OPERATIONS, Operation, fill_histories, repeat};
@@ -21,19 +20,17 @@ pub struct CountOptions {
     /// Count only this kind of operation, such as `lock`.
     #[arg(long, value_name = "KIND")]
     only: Option<String>,
-    /// The number of operations of each kind. Fewer take less time, and hide more of the rare leaks.
-    #[arg(long, value_name = "COUNT", default_value_t = 10_000, value_parser = RangedU64ValueParser::<usize>::new().range(2_000..))]
-    operations: usize,
     /// The transport of the agents.
     #[arg(long, value_enum, default_value_t)]
     transport: Transport,
 }
 
 const FEW: usize = 1_000;
+const MANY: usize = 10_000;
 /// The number of operations in which a voter shortens its log at least once.
 const WATCHED: usize = 300;
-/// The noise of timers, connections and buffers. In 10,000 operations, it hides a leak only if that
-/// affects less than one in thirty, and takes less than 15 bytes for each.
+/// The noise of timers, connections and buffers. It hides a leak only if that affects less than one
+/// operation in thirty, and takes less than 15 bytes for each operation.
 const NOISE: Heap = Heap { allocations: 300.0, bytes: 131_072.0 };
 
 /// Longer than an agent remembers an operation by design: two minutes for a broadcast.
@@ -58,7 +55,7 @@ pub fn run_count(options: &CountOptions) -> Result<()> {
     let failed: usize = thread::scope(|scope| {
         let mut runs = Vec::new();
         for kinds in clusters.iter().filter(|kinds| !kinds.is_empty()) {
-            runs.push(scope.spawn(|| count_all(options, kinds)));
+            runs.push(scope.spawn(|| count_all(options.transport, kinds)));
         }
         let ends: Vec<_> = runs.into_iter().map(|run| run.join().expect("no panic")).collect();
         ends.into_iter().sum::<Result<_>>()
@@ -70,13 +67,13 @@ pub fn run_count(options: &CountOptions) -> Result<()> {
 }
 
 /// Counts these kinds in a new cluster, and returns the number of those that failed.
-fn count_all(options: &CountOptions, kinds: &[&Operation]) -> Result<usize> {
-    let stage = Stage::start(options.transport)?;
+fn count_all(transport: Transport, kinds: &[&Operation]) -> Result<usize> {
+    let stage = Stage::start(transport)?;
     fill_histories(&stage)?;
     let mut failed = 0;
     for operation in kinds {
         let start = Instant::now();
-        let (verdict, text) = match count(&stage, operation, options.operations) {
+        let (verdict, text) = match count(&stage, operation) {
             Ok(most) => ("ok", format!("at most {most}")),
             Err(error) => {
                 failed += 1;
@@ -95,7 +92,7 @@ fn count_all(options: &CountOptions, kinds: &[&Operation]) -> Result<usize> {
 /// It compares the lowest values while one client goes on working, because a voter only shortens
 /// its log after some hundred entries. Also, the duplicate filter of broadcasts only forgets old
 /// ones when a new one arrives.
-fn count(stage: &Stage, operation: &Operation, many: usize) -> Result<Heap> {
+fn count(stage: &Stage, operation: &Operation) -> Result<Heap> {
     let run = |number: usize| {
         let agent = &stage.agents[ASKED[number / 2 % 2]];
         operation
@@ -121,8 +118,8 @@ fn count(stage: &Stage, operation: &Operation, many: usize) -> Result<Heap> {
             lower(&mut before)?;
         }
     }
-    repeat(stage, operation, FEW + WATCHED..many)?;
-    let mut numbers = many..;
+    repeat(stage, operation, FEW + WATCHED..MANY)?;
+    let mut numbers = MANY..;
     wait_until("the heaps to shrink", SHRINKING, || {
         numbers.by_ref().take(1).try_for_each(run)?;
         lower(&mut after)?;
