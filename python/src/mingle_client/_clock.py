@@ -8,8 +8,12 @@ _CLOCK = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
 TICK = 0.1
 """The seconds between two attempts, and the longest sleep of a lease, which a suspension could extend."""
 
-sleep = time.sleep
 async_sleep = asyncio.sleep
+
+
+def sleep(seconds: float) -> None:
+    # gevent may replace `time.sleep` after this module was imported.
+    time.sleep(seconds)
 
 
 def now() -> float:

@@ -3,7 +3,9 @@
 import mmap
 import os
 import threading
+from contextlib import closing
 
+from . import _gevent
 from ._clock import TICK, now
 from ._http import Call
 from ._sync.connection import Connection
@@ -21,12 +23,18 @@ class Renewer:
         self.fence: int = lease["fence"]
         self.path = f"/v1/leases/{lease['ticket']}"
         self.error = "no renewal was confirmed in time"
-        self._connection, self._ttl, self._owner = connection, ttl, os.getpid()
+        self._ttl, self._owner = ttl, os.getpid()
         # The memory is shared, so that a forked child sees the renewals of its parent.
         self._end = memoryview(mmap.mmap(-1, 8)).cast("d")
         self._extend(sent, lease)
-        self._is_over, self._stopped = False, threading.Event()
-        threading.Thread(target=self._run, args=[sent], name="mingle lease", daemon=True).start()
+        self._is_over, self._is_stopped = False, False
+        # Its release wakes the thread. An event would depend on gevent's loop.
+        self._stop = _gevent.real_lock()
+        self._stop.acquire()
+        if _gevent.is_active():
+            _gevent.start_real_thread(lambda: self._run_apart(connection, sent))
+        else:
+            threading.Thread(target=self._run, args=[connection, sent], name="mingle lease", daemon=True).start()
 
     def left(self) -> float:
         """Returns the seconds for which the holder may begin work. Once that is 0, it stays so."""
@@ -37,21 +45,25 @@ class Renewer:
     def stop(self) -> bool:
         """Ends the lease here. Returns True if the caller must release it."""
         self._is_over = True
-        if os.getpid() != self._owner or self._stopped.is_set():
+        if os.getpid() != self._owner or self._is_stopped:
             return False
-        self._end[0] = 0
-        self._stopped.set()
+        self._end[0], self._is_stopped = 0, True
+        self._stop.release()
         return True
 
     def _extend(self, sent: float, lease: Json) -> None:
         # The holder gets a fifth of the time to live to stop its work.
         self._end[0] = sent + lease["valid_ms"] / 1000 - self._ttl / 5
 
-    def _run(self, renewed: float) -> None:
-        while not self._stopped.wait(max(renewed + self._ttl / 5 - now(), TICK)) and self.left():
+    def _run_apart(self, shared: Renewals, renewed: float) -> None:
+        with closing(Renewals(shared.endpoint, shared.timeout)) as own:
+            self._run(own, renewed)
+
+    def _run(self, connection: Renewals, renewed: float) -> None:
+        while not self._stop.acquire(timeout=max(renewed + self._ttl / 5 - now(), TICK)) and self.left():
             sent = now()
             try:
-                lease = self._connection.json(Call("PUT", self.path), self._ttl / 4)
+                lease = connection.json(Call("PUT", self.path), self._ttl / 4)
             except LeaseLost as error:
                 self.error = str(error)
                 break

@@ -1,0 +1,31 @@
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+PATCH = "from gevent import monkey; monkey.patch_all()\n"
+CLIENT = "import mingle_client; client = mingle_client.Client(); client.members()\n"
+WORK = """
+import gevent, os
+from conftest import eventually
+
+def files():
+    client.close()
+    return len(os.listdir("/dev/fd"))
+
+client.members()
+gevent.sleep()
+before = files()
+with client.lock("first", ttl=4) as first, client.lock("second", ttl=4):
+    monkey.get_original("time", "sleep")(4)
+    other = gevent.spawn(int)
+    while not other.ready():
+        first.wait(0.01)
+eventually(lambda: files() == before)
+"""
+
+
+@pytest.mark.parametrize("start", [PATCH + CLIENT, CLIENT + PATCH], ids=["patched first", "patched last"])
+def test_leases_outlast_a_call_that_blocks_all_greenlets(mingle_agent, start):
+    subprocess.run([sys.executable, "-c", start + WORK], cwd=Path(__file__).parent, check=True, timeout=100)
