@@ -33,6 +33,11 @@ sed -i '1i on = ["query:tools=cd /tmp && echo a > f && sed -i s/a/works/ f && gz
 systemctl reload mingle
 for _ in $(seq 50); do mingle query tools && break; sleep 0.1; done | grep works
 
+# Handlers can read the load, and stores the boot ID.
+sed -i '1c on = ["query:proc=cat /proc/loadavg /proc/meminfo /proc/sys/kernel/random/boot_id > /dev/null && echo readable"]' /etc/mingle/mingle.toml
+systemctl reload mingle
+for _ in $(seq 50); do mingle query proc && break; sleep 0.1; done | grep readable
+
 # The agent reports to the watchdog, so that systemd does not restart it.
 sleep 35
 is ActiveState active
