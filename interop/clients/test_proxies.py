@@ -1,5 +1,7 @@
 """HAProxy, Traefik and nginx balance a service, with the files of the manual."""
 
+import os
+import subprocess
 import sys
 import threading
 
@@ -24,6 +26,7 @@ http {
     server { listen 127.0.0.1:8084; location / { proxy_pass http://web; proxy_next_upstream off; } }
 }
 """
+EMPTY = "upstream web {\n    server 127.0.0.1:1 down;\n}\n"
 PROXIES = {"haproxy": 8081, "traefik, watching": 8082, "traefik, polling": 8083, "nginx": 8084}
 
 
@@ -47,7 +50,7 @@ class Proxies(Stage):
             provider = [f"--providers.consulCatalog.{it}" for it in ["endpoint.address=127.0.0.1:8500", *how]]
             self.start("traefik", "--global.checkNewVersion=false", f"--entryPoints.web.address=127.0.0.1:{port}",
                        "--providers.providersThrottleDuration=100ms", *provider)
-        self.file("web.conf", "upstream web { server 127.0.0.1:1 down; }")
+        self.file("web.conf", EMPTY)
         self.start("nginx", "-e", "stderr", "-p", str(self.folder), "-c", self.file("nginx.conf", NGINX))
 
     def test_a_rolling_restart_causes_no_error_and_crashes_are_noticed(self):
@@ -91,3 +94,37 @@ class Proxies(Stage):
         webs[2].kill()
         agents[3].kill()
         self.until_all_reach("4")
+
+
+class Upstreams(Stage):
+    def write(self, *addresses):
+        """Runs the handler with the umask of the systemd unit, and returns its file if nginx accepts it."""
+        env = {"PATH": f"{self.folder}:{os.environ['PATH']}", "UPSTREAMS": str(self.folder),
+               "MINGLE_SERVICE_NAME": "web", "NGINX_COMMAND": "true"}
+        lines = "".join(f"{address}\t1\tn1\tweb\t\n" for address in addresses)
+        subprocess.run([EXAMPLES / "upstreams.sh"], input=lines, text=True, env=env, umask=0o077, check=True)
+        run("nginx", "-tq", "-e", "stderr", "-p", str(self.folder), "-c", self.file("nginx.conf", NGINX))
+        return (self.folder / "web.conf").read_text()
+
+    def test_addresses_that_nginx_refuses_are_left_out(self):
+        refused = ["127.0.0.1:0", "[::1]:0", "[fe80::1%1]:80"]
+        self.assertEqual(self.write("127.0.0.1:80", *refused, "[::1]:8080"),
+                         "upstream web {\n    server 127.0.0.1:80 weight=1;\n    server [::1]:8080 weight=1;\n}\n")
+        self.assertEqual(self.write(*refused), EMPTY)
+        self.assertEqual(self.write(), EMPTY)
+
+    def test_other_users_can_read_the_file(self):
+        self.write()
+        self.assertEqual((self.folder / "web.conf").stat().st_mode & 0o777, 0o644)
+
+    def check_stays(self, text):
+        self.file("web.conf", text)
+        self.assertRaises(subprocess.CalledProcessError, self.write, "127.0.0.1:80")
+        self.assertEqual((self.folder / "web.conf").read_text(), text)
+
+    def test_the_old_file_stays_until_the_new_one_is_on_disk(self):
+        (self.folder / "sync").symlink_to("/bin/false")
+        self.check_stays(EMPTY)
+
+    def test_a_site_with_the_name_of_the_service_stays(self):
+        self.check_stays(EMPTY + "server { listen 127.0.0.1:8085; }\n")
