@@ -1,6 +1,8 @@
 """HAProxy, Traefik and nginx balance a service, with the files of the manual."""
 
 import os
+import re
+import socket
 import subprocess
 import sys
 import threading
@@ -94,6 +96,39 @@ class Proxies(Stage):
         webs[2].kill()
         agents[3].kill()
         self.until_all_reach("4")
+
+
+class HAProxy(Stage):
+    def start_haproxy(self):
+        # Shorten the default of 30 s. A line of the file comes later, and wins.
+        config = (EXAMPLES / "haproxy.cfg").read_text().replace("resolvers mingle\n", "resolvers mingle\nhold timeout 1s\n")
+        self.start("haproxy", "-db", "-f", self.file("haproxy.cfg", f"global\nstats socket 127.0.0.1:8090\n{config}"))
+
+    def show(self, what):
+        with socket.create_connection(("127.0.0.1", 8090)) as connection:
+            connection.sendall(f"show {what}\n".encode())
+            return connection.makefile().read()
+
+    def instances(self):
+        return self.show("servers state").count(".addr.mingle")
+
+    def questions(self):
+        return int(re.search(r"sent: *(\d+)", self.show("resolvers"))[1])
+
+    def test_more_than_20_instances_are_used(self):
+        self.agent(1, *(f"--service=web:{port},id={port},check=none" for port in range(9000, 9030)))
+        self.start_haproxy()
+        self.until(self.instances, 30)
+
+    def test_instances_stay_while_the_agent_is_down(self):
+        agent = self.agent(1, "--service=web:8080,check=none")
+        self.start_haproxy()
+        self.until(self.instances, 1)
+        agent.kill()
+        before = self.questions()
+        # HAProxy gives up after four questions.
+        self.until(lambda: self.questions() > before + 5, True)
+        self.assertEqual(self.instances(), 1)
 
 
 class Upstreams(Stage):
