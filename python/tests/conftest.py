@@ -1,10 +1,12 @@
 import asyncio
 import inspect
+import json
 import time
 
 import pytest
 
 from mingle_client import AsyncClient, Client
+from mingle_client._http import Call
 
 
 def eventually(condition):
@@ -13,6 +15,22 @@ def eventually(condition):
         assert time.monotonic() < end, "not within a minute"
         time.sleep(0.02)
     return result
+
+
+def held(agent):
+    return json.loads(agent.run("council", "status", "--json"))["held"]
+
+
+async def until(condition):
+    await asyncio.to_thread(eventually, condition)
+
+
+@pytest.fixture
+def calls(monkeypatch):
+    """The requests that all clients have begun."""
+    calls, request = [], Call.request
+    monkeypatch.setattr(Call, "request", lambda call, *words: calls.append(call) or request(call, *words))
+    return calls
 
 
 class Blocking:

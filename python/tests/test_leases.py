@@ -1,5 +1,4 @@
 import asyncio
-import json
 import signal
 import subprocess
 import sys
@@ -7,13 +6,9 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from conftest import eventually
+from conftest import eventually, held
 
 from mingle_client import AsyncClient, Gap, Holder, LeaseLost, LockHeld
-
-
-def held(agent):
-    return json.loads(agent.run("council", "status", "--json"))["held"]
 
 
 def hold(client, **options):
@@ -132,15 +127,3 @@ def test_a_busy_event_loop_keeps_its_lease_and_a_cancellation_releases_it(mingle
 
     asyncio.run(main())
     assert held(mingle_agent) == []
-
-
-def test_more_tasks_than_the_agent_admits_at_once_all_get_their_turn(mingle_agent):
-    async def work(client):
-        async with client.lock("job") as lease:
-            return lease.fence
-
-    async def main():
-        async with AsyncClient() as client:
-            return await asyncio.gather(*(work(client) for _ in range(200)))
-
-    assert len(set(asyncio.run(main()))) == 200

@@ -1,7 +1,9 @@
 """The clock of leases, and both forms of sleeping."""
 
 import asyncio
+import random
 import time
+from collections.abc import Iterator
 
 _CLOCK = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
 
@@ -14,6 +16,14 @@ async_sleep = asyncio.sleep
 def sleep(seconds: float) -> None:
     # gevent may replace `time.sleep` after this module was imported.
     time.sleep(seconds)
+
+
+def backoff() -> Iterator[float]:
+    """Yields the pauses after `TooManyRequests`. They grow, so that retries leave the processor to the holders of locks."""
+    longest = 1
+    while True:
+        yield random.SystemRandom().uniform(longest / 2, longest)
+        longest = min(2 * longest, 8)
 
 
 def now() -> float:

@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 from .. import _items, _values
 from .._endpoint import Endpoint, FilePath
 from .._http import TIMEOUT, Call, duration, segment, words
+from .._line import Lines
 from .._renewer import Renewals
 from .._values import Answer, Data, Event, Holder, Json, Member, MemberChange, Query, Receipt, Snapshot
 from ..errors import Undelivered
@@ -35,6 +36,7 @@ class Client:
     ) -> None:
         endpoint = Endpoint(address, token_file, ca, insecure)
         self._connection, self._renewals = Connection(endpoint, timeout), Renewals(endpoint, timeout)
+        self._lines = Lines()
         self.kv = self.store("default")
         """The store that every agent has."""
         self.services = Services(self._connection)
@@ -109,14 +111,14 @@ class Client:
         `Unreachable` instead, after the timeout of the client. Others see the `value` with the holder.
         """
         call = Call("POST", f"/v1/council/locks/{segment(name)}", {"ttl": duration(ttl), "value": value}, {})
-        return Lease(self._connection, self._renewals, call, ttl, timeout)
+        return Lease(self._connection, self._renewals, self._lines, call, ttl, timeout)
 
     def elect(
         self, name: str, *, ttl: float = 10, timeout: float | None = None, value: str = "", among: str | None = None
     ) -> Lease:
         """Waits for the lead of an election, as `lock` does. `among` limits it to the members with a tag, such as `dc=eu`."""
         call = Call("POST", _election(name), {"ttl": duration(ttl), "value": value, "among": among}, {})
-        return Lease(self._connection, self._renewals, call, ttl, timeout)
+        return Lease(self._connection, self._renewals, self._lines, call, ttl, timeout)
 
     def leader(self, name: str, *, among: str | None = None) -> Holder | None:
         """Returns the leader of an election, as confirmed by a majority."""

@@ -7,16 +7,17 @@ from contextlib import closing
 from dataclasses import replace
 
 from .. import _http
-from .._clock import TICK, now, sleep
+from .._clock import TICK, backoff, now, sleep
 from .._http import Call
+from .._line import Line, Lines
 from .._renewer import Renewals, Renewer
 from .._values import Json
-from ..errors import Error, LeaseLost, LockHeld, Stopping, TooManyRequests, Unavailable, Unreachable
+from .._waiting import Flag
+from ..errors import CouncilFull, Error, LeaseLost, LockHeld, Unavailable, Unreachable
 from .connection import Connection
 
 _LOG = logging.getLogger("mingle_client")
-_RESTART = 60.0
-"""The longest seconds that a waiter allows for a restart of its agent."""
+_HELD = LockHeld('it is held by another caller; see "mingle council status"', 423, "lock_held")
 _RELEASE = 5.0
 
 
@@ -27,8 +28,11 @@ class Lease:
     process that has acquired the lease renews and releases it.
     """
 
-    def __init__(self, connection: Connection, renewals: Renewals, call: Call, ttl: float, timeout: float | None) -> None:
-        self._connection, self._renewals, self._call, self._ttl, self._timeout = connection, renewals, call, ttl, timeout
+    def __init__(
+        self, connection: Connection, renewals: Renewals, lines: Lines, call: Call, ttl: float, timeout: float | None
+    ) -> None:
+        self._connection, self._renewals, self._lines = connection, renewals, lines
+        self._call, self._ttl, self._timeout = call, ttl, math.inf if timeout is None else timeout
         self._renewer: Renewer | None = None
 
     @property
@@ -62,15 +66,8 @@ class Lease:
     def __enter__(self) -> "Lease":
         if self._renewer is not None:
             raise RuntimeError("a lease can be acquired only once; ask the client for a new one")
-        try:
-            sent = now()
-            lease = self._connection.json(self._call)
-        except (LockHeld, TooManyRequests) as held:
-            if self._timeout == 0:
-                raise
-            ticket = self._await_turn(held, math.inf if self._timeout is None else sent + self._timeout)
-            sent, lease = self._repeat(Call("PUT", f"/v1/leases/{ticket}"), self._ttl)
-        # After an election among the voters, little of the lease may be left.
+        sent, lease = self._wait_in_line(self._timeout) if self._timeout else self._request()
+        # After a wait, or an election among the voters, little of the lease may be left.
         if now() - sent > self._ttl / 5:
             sent, lease = self._repeat(Call("PUT", f"/v1/leases/{lease['ticket']}"), self._ttl)
         self._renewer = Renewer(self._renewals, lease, sent, self._ttl)
@@ -100,28 +97,44 @@ class Lease:
                     raise
             sleep(TICK)
 
-    def _await_turn(self, held: Error, end: float) -> str:
-        """Returns the ticket. If the agent restarts, it joins the line again, at its end."""
-        call, last_event = replace(self._call, parameters={**self._call.parameters, "wait": "true"}), now()
-        is_restarting = False
-        while True:
-            try:
-                with closing(self._connection.events(call)) as events:
-                    for kind, data in events:
-                        if kind == "turn" and data["ticket"]:
-                            return str(data["ticket"])
-                        if kind == "turn":
-                            raise _http.refusal(data["problem"])
-                        if now() >= end:
-                            raise held
-                        if kind == "still":
-                            last_event = now()
-            except TooManyRequests:
-                if (last_event := now()) >= end:
+    def _wait_in_line(self, timeout: float) -> tuple[float, Json]:
+        """Waits behind the earlier callers of this client, and then at the agent."""
+        began, is_first = now(), Flag()
+        end = began + timeout
+        with self._lines.join((self._call.path, self._call.parameters.get("among")), is_first.set) as line:
+            while not is_first.wait(left if (left := end - now()) > 0 else 1):
+                line.give_up_at(end)
+            line.check(began, end, self._ttl)
+            pauses = backoff()
+            while True:
+                try:
+                    granted = self._await_turn(line, end) if line.is_busy else self._request()
+                except CouncilFull:
                     raise
-            except (Unreachable, Unavailable) as error:
-                # An agent that has just started does not know the council yet.
-                is_restarting = is_restarting or isinstance(error, Unreachable | Stopping)
-                if not is_restarting or now() >= min(end, last_event + _RESTART):
-                    raise
-            sleep(TICK)
+                except (LockHeld, Unreachable, Unavailable) as error:
+                    line.note(error)
+                else:
+                    line.note(_HELD)
+                    return granted
+                line.check(began, end, self._ttl)
+                if not isinstance(line.obstacle, LockHeld):
+                    sleep(max(min(next(pauses), end - now()), 0) if line.is_busy else TICK)
+
+    def _request(self) -> tuple[float, Json]:
+        """Returns the lease if the lock is free, and the time from which it counts."""
+        return now(), self._connection.json(self._call)
+
+    def _await_turn(self, line: Line, end: float) -> tuple[float, Json]:
+        """Waits in the line of the council. The lease has an unknown age, and only a ticket."""
+        call = replace(self._call, parameters={**self._call.parameters, "wait": "true"})
+        with closing(self._connection.events(call)) as events:
+            for kind, data in events:
+                if kind == "turn" and data["ticket"]:
+                    return -math.inf, data
+                if kind == "turn":
+                    raise _http.refusal(data["problem"])
+                # Giving up at the start of the stream would often drop a ticket that is on its way.
+                if kind == "still":
+                    line.note(line.obstacle if isinstance(line.obstacle, LockHeld) else _HELD)
+                    line.give_up_at(end)
+        raise Unreachable(f"the stream of the agent at {self._connection.endpoint.shown} has ended")
