@@ -22,4 +22,4 @@ secretGenerator:
 images:
   - name: mingle
     newName: registry.example.org/mingle
-    newTag: 0.3.0
+    newTag: 0.4.0
