@@ -76,6 +76,8 @@ codes! {
     UnknownKey = "unknown_key",
     /// No member offers a service with this name, or this agent has no such service or check.
     UnknownService = "unknown_service",
+    /// The council knows no job with this name.
+    UnknownJob = "unknown_job",
     /// No member matches the filters of a query.
     NoMatchingMember = "no_matching_member",
     /// The path needs another method.
@@ -98,6 +100,8 @@ codes! {
     WouldLoseMajority = "would_lose_majority",
     /// The agent lacks the tag that the candidates of an election need.
     NotInGroup = "not_in_group",
+    /// The job has another time zone than the request.
+    OtherTimeZone = "other_time_zone",
     /// The lease has ended.
     LeaseLost = "lease_lost",
     /// The body is too long.
@@ -130,6 +134,8 @@ codes! {
     NoMajority = "no_majority",
     /// The voters answer, but have not decided in time. The request may still take effect.
     Undecided = "undecided",
+    /// The clocks of the voters are too far apart to choose the slot of a job.
+    ClocksDisagree = "clocks_disagree",
     /// Clusters with separate councils have merged.
     SeveralCouncils = "several_councils",
     /// The council has too many holders and waiters, or too many jobs.

@@ -122,9 +122,9 @@ impl Council {
     ///
     /// # Errors
     ///
-    /// Fails without a majority. The lease then expires.
+    /// Fails without a majority. This node then repeats the release until one is back.
     pub async fn release(&self, ticket: Ticket) -> Result<(), Error> {
-        client::apply(self.node(), Command::Release(ticket)).await.map(drop)
+        client::release(self.node(), ticket).await
     }
 }
 
@@ -220,7 +220,13 @@ impl Council {
         let (mut status, mut next) = self.status_in_pages().await?;
         while let Some(page) = next {
             let Ok((held, rest)) = page.fetch().await else {
-                return Ok(Status { leader: None, held: vec![], runs: vec![], ..status });
+                return Ok(Status {
+                    leader: None,
+                    held: vec![],
+                    runs: vec![],
+                    jobs: vec![],
+                    ..status
+                });
             };
             status.held.extend(held);
             next = rest;
@@ -249,15 +255,18 @@ impl Council {
     ///
     /// Fails if there is no council.
     pub async fn status_in_pages(&self) -> Result<(Status, Option<NextPage>), Error> {
-        let (node, mut status) =
-            (self.node(), Status { voters: vec![], leader: None, held: vec![], runs: vec![] });
+        let (node, mut status) = (
+            self.node(),
+            Status { voters: vec![], leader: None, held: vec![], runs: vec![], jobs: vec![] },
+        );
         let (roster, mut next) = (node.rosters.current()?, None);
         for (name, condition) in node.hello_all(roster.voters).join_all().await {
             if condition.as_ref().is_ok_and(|condition| condition.leads)
                 && let Ok((held, rest)) = NextPage::first(node, roster.council, &name).fetch().await
-                && let Ok(runs) = self.runs(roster.council, &name).await
+                && let Ok(jobs) = self.jobs(roster.council, &name).await
             {
-                status.runs = runs;
+                status.runs = jobs.iter().map(|job| job.last.clone()).collect();
+                status.jobs = jobs;
                 (status.leader, status.held, next) = (Some(name.clone()), held, rest);
             }
             status.voters.push(VoterStatus { name, problem: condition.err() });

@@ -120,6 +120,45 @@ pub enum Error {
     /// The council has too many jobs.
     #[error("the council already has {MAX_JOBS} jobs whose period is not over; use fewer names")]
     TooManyJobs,
+    /// These voters may run mingle 0.3 or older, which has no calendars and cannot forget a job.
+    #[error(
+        "all voters need mingle 0.4 or newer for this, which is not known of {voters:?}; upgrade, start or remove them"
+    )]
+    NoCalendars {
+        /// The voters that are too old, or are not among the members.
+        voters: Vec<String>,
+    },
+    /// The job has run in another time zone, whose slots would overlap with those of this caller.
+    #[error(
+        "the job has the time zone {known:?}, and this caller has {given:?}; give all callers the same one, \
+         and run \"mingle council forget\" to change it"
+    )]
+    OtherZone {
+        /// The zone of the job.
+        known: String,
+        /// The zone of the caller.
+        given: String,
+    },
+    /// No majority of the clocks agrees on the time of day, so the slot of a job is unknown.
+    #[error(
+        "the time of day is unclear, because the clock of {behind:?} is {by:?} behind that of {ahead:?}; \
+         set the clocks, or start the voters that are down"
+    )]
+    ClocksDisagree {
+        /// The member with the earliest time.
+        behind: String,
+        /// The member with the latest time.
+        ahead: String,
+        /// The difference.
+        by: Duration,
+    },
+}
+
+impl Error {
+    /// Returns the error for voters that lack a dialect.
+    pub(crate) const fn outdated(dialect: u8, voters: Vec<String>) -> Self {
+        if dialect <= 2 { Self::Outdated { voters } } else { Self::NoCalendars { voters } }
+    }
 }
 
 /// The reason why a member does not vote, or can't become a voter.

@@ -1,7 +1,6 @@
 //! The two ways in which a council begins. Both need the command of an operator.
 
 use std::sync::{Arc, Mutex};
-use std::time::SystemTime;
 
 use mingle::Target;
 use mingle_leases::Table;
@@ -14,7 +13,7 @@ use crate::messages::Request;
 use crate::node::{HELLO, Node, lock, random};
 use crate::roster::{Roster, Voters, names};
 use crate::voter::Header;
-use crate::{Error, Problem};
+use crate::{Error, Problem, clock};
 
 /// Founds a council, and waits for its first leader.
 pub(crate) async fn create(node: &Arc<Node>, voters: Vec<String>) -> Result<(), Error> {
@@ -158,7 +157,7 @@ pub(crate) async fn recover(node: &Arc<Node>) -> Result<(), Error> {
 /// Continues the fences from the microseconds since 1970. They are then above those of an earlier
 /// council that is lost completely, and still exact in JSON.
 pub(crate) fn with_new_fences(mut table: Table) -> Table {
-    let micros = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_micros();
+    let micros = clock::local().as_micros();
     table.skip_fences(u64::try_from(micros).unwrap_or(0));
     table
 }

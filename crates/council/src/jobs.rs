@@ -2,23 +2,26 @@
 
 use std::time::Duration;
 
-use mingle_leases::{Command, Demand, Reply, Run, Slot, Ticket};
+use mingle_leases::{Command, Demand, JobStatus, Reply, Schedule, Slot, Ticket};
 
-use crate::client::{DECISION, apply};
+use crate::client::{DECISION, apply, decide};
 use crate::messages::{Order, Request, Response};
-use crate::{Council, Error, Problem};
+use crate::{Calendar, Council, Error, Problem, clock};
 
 /// Jobs that many members start, and that must succeed once in each period.
 impl Council {
-    /// Returns the present slot of a job by the leader's clock, and whether the job is due in it.
+    /// Returns the present slot of a job by the voters' clocks, and whether the job is due in it.
     ///
     /// ```no_run
-    /// # async fn report() -> bool { true }
-    /// # async fn example(council: mingle_council::Council) -> Result<(), mingle_council::Error> {
-    /// let (slot, _) = council.slot("report", std::time::Duration::from_secs(3600)).await?;
-    /// let lock = council.lock("report").await?;
-    /// if let Some(slot) = council.begin_run(lock.ticket(), slot).await? {
-    ///     let has_succeeded = report().await;
+    /// # async fn backup() -> bool { true }
+    /// # async fn example(council: mingle_council::Council) -> Result<(), Box<dyn std::error::Error>> {
+    /// use mingle_council::{Calendar, Unit};
+    ///
+    /// let days = Calendar::new(Unit::Day, "Europe/Berlin")?;
+    /// let (today, _) = council.slot_in("backup", &days).await?;
+    /// let lock = council.lock("backup").await?;
+    /// if let Some(slot) = council.begin_run_in(lock.ticket(), today, &days).await? {
+    ///     let has_succeeded = backup().await;
     ///     council.finish_run(lock.ticket(), slot, has_succeeded).await?;
     /// }
     /// # Ok(())
@@ -26,6 +29,44 @@ impl Council {
     /// ```
     ///
     /// Ask before you wait for the lock, because a long wait can end in the next slot.
+    ///
+    /// # Errors
+    ///
+    /// Fails without a majority, if the job has another time zone, and while a voter runs mingle 0.3 or older.
+    pub async fn slot_in(&self, name: &str, calendar: &Calendar) -> Result<(Slot, Demand), Error> {
+        self.about_calendar(calendar, |schedule, now| Command::InquireIn {
+            name: name.to_owned(),
+            schedule,
+            slot: calendar.slot_at(now),
+        })
+        .await
+    }
+
+    /// Does the same as [`Council::begin_run`], for a slot of [`Council::slot_in`].
+    ///
+    /// # Errors
+    ///
+    /// Fails with [`Error::Lost`] unless the lease is the holder.
+    pub async fn begin_run_in(
+        &self,
+        ticket: Ticket,
+        slot: Slot,
+        calendar: &Calendar,
+    ) -> Result<Option<Slot>, Error> {
+        let command = |schedule, now| Command::BeginIn {
+            ticket,
+            schedule,
+            asked: slot,
+            present: calendar.slot_at(now),
+            now,
+        };
+        let (slot, demand) = self.about_calendar(calendar, command).await?;
+        Ok((demand != Demand::Done).then_some(slot))
+    }
+
+    /// Does the same as [`Council::slot_in`], for slots of a fixed length since 1970. Continue with [`Council::begin_run`].
+    ///
+    /// Such slots know neither summer time nor the lengths of months.
     ///
     /// # Errors
     ///
@@ -62,21 +103,76 @@ impl Council {
         self.about_slot(Command::Finish { ticket, slot, has_succeeded }).await.map(drop)
     }
 
-    async fn about_slot(&self, command: Command) -> Result<(Slot, Demand), Error> {
-        match apply(self.node(), command).await? {
-            Reply::Slot(slot, demand) => Ok((slot, demand)),
-            Reply::Full => Err(Error::TooManyJobs),
-            _ => Err(Error::Lost),
+    /// Forgets the runs and the time zone of a job, so that it is due and no longer monitored. Returns its
+    /// last state, or `None` if it is unknown.
+    ///
+    /// # Errors
+    ///
+    /// Fails without a majority, and while a voter runs mingle 0.3 or older.
+    pub async fn forget_job(&self, name: &str) -> Result<Option<JobStatus>, Error> {
+        let jobs = |response| if let Response::Jobs(jobs) = response { Some(jobs) } else { None };
+        loop {
+            let (_, all) = decide(self.node(), Order::Jobs, jobs).await?;
+            let Some(job) = all.into_iter().find(|job| job.last.name == name) else {
+                return Ok(None);
+            };
+            let command = Command::Forget { name: name.to_owned(), began: job.last.began };
+            if apply(self.node(), command).await? == Reply::Ended {
+                return Ok(Some(job));
+            }
         }
     }
 
-    pub(crate) async fn runs(&self, council: u64, leader: &str) -> Result<Vec<Run>, Problem> {
-        if self.node().is_current(leader) == Some(false) {
-            return Ok(Vec::new());
+    /// Returns the jobs as this voter knows them, without any request. Other members have none.
+    #[must_use]
+    pub fn local_jobs(&self) -> Vec<JobStatus> {
+        self.node().seat.voter().map(|voter| voter.state.jobs()).unwrap_or_default()
+    }
+
+    async fn about_slot(&self, command: Command) -> Result<(Slot, Demand), Error> {
+        slot_of(&apply(self.node(), command).await?)
+    }
+
+    async fn about_calendar(
+        &self,
+        calendar: &Calendar,
+        command: impl Fn(Schedule, Duration) -> Command,
+    ) -> Result<(Slot, Demand), Error> {
+        let time = |response| if let Response::Time(time) = response { Some(time) } else { None };
+        let (_, now) = decide(self.node(), Order::Time, time).await?;
+        let mut schedule = calendar.schedule().clone();
+        loop {
+            match apply(self.node(), command(schedule.clone(), now)).await? {
+                Reply::OtherZone(known) if calendar.is_also_named(&known, now) => {
+                    schedule.zone = known;
+                }
+                Reply::OtherZone(known) => {
+                    return Err(Error::OtherZone { known, given: schedule.zone });
+                }
+                reply => return slot_of(&reply),
+            }
         }
-        match self.node().request(leader, Request::Leader(council, Order::Runs), DECISION).await? {
-            Response::Runs(runs) => Ok(runs),
+    }
+
+    pub(crate) async fn jobs(&self, council: u64, leader: &str) -> Result<Vec<JobStatus>, Problem> {
+        let is_known = |order: &Order| !self.node().lacks(leader, order.dialect());
+        let Some(order) = [Order::Jobs, Order::Runs].into_iter().find(is_known) else {
+            return Ok(Vec::new());
+        };
+        match self.node().request(leader, Request::Leader(council, order), DECISION).await? {
+            Response::Jobs(jobs) => Ok(jobs),
+            Response::Runs(runs) => {
+                Ok(runs.into_iter().map(|run| JobStatus::of_run(run, clock::local())).collect())
+            }
             _ => Err(Problem::Unreachable("it no longer leads".to_owned())),
         }
+    }
+}
+
+const fn slot_of(reply: &Reply) -> Result<(Slot, Demand), Error> {
+    match *reply {
+        Reply::Slot(slot, demand) => Ok((slot, demand)),
+        Reply::Full => Err(Error::TooManyJobs),
+        _ => Err(Error::Lost),
     }
 }

@@ -36,7 +36,9 @@
 //! * Waiters get the lock in the order of their requests, and stop waiting if their lease is lost.
 //! * Without a majority of the voters, calls fail within a second.
 
+mod calendar;
 mod client;
+mod clock;
 mod council;
 mod error;
 mod founding;
@@ -48,9 +50,12 @@ mod roster;
 mod status;
 mod voter;
 
+pub use calendar::{Calendar, ZoneError};
 pub use client::{Election, Leaders, Lock, Locking, Renewal};
 pub use council::Council;
 pub use error::{Error, Problem};
-pub use mingle_leases::{Demand, Holder, Name, Outcome, PERIOD, Run, Slot, TTL, Ticket};
+pub use mingle_leases::{
+    Demand, Holder, JobStatus, Name, Outcome, PERIOD, Run, Schedule, Slot, TTL, Ticket, Unit,
+};
 pub use pages::NextPage;
 pub use status::{Held, LocalStatus, Status, VoterStatus};

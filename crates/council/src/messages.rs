@@ -1,6 +1,8 @@
 //! The requests of clients and operators. New variants go to the end.
 
-use mingle_leases::{Command, Name, Reply, Run, Ticket};
+use std::time::Duration;
+
+use mingle_leases::{Command, JobStatus, Name, Reply, Run, Ticket};
 use openraft::LogId;
 use serde::{Deserialize, Serialize};
 
@@ -22,6 +24,8 @@ pub(crate) enum Request {
     Leader(u64, Order),
     /// Waits until no founder of a council with another id is at work. Since dialect 2.
     Reserve(u64),
+    /// Asks for the member's time of day. Since dialect 3.
+    Clock,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -38,6 +42,26 @@ pub(crate) enum Order {
     Page(Option<Name>),
     /// Asks for the last runs of all jobs. Since dialect 2.
     Runs,
+    /// Asks for the state of all jobs. Since dialect 3.
+    Jobs,
+    /// Asks for the time of day on which the voters agree. Since dialect 3.
+    Time,
+}
+
+impl Order {
+    /// Returns the dialect that introduced it.
+    pub(crate) const fn dialect(&self) -> u8 {
+        match self {
+            Self::Apply(command) => command.dialect(),
+            Self::AwaitGrant(_)
+            | Self::AwaitChange(..)
+            | Self::List
+            | Self::Add(_)
+            | Self::Remove(_) => 1,
+            Self::Page(_) | Self::Runs => 2,
+            Self::Jobs | Self::Time => 3,
+        }
+    }
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -52,6 +76,8 @@ pub(crate) enum Response {
     /// A part of the list, and `true` if more follows.
     Page(Vec<Held>, bool),
     Runs(Vec<Run>),
+    Jobs(Vec<JobStatus>),
+    Time(Duration),
 }
 
 impl mingle::Request for Request {

@@ -13,7 +13,7 @@ use crate::founding::{self, Reservation};
 use crate::messages::{Condition, Request, Response};
 use crate::roster::{Rosters, Voters};
 use crate::voter::{Rpc, Seat};
-use crate::{Error, Problem};
+use crate::{Error, Problem, clock};
 
 pub(crate) struct Node {
     pub(crate) cluster: Cluster,
@@ -55,6 +55,7 @@ impl Node {
             () = closed => {}
             _ = work => {}
         }
+        self.releases.abandon();
         self.seat.vacate().await;
         self.rosters.0.close().await;
         self.stopped.send_replace(true);
@@ -84,7 +85,7 @@ impl Node {
                     calls.spawn(async move {
                         tokio::select! {
                             answer = node.answer(Request::clone(&call)) => {
-                                drop(call.respond(&answer));
+                                drop(call.respond(&node.readable_for(call.from(), answer)));
                             }
                             () = call.cancelled() => {}
                         }
@@ -93,6 +94,16 @@ impl Node {
             }
         }
         self.closing.send_replace(true);
+    }
+
+    /// Replaces an error that mingle 0.3 could not decode.
+    fn readable_for(&self, member: &str, response: Response) -> Response {
+        match response {
+            Response::Failed(error @ Error::ClocksDisagree { .. }) if self.lacks(member, 3) => {
+                Response::Failed(Problem::Unreachable(error.to_string()).of(self.cluster.name()))
+            }
+            other => other,
+        }
     }
 
     /// Returns a boxed future, because answering can involve asking.
@@ -105,6 +116,7 @@ impl Node {
             let own = |problem: Problem| problem.of(node.cluster.name());
             match (request, node.seat.voter()) {
                 (Request::Hello, voter) => Response::Hello(voter.map(|voter| voter.condition())),
+                (Request::Clock, _) => Response::Time(clock::local()),
                 (Request::Inspect, _) => founding::inspect(&node).await.into(),
                 (Request::Reserve(council), _) => {
                     node.reservation.take(&node, council).await.into()
@@ -157,9 +169,9 @@ impl Node {
         }
     }
 
-    /// Returns `true` if a member is known to run mingle 0.3 or newer, and `None` if it is unknown.
-    pub(crate) fn is_current(&self, member: &str) -> Option<bool> {
-        Some(self.cluster.member(member)?.versions().dialect() >= Some(2))
+    /// Returns `true` if a member is known to have an older dialect than this one.
+    pub(crate) fn lacks(&self, member: &str, dialect: u8) -> bool {
+        self.cluster.member(member).is_some_and(|it| it.versions().dialect() < Some(dialect))
     }
 
     /// Asks the voter with this id and name for its condition.

@@ -29,7 +29,7 @@ impl NextPage {
     ///
     /// Fails if the leader does not answer, or no longer leads.
     pub async fn fetch(self) -> Result<(Vec<Held>, Option<Self>), Error> {
-        let is_whole = self.node.is_current(&self.leader) == Some(false) && self.after.is_none();
+        let is_whole = self.node.lacks(&self.leader, 2) && self.after.is_none();
         let order = if is_whole { Order::List } else { Order::Page(self.after.clone()) };
         match self.node.request(&self.leader, Request::Leader(self.council, order), DECISION).await
         {

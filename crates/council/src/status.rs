@@ -1,4 +1,4 @@
-use mingle_leases::{Holder, Name, Run};
+use mingle_leases::{Holder, JobStatus, Name, Run};
 use serde::{Deserialize, Serialize};
 
 use crate::Problem;
@@ -15,6 +15,8 @@ pub struct Status {
     pub held: Vec<Held>,
     /// The last run of each job, ordered by name; empty without a leader.
     pub runs: Vec<Run>,
+    /// The same jobs, each with its last success.
+    pub jobs: Vec<JobStatus>,
 }
 
 /// One voter.

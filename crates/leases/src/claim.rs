@@ -67,7 +67,12 @@ impl Claim {
                 self.fence = self.fence.or(fence);
                 self.renewed = self.renewed.max(Some(sent));
             }
-            Reply::Lease(..) | Reply::Ended | Reply::Holder(_) | Reply::Full | Reply::Slot(..) => {
+            Reply::Lease(..)
+            | Reply::Ended
+            | Reply::Holder(_)
+            | Reply::Full
+            | Reply::Slot(..)
+            | Reply::OtherZone(_) => {
                 self.end();
             }
         }

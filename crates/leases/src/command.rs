@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Demand, Slot};
+use crate::{Demand, Schedule, Slot};
 
 /// The possible times to live. A holder that crashes blocks all others for that long.
 pub const TTL: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(3600);
@@ -144,6 +144,35 @@ pub enum Command {
         /// `true` if the slot is done.
         has_succeeded: bool,
     },
+    /// Asks whether a job is due in a slot of the calendar.
+    InquireIn {
+        /// The name of the job's lock.
+        name: String,
+        /// The calendar of the caller.
+        schedule: Schedule,
+        /// The present slot.
+        slot: Slot,
+    },
+    /// Notes that a holder runs its job, unless a slot of the calendar is done.
+    BeginIn {
+        /// The lease of the holder.
+        ticket: Ticket,
+        /// The calendar of the holder.
+        schedule: Schedule,
+        /// The slot from before its wait in line.
+        asked: Slot,
+        /// The slot of `now`.
+        present: Slot,
+        /// The time of day that the leader has reported.
+        now: Duration,
+    },
+    /// Forgets a job. The reply is [`Reply::Ended`], unless another run has begun.
+    Forget {
+        /// The name of the job's lock.
+        name: String,
+        /// The time at which its last run began. It keeps a late copy from erasing a later run.
+        began: Duration,
+    },
 }
 
 impl Command {
@@ -159,17 +188,31 @@ impl Command {
             | Self::Revoke(..)
             | Self::Inquire { .. }
             | Self::Begin { .. }
-            | Self::Finish { .. } => None,
+            | Self::Finish { .. }
+            | Self::InquireIn { .. }
+            | Self::BeginIn { .. }
+            | Self::Forget { .. } => None,
         }
     }
 
     /// Returns `true` if mingle 0.2 cannot read the command, which needs the [`Extension`](crate::Extension).
     #[must_use]
     pub const fn is_extended(&self) -> bool {
-        matches!(
-            self,
-            Self::Revoke(..) | Self::Inquire { .. } | Self::Begin { .. } | Self::Finish { .. }
-        )
+        self.dialect() > 1
+    }
+
+    /// Returns the version of mingle's dialect that a voter needs to read the command.
+    #[must_use]
+    pub const fn dialect(&self) -> u8 {
+        match self {
+            Self::Acquire(..)
+            | Self::Renew(_)
+            | Self::Release(_)
+            | Self::Expire(..)
+            | Self::Read(_) => 1,
+            Self::Revoke(..) | Self::Inquire { .. } | Self::Begin { .. } | Self::Finish { .. } => 2,
+            Self::InquireIn { .. } | Self::BeginIn { .. } | Self::Forget { .. } => 3,
+        }
     }
 
     /// Sets the time of day of a command about a job.
@@ -194,4 +237,6 @@ pub enum Reply {
     Full,
     /// The state of a job's slot.
     Slot(Slot, Demand),
+    /// The job has this time zone, and the caller has another one.
+    OtherZone(String),
 }

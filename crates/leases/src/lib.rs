@@ -24,11 +24,13 @@
 mod claim;
 mod command;
 mod jobs;
+mod schedule;
 mod table;
 mod timers;
 
 pub use claim::{Claim, safe_time};
 pub use command::{Command, Holder, MAX_NAME, MAX_VALUE, Name, Reply, Request, TTL, Ticket};
-pub use jobs::{Demand, MAX_JOBS, Outcome, PERIOD, Run, Slot};
+pub use jobs::{Demand, JobStatus, MAX_JOBS, Notes, Outcome, Run};
+pub use schedule::{PERIOD, Schedule, Slot, Unit};
 pub use table::{Extension, MAX_LEASES, Table};
 pub use timers::Timers;

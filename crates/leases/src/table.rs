@@ -3,8 +3,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::jobs::Jobs;
-use crate::{Command, Holder, Name, Reply, Request, Run, Slot, Ticket};
+use crate::jobs::{Call, Jobs};
+use crate::{Command, Holder, JobStatus, Name, Notes, Reply, Request, Run, Slot, Ticket};
 
 /// The most holders and waiters of all locks and elections together.
 pub const MAX_LEASES: usize = 16_384;
@@ -36,6 +36,19 @@ pub struct Extension {
     revoked: BTreeSet<Ticket>,
 }
 
+impl Extension {
+    /// Returns the part that is not serialized. Store it separately, because the rest has the format of mingle 0.3.
+    #[must_use]
+    pub fn notes(&self) -> Notes {
+        self.jobs.notes()
+    }
+
+    /// Adds the result of [`Extension::notes`] to a deserialized extension.
+    pub fn restore(&mut self, notes: Notes) {
+        self.jobs.restore(notes);
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) struct Lease {
     pub(crate) request: Request,
@@ -46,6 +59,9 @@ pub(crate) struct Lease {
 impl Table {
     /// Applies a command.
     pub fn apply(&mut self, command: &Command) -> Reply {
+        if command.dialect() >= 3 {
+            self.jobs_mut().needs_dialect_3 = true;
+        }
         match *command {
             Command::Acquire(ticket, ref request) => self.acquire(ticket, request),
             Command::Renew(ticket) => self.renew(ticket),
@@ -64,28 +80,37 @@ impl Table {
                 Reply::Holder(holder)
             }
             Command::Inquire { ref name, period, now } => {
-                let slot = Slot::at(now, period);
-                Reply::Slot(
-                    slot,
-                    self.extension.get_or_insert_default().jobs.demand(name, slot, now),
-                )
+                self.jobs_mut().inquire(name, Call::with_period(Slot::at(now, period), now))
             }
-            Command::Begin { ticket, slot, now } => self.begin(ticket, slot, now),
+            Command::InquireIn { ref name, ref schedule, slot } => {
+                let call =
+                    Call { asked: slot, present: slot, now: slot.start, schedule: Some(schedule) };
+                self.jobs_mut().inquire(name, call)
+            }
+            Command::Begin { ticket, slot, now } => {
+                self.begin(ticket, Call::with_period(slot, now))
+            }
+            Command::BeginIn { ticket, ref schedule, asked, present, now } => {
+                self.begin(ticket, Call { asked, present, now, schedule: Some(schedule) })
+            }
             Command::Finish { ticket, slot, has_succeeded } => {
-                let demand =
-                    self.extension.get_or_insert_default().jobs.finish(ticket, slot, has_succeeded);
+                let demand = self.jobs_mut().finish(ticket, slot, has_succeeded);
                 demand.map_or(Reply::Ended, |demand| Reply::Slot(slot, demand))
             }
+            Command::Forget { ref name, began } => self.jobs_mut().forget(name, began),
         }
     }
 
-    fn begin(&mut self, ticket: Ticket, slot: Slot, now: Duration) -> Reply {
+    fn jobs_mut(&mut self) -> &mut Jobs {
+        &mut self.extension.get_or_insert_default().jobs
+    }
+
+    fn begin(&mut self, ticket: Ticket, call: Call<'_>) -> Reply {
         let Extension { jobs, revoked } = self.extension.get_or_insert_default();
         let holder =
             self.leases.get(&ticket).filter(|it| it.fence.is_some() && !revoked.contains(&ticket));
         let Some(Lease { request, .. }) = holder else { return Reply::Ended };
-        jobs.begin(ticket, request, slot, now)
-            .map_or(Reply::Full, |(slot, demand)| Reply::Slot(slot, demand))
+        jobs.begin(ticket, request, call)
     }
 
     fn acquire(&mut self, ticket: Ticket, request: &Request) -> Reply {
@@ -204,6 +229,17 @@ impl Table {
     /// Returns the last run of each job, ordered by name.
     pub fn runs(&self) -> impl Iterator<Item = &Run> {
         self.extension.iter().flat_map(|it| it.jobs.runs())
+    }
+
+    /// Returns the state of each job at this time of day, ordered by name.
+    pub fn jobs(&self, now: Duration) -> impl Iterator<Item = JobStatus> {
+        self.extension.iter().flat_map(move |it| it.jobs.statuses(now))
+    }
+
+    /// Returns the highest [dialect](Command::dialect) of the commands so far.
+    #[must_use]
+    pub fn dialect(&self) -> u8 {
+        self.extension.as_ref().map_or(1, |it| if it.jobs.needs_dialect_3 { 3 } else { 2 })
     }
 
     /// Skips 2^32 fences, and all up to `least`. A council does that when it may have lost history.

@@ -13,11 +13,11 @@ use crate::error::{Code, Error};
 
 /// Returns the voters, their leader, and the first page of the holders. [`pages`] fetches the rest.
 pub(crate) async fn status(council: &Council) -> Result<(CouncilView, Option<NextPage>), Error> {
-    let (Status { voters, leader, held, runs, .. }, next) = council.status_in_pages().await?;
+    let (Status { voters, leader, held, jobs, .. }, next) = council.status_in_pages().await?;
     let voter =
         |it: VoterStatus| VoterView { name: it.name, problem: it.problem.map(|it| it.to_string()) };
     let (voters, held) = (voters.into_iter().map(voter), held.into_iter().map(HeldView::from));
-    let runs = runs.into_iter().map(RunView::from).collect();
+    let runs = jobs.into_iter().map(RunView::from).collect();
     Ok((CouncilView { voters: voters.collect(), leader, runs, held: held.collect() }, next))
 }
 
@@ -96,6 +96,16 @@ pub(crate) async fn renew(council: &Council, ticket: Ticket) -> Result<LeaseView
     Ok(lease(council.renew(ticket).await?, ticket))
 }
 
+pub(crate) async fn release(council: &Council, ticket: Ticket) -> Result<(), Error> {
+    council.release(ticket).await.map_err(|error| match Error::from(error) {
+        Error { code: code @ (Code::NoMajority | Code::Undecided), detail } => Error::new(
+            code,
+            format!("the agent will release it when the council is back; {detail}"),
+        ),
+        other => other,
+    })
+}
+
 fn lease(renewal: Renewal, ticket: Ticket) -> LeaseView {
     let valid_ms = u64::try_from(renewal.valid_for.as_millis()).unwrap_or(0);
     LeaseView { ticket: ticket.to_string(), fence: renewal.fence, valid_ms }
@@ -137,7 +147,9 @@ impl From<CouncilError> for Error {
             CouncilError::NoMajority { .. } => Code::NoMajority,
             CouncilError::TimedOut | CouncilError::Unfinished(_) => Code::Undecided,
             CouncilError::SeveralCouncils { .. } => Code::SeveralCouncils,
-            CouncilError::Outdated { .. } => Code::VoterOutdated,
+            CouncilError::Outdated { .. } | CouncilError::NoCalendars { .. } => Code::VoterOutdated,
+            CouncilError::OtherZone { .. } => Code::OtherTimeZone,
+            CouncilError::ClocksDisagree { .. } => Code::ClocksDisagree,
             CouncilError::Full | CouncilError::TooManyJobs => Code::CouncilFull,
             _ => Code::Unavailable,
         };

@@ -2,23 +2,25 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
-use mingle_council::{Council, Demand, Outcome, Run, Slot, Ticket};
+use mingle_council::{Calendar, Council, Demand, JobStatus, Outcome, Run, Schedule, Slot, Ticket};
 
 use crate::api::council::{JobView, RunRequest, RunView, SlotView};
-use crate::error::Error;
+use crate::error::{Code, Error};
 use crate::output::timestamp_millis;
+use crate::settings::period::Period;
 
 pub(crate) async fn inquire(
     council: &Council,
     name: &str,
-    period: Duration,
+    period: &Period,
 ) -> Result<JobView, Error> {
-    let (slot, demand) = council.slot(name, period).await?;
-    Ok(JobView {
-        slot: slot.into(),
-        done: demand == Demand::Done,
-        running: demand == Demand::Running,
-    })
+    let ((slot, demand), schedule) = match period {
+        Period::Fixed(period) => (council.slot(name, *period).await?, None),
+        Period::Calendar(calendar) => {
+            (council.slot_in(name, calendar).await?, Some(calendar.schedule()))
+        }
+    };
+    Ok(JobView { warning: period.warning("the period"), ..job_view(slot, schedule, demand) })
 }
 
 /// Notes the beginning or the end of a run.
@@ -27,41 +29,78 @@ pub(crate) async fn report(
     ticket: Ticket,
     request: RunRequest,
 ) -> Result<JobView, Error> {
-    let RunRequest { slot: view, succeeded } = request;
-    let slot =
-        Slot::at(Duration::from_millis(view.start_ms), Duration::from_millis(view.period_ms));
-    if SlotView::from(slot) != view {
-        return Err(Error::invalid("the slot is invalid; use that of GET /v1/council/jobs/NAME"));
+    let invalid =
+        || Error::invalid("the slot is invalid; use the whole one of GET /v1/council/jobs/NAME");
+    let (slot, calendar) = parse(&request.slot).ok_or_else(invalid)?;
+    let view = |slot, demand| job_view(slot, calendar.as_ref().map(Calendar::schedule), demand);
+    if let Some(has_succeeded) = request.succeeded {
+        council.finish_run(ticket, slot, has_succeeded).await?;
+        return Ok(view(slot, if has_succeeded { Demand::Done } else { Demand::Due }));
     }
-    let Some(done) = succeeded else {
-        let begun = council.begin_run(ticket, slot).await?;
-        return Ok(JobView {
-            slot: begun.unwrap_or(slot).into(),
-            done: begun.is_none(),
-            running: begun.is_some(),
-        });
+    let begun = match &calendar {
+        Some(calendar) => council.begin_run_in(ticket, slot, calendar).await?,
+        None => council.begin_run(ticket, slot).await?,
     };
-    council.finish_run(ticket, slot, done).await?;
-    Ok(JobView { slot: view, done, running: false })
+    Ok(begun.map_or_else(|| view(slot, Demand::Done), |slot| view(slot, Demand::Running)))
 }
 
-impl From<Slot> for SlotView {
-    fn from(Slot { start, period, .. }: Slot) -> Self {
-        let [start_ms, period_ms] =
-            [start, period].map(|it| u64::try_from(it.as_millis()).unwrap_or(u64::MAX));
-        Self { start_ms, period_ms }
-    }
+/// Forgets a job, and returns its last run.
+pub(crate) async fn forget(council: &Council, name: &str) -> Result<RunView, Error> {
+    let unknown = || {
+        Error::new(
+            Code::UnknownJob,
+            format!("the council knows no job {name:?}; see \"mingle council status\""),
+        )
+    };
+    council.forget_job(name).await?.map(RunView::from).ok_or_else(unknown)
 }
 
-impl From<Run> for RunView {
-    fn from(Run { name, member, slot, began, outcome, .. }: Run) -> Self {
+fn parse(view: &SlotView) -> Option<(Slot, Option<Calendar>)> {
+    let [start, period] = [view.start_ms, view.period_ms].map(Duration::from_millis);
+    let slot = Slot::from(start..start + period);
+    let Some(unit) = &view.unit else {
+        return (Slot::at(start, period) == slot).then_some((slot, None));
+    };
+    let Ok(Period::Calendar(calendar)) = Period::parse(unit, Some(view.time_zone.as_ref()?)) else {
+        return None;
+    };
+    // Where summer time shifts by half an hour, a slot shares its first half with another one.
+    let is_valid =
+        [start, start + period / 2].into_iter().any(|time| calendar.slot_at(time) == slot);
+    is_valid.then_some((slot, Some(calendar)))
+}
+
+fn job_view(slot: Slot, schedule: Option<&Schedule>, demand: Demand) -> JobView {
+    let (done, running) = (demand == Demand::Done, demand == Demand::Running);
+    JobView { slot: slot_view(slot, schedule), done, running, warning: None }
+}
+
+fn slot_view(Slot { start, period, .. }: Slot, schedule: Option<&Schedule>) -> SlotView {
+    let [start_ms, period_ms] =
+        [start, period].map(|it| u64::try_from(it.as_millis()).unwrap_or(u64::MAX));
+    let (unit, time_zone) =
+        schedule.map(|it| (it.unit.as_str().to_owned(), it.zone.clone())).unzip();
+    SlotView { start_ms, period_ms, unit, time_zone }
+}
+
+impl From<JobStatus> for RunView {
+    fn from(job: JobStatus) -> Self {
+        let Run { name, member, slot, began, outcome, .. } = job.last;
         let outcome = match outcome {
             Outcome::Running => "running",
             Outcome::Succeeded => "succeeded",
             Outcome::Failed => "failed",
             _ => "lost",
         };
-        let began = timestamp_millis(UNIX_EPOCH.checked_add(began).unwrap_or(UNIX_EPOCH));
-        Self { name, member, began, outcome: outcome.to_owned(), slot: slot.into() }
+        let text = |time| timestamp_millis(UNIX_EPOCH.checked_add(time).unwrap_or(UNIX_EPOCH));
+        Self {
+            name,
+            member,
+            began: text(began),
+            outcome: outcome.to_owned(),
+            slot: slot_view(slot, job.schedule.as_ref()),
+            last_success: job.last_success.map(text),
+            overdue: job.is_overdue,
+        }
     }
 }

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use mingle::{Cluster, Histogram, Kind, Stat, Stats};
-use mingle_council::LocalStatus;
+use mingle_council::{JobStatus, LocalStatus};
 use mingle_store::Status;
 use tokio::runtime::Handle;
 
@@ -38,7 +38,7 @@ pub(crate) struct Sample {
     pub(crate) value: u64,
 }
 
-/// The label of a sample. Peers cannot choose its value, so it never needs escaping.
+/// The label of a sample.
 pub(crate) struct Label {
     pub(crate) name: &'static str,
     pub(crate) value: Cow<'static, str>,
@@ -55,6 +55,7 @@ pub(crate) async fn families(agent: &Agent) -> Vec<Family> {
     families.extend(services(&agent.catalogue, &agent.offers));
     families.extend(replicas(&agent.cluster.replicas()));
     families.extend(council(&agent.council.local()));
+    families.extend(jobs(&agent.council.local_jobs()));
     families.push(members(&views::counts(&agent.cluster)));
     families.extend(sealed(&agent.cluster, &stats));
     add_stats(&mut families, &stats);
@@ -302,6 +303,33 @@ fn council(status: &LocalStatus) -> [Family; 6] {
         ("council_waiters", "Clients that wait for one of them; only on voters.", status.waiters),
     ]
     .map(|(name, help, value)| Family::gauge(name, help, value as u64))
+}
+
+fn jobs(all: &[JobStatus]) -> [Family; 3] {
+    let gauge = |name, help, value: fn(&JobStatus) -> u64| {
+        // Prometheus has a label `job` of its own.
+        let add = |family: Family, job: &JobStatus| {
+            family.with(Some(Label::new("name", job.last.name.clone())), value(job))
+        };
+        all.iter().fold(Family::new(name, help, Kind::Gauge), add)
+    };
+    [
+        gauge(
+            "job_last_success_timestamp_seconds",
+            "Start of the last successful run of the job in the label name, or 0; only on voters.",
+            |job| job.last_success.unwrap_or_default().as_secs(),
+        ),
+        gauge(
+            "job_last_run_failed",
+            "1 if the job's last run that has ended failed or was lost; only on voters.",
+            |job| job.has_failed.into(),
+        ),
+        gauge(
+            "job_overdue",
+            "1 if a whole period of the job has passed without a success; only on voters.",
+            |job| job.is_overdue.into(),
+        ),
+    ]
 }
 
 fn members(counts: &MemberCounts) -> Family {

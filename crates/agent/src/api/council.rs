@@ -84,21 +84,32 @@ pub(crate) struct RunView {
     pub(crate) name: String,
     /// The name of the holder's member.
     pub(crate) member: String,
-    /// The time at which it began, by the leader's clock.
+    /// The time at which it began, by the voters' clocks.
     pub(crate) began: String,
     /// `running`, `succeeded`, `failed`, or `lost` if its lease has ended without a result.
     pub(crate) outcome: String,
     /// The slot for which it ran.
     pub(crate) slot: SlotView,
+    /// The time at which the last run that succeeded began; `null` if none is known.
+    pub(crate) last_success: Option<String>,
+    /// `true` if a whole slot has passed without a success.
+    #[serde(default)]
+    pub(crate) overdue: bool,
 }
 
 /// One period of a job.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub(crate) struct SlotView {
     /// Its beginning, in milliseconds since 1970.
     pub(crate) start_ms: u64,
     /// Its length in milliseconds.
     pub(crate) period_ms: u64,
+    /// `hour`, `day`, `week` or `month`. Only slots of the calendar have it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) unit: Option<String>,
+    /// The time zone of such a slot.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) time_zone: Option<String>,
 }
 
 /// The state of a job in a slot.
@@ -110,6 +121,9 @@ pub(crate) struct JobView {
     pub(crate) done: bool,
     /// `true` if a run of this slot is in progress.
     pub(crate) running: bool,
+    /// The reason why this period can skip a run on the agent's machine, if it can. Show it if you run the job.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) warning: Option<String>,
 }
 
 /// The beginning or the end of a run.

@@ -9,7 +9,7 @@ use crate::api::council::{
     VoterView,
 };
 use crate::commands::client::{Client, encode};
-use crate::commands::{LONG_TIMEOUT, needs_current_agent};
+use crate::commands::{LONG_TIMEOUT, needs_current_agent, too_old};
 use crate::exit::Failure;
 use crate::output::{self, cell, printable};
 use crate::settings::council::{CouncilArgs, CouncilCommand, ReleaseArgs, VoterArgs};
@@ -26,6 +26,7 @@ pub(crate) fn council(command: CouncilCommand) -> Result<(), Failure> {
         }
         CouncilCommand::Status(of) => show(&of, |client| client.get("/v1/council")),
         CouncilCommand::Release(args) => release(&args),
+        CouncilCommand::Forget { job, of } => forget(&job, &of),
         CouncilCommand::Add(VoterArgs { name, of }) => show(&of, |it| it.put(&voter(&name), &[])),
         CouncilCommand::Remove(VoterArgs { name, of }) => show(&of, |it| it.delete(&voter(&name))),
         CouncilCommand::Recover { accept_loss: false, .. } => {
@@ -51,6 +52,16 @@ fn release(ReleaseArgs { name, election, among, of }: &ReleaseArgs) -> Result<()
     output::print(&if of.json { output::json(&state) } else { text })
 }
 
+fn forget(job: &str, of: &CouncilArgs) -> Result<(), Failure> {
+    let path = format!("/v1/council/jobs/{}", encode(job));
+    let run: RunView = match Client::new(&of.agent, LONG_TIMEOUT)?.delete(&path) {
+        Err(Failure::Refused { status: 405, .. }) => return Err(too_old("this command", "0.4")),
+        result => result?,
+    };
+    let text = format!("{} is forgotten, so its next caller runs it\n", cell(job));
+    output::print(&if of.json { output::json(&run) } else { text })
+}
+
 fn show(
     of: &CouncilArgs,
     request: impl FnOnce(&Client) -> Result<CouncilView, Failure>,
@@ -73,7 +84,8 @@ fn text(CouncilView { voters, leader, runs, held }: &CouncilView) -> String {
         text += "If one more voter fails, the council stops.\n";
     }
     if !runs.is_empty() {
-        let header = ["JOB", "PERIOD", "LAST RUN", "MEMBER", "OUTCOME"].map(str::to_owned);
+        let header =
+            ["JOB", "PERIOD", "LAST RUN", "MEMBER", "OUTCOME", "LAST SUCCESS"].map(str::to_owned);
         text = text + "\n" + &output::table(&header, &Vec::from_iter(runs.iter().map(run_row)));
     }
     if !held.is_empty() {
@@ -92,7 +104,16 @@ fn row(HeldView { kind, name, among, holder, waiters }: &HeldView) -> Vec<String
     vec![cell(kind), cell(name) + &among, cell(&holder.member), holder.fence.to_string(), waiting]
 }
 
-fn run_row(RunView { name, member, began, outcome, slot }: &RunView) -> Vec<String> {
-    let period = humantime::format_duration(Duration::from_millis(slot.period_ms)).to_string();
-    vec![cell(name), period.replace(' ', ""), cell(began), cell(member), cell(outcome)]
+fn run_row(
+    RunView { name, member, began, outcome, slot, last_success, overdue }: &RunView,
+) -> Vec<String> {
+    let period = match slot.unit.as_ref().zip(slot.time_zone.as_ref()) {
+        Some((unit, zone)) => cell(&format!("{unit}@{zone}")),
+        None => humantime::format_duration(Duration::from_millis(slot.period_ms))
+            .to_string()
+            .replace(' ', ""),
+    };
+    let success = last_success.as_deref().map_or_else(|| "none".to_owned(), cell)
+        + if *overdue { " (overdue)" } else { "" };
+    vec![cell(name), period, cell(began), cell(member), cell(outcome), success]
 }

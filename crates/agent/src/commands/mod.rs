@@ -44,11 +44,15 @@ fn members_text(count: usize) -> String {
 /// Explains why an agent refuses a request for this feature: one that sends no codes lacks its route or its fields.
 fn needs_current_agent(feature: &str, failure: Failure) -> Failure {
     match failure {
-        Failure::Refused { status: 400 | 404 | 405, code: None, .. } => Failure::Invalid(format!(
-            "the agent is too old for {feature}; restart it with mingle 0.3 or newer"
-        )),
+        Failure::Refused { status: 400 | 404 | 405, code: None, .. } => too_old(feature, "0.3"),
         other => other,
     }
+}
+
+fn too_old(feature: &str, version: &str) -> Failure {
+    Failure::Invalid(format!(
+        "the agent is too old for {feature}; restart it with mingle {version} or newer"
+    ))
 }
 
 /// Returns the bytes of an argument, or those of stdin for `-`. `what` names them in errors.

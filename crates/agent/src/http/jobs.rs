@@ -1,7 +1,5 @@
 //! Jobs that must succeed once in each period.
 
-use std::time::Duration;
-
 use axum::extract::State;
 use axum::response::Response;
 
@@ -11,19 +9,21 @@ use super::parameters::{self, AgentState, Name, Pairs, named};
 use super::problem::Problems;
 use super::response::json;
 use crate::agent::jobs;
-use crate::api::council::{JobView, RunRequest};
+use crate::api::council::{JobView, RunRequest, RunView};
 use crate::error::Error;
+use crate::settings::period::Period;
 
-/// Returns the present slot of a job, by the leader's clock.
+/// Returns the present slot of a job, by the voters' clocks.
 ///
 /// Unless it is done, acquire the lock with the same name, and report the run with its ticket. Fails with 409
-/// while a voter runs mingle 0.2.
+/// if the job has another time zone, or if a voter is too old for the period.
 #[utoipa::path(
     get,
     path = "/v1/council/jobs/{name}",
     params(
         ("name" = String, Path, description = "The name of the job"),
-        ("period" = String, Query, description = "The length of its slots, from `1s` to `366d`")
+        ("period" = String, Query, description = "`hour`, `day`, `week` or `month`, or a fixed length from `1s` to `366d`"),
+        ("time_zone" = Option<String>, Query, description = "The zone of the calendar, such as `Europe/Berlin`; that of the agent's machine by default")
     ),
     responses((status = 200, description = "The slot", body = JobView), Problems)
 )]
@@ -32,12 +32,24 @@ pub(super) async fn inquire(
     name: Name,
     query: Pairs,
 ) -> Result<Response, Error> {
-    let [period] = parameters::read(query, ["period"])?;
-    let period = parameters::time("period", period.as_deref())?;
+    let [period, zone] = parameters::read(query, ["period", "time_zone"])?;
     let period =
-        period.ok_or_else(|| Error::invalid("give the length of a slot, as in ?period=1h"))?;
-    let whole = Duration::new(period.as_secs(), period.subsec_millis() * 1_000_000);
-    Ok(json(&jobs::inquire(&agent.council, &named(name)?, whole).await?))
+        period.ok_or_else(|| Error::invalid("give the length of a slot, as in ?period=day"))?;
+    let period = Period::parse(&period, zone.as_deref()).map_err(Error::invalid)?;
+    Ok(json(&jobs::inquire(&agent.council, &named(name)?, &period).await?))
+}
+
+/// Forgets the runs and the time zone of a job.
+///
+/// Fails with 409 while a voter runs mingle 0.3 or older.
+#[utoipa::path(
+    delete,
+    path = "/v1/council/jobs/{name}",
+    params(("name" = String, Path, description = "The name of the job")),
+    responses((status = 200, description = "Its last run", body = RunView), Problems)
+)]
+pub(super) async fn forget(State(agent): AgentState, name: Name) -> Result<Response, Error> {
+    Ok(json(&jobs::forget(&agent.council, &named(name)?).await?))
 }
 
 /// Reports the beginning or the end of a job's run.

@@ -143,7 +143,7 @@ pub(super) async fn renew(
 
 /// Releases a lock, or resigns from an election.
 ///
-/// It also succeeds if the lease has ended already.
+/// It also succeeds if the lease has ended already. Without a majority it fails with 503, and the agent repeats it until one is back.
 #[utoipa::path(
     delete,
     path = "/v1/leases/{ticket}",
@@ -154,7 +154,7 @@ pub(super) async fn release(
     State(agent): AgentState,
     text: parameters::Name,
 ) -> Result<Response, Error> {
-    agent.council.release(ticket(text)?).await?;
+    council::release(&agent.council, ticket(text)?).await?;
     Ok(json(&Nothing {}))
 }
 

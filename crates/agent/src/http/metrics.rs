@@ -11,7 +11,7 @@ use crate::agent::metrics::{Family, Sample, Values, families};
 
 /// Returns all counters, gauges and histograms in the text format of Prometheus.
 ///
-/// No label has a value that other nodes choose, so the number of time series is bounded.
+/// The number of time series is bounded. Only the names of jobs come from other nodes.
 #[utoipa::path(
     get,
     path = "/metrics",
@@ -75,7 +75,10 @@ impl Page {
 
     fn sample(&mut self, name: &str, label: Option<(&str, &str)>, value: impl Display) {
         let _ = match label {
-            Some((label, of)) => writeln!(self.text, "{name}{{{label}=\"{of}\"}} {value}"),
+            Some((label, of)) => {
+                let of = of.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n");
+                writeln!(self.text, "{name}{{{label}=\"{of}\"}} {value}")
+            }
             None => writeln!(self.text, "{name} {value}"),
         };
     }

@@ -72,6 +72,7 @@ use crate::settings::choices::LogLevel;
         leases::release,
         leases::revoke,
         jobs::inquire,
+        jobs::forget,
         jobs::report,
         itself::tags,
         joining::join,

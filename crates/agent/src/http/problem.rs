@@ -40,6 +40,7 @@ const fn status(code: Code) -> StatusCode {
         | Code::UnknownStore
         | Code::UnknownKey
         | Code::UnknownService
+        | Code::UnknownJob
         | Code::NoMatchingMember => StatusCode::NOT_FOUND,
         Code::MethodNotAllowed => StatusCode::METHOD_NOT_ALLOWED,
         Code::Conflict
@@ -50,6 +51,7 @@ const fn status(code: Code) -> StatusCode {
         | Code::VoterRefused
         | Code::VoterOutdated
         | Code::WouldLoseMajority
+        | Code::OtherTimeZone
         | Code::NotInGroup => StatusCode::CONFLICT,
         Code::LeaseLost => StatusCode::GONE,
         Code::BodyTooLarge => StatusCode::PAYLOAD_TOO_LARGE,
@@ -67,6 +69,7 @@ const fn status(code: Code) -> StatusCode {
         | Code::NoCouncil
         | Code::NoMajority
         | Code::Undecided
+        | Code::ClocksDisagree
         | Code::SeveralCouncils
         | Code::CouncilFull => StatusCode::SERVICE_UNAVAILABLE,
         Code::TimedOut | Code::Unconfirmed => StatusCode::GATEWAY_TIMEOUT,

@@ -60,7 +60,7 @@ pub(super) fn router(agent: Arc<Agent>) -> Router {
             "/v1/council/{kind}/{name}",
             get(leases::holder).post(leases::acquire).delete(leases::revoke),
         )
-        .route("/v1/council/jobs/{name}", get(jobs::inquire))
+        .route("/v1/council/jobs/{name}", get(jobs::inquire).delete(jobs::forget))
         .route("/v1/leases/{ticket}/run", post(jobs::report))
         .route("/v1/leases/{ticket}", put(leases::renew).delete(leases::release))
         .route("/v1/stats", get(itself::stats))

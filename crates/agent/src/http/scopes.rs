@@ -33,7 +33,9 @@ pub(super) fn of(method: &Method, route: &str) -> Option<Scope> {
         | "/healthz"
         | "/readyz"
         | "/v1/council" => to_change(Scope::Admin),
-        "/v1/council/{kind}/{name}" if method == Method::DELETE => Scope::Admin,
+        "/v1/council/{kind}/{name}" | "/v1/council/jobs/{name}" if method == Method::DELETE => {
+            Scope::Admin
+        }
         "/v1/offers"
         | "/v1/offers/{id}"
         | "/v1/offers/{id}/drain"

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
-use mingle_council::{Error, PERIOD, TTL};
+use mingle_council::{Error, TTL};
 
 use crate::settings::arguments::AgentAddress;
 use crate::settings::reconnect::ReconnectArgs;
@@ -35,6 +35,17 @@ pub(crate) enum CouncilCommand {
         after_help = "Examples:\n  mingle council release backup\n  mingle council release --election scheduler"
     )]
     Release(ReleaseArgs),
+    /// Forget a job of --once-per, to end its alerts or to change its time zone
+    ///
+    /// The next caller runs the job, even if it has succeeded in the present period.
+    #[command(after_help = "Example:\n  mingle council forget backup")]
+    Forget {
+        /// Name of the job
+        #[arg(value_parser = NonEmptyStringValueParser::new())]
+        job: String,
+        #[command(flatten)]
+        of: CouncilArgs,
+    },
     /// Make a member a voter, or replace a voter that has lost its disk
     #[command(after_help = "Example:\n  mingle council add db-4")]
     Add(VoterArgs),
@@ -114,17 +125,22 @@ Exit codes, besides that of the command:
 #[command(after_help = with_exit_codes!("\
 Examples:
   mingle lock backup -- ./backup.sh
-  mingle lock nightly --once-per 1d -- sh -c './report --fence $MINGLE_FENCE'"))]
+  mingle lock nightly --once-per day -- sh -c './report --fence $MINGLE_FENCE'"))]
 pub(crate) struct LockArgs {
     #[command(flatten)]
     pub(crate) lease: LeaseArgs,
-    /// Skip the command, with the exit code 0, if it has succeeded in this period, such as 1h or 1d
+    /// Skip the command, with the exit code 0, if it has succeeded in this hour, day, week or month
     ///
-    /// Use it for a job that cron starts on all machines. Periods are counted in UTC, and a caller may be
-    /// early by an eighth of one, but at most 150 s. Callers wait for a run that is in progress, and the next
-    /// one repeats it if it fails or is lost. With --no-wait they skip it instead.
-    #[arg(long, value_name = "TIME", value_parser = period)]
-    pub(crate) once_per: Option<Duration>,
+    /// Use it for a job that cron starts on all machines. A duration such as 15m works too, and is counted in
+    /// UTC from 1970. A caller may be early by an eighth of a period, but at most 150 s. Callers wait for a run
+    /// that is in progress, and the next one repeats it if it fails or is lost. With --no-wait they skip it instead.
+    #[arg(long, value_name = "PERIOD")]
+    pub(crate) once_per: Option<String>,
+    /// Time zone of --once-per, such as Europe/Berlin; that of this machine by default
+    ///
+    /// All callers of a job need the same one. To change it, run `mingle council forget`.
+    #[arg(long, value_name = "ZONE", requires = "once_per")]
+    pub(crate) time_zone: Option<String>,
     /// Program to run, and its arguments
     #[arg(last = true, required = true)]
     pub(crate) command: Vec<OsString>,
@@ -181,9 +197,4 @@ pub(crate) struct LeaseArgs {
 fn ttl(text: &str) -> Result<Duration, String> {
     let ttl = time(text)?;
     if TTL.contains(&ttl) { Ok(ttl) } else { Err(Error::Ttl(ttl).to_string()) }
-}
-
-fn period(text: &str) -> Result<Duration, String> {
-    let period = time(text)?;
-    if PERIOD.contains(&period) { Ok(period) } else { Err(Error::Period(period).to_string()) }
 }

@@ -21,6 +21,7 @@ pub(crate) mod otel;
 #[path = "no_otel.rs"]
 pub(crate) mod otel;
 mod passphrases;
+pub(crate) mod period;
 pub(crate) mod plan;
 pub(crate) mod reconnect;
 pub(crate) mod secret_files;

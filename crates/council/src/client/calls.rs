@@ -28,7 +28,14 @@ pub(crate) fn check(command: &Command) -> Result<(), Error> {
         Command::Inquire { period, .. } if !PERIOD.contains(period) => {
             return Err(Error::Period(*period));
         }
-        Command::Inquire { name, .. } => Name::lock(name).is_valid(),
+        Command::InquireIn { schedule, .. } | Command::BeginIn { schedule, .. }
+            if schedule.zone.len() > MAX_NAME =>
+        {
+            false
+        }
+        Command::Inquire { name, .. }
+        | Command::InquireIn { name, .. }
+        | Command::Forget { name, .. } => Name::lock(name).is_valid(),
         _ => true,
     };
     if fits { Ok(()) } else { Err(Error::Length) }
@@ -36,7 +43,12 @@ pub(crate) fn check(command: &Command) -> Result<(), Error> {
 
 /// Returns the reply to a command that a majority has stored.
 pub(crate) async fn apply(node: &Arc<Node>, command: Command) -> Result<Reply, Error> {
-    Ok(decide(node, command).await?.1)
+    check(&command)?;
+    Ok(decide(node, Order::Apply(command), reply).await?.1)
+}
+
+fn reply(response: Response) -> Option<Reply> {
+    if let Response::Reply(reply) = response { Some(reply) } else { None }
 }
 
 pub(crate) async fn read(node: &Arc<Node>, name: &Name) -> Result<Option<Holder>, Error> {
@@ -48,55 +60,69 @@ pub(crate) async fn read(node: &Arc<Node>, name: &Name) -> Result<Option<Holder>
 
 /// Returns the roster, and a leader that has just proved that it has a majority.
 pub(crate) async fn find_leader(node: &Arc<Node>) -> Result<(Roster, String), Error> {
-    let (leader, _) = decide(node, Command::Read(Name::lock("-"))).await?;
+    let (leader, _) = decide(node, Order::Apply(Command::Read(Name::lock("-"))), reply).await?;
     Ok((node.rosters.current()?, leader))
 }
 
-async fn decide(node: &Arc<Node>, command: Command) -> Result<(String, Reply), Error> {
-    check(&command)?;
+/// Repeats an order until a leader gives the response that `expected` accepts. Returns that leader too.
+pub(crate) async fn decide<T>(
+    node: &Arc<Node>,
+    order: Order,
+    expected: fn(Response) -> Option<T>,
+) -> Result<(String, T), Error> {
     // An older leader could not even refuse it.
-    if command.is_extended() {
+    if let dialect @ 2.. = order.dialect() {
         let rosters = node.rosters.all();
         let mut voters = Vec::from_iter(rosters.iter().flat_map(|it| names(&it.voters)));
-        voters.retain(|name| node.is_current(name) == Some(false));
+        voters.retain(|name| node.lacks(name, dialect));
         if !voters.is_empty() {
-            return Err(Error::Outdated { voters });
+            return Err(Error::outdated(dialect, voters));
         }
     }
-    let retries = async {
+    let retries = || async {
         loop {
-            if let Some(decided) = attempt(node, Order::Apply(command.clone()), DECISION).await {
+            if let Some(decided) = attempt(node, order.clone(), DECISION, expected).await {
                 return decided;
             }
         }
     };
+    // A renewal that was sent just as an outage began is stuck on its stream. A copy takes a new one.
+    let copy = async {
+        sleep(2 * HELLO).await;
+        Box::pin(retries()).await
+    };
     tokio::select! {
         biased;
-        decided = retries => decided,
+        decided = retries() => decided,
+        decided = copy, if matches!(order, Order::Apply(Command::Renew(_))) => decided,
         error = give_up(node) => Err(error),
     }
 }
 
 /// Asks the leader to report a change. Returns `None` if the leader is unknown or has failed.
 pub(super) async fn poll(node: &Arc<Node>, order: Order) -> Option<Reply> {
-    Some(attempt(node, order, HELLO * 3 / 2).await?.ok()?.1)
+    Some(attempt(node, order, HELLO * 3 / 2, reply).await?.ok()?.1)
 }
 
 /// Sends an order to the known leader. After a failure, it pauses until a retry makes sense.
-async fn attempt(
+async fn attempt<T>(
     node: &Arc<Node>,
     order: Order,
     within: Duration,
-) -> Option<Result<(String, Reply), Error>> {
+    expected: fn(Response) -> Option<T>,
+) -> Option<Result<(String, T), Error>> {
     let mut leaders = node.locator.leader.subscribe();
     let leader = leaders.borrow_and_update().clone();
     let request = async {
         if let (Ok(roster), Some(leader)) = (node.rosters.current(), leader) {
-            match node.request(&leader, Request::Leader(roster.council, order), within).await {
-                Ok(Response::Reply(reply)) => return Some(Ok((leader, reply))),
-                Ok(Response::Failed(error)) => return Some(Err(error)),
-                Ok(_) | Err(_) => node.locator.forget(&leader),
+            let response =
+                node.request(&leader, Request::Leader(roster.council, order), within).await;
+            if let Ok(Response::Failed(error)) = response {
+                return Some(Err(error));
+            } else if let Some(result) = response.ok().and_then(expected) {
+                return Some(Ok((leader, result)));
             }
+            node.locator.forget(&leader);
         }
         node.locator.search();
         sleep(ROUND).await;

@@ -3,11 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use mingle_leases::{Claim, Command, Name, Reply, Ticket};
+use mingle_leases::{Claim, Name, Reply, Ticket};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::calls::{apply, poll};
+use super::releases::{self, Lease};
 use crate::Error;
 use crate::messages::Order;
 use crate::node::{Node, random};
@@ -74,10 +75,9 @@ impl Keeper {
             () = keep => {}
         }
         self.end(Error::Closed);
-        if self.state.borrow().needs_release
-            && let Err(Error::NoMajority { .. } | Error::TimedOut) = self.release().await
-        {
-            self.node.releases.add(self.state.borrow().claim.ticket());
+        if self.state.borrow().needs_release {
+            // A release that fails is queued.
+            let _ = self.release().await;
         }
     }
 
@@ -153,8 +153,9 @@ impl Keeper {
 
     pub(super) async fn release(&self) -> Result<(), Error> {
         self.end(Error::Lost);
-        let ticket = self.state.borrow().claim.ticket();
-        apply(&self.node, Command::Release(ticket)).await?;
+        let claim = self.state.borrow().claim.clone();
+        let lease = if claim.deadline().is_some() { Lease::Granted } else { Lease::Requested };
+        releases::end(&self.node, claim.ticket(), lease).await?;
         self.state.send_modify(|state| state.needs_release = false);
         Ok(())
     }

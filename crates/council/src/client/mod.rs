@@ -10,6 +10,6 @@ mod releases;
 pub use election::{Election, Leaders};
 pub use lock::{Lock, Locking, Renewal};
 
-pub(crate) use calls::{DECISION, apply, check, find_leader, read};
+pub(crate) use calls::{DECISION, apply, check, decide, find_leader, read};
 pub(crate) use locator::Locator;
-pub(crate) use releases::Releases;
+pub(crate) use releases::{Releases, release};

@@ -1,4 +1,4 @@
-//! Repeats the releases that failed because the council had no majority.
+//! Releases leases, and repeats the releases that failed because the council had no majority.
 //!
 //! A request that has failed can still be in the log of a former leader, and take the lock when the
 //! majority returns. Its caller has no ticket, so the lock would stay taken for its time to live.
@@ -13,9 +13,40 @@ use tokio::time::sleep;
 use tracing::warn;
 
 use super::calls::apply;
+use crate::Error;
 use crate::node::Node;
 
-/// The tickets that wait for their release, the oldest first.
+/// The caller's knowledge of a lease.
+#[derive(Clone, Copy)]
+pub(super) enum Lease {
+    Granted,
+    /// Its request got no answer, so it probably does not exist.
+    Requested,
+}
+
+/// Ends a lease. If that fails, or if the caller stops waiting, the release waits for a majority.
+pub(crate) async fn release(node: &Arc<Node>, ticket: Ticket) -> Result<(), Error> {
+    end(node, ticket, Lease::Granted).await
+}
+
+pub(super) async fn end(node: &Arc<Node>, ticket: Ticket, lease: Lease) -> Result<(), Error> {
+    let mut pending = QueueOnDrop(&node.releases, Some((ticket, lease)));
+    apply(node, Command::Release(ticket)).await?;
+    pending.1.take();
+    Ok(())
+}
+
+struct QueueOnDrop<'a>(&'a Releases, Option<(Ticket, Lease)>);
+
+impl Drop for QueueOnDrop<'_> {
+    fn drop(&mut self) {
+        if let Some((ticket, lease)) = self.1 {
+            self.0.0.send_modify(|queue| queue.add(ticket, lease));
+        }
+    }
+}
+
+/// The tickets that wait for their release, with those of granted leases first.
 #[derive(Default)]
 pub(crate) struct Releases(watch::Sender<Queue>);
 
@@ -26,19 +57,19 @@ struct Queue {
     dropped: u64,
 }
 
-/// The most tickets. The oldest stay, because later requests in an outage reach no leader.
+/// The most tickets. The oldest requests stay, because later ones in an outage reach no leader.
 const MAX_TICKETS: usize = 1024;
-const PAUSE: Duration = Duration::from_secs(1);
+const PAUSE: Duration = Duration::from_millis(100);
 
 impl Releases {
-    pub(super) fn add(&self, ticket: Ticket) {
-        self.0.send_modify(|queue| {
-            if queue.tickets.len() < MAX_TICKETS {
-                queue.tickets.push_back(ticket);
-            } else {
-                queue.dropped += 1;
-            }
-        });
+    /// Reports the releases that are lost when the node stops.
+    pub(crate) fn abandon(&self) {
+        if let leases @ 1.. = self.0.borrow().tickets.len() {
+            warn!(
+                leases,
+                "releases still wait for a majority of the council; these leases end with their time to live"
+            );
+        }
     }
 
     /// Never returns.
@@ -48,7 +79,7 @@ impl Releases {
             queue.wait_for(|it| !it.tickets.is_empty()).await.map(|it| it.tickets[0])
         {
             match apply(node, Command::Release(ticket)).await {
-                Ok(_) => self.0.send_modify(Queue::advance),
+                Ok(_) => self.0.send_modify(|queue| queue.remove(ticket)),
                 Err(_) => sleep(PAUSE).await,
             }
         }
@@ -56,8 +87,20 @@ impl Releases {
 }
 
 impl Queue {
-    fn advance(&mut self) {
-        self.tickets.pop_front();
+    fn add(&mut self, ticket: Ticket, lease: Lease) {
+        match lease {
+            _ if self.tickets.contains(&ticket) => {}
+            Lease::Granted => self.tickets.push_front(ticket),
+            Lease::Requested => self.tickets.push_back(ticket),
+        }
+        if self.tickets.len() > MAX_TICKETS {
+            self.tickets.pop_back();
+            self.dropped += 1;
+        }
+    }
+
+    fn remove(&mut self, ticket: Ticket) {
+        self.tickets.retain(|&other| other != ticket);
         let leases = std::mem::take(&mut self.dropped);
         if leases > 0 {
             warn!(
@@ -65,5 +108,18 @@ impl Queue {
                 "too many releases failed while the council had no majority; these leases end with their time to live"
             );
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn failed_requests_and_retries_leave_room_for_a_granted_lease() {
+        let mut queue = Queue::default();
+        (1..5000).for_each(|number| queue.add(Ticket(number), Lease::Requested));
+        (0..5000).for_each(|_| queue.add(Ticket(0), Lease::Granted));
+        assert!(queue.tickets.into_iter().eq((0..).map(Ticket).take(MAX_TICKETS)));
     }
 }

@@ -23,10 +23,12 @@ impl Voter {
     pub(super) async fn add(&self, node: &Arc<Node>, name: &str) -> Result<(), Error> {
         let _changing = self.changing.lock().await;
         self.finish_change().await?;
-        if self.state.is_extended() && node.is_current(name) == Some(false) {
+        if let dialect @ 2.. = self.state.dialect()
+            && node.lacks(name, dialect)
+        {
             // The operator's member may be too old for another error.
             return Err(Error::Unfinished(
-                Error::Outdated { voters: vec![name.to_owned()] }.to_string(),
+                Error::outdated(dialect, vec![name.to_owned()]).to_string(),
             ));
         }
         let mut voters = voters_of(&self.membership());

@@ -25,19 +25,10 @@ const LOG: TableDefinition<u64, &[u8]> = TableDefinition::new("log");
 /// The values `version`, `header`, `vote`, `purged` and `snapshot`, and `trial` for a moment.
 const META: TableDefinition<&str, &[u8]> = TableDefinition::new("meta");
 
-/// The version of a file. It rises only with the first content that needs it, so mingle 0.2 opens it until then.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Format {
-    Plain = 1,
-    /// It has extended commands, or a snapshot with the extension of the table.
-    Extended = 2,
-}
-
-impl Format {
-    pub(super) const fn of(is_extended: bool) -> Self {
-        if is_extended { Self::Extended } else { Self::Plain }
-    }
-}
+/// The version of a new file. It rises with the [dialect](Command::dialect) of the commands in it, so an older
+/// mingle opens the file until a newer feature is used.
+const FIRST_VERSION: u8 = 1;
+const LAST_VERSION: u8 = 3;
 
 /// The part of a file that never changes.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -112,23 +103,28 @@ pub(super) enum Write {
     Truncate(u64),
     /// Deletes the entries up to this one.
     Purge(LogId<u64>),
-    /// An encoded [`Applied`].
-    Snapshot(Vec<u8>, Format),
+    /// An encoded [`Applied`], and the dialect of its table.
+    Snapshot(Vec<u8>, u8),
     /// Sets or removes a value that only takes up room.
     Trial(Option<Vec<u8>>),
 }
 
 impl Write {
-    fn format(&self) -> Format {
-        let is_extended = |entry: &Entry<Types>| matches!(&entry.payload, EntryPayload::Normal(all) if all.iter().any(Command::is_extended));
+    fn version(&self) -> u8 {
+        let dialect = |entry: &Entry<Types>| match &entry.payload {
+            EntryPayload::Normal(commands) => commands.iter().map(Command::dialect).max(),
+            EntryPayload::Blank | EntryPayload::Membership(_) => None,
+        };
         match self {
-            Self::Append(entries) => Format::of(entries.iter().any(is_extended)),
-            Self::Snapshot(_, format) => *format,
+            Self::Append(entries) => {
+                entries.iter().filter_map(dialect).max().unwrap_or(FIRST_VERSION)
+            }
+            Self::Snapshot(_, dialect) => *dialect,
             Self::Header(_)
             | Self::Vote(_)
             | Self::Truncate(_)
             | Self::Purge(_)
-            | Self::Trial(_) => Format::Plain,
+            | Self::Trial(_) => FIRST_VERSION,
         }
     }
 
@@ -367,14 +363,11 @@ fn commit(database: &Database, write: Write) -> Result<(), redb::Error> {
     // redb would drop it. The voter would then forget what it has confirmed.
     transaction.set_two_phase_commit(true);
     let (mut log, mut meta) = (transaction.open_table(LOG)?, transaction.open_table(META)?);
-    if write.format() == Format::Extended {
-        meta.insert("version", &[Format::Extended as u8][..])?;
+    if get(&meta, "version")? < Some(write.version()) {
+        meta.insert("version", &[write.version()][..])?;
     }
     match write {
-        Write::Header(header) => {
-            meta.insert("version", &[Format::Plain as u8][..])?;
-            meta.insert("header", &*encode(&header))?;
-        }
+        Write::Header(header) => _ = meta.insert("header", &*encode(&header))?,
         Write::Vote(vote) => _ = meta.insert("vote", &*encode(&vote))?,
         Write::Append(entries) => {
             for entry in entries {
@@ -397,7 +390,7 @@ fn commit(database: &Database, write: Write) -> Result<(), redb::Error> {
 fn read(database: &Database) -> Result<Contents, redb::Error> {
     let transaction = database.begin_read()?;
     let meta = transaction.open_table(META)?;
-    if get(&meta, "version")?.is_none_or(|version: u8| version > Format::Extended as u8) {
+    if get(&meta, "version")?.is_none_or(|version: u8| version > LAST_VERSION) {
         return Err(io::Error::other("a newer version of mingle wrote it, so run that one").into());
     }
     let mut by_index = BTreeMap::new();

@@ -1,17 +1,18 @@
 //! The work of the leader: commands of clients, and the expiry of leases.
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use mingle_leases::{Command, Reply};
 use tokio::sync::{MutexGuard, mpsc, oneshot};
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::Voter;
-use crate::Error;
+use super::{Voter, voters_of};
 use crate::client::check;
 use crate::messages::{Order, Response};
 use crate::node::Node;
+use crate::roster::names;
+use crate::{Error, clock};
 
 /// The time in which a leader that has restarted applies its log, and meets the other voters.
 const SETTLING: Duration = Duration::from_secs(3);
@@ -45,6 +46,11 @@ impl Voter {
                 Response::Page(held, has_more)
             }
             Order::Runs => Response::Runs(self.state.runs()),
+            Order::Jobs => Response::Jobs(self.state.jobs()),
+            Order::Time => match self.time(node).await {
+                Ok(time) => time.map_or(Response::NotLeader, Response::Time),
+                Err(error) => Response::Failed(error),
+            },
             Order::Add(name) => Box::pin(self.add(node, &name)).await.into(),
             Order::Remove(name) => Box::pin(self.remove(node, &name)).await.into(),
         }
@@ -61,29 +67,36 @@ impl Voter {
         is_applied && self.leads()
     }
 
-    async fn decide(&self, node: &Node, mut command: Command) -> Result<Response, Error> {
+    async fn time(&self, node: &Arc<Node>) -> Result<Option<Duration>, Error> {
+        Box::pin(clock::agreed(node, &names(&voters_of(&self.membership())))).await
+    }
+
+    async fn decide(&self, node: &Arc<Node>, mut command: Command) -> Result<Response, Error> {
         check(&command)?;
         // All voters must be able to read the log. After the first such command, no older one is added.
         let _changing;
-        if command.is_extended() && !self.state.is_extended() {
-            _changing = self.check_versions(node).await?;
+        if command.dialect() > self.state.dialect() {
+            _changing = self.check_versions(node, command.dialect()).await?;
         }
-        command.stamp(SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default());
+        if matches!(command, Command::Inquire { .. } | Command::Begin { .. }) {
+            let Some(time) = self.time(node).await? else { return Ok(Response::NotLeader) };
+            command.stamp(time);
+        }
         Ok(self.propose(command).await.map_or(Response::NotLeader, Response::Reply))
     }
 
-    /// Fails unless all voters can read extended commands. The guard keeps others from being added.
-    async fn check_versions(&self, node: &Node) -> Result<MutexGuard<'_, ()>, Error> {
+    /// Fails unless all voters have this dialect. The guard keeps others from being added.
+    async fn check_versions(&self, node: &Node, dialect: u8) -> Result<MutexGuard<'_, ()>, Error> {
         let end = Instant::now() + SETTLING;
         loop {
             let changing = self.changing.lock().await;
             let mut voters =
                 Vec::from_iter(self.membership().nodes().map(|(_, it)| it.addr.clone()));
-            voters.retain(|name| node.is_current(name) != Some(true));
-            if voters.is_empty() || self.state.is_extended() {
+            voters.retain(|name| node.cluster.member(name).is_none() || node.lacks(name, dialect));
+            if voters.is_empty() || self.state.dialect() >= dialect {
                 return Ok(changing);
             } else if Instant::now() >= end {
-                return Err(Error::Outdated { voters });
+                return Err(Error::outdated(dialect, voters));
             }
             drop(changing);
             tokio::time::sleep(SETTLING / 30).await;

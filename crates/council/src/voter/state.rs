@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use mingle::Cluster;
-use mingle_leases::{Command, Name, Reply, Run, Table, Ticket, Timers};
+use mingle_leases::{Command, Extension, JobStatus, Name, Reply, Run, Table, Ticket, Timers};
 use openraft::storage::RaftStateMachine;
 use openraft::{
     BasicNode, Entry, EntryPayload, LogId, RaftSnapshotBuilder, Snapshot, SnapshotMeta,
@@ -16,12 +16,12 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use super::disk::{Disk, Format, Write, decode, encode};
+use super::disk::{Disk, Write, decode, encode};
 use super::log::Stored;
 use super::{Header, Types};
-use crate::Held;
 use crate::client::DECISION;
 use crate::node::{HELLO, lock};
+use crate::{Held, clock};
 
 #[derive(Clone)]
 pub(crate) struct State {
@@ -60,17 +60,27 @@ impl Applied {
         Self { last: None, membership: StoredMembership::default(), table }
     }
 
-    /// The extension of the table follows the format of mingle 0.2, once there is one.
+    /// The extension of the table follows the format of mingle 0.2, once there is one. Its notes come last, where
+    /// mingle 0.3 ignores them.
     fn encode(&self) -> Vec<u8> {
         let mut bytes = encode(self);
-        bytes.extend(self.table.extension.iter().flat_map(encode));
+        if let Some(extension) = &self.table.extension {
+            bytes.extend(encode(&(extension, extension.notes())));
+        }
         bytes
     }
 
     pub(super) fn decode(bytes: &[u8]) -> io::Result<Self> {
-        let (mut applied, rest): (Self, _) = postcard::take_from_bytes(bytes)
-            .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
-        applied.table.extension = (!rest.is_empty()).then(|| decode(rest)).transpose()?;
+        let invalid = |error| io::Error::new(io::ErrorKind::InvalidData, error);
+        let (mut applied, rest): (Self, _) = postcard::take_from_bytes(bytes).map_err(invalid)?;
+        if !rest.is_empty() {
+            let (mut extension, notes): (Extension, _) =
+                postcard::take_from_bytes(rest).map_err(invalid)?;
+            if !notes.is_empty() {
+                extension.restore(decode(notes)?);
+            }
+            applied.table.extension = Some(extension);
+        }
         Ok(applied)
     }
 
@@ -127,8 +137,12 @@ impl State {
         (table.names().len(), table.tickets().len() - table.names().len())
     }
 
-    pub(super) fn is_extended(&self) -> bool {
-        lock(&self.live).applied.table.extension.is_some()
+    pub(super) fn dialect(&self) -> u8 {
+        lock(&self.live).applied.table.dialect()
+    }
+
+    pub(crate) fn jobs(&self) -> Vec<JobStatus> {
+        lock(&self.live).applied.table.jobs(clock::local()).collect()
     }
 
     pub(super) fn runs(&self) -> Vec<Run> {
@@ -203,12 +217,7 @@ impl State {
     async fn save(&self, applied: Applied) -> Stored<()> {
         let _saving = self.saving.lock().await;
         if self.snapshot.borrow().as_ref().is_none_or(|saved| saved.last < applied.last) {
-            self.disk
-                .write(Write::Snapshot(
-                    applied.encode(),
-                    Format::of(applied.table.extension.is_some()),
-                ))
-                .await?;
+            self.disk.write(Write::Snapshot(applied.encode(), applied.table.dialect())).await?;
             self.snapshot.send_replace(Some(applied));
         }
         Ok(())

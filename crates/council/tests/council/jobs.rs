@@ -1,6 +1,6 @@
 //! Jobs that run once in each period, and revoked leases.
 
-use mingle_council::{Demand, Error, Name, Outcome, PERIOD};
+use mingle_council::{Calendar, Demand, Error, Name, Outcome, PERIOD, Unit};
 
 use super::*;
 
@@ -27,6 +27,11 @@ async fn a_job_is_repeated_until_it_succeeds_and_snapshots_remember_that() {
     assert_eq!(members["b"].status().await.unwrap().runs[0].outcome, Outcome::Lost);
     assert!(call(&members["b"], year, false).await && call(&members["d"], year, true).await);
     assert_eq!(members["a"].finish_run(lock.ticket(), slot, false).await, Err(Error::Lost));
+    let [tokyo, lima] =
+        ["Asia/Tokyo", "America/Lima"].map(|zone| Calendar::new(Unit::Month, zone).unwrap());
+    let (month, _) = members["d"].slot_in("monthly", &tokyo).await.unwrap();
+    let lock = members["d"].lock("monthly").await.unwrap();
+    members["d"].begin_run_in(lock.ticket(), month, &tokyo).await.unwrap();
     // These entries make the voters replace their logs with snapshots.
     for _ in 0..700 {
         members["a"].holder(&Name::lock("job")).await.unwrap();
@@ -39,6 +44,7 @@ async fn a_job_is_repeated_until_it_succeeds_and_snapshots_remember_that() {
     }
     members.settle().await;
     assert!(!call(&members["c"], year, true).await);
+    assert!(matches!(members["c"].slot_in("monthly", &lima).await, Err(Error::OtherZone { .. })));
     let run = members["d"].status().await.unwrap().runs.remove(0);
     assert_eq!((&*run.member, run.slot, run.outcome), ("d", slot, Outcome::Succeeded));
     eventually(async || call(&members["c"], *PERIOD.start(), true).await).await;

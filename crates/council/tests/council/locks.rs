@@ -218,3 +218,22 @@ async fn invalid_requests_are_refused_without_asking_the_voters() {
     }
     assert_eq!(council.lock("x").await.unwrap_err(), Error::NoCouncil);
 }
+
+#[tokio::test]
+async fn a_release_by_ticket_waits_for_the_majority_even_if_its_caller_is_gone() {
+    let (mut members, hour) = (Members::founded().await, Duration::from_secs(3600));
+    let failed = members["d"].lock("failed").ttl(hour).await.unwrap().detach();
+    let cancelled = members["d"].lock("cancelled").ttl(hour).await.unwrap().detach();
+    for name in VOTERS {
+        members.stop(name).await;
+    }
+    members["d"].release(failed).await.unwrap_err();
+    tokio::time::timeout(Duration::ZERO, members["d"].release(cancelled)).await.unwrap_err();
+    for name in VOTERS {
+        members.start(name).await;
+    }
+    members.settle().await;
+    for name in ["failed", "cancelled"] {
+        drop(soon(members["a"].lock(name)).await.unwrap());
+    }
+}

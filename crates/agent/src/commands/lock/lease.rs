@@ -93,7 +93,7 @@ impl Lease {
             && !left.is_zero()
         {
             output::warn(&format!(
-                "the lease stays for up to {:?}: {}",
+                "the lease may stay for up to {:?}: {}",
                 self.ttl,
                 failure.sentence()
             ));

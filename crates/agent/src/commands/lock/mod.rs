@@ -17,6 +17,7 @@ use crate::output::{self, cell, printable};
 use crate::process::{End, Event, Job, Mode, Signals, Spec, runtime, script};
 use crate::secrets;
 use crate::settings::council::{ElectArgs, LeaseArgs, LockArgs};
+use crate::settings::period::Period;
 
 // The exit codes are from sysexits.h, which programs rarely use for themselves.
 const UNAVAILABLE: u8 = 69;
@@ -25,12 +26,16 @@ const LOST: u8 = 76;
 
 /// Runs `mingle lock`.
 pub(crate) fn lock(
-    LockArgs { lease, once_per, command, agent }: &LockArgs,
+    LockArgs { lease, once_per, time_zone, command, agent }: &LockArgs,
 ) -> Result<ExitCode, Failure> {
     check_lengths(lease, None)?;
     let path = format!("/v1/council/locks/{}?", encode(&lease.name));
-    match *once_per {
-        Some(period) => once::run(agent, &path, lease, period, command),
+    match once_per {
+        Some(text) => {
+            let invalid = |why| Failure::Invalid(format!("--once-per and --time-zone: {why}"));
+            let period = Period::parse(text, time_zone.as_deref()).map_err(invalid)?;
+            once::run(agent, &path, lease, &period, command)
+        }
         None => hold(&mut Lease::acquire(agent, &path, lease)?, command, "", |_, _| {}),
     }
 }

@@ -8,26 +8,25 @@ use super::lease::{Lease, not_acquired, path_of, retry};
 use super::{BUSY, hold};
 use crate::api::council::{JobView, RunRequest, SlotView};
 use crate::commands::client::{Client, encode};
-use crate::commands::{LONG_TIMEOUT, needs_current_agent};
+use crate::commands::{LONG_TIMEOUT, needs_current_agent, too_old};
 use crate::exit::Failure;
 use crate::output;
 use crate::settings::cli::AgentAddress;
 use crate::settings::council::LeaseArgs;
+use crate::settings::period::Period;
 
 /// Runs the command under the lock at `path`, unless it has succeeded in the present slot.
 pub(super) fn run(
     agent: &AgentAddress,
     path: &str,
     args: &LeaseArgs,
-    period: Duration,
+    period: &Period,
     command: &[OsString],
 ) -> Result<ExitCode, Failure> {
     let client = Client::new(agent, LONG_TIMEOUT)?;
     let refused = |failure| not_acquired(&args.name, failure);
-    let job = format!("/v1/council/jobs/{}?period={}ms", encode(&args.name), period.as_millis());
-    let inquire =
-        || client.get::<JobView>(&job).map_err(|it| refused(needs_current_agent("--once-per", it)));
-    let JobView { slot, done, running } = inquire()?;
+    let inquire = || inquire(&client, &args.name, period).map_err(refused);
+    let JobView { slot, done, running, .. } = inquire()?;
     if done || running && args.no_wait {
         return Ok(ExitCode::SUCCESS);
     }
@@ -38,26 +37,48 @@ pub(super) fn run(
         acquired => acquired?,
     };
     let client = Client::new(agent, args.ttl)?;
-    let slot = match report(&client, &lease, slot, None) {
+    let slot = match report(&client, &lease, &slot, None) {
         Ok(JobView { done: false, slot, .. }) => slot,
         skipped => {
             lease.release();
             return skipped.map(|_| ExitCode::SUCCESS).map_err(refused);
         }
     };
+    if let Some(warning) = period.warning("--once-per") {
+        output::warn(&warning);
+    }
     hold(&mut lease, command, "", |lease, result| {
         let succeeded = match result {
             Ok(code) => *code == ExitCode::SUCCESS,
             Err(_) if lease.left().is_zero() => return,
             Err(_) => false,
         };
-        if let Err(failure) = report(&client, lease, slot, Some(succeeded))
+        if let Err(failure) = report(&client, lease, &slot, Some(succeeded))
             && succeeded
         {
             output::warn(&format!(
                 "the run was not recorded, so it may be repeated: {}",
                 failure.sentence()
             ));
+        }
+    })
+}
+
+fn inquire(client: &Client, name: &str, period: &Period) -> Result<JobView, Failure> {
+    let period = match period {
+        Period::Fixed(period) => format!("{}ms", period.as_millis()),
+        Period::Calendar(calendar) => {
+            let schedule = calendar.schedule();
+            format!("{}&time_zone={}", schedule.unit.as_str(), encode(&schedule.zone))
+        }
+    };
+    client.get(&format!("/v1/council/jobs/{}?period={period}", encode(name))).map_err(|failure| {
+        match failure {
+            // mingle 0.3 names the parameter that it does not know.
+            Failure::Refused { status: 400, why, .. } if why.contains("time_zone") => {
+                too_old("periods of the calendar", "0.4")
+            }
+            other => needs_current_agent("--once-per", other),
         }
     })
 }
@@ -79,9 +100,9 @@ fn is_another_caller(inquire: impl Fn() -> Result<JobView, Failure>) -> Result<b
 fn report(
     client: &Client,
     lease: &Lease,
-    slot: SlotView,
+    slot: &SlotView,
     succeeded: Option<bool>,
 ) -> Result<JobView, Failure> {
     let path = format!("{}/run", path_of(&lease.view.ticket));
-    retry(lease.left(), || client.post(&path, RunRequest { slot, succeeded }))
+    retry(lease.left(), || client.post(&path, RunRequest { slot: slot.clone(), succeeded }))
 }

@@ -13,7 +13,7 @@ fn a_job_is_repeated_after_a_failure_or_a_loss_and_then_skipped_in_silence() {
     let words = format!("lock job {YEARLY}");
     let outcome = || a.ask(&["council", "status"]);
     assert_eq!(command(&a, &words, "exit 9").status().unwrap().code(), Some(9));
-    assert!(outcome().ends_with("a       failed\n"), "{}", outcome());
+    assert!(outcome().ends_with("a       failed   none\n"), "{}", outcome());
     let mut stuck =
         start(&a, &words, &format!("trap 'sleep 0.2; echo cleaned; exit' TERM; {STAY}"));
     stuck.line();
@@ -28,7 +28,7 @@ fn a_job_is_repeated_after_a_failure_or_a_loss_and_then_skipped_in_silence() {
     assert_eq!(Vec::from_iter(waiters.iter().flat_map(|it| &it.1)), ["ran"]);
     let skipped = command(&a, &words, "echo again").output().unwrap();
     assert!(skipped.status.success() && skipped.stdout.is_empty() && skipped.stderr.is_empty());
-    assert!(outcome().ends_with("succeeded\n"));
+    assert!(outcome().contains("succeeded  2"));
     assert!(fails(&a, "council release job", 1).contains("has no holder"));
 }
 
@@ -113,5 +113,40 @@ fn only_the_first_job_needs_the_versions_of_all_voters() {
     };
     let refusal = after_restart(2);
     assert!(refusal.contains(r#"not known of ["c"]"#), "{refusal}");
-    assert_eq!([after_restart(3), after_restart(2)], ["ran\n", ""]);
+    let ran = after_restart(3);
+    assert!(ran.starts_with("ran\n") && ran.contains("use --once-per month"), "{ran}");
+    assert_eq!(after_restart(2), "");
+}
+
+#[test]
+fn a_job_keeps_its_time_zone_until_it_is_forgotten() {
+    let (a, _folder) = founded(&[]);
+    let call = |zone| {
+        let output =
+            command(&a, "lock job --once-per Month", "echo ran").env("TZ", zone).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
+    };
+    assert_eq!(["UTC", "Etc/UTC"].map(call), ["ran\n", ""]);
+    let refusal = fails(&a, "lock job --once-per month --time-zone europe/berlin -- true", 69);
+    assert!(refusal.contains(r#""UTC", and this caller has "Europe/Berlin""#), "{refusal}");
+    a.ask(&["council", "forget", "job"]);
+    assert!(fails(&a, "council forget job", 1).contains("knows no job"));
+    assert_eq!(call("Europe/Berlin"), "ran\n");
+    assert!(a.ask(&["council", "status"]).contains("month@Europe/Berlin"));
+    for wrong in ["daily", "1d --time-zone UTC", "day --time-zone Berlin"] {
+        assert!(fails(&a, &format!("lock job --once-per {wrong} -- true"), 2).contains("; use "));
+    }
+}
+
+#[test]
+fn a_job_that_fails_or_stops_shows_in_the_metrics() {
+    let (a, _folder) = founded(&[]);
+    let metrics = || a.request("GET /metrics HTTP/1.1\r\nHost: localhost", "");
+    command(&a, r#"lock a"b\ --once-per month"#, "exit 1").status().unwrap();
+    assert!(metrics().contains(r#"mingle_job_last_run_failed{name="a\"b\\"} 1"#));
+    command(&a, "lock quick --once-per 1s", "true").status().unwrap();
+    assert!(metrics().contains(r#"mingle_job_last_run_failed{name="quick"} 0"#));
+    assert!(!metrics().contains(r#"mingle_job_last_success_timestamp_seconds{name="quick"} 0"#));
+    wait("it is overdue", || metrics().contains(r#"mingle_job_overdue{name="quick"} 1"#));
 }
