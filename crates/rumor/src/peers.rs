@@ -24,6 +24,8 @@ struct Contact {
     address: SocketAddr,
     /// The number of probes since its last message.
     unanswered: u32,
+    /// The number of repeated probes since then.
+    retries: u32,
     /// The number of writes that it has seen.
     writes: u64,
 }
@@ -35,6 +37,8 @@ const MAX_CONTACTS: usize = 64;
 const ENOUGH: usize = 16;
 /// The number of unanswered probes after which a contact counts as silent.
 const SILENT: u32 = 4;
+/// The most repeated probes for one silence of a contact.
+const MAX_RETRIES: u32 = 40;
 
 impl Peers {
     pub(crate) const fn new(seed: u64) -> Self {
@@ -68,7 +72,7 @@ impl Peers {
     pub(crate) fn received_from(&mut self, address: SocketAddr, writes: u64) {
         self.contacts.retain(|contact| contact.address != address);
         self.contacts.truncate(MAX_CONTACTS - 1);
-        self.contacts.push_front(Contact { address, unanswered: 0, writes });
+        self.contacts.push_front(Contact { address, unanswered: 0, retries: 0, writes });
     }
 
     pub(crate) fn answering(&self) -> impl Iterator<Item = SocketAddr> {
@@ -113,6 +117,17 @@ impl Peers {
     pub(crate) fn any_listed(&mut self) -> Option<SocketAddr> {
         let index = self.below(self.listed.len());
         self.listed.get(index).copied()
+    }
+
+    /// Returns `true` if a probe of this peer is worth repeating, because it is a contact that was not silent for long.
+    pub(crate) fn may_retry(&self, peer: SocketAddr) -> bool {
+        self.contacts.iter().any(|it| it.address == peer && it.retries < MAX_RETRIES)
+    }
+
+    pub(crate) fn note_retry(&mut self, peer: SocketAddr) {
+        if let Some(contact) = self.contacts.iter_mut().find(|it| it.address == peer) {
+            contact.retries += 1;
+        }
     }
 
     /// Returns a contact to probe. Forgets it if it is silent and not listed.

@@ -159,7 +159,7 @@ impl Pulls {
     }
 
     /// Returns a tighter timeout than that of TCP, because a needless retry costs only two packets.
-    fn timeout(&self) -> Duration {
+    pub(crate) fn timeout(&self) -> Duration {
         self.rtt.map_or(FIRST_TIMEOUT, |(mean, deviation)| mean + (deviation * 2).max(MARGIN))
     }
 }

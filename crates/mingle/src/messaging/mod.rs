@@ -118,6 +118,7 @@ pub use crate::user_messages::{
 };
 
 pub(crate) use publishing::sending::supports_messages;
+pub(crate) use sessions::PING;
 pub(crate) use state::Messaging;
 pub(crate) use streams::accepting::serve;
 pub(crate) use streams::dialing::open as dial;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::UserEvent;
-use crate::messaging::{Request, TypedMessage};
+use crate::messaging::{PING, Request, TypedMessage};
 
 /// A named event for all members. Only members that run mingle 0.2 send or get it on its own.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -127,6 +127,6 @@ impl Request for Measured {
 pub(super) struct Ping;
 
 impl Request for Ping {
-    const NAME: &'static str = "mingle/ping";
+    const NAME: &'static str = PING;
     type Response = ();
 }

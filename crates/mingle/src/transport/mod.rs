@@ -53,6 +53,7 @@ mod net;
 mod peers;
 #[cfg(feature = "quic")]
 mod quic;
+mod redial;
 pub(crate) mod refusal;
 mod retention;
 mod tcp;

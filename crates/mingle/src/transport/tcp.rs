@@ -7,6 +7,7 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
 use super::Dialer;
 use super::binding::{self, BindFailure};
+use super::redial::redial;
 use crate::addresses::bind::BindAddress;
 use crate::addresses::canonical;
 use crate::error::StartError;
@@ -99,7 +100,7 @@ impl Dialer for Tcp {
     }
 
     async fn dial(&self, to: SocketAddr) -> io::Result<TcpStream> {
-        prepare(self.socket_for(to)?.connect(to).await?)
+        prepare(redial(|| async { self.socket_for(to)?.connect(to).await }).await?)
     }
 
     fn refuses_only_if_closed(&self) -> bool {

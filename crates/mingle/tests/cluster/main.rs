@@ -26,6 +26,7 @@ mod memory;
 mod message_streams;
 mod metadata;
 mod names;
+mod outages;
 #[cfg(unix)]
 mod processes;
 mod publish;

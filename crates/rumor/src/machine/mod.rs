@@ -70,6 +70,8 @@ struct Due {
     search: Instant,
     probe: Instant,
     stream_probe: Instant,
+    /// A contact that has not answered its probe, and the time to repeat that.
+    retry: Option<(SocketAddr, Instant)>,
 }
 
 /// A peer, with the token that an answer to it must repeat.
@@ -125,6 +127,8 @@ const SEARCH_PAUSE: Duration = Duration::from_millis(20);
 /// The probe interval after a change. It doubles up to [`IDLE`].
 const BUSY: Duration = Duration::from_millis(100);
 const IDLE: Duration = Duration::from_secs(2);
+/// The pause before a probe without an answer is repeated, besides the round trip.
+const RETRY: Duration = Duration::from_millis(300);
 /// The time without any packet after which a probe uses a stream, in case packets are blocked.
 const SILENCE: Duration = Duration::from_secs(10);
 
@@ -149,7 +153,13 @@ impl Machine {
             is_listed_by_peers: false,
             has_packets: false,
             probe_interval: BUSY,
-            due: Due { announcement: now, search: now, probe: now, stream_probe: now + SILENCE },
+            due: Due {
+                announcement: now,
+                search: now,
+                probe: now,
+                stream_probe: now + SILENCE,
+                retry: None,
+            },
             owed: VecDeque::new(),
             confirmed: BTreeMap::new(),
             to_ask: BTreeMap::new(),
@@ -230,6 +240,7 @@ impl Machine {
             self.announce();
             self.search();
             self.probe();
+            self.retry();
         }
         self.outputs.pop_front()
     }
@@ -243,6 +254,7 @@ impl Machine {
             self.has_news().then_some(self.due.announcement),
             self.peers.has_new().then_some(self.due.search),
             self.must_probe().then_some(self.due.probe),
+            self.due.retry.map(|(_, at)| at),
             self.pulls.deadline(),
             self.replica.next_expiry(),
         ];
@@ -315,6 +327,7 @@ impl Machine {
         };
         for peer in targets.into_iter().flatten() {
             self.send_probe(peer);
+            self.await_answer(peer);
         }
         self.probe_interval = (self.probe_interval * 2).min(IDLE);
         self.due.probe = now + self.probe_interval;
@@ -322,6 +335,24 @@ impl Machine {
             self.due.stream_probe = now + SILENCE;
             let bytes = self.encode_probe(to, Via::Stream);
             self.outputs.push_back(Output::Request { to, bytes });
+        }
+    }
+
+    fn await_answer(&mut self, peer: SocketAddr) {
+        if self.due.retry.is_none() && self.peers.may_retry(peer) {
+            self.due.retry = Some((peer, self.now() + RETRY + self.pulls.timeout()));
+        }
+    }
+
+    /// Repeats a probe, so that the writes of a short outage spread as soon as it ends.
+    fn retry(&mut self) {
+        let now = self.now();
+        if let Some((peer, _)) = self.due.retry.take_if(|(_, at)| *at <= now)
+            && self.peers.may_retry(peer)
+        {
+            self.peers.note_retry(peer);
+            self.send_probe(peer);
+            self.await_answer(peer);
         }
     }
 

@@ -32,6 +32,7 @@ impl Machine {
             }
         }
         (self.has_packets, self.due.stream_probe) = (true, self.now() + SILENCE);
+        self.due.retry.take_if(|(peer, _)| *peer == from);
         if let Some(answer) = self.handle(from, Via::Packet, message, Pieces::default()) {
             self.outputs.push_back(Output::Packet { to: from, bytes: answer.into_vec() });
         }

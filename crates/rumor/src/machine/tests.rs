@@ -71,6 +71,25 @@ fn a_message_of_any_length_arrives_in_a_few_steps() {
 }
 
 #[test]
+fn a_write_spreads_within_a_second_after_an_outage() {
+    let step = Duration::from_millis(100);
+    for steps in 10..80 {
+        let mut pair = pair();
+        exchange(&mut pair);
+        pair[0].replica.publish("t", vec![7].into(), HOUR).unwrap();
+        for turn in 0..steps + 7 {
+            pair.iter_mut().for_each(|machine| wait(machine, step));
+            if turn < steps {
+                drop(pair.each_mut().map(outputs));
+            } else {
+                exchange(&mut pair);
+            }
+        }
+        assert_eq!(pair[1].replica.seen().count(), 1, "after {steps} steps");
+    }
+}
+
+#[test]
 fn all_peers_of_a_list_in_stable_order_are_probed_again_and_again() {
     let mut machine = machine(1);
     (0..50).for_each(|n| machine.add_peer(address(n)));

@@ -10,12 +10,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use mingle_messaging::{Caller, End, Outgoing};
 use mingle_proto::Instant;
-use mingle_wire::messaging::{Body, Opening, Outcome, frames};
+use mingle_wire::messaging::{Body, Opening, Outcome, Purpose, frames};
 use tokio::sync::oneshot;
 use tokio::time::{Sleep, sleep_until};
 use tracing::debug;
 
+use super::PING;
 use super::frames::{Ended, FrameStream};
+use super::watchdog::{Alarm, Watchdog};
 use crate::history::member::Member;
 use crate::messaging::error::{NotSent, Unclear};
 use crate::messaging::payload::Payload;
@@ -40,6 +42,12 @@ struct State {
     task: Option<Waker>,
     /// Set when the session ends.
     cut: Option<Cut>,
+    /// `true` while the member does not even answer a ping.
+    is_stalled: bool,
+    /// `true` once another session takes the new calls.
+    is_replaced: bool,
+    /// The number of the watchdog's call, until anything arrives.
+    ping: Option<u32>,
 }
 
 /// The channel for the result of a call.
@@ -128,9 +136,34 @@ impl Session {
         lock(&self.state).cut.is_none()
     }
 
+    pub(super) fn is_stalled(&self) -> bool {
+        lock(&self.state).is_stalled
+    }
+
+    /// Ends the session after its last call. Those cannot move, because the member may have them already.
+    pub(super) fn retire(&self) {
+        self.change(|state| state.is_replaced = true);
+    }
+
     /// Returns the number of calls without an answer.
     pub(super) fn open_calls(&self) -> usize {
-        lock(&self.state).caller.open_calls()
+        let state = lock(&self.state);
+        state.caller.open_calls().saturating_sub(state.ping.is_some().into())
+    }
+
+    fn on_alarm(&self, alarm: Alarm, now: Instant) {
+        let state = &mut *lock(&self.state);
+        match alarm {
+            Alarm::Ping => {
+                let (name, purpose, payload) = (PING.into(), Purpose::Request, Bytes::new());
+                let ping = Outgoing { name, purpose, codec: 0, plain: 0, payload };
+                state.ping = Some(state.caller.call(ping, now + IDLE, oneshot::channel().0));
+            }
+            Alarm::Stall => {
+                state.is_stalled = true;
+                state.ping.take().into_iter().for_each(|id| state.caller.abandon(id));
+            }
+        }
     }
 
     /// Ends the session, and all its calls. The first reason counts.
@@ -188,6 +221,9 @@ impl Session {
     fn take_work(&self, task: &Waker, now: Instant, body: Option<&mut Vec<u8>>) -> Work {
         let mut expired = Vec::new();
         let mut state = lock(&self.state);
+        if state.is_replaced && state.caller.open_calls() == 0 {
+            state.cut.get_or_insert(Cut::Idle);
+        }
         if state.cut.is_some() {
             return Work { is_closed: true, due: None };
         }
@@ -212,6 +248,7 @@ impl Session {
     fn take_frames(&self, record: &[u8]) -> bool {
         let mut ended = Vec::new();
         let mut state = lock(&self.state);
+        (state.is_stalled, state.ping) = (false, None);
         let is_valid = frames(record).all(|frame| {
             let result = frame.map_err(Into::into).and_then(|frame| state.caller.handle(frame));
             result.is_ok_and(|end| {
@@ -244,7 +281,7 @@ const ROUNDS: usize = 32;
 /// Opens a session, and serves it until it ends.
 pub(super) async fn run(shared: Arc<Shared>, session: Arc<Session>, member: Arc<Member>) {
     let mut opening = Box::pin(dialing::open(&shared, &member, Opening::Session));
-    let mut timer = Timer::default();
+    let (mut timer, began) = (Timer::default(), shared.clock.now());
     // Calls can run out of time before the member has answered.
     let opened = poll_fn(|context| {
         let opened = opening.as_mut().poll(context);
@@ -265,7 +302,8 @@ pub(super) async fn run(shared: Arc<Shared>, session: Arc<Session>, member: Arc<
         Ok(records) => {
             let frames = FrameStream::new(records, Arc::clone(&shared));
             let (used, shared, session) = (shared.clock.now(), &shared, &*session);
-            let mut running = Running { frames, shared, session, timer, used };
+            let watchdog = Watchdog::new(used.since(began));
+            let mut running = Running { frames, shared, session, timer, watchdog, used };
             poll_fn(|context| running.poll(context)).await
         }
         Err(why) => {
@@ -282,6 +320,7 @@ struct Running<'s> {
     shared: &'s Arc<Shared>,
     session: &'s Session,
     timer: Timer,
+    watchdog: Watchdog,
     /// The time of the last call.
     used: Instant,
 }
@@ -301,15 +340,19 @@ impl Running<'_> {
             }
             if !sent.is_empty() {
                 self.used = now;
+                self.watchdog.sent(now);
             }
             match self.frames.poll_receive(context, |record| session.take_frames(record)) {
-                Poll::Ready(Ok(())) => {}
+                Poll::Ready(Ok(())) => self.watchdog.received(),
                 Poll::Ready(Err(Ended)) => return Poll::Ready(Cut::Disconnected),
                 Poll::Pending if sent.is_full() => {}
                 Poll::Pending => {
                     let due = work.due.unwrap_or(self.used + IDLE);
+                    let due = self.watchdog.due().map_or(due, |alarm| alarm.min(due));
                     ready!(self.timer.poll_until(context, self.shared, Some(due)));
-                    if work.due.is_none() && session.close_if_unused() {
+                    if let Some(alarm) = self.watchdog.poll(now) {
+                        session.on_alarm(alarm, now);
+                    } else if now >= self.used + IDLE && session.close_if_unused() {
                         return Poll::Ready(Cut::Idle);
                     }
                 }

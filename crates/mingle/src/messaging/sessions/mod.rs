@@ -4,3 +4,7 @@ pub(crate) mod calling;
 mod frames;
 pub(crate) mod pool;
 pub(crate) mod serving;
+mod watchdog;
+
+/// The name of a request without a subscriber, which a node of any version refuses at once.
+pub(crate) const PING: &str = "mingle/ping";

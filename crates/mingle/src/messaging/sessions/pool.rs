@@ -12,42 +12,52 @@ use crate::history::member::Member;
 use crate::messaging::error::NotSent;
 use crate::sync::lock;
 
-/// The open sessions by the name of the member.
+/// The open sessions by the name of the member. The last one takes new calls, and those before it have stalled.
 #[derive(Debug, Default)]
-pub(crate) struct Sessions(Mutex<BTreeMap<Arc<str>, Arc<Session>>>);
+pub(crate) struct Sessions(Mutex<BTreeMap<Arc<str>, Vec<Arc<Session>>>>);
+
+/// The most sessions to one member, so that one which is only slow does not get ever more.
+const MAX_SESSIONS: usize = 3;
 
 impl Sessions {
     /// Returns the session to a member, and whether it is new.
     fn get_or_add(&self, member: &Member) -> (Arc<Session>, bool) {
         let mut sessions = lock(&self.0);
-        if let Some(session) = sessions.get(member.name())
-            && session.is_open()
-            && session.address == member.address()
-        {
-            return (Arc::clone(session), false);
+        if let Some(all @ [.., session]) = sessions.get(member.name()).map(Vec::as_slice) {
+            let has_room = || all.iter().filter(|it| it.is_open()).count() < MAX_SESSIONS;
+            if session.is_open()
+                && session.address == member.address()
+                && !(session.is_stalled() && has_room())
+            {
+                return (Arc::clone(session), false);
+            }
+            session.retire();
         }
-        sessions.retain(|_, session| session.is_open());
+        sessions.retain(|_, all| {
+            all.retain(|session| session.is_open());
+            !all.is_empty()
+        });
         let session = Arc::new(Session::new(member.address()));
-        sessions.insert(member.name().into(), Arc::clone(&session));
+        sessions.entry(member.name().into()).or_default().push(Arc::clone(&session));
         (session, true)
     }
 
     /// Returns the number of calls to a member without an answer.
     pub(crate) fn open_calls(&self, name: &str) -> usize {
-        lock(&self.0).get(name).map_or(0, |session| session.open_calls())
+        lock(&self.0).get(name).into_iter().flatten().map(|session| session.open_calls()).sum()
     }
 
-    /// Ends the session to a member that is gone.
+    /// Ends the sessions to a member that is gone.
     pub(crate) fn member_gone(&self, name: &str) {
-        let session = lock(&self.0).remove(name);
-        if let Some(session) = session {
+        let sessions = lock(&self.0).remove(name);
+        for session in sessions.into_iter().flatten() {
             session.close(Cut::MemberGone);
         }
     }
 
     /// Ends all sessions, because the node has stopped.
     pub(crate) fn close(&self) {
-        for session in std::mem::take(&mut *lock(&self.0)).values() {
+        for session in std::mem::take(&mut *lock(&self.0)).values().flatten() {
             session.close(Cut::Stopped);
         }
     }

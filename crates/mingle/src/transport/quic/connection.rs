@@ -7,10 +7,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use quinn::{Connection, ConnectionError, SendDatagramError, TransportErrorCode, VarInt};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep, timeout};
 use tokio_rustls::rustls::AlertDescription;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 
+use crate::transport::redial;
 use crate::transport::refusal::Explained;
 use crate::transport::tls::causes;
 
@@ -203,6 +204,20 @@ impl Link {
         if let Ok(mut stream) = self.connection.open_uni().await {
             let _ = stream.reset(VarInt::default());
         }
+    }
+
+    /// Sends something until the peer answers. After an outage, that ends the backoff for lost data.
+    pub(super) async fn nudge(self: Arc<Self>) {
+        let heard = || self.connection.stats().udp_rx.datagrams;
+        let before = heard();
+        let nudging = async {
+            sleep(redial::PAUSE).await;
+            while heard() == before {
+                self.keep_alive().await;
+                sleep(redial::PAUSE).await;
+            }
+        };
+        let _ = timeout(SILENCE, nudging).await;
     }
 
     pub(super) fn peer_certificates(&self) -> Vec<CertificateDer<'static>> {

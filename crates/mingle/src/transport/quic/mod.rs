@@ -19,6 +19,7 @@ use tokio_rustls::rustls::{self, Side};
 use super::binding::{self, BindFailure};
 use super::inbox::Inbox;
 use super::peers::Peers;
+use super::redial::redial;
 use super::refusal::Failures;
 use super::retention::Retention;
 use super::tls::authority::Handshake;
@@ -66,6 +67,8 @@ struct Inner {
     retention: Retention,
     inbox: Inbox,
     failures: Failures,
+    /// Limits the handshakes that are repeated, because each attempt costs a peer that is only slow.
+    redials: Semaphore,
     streams: mpsc::Sender<(Stream, SocketAddr)>,
     running: watch::Receiver<()>,
 }
@@ -74,6 +77,7 @@ struct Inner {
 const MAX_ACCEPTED: usize = 64;
 /// The most handshakes of peers at once. Further peers send their first datagram again.
 const MAX_OPENING: usize = 1024;
+const MAX_REDIALS: usize = 16;
 /// The time for a handshake.
 const OPEN_WITHIN: Duration = Duration::from_secs(5);
 /// The time after which a connection without traffic and streams ends, which frees its memory.
@@ -143,6 +147,7 @@ impl Quic {
             retention: Retention::default(),
             inbox: Inbox::default(),
             failures: Failures::default(),
+            redials: Semaphore::new(MAX_REDIALS),
             streams,
             running: stopped,
         });
@@ -196,7 +201,10 @@ impl Transport for Quic {
 
     async fn dial(&self, to: SocketAddr) -> io::Result<Stream> {
         let link = match self.inner.peer(to, Peer::link) {
-            Some(link) => link,
+            Some(link) => {
+                self.inner.spawn(Arc::clone(&link).nudge());
+                link
+            }
             None => self.inner.connect(to).await?,
         };
         Ok(Stream::new(&link, link.connection.open_bi().await.map_err(in_words)?))
@@ -276,8 +284,14 @@ impl Inner {
         let handshake = self.identity.authority().handshake();
         let connected = timeout(OPEN_WITHIN, async {
             let config = self.identity.current()?.quic.1.clone();
-            let connecting = self.endpoint.connect_with(config, to, "member");
-            let link = Link::new(connecting.map_err(io::Error::other)?.await.map_err(in_words)?);
+            let attempt = || async {
+                let connecting = self.endpoint.connect_with(config.clone(), to, "member");
+                connecting.map_err(io::Error::other)?.await.map_err(in_words)
+            };
+            let link = Link::new(match self.redials.try_acquire() {
+                Ok(_permit) => redial(attempt).await?,
+                Err(_) => attempt().await?,
+            });
             self.check(&link, to)?;
             Ok(Arc::new(link))
         });

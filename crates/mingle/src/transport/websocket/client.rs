@@ -22,6 +22,7 @@ use crate::addresses::host_port::Host;
 use crate::addresses::resolver::Resolver;
 use crate::random::entropy;
 use crate::transport::any::Duplex;
+use crate::transport::redial::redial;
 use crate::transport::refusal::Explained;
 use crate::transport::tcp;
 use crate::transport::tls::Secured;
@@ -76,7 +77,7 @@ impl Client {
             Host::Every => return Err(io::ErrorKind::InvalidInput.into()),
         };
         let addresses: Vec<_> = ips.into_iter().map(|ip| SocketAddr::new(ip, url.port)).collect();
-        tcp::prepare(TcpStream::connect(&addresses[..]).await?)
+        tcp::prepare(redial(|| TcpStream::connect(&addresses[..])).await?)
     }
 
     /// Asks a proxy for a connection to the host of a URL.

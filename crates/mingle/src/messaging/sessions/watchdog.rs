@@ -1,0 +1,63 @@
+//! Notices that a session carries nothing any longer.
+//!
+//! TCP doubles its pause after each loss, so a stream stays silent for up to as long again as an outage has lasted.
+
+use std::time::Duration;
+
+use mingle_proto::Instant;
+
+/// The silence before a ping, and again after it, besides the round trips.
+const PATIENCE: Duration = Duration::from_millis(250);
+
+pub(super) struct Watchdog {
+    patience: Duration,
+    state: State,
+}
+
+#[derive(Clone, Copy)]
+enum State {
+    Answered,
+    Waiting(Instant, Alarm),
+    Stalled,
+}
+
+/// The consequence of a silence.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Alarm {
+    /// Send something that the member answers at once, because it may only be busy with a call.
+    Ping,
+    /// The ping got no answer either.
+    Stall,
+}
+
+impl Watchdog {
+    /// `opening` is the time that the session took to open, which grows with the distance and the load of the member.
+    pub(super) fn new(opening: Duration) -> Self {
+        // A long time comes from an outage.
+        Self { patience: PATIENCE + opening.min(PATIENCE), state: State::Answered }
+    }
+
+    pub(super) fn sent(&mut self, now: Instant) {
+        if matches!(self.state, State::Answered) {
+            self.state = State::Waiting(now + self.patience, Alarm::Ping);
+        }
+    }
+
+    pub(super) const fn received(&mut self) {
+        self.state = State::Answered;
+    }
+
+    pub(super) const fn due(&self) -> Option<Instant> {
+        if let State::Waiting(due, _) = self.state { Some(due) } else { None }
+    }
+
+    pub(super) fn poll(&mut self, now: Instant) -> Option<Alarm> {
+        let State::Waiting(due, alarm) = self.state else { return None };
+        self.state = match alarm {
+            _ if now < due => return None,
+            Alarm::Ping => State::Waiting(now + self.patience, Alarm::Stall),
+            Alarm::Stall => State::Stalled,
+        };
+        Some(alarm)
+    }
+}
