@@ -138,7 +138,8 @@ impl Council {
     ///
     /// # Errors
     ///
-    /// Fails if there is a council, or unless there are 3 or 5 suitable voters, or 1 for tests.
+    /// Fails if there is a council, unless most of [everybody](mingle::join::Census) is alive, and
+    /// unless there are 3 or 5 suitable voters, or 1 for tests.
     pub async fn create(
         &self,
         voters: impl IntoIterator<Item = impl Into<String>>,

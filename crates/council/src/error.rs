@@ -152,6 +152,20 @@ pub enum Error {
         /// The difference.
         by: Duration,
     },
+    /// A council cannot be founded, because this node has seeds and has met no member.
+    #[error(
+        "this member has not joined its cluster yet, which may have a council; wait until one of its seeds answers"
+    )]
+    NotJoined,
+    /// A council cannot be founded, because half of the members or more count as dead.
+    #[error(
+        "the members {missing:?} count as dead, and may have a council; start them, or mark them as left with \
+         \"mingle force-leave\""
+    )]
+    MembersMissing {
+        /// Their names.
+        missing: Vec<String>,
+    },
 }
 
 impl Error {

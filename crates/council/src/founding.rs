@@ -3,6 +3,7 @@
 use std::sync::{Arc, Mutex};
 
 use mingle::Target;
+use mingle::join::Census;
 use mingle_leases::Table;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
@@ -20,6 +21,7 @@ pub(crate) async fn create(node: &Arc<Node>, voters: Vec<String>) -> Result<(), 
     // All founders reserve voters in the same order, so that they never wait for each other in a circle.
     let voters = sorted(voters)?;
     check_no_council(node).await?;
+    check_reach(node).await?;
     for name in &voters {
         node.order(name, Request::Inspect).await?;
     }
@@ -43,6 +45,13 @@ pub(crate) async fn create(node: &Arc<Node>, voters: Vec<String>) -> Result<(), 
         (roster, _) if roster.council == council => Ok(()),
         (roster, _) => Err(Error::Exists { voters: names(&roster.voters) }),
     }
+}
+
+/// Fails unless most members are here, because the others could have a council, or found one too.
+async fn check_reach(node: &Node) -> Result<(), Error> {
+    let census = Census::take(&node.cluster).await.map_err(|_| Error::NotJoined)?;
+    let missing: Vec<_> = census.missing().map(str::to_owned).collect();
+    if missing.len() < census.live.len() { Ok(()) } else { Err(Error::MembersMissing { missing }) }
 }
 
 pub(crate) fn sorted(mut voters: Vec<String>) -> Result<Vec<String>, Error> {

@@ -8,6 +8,7 @@
 //! | join in the background, and again after a partition | [`Builder::seeds`], then [`Cluster::joined`] |
 //! | take the seeds from a file or from my own inventory | a [`registry`](crate::registry) |
 //! | rejoin the members from before a restart | [`Builder::state`] |
+//! | be sure that a change misses no member | [`Census`] |
 //! | be reachable behind NAT, or on a machine with several addresses | [`Builder::advertise`] |
 //! | look up names in my own directory | [`Builder::resolver`] |
 //!
@@ -71,6 +72,7 @@ pub use crate::addresses::bind::{BindAddress, BindParseError, DEFAULT_PORT};
 pub use crate::addresses::host_port::{AddressError, AddressFault, Host, HostPort};
 pub use crate::addresses::join::{JoinAddress, ResolveError};
 pub use crate::addresses::resolver::{IpVersion, Resolve, Resolver};
+pub use crate::cluster::census::{Census, NotJoined};
 pub use crate::joining::admission::{AppVersion, Joiner, Joiners};
 pub use crate::joining::advertise::{Advertise, AdvertiseParseError};
 pub use crate::joining::report::{JoinAttempt, JoinError, JoinReport, JoinTarget};

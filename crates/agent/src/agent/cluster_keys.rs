@@ -1,7 +1,8 @@
 //! Lists, changes and rotates the keys of all members.
 
+use mingle::join::Census;
 use mingle::serf::{KeyReports, KeyRequest, Rotation, Serf};
-use mingle::{Key, State};
+use mingle::{Cluster, Key, State};
 use tokio::sync::mpsc;
 use tracing::{info, warn};
 
@@ -28,11 +29,13 @@ fn view(reports: KeyReports) -> ClusterKeysView {
 /// Changes the keys of all members, and returns what they have afterwards. Without `force`, it refuses a
 /// change that could cut one of them off.
 pub(crate) async fn change(
-    serf: &Serf,
+    agent: &Agent,
     change: &KeysRequest,
     force: bool,
 ) -> Result<ClusterKeysView, Error> {
     check(change)?;
+    Census::take_from(&agent.cluster, 0).await?;
+    let serf = &agent.messages.serf;
     let before = serf.keys(&KeyRequest::List).await?;
     let mut known: Vec<Key> = before.values().flatten().flat_map(|it| it.keys.clone()).collect();
     known.sort_by(|one, other| one.as_bytes().cmp(other.as_bytes()));
@@ -47,11 +50,23 @@ pub(crate) async fn change(
             meant(text).map(|key| (KeyRequest::Remove(key.clone()), key))?
         }
     };
-    if let Some(danger) = view(before).danger(change, &fingerprint(&key), true).filter(|_| !force) {
+    if let Some(danger) =
+        view(before.clone()).danger(change, &fingerprint(&key), true).filter(|_| !force)
+    {
         return Err(Error::new(Code::Conflict, format!("{danger}, or use --force")));
     }
     let changed = serf.keys(&request).await?;
-    let mut after = view(serf.keys(&KeyRequest::List).await?);
+    let listed = serf.keys(&KeyRequest::List).await?;
+    let mut after = view(listed.clone());
+    for name in before.keys().filter(|name| !listed.contains_key(*name)) {
+        let error = Some("it has left during the change".to_owned());
+        after.members.push(MemberKeys {
+            name: name.to_string(),
+            keys: Vec::new(),
+            warning: None,
+            error,
+        });
+    }
     for member in &mut after.members {
         if let Some(Err(why)) = changed.get(&*member.name) {
             member.error = Some(why.clone());
@@ -69,11 +84,10 @@ pub(crate) fn rotate(
         return Err(unencrypted().into());
     }
     let new = keys::random(32)?;
-    let left = agent.cluster.members().into_iter().filter(|member| member.state == State::Left);
-    let left = left.map(|member| member.name().to_owned()).collect();
     let (sender, steps) = mpsc::unbounded_channel();
-    let last = RotationStep { key: fingerprint(&new), left, ..RotationStep::default() };
+    let last = RotationStep { key: fingerprint(&new), ..RotationStep::default() };
     tokio::spawn(run(
+        agent.cluster.clone(),
         agent.messages.serf.rotate(new).despite_missing(is_compromised),
         last,
         sender,
@@ -82,6 +96,7 @@ pub(crate) fn rotate(
 }
 
 async fn run(
+    cluster: Cluster,
     mut rotation: Rotation,
     mut last: RotationStep,
     steps: mpsc::UnboundedSender<RotationStep>,
@@ -110,6 +125,8 @@ async fn run(
             ..RotationStep::default()
         });
     };
+    let left = cluster.members().into_iter().filter(|member| member.state == State::Left);
+    last.left = left.map(|member| member.name().to_owned()).collect();
     let missing = rotation.missing().iter();
     last.missing = missing
         .map(|(name, why)| MissingMember { name: name.to_string(), error: why.clone() })

@@ -142,6 +142,8 @@ impl From<CouncilError> for Error {
             CouncilError::Exists { .. } => Code::CouncilExists,
             CouncilError::Member { .. } => Code::VoterRefused,
             CouncilError::WouldLoseMajority { .. } => Code::WouldLoseMajority,
+            CouncilError::NotJoined => Code::NotJoined,
+            CouncilError::MembersMissing { .. } => Code::Conflict,
             CouncilError::Closed => Code::Stopping,
             CouncilError::NoCouncil => Code::NoCouncil,
             CouncilError::NoMajority { .. } => Code::NoMajority,

@@ -1,5 +1,6 @@
 //! Joins a cluster, leaves it, and marks dead members as left or removes them.
 
+use mingle::join::Census;
 use mingle::{Cluster, JoinReport, ResolveError, State};
 use tokio::sync::oneshot;
 
@@ -69,7 +70,10 @@ pub(crate) async fn force_leave(
     cluster: &Cluster,
     ForceLeaveRequest { name, prune }: ForceLeaveRequest,
 ) -> Result<ForceLeaveAnswer, Error> {
-    members::find(cluster, &name)?;
+    if cluster.member(&name).is_none() {
+        let census = Census::take(cluster).await.unwrap_or_else(|_| Census::local(cluster));
+        census.missing().find(|&missing| missing == name).ok_or_else(|| members::unknown(&name))?;
+    }
     let pruned = if prune {
         let receipt = cluster.forget(&name).await.map_err(conflict)?;
         Some(PrunedView { asked: receipt.of, confirmed: receipt.reached })

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use mingle::join::{Census, NotJoined};
 use mingle::{Cluster, Member, Selection};
 use tokio::sync::{Semaphore, oneshot};
 
@@ -15,6 +16,24 @@ pub(crate) fn find(cluster: &Cluster, name: &str) -> Result<Arc<Member>, Error> 
 pub(super) fn unknown(name: &str) -> Error {
     let detail = format!("nothing is known of {name:?}; see the names in \"mingle members\"");
     Error::new(Code::UnknownMember, detail)
+}
+
+impl From<NotJoined> for Error {
+    fn from(error: NotJoined) -> Self {
+        Self::new(Code::NotJoined, error.to_string())
+    }
+}
+
+/// Asks the first members that the agent meets for those that are down. That knowledge then outlasts a rolling
+/// restart, even without state folders.
+pub(super) async fn inherit(cluster: Cluster) {
+    let mut events = cluster.events();
+    while events.next().await.is_some() {
+        if Census::local(&cluster).live.len() > 1 {
+            drop(events);
+            return drop(Census::take_from(&cluster, 2).await);
+        }
+    }
 }
 
 /// Limits the selections that are evaluated at the same time. Others wait.

@@ -191,6 +191,7 @@ impl Agent {
             async move { agent.feed.run(agent.cluster.events(), || agent.status()).await },
         );
         self.messages.start();
+        tokio::spawn(members::inherit(self.cluster.clone()));
         tokio::spawn(keys::answer_members(Arc::clone(self)));
         tokio::spawn(Arc::clone(&self.offers).run());
         tokio::spawn(services::why::answer(&self.cluster, Arc::clone(&self.offers)));

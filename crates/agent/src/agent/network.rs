@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use mingle::join::Census;
 use mingle::serf::{Coordinate, Rtt};
 use mingle::{Answer, CallError, NotSent, Target};
 
 use super::{Agent, members};
-use crate::api::MissingMember;
 use crate::api::network::{CoordinateView, CoordinatesView, ReachabilityView, RttView};
+use crate::api::{MissingMember, SKIPPED};
 use crate::error::{Code, Error};
 
 /// The time that each member has to answer a test.
@@ -49,10 +50,11 @@ pub(crate) async fn coordinates(agent: &Agent) -> CoordinatesView {
 }
 
 pub(crate) async fn reachability(agent: &Agent) -> Result<ReachabilityView, Error> {
-    let mut view = ReachabilityView::default();
-    for Answer { member, result, .. } in
-        agent.messages.serf.reachability(Target::all(), TEST_TIME).await?
-    {
+    let (census, mut view) = (Census::take(&agent.cluster).await?, ReachabilityView::default());
+    let dead = |name: &str| MissingMember { name: name.to_owned(), error: SKIPPED.to_owned() };
+    view.missing.extend(census.missing().map(dead));
+    let live = Target::members(census.live.iter().map(|member| member.name()));
+    for Answer { member, result, .. } in agent.messages.serf.reachability(live, TEST_TIME).await? {
         let name = member.to_string();
         match result {
             Ok(()) => view.reached.push(name),

@@ -40,7 +40,7 @@ pub(super) async fn list(State(agent): AgentState) -> Result<Response, Error> {
 pub(super) async fn change(State(agent): AgentState, body: Body) -> Result<Response, Error> {
     let ClusterKeysRequest { change, force } =
         body.read("the body is not a change of keys; send {\"change\": {\"install\": KEY}}")?;
-    Ok(json(&cluster_keys::change(&agent.messages.serf, &change, force).await?))
+    Ok(json(&cluster_keys::change(&agent, &change, force).await?))
 }
 
 /// Replaces the keys of all members with a new one, and streams the steps as server-sent events.

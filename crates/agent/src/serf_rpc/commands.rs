@@ -16,7 +16,7 @@ use super::TARGET;
 use super::connection::Replies;
 use crate::agent::{Agent, joining};
 use crate::api::{ForceLeaveRequest, TagsRequest};
-use crate::error::Error;
+use crate::error::{Code, Error};
 
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
@@ -215,11 +215,11 @@ pub(super) async fn join(
 }
 
 pub(super) async fn force_leave(agent: &Agent, Named { node, prune }: Named) -> Result<(), Error> {
-    // Scripts repeat it, and Serf accepts any name.
-    if agent.cluster.member(&node).is_none() {
-        return Ok(());
+    match joining::force_leave(&agent.cluster, ForceLeaveRequest { name: node, prune }).await {
+        // Scripts repeat it, and Serf accepts any name.
+        Ok(_) | Err(Error { code: Code::UnknownMember, .. }) => Ok(()),
+        Err(error) => Err(error),
     }
-    joining::force_leave(&agent.cluster, ForceLeaveRequest { name: node, prune }).await.map(drop)
 }
 
 #[derive(Default, Deserialize)]

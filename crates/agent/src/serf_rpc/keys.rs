@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use mingle::join::Census;
 use mingle::serf::{KeyReports, KeyRequest};
 use serde::{Deserialize, Serialize};
 
 use super::connection::Replies;
 use crate::agent::Agent;
-use crate::error::Error;
+use crate::error::{Code, Error};
 use crate::settings::keys;
 
 #[derive(Default, Deserialize)]
@@ -64,5 +65,14 @@ async fn ask(agent: &Agent, command: &str, key: &str) -> Result<KeyReports, Erro
         "remove-key" => KeyRequest::Remove(keys::given(key)?),
         _ => KeyRequest::List,
     };
+    // Serf would go on without them, and its client shows no warning.
+    if matches!(request, KeyRequest::Use(_) | KeyRequest::Remove(_))
+        && let Some(name) = Census::take(&agent.cluster).await?.missing().next()
+    {
+        let detail = format!(
+            "this could lock {name:?} out, which counts as dead; start it, or mark it as left with force-leave"
+        );
+        return Err(Error::new(Code::Conflict, detail));
+    }
     Ok(agent.messages.serf.keys(&request).await?)
 }

@@ -27,6 +27,7 @@ use crate::driver::{self, Launch};
 #[cfg(feature = "passphrase")]
 use crate::encryption::{EmptyPassphrase, Passphrase};
 use crate::error::{MetadataError, StartError};
+use crate::history::roll::Entry;
 use crate::joining::admission::{self, AppVersion};
 use crate::joining::advertise::{self, Advertise};
 use crate::joining::lookup::Lookup;
@@ -529,6 +530,7 @@ impl Builder {
             self.advertise = Some(place.address.into());
         }
         let state = self.open_state()?;
+        let has_run = state.as_ref().and_then(Opened::name).is_some();
         let local = self.local(local_addr, state.as_ref())?;
         let (name, incarnation) = (local.name.clone(), local.incarnation);
         let clock = Clock::start();
@@ -546,7 +548,11 @@ impl Builder {
         let mut remembered = state.as_ref().map(Plan::remembered).unwrap_or_default();
         if remembered.is_empty() {
             self.snapshot.members.remove(&name);
-            remembered.extend(self.snapshot.members.values());
+            // In a later run, the snapshot would bring back members that have left since.
+            let entry =
+                |address| Entry { address, incarnation: Incarnation::FIRST, has_left: has_run };
+            remembered
+                .extend(self.snapshot.members.iter().map(|(name, &at)| (name.clone(), entry(at))));
         }
         let room = self.packet_size - sealer.largest_overhead();
         let replicas = replication::Plan::new(&name, room, self.state.clone())?;

@@ -247,13 +247,21 @@ impl Cluster {
     /// Marks a dead member as left, so that no member tries to reach it or counts it as failed. It
     /// can still come back. Has no effect on a member that has left already.
     ///
-    /// Members that run memberlist keep it as dead until they forget it.
+    /// Members that run memberlist keep it as dead until they forget it. An [absent](crate::join::Census::absent) member is
+    /// [forgotten](Cluster::forget).
     ///
     /// # Errors
     ///
     /// Fails if the member is alive, suspect or unknown, or if this node has left or stopped.
     pub async fn force_leave(&self, name: impl Into<String>) -> Result<(), SendError> {
         let name = name.into();
+        if self.node.shared.published.timeline.absent(&name).is_some() {
+            self.node
+                .order(|reply| Command::Forget { name, reply })
+                .await
+                .ok_or(SendError::Stopped)??;
+            return Ok(());
+        }
         let command = |reply| Command::ForceLeave { name, reply };
         Ok(self.node.order(command).await.ok_or(SendError::Stopped)??)
     }

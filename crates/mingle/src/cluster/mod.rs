@@ -2,6 +2,7 @@
 //! order of these modules.
 
 pub(crate) mod builder;
+pub(crate) mod census;
 mod layers;
 mod membership;
 mod messaging;

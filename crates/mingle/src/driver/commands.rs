@@ -11,6 +11,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::replies::Waiting;
 use super::{Driver, MAX_REMEMBERED, Reply, feed};
+use crate::history::roll::Entries;
 use crate::stats::Stats;
 use crate::streams::lanes::{self, Lane, Peer, Streams};
 use crate::transport::Transport;
@@ -37,6 +38,9 @@ pub(crate) enum Command {
         reply: Reply<()>,
     },
     SpreadMeta,
+    /// Takes the members that a peer knows.
+    Enrol(Entries),
+    AwaitsSeeds(oneshot::Sender<bool>),
     SetAckPayload(Vec<u8>),
     SetUserState(Vec<u8>),
     /// The addresses that each seed resolves to now.
@@ -109,13 +113,11 @@ impl<T: Transport> Driver<T> {
             }
             // The caller may be gone, so errors of its channel do not matter.
             Command::Lane { to, reply } => drop(reply.send(self.lane(to))),
+            Command::AwaitsSeeds(reply) => drop(reply.send(self.awaits_seeds())),
+            Command::Enrol(entries) => self.enrol(&entries),
             Command::Run(task) => self.help(task),
             Command::Stats(reply) => drop(reply.send(self.stats())),
         }
-    }
-
-    pub(super) fn forget(&mut self, name: &str, reply: Reply<BroadcastReceipt>) {
-        self.submit(Waiting::Broadcast(reply), |request| Order::Forget { request, name });
     }
 
     /// Passes a request to the node, and stores the caller that waits for the result.

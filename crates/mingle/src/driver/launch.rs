@@ -1,5 +1,4 @@
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,6 +12,7 @@ use super::{Driver, Handle, Hooks, Reported};
 use crate::clock::Clock;
 use crate::disk::recorder::{self, Recorder};
 use crate::disk::state::{self, StateSaver};
+use crate::history::roll::Entry;
 use crate::joining::admission::{Admission, AppVersion};
 use crate::joining::peers::Peers;
 use crate::packets::nonces::Nonces;
@@ -33,8 +33,8 @@ pub(crate) struct Launch {
     pub(crate) retry_interval: Duration,
     pub(crate) record: Option<recorder::Plan>,
     pub(crate) state: Option<state::Plan>,
-    /// The addresses of members from before the restart.
-    pub(crate) remembered: Vec<SocketAddr>,
+    /// The members from before the restart, the most promising first.
+    pub(crate) remembered: Vec<(String, Entry)>,
     /// The times that Serf's events and queries had reached then.
     pub(crate) resumed: Option<Clocks>,
     pub(crate) seed: u64,
@@ -75,6 +75,10 @@ pub(crate) fn launch<T: Transport, H: Hooks<T::Stream>>(
     let transport = Arc::new(transport);
     let given = Arc::new(launch.seeds);
     let published = Published::new(&*transport, &local, &clock);
+    for (name, entry) in launch.remembered.iter().rev() {
+        published.timeline.enrol(name, *entry);
+    }
+    let remembered: Vec<_> = launch.remembered.iter().map(|(_, entry)| entry.address).collect();
     *lock(&published.serf_since_start) = launch.resumed.map(|_| published.serf.subscribe());
     let traffic = Traffic::new(sealer, &transport, packet_size, node.config().tcp_timeout);
     let lifetime = Lifetime::new(Arc::clone(&given));
@@ -84,7 +88,7 @@ pub(crate) fn launch<T: Transport, H: Hooks<T::Stream>>(
     let (sender, commands) = mpsc::channel(MAX_COMMANDS);
     let seeds = Seeds {
         given,
-        remembered: &launch.remembered,
+        remembered: &remembered,
         interval: launch.retry_interval,
         local_addresses: LocalAddresses::new(shared.published.local_addr, &local),
     };
@@ -93,7 +97,7 @@ pub(crate) fn launch<T: Transport, H: Hooks<T::Stream>>(
     // Boxed, because a task reserves memory for its arguments in addition to its variables.
     let driver = Box::new(Driver {
         recorder: record.map(start),
-        remembered: launch.remembered,
+        remembered,
         reported: Reported::default(),
         state_file: state.as_ref().map(state::Plan::status),
         state_saver: state.map(|plan| StateSaver::start(plan, &shared)),

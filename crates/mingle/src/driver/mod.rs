@@ -1,6 +1,7 @@
 //! The task that owns the node. It passes inputs to the node, and carries out the node's outputs.
 //! None of that waits for a peer or a disk.
 
+mod absent;
 mod commands;
 mod gate;
 mod handle;
@@ -571,19 +572,14 @@ impl<T: Transport> Driver<T> {
                     }
                     _ => None,
                 };
+                let is_lasting =
+                    matches!(event, Event::Member { change: Change::Joined | Change::Left, .. });
                 publish::publish(&self.shared, &*self.hooks, machines, event, &self.clock);
+                if let Some(state_saver) = self.state_saver.as_ref().filter(|_| is_lasting) {
+                    state_saver.save_soon();
+                }
                 found.into_iter().for_each(|address| self.note_live_member(address));
             }
-        }
-    }
-
-    /// Removes a forgotten member from the places that the node does not know.
-    fn on_forgotten(&mut self, origin: &str, forget: &Forget<'_>) {
-        if let Some(state_saver) = &self.state_saver {
-            state_saver.forget(forget.node);
-        }
-        if origin == self.shared.published.name {
-            self.serf.prune(&self.node, forget);
         }
     }
 

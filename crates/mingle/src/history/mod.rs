@@ -8,4 +8,5 @@ mod reason;
 pub(crate) mod repetitions;
 pub(crate) mod rest;
 pub(crate) mod ring;
+pub(crate) mod roll;
 pub(crate) mod timeline;

@@ -9,6 +9,7 @@ use mingle_proto::Change;
 use crate::history::event::{Event, EventKind, MemberChange};
 use crate::history::member::Member;
 use crate::history::ring::{History, Ring};
+use crate::history::roll::{Entries, Entry, Roll};
 use crate::queues::fanout::{Covered, Queue, Queued, Topic};
 use crate::stats::{Tallies, Tally};
 
@@ -27,6 +28,8 @@ struct Now {
     /// The number of membership changes so far.
     version: u64,
     members: BTreeSet<ByName>,
+    /// No member is in both.
+    roll: Roll,
     ring: Ring,
     health: u32,
 }
@@ -45,7 +48,8 @@ impl Timeline {
     #[expect(clippy::mutable_key_type, reason = "the order depends on names, which never change")]
     pub(crate) fn new(local: Member) -> Self {
         let members = BTreeSet::from([ByName(Arc::new(local))]);
-        let now = Now { version: 0, members, ring: Ring::default(), health: 0 };
+        let now =
+            Now { version: 0, members, roll: Roll::default(), ring: Ring::default(), health: 0 };
         Self { now: RwLock::new(now), subscribers: Topic::new() }
     }
 
@@ -78,6 +82,23 @@ impl Timeline {
 
     pub(crate) fn member(&self, name: &str) -> Option<Arc<Member>> {
         self.read().members.get(name.as_bytes()).map(|ByName(member)| Arc::clone(member))
+    }
+
+    /// Returns the view, and the members beyond it, at one moment.
+    pub(crate) fn everybody(&self) -> (Vec<Arc<Member>>, Entries) {
+        let now = self.read();
+        (now.members(), now.roll.iter().map(|(name, entry)| (Arc::clone(name), *entry)).collect())
+    }
+
+    /// Returns a member that has not left, and is not in the view.
+    pub(crate) fn absent(&self, name: &str) -> Option<Entry> {
+        self.read().roll.get(name).filter(|entry| !entry.has_left)
+    }
+
+    /// Notes a member, unless it is in the view. Returns `true` if that is news.
+    pub(crate) fn enrol(&self, name: &str, entry: Entry) -> bool {
+        let mut now = self.write();
+        !now.members.contains(name.as_bytes()) && now.roll.merge(name, entry)
     }
 
     pub(crate) fn history(&self) -> History {
@@ -133,8 +154,9 @@ impl Now {
                 self.version += 1;
                 if *change == Change::Reaped {
                     self.members.remove(member.name_bytes());
-                } else {
-                    self.members.replace(ByName(Arc::clone(member)));
+                    self.roll.merge(member.name(), Entry::of(member));
+                } else if self.members.replace(ByName(Arc::clone(member))).is_none() {
+                    self.roll.remove(member.name());
                 }
             }
             EventKind::Health { score, .. } => self.health = *score,

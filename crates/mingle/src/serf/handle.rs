@@ -12,7 +12,7 @@ use super::coordinates::{self, Survey};
 use super::keys::KeyQuery;
 use super::outbox::Outbox;
 use super::receiving::{self, Incoming};
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, census};
 use crate::queues::fanout::{Item, Subscription, Topic};
 use crate::sync::lock;
 
@@ -95,6 +95,7 @@ impl Serf {
         let (sending, stamps) = (Arc::clone(&core), cluster.requests());
         tasks.spawn(async move { sending.outbox.run(&sending.cluster, queued, stamps).await });
         tasks.spawn(coordinates::answer(cluster.clone(), cluster.requests()));
+        tasks.spawn(census::answer(cluster.clone(), cluster.requests()));
         let owner = Arc::new(Owner { core, tasks: Mutex::new(tasks), flushes: OnceLock::new() });
         let weak: std::sync::Weak<Owner> = Arc::downgrade(&owner);
         *slot = Some(weak);

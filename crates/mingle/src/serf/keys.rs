@@ -10,6 +10,7 @@ use mingle_serf::{KeyAnswer, KeyRequest, is_agent};
 use mingle_wire::{Key, State};
 
 use super::{Listener, MessageError, Query, Response, Serf};
+use crate::cluster::census::Census;
 use crate::history::member::Member;
 use crate::messaging::{Answer, CallError, NotSent, Target};
 use crate::queues::fanout::Queued;
@@ -35,13 +36,18 @@ pub struct KeyReport {
 pub type KeyReports = BTreeMap<Arc<str>, Result<KeyReport, String>>;
 
 impl Serf {
-    /// Sends a request to all members that have not left, as `serf keys` does.
+    /// Sends a request to [everybody](Census), as `serf keys` does. A node that has not joined sends nothing, and
+    /// reports that for itself.
     ///
     /// # Errors
     ///
     /// Fails if the node has stopped.
     pub async fn keys(&self, request: &KeyRequest) -> Result<KeyReports, MessageError> {
-        self.keys_of(request, |_| true).await
+        let cluster = &self.0.core.cluster;
+        match Census::take(cluster).await {
+            Ok(_) => self.keys_of(request, |_| true).await,
+            Err(error) => Ok([(cluster.name().into(), Err(error.to_string()))].into()),
+        }
     }
 
     pub(super) async fn keys_of(
@@ -50,12 +56,17 @@ impl Serf {
         is_asked: impl Fn(&str) -> bool,
     ) -> Result<KeyReports, MessageError> {
         let (mut reports, mut waiting) = (KeyReports::new(), Vec::new());
-        for member in self.0.core.cluster.members().iter().filter(|it| is_asked(it.name())) {
-            match obstacle(member) {
-                Some(why) => drop(reports.insert(member.name().into(), Err(why.to_owned()))),
-                None if member.state.is_live() => waiting.push(Arc::from(member.name())),
-                None => {}
-            }
+        let Census { live, dead, absent } = Census::local(&self.0.core.cluster);
+        reports.extend(
+            absent
+                .into_iter()
+                .filter(|name| is_asked(name))
+                .map(|name| (name, Err(DEAD.to_owned()))),
+        );
+        for member in live.iter().chain(&dead).filter(|it| is_asked(it.name())) {
+            let (name, obstacle) = (Arc::from(member.name()), obstacle(member));
+            waiting.extend(obstacle.is_none().then(|| Arc::clone(&name)));
+            reports.insert(name, Err(obstacle.unwrap_or(DEAD).to_owned()));
         }
         let (name, payload) = request.encode();
         for _ in 0..2 {

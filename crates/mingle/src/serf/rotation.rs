@@ -8,6 +8,7 @@ use mingle_wire::Key;
 
 use super::keys::TOO_MANY;
 use super::{KeyReport, Serf};
+use crate::cluster::census::{Census, NotJoined};
 
 impl Serf {
     /// Begins to replace the keys of all members with a new one. It installs it, uses it, and removes the others.
@@ -31,6 +32,7 @@ impl Serf {
             is_urgent: false,
             missing: BTreeMap::new(),
             failed: BTreeSet::new(),
+            taking_part: BTreeSet::new(),
         }
     }
 }
@@ -45,6 +47,8 @@ pub struct Rotation {
     missing: BTreeMap<Arc<str>, String>,
     /// The missing members that are not asked again.
     failed: BTreeSet<Arc<str>>,
+    /// The members that have answered the last request.
+    taking_part: BTreeSet<Arc<str>>,
 }
 
 /// The reason why a [`Rotation`] has stopped. Nobody is locked out by that.
@@ -60,6 +64,9 @@ pub enum RotationError {
     /// This node has stopped.
     #[error("this node has stopped")]
     Stopped,
+    /// This node does not know its cluster yet.
+    #[error(transparent)]
+    NotJoined(#[from] NotJoined),
 }
 
 impl Rotation {
@@ -99,6 +106,9 @@ impl Rotation {
     }
 
     async fn step(&mut self) -> Result<Option<(KeyRequest, usize)>, RotationError> {
+        if self.taking_part.is_empty() {
+            Census::take(&self.serf.0.core.cluster).await?;
+        }
         let rings = self.send(&KeyRequest::List).await?;
         match self.steps.next(&rings) {
             Step::Send(request) => {
@@ -113,12 +123,19 @@ impl Rotation {
     /// Returns the keys that each member has reported.
     async fn send(&mut self, request: &KeyRequest) -> Result<Vec<Vec<Key>>, RotationError> {
         let is_asked = |name: &str| !self.failed.contains(name);
-        let reports =
+        let mut reports =
             self.serf.keys_of(request, is_asked).await.map_err(|_| RotationError::Stopped)?;
+        // A member that restarts leaves for a moment, and would come back without the later steps.
+        for member in std::mem::take(&mut self.taking_part) {
+            reports
+                .entry(member)
+                .or_insert_with(|| Err("it has left during the rotation".to_owned()));
+        }
         let mut done = Vec::new();
         for (member, result) in reports {
             match result {
                 Ok(KeyReport { keys, warning }) => {
+                    self.taking_part.insert(Arc::clone(&member));
                     self.missing.extend(warning.map(|why| (member, why)));
                     done.push(keys);
                 }

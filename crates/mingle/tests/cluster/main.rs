@@ -8,6 +8,7 @@
 mod admission;
 mod broadcasts;
 mod bundles;
+mod census;
 #[cfg(all(feature = "quic", feature = "websocket"))]
 mod certificates;
 mod codecs;

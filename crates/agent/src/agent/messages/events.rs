@@ -15,7 +15,7 @@ impl Messages {
     pub(crate) async fn send(&self, request: EventRequest) -> Result<EventAnswer, Error> {
         let EventRequest { name, payload, nodes, tags, coalesce, all } = request;
         let (payload, is_for_all) = (bytes(&payload)?, nodes.is_empty() && tags.is_empty());
-        let Chosen { live, dead, absent } = choose(&self.cluster, &nodes, tags).await?;
+        let Chosen { live, dead, absent } = choose(&self.cluster, &nodes, tags, all).await?;
         let to = if is_for_all { Target::all() } else { live };
         let before = self.cluster.select(&to);
         let EventReceipt { reached, gossiped, missing, .. } =

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Weak;
 use std::time::Duration;
 
+use mingle::join::Census;
 use mingle::serf::{MessageError, Response, Responses};
 use mingle::{Answer, CallError, NotSent};
 use tokio::time::timeout;
@@ -25,7 +26,11 @@ impl Messages {
         if within.is_zero() || within > MAX_TIME_LIMIT {
             return Err(Error::invalid("timeout_ms must be from 1 to 3600000"));
         }
-        let Chosen { live, dead, absent } = choose(&self.cluster, &nodes, tags).await?;
+        if nodes.is_empty() {
+            // Its own answer would look like that of the cluster.
+            Census::take_from(&self.cluster, 0).await?;
+        }
+        let Chosen { live, dead, absent } = choose(&self.cluster, &nodes, tags, all).await?;
         let outcome = if all { "failed" } else { "skipped" };
         let dead = dead.into_iter().map(|name| view(name, outcome, SKIPPED.to_owned()));
         let first = dead.chain(absent.into_iter().map(|it| failed(it.name, it.error))).collect();

@@ -1,5 +1,6 @@
 //! Chooses the members of an event or a query.
 
+use mingle::join::Census;
 use mingle::{Cluster, State, Target};
 
 use crate::agent::members;
@@ -14,14 +15,25 @@ pub(super) struct Chosen {
     pub(super) absent: Vec<MissingMember>,
 }
 
-/// Chooses the members that have one of these names, if there are any, and all of these tags.
+/// Chooses the members that have one of these names, if there are any, and all of these tags. `needs_all` is `true`
+/// if no member may be overlooked.
 pub(super) async fn choose(
     cluster: &Cluster,
     nodes: &[String],
     tags: Vec<String>,
+    needs_all: bool,
 ) -> Result<Chosen, Error> {
+    let census = if needs_all && nodes.is_empty() {
+        Census::take(cluster).await?
+    } else {
+        Census::local(cluster)
+    };
+    // Their tags are unknown, so they may match.
+    let may_match = nodes.is_empty() && (needs_all || tags.is_empty());
     let pairs = tags.into_iter().map(|tag| ("tag".to_owned(), tag)).collect();
     let members = members::select(cluster, pairs).await?;
+    let is_seen = |name: &str| members.binary_search_by(|member| member.name().cmp(name)).is_ok();
+    let unseen = census.absent.iter().filter(|name| may_match && !is_seen(name));
     let missing = |name: &String| {
         let error = match cluster.member(name).map(|member| member.state) {
             Some(State::Alive | State::Suspect) => return None,
@@ -32,7 +44,10 @@ pub(super) async fn choose(
     };
     let absent = Vec::from_iter(nodes.iter().filter_map(missing));
     let dead = members.iter().filter(|member| nodes.is_empty() && member.state == State::Dead);
-    let dead = Vec::from_iter(dead.map(|member| member.name().to_owned()));
+    let dead: Vec<_> = dead
+        .map(|member| member.name().to_owned())
+        .chain(unseen.map(ToString::to_string))
+        .collect();
     let live = members.iter().filter(|member| member.state.is_live()).map(|member| member.name());
     let live =
         Vec::from_iter(live.filter(|name| nodes.is_empty() || nodes.iter().any(|it| it == name)));

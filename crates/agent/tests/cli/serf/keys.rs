@@ -5,7 +5,7 @@ use std::net::TcpStream;
 
 use tempfile::TempDir;
 
-use crate::process::{Agent, cluster, run, run_fine, run_refused, write_secret};
+use crate::process::{Agent, cluster, free, run, run_fine, run_refused, write_secret};
 
 struct Rings {
     _folder: TempDir,
@@ -152,4 +152,62 @@ fn queries_about_keys_need_the_scope_admin() {
     for (name, status) in [("load", "200"), ("_serf_list-keys", "403")] {
         assert_eq!(&agent.request(&head, &format!("{{\"name\": {name:?}}}"))[9..12], status);
     }
+}
+
+/// The commands that speak for all members.
+const FOR_ALL: [&[&str]; 5] = [
+    &["keys", "rotate"],
+    &["keys", "list", "--everywhere"],
+    &["event", "--all", "e"],
+    &["query", "--all", "q"],
+    &["reachability"],
+];
+
+fn assert_missing(agent: &Agent, text: &str) {
+    for command in FOR_ALL {
+        let output = failed(agent, command);
+        assert!(output.contains(text), "{command:?}: {output}");
+    }
+}
+
+#[test]
+fn a_dead_member_outlasts_restarts_without_state_until_it_is_removed() {
+    let rings = Rings::new();
+    let [mut a, mut b, mut c] = rings.start();
+    c.kill();
+    b.wait_for_state("c", "dead");
+    let restart = |agent: &mut Agent, name, file, seed: &Agent| {
+        agent.ask(&["leave"]);
+        agent.exit_code();
+        *agent = Agent::start(name, &["--keyring-file", file, "--join", &seed.gossip()]);
+        assert_missing(agent, "c: ");
+    };
+    restart(&mut a, "a", &rings.files[0], &b);
+    restart(&mut b, "b", &rings.files[1], &a);
+    a.ask(&["force-leave", "c"]);
+    assert!(b.ask(&["keys", "rotate"]).contains("on 2 members"));
+}
+
+#[test]
+fn an_agent_that_is_alone_does_not_speak_for_its_cluster() {
+    let (rings, state) = (Rings::new(), tempfile::tempdir().unwrap());
+    let flags = ["--keyring-file", &rings.files[0], "--state", state.path().to_str().unwrap()];
+    let mut a =
+        Agent::start("a", &[&flags[..], &["--retry-join", &free()[0].to_string()]].concat());
+    assert_missing(&a, "has not joined");
+    assert!(failed(&a, &["council", "init", "a"]).contains("has not joined"));
+    Agent::start("b", &["--keyring-file", &rings.files[1], "--join", &a.gossip()]).kill();
+    a.wait_for_state("b", "dead");
+    let restart = |a: &mut Agent| {
+        a.signal("-TERM");
+        a.exit_code();
+        *a = Agent::start("a", &flags);
+    };
+    restart(&mut a);
+    assert_missing(&a, "b: ");
+    assert!(failed(&a, &["council", "init", "a"]).contains(r#"["b"] count as dead"#));
+    assert_eq!(rings.saved()[0], [&*rings.key]);
+    a.ask(&["force-leave", "b"]);
+    restart(&mut a);
+    a.ask(&["keys", "rotate"]);
 }

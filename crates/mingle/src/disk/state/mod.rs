@@ -6,7 +6,6 @@ mod saved;
 mod writer;
 
 use std::io;
-use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -18,8 +17,9 @@ use tracing::{debug, warn};
 
 use self::folder::Folder;
 use self::saved::Saved;
-use self::writer::{Changes, Retry, Writer};
+use self::writer::{Changes, Members, Retry, Writer};
 use crate::error::StartError;
+use crate::history::roll::Entry;
 use crate::shared::Shared;
 use crate::stats::{Stats, Tally};
 use crate::sync::lock;
@@ -106,10 +106,10 @@ impl Plan {
         Arc::clone(&self.status)
     }
 
-    /// Returns the addresses of the members that the node knew, the most promising first. The node
+    /// Returns the members that the node knew, the most promising first. The node
     /// uses some thousands of them, in random order.
-    pub(crate) fn remembered(&self) -> Vec<SocketAddr> {
-        self.saved.addresses()
+    pub(crate) fn remembered(&self) -> Vec<(String, Entry)> {
+        self.saved.entries()
     }
 
     /// Passes the URLs of these members to the directory of the transport.
@@ -242,13 +242,13 @@ impl StateSaver {
         }
         if self.view_version != view_version {
             self.view_version = view_version;
-            self.changes.members_changed();
+            self.changes.members_changed(Members::Changed);
         }
     }
 
-    /// Removes a member from the file with the next write, unless it is in the view by then.
-    pub(crate) fn forget(&self, name: &str) {
-        self.changes.forget(name);
+    /// Notes that a member has come or gone for good, which a crash should not undo.
+    pub(crate) fn save_soon(&self) {
+        self.changes.members_changed(Members::AddedOrRemoved);
     }
 
     /// Writes the last changes, and unlocks the folder.

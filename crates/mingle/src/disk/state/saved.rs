@@ -7,6 +7,7 @@ use mingle_wire::{Incarnation, State};
 use serde::{Deserialize, Serialize};
 
 use crate::history::member::Member;
+use crate::history::roll::{Entry, MAX_ENTRIES};
 
 /// The content of a state file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,7 +51,7 @@ pub(super) enum Unreadable {
 }
 
 /// The most members to store.
-pub(super) const MAX_MEMBERS: usize = 10_000;
+const MAX_MEMBERS: usize = MAX_ENTRIES;
 /// The first bytes of a state file. The CRC-32 of the rest follows in little-endian order, and then
 /// the version. All future versions will begin like this.
 const MAGIC: [u8; 8] = *b"MGLSTATE";
@@ -147,11 +148,31 @@ impl Saved {
         self.members = members.into_iter().collect();
     }
 
-    /// Returns the addresses of the members, the most promising first.
-    pub(super) fn addresses(&self) -> Vec<SocketAddr> {
-        let mut members: Vec<_> = self.members.values().collect();
-        members.sort_by_key(|remembered| remembered.sort_key());
-        members.into_iter().map(|remembered| remembered.address).collect()
+    /// Adds the absent members that the file lacks, and removes those that have left.
+    pub(super) fn enrol(&mut self, roll: &[(Arc<str>, Entry)], now: u64) {
+        for &(ref name, Entry { address, incarnation, has_left }) in roll {
+            if has_left {
+                self.members.remove(&**name);
+            } else if self.members.get(&**name).is_none_or(|known| known.incarnation < incarnation)
+            {
+                self.members.insert(
+                    name.to_string(),
+                    Remembered { address, incarnation, presence: Presence::Gone, since: now },
+                );
+            }
+        }
+    }
+
+    /// Returns the members, the most promising first.
+    pub(super) fn entries(&self) -> Vec<(String, Entry)> {
+        let mut members: Vec<_> = self.members.iter().collect();
+        members.sort_by_key(|(_, remembered)| remembered.sort_key());
+        let entry = |&Remembered { address, incarnation, .. }| Entry {
+            address,
+            incarnation,
+            has_left: false,
+        };
+        members.into_iter().map(|(name, remembered)| (name.clone(), entry(remembered))).collect()
     }
 }
 
@@ -329,7 +350,7 @@ mod tests {
             ("live-long", Presence::Live, 20),
             ("live-new", Presence::Live, 50),
         ]);
-        let ports: Vec<_> = saved.addresses().iter().map(SocketAddr::port).collect();
+        let ports: Vec<_> = saved.entries().iter().map(|(_, entry)| entry.address.port()).collect();
         assert_eq!(ports, [20, 50, 60, 10]);
     }
 }

@@ -1,4 +1,3 @@
-use std::collections::BTreeSet;
 use std::io;
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
@@ -8,7 +7,7 @@ use tracing::{info, warn};
 
 use super::Status;
 use super::folder::Folder;
-use super::saved::{MAX_MEMBERS, Saved, unix_seconds};
+use super::saved::{Saved, unix_seconds};
 use crate::shared::Shared;
 use crate::stats::Tally;
 use crate::sync::lock;
@@ -21,8 +20,6 @@ const TARGET: &str = "mingle::state::writer";
 pub(super) struct Changes {
     pending: Mutex<Pending>,
     changed: Condvar,
-    /// The members that were forgotten since the last write; at most as many as the file has room for.
-    forgotten: Mutex<BTreeSet<String>>,
 }
 
 /// The changes that are not written yet.
@@ -35,10 +32,11 @@ struct Pending {
 }
 
 /// The members in the file, compared with the present view.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Members {
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Members {
     Written,
     Changed,
+    AddedOrRemoved,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,7 +48,7 @@ enum Next {
 impl Changes {
     pub(super) fn new(incarnation: Incarnation) -> Self {
         let pending = Pending { incarnation, members: Members::Written, next: Next::Continue };
-        Self { pending: Mutex::new(pending), changed: Condvar::new(), forgotten: Mutex::default() }
+        Self { pending: Mutex::new(pending), changed: Condvar::new() }
     }
 
     pub(super) fn raise(&self, incarnation: Incarnation) {
@@ -58,20 +56,12 @@ impl Changes {
         self.changed.notify_one();
     }
 
-    pub(super) fn members_changed(&self) {
-        let before = std::mem::replace(&mut lock(&self.pending).members, Members::Changed);
-        if before == Members::Written {
+    pub(super) fn members_changed(&self, how: Members) {
+        let mut pending = lock(&self.pending);
+        if pending.members < how {
+            pending.members = how;
             self.changed.notify_one();
         }
-    }
-
-    pub(super) fn forget(&self, name: &str) {
-        let mut forgotten = lock(&self.forgotten);
-        if forgotten.len() < MAX_MEMBERS {
-            forgotten.insert(name.to_owned());
-        }
-        drop(forgotten);
-        self.members_changed();
     }
 
     pub(super) fn stop(&self) {
@@ -161,21 +151,24 @@ impl Writer {
         if pending.incarnation != self.saved.incarnation {
             return Some(self.tried + MIN_INTERVAL);
         }
-        match pending.members {
-            Members::Written => None,
-            Members::Changed => Some(match self.members_written {
-                Some(written) => written + MEMBERS_INTERVAL,
-                None => self.tried + MIN_INTERVAL,
-            }),
-        }
+        let interval = match pending.members {
+            Members::Written => return None,
+            Members::Changed => MEMBERS_INTERVAL,
+            // In a large cluster the file is long, and other members remember too.
+            Members::AddedOrRemoved => {
+                let count = u32::try_from(self.saved.members.len().max(1)).unwrap_or(u32::MAX);
+                MEMBERS_INTERVAL.min(MIN_INTERVAL * count)
+            }
+        };
+        Some(self.members_written.map_or(self.tried + MIN_INTERVAL, |written| written + interval))
     }
 
     fn write(&mut self, pending: Pending) {
         self.saved.incarnation = pending.incarnation;
-        let forgotten = std::mem::take(&mut *lock(&self.changes.forgotten));
-        self.saved.members.retain(|name, _| !forgotten.contains(name));
+        let (view, roll) = self.shared.published.timeline.everybody();
         let now = unix_seconds(SystemTime::now());
-        self.saved.update(&self.shared.published.timeline.members(), now);
+        self.saved.enrol(&roll, now);
+        self.saved.update(&view, now);
         let ready = match self.retry {
             Some(_) => self.folder.relock(),
             None => Ok(()),
