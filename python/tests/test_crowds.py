@@ -3,7 +3,9 @@ import signal
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 
+import httpcore
 import pytest
 from conftest import eventually, held, until
 
@@ -58,6 +60,17 @@ def test_a_frozen_agent_fails_the_whole_line_with_one_request(mingle_agent, call
     mingle_agent.process.send_signal(signal.SIGSTOP)
     assert {type(error) for error in asyncio.run(main())} == {Unreachable}
     assert len(calls) == 1
+
+
+def test_the_cost_of_a_request_does_not_grow_with_the_open_connections(mingle, monkeypatch):
+    scanned, is_closed = set(), httpcore.HTTPConnection.is_closed
+    with ExitStack() as watches:
+        for _ in range(5):
+            watches.enter_context(mingle.watch_members())
+        monkeypatch.setattr(httpcore.HTTPConnection, "is_closed", lambda it: scanned.add(it) or is_closed(it))
+        for _ in range(3):
+            mingle.kv.get("missing")
+        assert len(scanned) == 1
 
 
 FORKED = """

@@ -9,7 +9,7 @@ import unasync
 
 PACKAGE = Path(__file__).parents[1] / "src/mingle_client"
 HEAD = "# Generated. Change the file in ../_async, and run tools/blocking.py.\n"
-CLASSES = ["Client", "Connection", "Flag", "Generator", "HTTPTransport", "Lease", "Services", "Store", "Watch"]
+CLASSES = ["Client", "Connection", "Flag", "Generator", "HTTPTransport", "Lease", "Loan", "Pool", "Services", "Store", "Watch"]
 NAMES = {f"Async{name}": name for name in CLASSES} | {
     "aclose": "close",
     "aclosing": "closing",

@@ -2,6 +2,7 @@
 
 import os
 from collections.abc import AsyncGenerator
+from contextlib import aclosing
 
 import httpx
 
@@ -10,6 +11,7 @@ from .._endpoint import Endpoint
 from .._http import Call, EventParser
 from .._values import Json
 from ..errors import Unauthorized, Unreachable
+from .pool import AsyncLoan, AsyncPool
 
 _SILENCE = 10.0
 """The longest seconds without a byte of a stream. An agent sends at least one event a second."""
@@ -20,23 +22,18 @@ class AsyncConnection:
 
     def __init__(self, endpoint: Endpoint, timeout: float) -> None:
         self.endpoint, self.timeout = endpoint, timeout
-        self._pools: dict[int, httpx.AsyncHTTPTransport] = {}
+        self._pools: dict[int, AsyncPool] = {}
 
-    def _pool(self) -> httpx.AsyncHTTPTransport:
-        if (pool := self._pools.get(os.getpid())) is None:
-            # Waiters and watches must never keep a renewal from getting a connection.
-            limits = httpx.Limits(max_connections=None, max_keepalive_connections=16)
-            pool = httpx.AsyncHTTPTransport(verify=self.endpoint.trust or False, uds=self.endpoint.socket, limits=limits)
-            pool = self._pools.setdefault(os.getpid(), pool)
-        return pool
+    def _pool(self) -> AsyncPool:
+        return self._pools.get(os.getpid()) or self._pools.setdefault(os.getpid(), AsyncPool(self.endpoint))
 
     async def aclose(self) -> None:
         if pool := self._pools.pop(os.getpid(), None):
             await pool.aclose()
 
-    async def _open(self, call: Call, timeout: float) -> httpx.Response:
+    async def _open(self, transport: httpx.AsyncHTTPTransport, call: Call, timeout: float) -> httpx.Response:
         while True:
-            response = await self._pool().handle_async_request(call.request(self.endpoint, timeout))
+            response = await transport.handle_async_request(call.request(self.endpoint, timeout))
             if response.is_success:
                 return response
             error = _http.failure(self.endpoint, await response.aread())
@@ -50,8 +47,9 @@ class AsyncConnection:
     async def content(self, call: Call, timeout: float | None = None) -> bytes:
         timeout = timeout or self.timeout
         try:
-            response = await self._open(call, timeout)
-            return await response.aread()
+            async with AsyncLoan(self._pool()) as transport:
+                response = await self._open(transport, call, timeout)
+                return await response.aread()
         except httpx.TransportError as error:
             raise _http.unreachable(self.endpoint, error, timeout) from error
 
@@ -62,8 +60,7 @@ class AsyncConnection:
         """Yields `open` when the agent has accepted the request, and then each event with its data, up to `end`."""
         parser, timeout = EventParser(self.endpoint), min(max(self.timeout, 2), _SILENCE)
         try:
-            response = await self._open(call, timeout)
-            try:
+            async with AsyncLoan(self._pool()) as transport, aclosing(await self._open(transport, call, timeout)) as response:
                 if not response.headers.get("Content-Type", "").startswith("text/event-stream"):
                     raise _http.not_an_agent(self.endpoint)
                 yield "open", None
@@ -72,8 +69,6 @@ class AsyncConnection:
                         if kind == "end":
                             return
                         yield kind, data
-            finally:
-                await response.aclose()
         except httpx.TransportError as error:
             raise _http.unreachable(self.endpoint, error, timeout) from error
         raise Unreachable(f"the agent at {self.endpoint.shown} has closed the stream; see its log")

@@ -3,6 +3,7 @@
 
 import os
 from collections.abc import Generator
+from contextlib import closing
 
 import httpx
 
@@ -11,6 +12,7 @@ from .._endpoint import Endpoint
 from .._http import Call, EventParser
 from .._values import Json
 from ..errors import Unauthorized, Unreachable
+from .pool import Loan, Pool
 
 _SILENCE = 10.0
 """The longest seconds without a byte of a stream. An agent sends at least one event a second."""
@@ -21,23 +23,18 @@ class Connection:
 
     def __init__(self, endpoint: Endpoint, timeout: float) -> None:
         self.endpoint, self.timeout = endpoint, timeout
-        self._pools: dict[int, httpx.HTTPTransport] = {}
+        self._pools: dict[int, Pool] = {}
 
-    def _pool(self) -> httpx.HTTPTransport:
-        if (pool := self._pools.get(os.getpid())) is None:
-            # Waiters and watches must never keep a renewal from getting a connection.
-            limits = httpx.Limits(max_connections=None, max_keepalive_connections=16)
-            pool = httpx.HTTPTransport(verify=self.endpoint.trust or False, uds=self.endpoint.socket, limits=limits)
-            pool = self._pools.setdefault(os.getpid(), pool)
-        return pool
+    def _pool(self) -> Pool:
+        return self._pools.get(os.getpid()) or self._pools.setdefault(os.getpid(), Pool(self.endpoint))
 
     def close(self) -> None:
         if pool := self._pools.pop(os.getpid(), None):
             pool.close()
 
-    def _open(self, call: Call, timeout: float) -> httpx.Response:
+    def _open(self, transport: httpx.HTTPTransport, call: Call, timeout: float) -> httpx.Response:
         while True:
-            response = self._pool().handle_request(call.request(self.endpoint, timeout))
+            response = transport.handle_request(call.request(self.endpoint, timeout))
             if response.is_success:
                 return response
             error = _http.failure(self.endpoint, response.read())
@@ -51,8 +48,9 @@ class Connection:
     def content(self, call: Call, timeout: float | None = None) -> bytes:
         timeout = timeout or self.timeout
         try:
-            response = self._open(call, timeout)
-            return response.read()
+            with Loan(self._pool()) as transport:
+                response = self._open(transport, call, timeout)
+                return response.read()
         except httpx.TransportError as error:
             raise _http.unreachable(self.endpoint, error, timeout) from error
 
@@ -63,8 +61,7 @@ class Connection:
         """Yields `open` when the agent has accepted the request, and then each event with its data, up to `end`."""
         parser, timeout = EventParser(self.endpoint), min(max(self.timeout, 2), _SILENCE)
         try:
-            response = self._open(call, timeout)
-            try:
+            with Loan(self._pool()) as transport, closing(self._open(transport, call, timeout)) as response:
                 if not response.headers.get("Content-Type", "").startswith("text/event-stream"):
                     raise _http.not_an_agent(self.endpoint)
                 yield "open", None
@@ -73,8 +70,6 @@ class Connection:
                         if kind == "end":
                             return
                         yield kind, data
-            finally:
-                response.close()
         except httpx.TransportError as error:
             raise _http.unreachable(self.endpoint, error, timeout) from error
         raise Unreachable(f"the agent at {self.endpoint.shown} has closed the stream; see its log")
