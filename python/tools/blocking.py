@@ -16,6 +16,8 @@ NAMES = {f"Async{name}": name for name in CLASSES} | {
     "aiter_raw": "iter_raw",
     "anext": "next",
     "aread": "read",
+    "async_finish": "finish",
+    "async_settle": "settle",
     "async_sleep": "sleep",
     "handle_async_request": "handle_request",
     "AsyncWatch[T]": "Watch[T]",

@@ -1,8 +1,11 @@
-"""Real threads for programs in which gevent has replaced them with greenlets. It never imports gevent."""
+"""Support for programs in which gevent has replaced threads with greenlets. It never imports gevent."""
 
 import _thread
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+from typing import TypeVar
+
+T = TypeVar("T")
 
 
 def is_active() -> bool:
@@ -28,3 +31,27 @@ def start_real_thread(work: Callable[[], None]) -> None:
             sys.modules["gevent"].get_hub().destroy()
 
     sys.modules["gevent.monkey"].get_original("_thread", "start_new_thread")(run, ())
+
+
+def settle(request: Callable[[], T], grace: Iterable[float]) -> T:
+    """Runs a request in a greenlet, which outlasts a killed caller by these pauses."""
+
+    def run() -> T | Exception:
+        try:
+            return request()
+        except Exception as error:
+            # gevent prints the errors of a greenlet.
+            return error
+
+    greenlet = sys.modules["gevent"].spawn(run)
+    try:
+        result: T | Exception = greenlet.get()
+    except BaseException:
+        for pause in grace:
+            greenlet.join(pause)
+        raise
+    finally:
+        greenlet.kill()
+    if isinstance(result, Exception):
+        raise result
+    return result

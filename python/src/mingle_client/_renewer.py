@@ -21,7 +21,7 @@ class Renewer:
 
     def __init__(self, connection: Renewals, lease: Json, sent: float, ttl: float) -> None:
         self.fence: int = lease["fence"]
-        self.path = f"/v1/leases/{lease['ticket']}"
+        self._path = f"/v1/leases/{lease['ticket']}"
         self.error = "no renewal was confirmed in time"
         self._ttl, self._owner = ttl, os.getpid()
         # The memory is shared, so that a forked child sees the renewals of its parent.
@@ -63,7 +63,7 @@ class Renewer:
         while not self._stop.acquire(timeout=max(renewed + self._ttl / 5 - now(), TICK)) and self.left():
             sent = now()
             try:
-                lease = connection.json(Call("PUT", self.path), self._ttl / 4)
+                lease = connection.json(Call("PUT", self._path), self._ttl / 4)
             except LeaseLost as error:
                 self.error = str(error)
                 break

@@ -2,8 +2,17 @@
 
 import asyncio
 import threading
+from collections.abc import Awaitable, Callable
+from typing import TypeVar
 
 import anyio
+
+from . import _gevent
+from ._clock import TICK
+
+T = TypeVar("T")
+_GRACE = [0.01] * 20
+"""The pauses for which a cancelled request goes on. There are many, so that a busy loop gets enough rounds to read an answer."""
 
 
 class Flag:
@@ -27,3 +36,51 @@ class AsyncFlag:
         with anyio.move_on_after(seconds):
             await self._event.wait()
         return self._event.is_set()
+
+
+def finish(cleanup: Callable[[], T]) -> T:
+    """Runs a cleanup. If that is interrupted, runs it once more before the interruption goes on."""
+    try:
+        return cleanup()
+    except BaseException as error:
+        if not isinstance(error, Exception):
+            cleanup()
+        raise
+
+
+async def async_finish(cleanup: Callable[[], Awaitable[T]]) -> T:
+    # A scope of anyio cancels each await, and asyncio only one. A separate task would not survive the end of `asyncio.run`.
+    with anyio.CancelScope(shield=True):
+        try:
+            result = await cleanup()
+        except asyncio.CancelledError:
+            await cleanup()
+            raise
+    return result
+
+
+def settle(request: Callable[[], T]) -> T:
+    """Runs a request. If the caller is cancelled, the request gets a moment to read an answer that is on its way."""
+    return _gevent.settle(request, _GRACE) if _gevent.is_active() else request()
+
+
+async def async_settle(request: Callable[[], Awaitable[T]]) -> T:
+    task, pauses = asyncio.ensure_future(request()), iter(_GRACE)
+
+    async def end() -> None:
+        while not task.done():
+            if (pause := next(pauses, None)) is None:
+                task.cancel()
+            await asyncio.wait([task], timeout=pause or TICK)
+        if not task.cancelled():
+            # asyncio logs an error that was never retrieved.
+            task.exception()
+
+    try:
+        await asyncio.wait([task])
+    except asyncio.CancelledError:
+        await async_finish(end)
+        raise
+    finally:
+        task.cancel()
+    return task.result()

@@ -11,7 +11,7 @@ from .._http import Call
 from .._line import Line, Lines
 from .._renewer import Renewals, Renewer
 from .._values import Json
-from .._waiting import AsyncFlag
+from .._waiting import AsyncFlag, async_finish, async_settle
 from ..errors import CouncilFull, Error, LeaseLost, LockHeld, Unavailable, Unreachable
 from .connection import AsyncConnection
 
@@ -33,6 +33,7 @@ class AsyncLease:
         self._connection, self._renewals, self._lines = connection, renewals, lines
         self._call, self._ttl, self._timeout = call, ttl, math.inf if timeout is None else timeout
         self._renewer: Renewer | None = None
+        self._path = ""
 
     @property
     def _held(self) -> Renewer:
@@ -65,11 +66,16 @@ class AsyncLease:
     async def __aenter__(self) -> "AsyncLease":
         if self._renewer is not None:
             raise RuntimeError("a lease can be acquired only once; ask the client for a new one")
-        sent, lease = await (self._wait_in_line(self._timeout) if self._timeout else self._request())
-        # After a wait, or an election among the voters, little of the lease may be left.
-        if now() - sent > self._ttl / 5:
-            sent, lease = await self._repeat(Call("PUT", f"/v1/leases/{lease['ticket']}"), self._ttl)
-        self._renewer = Renewer(self._renewals, lease, sent, self._ttl)
+        try:
+            sent, lease = await (self._wait_in_line(self._timeout) if self._timeout else async_settle(self._request))
+            # After a wait, or an election among the voters, little of the lease may be left.
+            if now() - sent > self._ttl / 5:
+                sent, lease = await self._repeat(Call("PUT", self._path), self._ttl)
+            self._renewer = Renewer(self._renewals, lease, sent, self._ttl)
+        except BaseException:
+            if self._path:
+                await async_finish(lambda: self._release(0))
+            raise
         return self
 
     async def __aexit__(self, raised: type[BaseException] | None, *_: object) -> None:
@@ -79,10 +85,14 @@ class AsyncLease:
                 self.check()
         finally:
             if self._held.stop():
-                try:
-                    await self._repeat(Call("DELETE", self._held.path), min(left, _RELEASE))
-                except Error as error:
-                    _LOG.warning("the lease stays for up to %g s: %s", self._ttl, error)
+                end = now() + min(left, _RELEASE)
+                await async_finish(lambda: self._release(end - now()))
+
+    async def _release(self, seconds: float) -> None:
+        try:
+            await self._repeat(Call("DELETE", self._path), seconds)
+        except Error as error:
+            _LOG.warning("the lease stays for up to %g s: %s", self._ttl, error)
 
     async def _repeat(self, call: Call, seconds: float) -> tuple[float, Json]:
         """Repeats a call while the agent or the council is unavailable. Returns the time of the last one, and its result."""
@@ -107,7 +117,7 @@ class AsyncLease:
             pauses = backoff()
             while True:
                 try:
-                    granted = await (self._await_turn(line, end) if line.is_busy else self._request())
+                    granted = await async_settle(lambda: self._await_turn(line, end) if line.is_busy else self._request())
                 except CouncilFull:
                     raise
                 except (LockHeld, Unreachable, Unavailable) as error:
@@ -121,7 +131,12 @@ class AsyncLease:
 
     async def _request(self) -> tuple[float, Json]:
         """Returns the lease if the lock is free, and the time from which it counts."""
-        return now(), await self._connection.json(self._call)
+        return now(), self._remember(await self._connection.json(self._call))
+
+    def _remember(self, lease: Json) -> Json:
+        """Keeps the ticket for the release, because a cancelled caller gets no result."""
+        self._path = f"/v1/leases/{lease['ticket']}"
+        return lease
 
     async def _await_turn(self, line: Line, end: float) -> tuple[float, Json]:
         """Waits in the line of the council. The lease has an unknown age, and only a ticket."""
@@ -129,7 +144,7 @@ class AsyncLease:
         async with aclosing(self._connection.events(call)) as events:
             async for kind, data in events:
                 if kind == "turn" and data["ticket"]:
-                    return -math.inf, data
+                    return -math.inf, self._remember(data)
                 if kind == "turn":
                     raise _http.refusal(data["problem"])
                 # Giving up at the start of the stream would often drop a ticket that is on its way.
