@@ -84,6 +84,8 @@
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 pub mod config;
+#[doc(hidden)]
+pub mod durable;
 pub mod encryption;
 pub mod error;
 pub mod events;

@@ -40,7 +40,7 @@ const LIBRARY: Floors = Floors {
     src: "crates/mingle/src/",
     order: "serf rumors cluster messaging replication \
             events tags driver disk streams shared packets user_messages history joining transport \
-            refusals random error encryption addresses queues stats hidden histogram clock sync",
+            refusals random error encryption addresses queues stats hidden histogram clock durable sync",
     // The state that all tasks share contains the limits and lanes of streams.
     upward: &[("shared", "streams")],
     apart: &[],

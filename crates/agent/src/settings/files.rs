@@ -1,10 +1,8 @@
-//! Reads and replaces the files that settings name.
+//! Reads the files that settings name.
 
 use std::fs::{self, File, FileType};
-use std::io::{self, Write as _};
+use std::io;
 use std::path::Path;
-
-use tempfile::NamedTempFile;
 
 /// Opens a file for reading. Refuses named pipes and terminals, because the agent could wait for
 /// them forever. Pipes from a shell are allowed: `/dev/stdin`, and `/dev/fd/63` from `<(command)`.
@@ -23,39 +21,6 @@ pub(crate) fn can_be_read_again(path: &Path) -> bool {
     !fs::metadata(path).is_ok_and(|found| is_pipe(found.file_type()))
 }
 
-/// Writes a file atomically: to a temporary file first, which then replaces the old one.
-pub(crate) fn replace(path: &Path, text: &str) -> io::Result<()> {
-    put_in_place(beside(path, text)?, path)
-}
-
-/// Replaces a file by a temporary one in the same folder.
-pub(crate) fn put_in_place(file: NamedTempFile, path: &Path) -> io::Result<()> {
-    file.as_file().sync_all()?;
-    if let Ok(old) = fs::metadata(path) {
-        file.as_file().set_permissions(old.permissions())?;
-    }
-    file.persist(path)?;
-    // The new file is in place already, and some file systems cannot sync a folder, so only log
-    // errors.
-    #[cfg(unix)]
-    if let Err(error) = File::open(folder(path)).and_then(|folder| folder.sync_all()) {
-        tracing::debug!(%error, ?path, "cannot sync the folder of a file");
-    }
-    Ok(())
-}
-
-/// Writes a temporary file that only its owner can read, in the same folder as `path`.
-pub(crate) fn beside(path: &Path, text: &str) -> io::Result<NamedTempFile> {
-    let mut file = NamedTempFile::new_in(folder(path))?;
-    file.write_all(text.as_bytes())?;
-    Ok(file)
-}
-
-fn folder(path: &Path) -> &Path {
-    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
-    folder.unwrap_or(Path::new("."))
-}
-
 #[cfg(unix)]
 fn is_pipe(found: FileType) -> bool {
     std::os::unix::fs::FileTypeExt::is_fifo(&found)
@@ -68,7 +33,7 @@ const fn is_pipe(_found: FileType) -> bool {
 
 #[cfg(all(test, target_os = "linux"))]
 mod tests {
-    use std::io::Read;
+    use std::io::{Read, Write};
     use std::os::fd::AsRawFd;
 
     use super::*;

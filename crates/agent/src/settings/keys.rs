@@ -4,15 +4,15 @@ use base64::Engine;
 use base64::alphabet;
 use base64::engine::DecodePaddingMode;
 use base64::engine::general_purpose::{GeneralPurpose, GeneralPurposeConfig, STANDARD};
-use mingle::{Key, Keyring};
+use mingle::{Key, Keyring, durable};
 use serde_json::Value;
 
 use crate::exit::Failure;
 use crate::output;
 use crate::settings::agent::AgentArgs;
 use crate::settings::cli::KeygenArgs;
+use crate::settings::passphrases;
 use crate::settings::secret_files;
-use crate::settings::{files, passphrases};
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.
 pub(crate) const TARGET: &str = "mingle::keys";
@@ -112,7 +112,7 @@ pub(crate) fn replace(path: &Path, held: &Keyring, new: &Keyring) -> Result<(), 
              first"
         )));
     }
-    files::replace(&path, &spell(new)).map_err(|error| {
+    durable::replace(&path, spell(new).as_bytes()).map_err(|error| {
         let remedy = match error.kind() {
             std::io::ErrorKind::StorageFull | std::io::ErrorKind::QuotaExceeded => {
                 "free some disk space"
@@ -190,10 +190,7 @@ pub(crate) fn random(length: u8) -> Result<Key, Failure> {
 /// Creates a keyring file that only its owner can read.
 fn make(path: &Path, key: &str) -> Result<(), Failure> {
     let name = output::escape(&path.display().to_string());
-    let made = files::beside(path, &output::json(&[key])).and_then(|file| {
-        file.as_file().sync_all()?;
-        Ok(file.persist_noclobber(path).map(|_| ())?)
-    });
+    let made = durable::create(path, output::json(&[key]).as_bytes(), durable::PRIVATE);
     made.map_err(|error| output::not_made(&name, &error))?;
     output::print(&format!("created {name} with a new key; copy it to all members\n"))
 }

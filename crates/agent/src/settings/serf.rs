@@ -12,7 +12,7 @@ use crate::exit::Failure;
 use crate::output;
 use crate::settings::access::{Access, Reach};
 use crate::settings::secret_files::{self, shown};
-use crate::settings::{endpoint, files, heading};
+use crate::settings::{endpoint, heading};
 
 pub(crate) const RPC_PORT: u16 = 7373;
 
@@ -167,7 +167,7 @@ pub(super) fn read_tags(path: &Path) -> Result<BTreeMap<String, String>, Failure
 pub(crate) fn write_tags(path: &Path, tags: &BTreeMap<String, String>) -> Result<(), Failure> {
     // Replace the target of a symbolic link, not the link.
     let path = std::fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
-    files::replace(&path, &output::json(tags)).map_err(|error| {
+    mingle::durable::replace(&path, output::json(tags).as_bytes()).map_err(|error| {
         let (name, reason) = (shown(&path), output::reason(&error));
         Failure::Failed(format!(
             "the tags file {name} can't be written: {reason}; the agent needs free space and write access to its folder"

@@ -176,6 +176,8 @@ pub(crate) struct MirrorArgs {
     /// Write the files and run the command once, and then end
     #[arg(long)]
     pub(crate) once: bool,
+    #[command(flatten)]
+    pub(crate) rights: super::rights::Rights,
     /// Program to run at the start and after each change, and its arguments
     #[arg(last = true)]
     pub(crate) command: Vec<OsString>,

@@ -260,3 +260,13 @@ fn a_batch_that_is_refused_writes_nothing_and_names_the_limit() {
     let response = post("", &" ".repeat(2 << 20));
     assert!(response.contains("at most 2097152 bytes"), "{response}");
 }
+
+#[test]
+fn an_export_whose_file_may_be_meant_as_a_prefix_names_the_flag() {
+    let (folder, a) = (tempfile::tempdir().unwrap(), Agent::start("a", &[]));
+    let file = format!("{}/app", folder.path().display());
+    assert!(run_refused(&["kv", "export", &format!("{file}/")], 1).contains("--prefix"));
+    let expected =
+        format!("the whole store, to the file {file}; to export only some keys, use --prefix\n");
+    assert!(a.ask(&["kv", "export", &file]).ends_with(&expected));
+}

@@ -1,9 +1,9 @@
 //! `mingle kv mirror`, and handlers for keys.
 
 use std::fs;
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::{MetadataExt as _, symlink};
 
-use crate::process::{Agent, Running, cluster, mingle, run, run_refused, wait};
+use crate::process::{Agent, Running, cluster, mingle, run, run_fine, run_refused, set_mode, wait};
 
 #[test]
 fn a_mirror_follows_the_store_and_keeps_its_files_while_an_agent_without_state_restarts() {
@@ -111,4 +111,31 @@ fn a_handler_gets_all_entries_at_the_start_and_after_each_change() {
     a.ask(&["kv", "put", "web/a", "1"]);
     a.ask(&["kv", "rm", "--prefix", "web/"]);
     wait("the second run", || has(&format!("{first}web/\n")));
+}
+
+#[test]
+fn a_mirror_keeps_or_sets_the_rights_of_files_and_writes_a_removed_folder_again() {
+    let (parent, a) = (tempfile::tempdir().unwrap(), Agent::start("a", &[]));
+    let (folder, file) = (parent.path().join("keys"), parent.path().join("keys/tls"));
+    let words = ["kv", "mirror", "", folder.to_str().unwrap(), "--http", &a.http];
+    let has = |text: &str| wait(text, || fs::read_to_string(&file).is_ok_and(|it| it == text));
+    let mode = || file.metadata().unwrap().mode() & 0o777;
+    a.ask(&["kv", "put", "tls", "one"]);
+    let mirror = Running::start(&mut mingle(&words));
+    mirror.line();
+    set_mode(&file, 0o400);
+    a.ask(&["kv", "put", "tls", "two"]);
+    mirror.line();
+    has("two");
+    assert_eq!(mode(), 0o400);
+    fs::remove_dir_all(&folder).unwrap();
+    has("two");
+    assert!(run_refused(&words, 2).contains("another mirror"));
+    drop(mirror);
+    let own = file.metadata().unwrap();
+    let group = if own.uid() == 0 { 4242 } else { own.gid() };
+    run_fine(
+        &[&words[..], &["--once", "--mode", "0640", "--owner", &format!(":{group}")]].concat(),
+    );
+    assert_eq!((mode(), file.metadata().unwrap().gid()), (0o640, group));
 }

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::SystemTime;
 
+use mingle::durable::{Draft, PRIVATE};
 use mingle_leases::{Command, Table};
 use openraft::{Entry, EntryPayload, LogId, StorageError, StorageIOError, Vote};
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
@@ -188,12 +189,9 @@ impl Place {
     pub(super) async fn create(&self, header: Header) -> Result<(), Problem> {
         let (file, draft) = (self.path.clone(), self.path.with_extension("tmp"));
         let created = blocking(move || {
-            private().truncate(true).open(&draft)?;
-            commit(&Database::create(&draft)?, Write::Header(header))?;
-            fs::rename(&draft, &file)?;
-            #[cfg(unix)]
-            File::open(file.with_file_name("."))?.sync_all()?;
-            Ok(())
+            let draft = Draft::at(&draft, &file, PRIVATE)?;
+            commit(&Database::create(draft.path())?, Write::Header(header))?;
+            Ok(draft.commit()?)
         });
         created.await.map_err(|error| self.problem(&error))?;
         *lock(&self.fault) = None;

@@ -1,9 +1,10 @@
 //! Creates, replaces and locks files that only the user of this process may read.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
+use crate::durable::{self, Draft, PRIVATE, folder_of};
 use crate::error::StartError;
 
 /// The most characters to use from a node's name, which may be too long for a file system.
@@ -17,16 +18,8 @@ pub(crate) fn stem(name: &str) -> String {
 }
 
 /// Creates the folder and its parents, unless they exist.
-#[cfg(unix)]
 pub(crate) fn create_folder(path: &Path) -> io::Result<()> {
-    use std::os::unix::fs::DirBuilderExt;
-    fs::DirBuilder::new().recursive(true).mode(0o700).create(path)
-}
-
-/// Creates the folder and its parents, unless they exist.
-#[cfg(not(unix))]
-pub(crate) fn create_folder(path: &Path) -> io::Result<()> {
-    fs::create_dir_all(path)
+    durable::create_folder(path, 0o700)
 }
 
 /// Creates a file, and opens it for appending. Fails if it exists.
@@ -38,53 +31,11 @@ pub(crate) fn create_file(path: &Path) -> io::Result<File> {
     options.open(path)
 }
 
-pub(crate) fn folder_of(file: &Path) -> &Path {
-    file.parent().expect("the path was joined to a folder")
-}
-
-/// Replaces a file by way of a draft. After a crash, the old or the new file is there and complete.
+/// Replaces a file in a locked folder, by way of a draft with a fixed name.
 pub(crate) fn replace(file: &Path, draft: &Path, bytes: &[u8]) -> io::Result<()> {
-    replace_with(file, draft, |mut draft| draft.write_all(bytes))
-}
-
-/// Replaces a file like [`replace`], with the content that `write` produces.
-pub(crate) fn replace_with(
-    file: &Path,
-    draft: &Path,
-    write: impl FnOnce(&File) -> io::Result<()>,
-) -> io::Result<()> {
-    match fs::remove_file(draft) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        Ok(()) | Err(_) => {}
-    }
-    let written = create_file(draft)
-        .and_then(|draft| write(&draft).and_then(|()| draft.sync_all()))
-        .and_then(|()| fs::rename(draft, file))
-        .and_then(|()| sync(folder_of(file)));
-    if written.is_err() {
-        // Free the space, because the disk may be full.
-        let _ = fs::remove_file(draft);
-    }
-    written
-}
-
-/// Waits until the names of the files are on the disk.
-#[cfg(unix)]
-fn sync(folder: &Path) -> io::Result<()> {
-    match File::open(folder)?.sync_all() {
-        // Some network file systems do not support this for folders.
-        Err(error)
-            if matches!(error.kind(), io::ErrorKind::InvalidInput | io::ErrorKind::Unsupported) =>
-        {
-            Ok(())
-        }
-        synced => synced,
-    }
-}
-
-#[cfg(not(unix))]
-fn sync(_: &Path) -> io::Result<()> {
-    Ok(())
+    let draft = Draft::at(draft, file, PRIVATE)?;
+    draft.file().write_all(bytes)?;
+    draft.commit()
 }
 
 /// The most damaged files to keep. With one more, the node does not start.
@@ -97,7 +48,7 @@ pub(crate) fn set_aside(file: &Path) -> Result<PathBuf, StartError> {
     let free = names.find(|name| name.symlink_metadata().is_err());
     let too_many = || StartError::StateDamaged { file: file.to_owned(), aside: MAX_DAMAGED };
     let (aside, folder) = (free.ok_or_else(too_many)?, folder_of(file));
-    let renamed = fs::rename(file, &aside).and_then(|()| sync(folder));
+    let renamed = durable::rename_all([(file.to_owned(), aside.clone())]);
     renamed.map(|()| aside).map_err(|error| refused(folder, &error))
 }
 

@@ -9,7 +9,8 @@ use mingle_rumor::{Machine, Pieces, RestoreError, SharedSave};
 use tracing::{info, warn};
 
 use super::task::BUFFER;
-use crate::disk::files::{check_file, folder_of, refused, replace_with, set_aside};
+use crate::disk::files::{check_file, refused, set_aside};
+use crate::durable::{Draft, PRIVATE, folder_of};
 use crate::error::StartError;
 
 /// Restores a machine from its file. Returns the new path of the file if it was damaged.
@@ -73,7 +74,9 @@ fn read(file: &Path) -> io::Result<Pieces> {
 /// Writes the bytes, and waits until they are on the disk.
 pub(super) fn save(file: &Path, save: &SharedSave) -> io::Result<()> {
     if save.replaces {
-        replace_with(file, &file.with_extension("tmp"), |draft| write(draft, &save.bytes))
+        let draft = Draft::at(&file.with_extension("tmp"), file, PRIVATE)?;
+        write(draft.file(), &save.bytes)?;
+        draft.commit()
     } else {
         append(file, &save.bytes)
     }

@@ -38,7 +38,7 @@ async fn a_reaped_member_counts_unless_it_has_left_even_if_the_node_missed_that(
 #[tokio::test]
 async fn a_rotation_stops_if_a_member_leaves_between_its_steps() {
     let [old, new] = [1, 2].map(|byte| Key::from_bytes(&[byte; 32]).unwrap());
-    let builder = |name| loopback(name).keyring(Keyring::new([old.clone()]));
+    let builder = |name| loopback(name).keyring(Keyring::new(vec![old.clone()]));
     let a = builder("a").start().await.unwrap();
     let b = start(builder("b"), &a).await;
     for node in [a.clone(), b.clone()] {

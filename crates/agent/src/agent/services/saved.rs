@@ -9,7 +9,6 @@ use serde::{Deserialize, Serialize};
 use crate::api::services::ServiceDefinition;
 use crate::exit::Failure;
 use crate::output;
-use crate::settings::files;
 
 const VERSION: u32 = 1;
 
@@ -54,7 +53,7 @@ impl Saved {
     }
 
     pub(super) fn write(&self, path: &Path) -> io::Result<()> {
-        files::replace(path, &output::json(self))
+        mingle::durable::replace(path, output::json(self).as_bytes())
     }
 }
 

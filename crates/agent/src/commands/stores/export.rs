@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
 
+use mingle::durable::{Draft, PRIVATE};
 use serde_json::json;
-use tempfile::NamedTempFile;
 
 use super::archive::{Line, VERSION};
 use super::progress::Progress;
@@ -16,11 +16,16 @@ use crate::api::{EntryView, MissingView, SelfView, StoreView};
 use crate::commands::client::Client;
 use crate::exit::{Failure, is_closed};
 use crate::output::{self, Reader, json_line, timestamp_millis};
-use crate::settings::files;
 use crate::settings::stores::ExportArgs;
 
 pub(super) fn run(args: &ExportArgs) -> Result<(), Failure> {
-    let ExportArgs { file, dry_run, of, .. } = args;
+    let ExportArgs { file, dry_run, of, prefix } = args;
+    if file.as_os_str().as_encoded_bytes().ends_with(b"/") || file.is_dir() {
+        return Err(unwritten(
+            file,
+            &io::Error::other("it names a folder; name a file, and select keys with --prefix"),
+        ));
+    }
     let count = if *dry_run {
         write(args, io::sink())?
     } else if file == "-" {
@@ -31,28 +36,41 @@ pub(super) fn run(args: &ExportArgs) -> Result<(), Failure> {
     } else {
         // Replace the target of a symbolic link, not the link.
         let file = fs::canonicalize(file).unwrap_or_else(|_| file.clone());
-        let mut draft = draft_of(&file).map_err(|error| unwritten(&file, &error))?;
-        let count = write(args, draft.as_file_mut())?;
+        let draft = draft_of(&file).map_err(|error| unwritten(&file, &error))?;
+        let count = write(args, draft.file())?;
         if count == 0 && has_entries(&file) {
             let why = "it has entries, and this export has none; check --prefix, --store and the agent, or remove the file";
             return Err(unwritten(&file, &io::Error::other(why)));
         }
-        files::put_in_place(draft, &file).map_err(|error| unwritten(&file, &error))?;
+        draft.warning().inspect(|warning| output::warn(warning));
+        draft.commit().map_err(|error| unwritten(&file, &error))?;
         count
     };
     let verb = if *dry_run { "would export" } else { "exported" };
-    let text = format!("{verb} {}\n", entries_text(count));
+    let mut text = format!("{verb} {}", entries_text(count));
+    if file != "-" {
+        let part = prefix.as_ref().map_or_else(
+            || ", the whole store,".to_owned(),
+            |it| format!(" with the prefix {it:?}"),
+        );
+        text = format!("{text}{part} to the file {}", output::cell(&file.display().to_string()));
+        // `consul kv export` takes a prefix in this place.
+        if prefix.is_none() && file.extension().is_none() {
+            text += "; to export only some keys, use --prefix";
+        }
+    }
+    text.push('\n');
     output::print(&if of.json { output::json(&json!({ "entries": count })) } else { text })
 }
 
 /// Creates a temporary file next to `file`, which is also removed if a signal ends the process.
-fn draft_of(file: &Path) -> io::Result<NamedTempFile> {
+fn draft_of(file: &Path) -> io::Result<Draft> {
     static DRAFT: Mutex<Option<PathBuf>> = Mutex::new(None);
     // With the lock, a signal waits until the file has a name.
     let mut path = DRAFT.lock().unwrap_or_else(PoisonError::into_inner);
     #[cfg(unix)]
     crate::process::before_stop(|| drop(DRAFT.lock().map(|it| it.as_ref().map(fs::remove_file))))?;
-    files::beside(file, "").inspect(|draft| *path = Some(draft.path().to_owned()))
+    Draft::beside(file, PRIVATE).inspect(|draft| *path = Some(draft.path().to_owned()))
 }
 
 fn has_entries(export: &Path) -> bool {

@@ -5,10 +5,11 @@ use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::{Component, Path, PathBuf};
 
+use mingle::durable::{self, Draft};
 use serde::{Deserialize, Serialize};
 
-use crate::output::escape;
-use crate::settings::files;
+use crate::output::{self, escape};
+use crate::settings::rights::Rights;
 
 /// The folder inside a mirror's that marks it as such. It has the lock, the manifest, and new files until all are
 /// complete.
@@ -19,7 +20,8 @@ const MAX_NAME: usize = 255;
 pub(super) struct Folder {
     root: PathBuf,
     manifest: Manifest,
-    _lock: File,
+    rights: Rights,
+    lock: File,
 }
 
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
@@ -47,8 +49,10 @@ pub(super) fn path_of(rest: &str) -> Result<&Path, &'static str> {
 
 impl Folder {
     /// Takes a folder that is missing, empty, or of an earlier mirror of this source.
-    pub(super) fn open(root: &Path, source: String) -> io::Result<Self> {
-        fs::create_dir_all(root)?;
+    pub(super) fn open(root: &Path, source: String, rights: Rights) -> io::Result<Self> {
+        if !root.is_dir() {
+            durable::create_folder(root, 0o777).and_then(|()| rights.open_up(root))?;
+        }
         let own = root.join(OWN);
         if !own.symlink_metadata().is_ok_and(|it| it.is_dir()) {
             if let Some(other) =
@@ -60,6 +64,7 @@ impl Folder {
                 )));
             }
             fs::create_dir(&own)?;
+            durable::sync_folder(root)?;
         }
         let lock = File::options().append(true).create(true).open(own.join("lock"))?;
         lock.try_lock().map_err(|_| io::Error::other("another mirror uses it; stop that one"))?;
@@ -80,11 +85,30 @@ impl Folder {
             }
             known => known.unwrap_or(Manifest { source, files: BTreeSet::new() }),
         };
-        Ok(Self { root: root.to_owned(), manifest, _lock: lock })
+        Ok(Self { root: root.to_owned(), manifest, rights, lock })
+    }
+
+    /// Returns `true` if the folder was removed, replaced or emptied.
+    pub(super) fn has_vanished(&self) -> bool {
+        !self.is_locked()
+            || self.manifest.files.first().is_some_and(|file| !self.root.join(file).exists())
+    }
+
+    /// Returns `true` while the lock in the folder is the one that this mirror holds.
+    fn is_locked(&self) -> bool {
+        #[cfg(unix)]
+        let identity = |file: fs::Metadata| std::os::unix::fs::MetadataExt::ino(&file);
+        #[cfg(not(unix))]
+        let identity = |file: fs::Metadata| file.created().ok();
+        self.root.join(OWN).join("lock").metadata().ok().map(identity)
+            == self.lock.metadata().ok().map(identity)
     }
 
     /// Writes these files, and removes its others. Returns the number of changes.
     pub(super) fn update(&mut self, files: &BTreeMap<&Path, &[u8]>) -> io::Result<usize> {
+        if !self.is_locked() {
+            *self = Self::open(&self.root, self.manifest.source.clone(), self.rights)?;
+        }
         let drafts = self.root.join(OWN).join("drafts");
         let clear = || if drafts.exists() { fs::remove_dir_all(&drafts) } else { Ok(()) };
         clear()?;
@@ -104,6 +128,7 @@ impl Folder {
             files,
             folders,
             old: &old,
+            rights: self.rights,
             old_folders,
             current: BTreeSet::new(),
             stale: Vec::new(),
@@ -112,11 +137,12 @@ impl Folder {
         // A full disk must fail here, before anything has changed. A new folder is moved as a whole.
         let mut moves = BTreeSet::new();
         for (&path, content) in files.iter().filter(|(path, _)| !survey.current.contains(**path)) {
-            let draft = drafts.join(path);
-            fs::create_dir_all(draft.parent().unwrap_or(drafts))?;
-            let mut file = File::create_new(draft)?;
-            file.write_all(content).and_then(|()| file.sync_all())?;
+            self.stage(&drafts.join(path), path, content)?;
             moves.extend(path.ancestors().take_while(|it| !survey.current.contains(*it)).last());
+        }
+        for folder in survey.folders.iter().filter(|folder| !survey.current.contains(**folder)) {
+            let folder = drafts.join(folder);
+            self.rights.open_up(&folder).and_then(|()| durable::sync_folder(&folder))?;
         }
         let new = BTreeSet::from_iter(files.keys().map(PathBuf::from));
         self.remember(&old | &new)?;
@@ -124,24 +150,35 @@ impl Folder {
             // A folder stays if it has files of others.
             if *is_folder { drop(fs::remove_dir(path)) } else { fs::remove_file(path)? }
         }
-        for path in &moves {
-            let named = |error: io::Error| {
-                io::Error::other(format!("{path:?}: {}; move that away", error.kind()))
-            };
-            fs::rename(drafts.join(path), self.root.join(path)).map_err(named)?;
+        if let Some(path) = moves
+            .iter()
+            .find(|path| self.root.join(path).symlink_metadata().is_ok_and(|it| it.is_dir()))
+        {
+            return Err(io::Error::other(format!("{path:?}: is a directory; move that away")));
         }
+        durable::rename_all(moves.iter().map(|path| (drafts.join(path), self.root.join(path))))?;
+        // A removed file must not return after the manifest has dropped it.
+        let thinned: BTreeSet<_> =
+            survey.stale.iter().map(|(path, _)| durable::folder_of(path)).collect();
+        thinned.into_iter().filter(|folder| folder.is_dir()).try_for_each(durable::sync_folder)?;
         // A manifest with more files does no harm, and the next update tries again.
         let _ = self.remember(new);
         Ok(moves.len() + survey.stale.len())
     }
 
+    fn stage(&self, at: &Path, path: &Path, content: &[u8]) -> io::Result<()> {
+        fs::create_dir_all(durable::folder_of(at))?;
+        let draft = Draft::at(at, &self.root.join(path), self.rights.first_mode())?;
+        draft.warning().inspect(|warning| output::warn(warning));
+        self.rights.give_to(draft.file())?;
+        draft.file().write_all(content)?;
+        draft.keep()
+    }
+
     fn remember(&mut self, files: BTreeSet<PathBuf>) -> io::Result<()> {
         let manifest = Manifest { source: self.manifest.source.clone(), files };
         if manifest != self.manifest {
-            files::replace(
-                &self.root.join(OWN).join(MANIFEST),
-                &serde_json::to_string(&manifest)?,
-            )?;
+            durable::replace(&self.root.join(OWN).join(MANIFEST), &serde_json::to_vec(&manifest)?)?;
             self.manifest = manifest;
         }
         Ok(())
@@ -159,6 +196,7 @@ struct Survey<'a> {
     files: &'a BTreeMap<&'a Path, &'a [u8]>,
     folders: BTreeSet<&'a Path>,
     old: &'a BTreeSet<PathBuf>,
+    rights: Rights,
     old_folders: BTreeSet<&'a Path>,
     /// The files and folders that stay.
     current: BTreeSet<PathBuf>,
@@ -177,7 +215,10 @@ impl Survey<'_> {
                     self.visit(root, &path)?;
                 }
             } else if let Some(&content) = self.files.get(&*path) {
-                let is_alike = kind.is_file() && found.metadata()?.len() == content.len() as u64;
+                let file = found.metadata()?;
+                let is_alike = kind.is_file()
+                    && file.len() == content.len() as u64
+                    && self.rights.are_those_of(&file);
                 self.current
                     .extend((is_alike && fs::read(found.path())? == content).then_some(path));
             } else if is_needed || self.old.contains(&path) {

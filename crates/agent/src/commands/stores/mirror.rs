@@ -21,6 +21,9 @@ use crate::settings::bursts::{LONGEST_BURST, QUIET, RETRY};
 use crate::settings::reconnect::ReconnectArgs;
 use crate::settings::stores::MirrorArgs;
 
+/// The pause between two checks that the folder is still there.
+const PATROL: Duration = Duration::from_secs(1);
+
 struct Mirror<'a> {
     args: &'a MirrorArgs,
     folder: Folder,
@@ -45,8 +48,12 @@ pub(super) fn run(args: &MirrorArgs) -> Result<(), Failure> {
         args.of.store,
         query(Some(prefix.clone()))
     ));
-    let folder = Folder::open(&args.folder, format!("{prefix:?} of the store {}", args.of.store))
-        .map_err(|error| Failure::Invalid(unusable(args, &error)))?;
+    let folder = Folder::open(
+        &args.folder,
+        format!("{prefix:?} of the store {}", args.of.store),
+        args.rights,
+    )
+    .map_err(|error| Failure::Invalid(unusable(args, &error)))?;
     let (sender, received) = sync_channel(64);
     std::thread::spawn(move || steps.into_iter().try_for_each(|step| sender.send(step)).is_ok());
     let reloader = Reloader::new()
@@ -97,7 +104,12 @@ impl Mirror<'_> {
                     (problems, may_pass.then(|| (Instant::now() + RETRY, Instant::now() + RETRY)));
                 continue;
             }
-            match steps.recv_timeout(left) {
+            if due.is_none() && self.folder.has_vanished() {
+                // The program that removes it may not have finished.
+                due = Some((Instant::now() + PATROL, Instant::now() + PATROL));
+                continue;
+            }
+            match steps.recv_timeout(left.min(PATROL)) {
                 Ok(step) => {
                     if self.take(step.map_err(|it| needs_current_agent("mirrors", it))?) {
                         let latest = due

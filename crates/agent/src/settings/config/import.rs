@@ -1,6 +1,6 @@
 //! Translates the JSON settings of a Serf agent, with Serf's defaults and its rules for merging files.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _};
 use std::path::{Path, PathBuf};
 
 use serde_json::{Map, Value as Json};
@@ -220,6 +220,11 @@ impl Imported {
         if let Some(snapshot) = self.table.get("serf_snapshot").and_then(Value::as_str) {
             self.table.insert("state".to_owned(), format!("{snapshot}.mingle").into());
         }
+        for key in ["bind", "advertise", "serf_rpc"] {
+            if let Some(Value::String(address)) = self.table.get_mut(key) {
+                *address = resolved(address)?;
+            }
+        }
         let Some(Value::String(interface)) = self.table.remove("interface") else { return Ok(()) };
         let bind = self.table.get("bind").and_then(Value::as_str).unwrap_or_default();
         let Ok(bind) = bind.parse::<mingle::BindAddress>() else { return Ok(()) };
@@ -234,6 +239,23 @@ impl Imported {
             self.table.insert("bind".to_owned(), SocketAddr::new(ip, bind.port).to_string().into());
         }
         Ok(())
+    }
+}
+
+/// Replaces a host name by its address. Serf looks it up once at its start, and prefers IPv4.
+fn resolved(address: &str) -> Result<String, String> {
+    let (host, port) = address.split_at(address.find(':').unwrap_or(address.len()));
+    let is_ipv6 = address.matches(':').count() > 1;
+    if is_ipv6 || !host.contains(|character: char| character.is_ascii_alphabetic()) {
+        return Ok(address.to_owned());
+    }
+    let ips = (host, 0).to_socket_addrs().into_iter().flatten().map(|found| found.ip());
+    match ips.min_by_key(IpAddr::is_ipv6) {
+        Some(IpAddr::V4(ip)) => Ok(format!("{ip}{port}")),
+        Some(IpAddr::V6(ip)) => Ok(format!("[{ip}]{port}")),
+        None => {
+            Err(format!("the host in {address:?} has no address; check its name, or write an IP"))
+        }
     }
 }
 

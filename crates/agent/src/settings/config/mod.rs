@@ -12,7 +12,6 @@ mod variables;
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
-use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use clap::builder::{OsStr, Resettable};
@@ -306,7 +305,7 @@ fn init(file: Option<&Path>) -> Result<(), Failure> {
     let text = show::template();
     let Some(path) = file else { return output::print(&text) };
     let name = output::escape(&path.display().to_string());
-    let made = std::fs::File::create_new(path).and_then(|mut file| file.write_all(text.as_bytes()));
+    let made = mingle::durable::create(path, text.as_bytes(), mingle::durable::SHARED);
     made.map_err(|error| output::not_made(&name, &error))
 }
 
@@ -323,6 +322,8 @@ fn settings() -> Vec<Arg> {
 
 #[cfg(test)]
 mod tests {
+    use std::io::Write as _;
+
     use super::*;
     use crate::settings::cli::Command;
 

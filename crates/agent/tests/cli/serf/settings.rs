@@ -108,3 +108,13 @@ fn a_check_warns_about_settings_that_do_less_than_they_seem_to() {
         assert!(output.status.success() && is_right, "{text}: {warned}");
     }
 }
+
+#[test]
+fn host_names_are_looked_up_as_serf_does() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let settings =
+        r#"{"bind": "localhost:7000", "advertise": "localhost", "rpc_addr": "localhost:7001"}"#;
+    fs::write(&file, settings).unwrap();
+    let imported = run_fine(&["config", "import", file.path().to_str().unwrap()]);
+    assert_eq!(imported.matches("\"127.0.0.1").count(), 3, "{imported}");
+}

@@ -1,0 +1,227 @@
+//! The one way to create and replace files, so that a crash or a power cut leaves the old or the new content.
+//!
+//! The council and the agent use it too. It may change with any version.
+
+use std::collections::BTreeSet;
+use std::fs::{self, File, Metadata};
+use std::io::{self, Write as _};
+#[cfg(unix)]
+use std::os::unix::fs::{
+    DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, fchown,
+};
+use std::path::{Path, PathBuf};
+
+use tracing::warn;
+
+/// The mode of a new file that only its owner may read.
+pub const PRIVATE: u32 = 0o600;
+/// The mode of a new file that the umask decides.
+pub const SHARED: u32 = 0o666;
+/// The beginning of the names of [`Draft::beside`].
+const PREFIX: &str = ".mingle-draft-";
+
+/// Replaces a file, or creates it as [`PRIVATE`].
+pub fn replace(target: &Path, bytes: &[u8]) -> io::Result<()> {
+    let draft = Draft::beside(target, PRIVATE)?;
+    draft.file().write_all(bytes)?;
+    draft.commit()
+}
+
+/// Creates a file. Fails if it exists.
+pub fn create(target: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
+    let draft = Draft::beside(target, mode)?;
+    draft.file().write_all(bytes)?;
+    draft.file.sync_all()?;
+    match fs::hard_link(&draft.path, target) {
+        // Some file systems have no links.
+        Err(_) if target.symlink_metadata().is_err() => return draft.commit(),
+        linked => linked?,
+    }
+    drop(draft);
+    sync_folder(folder_of(target))
+}
+
+/// The next content of a file, with the mode, the owner and the group of the present one. Dropping it removes it.
+#[derive(Debug)]
+pub struct Draft {
+    file: File,
+    path: PathBuf,
+    target: PathBuf,
+    keeps_owner: bool,
+}
+
+impl Draft {
+    /// Begins a draft in a folder that other processes may use, and removes the drafts that crashes have left
+    /// there. `mode` is for a target that does not exist yet.
+    pub fn beside(target: &Path, mode: u32) -> io::Result<Self> {
+        let folder = folder_of(target);
+        sweep(folder);
+        loop {
+            let name = format!(
+                "{PREFIX}{:016x}",
+                getrandom::u64().map_err(|error| io::Error::other(error.to_string()))?
+            );
+            let draft = Self::at(&folder.join(name), target, mode)?;
+            // The lock shows that it is in use. Without locks, no process can sweep either.
+            let _ = draft.file.lock();
+            if draft.path.try_exists()? {
+                return Ok(draft);
+            }
+        }
+    }
+
+    /// Begins a draft at a path that only this process uses, instead of one that a crash has left there.
+    pub fn at(path: &Path, target: &Path, mode: u32) -> io::Result<Self> {
+        match fs::remove_file(path) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+            Ok(()) | Err(_) => {}
+        }
+        let old = target.symlink_metadata().ok().filter(Metadata::is_file);
+        let file = create_new(path, if old.is_some() { PRIVATE } else { mode })?;
+        let mut draft =
+            Self { file, path: path.to_owned(), target: target.to_owned(), keeps_owner: true };
+        if let Some(old) = old {
+            draft.keeps_owner = copy_rights(&old, &draft.file)?;
+        }
+        if let Some(warning) = draft.warning() {
+            warn!("{warning}");
+        }
+        Ok(draft)
+    }
+
+    /// Returns the file to write to.
+    pub const fn file(&self) -> &File {
+        &self.file
+    }
+
+    /// Returns the path of that file.
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Returns a sentence if the present owner or group of the target will lose their rights.
+    pub fn warning(&self) -> Option<String> {
+        (!self.keeps_owner).then(|| {
+            format!("{:?} loses its owner or group, because this user may not set them; change them back, or run as root", self.target)
+        })
+    }
+
+    /// Replaces the target, and waits until that is on the disk.
+    pub fn commit(self) -> io::Result<()> {
+        self.file.sync_all()?;
+        rename_all([(self.path.clone(), self.target.clone())])
+    }
+
+    /// Waits until the draft is on the disk, and leaves it for [`rename_all`].
+    pub fn keep(mut self) -> io::Result<()> {
+        self.file.sync_all().map(|()| self.path.clear())
+    }
+}
+
+impl Drop for Draft {
+    fn drop(&mut self) {
+        // It is gone if it was committed.
+        let _ = fs::remove_file(&self.path);
+    }
+}
+
+#[cfg_attr(not(unix), expect(unused_variables, reason = "only Unix has modes"))]
+fn create_new(path: &Path, mode: u32) -> io::Result<File> {
+    let mut options = File::options();
+    #[cfg(unix)]
+    options.mode(mode);
+    options.read(true).write(true).create_new(true).open(path)
+}
+
+/// Returns `false` if this process may not set the owner or the group.
+#[cfg(unix)]
+fn copy_rights(old: &Metadata, file: &File) -> io::Result<bool> {
+    let new = file.metadata()?;
+    let has_group = new.gid() == old.gid() || fchown(file, None, Some(old.gid())).is_ok();
+    // Another group must not get more than everybody has.
+    let mode = if has_group { old.mode() } else { old.mode() & !0o070 | (old.mode() & 0o007) << 3 };
+    if mode != new.mode() {
+        file.set_permissions(fs::Permissions::from_mode(mode & 0o777))?;
+    }
+    Ok((new.uid() == old.uid() || fchown(file, Some(old.uid()), None).is_ok()) && has_group)
+}
+
+#[cfg(not(unix))]
+fn copy_rights(old: &Metadata, file: &File) -> io::Result<bool> {
+    file.set_permissions(old.permissions()).map(|()| true)
+}
+
+/// Removes the drafts whose process has ended. One that stays only takes up room, so errors do not matter.
+fn sweep(folder: &Path) {
+    for entry in folder.read_dir().into_iter().flatten().flatten() {
+        if entry.file_name().as_encoded_bytes().starts_with(PREFIX.as_bytes())
+            && entry.file_type().is_ok_and(|kind| kind.is_file())
+            && let Ok(file) = File::open(entry.path())
+            && file.try_lock_shared().is_ok()
+        {
+            let _ = fs::remove_file(entry.path());
+        }
+    }
+}
+
+/// Renames files or folders, and waits until the new names are on the disk.
+pub fn rename_all(moves: impl IntoIterator<Item = (PathBuf, PathBuf)>) -> io::Result<()> {
+    let mut folders = BTreeSet::new();
+    let renamed = moves.into_iter().try_for_each(|(from, to)| {
+        folders.insert(folder_of(&to).to_owned());
+        fs::rename(from, to)
+    });
+    renamed.and(folders.iter().try_for_each(|folder| sync_folder(folder)))
+}
+
+/// Creates a folder and its parents unless they exist, and waits until they are on the disk.
+#[cfg_attr(not(unix), expect(unused_variables, reason = "only Unix has modes"))]
+pub fn create_folder(path: &Path, mode: u32) -> io::Result<()> {
+    let missing: Vec<_> =
+        path.ancestors().take_while(|it| !it.as_os_str().is_empty() && !it.exists()).collect();
+    let mut builder = fs::DirBuilder::new();
+    #[cfg(unix)]
+    builder.mode(mode);
+    builder.recursive(true).create(path)?;
+    missing.into_iter().try_for_each(|folder| sync_folder(folder_of(folder)))
+}
+
+/// Waits until the names in a folder are on the disk.
+pub fn sync_folder(folder: &Path) -> io::Result<()> {
+    use io::ErrorKind::{InvalidInput, PermissionDenied, Unsupported};
+    match File::open(folder).and_then(|folder| folder.sync_all()) {
+        // Windows, some network file systems, and a folder that may only be written to have no way to do that.
+        Err(error) if [InvalidInput, PermissionDenied, Unsupported].contains(&error.kind()) => {
+            Ok(())
+        }
+        synced => synced,
+    }
+}
+
+/// Returns the folder of a path, which may be a bare name.
+pub fn folder_of(path: &Path) -> &Path {
+    path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."))
+}
+
+#[cfg(all(test, unix))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_keeps_its_rights_and_only_abandoned_drafts_are_removed() {
+        let folder = tempfile::tempdir().unwrap();
+        let [file, other] = ["file", "other"].map(|name| folder.path().join(name));
+        create(&file, b"old", PRIVATE).unwrap();
+        assert_eq!(create(&file, b"", PRIVATE).unwrap_err().kind(), io::ErrorKind::AlreadyExists);
+        fs::set_permissions(&file, fs::Permissions::from_mode(0o640)).unwrap();
+        // Only root may do this.
+        let _ = std::os::unix::fs::chown(&file, Some(4242), Some(4243));
+        let rights = || file.metadata().map(|it| (it.mode(), it.uid(), it.gid())).unwrap();
+        let (before, in_use) = (rights(), Draft::beside(&other, PRIVATE).unwrap());
+        fs::write(folder.path().join(format!("{PREFIX}crashed")), "").unwrap();
+        replace(&file, b"new").unwrap();
+        in_use.commit().unwrap();
+        assert_eq!((fs::read(&file).unwrap(), rights()), (b"new".to_vec(), before));
+        assert_eq!(folder.path().read_dir().unwrap().count(), 2);
+    }
+}
