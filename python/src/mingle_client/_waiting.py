@@ -1,6 +1,7 @@
 """The ways of waiting that differ between the two clients, each in both forms."""
 
 import asyncio
+import math
 import threading
 from collections.abc import Awaitable, Callable
 from typing import TypeVar
@@ -28,14 +29,16 @@ class Flag:
 
 class AsyncFlag:
     def __init__(self) -> None:
-        self._event = asyncio.Event()
-        self.set = self._event.set
+        self._future: asyncio.Future[None] = asyncio.Future()
+
+    def set(self) -> None:
+        if not self._future.done():
+            self._future.set_result(None)
 
     async def wait(self, seconds: float) -> bool:
-        # Before Python 3.12, `asyncio.wait_for` can swallow a cancellation.
-        with anyio.move_on_after(seconds):
-            await self._event.wait()
-        return self._event.is_set()
+        # Timeouts that work by cancelling can swallow a cancellation that arrives at the same time.
+        await asyncio.wait([self._future], timeout=None if seconds == math.inf else seconds)
+        return self._future.done()
 
 
 def finish(cleanup: Callable[[], T]) -> T:
