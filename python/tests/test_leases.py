@@ -95,6 +95,23 @@ def test_a_forked_child_shares_the_lease_but_neither_connections_nor_its_end(min
     assert held(mingle_agent) == []
 
 
+ABANDONED = """
+import httpx, mingle_client, os, sys
+def pieces(response, pieces=httpx.Response.iter_raw):
+    if response.is_success and os.fork() == 0:
+        os._exit(len(sys.stdin.read()))
+    return pieces(response)
+httpx.Response.iter_raw = pieces
+mingle_client.Client().lock("job", timeout=1).__enter__()
+"""
+
+
+def test_a_forked_child_does_not_keep_the_place_of_a_waiter_that_gave_up(mingle_agent, mingle):
+    with mingle.lock("job"), subprocess.Popen([sys.executable, "-c", ABANDONED], stdin=subprocess.PIPE) as parent:
+        assert parent.wait() == 1
+        eventually(lambda: not held(mingle_agent)[0]["waiters"])
+
+
 def test_an_election_has_a_leader_that_others_see(client):
     with client.watch_leader("scheduler") as leaders:
         assert next(leaders) is None

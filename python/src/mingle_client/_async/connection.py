@@ -1,8 +1,9 @@
 """Sends requests to one agent."""
 
 import os
-from collections.abc import AsyncGenerator
-from contextlib import aclosing
+import socket
+from collections.abc import AsyncGenerator, Iterator
+from contextlib import aclosing, contextmanager, suppress
 
 import httpx
 
@@ -63,12 +64,27 @@ class AsyncConnection:
             async with AsyncLoan(self._pool()) as transport, aclosing(await self._open(transport, call, timeout)) as response:
                 if not response.headers.get("Content-Type", "").startswith("text/event-stream"):
                     raise _http.not_an_agent(self.endpoint)
-                yield "open", None
-                async for piece in response.aiter_raw():
-                    for kind, data in parser.feed(piece):
-                        if kind == "end":
-                            return
-                        yield kind, data
+                # The iterator closes the socket when it is dropped, so it must outlive the block.
+                pieces = response.aiter_raw()
+                with _hanging_up(response):
+                    yield "open", None
+                    async for piece in pieces:
+                        for kind, data in parser.feed(piece):
+                            if kind == "end":
+                                return
+                            yield kind, data
         except httpx.TransportError as error:
             raise _http.unreachable(self.endpoint, error, timeout) from error
         raise Unreachable(f"the agent at {self.endpoint.shown} has closed the stream; see its log")
+
+
+@contextmanager
+def _hanging_up(response: httpx.Response) -> Iterator[None]:
+    """Ends an unfinished stream even if a forked child has a copy of its socket. The sockets of asyncio do that themselves."""
+    owner, connection = os.getpid(), response.extensions["network_stream"].get_extra_info("socket")
+    try:
+        yield
+    finally:
+        if os.getpid() == owner and isinstance(connection, socket.socket) and not response.is_closed:
+            with suppress(OSError):
+                connection.shutdown(socket.SHUT_RDWR)
