@@ -4,11 +4,13 @@ import subprocess
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 
 import pytest
 from conftest import eventually, held
 
-from mingle_client import AsyncClient, Gap, Holder, LeaseLost, LockHeld
+from mingle_client import AsyncClient, Client, Gap, Holder, LeaseLost, LockHeld, Unavailable
+from mingle_client.testing import Agent
 
 
 def hold(client, **options):
@@ -47,6 +49,24 @@ def test_a_lease_ends_in_time_while_its_agent_is_frozen(mingle_agent, client):
     mingle_agent.process.send_signal(signal.SIGCONT)
     with pytest.raises(LeaseLost):
         lease.__exit__(None, None, None)
+
+
+def test_a_holder_and_its_waiters_outlast_a_short_loss_of_the_majority(mingle_agent, tmp_path, calls):
+    with Agent(tmp_path, "--join", mingle_agent.gossip, name="b") as other, Client(other.address) as client:
+        eventually(lambda: knows_the_council(client))
+        with ThreadPoolExecutor() as pool, client.lock("job", ttl=15) as lease:
+            waiters = [pool.submit(hold, client, ttl=60) for _ in range(2)]
+            eventually(lambda: held(mingle_agent)[0]["waiters"])
+            mingle_agent.process.send_signal(signal.SIGSTOP)
+            # At the usual interval, the lease would end before the fourth renewal.
+            eventually(lambda: lease.lost or sum(call.method == "PUT" for call in calls) >= 4)
+            mingle_agent.process.send_signal(signal.SIGCONT)
+        assert min(waiter.result() for waiter in waiters) > lease.fence
+
+
+def knows_the_council(client):
+    with suppress(Unavailable):
+        return client.leader("any") is None
 
 
 def test_an_operator_can_end_a_lease(mingle_agent, client):
