@@ -8,6 +8,8 @@ import pytest
 ROOT = Path(__file__).parents[2]
 BLOCKS = re.compile(r"```python\n(.*?)```\n(?:\n```text\n(.*?)```)?", re.DOTALL)
 PAGES = [page for page in [ROOT / "README.md", *sorted(ROOT.glob("docs/**/*.md"))] if BLOCKS.search(page.read_text())]
+# test_servers.py runs this one.
+PAGES.remove(ROOT / "docs/guides/python-servers.md")
 
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
