@@ -95,7 +95,15 @@ pub(crate) fn finish(result: Result<ExitCode, Failure>, log: impl Send + 'static
 pub(crate) fn usage(error: &clap::Error) -> ExitCode {
     if error.use_stderr() {
         let text = error.render().to_string();
-        let shown = secrets::hide(&text);
+        let without_value =
+            match error.get(clap::error::ContextKind::InvalidValue).map(ToString::to_string) {
+                // It may be a service with a password in its URL, or with headers.
+                Some(value) if value.contains("http") && value.contains(['@', '?', '{']) => {
+                    text.replace(&value, "...")
+                }
+                Some(_) | None => text.clone(),
+            };
+        let shown = secrets::hide(&without_value);
         // Only clap's own output has colours, so use it unless a secret was hidden.
         let _ =
             if shown == text { error.print() } else { io::stderr().write_all(shown.as_bytes()) };

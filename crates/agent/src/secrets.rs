@@ -5,6 +5,15 @@ use std::borrow::Cow;
 /// The text that replaces a key.
 const HIDDEN: &str = "(a key)";
 
+/// The variables of the agent that can have secrets. Its commands do not inherit them.
+pub(crate) const VARIABLES: [&str; 5] = [
+    "MINGLE_ENCRYPT",
+    "MINGLE_SERF_RPC_AUTH",
+    "MINGLE_SERVICE",
+    "MINGLE_OTLP_ENDPOINT",
+    "MINGLE_WEBSOCKET_PROXY",
+];
+
 /// Replaces everything in a message that looks like a key from `mingle keygen`, or like a part of
 /// one.
 pub(crate) fn hide(text: &str) -> Cow<'_, str> {

@@ -213,3 +213,16 @@ fn a_full_disk_leaves_the_files_of_a_mirror_and_an_earlier_export_whole() {
         "{out}"
     );
 }
+
+#[test]
+fn dns_on_all_addresses_answers_from_the_one_that_was_asked() {
+    for all in ["0.0.0.0", "[::]"] {
+        let out = in_own_network(&format!(
+            "{UNTIL}
+            mingle agent --name a --dns {all}:8600 > /dev/null &
+            until_it 'mingle members' alive
+            dig @127.0.0.53 -p 8600 +short a.node.mingle"
+        ));
+        assert_eq!(out, "127.0.0.1\n");
+    }
+}

@@ -34,7 +34,10 @@ impl List {
     /// Encodes each service with its length, so that it can get new fields.
     pub(crate) fn encode(services: Vec<Service>) -> Self {
         let infallible = "a vector grows, and each length is known";
-        let encode = |service| postcard::to_stdvec(service).expect(infallible);
+        let encode = |service: &Service| match &service.spelling {
+            Some(spelling) => postcard::to_stdvec(&(service, spelling)).expect(infallible),
+            None => postcard::to_stdvec(service).expect(infallible),
+        };
         let each = Vec::from_iter(services.iter().map(encode));
         let bytes = postcard::to_stdvec(&each).expect(infallible);
         let services = services.into_iter().map(|service| Some(Arc::new(service))).collect();
@@ -49,7 +52,9 @@ impl List {
         let mut services: Vec<Option<Arc<Service>>> = Vec::with_capacity(each.len());
         for one in each {
             let is_new = |new: &Service| services.iter().flatten().all(|known| known.id != new.id);
-            let service = postcard::from_bytes::<Service>(one).ok();
+            let service = postcard::take_from_bytes::<Service>(one).ok();
+            let service = service
+                .map(|(it, rest)| it.spelled(postcard::from_bytes(rest).unwrap_or_default()));
             services.push(service.filter(|it| it.flaw().is_none() && is_new(it)).map(Arc::new));
         }
         Self { hash: Hash::of(&bytes), bytes: bytes.into(), services: services.into() }

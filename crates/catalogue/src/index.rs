@@ -73,6 +73,6 @@ impl Index {
     }
 }
 
-fn tags(instance: &Instance) -> (&[String], &BTreeMap<String, String>) {
-    (&instance.service.tags, &instance.member_tags)
+fn tags(instance: &Instance) -> (&str, &[String], &BTreeMap<String, String>) {
+    (instance.service.spelling(), &instance.service.tags, &instance.member_tags)
 }

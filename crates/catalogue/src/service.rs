@@ -29,6 +29,10 @@ pub struct Service {
     pub meta: Vec<(String, String)>,
     /// Its share of the traffic, relative to other instances. By default it is 1.
     pub weight: u16,
+    /// The name with its capitals, if it has any. It follows the other fields only then, so that the hashes
+    /// of other definitions stay as they are.
+    #[serde(skip)]
+    pub(crate) spelling: Option<Box<str>>,
 }
 
 /// The most tags of a service, and the most entries of its metadata.
@@ -42,7 +46,32 @@ impl Service {
     #[must_use]
     pub fn new(name: &str, port: u16) -> Self {
         let (id, name) = (name.to_ascii_lowercase(), name.to_ascii_lowercase());
-        Self { name, id, port, address: None, tags: Vec::new(), meta: Vec::new(), weight: 1 }
+        Self {
+            name,
+            id,
+            port,
+            address: None,
+            tags: Vec::new(),
+            meta: Vec::new(),
+            weight: 1,
+            spelling: None,
+        }
+    }
+
+    /// Keeps the capitals of its name for clients that compare it exactly. A text that is another name has no effect.
+    #[must_use]
+    pub fn spelled(self, name: &str) -> Self {
+        let has_capitals = name != self.name && name.eq_ignore_ascii_case(&self.name);
+        Self { spelling: has_capitals.then(|| name.into()), ..self }
+    }
+
+    /// Returns the name with the capitals of [`Service::spelled`].
+    #[must_use]
+    pub fn spelling(&self) -> &str {
+        self.spelling
+            .as_deref()
+            .filter(|it| it.eq_ignore_ascii_case(&self.name))
+            .unwrap_or(&self.name)
     }
 
     /// Names this instance. A member needs that to offer several with the same name.

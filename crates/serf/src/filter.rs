@@ -7,6 +7,8 @@ use regex::bytes::{Regex, RegexBuilder};
 
 /// The most memory of a compiled expression, in bytes. It is compiled on the node's task.
 const MAX_COMPILED: usize = 256 << 10;
+/// The most bytes in an expression. Parsing takes up to 6 kB for each, before the limit above applies.
+const MAX_LENGTH: usize = 8 << 10;
 
 /// Returns whether a filter selects a member, or `None` if it cannot be read.
 pub(crate) fn selects(filter: &[u8], name: &str, tags: &BTreeMap<String, String>) -> Option<bool> {
@@ -52,6 +54,9 @@ impl Pattern {
     /// Returns `None` if the expression is invalid or too complex.
     #[must_use]
     pub fn new(expression: &str) -> Option<Self> {
+        if expression.len() > MAX_LENGTH {
+            return None;
+        }
         let mut builder = RegexBuilder::new(&translate(expression));
         builder.octal(true).size_limit(MAX_COMPILED).build().ok().map(Self)
     }

@@ -39,11 +39,24 @@ pub(super) async fn inherit(cluster: Cluster) {
 /// Limits the selections that are evaluated at the same time. Others wait.
 static SELECTING: Semaphore = Semaphore::const_new(2);
 
-/// Returns the members that match. Clients choose the expressions, so this may take long. It runs
-/// on a thread for blocking work, and stops early if the client disconnects.
-pub(crate) async fn select(
+/// Returns the members that match the conditions of a [`Selection`].
+pub(crate) async fn select(cluster: &Cluster, pairs: Pairs) -> Result<Vec<Arc<Member>>, Error> {
+    select_by(cluster, pairs, |pairs| {
+        let selection = Selection::new(pairs).map_err(|error| Error::invalid(error.to_string()))?;
+        Ok(move |member: &Member| selection.matches(member))
+    })
+    .await
+}
+
+/// Conditions, each with its subject and its expression.
+pub(crate) type Pairs = Vec<(String, String)>;
+
+/// Returns the members that match what `compile` makes of the conditions. Clients choose the expressions, so
+/// their size is limited, and this runs on a thread for blocking work. It stops early if the client disconnects.
+pub(crate) async fn select_by<F: Fn(&Member) -> bool + 'static>(
     cluster: &Cluster,
-    pairs: Vec<(String, String)>,
+    pairs: Pairs,
+    compile: fn(Pairs) -> Result<F, Error>,
 ) -> Result<Vec<Arc<Member>>, Error> {
     if pairs.is_empty() {
         return Ok(cluster.members());
@@ -54,12 +67,11 @@ pub(crate) async fn select(
     let cluster = cluster.clone();
     tokio::task::spawn_blocking(move || {
         let _permit = permit;
-        let selected = Selection::new(pairs).map(|selection| {
+        let selected = compile(pairs).map(|matches| {
             let members = cluster.members().into_iter().take_while(|_| !reply.is_closed());
-            members.filter(|member| selection.matches(member)).collect()
+            members.filter(|member| matches(member)).collect()
         });
         let _ = reply.send(selected);
     });
-    let selected = answer.await.expect("selecting does not panic");
-    selected.map_err(|error| Error::invalid(error.to_string()))
+    answer.await.expect("selecting does not panic")
 }

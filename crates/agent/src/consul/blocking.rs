@@ -2,15 +2,11 @@
 //!
 //! Indexes are local to an agent, so one that differs is answered at once, even if it is higher.
 
-use axum::http::header;
-use axum::response::{IntoResponse as _, Response};
 use mingle_services::{Instances, Services};
-use serde_json::Value;
 
 use super::Consul;
 use super::parameters::Parameters;
 use crate::error::Error;
-use crate::output;
 
 impl Consul {
     /// Waits for a change of one service, and returns its instances.
@@ -66,14 +62,4 @@ impl Consul {
             }
         }
     }
-}
-
-pub(super) fn json(body: &Value) -> Response {
-    ([(header::CONTENT_TYPE, "application/json")], output::json_line(body)).into_response()
-}
-
-/// Returns a response with the headers without which clients fail.
-pub(super) fn indexed(index: u64, body: &Value) -> Response {
-    let fixed = [("x-consul-knownleader", "true"), ("x-consul-lastcontact", "0")];
-    ([("x-consul-index", index.to_string())], fixed, json(body)).into_response()
 }

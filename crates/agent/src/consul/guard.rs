@@ -1,60 +1,61 @@
 //! Checks every request before it reaches a handler, and parses its parameters.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use axum::extract::{MatchedPath, Request, State};
-use axum::http::{HeaderMap, HeaderValue, Method, header};
+use axum::http::{HeaderMap, HeaderName, Method, header};
 use axum::middleware::Next;
-use axum::response::IntoResponse as _;
+use axum::response::Response;
 
 use super::parameters::Parameters;
-use super::{Answer, Consul, Refusal};
+use super::{Consul, REPORT, Refusal};
 use crate::error::{Code, Error};
-use crate::listener::slots::{Busy, Purpose};
+use crate::listener::guards::{self, only};
+use crate::listener::slots::Purpose;
 use crate::settings::access::{Access, Reach};
 use crate::settings::tokens::{Scope, Token};
 
 pub(super) async fn guard(
     State(consul): State<Arc<Consul>>,
-    mut request: Request,
+    request: Request,
     next: Next,
-) -> Answer {
+) -> Response {
+    let result = answer(&consul, request, next).await;
+    guards::protect(
+        result.unwrap_or_else(|error| guards::reject::<Refusal>(&consul.agent.access, error)),
+    )
+}
+
+async fn answer(consul: &Consul, mut request: Request, next: Next) -> Result<Response, Error> {
     let access = &consul.agent.access;
     let (token, parameters) = Parameters::parse(request.uri(), &consul.datacenter);
-    let token = token_of(request.headers(), token.as_deref());
+    let token = token_of(request.headers(), token.as_deref())?;
     // All routes that change something concern services, so the method decides.
     let is_read = [Method::GET, Method::HEAD].contains(request.method());
     let scope = if is_read { Scope::Read } else { Scope::Write };
     check_site(access, &request).and_then(|()| access.authorize(token.as_ref(), scope))?;
     // A path that does not exist says so, whatever its parameters are.
-    let is_routed = request.extensions().get::<MatchedPath>().is_some();
-    let parameters = if is_routed { parameters? } else { Parameters::default() };
+    let route = request.extensions().get().map(MatchedPath::as_str);
+    let parameters = if route.is_some() { parameters? } else { Parameters::default() };
     let purpose = match (is_read, parameters.index) {
         (true, Some(_)) => Purpose::Blocking,
         (true, None) => Purpose::Read,
+        (false, _) if route == Some(REPORT) => Purpose::Vital,
         (false, _) => Purpose::Write,
     };
-    let _busy = Busy::begin(request.extensions(), purpose)
-        .inspect_err(|_| _ = access.connections_refused.fetch_add(1, Ordering::Relaxed))?;
+    let wait = (purpose == Purpose::Blocking).then(|| parameters.wait());
     request.extensions_mut().insert(parameters);
-    let response = next.run(request).await;
+    let response = guards::answer(request, next, purpose, wait.unwrap_or_default()).await?;
     // A reload may have removed the token while the request waited.
-    let mut response = access
-        .authorize(token.as_ref(), scope)
-        .map_or_else(|it| Refusal(it).into_response(), |()| response);
-    response
-        .headers_mut()
-        .insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
-    Ok(response)
+    access.authorize(token.as_ref(), scope).map(|()| response)
 }
 
-fn token_of(headers: &HeaderMap, parameter: Option<&str>) -> Option<Token> {
-    let header = |name| headers.get(name)?.to_str().ok().filter(|text| !text.is_empty());
-    match header("x-consul-token").or(parameter) {
+fn token_of(headers: &HeaderMap, parameter: Option<&str>) -> Result<Option<Token>, Error> {
+    let own = only(headers, &HeaderName::from_static("x-consul-token"))?;
+    Ok(match own.filter(|text| !text.is_empty()).or(parameter) {
         Some(text) => Token::new(text),
-        None => Token::in_header(header("authorization")?),
-    }
+        None => only(headers, &header::AUTHORIZATION)?.and_then(Token::in_header),
+    })
 }
 
 /// Refuses requests that a web page has started. Without a token, the listener is on the loopback, and
@@ -65,7 +66,7 @@ fn check_site(access: &Access, request: &Request) -> Result<(), Error> {
     if headers.contains_key(header::ORIGIN) || site.is_some_and(|site| site != "none") {
         return Err(Error::new(Code::ForeignSite, "web pages cannot use Consul's routes"));
     }
-    let host = headers.get(header::HOST).and_then(|host| host.to_str().ok());
+    let host = only(headers, &header::HOST)?;
     if access.token().is_none()
         && !host.is_some_and(|host| access.is_own_host(host, Reach::Loopback))
     {

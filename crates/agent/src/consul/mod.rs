@@ -7,6 +7,7 @@ mod guard;
 mod parameters;
 mod reading;
 mod registering;
+mod response;
 mod views;
 
 use std::sync::Arc;
@@ -33,6 +34,8 @@ struct Consul {
 
 /// The longest body, with room for the escapes in the longest definition.
 const MAX_BODY: usize = 256 << 10;
+/// The route for reports to a time to live.
+const REPORT: &str = "/v1/agent/check/{verb}/{*id}";
 
 /// Serves requests until `stop` is triggered, and then waits for those in progress.
 pub(crate) async fn serve(
@@ -63,7 +66,7 @@ pub(crate) async fn serve(
         .route("/v1/agent/service/maintenance/{*id}", put(registering::maintenance))
         .route("/v1/agent/check/register", put(registering::register_check))
         .route("/v1/agent/check/deregister/{*id}", put(registering::deregister_check))
-        .route("/v1/agent/check/{verb}/{*id}", put(registering::report))
+        .route(REPORT, put(registering::report))
         .fallback(unsupported)
         .layer(DefaultBodyLimit::max(MAX_BODY))
         .layer(from_fn_with_state(Arc::clone(&consul), guard::guard))
@@ -100,6 +103,7 @@ impl IntoResponse for Refusal {
             Code::UnknownService => StatusCode::NOT_FOUND,
             Code::TooManyRequests => StatusCode::TOO_MANY_REQUESTS,
             Code::NotJoined | Code::Stopping => StatusCode::SERVICE_UNAVAILABLE,
+            Code::TimedOut => StatusCode::GATEWAY_TIMEOUT,
             _ => StatusCode::INTERNAL_SERVER_ERROR,
         };
         (status, output::printable(&secrets::hide(&self.0.detail))).into_response()

@@ -9,8 +9,8 @@ use mingle::Member;
 use mingle_services::{Instance, Instances, Services};
 use serde_json::{Value, json};
 
-use super::blocking::{indexed, json};
 use super::parameters::Parameters;
+use super::response::{indexed, json, list, object};
 use super::views::{self, Check, Node};
 use super::{Answer, Consul};
 use crate::agent::services::views::tags;
@@ -22,12 +22,17 @@ type Asked = Extension<Parameters>;
 /// Lists the tags of all instances, because Traefik decides from them which services to read.
 pub(super) async fn services(State(consul): Shared, Extension(asked): Asked) -> Answer {
     let (services, index) = consul.names(&asked).await?;
-    let entry = |(name, all): (Arc<str>, Instances)| {
-        let selected =
-            Vec::from_iter(all.iter().filter(|it| asked.selects_node(&it.member_tags)).cloned());
-        (!selected.is_empty()).then(|| (name.to_string(), json!(tags(&selected))))
+    let entries = move |all: Instances| {
+        let mut by_spelling = BTreeMap::<_, Vec<_>>::new();
+        for instance in all.iter().filter(|it| asked.selects_node(&it.member_tags)) {
+            by_spelling
+                .entry(instance.service.spelling().to_owned())
+                .or_default()
+                .push(instance.clone());
+        }
+        by_spelling.into_iter().map(|(name, instances)| (name, json!(tags(&instances))))
     };
-    Ok(indexed(index, &services.all().into_iter().filter_map(entry).collect()))
+    Ok(indexed(index, object(services.all().into_values().flat_map(entries))))
 }
 
 pub(super) async fn service(
@@ -35,8 +40,7 @@ pub(super) async fn service(
     Path(name): Path<String>,
     Extension(asked): Asked,
 ) -> Answer {
-    each_instance(&consul, &name, &asked, |it, index| views::entry(it, &consul.datacenter, index))
-        .await
+    each_instance(&consul, &name, &asked, views::entry).await
 }
 
 pub(super) async fn health(
@@ -44,10 +48,10 @@ pub(super) async fn health(
     Path(name): Path<String>,
     Extension(asked): Asked,
 ) -> Answer {
-    let view = |instance: &Instance, index| {
+    let view = |instance: &Instance, datacenter: &str, index| {
         let checks = [Check::of_its_member(instance), Check::of_service(instance)];
         json!({
-            "Node": Node::of(instance).view(&consul.datacenter, index),
+            "Node": Node::of(instance).view(datacenter, index),
             "Service": views::service(&instance.service),
             "Checks": checks.map(|check| check.view(index)),
         })
@@ -60,22 +64,26 @@ pub(super) async fn checks_of_service(
     Path(name): Path<String>,
     Extension(asked): Asked,
 ) -> Answer {
-    each_instance(&consul, &name, &asked, |it, index| Check::of_service(it).view(index)).await
+    each_instance(&consul, &name, &asked, |it, _, index| Check::of_service(it).view(index)).await
 }
 
 async fn each_instance(
     consul: &Consul,
     name: &str,
     asked: &Parameters,
-    view: impl Fn(&Instance, u64) -> Value,
+    view: fn(&Instance, &str, u64) -> Value,
 ) -> Answer {
     let all = consul.instances(name, asked).await?;
-    let mut selected = Vec::from_iter(all.iter().filter(|instance| asked.selects(instance)));
+    let mut selected: Vec<_> = (0..all.len()).filter(|&place| asked.selects(&all[place])).collect();
     if asked.is_near {
         let services = consul.agent.catalogue.read().await?;
-        selected.sort_by_cached_key(|instance| services.distance(instance));
+        selected.sort_by_cached_key(|&place| services.distance(&all[place]));
     }
-    Ok(indexed(all.version(), &selected.into_iter().map(|it| view(it, all.version())).collect()))
+    let (index, datacenter) = (all.version(), consul.datacenter.clone());
+    Ok(indexed(
+        index,
+        list(selected.into_iter().map(move |place| view(&all[place], &datacenter, index))),
+    ))
 }
 
 pub(super) async fn nodes(State(consul): Shared, Extension(asked): Asked) -> Answer {
@@ -85,7 +93,7 @@ pub(super) async fn nodes(State(consul): Shared, Extension(asked): Asked) -> Ans
         let is_other = |member: &Member| member.name() != consul.agent.cluster.name();
         members.sort_by_cached_key(|it| (is_other(it), it.rtt().is_none(), it.rtt()));
     }
-    Ok(indexed(index, &members.iter().map(|member| node_view(&consul, member)).collect()))
+    Ok(indexed(index, list(members.into_iter().map(move |member| node_view(&consul, &member)))))
 }
 
 pub(super) async fn node(
@@ -101,7 +109,7 @@ pub(super) async fn node(
             own.map(|it| (it.service.id.clone(), views::service(&it.service))).collect();
         json!({"Node": node_view(&consul, member), "Services": own})
     };
-    Ok(indexed(index, &members_of(&consul, &asked, Some(&name)).first().map(view).into()))
+    Ok(indexed(index, json(&members_of(&consul, &asked, Some(&name)).first().map(view).into())))
 }
 
 pub(super) async fn checks_of_node(
@@ -110,7 +118,7 @@ pub(super) async fn checks_of_node(
     Extension(asked): Asked,
 ) -> Answer {
     let (services, index) = consul.anything(&asked).await?;
-    Ok(indexed(index, &checks(services, &members_of(&consul, &asked, Some(&name)), "any")))
+    Ok(indexed(index, checks(services, members_of(&consul, &asked, Some(&name)), "any")))
 }
 
 pub(super) async fn checks_in_state(
@@ -123,27 +131,31 @@ pub(super) async fn checks_in_state(
         return Err(Error::invalid(detail).into());
     }
     let (services, index) = consul.anything(&asked).await?;
-    Ok(indexed(index, &checks(services, &members_of(&consul, &asked, None), &state)))
+    Ok(indexed(index, checks(services, members_of(&consul, &asked, None), &state)))
 }
 
 /// Returns the checks of these members and their instances. Each has the index of its service, because
 /// Traefik's watch fires only if the body changes.
-fn checks(services: &Services, members: &[Arc<Member>], state: &str) -> Value {
-    let (all, mut by_member) = (services.all(), BTreeMap::<&str, Vec<_>>::new());
-    for instances in all.values() {
-        for instance in instances.iter() {
-            by_member.entry(&instance.member).or_default().push((instance, instances.version()));
+fn checks(services: &Services, members: Vec<Arc<Member>>, state: &str) -> Response {
+    let (all, state) = (Vec::from_iter(services.all().into_values()), state.to_owned());
+    let mut places = BTreeMap::<_, Vec<_>>::new();
+    for (service, instances) in all.iter().enumerate() {
+        for (place, instance) in instances.iter().enumerate() {
+            places.entry(Arc::clone(&instance.member)).or_default().push((service, place));
         }
     }
-    let checks = members.iter().flat_map(|member| {
-        let own = by_member.remove(member.name()).unwrap_or_default();
+    list(members.into_iter().flat_map(move |member| {
+        let own = places.remove(member.name()).unwrap_or_default().into_iter();
+        let mut own =
+            own.map(|(service, place)| (&all[service][place], all[service].version())).peekable();
         let first =
-            own.first().map_or_else(|| Check::of_member(member), |it| Check::of_its_member(it.0));
-        let rest = own.into_iter().map(|(instance, index)| (Check::of_service(instance), index));
-        [(first, 1)].into_iter().chain(rest)
-    });
-    let selected = checks.filter(|(check, _)| ["any", check.status].contains(&state));
-    selected.map(|(check, index)| check.view(index)).collect()
+            own.peek().map_or_else(|| Check::of_member(&member), |it| Check::of_its_member(it.0));
+        let checks = [(first, 1)]
+            .into_iter()
+            .chain(own.map(|(instance, index)| (Check::of_service(instance), index)));
+        let selected = checks.filter(|(check, _)| ["any", check.status].contains(&&*state));
+        selected.map(|(check, index)| check.view(index)).collect::<Vec<_>>()
+    }))
 }
 
 /// Returns the selected members that have not left.
@@ -183,13 +195,12 @@ pub(super) async fn itself(State(consul): Shared) -> Response {
 }
 
 pub(super) async fn members(State(consul): Shared) -> Response {
-    json(
-        &consul
+    list(
+        consul
             .agent
             .cluster
             .members()
-            .iter()
-            .map(|it| views::member(it, &consul.datacenter))
-            .collect(),
+            .into_iter()
+            .map(move |it| views::member(&it, &consul.datacenter)),
     )
 }

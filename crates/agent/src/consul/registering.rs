@@ -8,8 +8,8 @@ use axum::response::{IntoResponse as _, Response};
 use mingle_services::Status;
 use serde_json::Value;
 
-use super::blocking::json;
 use super::parameters::Parameters;
+use super::response::json;
 use super::views::{self, Check};
 use super::{Answer, Consul};
 use crate::api::services::CheckDefinition;

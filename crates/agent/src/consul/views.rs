@@ -41,7 +41,7 @@ pub(super) fn node_id(name: &str) -> String {
 pub(super) fn service(service: &Service) -> Value {
     let address = service.address.map(|ip| ip.to_string()).unwrap_or_default();
     json!({
-        "ID": service.id, "Service": service.name, "Tags": service.tags, "Address": address,
+        "ID": service.id, "Service": service.spelling(), "Tags": service.tags, "Address": address,
         "Meta": BTreeMap::from_iter(service.meta.iter().cloned()),
         "Port": service.port, "EnableTagOverride": false,
         "Weights": {"Passing": service.weight, "Warning": 1},
@@ -116,7 +116,7 @@ impl<'a> Check<'a> {
     pub(super) fn view(&self, index: u64) -> Value {
         let Self { node, id, status, output, service } = self;
         let (service_id, name, tags) =
-            service.map_or(("", "", &[][..]), |it| (&*it.id, &*it.name, &*it.tags));
+            service.map_or(("", "", &[][..]), |it| (&*it.id, it.spelling(), &*it.tags));
         json!({
             "Node": node, "CheckID": id, "Name": id, "Status": status, "Notes": "", "Output": output,
             "ServiceID": service_id, "ServiceName": name, "ServiceTags": tags,

@@ -38,6 +38,8 @@ impl Carrier {
 
 /// The fewest bytes of a record.
 const SHORTEST: usize = 16;
+/// The flag `tc` in the third byte of a message.
+const TRUNCATED: u8 = 0x02;
 
 /// Returns `None` for bytes that get no answer: too few for a header, or an answer themselves.
 pub(super) async fn answer(
@@ -69,7 +71,12 @@ pub(super) async fn answer(
     if response.metadata.authoritative && found.is_empty() {
         response.authorities.push(zone.authority());
     }
-    let bytes = fill(&mut response, zone, found, room.into());
+    let has_addresses = matches!(found.first(), Some(Found::Address(_)));
+    let mut bytes = fill(&mut response, zone, found, room.into());
+    // A client without EDNS may lack TCP too, and dnsmasq removes all records from an answer with the flag.
+    if let Some(bytes) = bytes.as_mut().filter(|_| has_addresses && response.edns.is_none()) {
+        bytes[2] &= !TRUNCATED;
+    }
     let counter = match code {
         ResponseCode::NoError if response.metadata.truncation => &counters.truncated,
         ResponseCode::NoError => &counters.answered,

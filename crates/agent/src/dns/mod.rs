@@ -3,6 +3,7 @@
 mod message;
 mod names;
 mod records;
+mod socket;
 
 use std::io;
 use std::net::SocketAddr;
@@ -11,7 +12,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::{TcpListener, TcpStream, UdpSocket};
+use tokio::net::{TcpStream, UdpSocket};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -19,16 +20,17 @@ use tokio::time::timeout;
 use self::message::Carrier;
 use self::records::Zone;
 use crate::agent::Agent;
+use crate::listener::Port;
 use crate::settings::services::ServiceArgs;
 
 /// The sockets of DNS, before they are served.
 pub(crate) struct Sockets {
     udp: UdpSocket,
-    tcp: TcpListener,
+    tcp: Port,
     zone: Zone,
 }
 
-/// The most connections at the same time. Further ones are closed.
+/// The most connections at the same time. Further ones replace the one that was idle longest.
 const MAX_CONNECTIONS: usize = 256;
 /// The time for a client to send a question and read its answer.
 const IDLE: Duration = Duration::from_secs(10);
@@ -40,8 +42,8 @@ impl Sockets {
         let zone = Zone::new(&args.dns_domain, &args.consul_datacenter, args.dns_ttl);
         let mut attempts = if address.port() == 0 { 1..20 } else { 0..0 };
         loop {
-            let tcp = TcpListener::bind(address).await?;
-            match UdpSocket::bind(tcp.local_addr()?).await {
+            let tcp = Port::bind(address, MAX_CONNECTIONS).await?;
+            match socket::bind(tcp.address()).await {
                 // The port that the system has chosen for TCP may be taken for UDP.
                 Err(error)
                     if error.kind() == io::ErrorKind::AddrInUse && attempts.next().is_some() => {}
@@ -69,29 +71,39 @@ async fn datagrams(socket: UdpSocket, agent: &Agent, zone: &Zone) {
     let mut question = vec![0; MAX_QUESTION];
     loop {
         // Errors concern single clients, which ask again.
-        let Ok((length, from)) = socket.recv_from(&mut question).await else { continue };
+        let Ok((length, from, asked)) = socket::receive(&socket, &mut question).await else {
+            continue;
+        };
         let carrier =
             if from.ip().to_canonical().is_loopback() { Carrier::Loopback } else { Carrier::Udp };
         if let Some(answer) = message::answer(agent, zone, &question[..length], carrier).await {
-            let _ = socket.send_to(&answer, from).await;
+            let _ = socket::send(&socket, &answer, from, asked).await;
         }
     }
 }
 
-async fn connections(mut listener: TcpListener, agent: &Arc<Agent>, zone: &Arc<Zone>) {
+async fn connections(mut listener: Port, agent: &Arc<Agent>, zone: &Arc<Zone>) {
     let mut open = JoinSet::new();
     loop {
-        let (mut stream, _) = tokio::select! {
-            accepted = axum::serve::Listener::accept(&mut listener) => accepted,
+        let (mut stream, _, slot) = tokio::select! {
+            accepted = listener.accept() => accepted,
             Some(_) = open.join_next() => continue,
         };
-        if open.len() >= MAX_CONNECTIONS {
-            agent.catalogue.dns.failed.fetch_add(1, Ordering::Relaxed);
-            continue;
-        }
+        let Some((slot, eviction)) = slot else { continue };
         let (agent, zone) = (Arc::clone(agent), Arc::clone(zone));
         open.spawn(async move {
-            while let Ok(Some(())) = timeout(IDLE, exchange(&mut stream, &agent, &zone)).await {}
+            let serving = async {
+                while let Ok(Some(())) = timeout(IDLE, exchange(&mut stream, &agent, &zone)).await {
+                    slot.set_idle();
+                }
+            };
+            tokio::select! {
+                biased;
+                () = serving => {}
+                _ = eviction => {
+                    agent.catalogue.dns.failed.fetch_add(1, Ordering::Relaxed);
+                }
+            }
         });
     }
 }

@@ -13,6 +13,8 @@ pub(super) enum Meaning<'a> {
         name: &'a str,
         tag: Option<&'a str>,
     },
+    /// `_NAME._udp`, which means all instances unless one has the tag `udp`.
+    Udp(&'a str),
     Member(&'a str),
     /// The target of an SRV record. The names of members may not fit into DNS, and a service may have an
     /// address of its own.
@@ -25,18 +27,28 @@ pub(super) fn meaning<'a>(name: &'a str, datacenter: &str) -> Meaning<'a> {
     let split = |name: &'a str| name.rsplit_once('.').unwrap_or(("", name));
     match split(name) {
         (_, "") => Meaning::Apex,
-        ("", "service" | "node" | "addr") | ("_tcp" | "_udp", "service") => Meaning::Parent,
+        ("", "service" | "node" | "addr") => Meaning::Parent,
         (rest, "service") => match split(rest) {
-            (name, "_tcp" | "_udp") => name
-                .strip_prefix('_')
-                .map_or(Meaning::Unknown, |name| Meaning::Service { name, tag: None }),
+            (name, tag) if tag.starts_with('_') => with_underscores(name, tag),
             (tag, name) => Meaning::Service { name, tag: Some(tag).filter(|tag| !tag.is_empty()) },
         },
+        (name, tag) if tag.starts_with('_') => with_underscores(name, tag),
         (member, "node") => Meaning::Member(member),
         (digits, "addr") => address(digits).map_or(Meaning::Unknown, Meaning::Address),
         ("", last) if last == datacenter => Meaning::Parent,
         (rest, last) if last == datacenter => meaning(rest, ""),
         _ => Meaning::Unknown,
+    }
+}
+
+/// Interprets the form of RFC 2782, in which Consul takes the protocol for a tag.
+fn with_underscores<'a>(name: &'a str, tag: &'a str) -> Meaning<'a> {
+    match (name.strip_prefix('_'), tag) {
+        (Some(name), "_tcp") => Meaning::Service { name, tag: None },
+        (Some(name), "_udp") => Meaning::Udp(name),
+        (Some(name), _) => Meaning::Service { name, tag: tag.strip_prefix('_') },
+        (None, _) if name.is_empty() => Meaning::Parent,
+        (None, _) => Meaning::Unknown,
     }
 }
 
@@ -69,6 +81,9 @@ mod tests {
             ("service", Parent),
             ("_tcp.service", Parent),
             ("dc1", Parent),
+            ("_blue", Parent),
+            ("_web._tcp", Service { name: "web", tag: None }),
+            ("_web._blue.service.dc1", Service { name: "web", tag: Some("blue") }),
             ("node.dc1", Parent),
             ("web.service", Service { name: "web", tag: None }),
             ("web.service.dc1", Service { name: "web", tag: None }),

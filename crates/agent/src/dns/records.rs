@@ -6,7 +6,7 @@ use hickory_proto::op::{Query, ResponseCode};
 use hickory_proto::rr::rdata::{SOA, SRV};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
 use mingle::{Cluster, State};
-use mingle_services::Instance;
+use mingle_services::{Instance, Instances};
 
 use super::names::{self, Meaning};
 use crate::agent::Agent;
@@ -54,10 +54,15 @@ impl Zone {
             Meaning::Address(ip) => vec![Found::Address(ip)],
             Meaning::Member(name) => services().await.and_then(|_| member(&agent.cluster, name))?,
             Meaning::Service { name, tag } => {
-                let all = Some(services().await?.instances(name)).filter(|all| !all.is_empty());
-                let all = all.ok_or(ResponseCode::NXDomain)?;
-                let healthy = all.healthy_among(|it| tag.is_none_or(|tag| it.service.has_tag(tag)));
-                healthy.map(|instance| Found::of(instance, query.query_type)).collect()
+                healthy(&services().await?.instances(name), tag, query)?
+            }
+            Meaning::Udp(name) => {
+                let all = services().await?.instances(name);
+                healthy(
+                    &all,
+                    Some("udp").filter(|tag| all.iter().any(|it| it.service.has_tag(tag))),
+                    query,
+                )?
             }
             Meaning::Unknown => return Err(ResponseCode::NXDomain),
         };
@@ -115,6 +120,14 @@ impl Found {
             Self::Authority => RecordType::SOA,
         }
     }
+}
+
+fn healthy(all: &Instances, tag: Option<&str>, query: &Query) -> Result<Vec<Found>, ResponseCode> {
+    if all.is_empty() {
+        return Err(ResponseCode::NXDomain);
+    }
+    let healthy = all.healthy_among(|it| tag.is_none_or(|tag| it.service.has_tag(tag)));
+    Ok(healthy.map(|instance| Found::of(instance, query.query_type)).collect())
 }
 
 /// Finds a member that has not left. Its name may have capitals and dots.

@@ -9,10 +9,11 @@ use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use super::body::Body;
 use super::parameters::{AgentState, Name, named};
 use super::problem::Problems;
-use super::response::{JSON, json};
+use super::response::json;
 use crate::agent::council::{self, Change};
 use crate::api::council::{CouncilView, HeldView, InitRequest, RECOVERY_RISK, RecoverRequest};
 use crate::error::Error;
+use crate::listener::pieces::JSON;
 use crate::output::JsonList;
 
 /// Shows the voters, their leader, and all holders and waiters.

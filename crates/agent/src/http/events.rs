@@ -11,16 +11,15 @@ use axum::response::{IntoResponse, Response};
 use futures_util::{Stream, StreamExt, stream};
 use tokio::time::timeout;
 
-use super::response::pieces::{self, Text};
 use crate::agent::Agent;
 use crate::agent::followers::Followers;
 use crate::agent::messages::KEEP_ALIVE;
 use crate::api::{GapEvent, StreamEvent};
 use crate::error::Error;
+use crate::listener::guards::EVENTS;
+use crate::listener::pieces::{self, Text};
 use crate::settings::tokens::{Scope, Token};
 
-/// Without the character set, Python's `requests` and others decode the text as Latin-1.
-const KIND: &str = "text/event-stream; charset=utf-8";
 /// By default, nginx holds a response back until its buffer is full.
 const UNBUFFERED: (HeaderName, &str) = (HeaderName::from_static("x-accel-buffering"), "no");
 /// The header with the id of the last event that a client has received.
@@ -38,15 +37,11 @@ pub(super) fn answer(
     let first = access.scope_of(given.as_ref()).unwrap_or(Scope::Admin);
     let events = events.take_while(move |_| ready(access.scope_of(given.as_ref()) >= Some(first)));
     let body = Body::from_stream(events.map(Ok::<_, Infallible>));
-    ([(header::CONTENT_TYPE, KIND), UNBUFFERED], body).into_response()
+    ([(header::CONTENT_TYPE, EVENTS), UNBUFFERED], body).into_response()
 }
 
 pub(super) fn token(headers: &HeaderMap) -> Option<Token> {
     Token::in_header(headers.get(header::AUTHORIZATION)?.to_str().ok()?)
-}
-
-pub(super) fn is_stream(response: &Response) -> bool {
-    response.headers().get(header::CONTENT_TYPE).is_some_and(|kind| kind == KIND)
 }
 
 /// The gap of a client that has reconnected.

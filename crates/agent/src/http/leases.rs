@@ -11,14 +11,15 @@ use futures_util::{FutureExt, StreamExt, stream};
 use mingle_council::{Error as CouncilError, Name, Ticket};
 
 use super::body::Body;
+use super::events;
 use super::parameters::{self, AgentState, Pairs, named};
 use super::problem::Problems;
 use super::response::json;
-use super::{events, guard};
 use crate::agent::council;
 use crate::api::council::{HolderState, LeaseView};
 use crate::api::{Nothing, StreamEvent};
 use crate::error::{Code, Error};
+use crate::listener::guards;
 use crate::listener::slots::{Purpose, Slot};
 
 /// The kind and the name in the path of a request.
@@ -114,7 +115,7 @@ pub(super) async fn acquire(
         Ok(()) => request.into_future().boxed(),
         Err(full) => match request.no_wait().await {
             Ok(lock) => std::future::ready(Ok(lock)).boxed(),
-            Err(CouncilError::Busy(_)) => return Ok(guard::crowded(&agent.access, full)),
+            Err(CouncilError::Busy(_)) => return Ok(guards::reject::<Error>(&agent.access, full)),
             Err(error) => return Err(error.into()),
         },
     };

@@ -5,10 +5,11 @@ use axum::response::Response;
 
 use super::parameters::{self, AgentState, Name, Pairs, named};
 use super::problem::Problems;
-use super::response::{json, pieces};
+use super::response::json;
 use crate::agent::{Agent, members, views};
 use crate::api::MemberView;
 use crate::error::Error;
+use crate::listener::pieces;
 
 /// Lists the members that the agent knows, itself included, ordered by name.
 ///

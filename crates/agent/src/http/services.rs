@@ -11,13 +11,14 @@ use futures_util::{Stream, StreamExt, stream};
 use super::events;
 use super::parameters::{self, AgentState, Name, Pairs, named};
 use super::problem::Problems;
-use super::response::{json, pieces};
+use super::response::json;
 use crate::agent::Agent;
 use crate::agent::services::views::{self, Filter};
 use crate::agent::services::why;
 use crate::api::StreamEvent;
 use crate::api::services::{CheckedView, InstanceView, ServiceView, TargetGroup};
 use crate::error::Error;
+use crate::listener::pieces;
 use crate::settings::services;
 
 /// Lists the services of the cluster, ordered by name.

@@ -15,7 +15,6 @@ use mingle_store::{Change, Entry, MAX_VALUE, Store, Write};
 use super::parameters::{self, AgentState, Name, Pairs, named};
 use super::problem::Problems;
 use super::response::json;
-use super::response::pieces::{self, Text, Value};
 use super::{body, events};
 use crate::agent::stores::{self, Stores, pages};
 use crate::api::{
@@ -23,6 +22,7 @@ use crate::api::{
     WriteAnswer,
 };
 use crate::error::Error;
+use crate::listener::pieces::{self, Text, Value};
 use crate::output::{self, timestamp_millis};
 
 /// The store and the key in the path of a request.

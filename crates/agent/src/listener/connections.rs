@@ -8,12 +8,11 @@ use std::sync::{Arc, LazyLock};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use axum::serve::Listener;
-use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpListener;
 use tokio::time::{Instant, Sleep, sleep};
 
+use super::port;
 use super::slots::{Eviction, MAX_SLOTS, Slot, Slots};
 use super::stream::{Stream, Tls};
 use crate::settings::access::Access;
@@ -37,12 +36,6 @@ enum Bound {
     Unix(super::socket::Socket),
 }
 
-/// The connections that the system holds until they are accepted. It drops further attempts, which
-/// clients repeat only after a second.
-const BACKLOG: i32 = 1024;
-/// The bytes that the system buffers for a slow reader. By default it takes several megabytes.
-#[cfg(target_os = "linux")]
-const UNSENT: u32 = 128 << 10;
 /// The longest time without traffic during a request. Longer than the longest request.
 const MAX_IDLE: Duration = Duration::from_secs(75);
 
@@ -50,11 +43,7 @@ const MAX_IDLE: Duration = Duration::from_secs(75);
 pub(crate) async fn bind(place: &ListenAddress, access: Arc<Access>) -> io::Result<Connections> {
     let (listener, place) = match place {
         ListenAddress::Address(address) => {
-            let listener = TcpListener::bind(address).await?;
-            SockRef::from(&listener).listen(BACKLOG)?;
-            // Connections inherit this. It only saves memory, so ignore a kernel that lacks it.
-            #[cfg(target_os = "linux")]
-            let _ = SockRef::from(&listener).set_tcp_notsent_lowat(UNSENT);
+            let listener = port::listen(*address).await?;
             let place = ListenAddress::Address(listener.local_addr()?);
             (Bound::Tcp(listener), place)
         }
@@ -146,10 +135,7 @@ impl Connections {
     async fn next(&mut self) -> (Stream, Option<IpAddr>) {
         match &mut self.listener {
             Bound::Tcp(listener) => {
-                let (stream, from) = Listener::accept(listener).await;
-                // Otherwise the second event of a stream waits 40 ms for the client's delayed
-                // acknowledgement. It only fails if the client is gone already.
-                let _ = stream.set_nodelay(true);
+                let (stream, from) = port::accept(listener).await;
                 let stream = match self.access.tls().filter(|_| !self.is_plain) {
                     Some(config) => Stream::Tls(Tls::new(config, stream)),
                     None => Stream::Tcp(stream),

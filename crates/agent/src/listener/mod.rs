@@ -1,6 +1,9 @@
-//! Accepts and serves the connections of the front ends that speak HTTP.
+//! Accepts the connections of all front ends, and limits their number, their time and their buffers.
 
 mod connections;
+pub(crate) mod guards;
+pub(crate) mod pieces;
+mod port;
 mod serving;
 pub(crate) mod slots;
 #[cfg(unix)]
@@ -8,4 +11,5 @@ mod socket;
 mod stream;
 
 pub(crate) use self::connections::{Connections, bind};
-pub(crate) use self::serving::{BUFFER, serve};
+pub(crate) use self::port::Port;
+pub(crate) use self::serving::serve;

@@ -36,6 +36,8 @@ pub(crate) enum Purpose {
     /// A blocking query of Consul's clients. Their listener has slots of its own, where it competes only
     /// with reads and writes.
     Blocking,
+    /// A client of Serf's RPC that has authenticated. Its port has slots of its own.
+    Session,
 }
 
 impl Purpose {
@@ -49,6 +51,7 @@ impl Purpose {
             Self::Write => (3, "changes are in progress"),
             Self::Query => (2, "queries wait for answers"),
             Self::Watch => (4, "clients follow streams of events"),
+            Self::Session => (16, "clients are connected"),
             Self::Blocking => (9, "blocking queries wait"),
         }
     }

@@ -58,8 +58,7 @@ pub(crate) struct Spec {
 impl Spec {
     /// Returns a command for the shell that runs in the background, with this time to do its work.
     pub(crate) fn shell(command: &str, mut variables: Variables, limit: Duration) -> Self {
-        // The key is a secret of the agent.
-        variables.push(("MINGLE_ENCRYPT".to_owned(), None));
+        variables.extend(crate::secrets::VARIABLES.map(|name| (name.to_owned(), None)));
         let (shell, flag) = if cfg!(unix) { ("/bin/sh", "-c") } else { ("cmd", "/C") };
         Self {
             program: shell.into(),

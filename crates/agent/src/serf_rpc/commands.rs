@@ -14,6 +14,7 @@ use tracing::warn;
 
 use super::TARGET;
 use super::connection::Replies;
+use crate::agent::members::{Pairs, select_by};
 use crate::agent::{Agent, joining};
 use crate::api::{ForceLeaveRequest, TagsRequest};
 use crate::error::{Code, Error};
@@ -66,9 +67,6 @@ fn status(member: &Member) -> &'static str {
     }
 }
 
-/// The most expressions in a request, each of which takes time and memory to compile.
-const MAX_PATTERNS: usize = 64;
-
 fn pattern(expression: &str) -> Result<Pattern, Error> {
     Pattern::new(expression).ok_or_else(|| {
         Error::invalid(format!(
@@ -77,20 +75,32 @@ fn pattern(expression: &str) -> Result<Pattern, Error> {
     })
 }
 
-/// Returns the members whose tags match a part of these expressions. A missing tag is empty.
-pub(super) fn with_tags(
-    agent: &Agent,
-    tags: &BTreeMap<String, String>,
-) -> Result<Vec<Arc<Member>>, Error> {
-    if tags.len() > MAX_PATTERNS {
-        return Err(Error::invalid(format!("send at most {MAX_PATTERNS} filters")));
-    }
-    let mut members = agent.cluster.members();
-    for (key, expression) in tags {
-        let pattern = pattern(expression)?;
-        members.retain(|member| pattern.is_match(member.tags().get(key).map_or("", |it| it)));
-    }
-    Ok(members)
+/// The beginning of the subject of a condition on a tag. The other subjects are `name` and `status`.
+const TAG: &str = "tag ";
+
+pub(super) fn of_tags(
+    tags: Option<BTreeMap<String, String>>,
+) -> impl Iterator<Item = (String, String)> {
+    tags.into_iter().flatten().map(|(key, expression)| (format!("{TAG}{key}"), expression))
+}
+
+/// Returns the members in which each expression matches a part of its subject. A missing tag is empty.
+pub(super) async fn select(agent: &Agent, pairs: Pairs) -> Result<Vec<Arc<Member>>, Error> {
+    select_by(&agent.cluster, pairs, |pairs| {
+        let compiled = pairs.into_iter().map(|(subject, it)| Ok((subject, pattern(&it)?)));
+        let compiled = compiled.collect::<Result<Vec<_>, Error>>()?;
+        Ok(move |member: &Member| {
+            let tags = member.tags();
+            compiled.iter().all(|(subject, pattern)| {
+                pattern.is_match(match subject.strip_prefix(TAG) {
+                    Some(key) => tags.get(key).map_or("", String::as_str),
+                    None if subject == "name" => member.name(),
+                    None => status(member),
+                })
+            })
+        })
+    })
+    .await
 }
 
 #[derive(Default, Deserialize)]
@@ -106,20 +116,17 @@ pub(super) async fn members(
     filter: Filter,
     replies: &Replies,
 ) -> Result<(), String> {
+    let own = [("name".to_owned(), filter.name), ("status".to_owned(), filter.status)];
+    let pairs = own
+        .into_iter()
+        .filter(|(_, expression)| !expression.is_empty())
+        .chain(of_tags(filter.tags));
     // Serf adds no group, so `a|b` means `^a` or `b$`.
-    let whole = |expression: &str| format!("^{expression}$");
-    let or_any = |expression: &str| {
-        pattern(&if expression.is_empty() { String::new() } else { whole(expression) })
-    };
-    let tags = filter.tags.into_iter().flatten().map(|(key, it)| (key, whole(&it))).collect();
-    let selected = with_tags(agent, &tags).and_then(|members| {
-        let (name, state) = (or_any(&filter.name)?, or_any(&filter.status)?);
-        let members =
-            members.iter().filter(|it| name.is_match(it.name()) && state.is_match(status(it)));
-        Ok(Vec::from_iter(members.map(|member| SerfMember::from(&**member))))
-    });
+    let selected =
+        select(agent, pairs.map(|(subject, it)| (subject, format!("^{it}$"))).collect()).await;
     let error = selected.as_ref().err().map(ToString::to_string).unwrap_or_default();
-    replies.with_body(&error, &BTreeMap::from([("Members", selected.unwrap_or_default())])).await;
+    let members = selected.unwrap_or_default().into_iter().map(|member| SerfMember::from(&*member));
+    replies.with_list(&error, "Members", members).await;
     Ok(())
 }
 

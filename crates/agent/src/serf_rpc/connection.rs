@@ -1,15 +1,18 @@
 //! Reads and writes the objects of one connection.
 
 use std::io::ErrorKind;
+use std::iter::once;
 use std::time::Duration;
 
 use rmp_serde::decode::Error as DecodeError;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, BufWriter};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout, timeout_at};
+
+use crate::{output, secrets};
 
 /// The most bytes in an object, which leaves room for the longest payload.
 const MAX_OBJECT: usize = 128 << 10;
@@ -73,33 +76,51 @@ impl Objects {
     }
 }
 
+/// The bytes of one response, which are made while the client reads.
+pub(super) type Pieces = Box<dyn Iterator<Item = Vec<u8>> + Send>;
+
 /// Sends the responses and the records that belong to one request.
 #[derive(Clone)]
 pub(super) struct Replies {
     pub(super) seq: u64,
-    pub(super) queue: mpsc::Sender<Vec<u8>>,
+    pub(super) queue: mpsc::Sender<Pieces>,
 }
 
 impl Replies {
     /// Sends a header. Its error is empty for a success.
     pub(super) async fn header(&self, error: &str) {
-        // It fails only if the connection is being closed.
-        let _ = self.queue.send(self.encode(error)).await;
+        self.send(error, std::iter::empty()).await;
     }
 
     /// Sends a header and a body. Clients wait for the body even after an error.
     pub(super) async fn with_body(&self, error: &str, body: &(impl Serialize + Sync)) {
-        let _ = self.queue.send([self.encode(error), encode(body)].concat()).await;
+        self.send(error, once(encode(body))).await;
     }
 
-    fn encode(&self, error: &str) -> Vec<u8> {
+    /// Sends a header, and a body whose only field is a list.
+    pub(super) async fn with_list(
+        &self,
+        error: &str,
+        field: &str,
+        items: impl ExactSizeIterator<Item: Serialize> + Send + 'static,
+    ) {
+        // Each unit takes one byte, so the rest is the beginning of a list of this length.
+        let mut start = encode(&std::collections::BTreeMap::from([(field, vec![(); items.len()])]));
+        start.truncate(start.len() - items.len());
+        self.send(error, once(start).chain(items.map(|item| encode(&item)))).await;
+    }
+
+    async fn send(&self, error: &str, body: impl Iterator<Item = Vec<u8>> + Send + 'static) {
         #[derive(Serialize)]
         #[serde(rename_all = "PascalCase")]
         struct Header<'a> {
             error: &'a str,
             seq: u64,
         }
-        encode(&Header { error, seq: self.seq })
+        let header =
+            encode(&Header { error: &output::printable(&secrets::hide(error)), seq: self.seq });
+        // It fails only if the connection is being closed.
+        let _ = self.queue.send(Box::new(once(header).chain(body))).await;
     }
 }
 
@@ -109,11 +130,18 @@ fn encode(object: &impl Serialize) -> Vec<u8> {
 
 /// Writes the queued bytes until all senders are gone, or the client is.
 pub(super) async fn write(
-    mut socket: OwnedWriteHalf,
-    mut queued: mpsc::Receiver<Vec<u8>>,
+    socket: OwnedWriteHalf,
+    mut queued: mpsc::Receiver<Pieces>,
 ) -> Result<(), String> {
-    while let Some(bytes) = queued.recv().await {
-        let written = timeout(PATIENCE, socket.write_all(&bytes)).await;
+    let mut socket = BufWriter::new(socket);
+    while let Some(pieces) = queued.recv().await {
+        let writing = async {
+            for piece in pieces {
+                socket.write_all(&piece).await?;
+            }
+            socket.flush().await
+        };
+        let written = timeout(PATIENCE, writing).await;
         if written.map_err(|_| "the client does not read")?.is_err() {
             break;
         }

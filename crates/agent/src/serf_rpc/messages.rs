@@ -8,6 +8,7 @@ use bytes::Bytes;
 use mingle::serf::{INTERNAL, Response, Responses};
 use mingle::{Answer, CallError, NotSent, Target};
 use serde::{Deserialize, Serialize};
+use tokio::sync::Semaphore;
 use tokio::time::sleep;
 use tracing::warn;
 
@@ -61,12 +62,19 @@ pub(super) fn respond(agent: &Agent, body: Body) -> Result<(), Error> {
     })
 }
 
+/// The most queries of all connections together, as many as HTTP has room for.
+const MAX_QUERIES: usize = 256;
+static QUERIES: Semaphore = Semaphore::const_new(MAX_QUERIES);
 const MAX_TIMEOUT: Duration = Duration::from_secs(3600);
 /// Serf's default timeout is this many gossip intervals for each digit of the number of members.
 const TIMEOUT_FACTOR: u32 = 16;
 
 pub(super) async fn query(agent: Arc<Agent>, body: Body, records: Replies) -> Result<Task, Error> {
-    let members = commands::with_tags(&agent, &body.filter_tags.unwrap_or_default())?;
+    let crowded = |_| {
+        Error::invalid(format!("{MAX_QUERIES} queries wait for answers already; try again later"))
+    };
+    let permit = QUERIES.try_acquire().map_err(crowded)?;
+    let members = commands::select(&agent, commands::of_tags(body.filter_tags).collect()).await?;
     let nodes = BTreeSet::from_iter(body.filter_nodes.unwrap_or_default());
     let live = members.iter().filter(|member| member.state.is_live()).map(|member| member.name());
     let to = Target::members(live.filter(|&name| nodes.is_empty() || nodes.contains(name)));
@@ -89,6 +97,7 @@ pub(super) async fn query(agent: Arc<Agent>, body: Body, records: Replies) -> Re
     }
     let mut records = Records { replies: records, sent: 0 };
     Ok(Box::pin(async move {
+        let _permit = permit;
         if let Some(responses) = responses {
             forward(responses, body.request_ack, &mut records).await;
         } else {

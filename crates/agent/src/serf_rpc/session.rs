@@ -12,10 +12,12 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::connection::{self, Objects, PATIENCE, Replies, Request};
+use super::connection::{self, Objects, PATIENCE, Pieces, Replies, Request};
 use super::{commands, keys, messages, streams};
 use crate::agent::Agent;
 use crate::error::Error;
+use crate::listener::guards;
+use crate::listener::slots::{Purpose, Slot};
 use crate::settings::tokens::{Scope, Token};
 
 /// The most streams, monitors and queries of one connection.
@@ -63,15 +65,12 @@ struct Session {
 /// Serves a connection. An error is the reason why the agent has closed it.
 pub(super) async fn serve(
     stream: TcpStream,
+    slot: Slot,
     agent: Arc<Agent>,
     key: Option<Arc<str>>,
     stopped: watch::Receiver<()>,
 ) -> Result<(), String> {
-    let _ = stream.set_nodelay(true);
-    // A client whose machine is gone would otherwise keep its place for ever.
-    let keepalive = socket2::TcpKeepalive::new().with_time(Duration::from_secs(60));
-    let _ = socket2::SockRef::from(&stream).set_tcp_keepalive(&keepalive);
-    let ((reading, writing), (queue, queued)) = (stream.into_split(), mpsc::channel(16));
+    let ((reading, writing), (queue, queued)) = (stream.into_split(), mpsc::channel(2));
     let (tasks, streams, coordinates) = Default::default();
     let objects = Objects::new(reading);
     let session = Session {
@@ -86,14 +85,15 @@ pub(super) async fn serve(
         coordinates,
     };
     let (served, written) =
-        tokio::join!(session.run(queue, stopped), connection::write(writing, queued));
+        tokio::join!(session.run(&slot, queue, stopped), connection::write(writing, queued));
     written.and(served)
 }
 
 impl Session {
     async fn run(
         mut self,
-        queue: mpsc::Sender<Vec<u8>>,
+        slot: &Slot,
+        queue: mpsc::Sender<Pieces>,
         mut stopped: watch::Receiver<()>,
     ) -> Result<(), String> {
         let (admitted_by, mut held) = (Instant::now() + PATIENCE, None);
@@ -101,6 +101,10 @@ impl Session {
             let scope = self.scope().filter(|_| self.has_shaken_hands);
             if scope < std::mem::replace(&mut held, scope) {
                 return Err("its token has lost rights".to_owned());
+            }
+            // Until now, a new connection could have taken its slot.
+            if scope.is_some() && slot.purpose().is_none() {
+                slot.use_for(Purpose::Session).map_err(|error| error.detail)?;
             }
             tokio::select! {
                 has_more = self.objects.has_more() => if !has_more { return Ok(()) },
@@ -112,7 +116,8 @@ impl Session {
             }
             let Request { command, seq } = self.objects.next().await?;
             let replies = Replies { seq, queue: queue.clone() };
-            if let Err(why) = self.handle(&command, &replies).await {
+            let handled = guards::in_time(Duration::ZERO, self.handle(&command, &replies)).await;
+            if let Ok(Err(why)) | Err(Error { detail: why, .. }) = handled {
                 replies.header(&why).await;
                 return Err(why);
             }

@@ -336,6 +336,7 @@ pub(crate) struct AgentArgs {
         long,
         value_name = "URL",
         env = "MINGLE_OTLP_ENDPOINT",
+        hide_env_values = true,
         help_heading = heading::LOGS,
         hide_short_help = true
     )]

@@ -12,7 +12,7 @@ use mingle::{
 };
 
 use crate::exit::Failure;
-use crate::settings::access::Access;
+use crate::settings::access::{Access, Reach};
 use crate::settings::agent::AgentArgs;
 use crate::settings::choices::{Application, Profile};
 use crate::settings::ciphers;
@@ -138,7 +138,8 @@ impl Plan {
             access.check_exposure(&args.http, "--consul-api", &ListenAddress::Address(consul))?;
         }
         args.serf.check_exposure(&access)?;
-        warnings.extend(args.serf.warnings(&access, bind.is_none_or(|it| it.ip.is_loopback())));
+        warnings.extend(open_ports(args, &access));
+        warnings.extend(args.serf.warning(bind.is_none_or(|it| it.ip.is_loopback())));
         Ok(Self {
             serf: args.serf.clone(),
             snapshot: args.serf.snapshot(args.state.is_some(), &mut warnings)?,
@@ -266,6 +267,30 @@ fn check_seed(
         Some(found) => Ok(found.map(drop)?),
         None => text.parse::<JoinAddress>()?.check(port),
     }
+}
+
+/// Warns of each port that lets every user of the machine around the protection of another one.
+fn open_ports(args: &AgentArgs, access: &Access) -> Vec<String> {
+    let (is_socket, has_key) = (access.reach == Reach::Socket, args.serf.serf_rpc_auth.is_some());
+    if access.token().is_some() || !(is_socket || has_key) {
+        return Vec::new();
+    }
+    let protection = if is_socket { "the socket of --http" } else { "the key of Serf's RPC" };
+    let ports = [
+        (!is_socket, "HTTP", "has all rights"),
+        (
+            args.serf.serf_rpc.is_some() && !has_key,
+            "--serf-rpc",
+            "has all rights, also to the keys",
+        ),
+        (args.services.consul_api.is_some(), "--consul-api", "can change services"),
+    ];
+    let warning = |(_, port, rights)| {
+        format!(
+            "{protection} does not protect {port}, where every user of this machine {rights}; add --http-token-file"
+        )
+    };
+    ports.into_iter().filter(|(is_open, ..)| *is_open).map(warning).collect()
 }
 
 fn advertised(args: &AgentArgs) -> Result<Advertised, Failure> {

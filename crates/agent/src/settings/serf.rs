@@ -10,7 +10,7 @@ use mingle::serf::Snapshot;
 
 use crate::exit::Failure;
 use crate::output;
-use crate::settings::access::{Access, Reach};
+use crate::settings::access::Access;
 use crate::settings::secret_files::{self, shown};
 use crate::settings::{endpoint, heading};
 
@@ -106,21 +106,12 @@ impl SerfArgs {
         }
     }
 
-    /// Returns a sentence for each flag that does less than it seems to.
-    pub(super) fn warnings(
-        &self,
-        access: &Access,
-        is_loopback: bool,
-    ) -> impl Iterator<Item = String> {
-        let is_open = access.token().is_none() && access.reach != Reach::Socket;
-        let bypassed = (self.serf_rpc_auth.is_some() && is_open).then_some(
-            "the key of Serf's RPC does not protect HTTP, where every user of this machine has all \
-             rights; add --http-token-file",
-        );
+    /// Returns a sentence if a flag does less than it seems to.
+    pub(super) fn warning(&self, is_loopback: bool) -> Option<String> {
         let lonely = (self.discover.is_some() && is_loopback).then_some(
             "--discover finds no other machine from the loopback; add --bind with an address of this one",
         );
-        bypassed.into_iter().chain(lonely).map(str::to_owned)
+        lonely.map(str::to_owned)
     }
 
     pub(super) fn snapshot(

@@ -47,6 +47,7 @@ pub(crate) struct WebSocketArgs {
         long,
         value_name = "URL",
         env = "MINGLE_WEBSOCKET_PROXY",
+        hide_env_values = true,
         help_heading = heading::GOSSIP,
         hide_short_help = true
     )]

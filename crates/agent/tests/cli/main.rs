@@ -15,6 +15,8 @@ mod demo;
 mod encryption;
 mod errors;
 #[cfg(target_os = "linux")]
+mod guards;
+#[cfg(target_os = "linux")]
 mod handlers;
 mod http;
 mod input;

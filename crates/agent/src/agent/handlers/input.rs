@@ -102,6 +102,8 @@ fn with_local(kind: &str, own: Vec<(&str, String)>, local: &Member) -> Vec<(Stri
     let role = tags.get("role").cloned().unwrap_or_default();
     let first =
         [("EVENT", kind.to_owned()), ("SELF_NAME", local.name().to_owned()), ("SELF_ROLE", role)];
+    // Other members choose these values.
+    let own = own.into_iter().map(|(name, value)| (name, clean(&value)));
     let variables = first.into_iter().chain(own).map(|(name, value)| (name.to_owned(), value));
     let tags = tags.into_iter().map(|(key, value)| (format!("TAG_{}", in_variable(&key)), value));
     // The system does not allow a NUL in a variable.
@@ -125,9 +127,15 @@ fn stdin(notice: &Notice) -> Cow<'_, [u8]> {
     }
 }
 
+/// Escapes all control characters, as Serf does with tabs and line breaks.
+fn clean(text: &str) -> String {
+    let one =
+        |it: char| if it.is_control() { it.escape_debug().to_string() } else { it.to_string() };
+    text.chars().map(one).collect()
+}
+
 /// Describes a member on one line: name, IP, role and tags, with tabs between them.
 fn line(member: &Member) -> String {
-    let clean = |text: &str| text.replace('\t', "\\t").replace('\n', "\\n");
     let tags = member.tags();
     let role = tags.get("role").map(String::as_str).unwrap_or_default();
     let pairs: Vec<_> = tags.iter().map(|(key, value)| format!("{key}={value}")).collect();

@@ -9,6 +9,7 @@ use super::settings;
 use crate::output::{self, escape};
 use crate::secrets;
 use crate::settings::plan;
+use crate::settings::services::Definition;
 
 /// Formats every setting with its value and source as a table.
 pub(super) fn effective(matches: &ArgMatches, values: &Values) -> String {
@@ -45,7 +46,14 @@ pub(crate) fn value(id: &str, texts: &[String]) -> String {
         [text] if text.is_empty() => "-".to_owned(),
         _ if ["encrypt", "serf_rpc_auth"].contains(&id) => "(a key)".to_owned(),
         [text] if id == "passphrase_file" && secrets::is_no_path(text) => "(not a path)".to_owned(),
-        [url] if id == "otlp_endpoint" => escape(secrets::hide_url(url)),
+        [url] if ["otlp_endpoint", "websocket_proxy"].contains(&id) => {
+            escape(secrets::hide_url(url))
+        }
+        _ if id == "service" => {
+            let shown: Vec<_> =
+                texts.iter().map(|text| Definition::without_secrets(text)).collect();
+            escape(&secrets::hide(&shown.join(" ")))
+        }
         texts => escape(&secrets::hide(&texts.join(" "))),
     }
 }

@@ -8,6 +8,7 @@ use mingle_services::{Service, Services};
 use super::check::{Check, Kind};
 use super::shorthand;
 use crate::api::services::{CheckDefinition, ServiceDefinition};
+use crate::secrets;
 
 /// The most checks of a service. Each that hangs takes a thread.
 const MAX_CHECKS: usize = 4;
@@ -23,7 +24,7 @@ pub(crate) struct Definition {
 impl Definition {
     /// Returns the cause and the remedy if the definition is invalid.
     pub(crate) fn new(given: ServiceDefinition) -> Result<Self, String> {
-        let mut service = Service::new(given.name.trim(), given.port);
+        let mut service = Service::new(given.name.trim(), given.port).spelled(given.name.trim());
         service.id = given.id.clone().unwrap_or(service.id);
         (service.address, service.weight) = (given.address, given.weight.unwrap_or(1));
         (service.tags, service.meta) = (given.tags.clone(), Vec::from_iter(given.meta.clone()));
@@ -54,6 +55,20 @@ impl Definition {
             Some(Check { id, .. }) => Err(format!("two checks have the id {id:?}; rename one")),
             None => Ok(()),
         }
+    }
+
+    /// Returns the text of a setting, or only the service's name and port if its checks may have secrets.
+    pub(crate) fn without_secrets(text: &str) -> String {
+        let Ok(Self { given, .. }) = text.parse() else { return "(invalid)".to_owned() };
+        let is_public = |check: &CheckDefinition| {
+            check.command.is_none()
+                && check.headers.is_empty()
+                && check.http.as_ref().is_none_or(|url| secrets::hide_url(url) == url)
+        };
+        if given.checks.iter().flatten().all(is_public) {
+            return text.to_owned();
+        }
+        format!("{}:{},(hidden, because its checks may have secrets)", given.name, given.port)
     }
 
     pub(crate) fn has_command(&self) -> bool {

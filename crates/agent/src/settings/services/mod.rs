@@ -28,7 +28,7 @@ pub(crate) struct ServiceArgs {
     /// command=COMMAND (as the last one), check=none, interval=TIME, timeout=TIME, tag=WORD,
     /// meta.KEY=VALUE, weight=NUMBER, address=IP and id=ID. A file has a list of such texts, or tables
     /// [[service]].
-    #[arg(long, value_name = "NAME:PORT", env = "MINGLE_SERVICE", help_heading = heading::SERVICES)]
+    #[arg(long, value_name = "NAME:PORT", env = "MINGLE_SERVICE", hide_env_values = true, help_heading = heading::SERVICES)]
     pub(crate) service: Vec<Definition>,
     /// Offer the services in this file in Consul's JSON, or in all *.json of this folder (repeatable)
     #[arg(

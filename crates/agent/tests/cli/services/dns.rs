@@ -50,6 +50,8 @@ fn names_that_exist_have_records_or_none_and_others_do_not_exist() {
         ("example.node.consul.", A, ResponseCode::NoError, ""),
         ("service.consul.", A, ResponseCode::NoError, ""),
         ("sick.service.consul.", A, ResponseCode::NoError, ""),
+        ("_web._udp.consul.", A, ResponseCode::NoError, "127.0.0.1"),
+        ("_web._blue.service.consul.", SRV, ResponseCode::NoError, ""),
         ("db.service.consul.", A, ResponseCode::NXDomain, ""),
         ("b.node.consul.", A, ResponseCode::NXDomain, ""),
         ("*.consul.", A, ResponseCode::NXDomain, ""),
@@ -78,7 +80,7 @@ fn a_long_answer_is_cut_with_the_flag_and_whole_by_tcp() {
     {
         let (answer, length) = by_udp(&agent, &[&question("web.service.mingle.", kind, size)]);
         assert!(length <= size.unwrap_or(512).into() && answer.answers.len() >= least, "{answer}");
-        assert_eq!(answer.metadata.truncation, answer.answers.len() < 64);
+        assert_eq!(answer.metadata.truncation, kind == SRV && answer.answers.len() < 64);
         assert_eq!(answer.additionals.len(), if kind == SRV { answer.answers.len() } else { 0 });
     }
     let first = |_| {

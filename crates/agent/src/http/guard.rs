@@ -1,25 +1,21 @@
 //! Checks every request before it reaches a handler: its token, and the site that it comes from.
 
-mod admission;
-
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use axum::extract::{MatchedPath, Request, State};
-use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
+use axum::http::{HeaderName, HeaderValue, Method, StatusCode, header};
 use axum::middleware::Next;
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
 use tracing::field::Empty;
 use tracing::{Instrument, Span, info_span};
 
 use super::parameters::AgentState;
 use super::scopes;
 use crate::error::{Code, Error};
+use crate::listener::guards::{self, only};
+use crate::listener::slots::Purpose;
 use crate::settings::access::{Access, Reach};
 use crate::settings::tokens::{Scope, Token};
-
-/// The longest time until the response begins.
-const MAX_TIME: Duration = Duration::from_secs(60);
 
 /// Rejects requests without the token or from other web sites, and limits the time for the others.
 pub(super) async fn guard(State(agent): AgentState, request: Request, next: Next) -> Response {
@@ -54,38 +50,36 @@ fn span(request: &Request) -> Span {
 }
 
 async fn answer(access: &Access, request: Request, next: Next) -> Response {
-    let mut response = match check(access, &request) {
-        Err(error) => closing(error),
-        Ok(()) => match tokio::time::timeout(MAX_TIME, admission::answer(request, next)).await {
-            Ok(Ok(response)) => response,
-            Ok(Err(error)) => crowded(access, error),
-            Err(_) => {
-                let detail = format!(
-                    "the request took longer than {MAX_TIME:?}; split it into smaller ones"
-                );
-                Error::new(Code::TimedOut, detail).into_response()
-            }
-        },
+    let purpose = purpose(&request);
+    let result = match check(access, &request) {
+        Ok(()) => guards::answer(request, next, purpose, Duration::ZERO).await,
+        Err(error) => Err(error),
     };
-    let is_challenged = response.status() == StatusCode::UNAUTHORIZED;
-    let headers = response.headers_mut();
-    headers.entry(header::CACHE_CONTROL).or_insert(HeaderValue::from_static("no-store"));
-    headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
-    if is_challenged {
-        headers.insert(header::WWW_AUTHENTICATE, HeaderValue::from_static(CHALLENGE));
+    let mut response = result.unwrap_or_else(|error| guards::reject::<Error>(access, error));
+    if response.status() == StatusCode::UNAUTHORIZED {
+        response
+            .headers_mut()
+            .insert(header::WWW_AUTHENTICATE, HeaderValue::from_static(CHALLENGE));
     }
-    response
+    guards::protect(response)
 }
 
-/// Counts a request whose share of the slots is full, and returns its response.
-pub(super) fn crowded(access: &Access, error: Error) -> Response {
-    access.connections_refused.fetch_add(1, Ordering::Relaxed);
-    ([(header::RETRY_AFTER, "1")], closing(error)).into_response()
-}
-
-/// Closes the connection after the response, so that rejected clients do not use up slots.
-fn closing(error: Error) -> Response {
-    ([(header::CONNECTION, "close")], error).into_response()
+fn purpose(request: &Request) -> Purpose {
+    let is_read = [Method::GET, Method::HEAD].contains(request.method());
+    match request.extensions().get().map_or("", MatchedPath::as_str) {
+        "/healthz"
+        | "/readyz"
+        | "/v1/leases/{ticket}"
+        | "/v1/leases/{ticket}/run"
+        | "/v1/offers/{id}/report" => Purpose::Vital,
+        "/metrics" | "/v1/self" | "/v1/answers" => Purpose::Brief,
+        // Other streams are recognised by their response, but this one may wait for its snapshot.
+        "/v1/watch" => Purpose::Watch,
+        _ if is_read => Purpose::Read,
+        "/v1/council/{kind}/{name}" => Purpose::Brief,
+        "/v1/queries" => Purpose::Query,
+        _ => Purpose::Write,
+    }
 }
 
 /// Makes browsers ask the user for a password, and then send it with every request.
@@ -132,12 +126,6 @@ fn check(access: &Access, request: &Request) -> Result<(), Error> {
             "another web site started this request; open the agent's own page at / instead",
         );
     }
-    // The part would be taken for the whole (RFC 9110, section 14.5).
-    if headers.contains_key(header::CONTENT_RANGE) {
-        return Err(Error::invalid(
-            "a body cannot be sent in parts; send all of it, without Content-Range",
-        ));
-    }
     Ok(())
 }
 
@@ -158,20 +146,6 @@ fn own<'a>(origin: Option<&'a str>, access: &Access) -> Option<&'a str> {
         // A proxy in front of the agent may add TLS.
         (false, Reach::Network) => secure.or_else(|| origin.strip_prefix("http://")),
         (false, Reach::Loopback | Reach::Socket) => origin.strip_prefix("http://"),
-    }
-}
-
-/// Returns the value of a header. Fails if the header is repeated or not text.
-fn only<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Result<Option<&'a str>, Error> {
-    let mut values = headers.get_all(name).iter();
-    let value = values.next().map(HeaderValue::to_str).transpose();
-    match (value, values.next()) {
-        (Ok(value), None) => Ok(value),
-        (Ok(_) | Err(_), _) => {
-            let detail =
-                format!("the header {name} is repeated or is not text; send it once, as text");
-            Err(Error::invalid(detail))
-        }
     }
 }
 

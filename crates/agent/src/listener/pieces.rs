@@ -4,15 +4,17 @@ use std::convert::Infallible;
 use std::iter;
 
 use axum::body::{Body, Bytes};
+use axum::http::header::{self, HeaderName};
 use axum::response::{IntoResponse, Response};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use futures_util::{Stream, StreamExt, stream};
 
-use super::JSON;
 use crate::api::Payload;
 use crate::output::{self, JsonList};
 
+/// The header of JSON responses.
+pub(crate) const JSON: (HeaderName, &str) = (header::CONTENT_TYPE, "application/json");
 /// The size from which a piece is sent, in bytes.
 const PIECE: usize = 32 << 10;
 
