@@ -117,6 +117,9 @@ impl Catalogue {
             }
             Presence::Suspect | Presence::Silent => {}
         }
+        if presence == Presence::Silent {
+            self.isolation.note_death(&name);
+        }
         if presence == Presence::Ended && before.presence != presence {
             // A refused connection is an answer.
             self.isolation.note_contact();

@@ -1,6 +1,6 @@
 //! Notices that this node is cut off, so that it does not take all instances for dead.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -31,6 +31,10 @@ pub struct CutOff {
 pub(crate) struct Isolation {
     /// The members that have fallen silent lately, and since when they are.
     silent: BTreeMap<Arc<str>, Duration>,
+    /// Those of them that count as dead.
+    dead: BTreeSet<Arc<str>>,
+    /// `true` from such a death until any member is heard.
+    is_in_doubt: bool,
     unanswered: usize,
     episode: Option<Episode>,
 }
@@ -49,7 +53,14 @@ impl Isolation {
         self.silent.entry(Arc::clone(member)).or_insert(now);
     }
 
+    pub(crate) fn note_death(&mut self, member: &Arc<str>) {
+        if self.silent.contains_key(member) && self.dead.insert(Arc::clone(member)) {
+            self.is_in_doubt = true;
+        }
+    }
+
     pub(crate) fn forget(&mut self, member: &str) {
+        self.dead.remove(member);
         self.silent.remove(member);
     }
 
@@ -59,11 +70,11 @@ impl Isolation {
     }
 
     pub(crate) const fn note_contact(&mut self) {
-        self.unanswered = 0;
+        (self.unanswered, self.is_in_doubt) = (0, false);
     }
 
     pub(crate) const fn awaits_contact(&self) -> bool {
-        self.unanswered > 0
+        self.unanswered > 0 || self.is_in_doubt
     }
 
     /// Returns `true` if the member's silence does not count now.
@@ -84,12 +95,19 @@ impl Isolation {
     /// Returns the members whose excuse has begun or ended.
     pub(crate) fn update(&mut self, now: Duration, answering: usize) -> Vec<Arc<str>> {
         if self.due().is_some_and(|due| due <= now) {
+            self.dead.clear();
             self.episode = None;
             // They must not be excused again, or their instances could stay for ever.
             return std::mem::take(&mut self.silent).into_keys().collect();
         }
         if self.episode.is_none() {
             self.silent.retain(|_, since| now <= *since + TOGETHER);
+            // The network has worked since their deaths, and no others have followed. A later outage is
+            // therefore not the cause.
+            if !self.is_in_doubt && self.silent.keys().all(|member| self.dead.contains(member)) {
+                self.silent.clear();
+            }
+            self.dead.retain(|member| self.silent.contains_key(member));
         }
         let silent = self.silent.values().filter(|&&since| since + PATIENCE <= now).count();
         let unheard = silent.max(self.unanswered);

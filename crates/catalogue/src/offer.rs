@@ -76,6 +76,11 @@ impl Offer {
         self.announcement().map(|announcement| announcement.to_string())
     }
 
+    /// Returns the number of services that are not draining.
+    fn serving(&self) -> usize {
+        self.statuses.iter().filter(|&&status| status != Status::Draining).count()
+    }
+
     pub(crate) fn announcement(&self) -> Option<Announcement> {
         let announcement =
             || Announcement { hash: self.list.hash, statuses: self.statuses.clone() };
@@ -95,11 +100,16 @@ pub(crate) struct Announcer {
     has_failed: bool,
     /// The time until which earlier changes have used up the rate.
     paid_until: Duration,
+    /// The time of the last change.
+    last: Duration,
 }
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// The changes that need not wait after a quiet time, such as a new service and its first check.
 const BURST: u32 = 3;
+/// The interval for a change that removes or drains a service, for which a machine that stops is waiting.
+/// Such changes cannot go on without others, which add services.
+const WITHDRAWAL: Duration = Duration::from_millis(100);
 
 impl Announcer {
     pub(crate) fn offer(&mut self, offer: Offer) {
@@ -118,13 +128,19 @@ impl Announcer {
     }
 
     pub(crate) fn due(&self) -> Option<Duration> {
-        self.waiting.as_ref().map(|_| self.paid_until.saturating_sub(INTERVAL * (BURST - 1)))
+        let (waiting, due) =
+            (self.waiting.as_ref()?, self.paid_until.saturating_sub(INTERVAL * (BURST - 1)));
+        let size = |offer: &Offer| offer.statuses.len() + offer.serving();
+        let withdraws =
+            self.announced.as_ref().is_some_and(|announced| size(waiting) < size(announced));
+        Some(if withdraws { due.min(self.last + WITHDRAWAL) } else { due })
     }
 
     /// Returns the offer to announce now.
     pub(crate) fn poll(&mut self, now: Duration) -> Option<&Offer> {
         self.due().filter(|&due| due <= now)?;
-        self.paid_until = self.paid_until.max(now) + INTERVAL;
+        self.paid_until = (self.paid_until.max(now) + INTERVAL).min(now + INTERVAL * BURST);
+        self.last = now;
         (self.announced, self.has_failed) = (self.waiting.take(), false);
         self.announced.as_ref()
     }

@@ -284,3 +284,27 @@ fn the_version_of_tags_ignores_statuses() {
         script.here.handle_member(script.now, member);
     }));
 }
+
+#[test]
+fn an_outage_does_not_bring_back_an_instance_that_died_before_it() {
+    let mut script = Script::new(5);
+    script.set(0, Silent);
+    assert!(script.here.awaits_contact());
+    script.here.handle_contact();
+    script.wait(25);
+    (1..5).for_each(|member| script.set(member, Silent));
+    script.wait(2);
+    assert_eq!(script.statuses(), "cpppp");
+}
+
+#[test]
+fn twenty_removals_in_a_row_take_two_seconds() {
+    let (mut here, mut now) = (Catalogue::new("here", IP, 1), Duration::ZERO);
+    for count in (0..=20).rev() {
+        let services = (0..count).map(|id| (Service::new("web", 80).id(format!("{id}")), Passing));
+        here.offer(now, Offer::new(services).unwrap());
+        now = now.max(here.poll_timeout().unwrap());
+        assert!(matches!(here.poll_output(now), Some(Output::Announce(_))));
+    }
+    assert!(now <= Duration::from_secs(2), "{now:?}");
+}

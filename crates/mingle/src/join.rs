@@ -75,4 +75,5 @@ pub use crate::addresses::resolver::{IpVersion, Resolve, Resolver};
 pub use crate::cluster::census::{Census, NotJoined};
 pub use crate::joining::admission::{AppVersion, Joiner, Joiners};
 pub use crate::joining::advertise::{Advertise, AdvertiseParseError};
+pub use crate::joining::hold::Hold;
 pub use crate::joining::report::{JoinAttempt, JoinError, JoinReport, JoinTarget};

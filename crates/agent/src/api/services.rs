@@ -30,6 +30,16 @@ pub(crate) struct ServiceDefinition {
     pub(crate) weight: Option<u16>,
     /// Up to four checks, of which the worst counts. By default the agent connects to the port.
     pub(crate) checks: Option<Vec<CheckDefinition>>,
+    #[serde(skip)]
+    pub(crate) form: Form,
+}
+
+/// The form in which a service was defined, whose rules its checks follow.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Form {
+    #[default]
+    Native,
+    Consul,
 }
 
 /// A check of a service. It has one of `http`, `tcp`, `ttl` and `command`.

@@ -25,6 +25,7 @@ pub(super) struct Parameters {
     pub(super) is_near: bool,
     pub(super) enable: Option<bool>,
     pub(super) note: String,
+    pub(super) replaces_checks: bool,
 }
 
 impl Parameters {
@@ -44,23 +45,15 @@ impl Parameters {
     fn add(&mut self, name: &str, value: &str, datacenter: &str) -> Result<(), String> {
         match (name, value) {
             ("passing", _) => self.is_passing = truth(value)?,
+            ("replace-existing-checks", _) => self.replaces_checks = truth(value)?,
             ("enable", _) => self.enable = Some(truth(value)?),
             ("consistent", _) if truth(value)? => {
                 return Err(
                     "cannot be met, because each agent answers from its own view; remove it".into(),
                 );
             }
-            // Every answer is local, and a registration always replaces the checks.
-            (
-                "token"
-                | "stale"
-                | "cached"
-                | "consistent"
-                | "pretty"
-                | "reason"
-                | "replace-existing-checks",
-                _,
-            )
+            // Every answer is local.
+            ("token" | "stale" | "cached" | "consistent" | "pretty" | "reason", _)
             | ("ns" | "partition", "default")
             | ("segment", "_all")
             | ("wan" | "index", "0")

@@ -45,9 +45,18 @@ pub(super) async fn checks(State(consul): Shared) -> Response {
     json(&checks.map(|check| (check.id.clone(), check.view(0))).collect())
 }
 
-pub(super) async fn register(State(consul): Shared, body: Bytes) -> Answer {
+pub(super) async fn register(
+    State(consul): Shared,
+    Extension(asked): Extension<Parameters>,
+    body: Bytes,
+) -> Answer {
     let given = consul::service(parse(&body)?).map_err(Error::invalid)?;
-    done(consul.agent.offers.add(given).await)
+    let offers = &consul.agent.offers;
+    done(if asked.replaces_checks {
+        offers.add(given).await
+    } else {
+        offers.add_keeping_checks(given).await
+    })
 }
 
 /// Succeeds for an unknown service, so that a client can repeat it.
@@ -66,7 +75,7 @@ pub(super) async fn maintenance(
 ) -> Answer {
     let enable = asked.enable.ok_or_else(|| Error::invalid("add enable=true or enable=false"))?;
     consul.agent.offers.drain(&id, enable).await?;
-    done(consul.agent.offers.announced().await)
+    done(if enable { consul.agent.offers.announced().await } else { Ok(()) })
 }
 
 pub(super) async fn register_check(State(consul): Shared, body: Bytes) -> Answer {
@@ -101,7 +110,7 @@ pub(super) async fn report(
             .into());
         }
     };
-    done(consul.agent.offers.report((&owner(&consul, &id)?, Some(&id)), status, &output))
+    done(consul.agent.offers.report((&owner(&consul, &id)?, Some(&id)), status, &output).await)
 }
 
 fn update(body: Value) -> Result<(Status, String), String> {

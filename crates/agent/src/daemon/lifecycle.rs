@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use mingle::join::Hold;
 use mingle::{Builder, Cluster, DEFAULT_PORT, StartError, StateFile};
 use mingle_council::Council;
 use tokio::runtime::{Handle, Runtime};
@@ -94,7 +95,7 @@ async fn serve(
     }
     let listener = listen(plan).await?;
     let ports = Ports::bind(&plan.services, &plan.access).await?.with_rpc(&plan.serf).await?;
-    let cluster = start(plan, gossip).await?;
+    let (cluster, hold) = start(plan, gossip).await?;
     let ((leave, requests), (contact, contact_requests)) =
         (mpsc::channel(1), mpsc::unbounded_channel());
     let agent = Arc::new(Agent {
@@ -105,7 +106,7 @@ async fn serve(
         leave,
         logs,
         gossip: Some(gossip.clone()),
-        ..open(plan, cluster, listener.place().clone(), contact).await?
+        ..open(plan, cluster, hold, listener.place().clone(), contact).await?
     });
     log_start(&agent);
     let contact = Contact::start(Arc::clone(&agent), contact_requests);
@@ -139,16 +140,20 @@ async fn serve(
 async fn open(
     plan: &Plan,
     cluster: Cluster,
+    hold: Hold,
     http: ListenAddress,
     contact: mpsc::UnboundedSender<ContactRequest>,
 ) -> Result<Agent, Failure> {
     let security = security(plan, cluster.local_addr());
     let has_own_ip = plan.advertise.is_none() && plan.transport.directory().is_none();
-    let stores = Stores::open(&cluster, &plan.stores).await?;
     let council = Council::join(&cluster).await?;
     let base = Agent::new(cluster.clone(), council, http, plan.profile, security);
     base.catalogue.has_seeds.store(plan.has_seeds(), Ordering::Relaxed);
     base.offers.open(&plan.offers)?;
+    // After a quick restart, the other members must not see the node without its services.
+    base.offers.settle().await;
+    drop(hold);
+    let stores = Stores::open(&cluster, &plan.stores).await?;
     let (messages, catalogue) = (Arc::clone(&base.messages), Arc::clone(&base.catalogue));
     Ok(Agent {
         handlers: Handlers::new(cluster.clone(), messages, catalogue, stores.clone(), contact),
@@ -213,9 +218,9 @@ async fn listen(plan: &Plan) -> Result<Connections, Failure> {
 }
 
 /// Starts the node on its own runtime, which also runs the node's tasks.
-async fn start(plan: &Plan, gossip: &Handle) -> Result<Cluster, Failure> {
+async fn start(plan: &Plan, gossip: &Handle) -> Result<(Cluster, Hold), Failure> {
     let discovery = plan.serf.discover.as_deref().map(|name| Discovery::new(name, plan.bind().ip));
-    let builder = discovery.iter().cloned().fold(plan.builder(), Builder::registry);
+    let (builder, hold) = discovery.iter().cloned().fold(plan.builder(), Builder::registry).held();
     let started = gossip.spawn(plan.transport.clone().start(builder)).await;
     let cluster =
         started.expect("starting a node does not panic").map_err(|error| match error {
@@ -232,7 +237,7 @@ async fn start(plan: &Plan, gossip: &Handle) -> Result<Cluster, Failure> {
             ))
         })?);
     }
-    Ok(cluster)
+    Ok((cluster, hold))
 }
 
 /// Reports that an address is in use. If no address was chosen, another agent probably has both

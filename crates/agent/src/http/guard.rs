@@ -152,6 +152,7 @@ fn own<'a>(origin: Option<&'a str>, access: &Access) -> Option<&'a str> {
 #[cfg(test)]
 mod tests {
     use axum::http::Uri;
+    use axum::response::IntoResponse as _;
 
     use super::*;
 

@@ -85,11 +85,8 @@ pub(super) async fn report(
     body: Body,
 ) -> Result<Response, Error> {
     let ReportRequest { status, output } = body.explain(r#"{"status": "passing"}"#)?;
-    Ok(json(&agent.offers.report(
-        (&agent.offers.id(named(id)?), None),
-        status.unwrap_or(Status::Passing),
-        &output,
-    )?))
+    let (id, status) = (agent.offers.id(named(id)?), status.unwrap_or(Status::Passing));
+    Ok(json(&agent.offers.report((&id, None), status, &output).await?))
 }
 
 /// Answers when the change is on its way, with the results that its checks have by then.

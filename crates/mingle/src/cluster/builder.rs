@@ -30,6 +30,7 @@ use crate::error::{MetadataError, StartError};
 use crate::history::roll::Entry;
 use crate::joining::admission::{self, AppVersion};
 use crate::joining::advertise::{self, Advertise};
+use crate::joining::hold::Hold;
 use crate::joining::lookup::Lookup;
 use crate::joining::peers::Peers;
 use crate::joining::registry::Registry;
@@ -79,6 +80,7 @@ pub struct Builder {
     record: Option<Record>,
     state: Option<PathBuf>,
     resolver: Resolver,
+    hold: Option<tokio::sync::watch::Receiver<()>>,
 }
 
 /// The folder for recordings, and their limit in bytes.
@@ -124,6 +126,7 @@ impl Builder {
             record: None,
             state: None,
             resolver: Resolver::default(),
+            hold: None,
         }
     }
 
@@ -447,6 +450,26 @@ impl Builder {
         self.launch(transport, sealer, default_port)
     }
 
+    /// Keeps the node from answering and from contacting its seeds until the [`Hold`] is dropped. After a quick
+    /// restart, other members then never see it without the tags or the services that it sets first.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// let (builder, hold) = mingle::Cluster::builder("a").bind("127.0.0.1:0").held();
+    /// let node = builder.start().await?;
+    /// node.set_tags([("shards", "1-7")]).await?;
+    /// drop(hold);
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// The node looks like a paused process meanwhile, so drop it within a second, and before [`Cluster::join`].
+    pub fn held(self) -> (Self, Hold) {
+        let (hold, released) = Hold::new();
+        (Self { hold: Some(released), ..self }, hold)
+    }
+
     /// Checks the settings without opening any socket or folder.
     ///
     /// # Errors
@@ -575,6 +598,7 @@ impl Builder {
                 remembered,
                 resumed,
                 seed,
+                hold: self.hold,
                 state,
             },
             |shared| Layers::new(shared, replicas, self.compression),

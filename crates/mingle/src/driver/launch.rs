@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use mingle_proto::Node;
 use mingle_serf::{Clocks, Serf};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
 use super::seeds::{LocalAddresses, Seeds};
@@ -38,6 +38,8 @@ pub(crate) struct Launch {
     /// The times that Serf's events and queries had reached then.
     pub(crate) resumed: Option<Clocks>,
     pub(crate) seed: u64,
+    /// The node is silent until this closes.
+    pub(crate) hold: Option<watch::Receiver<()>>,
 }
 
 /// Ends all subscriptions and pending calls when the driver ends, even after a panic.
@@ -126,6 +128,6 @@ pub(crate) fn launch<T: Transport, H: Hooks<T::Stream>>(
         nonces: Nonces::default(),
     });
     let on_end = OnEnd { shared: Arc::clone(&shared), hooks: Arc::clone(&driver.hooks) };
-    tokio::spawn(driver.run(on_end));
+    tokio::spawn(driver.run(launch.hold, on_end));
     (Handle { commands: sender, shared }, hooks)
 }

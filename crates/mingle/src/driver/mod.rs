@@ -29,7 +29,7 @@ use mingle_proto::{
 use mingle_serf::Serf;
 use mingle_wire::native::{Forget, Replicated};
 use mingle_wire::{Checksum, Scratch, memberlist};
-use tokio::sync::{OwnedSemaphorePermit, mpsc};
+use tokio::sync::{OwnedSemaphorePermit, mpsc, watch};
 use tokio::task::{self, AbortHandle, JoinSet};
 use tracing::{debug, error, info, trace, warn};
 
@@ -138,8 +138,11 @@ const MAX_REMEMBERED: usize = 1024;
 const MAX_ROUNDS: usize = 4;
 
 impl<T: Transport> Driver<T> {
-    async fn run(mut self: Box<Self>, on_end: OnEnd<T::Stream>) {
+    async fn run(mut self: Box<Self>, hold: Option<watch::Receiver<()>>, on_end: OnEnd<T::Stream>) {
         self.request_neighbours();
+        if let Some(released) = hold {
+            self.hold(released).await;
+        }
         self.remember();
         self.drain();
         self.serve().await;
@@ -366,8 +369,7 @@ impl<T: Transport> Driver<T> {
                         Input::ConnectionRefused { exchange }
                     }
                     // On a local network, the system reports a machine that ARP cannot find.
-                    (ExchangeEnd::Unreachable, Detail::Io(io::ErrorKind::HostUnreachable))
-                    | (_, Detail::NotConnected)
+                    (_, Detail::Io(io::ErrorKind::HostUnreachable) | Detail::NotConnected)
                         if self.transport.connects_to_paused() =>
                     {
                         Input::ConnectionUnanswered { exchange, end }

@@ -9,6 +9,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use mingle_proto::Instant;
+use tokio::sync::watch;
 use tokio::task::{self, JoinError};
 use tokio::time::{Sleep, sleep};
 use tracing::debug;
@@ -39,6 +40,20 @@ const DATAGRAMS_IN_A_ROW: usize = 128;
 const LONGEST_SLEEP: Duration = Duration::from_millis(1500);
 
 impl<T: Transport> Driver<T> {
+    /// Takes only commands, until the channel closes or the node must stop.
+    pub(super) async fn hold(&mut self, mut released: watch::Receiver<()>) {
+        let shared = Arc::clone(&self.shared);
+        loop {
+            let command = tokio::select! {
+                _ = released.changed() => None,
+                _ = shared.lifetime.stop.wait() => None,
+                command = self.commands.recv() => command,
+            };
+            let Some(command) = command else { return };
+            self.on_command(*command);
+        }
+    }
+
     /// Runs the node until it is asked to stop. The futures outlive a round, because registering
     /// them again would cost more than handling a ping.
     pub(super) async fn serve(&mut self) {

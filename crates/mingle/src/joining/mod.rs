@@ -2,6 +2,7 @@
 
 pub(crate) mod admission;
 pub(crate) mod advertise;
+pub(crate) mod hold;
 pub(crate) mod lookup;
 pub(crate) mod peers;
 pub(crate) mod registry;

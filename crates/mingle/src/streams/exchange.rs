@@ -168,9 +168,17 @@ pub(crate) async fn dial<T: Transport>(
     );
     let of_stream = span.clone();
     let mut is_connected = false;
+    let is_ping = content == Content::Whole
+        && matches!(mingle_wire::memberlist::decode_stream(&message), Ok(StreamMessage::Ping(_)));
     let work = async {
         let stream = match connect(&*transport, &shared, to).await {
             Ok(stream) => stream,
+            // A refusal is an answer of the peer's machine. A ping that finds no way there has got none.
+            Err((_, detail @ Detail::Io(kind)))
+                if is_ping && kind != io::ErrorKind::ConnectionRefused =>
+            {
+                return Outcome::Ended(ExchangeEnd::TimedOut, detail);
+            }
             Err((end, detail)) => return Outcome::Ended(end, detail),
         };
         is_connected = true;

@@ -1,18 +1,14 @@
 //! One run of a check: a request, a connection or a command.
 
 use std::future::pending;
-use std::io::Read as _;
 use std::net::SocketAddr;
-use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use mingle::transport::unstable;
+use hyper::{Response, StatusCode, header};
 use mingle_services::Status;
-use tokio::net::TcpStream;
-use tokio::time::timeout;
-use ureq::http::{Request, Response, StatusCode, header};
-use ureq::tls::{Certificate, RootCerts, TlsConfig};
+use tokio::time::{Instant, timeout, timeout_at};
 
+use super::request;
 use crate::process::{self, Captured, End, Spec, capture};
 use crate::settings::services::check::Http;
 use crate::{output, secrets};
@@ -24,7 +20,7 @@ pub(super) const MAX_OUTPUT: usize = 4 << 10;
 pub(super) type Outcome = (Status, String);
 
 pub(super) async fn tcp(to: &str, limit: Duration) -> Outcome {
-    let failure = match timeout(limit, TcpStream::connect(to)).await {
+    let failure = match timeout(limit, request::connect(to)).await {
         Ok(Ok(_)) => return (Status::Passing, format!("{to} accepts connections")),
         Ok(Err(error)) => output::reason(&error),
         Err(_) => format!("no answer within {limit:?}"),
@@ -39,13 +35,12 @@ pub(super) async fn http(check: &Http, service: SocketAddr, limit: Duration) -> 
     } else {
         format!("http://{service}{target}")
     };
-    let (check, what) = (check.clone(), format!("{} {}", check.method, secrets::hide_url(&url)));
-    let result = tokio::task::spawn_blocking(move || request(&check, &url, limit)).await;
-    let (status, text) = match result.expect("a request does not panic") {
-        Ok(response) => judge(&response),
-        Err(ureq::Error::Timeout(_)) => (Status::Critical, format!("no answer within {limit:?}")),
-        Err(ureq::Error::Io(error)) => (Status::Critical, with_hint(output::reason(&error))),
-        Err(error) => (Status::Critical, with_hint(error.to_string())),
+    let (end, what) =
+        (Instant::now() + limit, format!("{} {}", check.method, secrets::hide_url(&url)));
+    let (status, text) = match timeout_at(end, Box::pin(request::send(check, &url))).await {
+        Ok(Ok(answer)) => judge(&answer.read(MAX_OUTPUT, end).await),
+        Ok(Err(error)) => (Status::Critical, with_hint(output::reason(&error))),
+        Err(_) => (Status::Critical, format!("no answer within {limit:?}")),
     };
     (status, format!("{what}: {text}"))
 }
@@ -61,44 +56,14 @@ fn with_hint(error: String) -> String {
     error + hint.map_or("", |(_, hint)| hint)
 }
 
-/// Sends a request on a connection of its own, as a new client would. Reads only the start of the body.
-fn request(check: &Http, url: &str, limit: Duration) -> Result<Response<String>, ureq::Error> {
-    let tls = TlsConfig::builder()
-        .unversioned_rustls_crypto_provider(Arc::new(unstable::provider()))
-        .disable_verification(check.skips_verification);
-    let tls = if check.target.scheme_str() == Some("https") {
-        tls.root_certs(ROOTS.clone())
-    } else {
-        tls
-    };
-    let config = ureq::Agent::config_builder()
-        .http_status_as_error(false)
-        .max_redirects(0)
-        .proxy(None)
-        .user_agent("mingle health check")
-        .timeout_global(Some(limit))
-        .tls_config(tls.build());
-    let mut request = Request::builder().method(&check.method).uri(url).body(())?;
-    request.headers_mut().clone_from(&check.headers);
-    let (head, body) = ureq::Agent::from(config.build()).run(request)?.into_parts();
-    let mut start = Vec::new();
-    // The status decides, even if the body breaks off or never ends.
-    let _ = body.into_reader().take(MAX_OUTPUT as u64).read_to_end(&mut start);
-    Ok(Response::from_parts(head, String::from_utf8_lossy(&start).into_owned()))
-}
-
-/// The authorities that the system trusts.
-static ROOTS: LazyLock<RootCerts> = LazyLock::new(|| {
-    let all = rustls_native_certs::load_native_certs().certs;
-    RootCerts::from(Vec::from_iter(all.iter().map(|it| Certificate::from_der(it).to_owned())))
-});
-
 fn judge(response: &Response<String>) -> Outcome {
     let (code, body) = (response.status(), response.body().trim());
     let location = response.headers().get(header::LOCATION).filter(|_| code.is_redirection());
     // A redirect may lead to a page for logging in, or to another instance.
     if let Some(location) = location {
         let to = String::from_utf8_lossy(&location.as_bytes()[..location.len().min(MAX_OUTPUT)]);
+        // A server may repeat the secrets of the request.
+        let to = secrets::hide_url(to.split('?').next().unwrap_or_default());
         return (
             Status::Critical,
             format!("{code} to {to}; checks follow no redirects, so check that URL"),

@@ -4,6 +4,8 @@ mod attempts;
 mod catalogue;
 mod monitor;
 mod offers;
+mod request;
+mod results;
 mod saved;
 pub(crate) mod views;
 pub(crate) mod why;

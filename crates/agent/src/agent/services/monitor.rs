@@ -2,17 +2,19 @@
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use mingle_services::Status;
+use sha2::{Digest as _, Sha256};
 use tokio::sync::Notify;
 use tokio::task::AbortHandle;
-use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
+use tokio::time::{Instant, sleep_until};
 use tracing::{info, warn};
 
 use super::TARGET;
 use super::attempts::{self, MAX_OUTPUT, Outcome};
-use crate::api::services::CheckView;
+use super::results::LastResult;
+use crate::api::services::{CheckView, Form};
 use crate::output;
 use crate::settings::services::check::{Check, Kind};
 
@@ -29,29 +31,80 @@ struct Shared {
     health: Mutex<Health>,
     /// Wakes the owner after a change of the status.
     changed: Arc<Notify>,
+    /// Wakes the check after its service has registered again.
+    registered: Notify,
 }
 
 struct Health {
     status: Status,
     since: (Instant, SystemTime),
     output: String,
-    /// The time of the last result; `None` before the first.
-    heard: Option<Instant>,
+    /// The time of the last result, or of the start.
+    heard: (Instant, SystemTime),
+    has_result: bool,
     /// The number of results in a row that were better than the status, or else worse.
     streak: (bool, u8),
+    /// The time since which the status and all results have been critical.
+    failing_since: Option<Instant>,
 }
 
+/// The time for which a check that the agent runs keeps its status across a restart, until its first result.
+const RESTART: Duration = Duration::from_secs(30);
+/// The shortest pause between two checks of a service that is starting.
+const EAGER: Duration = Duration::from_millis(500);
+
 impl Monitor {
-    /// Starts a check, which has the status `first` until its first result.
+    /// Starts a check. Until its first result it has the status from before a restart, or else `first`.
     pub(super) fn start(
         check: Check,
         address: SocketAddr,
         first: Status,
+        last: Option<LastResult>,
         changed: &Arc<Notify>,
     ) -> Self {
-        let health = Mutex::new(Health::new(first));
-        let shared = Arc::new(Shared { check, address, health, changed: Arc::clone(changed) });
+        let mut health = Health::new(first);
+        if let Some(last) = last.filter(|last| last.subject == subject(&check.kind, address)) {
+            health.restore(last, &check.kind);
+        }
+        // Consul waits for the end of the first time to live.
+        if matches!(
+            (&check.kind, check.form, health.status),
+            (Kind::Ttl(_), Form::Native, Status::Critical)
+        ) {
+            health.failing_since = Some(Instant::now());
+        }
+        let shared = Arc::new(Shared {
+            check,
+            address,
+            health: health.into(),
+            changed: Arc::clone(changed),
+            registered: Notify::new(),
+        });
         Self { task: tokio::spawn(Arc::clone(&shared).run()).abort_handle(), shared }
+    }
+
+    /// Returns `true` while the first run of the check is in progress.
+    pub(super) fn is_pending(&self) -> bool {
+        !self.check().takes_reports() && !self.shared.health().has_result
+    }
+
+    pub(super) fn last_result(&self) -> LastResult {
+        let Health { status, output, heard, .. } = &*self.shared.health();
+        let at = if self.check().takes_reports() { heard.1 } else { SystemTime::now() };
+        LastResult {
+            subject: subject(&self.check().kind, self.shared.address),
+            status: *status,
+            output: output.clone(),
+            at,
+        }
+    }
+
+    /// Gives a service that has registered again its whole time before a removal, and checks it soon.
+    pub(super) fn begin_again(&self) {
+        if let Some(since) = &mut self.shared.health().failing_since {
+            *since = Instant::now();
+            self.shared.registered.notify_one();
+        }
     }
 
     pub(super) fn check(&self) -> &Check {
@@ -60,7 +113,8 @@ impl Monitor {
 
     /// Returns `true` if it runs this check already, so that its status can stay.
     pub(super) fn runs(&self, check: &Check, address: SocketAddr) -> bool {
-        (self.check(), self.shared.address) == (check, address)
+        self.shared.address == address
+            && *self.check() == Check { first: self.check().first, ..check.clone() }
     }
 
     pub(super) fn status(&self) -> Status {
@@ -75,9 +129,7 @@ impl Monitor {
 
     /// Returns the time at which its service is to be removed, unless it recovers.
     pub(super) fn removal(&self) -> Option<Instant> {
-        let health = self.shared.health();
-        let after = self.check().remove_after.filter(|_| health.status == Status::Critical)?;
-        Some(health.since.0 + after)
+        Some(self.shared.health().failing_since? + self.check().remove_after?)
     }
 
     pub(super) fn view(&self) -> CheckView {
@@ -98,37 +150,57 @@ impl Drop for Monitor {
     }
 }
 
+fn subject(kind: &Kind, address: SocketAddr) -> String {
+    if matches!(kind, Kind::Ttl(_)) {
+        return kind.as_str().to_owned();
+    }
+    let digest = Sha256::digest(format!("{kind:?} {address}"));
+    format!("{:x}", u64::from_be_bytes(*digest.first_chunk().expect("it has 32 bytes")))
+}
+
 impl Shared {
     async fn run(self: Arc<Self>) {
-        let Check { kind, timeout, successes, failures, .. } = &self.check;
-        let (started, own) = (Instant::now(), self.address.to_string());
-        let mut turns = interval(self.check.interval);
-        turns.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let Check { kind, interval, timeout, successes, failures, form, .. } = &self.check;
+        let (mut starting_since, own) = (Some(Instant::now()), self.address.to_string());
         loop {
-            turns.tick().await;
+            let began = Instant::now();
             let outcome = match kind {
                 Kind::Http(http) => attempts::http(http, self.address, *timeout).await,
                 Kind::Tcp(to) => attempts::tcp(to.as_ref().unwrap_or(&own), *timeout).await,
                 Kind::Command(command) => attempts::command(command, self.address, *timeout).await,
-                Kind::Ttl(ttl) => loop {
-                    let heard = self.health().heard;
-                    sleep_until(heard.unwrap_or(started) + *ttl).await;
-                    if self.health().heard == heard {
-                        self.record(
-                            (Status::Critical, format!("no report within {ttl:?}")),
-                            (1, 1),
-                        );
-                    }
-                },
+                Kind::Ttl(ttl) => return self.expire_reports(*ttl).await,
             };
-            self.record(outcome, (*successes, *failures));
+            // Consul counts a warning as a success, so it changes between that and passing at once.
+            let is_mild =
+                *form == Form::Consul && outcome.0.max(self.health().status) < Status::Critical;
+            self.record(outcome, if is_mild { (1, 1) } else { (*successes, *failures) });
+            starting_since.take_if(|_| self.health().status != Status::Critical);
+            let pause = starting_since
+                .map_or(*interval, |since| (since.elapsed() / 4).max(EAGER).min(*interval));
+            tokio::select! {
+                () = sleep_until(began + pause) => {}
+                () = self.registered.notified() => starting_since = Some(Instant::now()),
+            }
+        }
+    }
+
+    async fn expire_reports(&self, ttl: Duration) {
+        loop {
+            let heard = self.health().heard;
+            sleep_until(heard.0 + ttl).await;
+            if self.health().heard == heard {
+                self.record(expired(ttl), (1, 1));
+            }
         }
     }
 
     fn record(&self, outcome: Outcome, needed: (u8, u8)) {
         let (mut health, check) = (self.health(), &self.check.id);
-        let is_first = health.heard.is_none();
+        let (is_first, was_failing) = (!health.has_result, health.failing_since);
         if !health.add(outcome, needed) && !is_first {
+            if health.failing_since != was_failing {
+                self.changed.notify_one();
+            }
             return;
         }
         let (status, output) = (health.status.as_str(), output::without_end(&health.output, 300));
@@ -145,15 +217,39 @@ impl Shared {
     }
 }
 
+fn expired(ttl: Duration) -> Outcome {
+    (Status::Critical, format!("no report within {ttl:?}"))
+}
+
 impl Health {
     fn new(status: Status) -> Self {
         let (since, output) = ((Instant::now(), SystemTime::now()), "no result yet".to_owned());
-        Self { status, since, output, heard: None, streak: (false, 0) }
+        Self {
+            status,
+            since,
+            output,
+            heard: since,
+            has_result: false,
+            streak: (false, 0),
+            failing_since: None,
+        }
+    }
+
+    /// Continues from the result before a restart. Its age is unknown if the clock has gone back.
+    fn restore(&mut self, LastResult { status, output, at, .. }: LastResult, kind: &Kind) {
+        let lasts = if let Kind::Ttl(ttl) = kind { *ttl } else { RESTART };
+        let age = at.elapsed().ok().filter(|&age| age < lasts);
+        match age.and_then(|age| Instant::now().checked_sub(age)) {
+            Some(then) => (self.status, self.output, self.heard) = (status, output, (then, at)),
+            None if matches!(kind, Kind::Ttl(_)) => (self.status, self.output) = expired(lasts),
+            None => {}
+        }
     }
 
     /// Adds a result, and returns whether the status has changed. The first result counts at once.
     fn add(&mut self, (status, output): Outcome, (successes, failures): (u8, u8)) -> bool {
-        let is_first = self.heard.replace(Instant::now()).is_none();
+        let is_first = !std::mem::replace(&mut self.has_result, true);
+        self.heard = (Instant::now(), SystemTime::now());
         let is_better = status < self.status;
         let before = if self.streak.0 == is_better { self.streak.1 } else { 0 };
         let count = if status == self.status { 0 } else { before.saturating_add(1) };
@@ -161,9 +257,11 @@ impl Health {
         let is_new =
             count > 0 && (is_first || count >= if is_better { successes } else { failures });
         if is_new {
-            (self.status, self.since) = (status, (Instant::now(), SystemTime::now()));
+            (self.status, self.since) = (status, self.heard);
             self.streak.1 = 0;
         }
+        let is_failing = status.min(self.status) == Status::Critical;
+        self.failing_since = is_failing.then(|| self.failing_since.unwrap_or(self.heard.0));
         is_new
     }
 }
@@ -171,6 +269,37 @@ impl Health {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_service_is_not_removed_before_its_first_result_or_while_it_recovers() {
+        let mut health = Health::new(Status::Critical);
+        assert_eq!(health.failing_since, None);
+        for (result, is_failing) in [(Status::Critical, true), (Status::Passing, false)] {
+            health.add((result, String::new()), (2, 2));
+            assert_eq!(
+                (health.status, health.failing_since.is_some()),
+                (Status::Critical, is_failing)
+            );
+        }
+    }
+
+    #[test]
+    fn a_saved_report_counts_only_within_its_time() {
+        let (now, hour) = (SystemTime::now(), Duration::from_secs(3600));
+        for (at, expected) in [
+            (now - hour, Status::Warning),
+            (now - 3 * hour, Status::Critical),
+            (now + hour, Status::Critical),
+        ] {
+            let (mut health, subject, output) =
+                (Health::new(Status::Passing), String::new(), String::new());
+            health.restore(
+                LastResult { subject, status: Status::Warning, output, at },
+                &Kind::Ttl(2 * hour),
+            );
+            assert_eq!(health.status, expected);
+        }
+    }
 
     #[test]
     fn only_the_first_result_and_two_in_a_row_change_the_status() {

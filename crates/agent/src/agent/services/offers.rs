@@ -11,18 +11,19 @@ use mingle::Cluster;
 use mingle::error::MetaError;
 use mingle_services::{Service, Services, Status};
 use tokio::sync::Notify;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tracing::{info, warn};
 
 use super::monitor::Monitor;
+use super::results::{ResultFile, Results};
 use super::saved::{self, Saved};
 use super::{Catalogue, TARGET};
-use crate::api::services::{CheckDefinition, OfferView, ServiceDefinition};
+use crate::api::services::{CheckDefinition, Form, OfferView, ServiceDefinition};
 use crate::error::{Code, Error};
 use crate::exit::Failure;
 use crate::output;
 use crate::settings::services::Definition;
-use crate::settings::services::check::{self, Kind};
+use crate::settings::services::check;
 
 pub(crate) struct Offers {
     cluster: Cluster,
@@ -36,10 +37,13 @@ pub(crate) struct Offers {
     written: Mutex<Saved>,
     /// The reason why the file lacks the last changes.
     unsaved: Mutex<Option<String>>,
+    results: Option<ResultFile>,
 }
 
 /// The time after which a write that has failed is repeated.
 const RETRY: Duration = Duration::from_secs(2);
+/// The longest time for which a starting agent waits for the first results of its checks.
+const FIRST_RESULTS: Duration = Duration::from_millis(500);
 
 /// The services by id.
 type Table = BTreeMap<String, Offer>;
@@ -72,8 +76,8 @@ impl Offer {
     /// would empty the load balancers for a moment.
     fn inherited(&self, check: &check::Check) -> Option<Status> {
         let same = self.monitors.iter().find(|it| it.check().id == check.id).map(|it| it.status());
-        // A report may not come for a long time.
-        if matches!(check.kind, Kind::Ttl(_)) { same } else { Some(self.health()) }
+        // A report may not come for a long time, and Consul knows a check only by its id.
+        if check.takes_reports() || check.form == Form::Consul { same } else { Some(self.health()) }
     }
 
     fn removal(&self) -> Option<Instant> {
@@ -86,6 +90,8 @@ impl Offers {
     pub(crate) fn new(cluster: &Cluster, catalogue: &Catalogue) -> Arc<Self> {
         let file =
             cluster.state_file().map(|file| Mutex::new(file.path.with_extension("services")));
+        let results =
+            cluster.state_file().map(|file| ResultFile::open(file.path.with_extension("checks")));
         let (cluster, services) = (cluster.clone(), catalogue.services.clone());
         Arc::new(Self {
             cluster,
@@ -95,6 +101,7 @@ impl Offers {
             file,
             written: Mutex::default(),
             unsaved: Mutex::default(),
+            results,
         })
     }
 
@@ -122,6 +129,20 @@ impl Offers {
         })
     }
 
+    /// Waits a moment for the first results, and until the node's tag has them.
+    pub(crate) async fn settle(&self) {
+        let is_pending =
+            || lock(&self.table).values().flat_map(|it| &it.monitors).any(|it| it.is_pending());
+        let first_results = async {
+            while is_pending() {
+                self.changed.notified().await;
+            }
+        };
+        let _ = timeout(FIRST_RESULTS, first_results).await;
+        // A failure becomes a warning of the agent.
+        let _ = self.change(|_| Ok(())).and(self.announced().await);
+    }
+
     /// Announces the results of checks, and removes services that stay critical, until the node stops.
     pub(crate) async fn run(self: Arc<Self>) {
         loop {
@@ -139,8 +160,16 @@ impl Offers {
         }
     }
 
-    /// Writes the file a last time if its last write has failed, and names what is lost otherwise.
+    /// Writes the files a last time, and names what is lost if that fails.
     pub(crate) async fn close(self: &Arc<Self>) {
+        if let Some(file) = &self.results {
+            // If the agent has not left, other members go on using all statuses.
+            let has_stayed = self.cluster.local().state.is_live();
+            file.set(results(&lock(&self.table), |it| {
+                it.check().takes_reports() || has_stayed && !it.is_pending()
+            }));
+            file.flush().await;
+        }
         if self.warning().is_some() && self.save().await.is_err() {
             let wanted = to_save(&lock(&self.table));
             let ids = lock(&self.written).differences(&wanted).join(" ");
@@ -187,15 +216,44 @@ impl Offers {
     ) -> Result<OfferView, Error> {
         let definition = requested(given)?;
         let id = definition.service.id.clone();
-        self.edit(&id, |table| {
-            table.get(&id).map_or(Ok(()), changeable)?;
-            self.insert(table, definition, Source::Request);
-            Ok(())
+        self.edit(&id, |table| self.register(table, definition)).await
+    }
+
+    /// Adds a service as Consul does, which keeps the checks that the new definition does not name.
+    pub(crate) async fn add_keeping_checks(
+        self: &Arc<Self>,
+        given: ServiceDefinition,
+    ) -> Result<OfferView, Error> {
+        let new = requested(given)?;
+        self.edit(&new.service.id, |table| {
+            let old = table.get(&new.service.id).filter(|old| old.source == Source::Request);
+            let mut checks = new.named_checks();
+            for check in old.into_iter().flat_map(|old| old.definition.named_checks()) {
+                if checks.iter().all(|named| named.id != check.id) {
+                    checks.push(CheckDefinition { status: None, ..check });
+                }
+            }
+            let merged = requested(ServiceDefinition { checks: Some(checks), ..new.given.clone() });
+            let explain = |error| {
+                Error::invalid(format!(
+                    "{error}, or drop its earlier checks with ?replace-existing-checks"
+                ))
+            };
+            self.register(table, merged.map_err(explain)?)
         })
         .await
     }
 
-    /// Changes the checks of a service that a request has added.
+    fn register(&self, table: &mut Table, definition: Definition) -> Result<(), Error> {
+        if let Some(old) = table.get(&definition.service.id) {
+            changeable(old)?;
+            old.monitors.iter().for_each(|monitor| monitor.begin_again());
+        }
+        self.insert(table, definition, Source::Request);
+        Ok(())
+    }
+
+    /// Changes the checks of a service that a request has added, for a client of Consul.
     pub(crate) async fn change_checks(
         self: &Arc<Self>,
         id: &str,
@@ -204,12 +262,13 @@ impl Offers {
         self.edit(id, |table| {
             let offer = find(table, id)?;
             changeable(offer)?;
-            let Definition { given, checks, .. } = &*offer.definition;
-            let mut all = given.checks.clone().unwrap_or_else(|| vec![CheckDefinition::connect()]);
-            // Their ids would change with their number.
-            all.iter_mut().zip(checks).for_each(|(it, check)| it.id = Some(check.id.clone()));
+            let (given, mut all) = (&offer.definition.given, offer.definition.named_checks());
             change(&mut all);
-            let definition = requested(ServiceDefinition { checks: Some(all), ..given.clone() })?;
+            let definition = requested(ServiceDefinition {
+                checks: Some(all),
+                form: Form::Consul,
+                ..given.clone()
+            })?;
             self.insert(table, definition, Source::Request);
             Ok(())
         })
@@ -234,7 +293,7 @@ impl Offers {
     }
 
     /// Passes a report to the checks with a time to live of a service, or only to the one with this id.
-    pub(crate) fn report(
+    pub(crate) async fn report(
         &self,
         (id, check): (&str, Option<&str>),
         status: Status,
@@ -244,7 +303,7 @@ impl Offers {
         let offer = find(&mut lock(&self.table), id)?.clone();
         let takes_it = |monitor: &&Arc<Monitor>| {
             let own = monitor.check();
-            matches!(own.kind, Kind::Ttl(_)) && check.is_none_or(|check| check == own.id)
+            own.takes_reports() && check.is_none_or(|check| check == own.id)
         };
         if offer.monitors.iter().filter(takes_it).inspect(|it| it.report(status, output)).count()
             == 0
@@ -253,7 +312,15 @@ impl Offers {
                 format!("the service {id:?} takes no reports; give it a check such as ttl=30s");
             return Err(Error::new(Code::Conflict, detail));
         }
-        self.change(|_| Ok(self.view(&offer)))
+        let view = self.change(|_| Ok(self.view(&offer)))?;
+        self.flush_results().await;
+        Ok(view)
+    }
+
+    async fn flush_results(&self) {
+        if let Some(file) = &self.results {
+            file.flush().await;
+        }
     }
 
     /// Waits until the last change is on its way to all members.
@@ -311,6 +378,7 @@ impl Offers {
         // The time of a removal may have changed.
         self.changed.notify_one();
         self.save().await?;
+        self.flush_results().await;
         Ok(self.view(&offer))
     }
 
@@ -323,6 +391,9 @@ impl Offers {
             .map_err(Error::invalid)?;
         self.services
             .offer_only(new.values().map(|it| (it.definition.service.clone(), it.status())))?;
+        if let Some(file) = &self.results {
+            file.set(results(&new, |monitor| monitor.check().takes_reports()));
+        }
         *table = new;
         Ok(result)
     }
@@ -337,7 +408,12 @@ impl Offers {
             kept.cloned().unwrap_or_else(|| {
                 let here = old.as_ref().filter(|old| old.address == address);
                 let first = here.and_then(|old| old.inherited(check)).unwrap_or(check.first);
-                Monitor::start(check.clone(), address, first, &self.changed).into()
+                let last = self
+                    .results
+                    .as_ref()
+                    .filter(|_| old.is_none())
+                    .and_then(|file| file.get(&check.id));
+                Monitor::start(check.clone(), address, first, last, &self.changed).into()
             })
         };
         let monitors = definition.checks.iter().map(monitor).collect();
@@ -397,6 +473,12 @@ impl Offers {
         });
         writing.await.expect("writing a file does not panic")
     }
+}
+
+fn results(table: &Table, is_kept: impl Fn(&Monitor) -> bool) -> Results {
+    let monitors =
+        table.values().flat_map(|offer| &offer.monitors).filter(|monitor| is_kept(monitor));
+    monitors.map(|monitor| (monitor.check().id.clone(), monitor.last_result())).collect()
 }
 
 fn to_save(table: &Table) -> Saved {

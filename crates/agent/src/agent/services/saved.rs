@@ -6,7 +6,7 @@ use std::{fs, io};
 
 use serde::{Deserialize, Serialize};
 
-use crate::api::services::ServiceDefinition;
+use crate::api::services::{Form, ServiceDefinition};
 use crate::exit::Failure;
 use crate::output;
 
@@ -19,11 +19,15 @@ pub(super) struct Saved {
     pub(super) services: Vec<ServiceDefinition>,
     /// The ids of the services that are drained, also of those from the settings.
     pub(super) drained: BTreeSet<String>,
+    /// The ids of the services in Consul's form. mingle 0.3 ignores this field, but no new one in a service.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    consul: BTreeSet<String>,
 }
 
 impl Saved {
-    pub(super) const fn new(services: Vec<ServiceDefinition>, drained: BTreeSet<String>) -> Self {
-        Self { version: VERSION, services, drained }
+    pub(super) fn new(services: Vec<ServiceDefinition>, drained: BTreeSet<String>) -> Self {
+        let consul = services.iter().filter(|it| it.form == Form::Consul).map(id_of).collect();
+        Self { version: VERSION, services, drained, consul }
     }
 
     /// Reads the file. A missing one has no services.
@@ -33,10 +37,13 @@ impl Saved {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Self::default()),
             Err(error) => return Err(refusal(path, &output::reason(&error))),
         };
-        let saved: Self =
+        let mut saved: Self =
             serde_json::from_slice(&content).map_err(|it| refusal(path, &it.to_string()))?;
         if saved.version != VERSION {
             return Err(refusal(path, "a newer version of mingle has written it"));
+        }
+        for service in saved.services.iter_mut().filter(|it| saved.consul.contains(&id_of(it))) {
+            service.form = Form::Consul;
         }
         Ok(saved)
     }
@@ -46,15 +53,17 @@ impl Saved {
         let is_shared =
             |it: &&ServiceDefinition| self.services.contains(it) && other.services.contains(it);
         let defined = self.services.iter().chain(&other.services).filter(|it| !is_shared(it));
-        let defined =
-            defined.map(|it| it.id.clone().unwrap_or_else(|| it.name.to_ascii_lowercase()));
         let drained = self.drained.symmetric_difference(&other.drained).cloned();
-        Vec::from_iter(BTreeSet::from_iter(defined.chain(drained)))
+        Vec::from_iter(BTreeSet::from_iter(defined.map(id_of).chain(drained)))
     }
 
     pub(super) fn write(&self, path: &Path) -> io::Result<()> {
         mingle::durable::replace(path, output::json(self).as_bytes())
     }
+}
+
+fn id_of(service: &ServiceDefinition) -> String {
+    service.id.clone().unwrap_or_else(|| service.name.to_ascii_lowercase())
 }
 
 /// Returns the failure for a file whose services cannot be offered.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use mingle_services::Status;
 use ureq::http::{HeaderMap, HeaderName, HeaderValue, Method, Uri};
 
-use crate::api::services::CheckDefinition;
+use crate::api::services::{CheckDefinition, Form};
 use crate::secrets;
 use crate::settings::timing::time;
 
@@ -21,6 +21,7 @@ pub(crate) struct Check {
     /// The status until the first result.
     pub(crate) first: Status,
     pub(crate) remove_after: Option<Duration>,
+    pub(crate) form: Form,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,8 +48,14 @@ const DEFAULT_IN_A_ROW: u8 = 2;
 
 impl Check {
     /// Returns the cause and the remedy if it is invalid. `port` is that of its service.
-    pub(super) fn new(given: &CheckDefinition, id: &str, port: u16) -> Result<Self, String> {
-        let kind = Kind::new(given)?;
+    pub(super) fn new(
+        given: &CheckDefinition,
+        id: &str,
+        port: u16,
+        form: Form,
+    ) -> Result<Self, String> {
+        let kind = Kind::new(given, form)?;
+        let span = |name, text| span(name, text, form);
         let is_path = matches!(&kind, Kind::Http(http) if http.target.host().is_none());
         if port == 0 && (is_path || kind == Kind::Tcp(None)) {
             return Err("it has no port to check; give it one, or another check".to_owned());
@@ -66,7 +73,12 @@ impl Check {
             failures: given.failures.unwrap_or(DEFAULT_IN_A_ROW),
             first: result(given.status.unwrap_or(Status::Critical))?,
             remove_after: span("remove_after", given.remove_after.as_deref())?,
+            form,
         })
+    }
+
+    pub(crate) const fn takes_reports(&self) -> bool {
+        matches!(self.kind, Kind::Ttl(_))
     }
 }
 
@@ -77,13 +89,13 @@ pub(crate) fn result(status: Status) -> Result<Status, String> {
 }
 
 impl Kind {
-    fn new(given: &CheckDefinition) -> Result<Self, String> {
+    fn new(given: &CheckDefinition, form: Form) -> Result<Self, String> {
         let CheckDefinition { http, tcp, ttl, command, method, headers, tls_skip_verify, .. } =
             given;
         if http.is_none() && (method.is_some() || !headers.is_empty() || *tls_skip_verify) {
             return Err("method, headers and tls_skip_verify are only for http; remove them".into());
         }
-        let ttl = span("ttl", ttl.as_deref())?;
+        let ttl = span("ttl", ttl.as_deref(), form)?;
         match (http, tcp.as_deref().map(str::trim), ttl, command) {
             (Some(target), None, None, None) => Ok(Self::Http(Http::new(target, given)?.into())),
             (None, Some(""), None, None) => Ok(Self::Tcp(None)),
@@ -133,11 +145,18 @@ impl Http {
     }
 }
 
-fn span(name: &str, text: Option<&str>) -> Result<Option<Duration>, String> {
+/// The shortest time of a check.
+pub(super) const SHORTEST: Duration = Duration::from_millis(100);
+
+fn span(name: &str, text: Option<&str>, form: Form) -> Result<Option<Duration>, String> {
     let Some(text) = text else { return Ok(None) };
     let span = time(text.trim()).map_err(|error| format!("{name} {text:?}: {error}"))?;
-    if !(Duration::from_millis(100)..=Duration::from_secs(86_400)).contains(&span) {
-        return Err(format!("{name} {text:?} is out of range; use 100ms to 1day"));
+    let (longest, in_words) = match form {
+        Form::Native => (Duration::from_secs(86_400), "1day"),
+        Form::Consul => (Duration::from_nanos(i64::MAX.unsigned_abs()), "292years"),
+    };
+    if !(SHORTEST..=longest).contains(&span) {
+        return Err(format!("{name} {text:?} is out of range; use 100ms to {in_words}"));
     }
     Ok(Some(span))
 }

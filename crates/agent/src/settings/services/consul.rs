@@ -4,15 +4,18 @@ use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::io::{self, Read as _};
 use std::path::Path;
+use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
+use super::check::SHORTEST;
 use super::{Definition, shorthand};
-use crate::api::services::{CheckDefinition, ServiceDefinition};
+use crate::api::services::{CheckDefinition, Form, ServiceDefinition};
 use crate::exit::Failure;
 use crate::output;
 use crate::settings::files;
+use crate::settings::timing::time;
 
 /// The most bytes to read from a file, far above what the services of an agent can take.
 const MAX_FILE: u64 = 16 << 20;
@@ -56,23 +59,34 @@ fn services_in(text: &str) -> Result<Vec<Definition>, String> {
 pub(crate) fn service(value: Value) -> Result<ServiceDefinition, String> {
     let mut fields = Fields::of(value)?;
     let mut weights = Fields::of(fields.take("weights")?.unwrap_or_default())?;
-    let checks = fields.one_or_many("check", "checks")?.into_iter().map(Fields::of);
-    let checks = checks.map(|fields| check(fields?)).collect::<Result<_, _>>()?;
     let name: String = fields.take("name")?.ok_or("the service has no name; give it one")?;
+    // Clients use the id as they have spelled it.
+    let id: String = fields.take("id")?.unwrap_or_else(|| name.clone());
+    let mut checks = Vec::new();
+    for one in fields.one_or_many("check", "checks")? {
+        let mut one = Fields::of(one)?;
+        one.0.retain(|key, service| key != "serviceid" || *service != id);
+        checks.extend((!one.0.is_empty()).then(|| check(one)).transpose()?);
+    }
+    let mut tags: Vec<String> = fields.take("tags")?.unwrap_or_default();
+    // They come from splitting an empty text, and no client can select them.
+    tags.retain(|tag| !tag.is_empty());
     let service = ServiceDefinition {
         port: fields.take("port")?.unwrap_or(0),
-        // Clients use the id as they have spelled it.
-        id: fields.take("id")?.or_else(|| Some(name.clone())),
+        id: Some(id),
         name,
         address: fields.take::<String>("address")?.as_deref().map(shorthand::ip).transpose()?,
-        tags: fields.take("tags")?.unwrap_or_default(),
+        tags,
         meta: fields.take("meta")?.unwrap_or_default(),
         weight: weights.take("passing")?,
         checks: Some(checks),
+        form: Form::Consul,
     };
     // It only says how Consul's agent registers the service at the servers.
     fields.take::<String>("token")?;
-    weights.0.retain(|key, weight| key != "warning" || *weight != 1);
+    weights.0.retain(|key, weight| {
+        key != "warning" || *weight != 1 && *weight != service.weight.unwrap_or(1)
+    });
     weights.finish("the weights").and(fields.finish("a service")).map(|()| service)
 }
 
@@ -86,28 +100,38 @@ pub(crate) fn check_of_service(value: Value) -> Result<(String, CheckDefinition)
     Ok((service, CheckDefinition { id: check.id.clone().or(id), ..check }))
 }
 
+/// Converts a check, with Consul's defaults and its lower limits.
 fn check(mut fields: Fields) -> Result<CheckDefinition, String> {
+    if !fields.0.contains_key("http") {
+        fields.0.retain(|key, _| !["header", "method", "tlsskipverify"].contains(&key.as_str()));
+    }
     let quoted = |word: &String| format!("'{}'", word.replace('\'', r"'\''"));
     let words: Option<Vec<String>> = fields.take("args")?.or(fields.take("scriptargs")?);
     let headers: BTreeMap<String, Vec<String>> = fields.take("header")?.unwrap_or_default();
+    let timeout = if words.is_some() { "30s" } else { "10s" };
     let check = CheckDefinition {
         id: fields.take("checkid")?.or(fields.take("id")?),
         http: fields.take("http")?,
         tcp: fields.take("tcp")?,
-        ttl: fields.take("ttl")?,
+        ttl: fields.take_time("ttl", SHORTEST)?,
         command: words.map(|words| Vec::from_iter(words.iter().map(quoted)).join(" ")),
-        interval: fields.take("interval")?,
-        timeout: fields.take("timeout")?.or_else(|| Some("10s".to_owned())),
-        successes: fields.take("successbeforepassing")?,
-        failures: fields.take("failuresbeforecritical")?,
+        interval: fields.take_time("interval", Duration::from_secs(1))?,
+        timeout: fields.take_time("timeout", SHORTEST)?.or_else(|| Some(timeout.to_owned())),
+        successes: fields.take("successbeforepassing")?.or(Some(1)),
+        failures: fields.take("failuresbeforecritical")?.or(Some(1)),
         status: fields.take("status")?,
-        remove_after: fields.take("deregistercriticalserviceafter")?,
+        remove_after: fields
+            .take_time("deregistercriticalserviceafter", Duration::from_secs(60))?,
         method: fields.take("method")?,
         headers: headers.into_iter().map(|(name, values)| (name, values.join(", "))).collect(),
         tls_skip_verify: fields.take("tlsskipverify")?.unwrap_or(false),
     };
     // The first two are only for people, and mingle follows no redirects anyway.
     fields.0.retain(|key, _| !["name", "notes", "disableredirects"].contains(&key.as_str()));
+    fields.take::<String>("token")?;
+    fields.0.retain(|key, count| {
+        key != "failuresbeforewarning" || count.as_u64() != check.failures.map(u64::from)
+    });
     fields.finish("a check").map(|()| check)
 }
 
@@ -123,12 +147,31 @@ impl Fields {
             _ => return Err("expected an object in braces".to_owned()),
         };
         let used = fields.into_iter().filter(|(_, value)| !is_zero(value));
-        Ok(Self(used.map(|(key, it)| (key.to_ascii_lowercase().replace('_', ""), it)).collect()))
+        Ok(Self(used.map(|(key, it)| (folded(&key), it)).collect()))
     }
 
     pub(crate) fn take<T: DeserializeOwned>(&mut self, key: &str) -> Result<Option<T>, String> {
         let value = self.0.remove(key).map(serde_json::from_value).transpose();
         value.map_err(|error| format!("the field {key:?} is invalid: {error}"))
+    }
+
+    /// Takes a duration of Go, as text or in nanoseconds, and raises it to `least`. One of zero or less is not set.
+    fn take_time(&mut self, key: &str, least: Duration) -> Result<Option<String>, String> {
+        let invalid = |why| format!("the field {key:?} is invalid: {why}");
+        let given = match self.take(key)? {
+            None => Duration::ZERO,
+            Some(Value::String(text)) => {
+                let length = time(text.trim().trim_start_matches(['+', '-'])).map_err(invalid)?;
+                if text.trim().starts_with('-') { Duration::ZERO } else { length }
+            }
+            Some(other) => {
+                let length = other
+                    .as_f64()
+                    .and_then(|nanos| Duration::try_from_secs_f64(nanos.max(0.0) / 1e9).ok());
+                length.ok_or_else(|| invalid("write it as \"10s\"".to_owned()))?
+            }
+        };
+        Ok((!given.is_zero()).then(|| humantime::format_duration(given.max(least)).to_string()))
     }
 
     fn one_or_many(&mut self, one: &str, many: &str) -> Result<Vec<Value>, String> {
@@ -144,6 +187,10 @@ impl Fields {
     }
 }
 
+fn folded(key: &str) -> String {
+    key.to_ascii_lowercase().replace('_', "")
+}
+
 fn is_zero(value: &Value) -> bool {
     match value {
         Value::Null | Value::Bool(false) => true,
@@ -151,8 +198,10 @@ fn is_zero(value: &Value) -> bool {
         Value::Number(number) => number.as_u64() == Some(0),
         Value::String(text) => text.is_empty(),
         Value::Array(items) => items.is_empty(),
-        // Metadata with an empty value is data.
-        Value::Object(fields) => fields.values().all(|it| !it.is_string() && is_zero(it)),
+        // Metadata with an empty value is data, and an empty object asks for a sidecar.
+        Value::Object(fields) => fields.iter().all(|(key, it)| {
+            !(it.is_string() || it.is_object() && folded(key) == "sidecarservice") && is_zero(it)
+        }),
     }
 }
 
@@ -177,6 +226,27 @@ mod tests {
     }
 
     #[test]
+    fn checks_have_the_defaults_and_the_times_of_consul() {
+        for (fields, expected) in [
+            (r#""args": ["x"], "interval": "1m0.5s", "timeout": "0s""#, [60, 30, 0]),
+            (r#""tcp": "a:1", "interval": 5e9, "ttl": "0s", "tls_skip_verify": true"#, [5, 10, 0]),
+            (
+                r#""tcp": "a:1", "interval": "10ms", "timeout": "-1s", "service_id": "a""#,
+                [1, 10, 0],
+            ),
+            (r#""ttl": "48h", "DeregisterCriticalServiceAfter": "5s""#, [2, 10, 60]),
+            (r#""ttl": "1s", "DeregisterCriticalServiceAfter": "168h""#, [2, 10, 604_800]),
+        ] {
+            let file =
+                format!(r#"{{"service": {{"name": "a", "tags": [""], "check": {{{fields}}}}}}}"#);
+            let check = &services_in(&file).unwrap()[0].checks[0];
+            let times = [check.interval, check.timeout, check.remove_after.unwrap_or_default()];
+            assert_eq!(times.map(|time| time.as_secs()), expected, "{fields}");
+            assert_eq!((check.successes, check.failures), (1, 1));
+        }
+    }
+
+    #[test]
     fn nothing_that_would_change_the_traffic_is_ignored() {
         for (file, expected) in [
             (r#"{"service": {"name": "a", "kind": "connect-proxy"}}"#, r#"field "kind""#),
@@ -185,6 +255,7 @@ mod tests {
             (r#"{"service": {"name": "a", "address": "db.example.org"}}"#, "no IP address"),
             (r#"{"service": {"name": "a", "port": "80"}}"#, r#""port" is invalid"#),
             (r#"{"check": {"ttl": "1s"}}"#, "its checks inside it"),
+            (r#"{"service": {"name": "a", "connect": {"sidecar_service": {}}}}"#, r#""connect""#),
             (r#"{"name": "a"}"#, r#"under "service""#),
             ("[]", "an object"),
         ] {

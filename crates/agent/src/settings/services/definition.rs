@@ -10,7 +10,7 @@ use super::shorthand;
 use crate::api::services::{CheckDefinition, ServiceDefinition};
 use crate::secrets;
 
-/// The most checks of a service. Each that hangs takes a thread.
+/// The most checks of a service.
 const MAX_CHECKS: usize = 4;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,7 +38,7 @@ impl Definition {
         let check = |(number, check)| {
             // Consul's clients report to checks under these names.
             let number = if all.len() == 1 { String::new() } else { format!(":{number}") };
-            Check::new(check, &format!("service:{}{number}", service.id), service.port)
+            Check::new(check, &format!("service:{}{number}", service.id), service.port, given.form)
         };
         let checks = (1..).zip(all).map(check).collect::<Result<_, _>>().map_err(invalid)?;
         Ok(Self { service, checks, given })
@@ -55,6 +55,15 @@ impl Definition {
             Some(Check { id, .. }) => Err(format!("two checks have the id {id:?}; rename one")),
             None => Ok(()),
         }
+    }
+
+    /// Returns the given checks with their ids, which would otherwise change with their number.
+    pub(crate) fn named_checks(&self) -> Vec<CheckDefinition> {
+        let all = self.given.checks.clone().unwrap_or_else(|| vec![CheckDefinition::connect()]);
+        all.into_iter()
+            .zip(&self.checks)
+            .map(|(given, check)| CheckDefinition { id: Some(check.id.clone()), ..given })
+            .collect()
     }
 
     /// Returns the text of a setting, or only the service's name and port if its checks may have secrets.

@@ -1,11 +1,11 @@
 //! Checks against servers that work, fail, hang, redirect and never stop talking.
 
-use std::io::{BufRead as _, BufReader, Write as _};
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::thread;
 
 use super::{json, refused, statuses, until};
-use crate::process::{Agent, free, wait};
+use crate::process::{Agent, DEADLINE, Running, cluster, free, mingle, wait};
 
 /// Starts a server whose paths say how it answers, and returns its port.
 fn server() -> u16 {
@@ -29,6 +29,9 @@ fn answer(mut stream: TcpStream) -> std::io::Result<()> {
             }
         }
         "/secret" if head.starts_with("POST") && head.contains("x-key: 7") => {
+            write!(stream, "HTTP/1.1 204 OK\r\n\r\n")?;
+        }
+        "/login" if head.contains("content-length: 0") && head.contains("Basic dTpwQHNz") => {
             write!(stream, "HTTP/1.1 204 OK\r\n\r\n")?;
         }
         code => {
@@ -103,4 +106,68 @@ fn a_service_keeps_its_status_until_a_new_check_has_a_result() {
     until(&agent, "web", "a/web=passing");
     assert_eq!(add(format!("web:{port},http=/hang,timeout=1m")), "passing");
     assert_eq!(add(format!("web:1,http=http://127.0.0.1:{port}/hang,timeout=1m")), "critical");
+}
+
+#[test]
+fn a_request_has_a_length_and_a_decoded_password() {
+    let url = format!("http://u:p%40ss@localhost:{}/login", server());
+    let service = format!(
+        r#"{{"name": "web", "port": 1, "checks": [{{"http": "{url}", "method": "post"}}]}}"#
+    );
+    until(&Agent::start("a", &["--service", &service]), "web", "a/web=passing");
+}
+
+#[test]
+fn a_new_service_is_checked_again_soon_and_its_check_ends_with_it() {
+    let (agent, [address, _]) = (Agent::start("a", &[]), free());
+    let service = format!("web:1,http=http://{address}/,interval=1h,timeout=1h");
+    agent.ask(&["services", "add", &service]);
+    agent.wait_for_log("a check has failed");
+    let (listener, mut accepted) = (TcpListener::bind(address).unwrap(), None);
+    listener.set_nonblocking(true).unwrap();
+    wait("the next check", || listener.accept().map(|(it, _)| accepted = Some(it)).is_ok());
+    agent.ask(&["services", "remove", "web"]);
+    let mut hanging = accepted.unwrap();
+    hanging.set_read_timeout(Some(DEADLINE)).unwrap();
+    hanging.read_to_end(&mut Vec::new()).unwrap();
+}
+
+#[test]
+fn a_service_is_removed_once_it_has_failed_for_its_time() {
+    let agent = Agent::start("a", &[]);
+    for check in [r#""ttl": "1h""#, r#""tcp": """#] {
+        let service = format!(
+            r#"{{"name": "web", "port": 1, "checks": [{{{check}, "remove_after": "1s"}}]}}"#
+        );
+        agent.ask(&["services", "add", &service]);
+        until(&agent, "web", "");
+    }
+}
+
+#[test]
+fn other_members_see_no_change_of_a_service_while_its_agent_restarts() {
+    let (state, bind) = (tempfile::tempdir().unwrap(), free()[0].to_string());
+    let patient = ["--probe-interval=1m"];
+    let slow = "--service=web:1,timeout=1m,command=sleep 1";
+    let own = [
+        patient[0],
+        slow,
+        "--bind",
+        &bind,
+        "--leave-on-terminate=false",
+        "--state",
+        state.path().to_str().unwrap(),
+    ];
+    let [a, mut b] = cluster([&patient, &own]);
+    until(&a, "web", "b/web=passing");
+    let watch =
+        Running::start(&mut mingle(&["services", "web", "--watch", "--json", "--http", &a.http]));
+    watch.line();
+    b.signal("-TERM");
+    b.exit_code();
+    let b = Agent::start("b", &[&own[..], &["--join", &a.gossip()]].concat());
+    b.wait_for_log("a check passes");
+    b.ask(&["services", "drain", "web"]);
+    let next = watch.line();
+    assert!(next.contains("draining"), "{next}");
 }

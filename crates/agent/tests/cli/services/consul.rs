@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use serde_json::Value;
 
 use super::until;
-use crate::process::{Agent, DEADLINE, free, run_refused, write_secret};
+use crate::process::{Agent, DEADLINE, cluster, free, run_refused, write_secret};
 
 struct Answer {
     status: u16,
@@ -59,11 +59,9 @@ fn a_blocking_query_ends_only_with_a_change_of_its_own_answer() {
     assert_eq!(call(&agent, "PUT /v1/agent/check/pass/service:web", "").status, 200);
     assert!(receive(web).index > before[0] && receive(any).index > before[1]);
 
-    let register =
-        r#"{"name": "new", "check": {"ttl": "1h", "DeregisterCriticalServiceAfter": "2s"}}"#;
+    let register = r#"{"name": "new", "check": {"ttl": "1h"}}"#;
     assert_eq!(call(&agent, "PUT /v1/agent/service/register", register).status, 200);
     assert!(receive(names).body.contains("new") && receive(new).body.contains("service:new"));
-    until(&agent, "new", "");
     // An index of another agent may be higher.
     assert_eq!(
         call(&agent, &format!("GET /v1/health/service/db?index={}", 1_u64 << 60), "").index,
@@ -130,5 +128,37 @@ fn tokens_have_the_same_scopes_as_on_the_other_port() {
         ("PUT /v1/agent/service/deregister/a\nX-Consul-Token: w123456789abcdef", 200),
     ] {
         assert_eq!(call(&agent, request, "").status, status, "{request}");
+    }
+}
+
+#[test]
+fn a_second_registration_keeps_the_checks_and_all_agents_keep_the_capitals() {
+    let [a, b] = cluster([&["--consul-api", "0"]; 2]);
+    let put =
+        |path: &str, body| assert_eq!(call(&a, &format!("PUT /v1/agent/{path}"), body).status, 200);
+    let service = r#"{"Name": "Shop", "Port": 1}"#;
+    put("service/register", service);
+    put("check/register", r#"{"Name": "beat", "ServiceID": "Shop", "TTL": "1h"}"#);
+    put("service/register", service);
+    until(&a, "shop", "a/Shop=critical");
+    put("service/register?replace-existing-checks", service);
+    until(&b, "shop", "a/Shop=passing");
+    assert_eq!(call(&b, "GET /v1/catalog/services", "").body, "{\"Shop\":[]}\n");
+    assert!(call(&b, "GET /v1/health/service/SHOP", "").body.contains(r#""Service":"Shop""#));
+}
+
+#[test]
+fn a_report_outlasts_a_restart() {
+    let state = tempfile::tempdir().unwrap();
+    let flags = ["--consul-api", "0", "--state", state.path().to_str().unwrap()];
+    let mut agent = Agent::start("a", &flags);
+    call(&agent, "PUT /v1/agent/service/register", r#"{"Name": "job", "Check": {"TTL": "48h"}}"#);
+    for (verb, status) in [("pass", "passing"), ("warn", "warning"), ("fail", "critical")] {
+        call(&agent, &format!("PUT /v1/agent/check/{verb}/service:job"), "");
+        let saved = || std::fs::read_to_string(state.path().join("a.checks")).unwrap_or_default();
+        crate::process::wait("it is saved", || saved().contains(status));
+        agent.kill();
+        agent = Agent::start("a", &flags);
+        until(&agent, "job", &format!("a/job={status}"));
     }
 }

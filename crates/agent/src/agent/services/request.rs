@@ -1,0 +1,249 @@
+//! The connections and requests of checks. They end with their future, and take no thread that the disk needs.
+
+use std::io;
+use std::net::{SocketAddr, ToSocketAddrs as _};
+use std::pin::Pin;
+use std::sync::{Arc, LazyLock};
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use axum::body::Body;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use futures_util::StreamExt as _;
+use futures_util::future::select_ok;
+use hyper::body::Incoming;
+use hyper::{Method, Request, Response, Uri, header};
+use hyper_util::rt::TokioIo;
+use mingle::transport::unstable::provider;
+use percent_encoding::percent_decode_str;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::TcpStream;
+use tokio::sync::{Semaphore, oneshot};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout_at};
+use tokio_rustls::TlsConnector;
+use tokio_rustls::rustls::client::Resumption;
+use tokio_rustls::rustls::client::danger::{
+    HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier,
+};
+use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use tokio_rustls::rustls::{
+    ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
+};
+
+use crate::settings::services::check::Http;
+
+/// Connects to `HOST:PORT`, at the first of its addresses that accepts.
+pub(super) async fn connect(to: &str) -> io::Result<TcpStream> {
+    /// The lead of each address before the next one (RFC 8305).
+    const LEAD: Duration = Duration::from_millis(50);
+    if let Ok(address) = to.parse::<SocketAddr>() {
+        return TcpStream::connect(address).await;
+    }
+    let attempt = |(address, place): (SocketAddr, u32)| {
+        Box::pin(async move {
+            sleep(LEAD * place).await;
+            TcpStream::connect(address).await
+        })
+    };
+    match look_up(to.to_owned()).await? {
+        none if none.is_empty() => Err(io::Error::other("the name has no address")),
+        addresses => Ok(select_ok(addresses.into_iter().zip(0..).map(attempt)).await?.0),
+    }
+}
+
+/// Asks the system's resolver on a thread of its own, because that cannot be interrupted.
+async fn look_up(name: String) -> io::Result<Vec<SocketAddr>> {
+    static THREADS: Semaphore = Semaphore::const_new(256);
+    let permit = THREADS.acquire().await.expect("the semaphore is never closed");
+    let (reply, found) = oneshot::channel();
+    std::thread::Builder::new().name("mingle lookup".to_owned()).spawn(move || {
+        let _permit = permit;
+        let _ = reply.send(name.to_socket_addrs().map(Iterator::collect));
+    })?;
+    found.await.map_err(io::Error::other)?
+}
+
+/// A response whose body has not been read.
+pub(super) struct Answer {
+    response: Response<Incoming>,
+    _connection: JoinSet<hyper::Result<()>>,
+}
+
+impl Answer {
+    /// Reads the start of the body. The status decides, even if that breaks off or never ends.
+    pub(super) async fn read(self, most: usize, end: Instant) -> Response<String> {
+        let (head, body) = self.response.into_parts();
+        let (mut pieces, mut start) = (Body::new(body).into_data_stream(), Vec::new());
+        while start.len() < most
+            && let Ok(Some(Ok(piece))) = timeout_at(end, pieces.next()).await
+        {
+            start.extend(piece.iter().take(most - start.len()));
+        }
+        Response::from_parts(head, String::from_utf8_lossy(&start).into_owned())
+    }
+}
+
+/// Sends a request on a connection of its own, as a new client would.
+pub(super) async fn send(check: &Http, url: &str) -> io::Result<Answer> {
+    let url: Uri = url.parse().map_err(io::Error::other)?;
+    let request = request(check, &url).map_err(io::Error::other)?;
+    let (host, is_secure) = (url.host().unwrap_or_default(), url.scheme_str() == Some("https"));
+    let port = url.port_u16().unwrap_or(if is_secure { 443 } else { 80 });
+    let stream = connect(&format!("{host}:{port}")).await?;
+    stream.set_nodelay(true)?;
+    if !is_secure {
+        return exchange(Box::new(stream), request).await;
+    }
+    let name =
+        ServerName::try_from(host.trim_matches(['[', ']']).to_owned()).map_err(io::Error::other)?;
+    exchange(Box::new(connector(check).connect(name, stream).await?), request).await
+}
+
+fn request(check: &Http, url: &Uri) -> hyper::http::Result<Request<String>> {
+    let authority = url.authority().map_or("", |authority| authority.as_str());
+    let (login, host) = authority.rsplit_once('@').unwrap_or(("", authority));
+    let target = url
+        .query()
+        .map_or_else(|| url.path().to_owned(), |query| format!("{}?{query}", url.path()));
+    let mut request = Request::builder()
+        .method(&check.method)
+        .uri(target)
+        .header(header::HOST, host)
+        .header(header::USER_AGENT, "mingle health check")
+        .header(header::ACCEPT, "*/*")
+        .header(header::CONNECTION, "close");
+    if ![Method::GET, Method::HEAD].contains(&check.method) {
+        request = request.header(header::CONTENT_LENGTH, 0);
+    }
+    if !login.is_empty() {
+        let colon = (!login.contains(':')).then_some(b':');
+        let decoded: Vec<u8> = percent_decode_str(login).chain(colon).collect();
+        request =
+            request.header(header::AUTHORIZATION, format!("Basic {}", STANDARD.encode(decoded)));
+    }
+    let mut request = request.body(String::new())?;
+    request.headers_mut().extend(check.headers.clone());
+    Ok(request)
+}
+
+trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
+
+async fn exchange(stream: Box<dyn Stream>, request: Request<String>) -> io::Result<Answer> {
+    let with_cause = |error: hyper::Error| match std::error::Error::source(&error) {
+        Some(cause) => io::Error::other(format!("{error}: {cause}")),
+        None => io::Error::other(error),
+    };
+    let stream = TokioIo::new(WriteFirst { stream, has_written: false });
+    let (mut sender, connection) =
+        hyper::client::conn::http1::handshake(stream).await.map_err(with_cause)?;
+    let (response, _connection) = (sender.send_request(request), JoinSet::from_iter([connection]));
+    Ok(Answer { response: response.await.map_err(with_cause)?, _connection })
+}
+
+/// A stream that reads nothing before the first write. A script behind xinetd may answer at once, which hyper
+/// would refuse.
+struct WriteFirst {
+    stream: Box<dyn Stream>,
+    has_written: bool,
+}
+
+impl AsyncRead for WriteFirst {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        if self.has_written {
+            Pin::new(&mut self.stream).poll_read(context, buffer)
+        } else {
+            Poll::Pending
+        }
+    }
+}
+
+impl AsyncWrite for WriteFirst {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        if !std::mem::replace(&mut self.has_written, true) {
+            // The same task reads.
+            context.waker().wake_by_ref();
+        }
+        Pin::new(&mut self.stream).poll_write(context, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(context)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(context)
+    }
+}
+
+fn connector(check: &Http) -> TlsConnector {
+    /// The authorities that the system trusts.
+    static ROOTS: LazyLock<Arc<RootCertStore>> = LazyLock::new(|| {
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+        roots.into()
+    });
+    let builder = ClientConfig::builder_with_provider(provider().into())
+        .with_safe_default_protocol_versions();
+    let builder = builder.expect("the provider has the default versions");
+    let builder = if check.skips_verification {
+        builder.dangerous().with_custom_certificate_verifier(Arc::new(AnyServer))
+    } else {
+        builder.with_root_certificates(Arc::clone(&ROOTS))
+    };
+    let mut config = builder.with_no_client_auth();
+    config.resumption = Resumption::disabled();
+    Arc::new(config).into()
+}
+
+/// The verifier of `tls_skip_verify`.
+#[derive(Debug)]
+struct AnyServer;
+
+impl ServerCertVerifier for AnyServer {
+    fn verify_server_cert(
+        &self,
+        _: &CertificateDer<'_>,
+        _: &[CertificateDer<'_>],
+        _: &ServerName<'_>,
+        _: &[u8],
+        _: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        _: &[u8],
+        _: &CertificateDer<'_>,
+        _: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        Ok(HandshakeSignatureValid::assertion())
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        _: &[u8],
+        _: &CertificateDer<'_>,
+        _: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        Ok(HandshakeSignatureValid::assertion())
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        let mut schemes = provider().signature_verification_algorithms.supported_schemes();
+        schemes.extend([SignatureScheme::ECDSA_NISTP521_SHA512, SignatureScheme::ED448]);
+        schemes
+    }
+}
