@@ -59,6 +59,10 @@ for (const width of [1280, 390]) {
     await page.getByRole('link', { name: 'web/size' }).click();
     await expect(page.locator('#value pre')).toHaveText('large');
     await expectAccessible(page, 'a value');
+    await cluster.runJob('sweep', '1s', 'true');
+    await tab(page, 'locks').click();
+    await expect(page.locator('#jobs')).toContainText('overdue');
+    await expectAccessible(page, 'an overdue job');
   });
 }
 

@@ -85,6 +85,11 @@ export class Cluster {
     return succeed(url, { method: 'POST', headers: { 'content-type': 'application/json' } });
   }
 
+  /** Runs a program as a job at the voter. Rejects if the program fails. */
+  async runJob(job, period, program) {
+    await promisify(execFile)(BINARY, ['lock', job, '--once-per', period, '--http', this.agents.get('voter').http, '--', program]);
+  }
+
   /** Kills an agent without warning, like a power failure. */
   async kill(name) {
     const { child, ended } = this.agents.get(name);

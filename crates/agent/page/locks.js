@@ -1,8 +1,8 @@
 // @ts-check
-// The view of the council: its voters, and the holders and waiters of locks and elections.
+// The view of the council: its voters, its jobs, and the holders and waiters of locks and elections.
 
 import { explain, getJson, pause } from './api.js';
-import { byId, element, mark, setText, showChildren } from './dom.js';
+import { byId, dated, element, mark, setText, showChildren } from './dom.js';
 import { Listing, matching, memberLink, showNotice } from './listing.js';
 import { grouped, legible, spell } from './text.js';
 
@@ -10,17 +10,24 @@ import { grouped, legible, spell } from './text.js';
  * @typedef {{member: string, fence: number, value: string}} Holder
  * @typedef {{kind: string, name: string, among: ?string, holder: Holder, waiters: string[]}} Held
  * @typedef {{name: string, problem: ?string}} Voter
- * @typedef {{voters: Voter[], leader: ?string, held: Held[]}} Council
+ * @typedef {{period_ms: number, unit?: ?string, time_zone?: ?string}} Slot
+ * @typedef {{name: string, member: string, began: string, outcome: string, slot: Slot, last_success: ?string, overdue: boolean}} Run
+ * @typedef {{voters: Voter[], leader: ?string, held: Held[], runs: Run[]}} Council
  */
 
 /** The most waiters of one lock that are named. */
 const MAX_WAITERS = 5;
-/** The pause between two requests. Each lock adds a millisecond, because the leader sends them all. */
+/** The pause between two requests. Each lock or job adds a millisecond, because the leader sends them all. */
 const PAUSE_MS = 1000;
 const TIMEOUT_MS = 30_000;
+/** @type {Record<string, string>} The shape that stands for each outcome of a run. */
+const MARKS = { running: 'left', succeeded: 'alive', failed: 'dead', lost: 'suspect' };
+/** @type {[string, number][]} The units of a period, with their milliseconds. */
+const UNITS = [['d', 86_400_000], ['h', 3_600_000], ['min', 60_000], ['s', 1000]];
 
 export class LocksView {
   #query = '';
+  #jobQuery = '';
   /** @type {?Council} */
   #council = null;
   #failure = '';
@@ -29,6 +36,8 @@ export class LocksView {
   #model;
   /** @type {Listing<Held>} */
   #listing;
+  /** @type {Listing<Run>} */
+  #jobs;
 
   /** @param {import('./views.js').Context} context */
   constructor({ model, onChange }) {
@@ -39,6 +48,16 @@ export class LocksView {
       keyOf: ({ kind, name, among }) => JSON.stringify([kind, name, among]),
       cellsOf: cells,
       onSearch: (query) => onChange({ query }),
+    });
+    this.#jobs = new Listing({
+      view: 'jobs',
+      columns: ['Job', 'Period', 'Last result', 'Member', 'Began', 'Last success'],
+      keyOf: ({ name }) => name,
+      cellsOf: jobCells,
+      onSearch: (query) => {
+        this.#jobQuery = query;
+        this.#renderJobs();
+      },
     });
   }
 
@@ -56,6 +75,7 @@ export class LocksView {
     this.#council = null;
     this.#failure = '';
     this.#listing.show([]);
+    this.#renderJobs();
   }
 
   /** @param {import('./views.js').Changed} changed */
@@ -79,6 +99,7 @@ export class LocksView {
         /** @type {Council} */
         const council = await getJson('/v1/council', { signal: AbortSignal.any([signal, AbortSignal.timeout(TIMEOUT_MS)]) });
         council.held.sort((a, b) => b.waiters.length - a.waiters.length);
+        council.runs.sort((a, b) => trouble(b) - trouble(a));
         [this.#council, this.#failure] = [council, ''];
       } catch (error) {
         if (signal.aborted) return;
@@ -95,10 +116,19 @@ export class LocksView {
     const shown = council?.held.filter(matching(this.#query, texts)) ?? [];
     this.#listing.show(shown);
     showNotice('locks', ...this.#notice(shown));
+    this.#renderJobs();
     byId('council').hidden = council === null;
     if (council === null) return;
     setText(byId('council-state'), council.leader === null ? 'no majority' : `updated every ${Math.round(pauseAfter(council) / 1000)} s`);
     showChildren(byId('voters'), council.voters.map((voter) => voterItem(voter, council.leader)));
+  }
+
+  #renderJobs() {
+    const runs = this.#council?.runs ?? [];
+    const troubled = runs.filter((run) => trouble(run) > 0).length;
+    byId('jobs').hidden = runs.length === 0;
+    setText(byId('jobs-state'), troubled === 0 ? 'no problems' : `${grouped(troubled)} with a problem`);
+    this.#jobs.show(runs.filter(matching(this.#jobQuery, ({ name, member, outcome, overdue }) => [name, member, outcome, overdue ? 'overdue' : ''])));
   }
 
   /**
@@ -122,7 +152,7 @@ export class LocksView {
  * @returns {number} milliseconds
  */
 function pauseAfter(council) {
-  return PAUSE_MS + (council?.held.length ?? 0);
+  return PAUSE_MS + (council === null ? 0 : council.held.length + council.runs.length);
 }
 
 /**
@@ -147,6 +177,40 @@ function cells({ kind, name, among, holder, waiters }) {
     [holder.value === '' ? null : element('bdi', { class: 'content' }, legible(holder.value))],
     [...named, waiters.length > MAX_WAITERS ? ` and ${grouped(waiters.length - MAX_WAITERS)} more` : null],
   ];
+}
+
+/**
+ * @param {Run} run
+ * @returns {number} 2 if the job is overdue, 1 if its last run has failed or is lost, and else 0
+ */
+function trouble({ overdue, outcome }) {
+  return overdue ? 2 : Number(outcome === 'failed' || outcome === 'lost');
+}
+
+/**
+ * @param {Run} run
+ * @returns {import('./listing.js').Content[][]}
+ */
+function jobCells({ name, member, began, outcome, slot, last_success: success, overdue }) {
+  return [
+    [element('bdi', { class: 'subject' }, spell(name)), ...(overdue ? [' ', element('span', { class: 'overdue' }, 'overdue')] : [])],
+    [period(slot)],
+    // A job that has stopped after a success must not look healthy.
+    [mark(overdue && outcome === 'succeeded' ? 'suspect' : MARKS[outcome]), spell(outcome)],
+    [memberLink(member)],
+    [dated(began)],
+    [success ? dated(success) : 'none known'],
+  ];
+}
+
+/**
+ * @param {Slot} slot
+ * @returns {string} the period without rounding: `90 s`, `month in Europe/Berlin`
+ */
+function period({ period_ms: length, unit, time_zone: zone }) {
+  if (unit) return spell(zone ? `${unit} in ${zone}` : unit);
+  const [symbol, size] = UNITS.find(([, size]) => length % size === 0) ?? ['ms', 1];
+  return `${grouped(length / size)} ${symbol}`;
 }
 
 /**
