@@ -21,6 +21,10 @@ def held(agent):
     return json.loads(agent.run("council", "status", "--json"))["held"]
 
 
+def outcomes(agent):
+    return [run["outcome"] for run in json.loads(agent.run("council", "status", "--json"))["runs"]]
+
+
 async def until(condition):
     await asyncio.to_thread(eventually, condition)
 

@@ -3,7 +3,7 @@ import signal
 
 import anyio
 import pytest
-from conftest import eventually, held, until
+from conftest import eventually, held, outcomes, until
 
 from mingle_client import AsyncClient
 from mingle_client._http import Call
@@ -21,7 +21,8 @@ def run(request, mingle_agent):
                 async with AsyncClient() as client:
                     await work(client, scope.cancel if request.param == "anyio" else task.cancel)
                     await asyncio.sleep(60)
-            return scope.cancelled_caught
+                    pytest.fail("the cancellation was swallowed")
+            return scope.cancel_called
 
         await asyncio.wait([task := asyncio.create_task(scoped())])
         assert task.cancelled() or task.result()
@@ -104,3 +105,17 @@ def test_a_frozen_agent_does_not_prevent_a_cancellation(mingle_agent, run, befor
 
     mingle_agent.process.send_signal(signal.SIGSTOP)
     run(work)
+
+
+@pytest.mark.parametrize("outcome", ["failed", "succeeded"])
+def test_a_cancelled_job_records_its_result(mingle_agent, run, outcome):
+    async def work(client, cancel):
+        async def job(lease):
+            cancel()
+            if outcome == "failed":
+                await lease.wait()
+
+        await client.once_per("job", 60, job, ttl=TTL)
+
+    run(work)
+    assert (outcomes(mingle_agent), held(mingle_agent)) == ([outcome], [])

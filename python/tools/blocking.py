@@ -9,13 +9,27 @@ import unasync
 
 PACKAGE = Path(__file__).parents[1] / "src/mingle_client"
 HEAD = "# Generated. Change the file in ../_async, and run tools/blocking.py.\n"
-CLASSES = ["Client", "Connection", "Flag", "Generator", "HTTPTransport", "Lease", "Loan", "Pool", "Services", "Store", "Watch"]
+CLASSES = [
+    "Client",
+    "Connection",
+    "Flag",
+    "Generator",
+    "HTTPTransport",
+    "Job",
+    "Lease",
+    "Loan",
+    "Pool",
+    "Services",
+    "Store",
+    "Watch",
+]
 NAMES = {f"Async{name}": name for name in CLASSES} | {
     "aclose": "close",
     "aclosing": "closing",
     "aiter_raw": "iter_raw",
     "anext": "next",
     "aread": "read",
+    "async_complete": "complete",
     "async_finish": "finish",
     "async_settle": "settle",
     "async_sleep": "sleep",

@@ -36,6 +36,11 @@ class Renewer:
         else:
             threading.Thread(target=self._run, args=[connection, sent], name="mingle lease", daemon=True).start()
 
+    @property
+    def is_own(self) -> bool:
+        """False in a forked child."""
+        return os.getpid() == self._owner
+
     def left(self) -> float:
         """Returns the seconds for which the holder may begin work. Once that is 0, it stays so."""
         left = self._end[0] - now()
@@ -45,7 +50,7 @@ class Renewer:
     def stop(self) -> bool:
         """Ends the lease here. Returns True if the caller must release it."""
         self._is_over = True
-        if os.getpid() != self._owner or self._is_stopped:
+        if not self.is_own or self._is_stopped:
             return False
         self._end[0], self._is_stopped = 0, True
         self._stop.release()

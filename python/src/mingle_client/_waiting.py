@@ -1,6 +1,7 @@
 """The ways of waiting that differ between the two clients, each in both forms."""
 
 import asyncio
+import inspect
 import math
 import threading
 from collections.abc import Awaitable, Callable
@@ -87,3 +88,17 @@ async def async_settle(request: Callable[[], Awaitable[T]]) -> T:
     finally:
         task.cancel()
     return task.result()
+
+
+def complete(result: object) -> None:
+    """Refuses the result of a function whose body has not run, so that it does not count as a success."""
+    if inspect.iscoroutine(result):
+        result.close()
+    if inspect.isawaitable(result):
+        raise TypeError("the job was not awaited; use AsyncClient for an async function, and await each call in it")
+    if inspect.isgenerator(result) or inspect.isasyncgen(result):
+        raise TypeError("the job is a generator, so it has not run; give a function without yield")
+
+
+async def async_complete(result: object) -> None:
+    complete(await result if inspect.isawaitable(result) else result)

@@ -29,6 +29,10 @@ class Undelivered(Error):
         return f"members did not confirm the event: {self.receipt.missing}"
 
 
+class Unrecorded(Error):
+    """A job has succeeded, but the council did not confirm its record. Another caller may repeat the job."""
+
+
 class Refused(Error):
     """The agent has refused a request. It has this class itself if the client does not know the code."""
 
@@ -216,3 +220,15 @@ class StoreFull(Refused):
 
 class VoterOutdated(Refused):
     """A voter runs a version of mingle that does not know this request."""
+
+
+class UnknownJob(Refused):
+    """The council knows no job with this name."""
+
+
+class OtherTimeZone(Refused):
+    """The job has another time zone."""
+
+
+class ClocksDisagree(Unavailable):
+    """The clocks of the voters are too far apart to choose the slot of a job."""

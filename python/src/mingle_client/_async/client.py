@@ -1,20 +1,24 @@
 """The client of one agent."""
 
 import math
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from typing import Literal, get_args
 
 from .. import _items, _values
 from .._endpoint import Endpoint, FilePath
-from .._http import TIMEOUT, Call, duration, segment, words
+from .._http import TIMEOUT, Call, Parameters, duration, segment, words
 from .._line import Lines
 from .._renewer import Renewals
 from .._values import Answer, Data, Event, Holder, Json, Member, MemberChange, Query, Receipt, Snapshot
 from ..errors import Undelivered
 from .connection import AsyncConnection
+from .job import AsyncJob
 from .lease import AsyncLease
 from .services import AsyncServices
 from .store import AsyncStore
 from .watch import AsyncWatch
+
+_Unit = Literal["hour", "day", "week", "month"]
 
 
 class AsyncClient:
@@ -109,8 +113,29 @@ class AsyncClient:
         It raises `LockHeld` up to a second after the `timeout`, or at once if that is 0. If the agent hangs, it raises
         `Unreachable` instead, after the timeout of the client. Others see the `value` with the holder.
         """
-        call = Call("POST", f"/v1/council/locks/{segment(name)}", {"ttl": duration(ttl), "value": value}, {})
-        return AsyncLease(self._connection, self._renewals, self._lines, call, ttl, timeout)
+        return AsyncLease(self._connection, self._renewals, self._lines, _lock(name, ttl, value), ttl, timeout)
+
+    async def once_per(
+        self,
+        name: str,
+        period: float | _Unit,
+        job: Callable[[AsyncLease], object],
+        *,
+        time_zone: str | None = None,
+        ttl: float = 10,
+        timeout: float | None = None,
+        value: str = "",
+    ) -> bool:
+        """Calls `job(lease)` under the lock `name`, unless it has succeeded in the present period. Returns True if it has run.
+
+        An exception of the job records a failure, so the next caller runs it again. A success that cannot be recorded raises
+        `Unrecorded`. The time zone is by default that of the agent's machine. The last three arguments are those of `lock`.
+        """
+        if not callable(job):
+            raise TypeError("the job must be a function that takes the lease; pass it without calling it")
+        inquiry = Call("GET", f"/v1/council/jobs/{segment(name)}", _period(period, time_zone))
+        lock = AsyncJob(self._connection, self._renewals, self._lines, _lock(name, ttl, value), ttl, timeout)
+        return await lock.run(inquiry, job)
 
     def elect(
         self, name: str, *, ttl: float = 10, timeout: float | None = None, value: str = "", among: str | None = None
@@ -127,6 +152,20 @@ class AsyncClient:
         """Yields the leader or None at once, and after each change. It yields a `Gap` as soon as the leader becomes unknown."""
         call = Call("GET", _election(name), {"among": among, "watch": "true"})
         return AsyncWatch(self._connection, call, _items.of_election, early_gap=True)
+
+
+def _lock(name: str, ttl: float, value: str) -> Call:
+    return Call("POST", f"/v1/council/locks/{segment(name)}", {"ttl": duration(ttl), "value": value}, {})
+
+
+def _period(period: float | _Unit, time_zone: str | None) -> Parameters:
+    if period in get_args(_Unit):
+        return {"period": str(period), "time_zone": time_zone}
+    if not isinstance(period, int | float):
+        raise ValueError(f'{period!r} is not a period; give seconds, or "hour", "day", "week" or "month"')
+    if time_zone is not None:
+        raise ValueError('a period in seconds has no time zone; give "hour", "day", "week" or "month"')
+    return {"period": duration(period)}
 
 
 def _election(name: str) -> str:

@@ -79,14 +79,16 @@ class AsyncLease:
         return self
 
     async def __aexit__(self, raised: type[BaseException] | None, *_: object) -> None:
-        left = self._held.left()
         try:
             if raised is None:
                 self.check()
         finally:
-            if self._held.stop():
-                end = now() + min(left, _RELEASE)
-                await async_finish(lambda: self._release(end - now()))
+            await self._end()
+
+    async def _end(self) -> None:
+        end = now() + min(self._held.left(), _RELEASE)
+        if self._held.stop():
+            await async_finish(lambda: self._release(end - now()))
 
     async def _release(self, seconds: float) -> None:
         try:

@@ -80,14 +80,16 @@ class Lease:
         return self
 
     def __exit__(self, raised: type[BaseException] | None, *_: object) -> None:
-        left = self._held.left()
         try:
             if raised is None:
                 self.check()
         finally:
-            if self._held.stop():
-                end = now() + min(left, _RELEASE)
-                finish(lambda: self._release(end - now()))
+            self._end()
+
+    def _end(self) -> None:
+        end = now() + min(self._held.left(), _RELEASE)
+        if self._held.stop():
+            finish(lambda: self._release(end - now()))
 
     def _release(self, seconds: float) -> None:
         try:
