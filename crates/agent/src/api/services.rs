@@ -75,6 +75,9 @@ pub(crate) struct CheckDefinition {
     pub(crate) headers: BTreeMap<String, String>,
     /// `true` to accept any certificate for `http`.
     pub(crate) tls_skip_verify: bool,
+    /// `true` if `http` follows redirects, which only Consul's form does.
+    #[serde(skip)]
+    pub(crate) follows_redirects: bool,
 }
 
 impl CheckDefinition {

@@ -4,6 +4,7 @@ mod attempts;
 mod catalogue;
 mod monitor;
 mod offers;
+mod redirect;
 mod request;
 mod results;
 mod saved;

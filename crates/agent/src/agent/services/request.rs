@@ -32,6 +32,7 @@ use tokio_rustls::rustls::{
     ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
 };
 
+use super::redirect;
 use crate::settings::services::check::Http;
 
 /// Connects to `HOST:PORT`, at the first of its addresses that accepts.
@@ -85,10 +86,25 @@ impl Answer {
     }
 }
 
-/// Sends a request on a connection of its own, as a new client would.
+/// Sends the request of a check, and those to which it is redirected.
 pub(super) async fn send(check: &Http, url: &str) -> io::Result<Answer> {
-    let url: Uri = url.parse().map_err(io::Error::other)?;
-    let request = request(check, &url).map_err(io::Error::other)?;
+    /// The limit of Consul.
+    const MAX_REQUESTS: usize = 10;
+    let mut check = Http { target: url.parse().map_err(io::Error::other)?, ..check.clone() };
+    for _ in 0..MAX_REQUESTS {
+        let answer = send_one(&check).await?;
+        match redirect::next(&check, &answer.response).filter(|_| check.follows_redirects) {
+            Some(next) => check = next,
+            None => return Ok(answer),
+        }
+    }
+    Err(io::Error::other(format!("stopped after {MAX_REQUESTS} redirects; check another URL")))
+}
+
+/// Sends a request on a connection of its own, as a new client would.
+async fn send_one(check: &Http) -> io::Result<Answer> {
+    let url = &check.target;
+    let request = request(check, url).map_err(io::Error::other)?;
     let (host, is_secure) = (url.host().unwrap_or_default(), url.scheme_str() == Some("https"));
     let port = url.port_u16().unwrap_or(if is_secure { 443 } else { 80 });
     let stream = connect(&format!("{host}:{port}")).await?;

@@ -1,6 +1,6 @@
 //! The file with the changes that requests have made to the services of this agent.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::{fs, io};
 
@@ -19,14 +19,21 @@ pub(super) struct Saved {
     pub(super) services: Vec<ServiceDefinition>,
     /// The ids of the services that are drained, also of those from the settings.
     pub(super) drained: BTreeSet<String>,
-    /// The ids of the services in Consul's form. mingle 0.3 ignores this field, but no new one in a service.
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    consul: BTreeSet<String>,
+    /// The ids of the services in Consul's form, and whether each of their checks follows redirects. mingle 0.3
+    /// ignores this field, but no new one in a service.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    consul: BTreeMap<String, Vec<bool>>,
 }
 
 impl Saved {
     pub(super) fn new(services: Vec<ServiceDefinition>, drained: BTreeSet<String>) -> Self {
-        let consul = services.iter().filter(|it| it.form == Form::Consul).map(id_of).collect();
+        let note = |service: &ServiceDefinition| {
+            (
+                id_of(service),
+                service.checks.iter().flatten().map(|check| check.follows_redirects).collect(),
+            )
+        };
+        let consul = services.iter().filter(|it| it.form == Form::Consul).map(note).collect();
         Self { version: VERSION, services, drained, consul }
     }
 
@@ -42,8 +49,12 @@ impl Saved {
         if saved.version != VERSION {
             return Err(refusal(path, "a newer version of mingle has written it"));
         }
-        for service in saved.services.iter_mut().filter(|it| saved.consul.contains(&id_of(it))) {
+        for service in &mut saved.services {
+            let Some(redirects) = saved.consul.get(&id_of(service)) else { continue };
             service.form = Form::Consul;
+            for (check, &follows) in service.checks.iter_mut().flatten().zip(redirects) {
+                check.follows_redirects = follows;
+            }
         }
         Ok(saved)
     }

@@ -40,6 +40,7 @@ pub(crate) struct Http {
     pub(crate) method: Method,
     pub(crate) headers: HeaderMap,
     pub(crate) skips_verification: bool,
+    pub(crate) follows_redirects: bool,
 }
 
 const DEFAULT_TIME: Duration = Duration::from_secs(2);
@@ -141,7 +142,13 @@ impl Http {
             header.ok_or_else(|| format!("the header {name:?} has characters that HTTP forbids"))
         };
         let headers = given.headers.iter().map(header).collect::<Result<_, _>>()?;
-        Ok(Self { target, method, headers, skips_verification: given.tls_skip_verify })
+        Ok(Self {
+            target,
+            method,
+            headers,
+            skips_verification: given.tls_skip_verify,
+            follows_redirects: given.follows_redirects,
+        })
     }
 }
 

@@ -111,6 +111,8 @@ fn check(mut fields: Fields) -> Result<CheckDefinition, String> {
     let timeout = if words.is_some() { "30s" } else { "10s" };
     let check = CheckDefinition {
         id: fields.take("checkid")?.or(fields.take("id")?),
+        follows_redirects: fields.take::<bool>("disableredirects")?.is_none()
+            && fields.0.contains_key("http"),
         http: fields.take("http")?,
         tcp: fields.take("tcp")?,
         ttl: fields.take_time("ttl", SHORTEST)?,
@@ -126,8 +128,8 @@ fn check(mut fields: Fields) -> Result<CheckDefinition, String> {
         headers: headers.into_iter().map(|(name, values)| (name, values.join(", "))).collect(),
         tls_skip_verify: fields.take("tlsskipverify")?.unwrap_or(false),
     };
-    // The first two are only for people, and mingle follows no redirects anyway.
-    fields.0.retain(|key, _| !["name", "notes", "disableredirects"].contains(&key.as_str()));
+    // These are only for people.
+    fields.0.retain(|key, _| !["name", "notes"].contains(&key.as_str()));
     fields.take::<String>("token")?;
     fields.0.retain(|key, count| {
         key != "failuresbeforewarning" || count.as_u64() != check.failures.map(u64::from)

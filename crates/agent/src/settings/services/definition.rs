@@ -123,8 +123,13 @@ mod tests {
         assert_eq!(kinds("web:80,check=none"), [""; 0]);
         let Definition { service, checks, .. } =
             parse(" Web:80 , TAG=a,tag=b, meta.Zone=x,weight=3,id=w1,interval=1m,command=a, b=c");
-        let expected =
-            Service::new("web", 80).id("w1").tag("a").tag("b").meta("Zone", "x").weight(3);
+        let expected = Service::new("web", 80)
+            .spelled("Web")
+            .id("w1")
+            .tag("a")
+            .tag("b")
+            .meta("Zone", "x")
+            .weight(3);
         assert_eq!(service, expected);
         assert_eq!(checks[0].kind, Kind::Command("a, b=c".to_owned()));
         assert_eq!((&*checks[0].id, checks[0].interval), ("service:w1", Duration::from_secs(60)));

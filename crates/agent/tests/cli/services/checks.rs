@@ -8,7 +8,7 @@ use super::{json, refused, statuses, until};
 use crate::process::{Agent, DEADLINE, Running, cluster, free, mingle, wait};
 
 /// Starts a server whose paths say how it answers, and returns its port.
-fn server() -> u16 {
+pub(super) fn server() -> u16 {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
     thread::spawn(move || {

@@ -162,3 +162,20 @@ fn a_report_outlasts_a_restart() {
         until(&agent, "job", &format!("a/job={status}"));
     }
 }
+
+#[test]
+fn a_check_follows_redirects_unless_it_disables_them_also_after_a_restart() {
+    let (state, port) = (tempfile::tempdir().unwrap(), super::checks::server());
+    let flags = ["--consul-api", "0", "--state", state.path().to_str().unwrap()];
+    let mut agent = Agent::start("a", &flags);
+    for disables in [false, true] {
+        let check =
+            format!(r#""HTTP": "http://127.0.0.1:{port}/302", "DisableRedirects": {disables}"#);
+        let service = format!(r#"{{"Name": "web", "ID": "{disables}", "Check": {{{check}}}}}"#);
+        assert_eq!(call(&agent, "PUT /v1/agent/service/register", &service).status, 200);
+    }
+    agent.kill();
+    let agent = Agent::start("a", &flags);
+    agent.wait_for_log("follow no redirects");
+    until(&agent, "web", "a/false=passing a/true=critical");
+}
