@@ -51,3 +51,10 @@ assert isinstance(worker.get(), gevent.GreenletExit)
 def test_a_killed_greenlet_releases_a_lock_that_was_just_granted(mingle_agent):
     subprocess.run([sys.executable, "-c", PATCH + CLIENT + KILLED], check=True, timeout=100)
     assert held(mingle_agent) == []
+
+
+@pytest.mark.parametrize("start", [PATCH, "import mingle_client\n" + PATCH], ids=["patched first", "preloaded"])
+def test_a_trio_that_needs_epoll_does_no_harm(mingle_agent, tmp_path, start):
+    (tmp_path / "trio.py").write_text("import select; select.epoll")
+    path = f"import sys; sys.path.insert(0, {str(tmp_path)!r})\n"
+    subprocess.run([sys.executable, "-c", path + start + CLIENT], check=True, timeout=100)

@@ -8,7 +8,7 @@
 The module `errors` has a class for each error.
 """
 
-from . import errors
+from . import _httpcore, errors  # noqa: F401
 from ._async.client import AsyncClient
 from ._async.lease import AsyncLease
 from ._async.services import AsyncServices
