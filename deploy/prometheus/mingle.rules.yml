@@ -335,7 +335,30 @@ groups:
             The council survives fewer further failures. "mingle council status" shows the reason. Repair or replace the voter.
           runbook_url: https://github.com/mingle-rs/mingle/blob/main/docs/operating/troubleshooting/council.md#a-voter-does-not-vote
 
-      # All members have the same entries, so one alert for each store is enough.
+      # Each voter reports all jobs, and one that is cut off has old results.
+      - alert: MingleJobOverdue
+        expr: min without (instance) (mingle_job_overdue) == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The job {{ $labels.name }} has not succeeded for a whole period."
+          description: >-
+            "mingle council status" shows its last run. Check its crontabs, or remove a retired job with "mingle council forget".
+          runbook_url: https://github.com/mingle-rs/mingle/blob/main/docs/operating/troubleshooting/council.md#a-job-does-not-succeed
+
+      - alert: MingleJobFailing
+        expr: min without (instance) (mingle_job_last_run_failed) == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The last run of the job {{ $labels.name }} has failed."
+          description: >-
+            No other caller has made up for it. "mingle council status" names the member on which it ran.
+          runbook_url: https://github.com/mingle-rs/mingle/blob/main/docs/operating/troubleshooting/council.md#a-job-does-not-succeed
+
+# All members have the same entries, so one alert for each store is enough.
       - alert: MingleStoreNearlyFull
         expr: max without (instance) (mingle_replica_bytes / mingle_replica_limit_bytes) > 0.9
         for: 5m

@@ -26,7 +26,7 @@ pub(super) struct Case {
 /// The cluster without a fault, in which no alert may fire.
 pub(super) const HEALTHY: &str = "healthy";
 
-pub(super) const CASES: [Case; 20] = [
+pub(super) const CASES: [Case; 21] = [
     Case {
         cluster: HEALTHY,
         agents: 3,
@@ -62,6 +62,7 @@ pub(super) const CASES: [Case; 20] = [
         ..one("no_majority", &["MingleCouncilWithoutMajority", "MingleVoterMissing"])
     },
     Case { fault: damaged_voter, ..one("damaged_voter", &["MingleVoterFailing"]) },
+    Case { fault: failed_job, ..one("failed_job", &["MingleJobFailing", "MingleJobOverdue"]) },
     Case {
         flags: &["--store-size", "260"],
         fault: full_store,
@@ -151,7 +152,7 @@ impl Ground {
     fn ask(&self, agent: u8, words: &[&str]) -> Result<()> {
         let http = self.place(agent).http().to_string();
         let mut command = Command::new(&self.program);
-        output(command.args(words).args(["--http", &http])).map(drop)
+        output(command.args(words).env("MINGLE_HTTP", http)).map(drop)
     }
 
     /// Silently drops incoming packets that match a rule, as a network would.
@@ -303,6 +304,14 @@ fn damaged_voter(ground: &mut Ground) -> Result<()> {
     ground.agents.clear();
     fs::write(ground.state(1).join("council.redb"), "damaged")?;
     ground.add(1, &[])
+}
+
+/// Runs a job that fails, and never calls it again.
+fn failed_job(ground: &mut Ground) -> Result<()> {
+    ground.ask(1, &["council", "init", &ground.place(1).name()])?;
+    let run = ground.ask(1, &["lock", "backup", "--once-per", "1s", "--", "false"]);
+    anyhow::ensure!(run.is_err(), "a job that failed exits with 0");
+    Ok(())
 }
 
 /// Writes one entry into a store that has just enough room for it.
