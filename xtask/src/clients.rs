@@ -8,7 +8,8 @@ use anyhow::{Context as _, Result};
 use crate::shell::{root, run as shell, target_folder};
 use crate::{agent, tools};
 
-const DEBIAN: [(&str, &str); 6] = [
+const DEBIAN: [(&str, &str); 7] = [
+    ("dbus-daemon", "dbus-daemon"),
     ("dig", "bind9-dnsutils"),
     ("dnsmasq", "dnsmasq-base"),
     ("haproxy", "haproxy"),
@@ -20,6 +21,12 @@ const DEBIAN: [(&str, &str); 6] = [
 /// Mozilla Public License.
 const CONDA: [&str; 5] = ["consul=1.7.3", "prometheus=2.34", "traefik=3.7", "python=3.12", "pip"];
 const PY_CONSUL: &str = "py-consul==1.8.0";
+/// Unpacks systemd-resolved into the folder `$0`. Installing it would replace `/etc/resolv.conf`.
+const UNPACK_RESOLVED: &str = r#"test -d "$0" && exit
+rm -rf "$0.new"; mkdir "$0.new"; cd "$0.new"
+apt-get -qq update; apt-get -qq download systemd-resolved libsystemd-shared
+for package in *.deb; do dpkg --extract "$package" .; done
+mv "$0.new" "$0""#;
 
 /// Installs the clients, and runs the tests of `interop/clients` in a network without a route.
 ///
@@ -43,6 +50,8 @@ pub(crate) fn run() -> Result<()> {
         "--root-user-action=ignore",
         PY_CONSUL,
     ]))?;
+    let resolved = folder.join("resolved");
+    shell(Command::new("sh").args(["-ec", UNPACK_RESOLVED]).arg(&resolved))?;
     let others = env::var_os("PATH").unwrap_or_default();
     let path = env::join_paths([folder.join("bin")].into_iter().chain(env::split_paths(&others)))?;
     let mut tests = Command::new("unshare");
@@ -50,5 +59,6 @@ pub(crate) fn run() -> Result<()> {
         .args(["--net", "sh", "-c", "ip link set lo up && exec \"$0\" -B -m unittest -v"])
         .arg(python);
     tests.env("PATH", path).env("MINGLE_AGENT", agent::for_tests(&[])?);
+    tests.env("RESOLVED_ROOT", resolved);
     shell(tests.current_dir(root().join("interop/clients")))
 }
