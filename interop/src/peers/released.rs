@@ -19,6 +19,8 @@ pub enum Release {
     V0_1,
     /// 0.2.0, which also has events, stores and locks.
     V0_2,
+    /// 0.3.0, which also has services, jobs and key rotations.
+    V0_3,
 }
 
 impl Release {
@@ -26,6 +28,7 @@ impl Release {
         match self {
             Self::V0_1 => "99f560c0c1adf8509189c4d541d53bc51ea7c668",
             Self::V0_2 => "205985bf78b51cdaba673d1bee380061bfe973ee",
+            Self::V0_3 => "c63f2fa2263697e34aadb40ea0e6487a1ffa5e55",
         }
     }
 }
@@ -38,7 +41,9 @@ impl Release {
 /// Fails if the repository's history does not contain a release, or if it does not compile.
 pub fn install_released(peers: &Peers) -> Result<()> {
     installing(peers, |_| {
-        [Release::V0_1, Release::V0_2].into_iter().try_for_each(|release| compile(peers, release))
+        [Release::V0_1, Release::V0_2, Release::V0_3]
+            .into_iter()
+            .try_for_each(|release| compile(peers, release))
     })
 }
 

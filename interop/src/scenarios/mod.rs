@@ -11,6 +11,7 @@ mod names;
 mod record;
 mod refusals;
 mod released;
+mod rollback;
 mod serf_gossip;
 mod serf_move;
 mod serf_tools;
@@ -260,6 +261,16 @@ pub const RELEASED: &[Scenario] = &[
         name: "released-0.2-sealed",
         shows: "the same with nodes of mingle 0.2",
         run: |context| released::live(context, Setting::ALL_AT_ONCE, Release::V0_2),
+    },
+    Scenario {
+        name: "released-0.3-sealed",
+        shows: "the same with nodes of mingle 0.3",
+        run: |context| released::live(context, Setting::ALL_AT_ONCE, Release::V0_3),
+    },
+    Scenario {
+        name: "released-rollback",
+        shows: "services, jobs and key rotations work during an upgrade from 0.3, and on the way back",
+        run: rollback::live,
     },
     Scenario {
         name: "released-upgrade",

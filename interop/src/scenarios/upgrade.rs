@@ -88,11 +88,7 @@ impl Cluster {
     }
 
     fn upgrade(&mut self, context: &Context, index: usize) -> Result<()> {
-        let process = self.agents[index].process();
-        process.terminate()?;
-        process.wait_for_exit(timeouts::JOIN)?;
-        // The start waits for a line that this log already has.
-        std::fs::rename(process.log_path(), process.log_path().with_extension("released.log"))?;
+        stop(&self.agents[index], "released")?;
         self.options[index].program = None;
         self.options[index].join = vec![self.agents[RELEASED].addr()];
         self.agents[index] = MingleAgent::start(context, &self.options[index])?;
@@ -116,7 +112,7 @@ impl Cluster {
         let folders = (0..=round).flat_map(|round| (0..3).map(move |at| format!("{round}/{at}")));
         let entries = |at| ["kept=1", "new=2", "timed=1"].map(|entry| format!("{at}/{entry}"));
         let expected: Vec<_> = folders.flat_map(entries).collect();
-        self.wait_for_each("the entries", |agent| {
+        wait_for_each(&self.agents, "the entries", |agent| {
             let entries: Vec<Value> = serde_json::from_str(&agent.text("/v1/kv/default")?)?;
             let text =
                 |entry: &Value| format!("{}={}", entry["key"], entry["value"]).replace('"', "");
@@ -142,7 +138,7 @@ impl Cluster {
         for agent in &self.agents {
             agent.call("POST", "/v1/events", &json!({ "name": "note", "payload": note(agent) }))?;
         }
-        self.wait_for_each("the answers", |agent| {
+        wait_for_each(&self.agents, "the answers", |agent| {
             let query = json!({ "name": "notes", "nodes": NAMES });
             let answers = agent.call("POST", "/v1/queries", &query)?;
             let is_in_all = |sender| answers.matches(&note(sender)).count() == NAMES.len();
@@ -154,7 +150,9 @@ impl Cluster {
     /// A lock of each agent must exclude all, and any other agent must be able to release it.
     fn share_locks(&self) -> Result<()> {
         const LOCK: &str = "/v1/council/locks/job?ttl=1m";
-        self.wait_for_each("the council", |agent| agent.text("/v1/council/locks/job").map(drop))?;
+        wait_for_each(&self.agents, "the council", |agent| {
+            agent.text("/v1/council/locks/job").map(drop)
+        })?;
         for (index, agent) in self.agents.iter().enumerate() {
             let lease: Value = serde_json::from_str(&agent.call("POST", LOCK, &json!({}))?)?;
             for other in &self.agents {
@@ -192,20 +190,34 @@ impl Cluster {
             ..self.options[0].clone()
         };
         let _old = MingleAgent::start(context, &options)?;
-        self.wait_for_each("the refusal", |agent| {
+        wait_for_each(&self.agents, "the refusal", |agent| {
             let answer = agent.call("PUT", "/v1/council/voters/old", &Value::Null);
             let refusal = format!("{:#}", answer.err().context("it is a voter")?);
             ensure!(refusal.contains("mingle 0.3"), "it gets {refusal}");
             Ok(())
         })
     }
+}
 
-    fn wait_for_each(&self, what: &str, check: impl Fn(&MingleAgent) -> Result<()>) -> Result<()> {
-        self.agents.iter().try_for_each(|agent| {
-            wait_until(&format!("{what} of {}", agent.name()), timeouts::JOIN, || {
-                Ok(check(agent)
-                    .map_or_else(|why| Attempt::NotYet(format!("{why:#}")), Attempt::Done))
-            })
+/// Stops an agent, and renames its log, because the next start waits for a line that it already has.
+pub(super) fn stop(agent: &MingleAgent, run: &str) -> Result<()> {
+    let process = agent.process();
+    process.terminate()?;
+    process.wait_for_exit(timeouts::JOIN)?;
+    Ok(std::fs::rename(
+        process.log_path(),
+        process.log_path().with_extension(format!("{run}.log")),
+    )?)
+}
+
+pub(super) fn wait_for_each(
+    agents: &[MingleAgent],
+    what: &str,
+    check: impl Fn(&MingleAgent) -> Result<()>,
+) -> Result<()> {
+    agents.iter().try_for_each(|agent| {
+        wait_until(&format!("{what} of {}", agent.name()), timeouts::JOIN, || {
+            Ok(check(agent).map_or_else(|why| Attempt::NotYet(format!("{why:#}")), Attempt::Done))
         })
-    }
+    })
 }

@@ -6,6 +6,7 @@
 mod count;
 mod flapping;
 mod heap;
+mod jobs;
 mod long;
 mod mixed;
 mod operations;

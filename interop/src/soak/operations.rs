@@ -3,14 +3,13 @@
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::ops::Range;
-use std::sync::Mutex;
 use std::thread;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
 
 use super::stage::{PATIENCE, RUNNER, Stage};
-use super::{serf, services};
+use super::{jobs, serf, services};
 use crate::interrupt;
 use crate::peers::{Key, MingleAgent};
 use crate::view::View as _;
@@ -38,7 +37,7 @@ impl Operation {
     }
 }
 
-pub(super) const OPERATIONS: [Operation; 12] = [
+pub(super) const OPERATIONS: [Operation; 13] = [
     Operation::new("read", |_, agent, number| read(agent, number)),
     Operation::new("tag", |_, agent, number| tag(agent, number)),
     Operation::new("join", |stage, agent, _| join(stage, agent)),
@@ -58,6 +57,12 @@ pub(super) const OPERATIONS: [Operation; 12] = [
     Operation {
         beside: Some(lock),
         ..Operation::new("vanish", |_, agent, number| stall(agent, number).map(drop))
+    },
+    // It also remembers 4,096 jobs, whose metrics would slow down the counts of later kinds.
+    Operation {
+        clients: 20,
+        remembered: 8_200,
+        ..Operation::new("job", |_, agent, number| jobs::run(agent, number))
     },
 ];
 
@@ -121,6 +126,7 @@ fn setting(agent: &MingleAgent, number: usize) -> Result<()> {
         0 => agent.call("POST", "/v1/reload", &json!({})),
         1 => agent.call("POST", "/v1/keys", &json!({ "use": key })),
         2 => agent.call("POST", "/v1/keys", &json!({ "install": key })),
+        3 => agent.text("/v1/cluster/keys"),
         _ => agent.text("/v1/keys"),
     }
     .map(drop)
@@ -172,35 +178,11 @@ fn write(agent: &MingleAgent, number: usize) -> Result<()> {
 }
 
 fn lock(_: &Stage, agent: &MingleAgent, number: usize) -> Result<()> {
-    /// Keeps concurrent clients from wanting the same job.
-    static JOB: Mutex<()> = Mutex::new(());
-    if number.is_multiple_of(37)
-        && let Ok(_only) = JOB.try_lock()
-    {
-        return job(agent, number);
-    }
     let kind = if number.is_multiple_of(2) { "locks" } else { "elections" };
     let lease = agent.call("POST", &format!("/v1/council/{kind}/job-{number}"), &json!({}))?;
     let lease: Value = serde_json::from_str(&lease)?;
     let path = format!("/v1/leases/{}", lease["ticket"].as_str().context("there is no ticket")?);
     agent.call("PUT", &path, &Value::Null)?;
-    agent.call("DELETE", &path, &Value::Null).map(drop)
-}
-
-/// Runs a job, and takes its lock away. The council remembers each name, so there are few. The period is
-/// short, so that many runs begin in a later slot than they asked for.
-fn job(agent: &MingleAgent, number: usize) -> Result<()> {
-    let name = format!("report-{}", number % 4);
-    let mut job: Value =
-        serde_json::from_str(&agent.text(&format!("/v1/council/jobs/{name}?period=1s"))?)?;
-    let lock = format!("/v1/council/locks/{name}");
-    let lease: Value = serde_json::from_str(&agent.call("POST", &lock, &json!({}))?)?;
-    let path = format!("/v1/leases/{}", lease["ticket"].as_str().context("there is no ticket")?);
-    for succeeded in [None, Some(false)] {
-        let report = json!({ "slot": job["slot"], "succeeded": succeeded });
-        job = serde_json::from_str(&agent.call("POST", &format!("{path}/run"), &report)?)?;
-    }
-    agent.call("DELETE", &lock, &Value::Null)?;
     agent.call("DELETE", &path, &Value::Null).map(drop)
 }
 

@@ -23,13 +23,22 @@ pub(super) fn consul(http: SocketAddr) -> SocketAddr {
 
 pub(super) fn run(agent: &MingleAgent, number: usize) -> Result<()> {
     // Each name is new, so that nothing may be kept for it.
-    let name = format!("job-{number}");
+    let name = format!("Job-{number}");
     // On WebSocket, an agent has none to give to its services.
     let address = agent.http().ip();
     match number % 16 {
+        // A removal waits for its announcement, so there are few.
+        0 if number.is_multiple_of(64) => {
+            let checks =
+                json!([{ "ttl": "1h" }, { "http": format!("http://{}/healthz", agent.http()) }]);
+            let job = json!({ "name": name, "address": address, "checks": checks });
+            request(agent, "PUT /v1/agent/service/register", &job.to_string())?;
+            request(agent, &format!("PUT /v1/agent/check/pass/service:{name}:1"), "")?;
+            request(agent, &format!("PUT /v1/agent/service/deregister/{name}"), "")
+        }
         0 => {
-            let id = format!("job-{}", number / 16 % 8);
-            let check = json!({ "ttl": "1h", "DeregisterCriticalServiceAfter": "100ms" });
+            let id = format!("reused-{}", number / 16 % 4);
+            let check = json!({ "ttl": "100ms", "DeregisterCriticalServiceAfter": "1m" });
             let job = json!({ "name": name, "id": id, "address": address, "check": check });
             request(agent, "PUT /v1/agent/service/register", &job.to_string())
         }
