@@ -109,7 +109,8 @@ const IN_TURN: [&str; 5] = ["features", "mutate", "soak", "guard", "downstream"]
 const SYSTEM_TESTS: [&str; 3] = ["--test=docs", "--test=namespaces", "--test=proxies"];
 
 /// The programs that those tests use, and the Debian packages that contain them.
-const FOR_SYSTEM_TESTS: [(&str, &str); 8] = [
+const FOR_SYSTEM_TESTS: [(&str, &str); 9] = [
+    ("faketime", "faketime"),
     ("dig", "bind9-dnsutils"),
     ("ip", "iproute2"),
     ("unshare", "util-linux"),

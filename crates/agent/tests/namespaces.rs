@@ -226,3 +226,47 @@ fn dns_on_all_addresses_answers_from_the_one_that_was_asked() {
         assert_eq!(out, "127.0.0.1\n");
     }
 }
+
+#[test]
+fn a_leader_with_a_wrong_clock_neither_repeats_nor_skips_a_job() {
+    for error in ["-800d", "+800d"] {
+        let out = in_own_network(&format!(
+            "{UNTIL}
+            mount -t tmpfs -o mode=700 none /mnt; mount -t tmpfs none /dev/shm; cd /mnt
+            FAKETIME_FORCE_MONOTONIC_FIX=0 faketime -m --exclude-monotonic -f {error} \\
+              mingle agent --name a --state a --http 127.0.0.1:7370 >/dev/null &
+            until_it 'mingle council init a --http 127.0.0.1:7370' leads
+            for n in 4 5; do
+              mingle agent --name $n --state $n --bind 127.0.0.$n --http 127.0.0.1:737$n --join 127.0.0.1 >/dev/null &
+              until_it \"mingle council add $n\" leads
+            done
+            job() {{ mingle lock job --once-per 366d -- echo ran; }}
+            job; mingle leave --http 127.0.0.1:7370 >/dev/null
+            until_it 'mingle council status' '^[45] .*leads'; job"
+        ));
+        assert_eq!(out, "ran\n");
+    }
+}
+
+#[test]
+fn an_agent_whose_interface_is_down_keeps_the_instances_of_others() {
+    let out = in_own_network(&format!(
+        "{UNTIL}
+        mount -t tmpfs none /mnt; cd /mnt
+        unshare --net sleep 600 & other=$!
+        until_it 'readlink /proc/'$other'/ns/net /proc/$$/ns/net | uniq | wc -l' 2
+        {LINK}; ip link set d1 netns $other
+        there() {{ nsenter --target $other --net \"$@\"; }}
+        there ip link set lo up; there ip link set d1 up; there ip addr add 10.77.0.2/24 dev d1
+        mingle agent --name a --bind 10.77.0.1 >/dev/null &
+        for n in 1 2 3 4 5 6; do
+          there mingle agent --name $n --bind 10.77.0.2:800$n --http 127.0.0.1:0 --retry-join 10.77.0.1 \\
+            --service web:80,check=none >/dev/null 2>&1 &
+        done
+        until_it 'mingle services' '^web +6 '
+        mingle services web --watch --json >lists & until_it 'cat lists' passing
+        ip link set d0 down
+        until_it 'mingle info' 'cut off'; cat lists"
+    ));
+    assert!(!out.contains("warning") && !out.contains("critical"), "{out}");
+}

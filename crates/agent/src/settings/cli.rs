@@ -179,10 +179,10 @@ pub(crate) enum Command {
     ///
     /// It is the time that one of them has measured, or else an estimate from their network coordinates.
     Rtt(RttArgs),
-    /// Test whether the agent can reach each live member directly
+    /// Test whether the agent can reach each member directly
     ///
     /// A member counts as alive as long as it answers through others, but queries and locks need a direct
-    /// way. The command names the members without one. The exit code is then 1.
+    /// way. The command names the members without one, and the dead ones. The exit code is then 1.
     Reachability(ReachabilityArgs),
     /// Show or change the encryption keys of the agent, or of all members
     ///

@@ -30,7 +30,9 @@ fn an_export_restores_exact_bytes_and_expiry_on_another_cluster() {
     .unwrap();
     let text = "imported 4 entries: 4 new, 0 replaced, 0 unchanged; 1 more had expired\n";
     assert_eq!(a.ask(&["kv", "import", &file]), text);
-    assert_eq!(a.ask(&["kv", "export", &file]), "exported 4 entries\n");
+    let hint = "to export only some keys, use --prefix";
+    let expected = format!("exported 4 entries, the whole store, to the file {file}; {hint}\n");
+    assert_eq!(a.ask(&["kv", "export", &file]), expected);
     assert!(
         b.ask(&["kv", "import", &file, "--dry-run"]).starts_with("would import 4")
             && exported(&b).is_empty()

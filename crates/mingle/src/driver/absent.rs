@@ -51,7 +51,7 @@ impl<T: Transport> Driver<T> {
         }
     }
 
-    /// Returns `true` if the node has met no member, and one of its seeds is none that it knows of.
+    /// Returns `true` if the node has met no member, and has a seed that is no known member.
     pub(super) fn awaits_seeds(&self) -> bool {
         if self.shared.lifetime.joined.is_set() || self.node.member_count() > 1 {
             return false;

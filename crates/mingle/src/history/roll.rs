@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use mingle_wire::{Incarnation, State};
 use serde::{Deserialize, Serialize};
+use tracing::warn;
 
 use super::member::Member;
 
@@ -62,6 +63,12 @@ impl Roll {
             && let Some(oldest) = order.pop_front()
         {
             self.entries.remove(&oldest);
+            if !entry.has_left {
+                warn!(
+                    member = &*oldest,
+                    "too many members are absent, so this one no longer counts; remove those that are gone with force-leave"
+                );
+            }
         }
         order.push_back(Arc::clone(&name));
         self.entries.insert(name, entry);

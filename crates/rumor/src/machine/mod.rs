@@ -327,7 +327,7 @@ impl Machine {
         };
         for peer in targets.into_iter().flatten() {
             self.send_probe(peer);
-            self.await_answer(peer);
+            self.expect_answer(peer);
         }
         self.probe_interval = (self.probe_interval * 2).min(IDLE);
         self.due.probe = now + self.probe_interval;
@@ -338,7 +338,7 @@ impl Machine {
         }
     }
 
-    fn await_answer(&mut self, peer: SocketAddr) {
+    fn expect_answer(&mut self, peer: SocketAddr) {
         if self.due.retry.is_none() && self.peers.may_retry(peer) {
             self.due.retry = Some((peer, self.now() + RETRY + self.pulls.timeout()));
         }
@@ -352,7 +352,7 @@ impl Machine {
         {
             self.peers.note_retry(peer);
             self.send_probe(peer);
-            self.await_answer(peer);
+            self.expect_answer(peer);
         }
     }
 

@@ -24,6 +24,8 @@ pub(super) struct Agent {
     pub(super) catalogue: Catalogue,
     pub(super) own: Vec<(Service, Status)>,
     pub(super) started: Instant,
+    /// The number of offers that have removed or drained a service.
+    pub(super) withdrawals: u64,
     /// The running requests, each with the time and the content of its answer.
     fetches: Vec<(Instant, Fetch, Vec<Vec<u8>>)>,
 }
@@ -60,13 +62,19 @@ impl Agents {
         let mut catalogue = Catalogue::new(&here.name, here.address.ip(), u64::from(here.life));
         self.world.hosts.iter().for_each(|other| refresh(&mut catalogue, node, &other.name, now));
         let (own, fetches) = Default::default();
-        self.all[host as usize] = Some(Agent { catalogue, own, started: self.world.now, fetches });
+        self.all[host as usize] =
+            Some(Agent { catalogue, own, started: self.world.now, withdrawals: 0, fetches });
     }
 
     pub(super) fn offer(&mut self, host: u32, own: Vec<(Service, Status)>) {
         let now = self.now();
         let Some(agent) = &mut self.all[host as usize] else { return };
         agent.catalogue.offer(now, Offer::new(own.clone()).expect("the services are valid"));
+        let serving = |all: &[(Service, Status)]| {
+            all.iter().filter(|(_, status)| *status != Status::Draining).count()
+        };
+        agent.withdrawals +=
+            u64::from(own.len() < agent.own.len() || serving(&own) < serving(&agent.own));
         agent.own = own;
     }
 

@@ -59,7 +59,7 @@ impl Checks {
             }
             let (changes, time) =
                 (agent.catalogue.counters().announcements, now.since(agent.started));
-            if changes > 3 + time.as_secs() {
+            if changes > 3 + time.as_secs() + agent.withdrawals {
                 return trouble(
                     "pace",
                     format!("n{host} has announced {changes} changes in {time:?}"),

@@ -169,7 +169,7 @@ mod tests {
             ("EVENT", "user"),
             ("SELF_NAME", "it's a"),
             ("SELF_ROLE", "web"),
-            ("USER_EVENT", "ab"),
+            ("USER_EVENT", r"a\0b"),
             ("USER_LTIME", "7"),
             ("FROM", "b"),
             ("TAG_DC_EU_1", "x\ty"),
