@@ -1,5 +1,6 @@
 //! QUIC: one encrypted connection for each pair of members that talk, with datagrams for packets.
 
+mod congestion;
 mod connection;
 mod stream;
 mod upkeep;
@@ -450,6 +451,7 @@ pub(super) fn configs(
     transport
         .max_idle_timeout(Some(IDLE.try_into()?))
         .mtu_discovery_config(None)
+        .congestion_controller_factory(Arc::new(congestion::Factory))
         .max_concurrent_bidi_streams(FEW_STREAMS.into())
         .max_concurrent_uni_streams(FEW_STREAMS.into())
         .datagram_send_buffer_size(SEND_BUFFER);
