@@ -99,7 +99,7 @@ impl Census {
         let asked = able.iter().step_by((able.len() / members.max(1)).max(1)).take(members);
         let to = Target::members(asked.map(|member| member.name()));
         let mut answers =
-            cluster.request_all(to, &RollCall(Self::local(cluster).checksum())).within(WITHIN);
+            cluster.request_all(to, &RollCall(checksum(&entries(cluster)))).within(WITHIN);
         // A node that has stopped takes no commands, and fails whatever the caller does next.
         while let Some(answer) = answers.next().await {
             let mut entries = answer.result.unwrap_or_default();
@@ -116,15 +116,23 @@ impl Census {
     pub fn missing(&self) -> impl Iterator<Item = &str> {
         self.dead.iter().map(|member| member.name()).chain(self.absent.iter().map(|name| &**name))
     }
+}
 
-    fn checksum(&self) -> u32 {
-        let mut hasher = crc32fast::Hasher::new();
-        for name in self.live.iter().map(|member| member.name()).chain(self.missing()) {
-            hasher.update(name.as_bytes());
-            hasher.update(&[0xff]);
-        }
-        hasher.finalize()
-    }
+/// Returns all members that the node knows, including those that have left.
+fn entries(cluster: &Cluster) -> Entries {
+    let (view, roll) = cluster.node.shared.published.timeline.everybody();
+    view.iter().map(|member| (member.name().into(), Entry::of(member))).chain(roll).collect()
+}
+
+/// Those that have left count too. The state file lacks them, so a node must learn them again after a restart.
+fn checksum(entries: &Entries) -> u32 {
+    let sum = |(name, entry): &(Arc<str>, Entry)| {
+        let mut hasher = crc32fast::Hasher::new_with_initial(entry.has_left.into());
+        hasher.update(name.as_bytes());
+        // The sums of similar names would cancel each other out.
+        hasher.finalize().wrapping_mul(0x9e37_79b1).swap_bytes()
+    };
+    entries.iter().map(sum).fold(0, u32::wrapping_add)
 }
 
 /// Returns `false` for an entry that would make the state file invalid.
@@ -136,12 +144,9 @@ fn is_valid(name: &str, entry: &Entry) -> bool {
 /// Answers other members until the node stops.
 pub(crate) async fn answer(cluster: Cluster, mut calls: Requests<RollCall>) {
     while let Some(call) = calls.next().await {
-        let mut entries = Vec::new();
-        if call.0 != Census::local(&cluster).checksum() {
-            let (view, roll) = cluster.node.shared.published.timeline.everybody();
-            entries.extend(
-                view.iter().map(|member| (member.name().into(), Entry::of(member))).chain(roll),
-            );
+        let mut entries = entries(&cluster);
+        if call.0 == checksum(&entries) {
+            entries.clear();
         }
         // This fails if the member has stopped waiting.
         let _ = call.respond(&entries);

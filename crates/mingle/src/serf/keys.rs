@@ -19,7 +19,7 @@ use crate::stats::Tally;
 /// The time for each of the two attempts. All requests can be repeated.
 const ATTEMPT: Duration = Duration::from_secs(5);
 
-const DEAD: &str = "it counts as dead; start it, or mark it as left with force-leave";
+const DEAD: &str = "it counts as dead; start it, or mark it as left with force-leave; if it runs, it may need a copy of this keyring";
 /// The warning of a Serf agent whose list is incomplete.
 pub(super) const TOO_MANY: &str = "it has more keys than it can list; remove unused ones with \"mingle keys remove --everywhere\"";
 

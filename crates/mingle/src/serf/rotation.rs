@@ -2,13 +2,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use mingle_serf::{KeyRequest, Step};
-use mingle_wire::Key;
+use mingle_wire::{Key, State};
+use tokio::time::{sleep, timeout};
 
 use super::keys::TOO_MANY;
 use super::{KeyReport, Serf};
 use crate::cluster::census::{Census, NotJoined};
+
+/// The time in which a member that has left for a restart usually comes back.
+const RESTART: Duration = Duration::from_secs(5);
 
 impl Serf {
     /// Begins to replace the keys of all members with a new one. It installs it, uses it, and removes the others.
@@ -108,6 +113,7 @@ impl Rotation {
     async fn step(&mut self) -> Result<Option<(KeyRequest, usize)>, RotationError> {
         if self.taking_part.is_empty() {
             Census::take(&self.serf.0.core.cluster).await?;
+            self.wait_for_restarts().await;
         }
         let rings = self.send(&KeyRequest::List).await?;
         match self.steps.next(&rings) {
@@ -120,15 +126,33 @@ impl Rotation {
         }
     }
 
+    /// Waits for members that have only just left, because they would come back with the old key.
+    async fn wait_for_restarts(&self) {
+        let may_return = || {
+            let members = self.serf.0.core.cluster.members();
+            members.iter().any(|it| {
+                it.state == State::Left && it.since.elapsed().is_ok_and(|age| age < RESTART)
+            })
+        };
+        let waiting = async {
+            while !self.is_urgent && may_return() {
+                sleep(RESTART / 20).await;
+            }
+        };
+        // In a large cluster, some member has always just left.
+        let _ = timeout(RESTART, waiting).await;
+    }
+
     /// Returns the keys that each member has reported.
     async fn send(&mut self, request: &KeyRequest) -> Result<Vec<Vec<Key>>, RotationError> {
         let is_asked = |name: &str| !self.failed.contains(name);
         let mut reports =
             self.serf.keys_of(request, is_asked).await.map_err(|_| RotationError::Stopped)?;
         // A member that restarts leaves for a moment, and would come back without the later steps.
-        for member in std::mem::take(&mut self.taking_part) {
+        let before = std::mem::take(&mut self.taking_part);
+        for member in &before {
             reports
-                .entry(member)
+                .entry(Arc::clone(member))
                 .or_insert_with(|| Err("it has left during the rotation".to_owned()));
         }
         let mut done = Vec::new();
@@ -139,7 +163,10 @@ impl Rotation {
                     self.missing.extend(warning.map(|why| (member, why)));
                     done.push(keys);
                 }
-                Err(why) => {
+                Err(mut why) => {
+                    if !before.is_empty() && !before.contains(&member) {
+                        why += "; it has joined during the rotation, and may need a copy of the new keyring";
+                    }
                     self.failed.insert(Arc::clone(&member));
                     self.missing.insert(member, why);
                 }

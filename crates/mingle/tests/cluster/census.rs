@@ -36,22 +36,59 @@ async fn a_reaped_member_counts_unless_it_has_left_even_if_the_node_missed_that(
 }
 
 #[tokio::test]
-async fn a_rotation_stops_if_a_member_leaves_between_its_steps() {
-    let [old, new] = [1, 2].map(|byte| Key::from_bytes(&[byte; 32]).unwrap());
-    let builder = |name| loopback(name).keyring(Keyring::new(vec![old.clone()]));
-    let a = builder("a").start().await.unwrap();
-    let b = start(builder("b"), &a).await;
-    for node in [a.clone(), b.clone()] {
-        let mut queries = Serf::open(&node).key_queries();
-        tokio::spawn(async move {
-            while let Some(Item::Item(query)) = queries.next().await {
-                let mut ring = Keyring::new(node.list_keys());
-                query.request().apply(&mut ring).unwrap();
-                node.set_keyring(ring).unwrap();
-                query.answer(&Ok(KeyReport { keys: node.list_keys(), warning: None }));
-            }
-        });
+async fn a_node_passes_on_that_a_member_has_left_before_its_start() {
+    let (state, a) = (tempfile::tempdir().unwrap(), loopback("a").start().await.unwrap());
+    let (_answers, left) = (Serf::open(&a), start(loopback("left"), &a).await);
+    for node in [start(loopback("b").state(state.path()), &a).await, left] {
+        node.leave().await.unwrap();
+        node.stop().await;
     }
+    let heir = start(loopback("heir"), &a).await;
+    let _answers_too = Serf::open(&heir);
+    Census::take(&heir).await.unwrap();
+    a.leave().await.unwrap();
+    a.stop().await;
+    let b = start(loopback("b").state(state.path()), &heir).await;
+    assert_eq!(Census::take(&b).await.unwrap().absent, []);
+}
+
+fn key(byte: u8) -> Key {
+    Key::from_bytes(&[byte; 32]).unwrap()
+}
+
+/// Starts a node that has the key 1, and carries out changes of keys.
+async fn with_keys(name: &str) -> Cluster {
+    let started = loopback(name).keyring(Keyring::new(vec![key(1)])).start().await.unwrap();
+    let (node, mut queries) = (started.clone(), Serf::open(&started).key_queries());
+    tokio::spawn(async move {
+        while let Some(Item::Item(query)) = queries.next().await {
+            let mut ring = Keyring::new(node.list_keys());
+            query.request().apply(&mut ring).unwrap();
+            node.set_keyring(ring).unwrap();
+            query.answer(&Ok(KeyReport { keys: node.list_keys(), warning: None }));
+        }
+    });
+    started
+}
+
+#[tokio::test]
+async fn a_rotation_waits_for_a_member_that_has_just_left() {
+    let (a, b) = (with_keys("a").await, with_keys("b").await);
+    assert!(a.join([b.local_addr()]).await.succeeded());
+    eventually("b knows a", 60, || b.member("a").is_some()).await;
+    b.leave().await.unwrap();
+    b.stop().await;
+    let mut rotation = Serf::open(&a).rotate(key(2));
+    let restart = async { a.join([with_keys("b").await.local_addr()]).await };
+    let (step, _) = tokio::join!(rotation.next(), restart);
+    assert_eq!(step.unwrap().map(|(_, members)| members), Some(2));
+}
+
+#[tokio::test]
+async fn a_rotation_stops_if_a_member_leaves_between_its_steps() {
+    let (a, b, [old, new]) = (with_keys("a").await, with_keys("b").await, [1, 2].map(key));
+    assert!(a.join([b.local_addr()]).await.succeeded());
+    eventually("b knows a", 60, || b.member("a").is_some()).await;
     let mut rotation = Serf::open(&a).rotate(new);
     rotation.next().await.unwrap();
     b.leave().await.unwrap();
