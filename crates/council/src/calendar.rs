@@ -28,6 +28,9 @@ pub enum ZoneError {
     Unnamed,
 }
 
+/// The name under which each machine has its own zone.
+const LOCAL: &str = "localtime";
+
 impl Calendar {
     /// Creates the calendar of a zone such as `Europe/Berlin`.
     ///
@@ -45,15 +48,24 @@ impl Calendar {
     ///
     /// Fails if its zone has no name that other callers could compare.
     pub fn local(unit: Unit) -> Result<Self, ZoneError> {
-        // Like the C library, jiff takes a machine without a zone for UTC.
-        let zone = TimeZone::system();
+        // The C library takes a machine without a zone for UTC too.
+        let zone = match (TimeZone::try_system(), std::env::var("TZ")) {
+            (Err(_), Ok(name)) if !name.contains(LOCAL) => return Err(ZoneError::Unknown(name)),
+            (zone, _) => zone.unwrap_or(TimeZone::UTC),
+        };
         let is_utc =
             zone.iana_name().is_none() && have_same_rules(&zone, &TimeZone::UTC, Timestamp::now());
         Self::named(unit, if is_utc { TimeZone::UTC } else { zone }).ok_or(ZoneError::Unnamed)
     }
 
     fn named(unit: Unit, zone: TimeZone) -> Option<Self> {
-        Some(Self { schedule: Schedule { unit, zone: zone.iana_name()?.to_owned() }, zone })
+        Some(Self {
+            schedule: Schedule {
+                unit,
+                zone: zone.iana_name().filter(|&name| name != LOCAL)?.to_owned(),
+            },
+            zone,
+        })
     }
 
     /// Returns the unit, and the name of the zone.

@@ -113,6 +113,8 @@ struct Note {
     is_scheduled: bool,
     /// The slot of the last success, and the time at which it began.
     success: Option<(Slot, Duration)>,
+    /// The end of the first slot, once the job has had a second run.
+    first_end: Option<Duration>,
     /// `true` if the run before the last one did not succeed.
     follows_failure: bool,
     /// The starts of slots that were done before the clocks went back.
@@ -176,6 +178,10 @@ impl Job {
             .or_else(|| self.done.map(|start| (Slot { start, ..self.last.slot }, start)))
     }
 
+    fn first_end(&self) -> Duration {
+        self.note.first_end.unwrap_or(self.last.slot.end())
+    }
+
     fn last_success(&self) -> Option<Duration> {
         self.success().map(|(_, began)| began)
     }
@@ -183,9 +189,8 @@ impl Job {
     fn status(&self, now: Duration) -> JobStatus {
         let schedule = self.note.schedule.clone().filter(|_| self.note.is_scheduled);
         let period = schedule.as_ref().map_or(self.last.slot.period, |it| it.unit.longest());
-        let deadline = self
-            .success()
-            .map_or(self.last.slot.end(), |(slot, _)| slot.end().saturating_add(period));
+        let deadline =
+            self.success().map_or(self.first_end(), |(slot, _)| slot.end().saturating_add(period));
         let has_failed = match self.last.outcome {
             Outcome::Running => self.note.follows_failure,
             Outcome::Succeeded => false,
@@ -232,6 +237,7 @@ impl Jobs {
             schedule: schedule.or_else(|| old?.note.schedule.as_ref()).cloned(),
             is_scheduled: schedule.is_some(),
             success: old.and_then(Job::success),
+            first_end: old.map(Job::first_end),
             follows_failure: old.is_some_and(|job| job.last.outcome != Outcome::Succeeded),
             later: old.map(|job| job.note.later.clone()).unwrap_or_default(),
         };
@@ -359,6 +365,15 @@ mod tests {
         jobs.abandon("a", ticket);
         begin(&mut jobs, "a", hourly(3 * HOUR));
         assert_eq!(status(&jobs, 3 * HOUR), (Some(began), true, true));
+    }
+
+    #[test]
+    fn a_job_that_never_succeeds_is_overdue_after_its_first_slot() {
+        let mut jobs = Jobs::default();
+        for hour in 1..4 {
+            begin(&mut jobs, "a", hourly(hour * HOUR));
+            assert_eq!(jobs.by_name["a"].status(hour * HOUR).is_overdue, hour > 1);
+        }
     }
 
     #[test]

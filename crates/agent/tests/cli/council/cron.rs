@@ -134,7 +134,12 @@ fn a_job_keeps_its_time_zone_until_it_is_forgotten() {
     assert!(fails(&a, "council forget job", 1).contains("knows no job"));
     assert_eq!(call("Europe/Berlin"), "ran\n");
     assert!(a.ask(&["council", "status"]).contains("month@Europe/Berlin"));
-    for wrong in ["daily", "1d --time-zone UTC", "day --time-zone Berlin"] {
+    let mistyped =
+        command(&a, "lock job --once-per day", "true").env("TZ", "Europe/Berln").output();
+    assert_eq!(mistyped.unwrap().status.code(), Some(2));
+    for wrong in
+        ["daily", "day --time-zone localtime", "1d --time-zone UTC", "day --time-zone Berlin"]
+    {
         assert!(fails(&a, &format!("lock job --once-per {wrong} -- true"), 2).contains("; use "));
     }
 }
