@@ -66,6 +66,15 @@ pub(crate) fn hide_url(url: &str) -> &str {
     if url.contains(['@', '?']) { "(a URL with secrets)" } else { url }
 }
 
+/// Returns an error of serde without the text that it has found instead of a list or a table, such as headers.
+pub(crate) fn hide_value(error: &impl ToString) -> String {
+    let error = error.to_string();
+    match error.split_once("invalid type: string \"").zip(error.rsplit_once("\", expected")) {
+        Some(((before, _), (_, after))) => format!("{before}invalid type: string, expected{after}"),
+        None => error,
+    }
+}
+
 /// Returns `true` if a text looks like a token or a passphrase. Users sometimes give the secret
 /// instead of the path of its file.
 pub(crate) fn is_no_path(text: &str) -> bool {

@@ -260,7 +260,7 @@ fn an_agent_whose_interface_is_down_keeps_the_instances_of_others() {
         there ip link set lo up; there ip link set d1 up; there ip addr add 10.77.0.2/24 dev d1
         mingle agent --name a --bind 10.77.0.1 >/dev/null &
         for n in 1 2 3 4 5 6; do
-          there mingle agent --name $n --bind 10.77.0.2:800$n --http 127.0.0.1:0 --retry-join 10.77.0.1 \\
+          there mingle agent --name $n --bind 10.77.0.2:800$n --http 127.0.0.1:0 --retry-join 10.77.0.1:7946 \\
             --service web:80,check=none >/dev/null 2>&1 &
         done
         until_it 'mingle services' '^web +6 '

@@ -198,6 +198,14 @@ pub fn sync_folder(folder: &Path) -> io::Result<()> {
     }
 }
 
+/// Returns the path to which symbolic links lead, even if no file is there yet. Replacing that keeps the links.
+pub fn behind_links(path: &Path) -> PathBuf {
+    /// The limit of Linux.
+    const MAX_LINKS: usize = 40;
+    let next = |link: &PathBuf| Some(folder_of(link).join(link.read_link().ok()?));
+    std::iter::successors(Some(path.to_owned()), next).take(MAX_LINKS).last().unwrap_or_default()
+}
+
 /// Returns the folder of a path, which may be a bare name.
 pub fn folder_of(path: &Path) -> &Path {
     path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."))
@@ -206,6 +214,14 @@ pub fn folder_of(path: &Path) -> &Path {
 #[cfg(all(test, unix))]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_link_leads_to_its_target_before_that_exists() {
+        let folder = tempfile::tempdir().unwrap();
+        let [link, file] = ["link", "file"].map(|name| folder.path().join(name));
+        std::os::unix::fs::symlink("file", &link).unwrap();
+        assert_eq!(behind_links(&link), file);
+    }
 
     #[test]
     fn a_file_keeps_its_rights_and_only_abandoned_drafts_are_removed() {

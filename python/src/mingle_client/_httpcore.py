@@ -1,4 +1,4 @@
-"""Imports httpcore before httpx does. It imports trio if that is installed, which can fail once gevent has removed `select.epoll`."""
+"""Imports httpcore before httpx does. It imports any installed trio, which can fail once gevent has removed `select.epoll`."""
 
 import importlib
 import sys

@@ -128,7 +128,8 @@ fn sentences(help: &str) -> String {
 fn spelling(arg: &Arg) -> String {
     let values = arg.get_value_names().unwrap_or_default();
     let takes_values = arg.get_action().takes_values();
-    let values: String = values.iter().map(|name| format!(" {name}")).collect();
+    let separator = if arg.is_require_equals_set() { '=' } else { ' ' };
+    let values: String = values.iter().map(|name| format!("{separator}{name}")).collect();
     match arg.get_long() {
         Some(long) if takes_values => format!("--{long}{values}"),
         Some(long) => format!("--{long}"),

@@ -103,8 +103,7 @@ fn keyring(text: &str) -> Result<Keyring, String> {
 /// Writes new keys to the keyring file. Refuses to overwrite a file whose keys differ from the
 /// agent's.
 pub(crate) fn replace(path: &Path, held: &Keyring, new: &Keyring) -> Result<(), Failure> {
-    // Replace the target of a symbolic link, not the link.
-    let path = std::fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
+    let path = durable::behind_links(path);
     let name = output::escape(&path.display().to_string());
     if path.exists() && read(&path)? != *held {
         return Err(Failure::Failed(format!(

@@ -156,8 +156,7 @@ pub(super) fn read_tags(path: &Path) -> Result<BTreeMap<String, String>, Failure
 }
 
 pub(crate) fn write_tags(path: &Path, tags: &BTreeMap<String, String>) -> Result<(), Failure> {
-    // Replace the target of a symbolic link, not the link.
-    let path = std::fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
+    let path = mingle::durable::behind_links(path);
     mingle::durable::replace(&path, output::json(tags).as_bytes()).map_err(|error| {
         let (name, reason) = (shown(&path), output::reason(&error));
         Failure::Failed(format!(

@@ -32,7 +32,7 @@ fn each_error_has_its_status_and_a_documented_code() {
         ("POST /v1/force-leave", r#"{"name": "a"}"#, 409, "conflict"),
         ("POST /v1/tags", "{}", 409, "tags_disabled"),
         ("POST /v1/answers", r#"{"id": 1}"#, 409, "query_closed"),
-        ("POST /v1/council", r#"{"voters": ["a"]}"#, 409, "voter_refused"),
+        ("POST /v1/council", r#"{"voters": ["a"]}"#, 503, "not_joined"),
         ("POST /v1/join", &" ".repeat(64 * 1024 + 1), 413, "body_too_large"),
         ("POST /v1/keys", r#"{"install": "?"}"#, 422, "invalid_setting"),
         ("GET /readyz", "", 503, "not_joined"),
@@ -43,6 +43,10 @@ fn each_error_has_its_status_and_a_documented_code() {
         assert_eq!(refused(&a, &head, body, status), code, "{request}");
         assert!(documented.contains(&code.into()), "{code}");
     }
+    let (without_state, head) =
+        (Agent::start("b", &[]), format!("POST /v1/council HTTP/1.1\r\n{JSON}"));
+    assert_eq!(refused(&without_state, &head, r#"{"voters": ["b"]}"#, 409), "voter_refused");
+    assert!(documented.contains(&"voter_refused".into()));
 }
 
 #[test]

@@ -180,7 +180,7 @@ mod tests {
         assert_eq!(variables(&user(b""), &local), expected);
 
         let joined = Notice::Member("member-join", Arc::clone(&local));
-        let line = "it's a\t10.0.0.1\tweb\tdc-eu.1=x\\ty\0,näme=a\\nb,role=web\n";
+        let line = "it's a\t10.0.0.1\tweb\tdc-eu.1=x\\ty\\0,näme=a\\nb,role=web\n";
         assert_eq!(str::from_utf8(&stdin(&joined)).unwrap(), line);
         assert_eq!(variables(&joined, &local)[0].1, "member-join");
         cluster.stop().await;

@@ -35,8 +35,10 @@ pub(super) async fn http(check: &Http, service: SocketAddr, limit: Duration) -> 
     } else {
         format!("http://{service}{target}")
     };
-    let (end, what) =
-        (Instant::now() + limit, format!("{} {}", check.method, secrets::hide_url(&url)));
+    let (end, what) = (
+        Instant::now() + limit,
+        format!("{} {}", check.method, check.placeholder.as_ref().unwrap_or(&url)),
+    );
     let (status, text) = match timeout_at(end, Box::pin(request::send(check, &url))).await {
         Ok(Ok(answer)) => judge(&answer.read(MAX_OUTPUT, end).await),
         Ok(Err(error)) => (Status::Critical, with_hint(output::reason(&error))),

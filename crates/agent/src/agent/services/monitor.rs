@@ -107,6 +107,11 @@ impl Monitor {
         }
     }
 
+    /// Begins its time to live again, with the present status.
+    pub(super) fn renew(&self) {
+        self.shared.health().heard = (Instant::now(), SystemTime::now());
+    }
+
     pub(super) fn check(&self) -> &Check {
         &self.shared.check
     }

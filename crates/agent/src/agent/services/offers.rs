@@ -216,7 +216,7 @@ impl Offers {
     ) -> Result<OfferView, Error> {
         let definition = requested(given)?;
         let id = definition.service.id.clone();
-        self.edit(&id, |table| self.register(table, definition)).await
+        self.edit(&id, |table| self.register(table, definition.clone(), &definition.checks)).await
     }
 
     /// Adds a service as Consul does, which keeps the checks that the new definition does not name.
@@ -239,15 +239,27 @@ impl Offers {
                     "{error}, or drop its earlier checks with ?replace-existing-checks"
                 ))
             };
-            self.register(table, merged.map_err(explain)?)
+            self.register(table, merged.map_err(explain)?, &new.checks)
         })
         .await
     }
 
-    fn register(&self, table: &mut Table, definition: Definition) -> Result<(), Error> {
+    /// `named` are the checks of the request. Consul renews only those, so the others still notice a dead service.
+    fn register(
+        &self,
+        table: &mut Table,
+        definition: Definition,
+        named: &[check::Check],
+    ) -> Result<(), Error> {
         if let Some(old) = table.get(&definition.service.id) {
             changeable(old)?;
             old.monitors.iter().for_each(|monitor| monitor.begin_again());
+            for check in named.iter().filter(|check| check.form == Form::Consul) {
+                old.monitors
+                    .iter()
+                    .filter(|it| it.check().id == check.id)
+                    .for_each(|it| it.renew());
+            }
         }
         self.insert(table, definition, Source::Request);
         Ok(())

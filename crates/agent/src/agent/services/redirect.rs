@@ -57,6 +57,7 @@ mod tests {
             headers: [(header::COOKIE, header::HeaderValue::from(7))].into_iter().collect(),
             skips_verification: false,
             follows_redirects: true,
+            placeholder: None,
         };
         for (status, location, expected) in [
             (301, "c/#top", Some("GET http://u:p@a/b/c/ 1")),

@@ -34,8 +34,7 @@ pub(super) fn run(args: &ExportArgs) -> Result<(), Failure> {
         let opened = File::options().append(true).open(file);
         return write(args, opened.map_err(|error| unwritten(file, &error))?).map(drop);
     } else {
-        // Replace the target of a symbolic link, not the link.
-        let file = fs::canonicalize(file).unwrap_or_else(|_| file.clone());
+        let file = mingle::durable::behind_links(file);
         let draft = draft_of(&file).map_err(|error| unwritten(&file, &error))?;
         let count = write(args, draft.file())?;
         if count == 0 && has_entries(&file) {

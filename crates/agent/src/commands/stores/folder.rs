@@ -50,9 +50,10 @@ pub(super) fn path_of(rest: &str) -> Result<&Path, &'static str> {
 impl Folder {
     /// Takes a folder that is missing, empty, or of an earlier mirror of this source.
     pub(super) fn open(root: &Path, source: String, rights: Rights) -> io::Result<Self> {
-        if !root.is_dir() {
-            durable::create_folder(root, 0o777).and_then(|()| rights.open_up(root))?;
-        }
+        let missing: Vec<_> =
+            root.ancestors().take_while(|it| *it != Path::new("") && !it.exists()).collect();
+        durable::create_folder(root, 0o777)?;
+        missing.into_iter().try_for_each(|folder| rights.open_up(folder))?;
         let own = root.join(OWN);
         if !own.symlink_metadata().is_ok_and(|it| it.is_dir()) {
             if let Some(other) =
@@ -108,6 +109,11 @@ impl Folder {
     pub(super) fn update(&mut self, files: &BTreeMap<&Path, &[u8]>) -> io::Result<usize> {
         if !self.is_locked() {
             *self = Self::open(&self.root, self.manifest.source.clone(), self.rights)?;
+            if self.rights.first_mode() == durable::SHARED {
+                output::warn(
+                    "the folder was removed, so the umask decides the mode of its files again; set one with --mode",
+                );
+            }
         }
         let drafts = self.root.join(OWN).join("drafts");
         let clear = || if drafts.exists() { fs::remove_dir_all(&drafts) } else { Ok(()) };

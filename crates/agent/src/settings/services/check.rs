@@ -41,6 +41,8 @@ pub(crate) struct Http {
     pub(crate) headers: HeaderMap,
     pub(crate) skips_verification: bool,
     pub(crate) follows_redirects: bool,
+    /// The text that replaces a target with secrets in messages.
+    pub(crate) placeholder: Option<String>,
 }
 
 const DEFAULT_TIME: Duration = Duration::from_secs(2);
@@ -142,8 +144,11 @@ impl Http {
             header.ok_or_else(|| format!("the header {name:?} has characters that HTTP forbids"))
         };
         let headers = given.headers.iter().map(header).collect::<Result<_, _>>()?;
+        // After a `#` in a password, the parsed target no longer shows that it has one.
+        let placeholder = Some(secrets::hide_url(text)).filter(|&it| it != text).map(str::to_owned);
         Ok(Self {
             target,
+            placeholder,
             method,
             headers,
             skips_verification: given.tls_skip_verify,

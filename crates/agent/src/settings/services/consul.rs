@@ -13,9 +13,9 @@ use super::check::SHORTEST;
 use super::{Definition, shorthand};
 use crate::api::services::{CheckDefinition, Form, ServiceDefinition};
 use crate::exit::Failure;
-use crate::output;
 use crate::settings::files;
 use crate::settings::timing::time;
+use crate::{output, secrets};
 
 /// The most bytes to read from a file, far above what the services of an agent can take.
 const MAX_FILE: u64 = 16 << 20;
@@ -154,7 +154,9 @@ impl Fields {
 
     pub(crate) fn take<T: DeserializeOwned>(&mut self, key: &str) -> Result<Option<T>, String> {
         let value = self.0.remove(key).map(serde_json::from_value).transpose();
-        value.map_err(|error| format!("the field {key:?} is invalid: {error}"))
+        value.map_err(|error| {
+            format!("the field {key:?} is invalid: {}", secrets::hide_value(&error))
+        })
     }
 
     /// Takes a duration of Go, as text or in nanoseconds, and raises it to `least`. One of zero or less is not set.
@@ -163,7 +165,9 @@ impl Fields {
         let given = match self.take(key)? {
             None => Duration::ZERO,
             Some(Value::String(text)) => {
-                let length = time(text.trim().trim_start_matches(['+', '-'])).map_err(invalid)?;
+                let bare = text.trim().trim_start_matches(['+', '-']);
+                let zero = if bare.starts_with('.') { "0" } else { "" };
+                let length = time(&format!("{zero}{bare}")).map_err(invalid)?;
                 if text.trim().starts_with('-') { Duration::ZERO } else { length }
             }
             Some(other) => {
@@ -232,10 +236,7 @@ mod tests {
         for (fields, expected) in [
             (r#""args": ["x"], "interval": "1m0.5s", "timeout": "0s""#, [60, 30, 0]),
             (r#""tcp": "a:1", "interval": 5e9, "ttl": "0s", "tls_skip_verify": true"#, [5, 10, 0]),
-            (
-                r#""tcp": "a:1", "interval": "10ms", "timeout": "-1s", "service_id": "a""#,
-                [1, 10, 0],
-            ),
+            (r#""tcp": "a:1", "interval": ".5s", "timeout": "-1s", "service_id": "a""#, [1, 10, 0]),
             (r#""ttl": "48h", "DeregisterCriticalServiceAfter": "5s""#, [2, 10, 60]),
             (r#""ttl": "1s", "DeregisterCriticalServiceAfter": "168h""#, [2, 10, 604_800]),
         ] {
@@ -260,6 +261,10 @@ mod tests {
             (r#"{"service": {"name": "a", "connect": {"sidecar_service": {}}}}"#, r#""connect""#),
             (r#"{"name": "a"}"#, r#"under "service""#),
             ("[]", "an object"),
+            (
+                r#"{"service": {"name": "a", "check": {"http": "/", "header": {"Key": "x"}}}}"#,
+                "string, expected",
+            ),
         ] {
             let error = services_in(file).unwrap_err();
             assert!(error.contains(expected), "{file}: {error}");

@@ -99,7 +99,8 @@ impl FromStr for Definition {
             ["http", "tcp", "ttl", "command", "check"].iter().any(|key| value.get(key).is_some());
         let hint = if is_check { r#"; write checks = [{ http = "/healthz" }]"# } else { "" };
         // An error about a value has no line and column, which would be wrong for a table.
-        let given = serde_path_to_error::deserialize(value);
+        let given =
+            serde_path_to_error::deserialize(value).map_err(|error| secrets::hide_value(&error));
         Self::new(given.map_err(|error| format!("the service{name} is invalid: {error}{hint}"))?)
     }
 }
@@ -112,6 +113,17 @@ mod tests {
 
     fn parse(text: &str) -> Definition {
         text.parse().unwrap()
+    }
+
+    #[test]
+    fn a_mistake_shows_no_secret() {
+        for text in [
+            r#"{"name": "a", "port": 1, "checks": [{"http": "/", "headers": "Key: sesame"}]}"#,
+            "a:1,http=http://user:open,sesame@host/",
+        ] {
+            let error = text.parse::<Definition>().unwrap_err();
+            assert!(!error.contains("sesame"), "{error}");
+        }
     }
 
     #[test]

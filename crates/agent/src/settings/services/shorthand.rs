@@ -79,6 +79,9 @@ impl Options {
             _ if key.starts_with("meta.") => {
                 service.meta.insert(given["meta.".len()..].to_owned(), value.to_owned());
             }
+            _ if given.contains('@') || value.contains('@') && self.seen.contains("http") => {
+                return Err("a comma ends the URL; write it as %2C in a password".to_owned());
+            }
             _ => {
                 return Err(format!(
                     "{given:?} is no option of a service; use {}, or JSON with the fields of a table \

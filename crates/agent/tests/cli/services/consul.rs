@@ -179,3 +179,24 @@ fn a_check_follows_redirects_unless_it_disables_them_also_after_a_restart() {
     agent.wait_for_log("follow no redirects");
     until(&agent, "web", "a/false=passing a/true=critical");
 }
+
+#[test]
+fn a_second_registration_renews_only_the_time_to_live_that_it_names() {
+    let state = tempfile::tempdir().unwrap();
+    let a = Agent::start("a", &["--consul-api", "0", "--state", state.path().to_str().unwrap()]);
+    let register = |id: &str| {
+        let service = format!(r#"{{"Name": "job", "Check": {{"CheckID": "{id}", "TTL": "1h"}}}}"#);
+        assert_eq!(call(&a, "PUT /v1/agent/service/register", &service).status, 200);
+    };
+    let since = |id: &str| {
+        let file = std::fs::read(state.path().join("a.checks")).unwrap_or_default();
+        serde_json::from_slice::<Value>(&file).unwrap_or_default()[id]["at"].take()
+    };
+    register("kept");
+    register("named");
+    crate::process::wait("both are saved", || !since("named").is_null());
+    let [kept, named] = ["kept", "named"].map(since);
+    register("named");
+    crate::process::wait("it is renewed", || since("named") != named);
+    assert_eq!(since("kept"), kept);
+}
