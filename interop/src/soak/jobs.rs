@@ -7,12 +7,21 @@ use serde_json::{Value, json};
 
 use crate::peers::MingleAgent;
 
-/// Runs a job with a new name, which replaces an old one once the council's table is full.
-pub(super) fn run(agent: &MingleAgent, number: usize) -> Result<()> {
+/// The fate of a job after its run.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Afterwards {
+    /// It stays until a new job replaces it in the full table.
+    Keep,
+    /// An operator removes it.
+    Forget,
+}
+
+/// Runs a job with a new name.
+pub(super) fn run(agent: &MingleAgent, number: usize, afterwards: Afterwards) -> Result<()> {
     static NEXT: AtomicUsize = AtomicUsize::new(0);
     let name = format!("report-{:09}", NEXT.fetch_add(1, Ordering::Relaxed));
     let (job, lock) = (format!("/v1/council/jobs/{name}"), format!("/v1/council/locks/{name}"));
-    let is_retired = number.is_multiple_of(16);
+    let is_retired = afterwards == Afterwards::Forget;
     // With a short period, many runs begin in a later slot than they asked for.
     let period = if is_retired { "hour&time_zone=Europe/Berlin" } else { "1s" };
     let mut state: Value = serde_json::from_str(&agent.text(&format!("{job}?period={period}"))?)?;

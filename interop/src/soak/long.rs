@@ -9,7 +9,7 @@ use anyhow::{Result, ensure};
 use clap::{Args, ValueEnum as _};
 use serde_json::json;
 
-use super::operations::{OPERATIONS, fill_histories, repeat, stall};
+use super::operations::{JOB, OPERATIONS, fill_histories, repeat, stall};
 use super::programs::Programs;
 use super::record::{Record, data};
 use super::stage::{End, RESTARTED, Stage, VISITOR};
@@ -72,7 +72,8 @@ pub fn run_soak(options: &SoakOptions) -> Result<()> {
 fn soak(transport: Transport, time: Duration) -> Result<Record> {
     let mut stage = Stage::start(transport)?;
     fill_histories(&stage)?;
-    OPERATIONS.iter().try_for_each(|it| repeat(&stage, it, 0..it.remembered))?;
+    let operations = || OPERATIONS.iter().chain([&JOB]);
+    operations().try_for_each(|it| repeat(&stage, it, 0..it.remembered))?;
     let (mut record, mut stalled) = (Record::default(), VecDeque::new());
     let programs = Programs::start(&stage)?;
     let (start, mut number) = (Instant::now(), 0);
@@ -81,7 +82,7 @@ fn soak(transport: Transport, time: Duration) -> Result<Record> {
         while Instant::now() < end {
             interrupt::ensure_not_interrupted()?;
             let agent = &stage.agents[number % stage.agents.len()];
-            for operation in &OPERATIONS {
+            for operation in operations() {
                 record.note(operation.name, (operation.run)(&stage, agent, number));
                 thread::sleep(PAUSE);
             }

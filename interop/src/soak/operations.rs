@@ -8,8 +8,9 @@ use std::thread;
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
 
+use super::jobs::{self, Afterwards};
 use super::stage::{PATIENCE, RUNNER, Stage};
-use super::{jobs, serf, services};
+use super::{serf, services};
 use crate::interrupt;
 use crate::peers::{Key, MingleAgent};
 use crate::view::View as _;
@@ -37,7 +38,7 @@ impl Operation {
     }
 }
 
-pub(super) const OPERATIONS: [Operation; 13] = [
+pub(super) const OPERATIONS: [Operation; 12] = [
     Operation::new("read", |_, agent, number| read(agent, number)),
     Operation::new("tag", |_, agent, number| tag(agent, number)),
     Operation::new("join", |stage, agent, _| join(stage, agent)),
@@ -58,13 +59,14 @@ pub(super) const OPERATIONS: [Operation; 13] = [
         beside: Some(lock),
         ..Operation::new("vanish", |_, agent, number| stall(agent, number).map(drop))
     },
-    // It also remembers 4,096 jobs, whose metrics would slow down the counts of later kinds.
-    Operation {
-        clients: 20,
-        remembered: 8_200,
-        ..Operation::new("job", |_, agent, number| jobs::run(agent, number))
-    },
 ];
+
+/// Jobs that nobody removes. Only the long form has the time to fill the council's table of them.
+pub(super) const JOB: Operation = Operation {
+    clients: 20,
+    remembered: 4_100,
+    ..Operation::new("job", |_, agent, number| jobs::run(agent, number, Afterwards::Keep))
+};
 
 /// The agents that the clients use: a voter, and another agent.
 pub(super) const ASKED: [usize; 2] = [0, 3];
@@ -178,6 +180,9 @@ fn write(agent: &MingleAgent, number: usize) -> Result<()> {
 }
 
 fn lock(_: &Stage, agent: &MingleAgent, number: usize) -> Result<()> {
+    if number.is_multiple_of(13) {
+        return jobs::run(agent, number, Afterwards::Forget);
+    }
     let kind = if number.is_multiple_of(2) { "locks" } else { "elections" };
     let lease = agent.call("POST", &format!("/v1/council/{kind}/job-{number}"), &json!({}))?;
     let lease: Value = serde_json::from_str(&lease)?;
