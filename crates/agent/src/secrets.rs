@@ -1,6 +1,7 @@
 //! Hides secrets in messages, because users sometimes paste one in the wrong place.
 
 use std::borrow::Cow;
+use std::net::SocketAddr;
 
 /// The text that replaces a key.
 const HIDDEN: &str = "(a key)";
@@ -66,6 +67,25 @@ pub(crate) fn hide_url(url: &str) -> &str {
     if url.contains(['@', '?']) { "(a URL with secrets)" } else { url }
 }
 
+/// Returns `true` for the headers whose values are never secret.
+pub(crate) fn is_public_header(name: &str) -> bool {
+    ["accept", "content-type", "host", "user-agent"].iter().any(|it| it.eq_ignore_ascii_case(name))
+}
+
+/// Returns `true` if no word of a shell command can be a password. Each program has its own way to take
+/// one, so an argument counts as one unless it is an address, consists of variables, or is too short.
+pub(crate) fn is_public_command(command: &str) -> bool {
+    const SHORTEST_PASSWORD: usize = 4;
+    let is_name = |text: &str| text.chars().all(|it| it.is_ascii_uppercase() || it == '_');
+    let is_public = |word: &str| {
+        word.len() < SHORTEST_PASSWORD
+            || word.parse::<SocketAddr>().is_ok()
+            || word.split(':').all(|part| part.strip_prefix('$').is_some_and(is_name))
+    };
+    let mut words = command.split_whitespace().map(|word| word.trim_matches('"'));
+    words.next().is_none_or(|program| !program.contains('=')) && words.all(is_public)
+}
+
 /// Returns an error of serde without the text that it has found instead of a list or a table, such as headers.
 pub(crate) fn hide_value(error: &impl ToString) -> String {
     let error = error.to_string();
@@ -107,6 +127,23 @@ mod tests {
             for (text, expected) in table {
                 assert_eq!(hide(&text.replace("KEY", key)), expected, "{key}");
             }
+        }
+    }
+
+    #[test]
+    fn a_command_is_public_if_no_word_can_be_a_password() {
+        for (command, expected) in [
+            ("/usr/local/bin/check-web", true),
+            (r#"pg_isready -h "$SERVICE_IP" -p $SERVICE_PORT"#, true),
+            ("probe $SERVICE_IP:$SERVICE_PORT 10.0.0.1:80", true),
+            ("redis-cli -a hunter2", false),
+            ("mysqladmin -phunter2", false),
+            ("PGPASSWORD=hunter2 db", false),
+            ("probe 123456", false),
+            ("probe '$ECRET'", false),
+            ("probe $USER:hunter2", false),
+        ] {
+            assert_eq!(is_public_command(command), expected, "{command}");
         }
     }
 

@@ -70,8 +70,8 @@ impl Definition {
     pub(crate) fn without_secrets(text: &str) -> String {
         let Ok(Self { given, .. }) = text.parse() else { return "(invalid)".to_owned() };
         let is_public = |check: &CheckDefinition| {
-            check.command.is_none()
-                && check.headers.is_empty()
+            check.command.as_deref().is_none_or(secrets::is_public_command)
+                && check.headers.keys().all(|name| secrets::is_public_header(name))
                 && check.http.as_ref().is_none_or(|url| secrets::hide_url(url) == url)
         };
         if given.checks.iter().flatten().all(is_public) {
