@@ -29,7 +29,7 @@ pub(crate) struct State {
     disk: Disk,
     live: Arc<Mutex<Live>>,
     /// The snapshot in the file.
-    snapshot: watch::Sender<Option<Applied>>,
+    snapshot: watch::Sender<Option<Encoded>>,
     /// Locked while a snapshot is written, so that an older one never replaces a newer one.
     saving: Arc<tokio::sync::Mutex<()>>,
 }
@@ -40,6 +40,13 @@ pub(super) struct Applied {
     pub(super) last: Option<LogId<u64>>,
     membership: StoredMembership<u64, BasicNode>,
     pub(super) table: Table,
+}
+
+/// A snapshot as bytes, which take a fraction of the memory of a second table.
+struct Encoded {
+    meta: SnapshotMeta<u64, BasicNode>,
+    bytes: Vec<u8>,
+    dialect: u8,
 }
 
 struct Live {
@@ -84,11 +91,17 @@ impl Applied {
         Ok(applied)
     }
 
-    fn to_snapshot(&self) -> Snapshot<Types> {
+    fn encoded(&self) -> Encoded {
         let (last_log_id, last_membership) = (self.last, self.membership.clone());
         let snapshot_id = format!("{last_log_id:?}");
         let meta = SnapshotMeta { last_log_id, last_membership, snapshot_id };
-        Snapshot { meta, snapshot: Box::new(Cursor::new(self.encode())) }
+        Encoded { meta, bytes: self.encode(), dialect: self.table.dialect() }
+    }
+}
+
+impl Encoded {
+    fn to_snapshot(&self) -> Snapshot<Types> {
+        Snapshot { meta: self.meta.clone(), snapshot: Box::new(Cursor::new(self.bytes.clone())) }
     }
 }
 
@@ -121,9 +134,10 @@ impl State {
         header: &Header,
         snapshot: Option<Applied>,
     ) -> Self {
-        let applied = snapshot.clone().unwrap_or_else(|| Applied::new(header.start.clone()));
+        let saved = snapshot.as_ref().map(Applied::encoded);
+        let applied = snapshot.unwrap_or_else(|| Applied::new(header.start.clone()));
         let live = Arc::new(Mutex::new(Live::new(applied, cluster.uptime())));
-        let (snapshot, saving) = (watch::Sender::new(snapshot), Arc::default());
+        let (snapshot, saving) = (watch::Sender::new(saved), Arc::default());
         Self { cluster: cluster.clone(), disk: disk.clone(), live, snapshot, saving }
     }
 
@@ -210,15 +224,17 @@ impl State {
     /// Waits until the file has a snapshot that includes this entry.
     pub(super) async fn await_snapshot(&self, entry: LogId<u64>) -> Stored<()> {
         let mut snapshots = self.snapshot.subscribe();
-        let saved = snapshots.wait_for(|it| it.as_ref().is_some_and(|it| it.last >= Some(entry)));
+        let saved = snapshots
+            .wait_for(|it| it.as_ref().is_some_and(|it| it.meta.last_log_id >= Some(entry)));
         timeout(DECISION, saved).await.map(drop).map_err(|it| StorageIOError::write(&it).into())
     }
 
-    async fn save(&self, applied: Applied) -> Stored<()> {
+    async fn save(&self, snapshot: Encoded) -> Stored<()> {
         let _saving = self.saving.lock().await;
-        if self.snapshot.borrow().as_ref().is_none_or(|saved| saved.last < applied.last) {
-            self.disk.write(Write::Snapshot(applied.encode(), applied.table.dialect())).await?;
-            self.snapshot.send_replace(Some(applied));
+        let last = snapshot.meta.last_log_id;
+        if self.snapshot.borrow().as_ref().is_none_or(|saved| saved.meta.last_log_id < last) {
+            self.disk.write(Write::Snapshot(snapshot.bytes.clone(), snapshot.dialect)).await?;
+            self.snapshot.send_replace(Some(snapshot));
         }
         Ok(())
     }
@@ -267,20 +283,20 @@ impl RaftStateMachine<Types> for State {
         bytes: Box<Cursor<Vec<u8>>>,
     ) -> Stored<()> {
         let applied = Applied::decode(bytes.get_ref()).map_err(|it| StorageIOError::read(&it))?;
-        self.save(applied.clone()).await?;
+        self.save(applied.encoded()).await?;
         *lock(&self.live) = Live::new(applied, self.cluster.uptime());
         Ok(())
     }
 
     async fn get_current_snapshot(&mut self) -> Stored<Option<Snapshot<Types>>> {
-        Ok(self.snapshot.borrow().as_ref().map(Applied::to_snapshot))
+        Ok(self.snapshot.borrow().as_ref().map(Encoded::to_snapshot))
     }
 }
 
 impl RaftSnapshotBuilder<Types> for State {
     async fn build_snapshot(&mut self) -> Stored<Snapshot<Types>> {
-        let applied = lock(&self.live).applied.clone();
-        let snapshot = applied.to_snapshot();
-        self.save(applied).await.map(|()| snapshot)
+        let encoded = lock(&self.live).applied.encoded();
+        let snapshot = encoded.to_snapshot();
+        self.save(encoded).await.map(|()| snapshot)
     }
 }
