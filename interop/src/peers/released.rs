@@ -62,8 +62,11 @@ fn compile(peers: &Peers, release: Release) -> Result<()> {
     build.args(["build", "--locked", "--release", "--bin", "mingle", "--bin", "peer"]);
     build.args(["-p", "mingle-agent", "-p", "mingle-interop"]).current_dir(source);
     build.env("CARGO_TARGET_DIR", folder.join("target"));
-    // Optimize little, to compile faster. Nothing is measured here.
-    build.env("CARGO_PROFILE_RELEASE_OPT_LEVEL", "1").env("CARGO_PROFILE_RELEASE_DEBUG", "0");
+    // Nothing is measured here, and optimising takes most of a build's time.
+    build.env("CARGO_PROFILE_RELEASE_OPT_LEVEL", "0").env("CARGO_PROFILE_RELEASE_DEBUG", "0");
+    for package in WITH_OWN_PROFILE {
+        build.arg(format!("--config=profile.release.package.{package}.opt-level=0"));
+    }
     run_to_end(&mut build, COMPILE_TIMEOUT).map(drop)
 }
 
@@ -87,5 +90,6 @@ fn unpack(commit: &str, folder: &Path, source: &Path) -> Result<()> {
 }
 
 const PEER: &str = include_str!("../../released/peer.rs");
+const WITH_OWN_PROFILE: [&str; 3] = ["mingle-agent", "mingle-council", "openraft"];
 const UNPACK_TIMEOUT: Duration = Duration::from_secs(60);
 const COMPILE_TIMEOUT: Duration = Duration::from_secs(30 * 60);

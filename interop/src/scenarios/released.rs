@@ -31,7 +31,7 @@ pub(super) fn live(context: &Context, setting: Setting, release: Release) -> Res
         exchange_messages(&cluster.node, &cluster.released_node)
     })?;
     context.step("kill one agent of each", || cluster.kill_one_of_each())?;
-    context.step("a service changes", || cluster.change_a_service(&kit))?;
+    context.step("a service changes", || cluster.change_a_service(&kit, release))?;
     context.step("nothing was refused", || cluster.ensure_clean())?;
     context.step("the others leave", || cluster.leave())
 }
@@ -131,17 +131,22 @@ impl Cluster {
     }
 
     /// Released nodes see one more tag, and carry it to an agent that joins through them.
-    fn change_a_service(&self, kit: &Kit<'_>) -> Result<()> {
+    fn change_a_service(&self, kit: &Kit<'_>, release: Release) -> Result<()> {
         let (owner, released) = (&self.new.steady, &self.released.steady);
         let tags = |agent: &MingleAgent| -> Result<Value> {
             let member = agent.text(&format!("/v1/members/{}", owner.name()))?;
             Ok(serde_json::from_str::<Value>(&member)?["tags"].take())
         };
+        // Versions that know services hide their tag.
+        let has_arrived = || -> Result<Value> {
+            Ok(Value::from(match release {
+                Release::V0_1 | Release::V0_2 => tags(released)?["mingle._svc"].is_string(),
+                Release::V0_3 => released.text("/v1/services")?.contains("\"web\""),
+            }))
+        };
         let before = tags(released)?;
         owner.call("POST", "/v1/offers", &json!({ "name": "web", "port": 80, "checks": [] }))?;
-        wait_for_value("the tag of services", &json!(true), || {
-            Ok(tags(released)?["mingle._svc"].is_string().into())
-        })?;
+        wait_for_value("the tag of services", &json!(true), has_arrived)?;
         let late = kit.agent("late", &[released.addr()])?;
         let statuses = || {
             let all: Vec<Value> = serde_json::from_str(&late.text("/v1/services/web")?)?;
@@ -152,7 +157,8 @@ impl Cluster {
         owner.call("PUT", "/v1/offers/web/drain", &Value::Null)?;
         wait_for_value("its new status", &json!(["draining"]), statuses)?;
         owner.call("DELETE", "/v1/offers/web", &Value::Null)?;
-        wait_for_value("the tag to go", &before, || tags(released))?;
+        wait_for_value("the tag to go", &json!(false), has_arrived)?;
+        ensure!(tags(released)? == before, "a released agent shows the tags {}", tags(released)?);
         late.leave()
     }
 

@@ -30,7 +30,7 @@ pub struct SoakOptions {
     transport: Option<Transport>,
 }
 
-/// The pause after each operation, with which five clusters need about half a core.
+/// The pause after each operation, so that five clusters fit on two cores.
 pub(super) const PAUSE: Duration = Duration::from_millis(50);
 /// The time between two restarts of agents.
 pub(super) const ROUND: Duration = Duration::from_secs(15);
