@@ -70,8 +70,8 @@ pub enum RotationError {
     #[error("this node has stopped")]
     Stopped,
     /// This node does not know its cluster yet.
-    #[error(transparent)]
-    NotJoined(#[from] NotJoined),
+    #[error("{}", NotJoined)]
+    NotJoined,
 }
 
 impl Rotation {
@@ -112,7 +112,7 @@ impl Rotation {
 
     async fn step(&mut self) -> Result<Option<(KeyRequest, usize)>, RotationError> {
         if self.taking_part.is_empty() {
-            Census::take(&self.serf.0.core.cluster).await?;
+            Census::take(&self.serf.0.core.cluster).await.map_err(|_| RotationError::NotJoined)?;
             self.wait_for_restarts().await;
         }
         let rings = self.send(&KeyRequest::List).await?;
