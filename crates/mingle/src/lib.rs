@@ -104,10 +104,9 @@ mod clock;
 mod cluster;
 mod disk;
 mod driver;
-mod hidden;
 mod histogram;
 mod history;
-mod joining;
+mod meta;
 mod packets;
 mod queues;
 mod random;
@@ -139,7 +138,7 @@ pub use queues::fanout::{Item, Subscription};
 pub use {
     addresses::bind::{BindAddress, BindParseError, DEFAULT_PORT},
     addresses::host_port::{AddressError, AddressFault, Host, HostPort},
-    addresses::join::{JoinAddress, ResolveError},
+    addresses::join_address::{JoinAddress, ResolveError},
     addresses::resolver::{IpVersion, Resolve, Resolver},
     disk::state::StateFile,
     error::{LeaveError, MetaError, SendError},
@@ -153,9 +152,9 @@ pub use {
     history::member::DegradedLink,
     history::ring::{Dropped, History},
     history::timeline::Snapshot,
-    joining::admission::{AppVersion, Joiner, Joiners},
-    joining::advertise::{Advertise, AdvertiseParseError},
-    joining::report::{JoinAttempt, JoinError, JoinTarget},
+    join::admission::{AppVersion, Joiner, Joiners},
+    join::advertise::{Advertise, AdvertiseParseError},
+    join::report::{JoinAttempt, JoinError, JoinTarget},
     messaging::{
         Answer, Answers, ByteStream, ByteStreams, Call, Codec, Content, Exchange, Group,
         GroupChange, NotSent, Publishing, Raw, RawMessages, Receipt, Received,

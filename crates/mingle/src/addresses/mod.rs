@@ -2,7 +2,7 @@
 
 pub(crate) mod bind;
 pub(crate) mod host_port;
-pub(crate) mod join;
+pub(crate) mod join_address;
 pub(crate) mod resolver;
 
 use std::net::SocketAddr;

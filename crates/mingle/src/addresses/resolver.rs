@@ -12,7 +12,7 @@ use hickory_resolver::net::runtime::TokioRuntimeProvider;
 use hickory_resolver::proto::rr::RData;
 use hickory_resolver::proto::rr::rdata::SRV;
 
-use super::join::ResolveError;
+use super::join_address::ResolveError;
 
 /// Looks up names instead of the system: [`Resolver::new`].
 pub trait Resolve: Send + Sync + 'static {

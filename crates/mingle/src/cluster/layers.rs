@@ -9,7 +9,7 @@ use mingle_wire::native::Replicated;
 use super::replicas::ClusterLink;
 use crate::driver::{Hooks, Task};
 use crate::messaging::{self, Compression, Messaging};
-use crate::replication::{self, Registry};
+use crate::replication::{self, ReplicaSet};
 use crate::shared::Shared;
 use crate::stats::Tally;
 use crate::streams::exchange::{Open, Stream};
@@ -17,7 +17,7 @@ use crate::streams::exchange::{Open, Stream};
 /// The protocols of one node that run on top of membership.
 pub(super) struct Layers {
     pub(super) messaging: Arc<Messaging>,
-    pub(super) replicas: Arc<Registry>,
+    pub(super) replicas: Arc<ReplicaSet>,
 }
 
 impl Layers {
@@ -30,7 +30,7 @@ impl Layers {
         // the queues of the streams, because a reference to all of messaging would be a cycle.
         let streams = Arc::default();
         let (of_node, of_links) = (Arc::clone(shared), Arc::clone(&streams));
-        let replicas = Arc::new(Registry::new(
+        let replicas = Arc::new(ReplicaSet::new(
             replicas,
             Box::new(move |core, packets| {
                 replication::spawn(

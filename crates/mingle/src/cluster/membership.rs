@@ -8,14 +8,14 @@ use tokio::time::timeout;
 
 use super::Cluster;
 use super::builder::Builder;
-use crate::addresses::join::ResolveError;
-use crate::driver::{Command, join};
+use crate::addresses::join_address::ResolveError;
+use crate::driver::{Command, join_attempts};
 use crate::error::{ForgetError, LeaveError, SendError};
 use crate::events::{Events, Why};
 use crate::history::member::Member;
 use crate::history::ring::History;
-use crate::joining::admission::{self, Joiners};
-use crate::joining::report::JoinReport;
+use crate::join::admission::{self, Joiners};
+use crate::join::report::JoinReport;
 use crate::user_messages::BroadcastReceipt;
 
 /// Starting a node, and reading its view of the cluster.
@@ -136,7 +136,7 @@ impl Cluster {
     {
         let targets = addresses.into_iter().map(|address| address.to_string()).collect();
         let commands = self.node.commands.downgrade();
-        join::join(&commands, targets, &self.node.shared.lifetime.lookup).await
+        join_attempts::join(&commands, targets, &self.node.shared.lifetime.lookup).await
     }
 
     /// Replaces the seeds of [`Builder::seeds`]. The node contacts them now, and again whenever no

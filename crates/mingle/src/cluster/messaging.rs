@@ -13,7 +13,7 @@ use crate::messaging::payload::Payload;
 use crate::messaging::requests::sending::Dispatch;
 use crate::messaging::{
     Answers, ByteStream, ByteStreams, CallError, CodecMessage, CodecRequest, Group, Publishing,
-    RawMessages, Requesting, Requests, Subscriber, Target, streams,
+    RawMessages, Requesting, Requests, Subscriber, Target, record_streams,
 };
 use crate::streams::lanes::{Delivery, Lane, Outgoing};
 use crate::user_messages::{BroadcastReceipt, Broadcasts, Messages, Recipient};
@@ -167,7 +167,7 @@ impl Cluster {
     ///
     /// Fails if no member of the target accepts the stream.
     pub async fn open(&self, to: impl Into<Target>, name: &str) -> Result<ByteStream, CallError> {
-        streams::bytes::open(&self.node, &self.layers.messaging, to.into(), name).await
+        record_streams::bytes::open(&self.node, &self.layers.messaging, to.into(), name).await
     }
 
     /// Subscribes to streams that members open with this name.

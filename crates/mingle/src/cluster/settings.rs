@@ -7,7 +7,7 @@ use serde::Serialize;
 use super::{Cluster, check_length};
 use crate::driver::Command;
 use crate::error::{MetaError, SendError};
-use crate::joining::admission;
+use crate::join::admission;
 use crate::tags::{self, Fields, HiddenTag, TagValue};
 use crate::transport::directory;
 use crate::user_messages::{PeerStates, Pongs};

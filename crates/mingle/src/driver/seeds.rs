@@ -10,10 +10,10 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tracing::{debug, warn};
 
-use super::{Command, join};
-use crate::addresses::join::{JoinAddress, ResolveError};
-use crate::joining::peers::{Entry, Follower, Peers};
-use crate::joining::registry::backoff;
+use super::{Command, join_attempts};
+use crate::addresses::join_address::{JoinAddress, ResolveError};
+use crate::registry::backoff;
+use crate::registry::peers::{Entry, Follower, Peers};
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.
 const TARGET: &str = "mingle::seeds";
@@ -130,7 +130,7 @@ async fn join_once(
         let (mut seeds, changed) = given.texts();
         seeds.extend_from_slice(&remembered);
         let joining = async {
-            join::join_seeds(&commands, seeds, &given.lookup, interval).await;
+            join_attempts::join_seeds(&commands, seeds, &given.lookup, interval).await;
             std::future::pending::<()>().await;
         };
         tokio::select! {

@@ -8,7 +8,7 @@ use mingle_wire::Incarnation;
 
 use crate::history::member::{DegradedLink, Member};
 use crate::history::rest::Rest;
-use crate::joining::report::JoinError;
+use crate::join::report::JoinError;
 
 /// Something that happened in the cluster or to this node, as this node sees it.
 ///

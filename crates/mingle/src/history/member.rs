@@ -7,10 +7,10 @@ use std::time::{Duration, SystemTime};
 use mingle_proto::{Change, Evidence, LinkKind, Profile};
 use mingle_wire::{Capabilities, Checksum, Incarnation, State, Versions, memberlist};
 
-use crate::hidden::{HIDDEN, visible_tags};
 use crate::history::event::{Event, EventKind, MemberChange};
 use crate::history::log_limit::LogLimit;
 use crate::history::reason::Reason;
+use crate::meta::{HIDDEN, visible_tags};
 
 /// A member of the cluster, as this node sees it. This node is itself a member.
 ///

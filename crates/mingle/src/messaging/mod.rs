@@ -90,10 +90,10 @@ mod error;
 pub(crate) mod payload;
 mod publishing;
 mod raw;
+pub(crate) mod record_streams;
 pub(crate) mod requests;
 mod sessions;
 mod state;
-pub(crate) mod streams;
 mod targets;
 mod typed;
 
@@ -105,9 +105,9 @@ pub use error::{CallError, DecodeError, NotSent, Unclear};
 pub use publishing::sending::{Publishing, Receipt};
 pub use publishing::topics::{Received, Subscriber};
 pub use raw::RawMessages;
+pub use record_streams::bytes::{ByteStream, ByteStreams};
 pub use requests::receiving::{Call, Requests, RespondError};
 pub use requests::sending::{Answer, Answers, Requesting};
-pub use streams::bytes::{ByteStream, ByteStreams};
 pub use targets::group::{Group, GroupChange};
 pub use targets::selection::{Selection, SelectionError};
 pub use targets::target::Target;
@@ -118,7 +118,7 @@ pub use crate::user_messages::{
 };
 
 pub(crate) use publishing::sending::supports_messages;
+pub(crate) use record_streams::accepting::serve;
+pub(crate) use record_streams::dialing::open as dial;
 pub(crate) use sessions::PING;
 pub(crate) use state::Messaging;
-pub(crate) use streams::accepting::serve;
-pub(crate) use streams::dialing::open as dial;

@@ -12,7 +12,7 @@ use super::{ByteStream, Compression, Target};
 use crate::history::member::Member;
 use crate::queues::work::WorkQueues;
 use crate::random::entropy;
-use crate::replication::Registry;
+use crate::replication::ReplicaSet;
 use crate::shared::Shared;
 
 /// The state of typed messages that handles and streams share. It does not keep the node running.
@@ -28,7 +28,7 @@ pub(crate) struct Messaging {
     pub(super) transfers: Transfers,
     pub(super) numbers: Numbers,
     /// The replicas of the node, one of which has the kept messages.
-    pub(super) replicas: Arc<Registry>,
+    pub(super) replicas: Arc<ReplicaSet>,
     /// Slots for sessions and transfers of peers.
     pub(super) served: Arc<Semaphore>,
     /// Slots for streams of bytes that peers opened.
@@ -42,7 +42,7 @@ impl Messaging {
     pub(crate) fn new(
         shared: Arc<Shared>,
         streams: Arc<WorkQueues<ByteStream>>,
-        replicas: Arc<Registry>,
+        replicas: Arc<ReplicaSet>,
         compression: Compression,
     ) -> Self {
         Self {

@@ -2,7 +2,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use crate::addresses::join::ResolveError;
+use crate::addresses::join_address::ResolveError;
 use crate::error::StartError;
 
 /// The reason why a store or a set of rumors was not opened.

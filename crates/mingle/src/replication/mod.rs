@@ -33,7 +33,7 @@
 mod core;
 mod error;
 mod file;
-mod registry;
+mod replica_set;
 mod replicator;
 mod status;
 mod task;
@@ -47,7 +47,7 @@ pub use replicator::{Locked, Replicator, check_name};
 pub use status::Status;
 
 pub(crate) use self::core::{Core, Reader, Settings};
-pub(crate) use registry::{Packet, Plan, Registry};
+pub(crate) use replica_set::{Packet, Plan, ReplicaSet};
 pub(crate) use task::{Link, Server, read_all, read_request, spawn, write_all};
 
 /// The default limit of a replica, in bytes.

@@ -10,12 +10,12 @@ use crate::addresses::resolver::Resolver;
 use crate::cluster::{Cluster, host_name};
 use crate::disk::files::{create_folder, lock_file, refused};
 use crate::error::StartError;
-use crate::joining::lookup::Lookup;
-use crate::joining::peers::Peers;
-use crate::joining::registry::Registry;
-use crate::joining::registry::asking::AnyRegistry;
 use crate::packets::PACKET_SIZE;
 use crate::packets::sealer::Sealer;
+use crate::registry::Registry;
+use crate::registry::asking::AnyRegistry;
+use crate::registry::lookup::Lookup;
+use crate::registry::peers::Peers;
 use crate::replication::{Core, DEFAULT_LIMIT, OpenError, Replicator, Settings, check_name, spawn};
 use crate::transport::{NetTransport, Transport};
 

@@ -42,9 +42,9 @@ pub use builder::RumorsBuilder;
 use bytes::Bytes;
 use futures_core::Stream;
 
-use crate::joining::peers::Peers;
 use crate::messaging::Received;
 use crate::queues::fanout::Item;
+use crate::registry::peers::Peers;
 use crate::replication::{Full, HoldError, OpenError, Reader, Replicator, Status};
 
 /// Spreads messages among peers that the application lists, without membership.

@@ -5,9 +5,9 @@ use std::net::SocketAddr;
 
 use tracing::warn;
 
-use crate::addresses::join::ResolveError;
-use crate::joining::peers::{Entry, Follower, Peers};
-use crate::joining::registry::INTERVAL;
+use crate::addresses::join_address::ResolveError;
+use crate::registry::INTERVAL;
+use crate::registry::peers::{Entry, Follower, Peers};
 use crate::replication::Core;
 
 /// Keeps the machine's list up to date. It never ends.

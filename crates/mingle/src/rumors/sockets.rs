@@ -14,11 +14,11 @@ use mingle_wire::{Checksum, Scratch};
 use tokio::sync::Semaphore;
 
 use super::peers;
-use crate::joining::peers::Peers;
 use crate::packets::buffers::Inbox;
 use crate::packets::sealer::Sealing;
 use crate::random::fill_nonce;
 use crate::refusals::Refusals;
+use crate::registry::peers::Peers;
 use crate::replication::{Core, Link, Server, read_all, read_request, write_all};
 use crate::transport::{AnyTransport, Transport};
 

@@ -20,7 +20,7 @@ use tokio::time::timeout;
 use tracing::field::{self, Empty};
 use tracing::{Instrument, Span, debug, info_span};
 
-use crate::joining::admission;
+use crate::join::admission;
 use crate::packets::buffers::Inbox;
 use crate::packets::sealer::Sealing;
 use crate::random::fill_nonce;

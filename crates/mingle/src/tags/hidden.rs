@@ -1,5 +1,5 @@
-use crate::hidden::HIDDEN;
 use crate::history::member::Member;
+use crate::meta::HIDDEN;
 
 /// A tag with which a library announces its state, and which programs do not see.
 ///

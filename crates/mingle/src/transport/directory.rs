@@ -3,7 +3,7 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 
 use crate::addresses::host_port::AddressError;
-use crate::addresses::join::ResolveError;
+use crate::addresses::join_address::ResolveError;
 
 /// The knowledge of a transport about members, besides their IP addresses.
 ///

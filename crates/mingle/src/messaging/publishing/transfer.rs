@@ -19,8 +19,8 @@ use tracing::debug;
 use super::topics::payload;
 use crate::history::member::Member;
 use crate::messaging::Messaging;
-use crate::messaging::streams::bytes::ByteStream;
-use crate::messaging::streams::dialing;
+use crate::messaging::record_streams::bytes::ByteStream;
+use crate::messaging::record_streams::dialing;
 use crate::shared::Shared;
 use crate::sync::lock;
 

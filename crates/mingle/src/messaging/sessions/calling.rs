@@ -21,7 +21,7 @@ use super::watchdog::{Alarm, Watchdog};
 use crate::history::member::Member;
 use crate::messaging::error::{NotSent, Unclear};
 use crate::messaging::payload::Payload;
-use crate::messaging::streams::dialing;
+use crate::messaging::record_streams::dialing;
 use crate::shared::Shared;
 use crate::sync::lock;
 

@@ -5,7 +5,7 @@ use std::task::{Context, Poll};
 
 use mingle_wire::messaging::MAX_RECORD;
 
-use crate::messaging::streams::records::{Broken, Records};
+use crate::messaging::record_streams::records::{Broken, Records};
 use crate::shared::Shared;
 use crate::stats::Tally;
 

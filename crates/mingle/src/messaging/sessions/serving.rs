@@ -14,8 +14,8 @@ use super::frames::{Ended, FrameStream};
 use crate::messaging::Messaging;
 use crate::messaging::payload::Payload;
 use crate::messaging::publishing::topics::TopicMessage;
+use crate::messaging::record_streams::records::Records;
 use crate::messaging::requests::reply::{IncomingRequest, ReplyTo};
-use crate::messaging::streams::records::Records;
 use crate::sync::lock;
 
 /// A session that a peer opened, as its requests see it.

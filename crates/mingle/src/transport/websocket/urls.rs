@@ -8,7 +8,7 @@ use tracing::debug;
 use super::Url;
 use super::client::Client;
 use crate::addresses::host_port::{AddressError, AddressFault, Host};
-use crate::addresses::join::ResolveError;
+use crate::addresses::join_address::ResolveError;
 use crate::addresses::resolver::Resolver;
 use crate::sync::lock;
 use crate::transport::{Directory, Finding, Place};

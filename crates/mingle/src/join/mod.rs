@@ -68,12 +68,18 @@
 //! [`Cluster::joined`]: crate::Cluster::joined
 //! [`Cluster::joiners`]: crate::Cluster::joiners
 
+pub(crate) mod admission;
+pub(crate) mod advertise;
+pub(crate) mod hold;
+pub(crate) mod report;
+mod text;
+
+pub use self::admission::{AppVersion, Joiner, Joiners};
+pub use self::advertise::{Advertise, AdvertiseParseError};
+pub use self::hold::Hold;
+pub use self::report::{JoinAttempt, JoinError, JoinReport, JoinTarget};
 pub use crate::addresses::bind::{BindAddress, BindParseError, DEFAULT_PORT};
 pub use crate::addresses::host_port::{AddressError, AddressFault, Host, HostPort};
-pub use crate::addresses::join::{JoinAddress, ResolveError};
+pub use crate::addresses::join_address::{JoinAddress, ResolveError};
 pub use crate::addresses::resolver::{IpVersion, Resolve, Resolver};
 pub use crate::cluster::census::{Census, NotJoined};
-pub use crate::joining::admission::{AppVersion, Joiner, Joiners};
-pub use crate::joining::advertise::{Advertise, AdvertiseParseError};
-pub use crate::joining::hold::Hold;
-pub use crate::joining::report::{JoinAttempt, JoinError, JoinReport, JoinTarget};

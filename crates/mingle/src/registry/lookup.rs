@@ -1,7 +1,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use crate::addresses::join::{JoinAddress, ResolveError};
+use crate::addresses::join_address::{JoinAddress, ResolveError};
 use crate::addresses::resolver::Resolver;
 use crate::transport::{Directory, Place};
 

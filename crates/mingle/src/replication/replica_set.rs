@@ -48,7 +48,7 @@ impl Plan {
     }
 }
 
-pub(crate) struct Registry {
+pub(crate) struct ReplicaSet {
     /// Kept messages. Their task starts with the first one, so they cost nothing before.
     pub(crate) kept: Arc<Core>,
     /// The replicas that have a task; `None` when the node has stopped.
@@ -74,16 +74,16 @@ struct Running {
     packets: mpsc::Sender<Packet>,
 }
 
-impl Registry {
+impl ReplicaSet {
     pub(crate) fn new(plan: Plan, spawn: Spawn) -> Self {
         let Plan { kept, node, room, folder } = plan;
         let (kept, running) = (Arc::new(kept), Mutex::new(Some(BTreeMap::new())));
         let (opening, runtime) = (().into(), Handle::current());
-        let registry = Self { kept, running, opening, spawn, node, folder, room, runtime };
-        if registry.kept.lock().machine.replica().count() > 0 {
-            registry.start_kept();
+        let replicas = Self { kept, running, opening, spawn, node, folder, room, runtime };
+        if replicas.kept.lock().machine.replica().count() > 0 {
+            replicas.start_kept();
         }
-        registry
+        replicas
     }
 
     /// Opens a replica, and starts its task on the caller's runtime.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use mingle_proto::RequestError;
 use mingle_wire::StreamError;
 
-use crate::addresses::join::ResolveError;
+use crate::addresses::join_address::ResolveError;
 
 /// The result of a join.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -7,7 +7,7 @@ use std::str::FromStr;
 
 use crate::addresses::bind::DEFAULT_PORT;
 use crate::addresses::host_port::{AddressError, AddressFault, Host, HostPort};
-use crate::addresses::join::JoinAddress;
+use crate::addresses::join_address::JoinAddress;
 use crate::addresses::resolver::IpVersion;
 use crate::error::StartError;
 

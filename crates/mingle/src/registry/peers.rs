@@ -9,10 +9,10 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
+use super::asking::AnyRegistry;
+use super::backoff;
 use super::lookup::Lookup;
-use super::registry::asking::AnyRegistry;
-use super::registry::backoff;
-use crate::addresses::join::ResolveError;
+use crate::addresses::join_address::ResolveError;
 
 /// The peers as the application and its registries have written them.
 #[derive(Debug)]

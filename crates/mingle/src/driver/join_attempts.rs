@@ -10,8 +10,8 @@ use tracing::field::{self, Empty};
 use tracing::{Instrument, debug, info, info_span, warn};
 
 use super::{Command, Failed};
-use crate::joining::lookup::Lookup;
-use crate::joining::report::{JoinAttempt, JoinError, JoinReport, JoinTarget};
+use crate::join::report::{JoinAttempt, JoinError, JoinReport, JoinTarget};
+use crate::registry::lookup::Lookup;
 use crate::streams::exchange::Detail;
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.

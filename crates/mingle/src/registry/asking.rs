@@ -15,8 +15,8 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, info, warn};
 
 use super::{INTERVAL, Registry, backoff};
-use crate::addresses::join::ResolveError;
-use crate::joining::lookup::Lookup;
+use crate::addresses::join_address::ResolveError;
+use crate::registry::lookup::Lookup;
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.
 const TARGET: &str = "mingle::registry";

@@ -2,7 +2,7 @@ use std::io;
 use std::time::Duration;
 
 use super::{INTERVAL, Registry};
-use crate::addresses::join::{JoinAddress, ResolveError};
+use crate::addresses::join_address::{JoinAddress, ResolveError};
 use crate::addresses::resolver::Resolver;
 
 /// The addresses of a DNS name: `HOST`, `HOST:PORT`, or `srv+NAME` for a service.

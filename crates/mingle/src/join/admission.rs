@@ -12,9 +12,12 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 use tracing::warn;
 
-use crate::hidden::visible_tags;
+use crate::meta::visible_tags;
 use crate::queues::work::{Consumer, WorkQueue, WorkQueues};
 use crate::sync::lock;
+
+/// The target of log lines. It stays when the module moves, because operators filter by it.
+const TARGET: &str = "mingle::joining::admission";
 
 /// The conditions for joins through this node.
 #[derive(Debug, Default)]
@@ -149,7 +152,7 @@ pub(crate) async fn refusal(
         reason = ask(&queue, &joining, TIME_TO_DECIDE.min(within / 4)).await;
     }
     if let Some(reason) = &reason {
-        warn!(reason, "refused a join");
+        warn!(target: TARGET, reason, "refused a join");
     }
     reason
 }

@@ -7,8 +7,8 @@ use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::addresses::bind::BindAddress;
-use crate::addresses::join::JoinAddress;
-use crate::joining::advertise::Advertise;
+use crate::addresses::join_address::JoinAddress;
+use crate::join::advertise::Advertise;
 
 macro_rules! as_text {
     ($($address:ty),+) => {$(
