@@ -120,8 +120,8 @@ fn container_file() -> PathBuf {
 const BUILD: [&str; 7] =
     ["rustc", "--locked", "--profile", "dist", "-p", "mingle-agent", "--bin=mingle"];
 /// The last arguments, which save memory. Each start reads all relocations, so they are packed, which
-/// needs glibc 2.36 or musl 1.2.4. The script keeps the code that an idle agent runs on few pages.
-const LINK: [&str; 2] = ["--", "-Clink-arg=-Wl,-z,pack-relative-relocs,-T,crates/agent/idle.ld"];
+/// needs glibc 2.36 or musl 1.2.4.
+const LINK: [&str; 2] = ["--", "-Clink-arg=-Wl,-z,pack-relative-relocs"];
 
 /// Compiles the agent for a target, or for this machine by default.
 fn build(target: Option<&str>) -> Result<PathBuf> {
