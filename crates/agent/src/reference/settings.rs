@@ -101,6 +101,10 @@ fn arguments(command: &Command) -> impl Iterator<Item = &Arg> {
 
 /// Adds a heading for each flag, so that other pages can link to it.
 fn add_flags<'a>(text: &mut String, flags: impl Iterator<Item = &'a Arg>) {
+    let mut flags: Vec<_> = flags.collect();
+    // The flags of one group can be declared in several structs, so bring them together.
+    let groups: Vec<_> = flags.iter().map(|arg| arg.get_help_heading()).collect();
+    flags.sort_by_key(|arg| groups.iter().position(|group| *group == arg.get_help_heading()));
     let mut group = None;
     for arg in flags {
         if group != arg.get_help_heading() {
