@@ -3,16 +3,18 @@
 
 usage: bench/idle.py MINGLE SERF [SECONDS]
 
-Linux only. Ports 18000 to 18302 of 127.0.0.1 must be free. The measurement starts when all agents
+Linux only. Ports 18000 to 19000 of 127.0.0.1 must be free. The measurement starts when all agents
 have joined. Memory is the resident size at the end.
 """
 
-import json
 import os
 import statistics
 import subprocess
 import sys
 import time
+from contextlib import ExitStack
+
+from agents import Agent, start, wait
 
 TICKS = os.sysconf("SC_CLK_TCK")
 STARTS = 20
@@ -42,24 +44,16 @@ def serf(program, number):
     return [program, "agent", f"-node=s{number}", *places, *join]
 
 
-def start(command):
-    return subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-
-
 def wait_until_joined(program, flags):
-    for _ in range(300):
-        output = subprocess.run([program, "members", *flags], capture_output=True, text=True).stdout
-        if output.count("alive") == 3:
-            return
-        time.sleep(0.1)
-    sys.exit(f"{program}: the three agents have not joined within 30 s")
+    members = [program, "members", *flags]
+    wait(f"three agents of {program} join", 30, lambda: subprocess.run(members, capture_output=True, text=True).stdout.count("alive") == 3)
 
 
 def idle(programs, seconds):
     agents = {name: [] for name in programs}
-    try:
+    with ExitStack() as cleanup:
         for name, (command, program, _) in programs.items():
-            agents[name] += (start(command(program, n)) for n in range(3))
+            agents[name] += (start(cleanup, *command(program, n)) for n in range(3))
         for _, program, flags in programs.values():
             wait_until_joined(program, flags)
         time.sleep(10)  # let the traffic of the joins end
@@ -71,22 +65,15 @@ def idle(programs, seconds):
             cpu = statistics.median((after[0] - was[0]) / seconds * 1000 for was, after in pairs)
             switches = statistics.median((after[2] - was[2]) / seconds for was, after in pairs)
             print(f"{name}: {memory / 1000:.1f} MB resident, {cpu:.2f} ms of processor time and {switches:.1f} context switches a second")
-    finally:
-        for agent in sum(agents.values(), []):
-            agent.kill()
-            agent.wait()
 
 
 def starts(program):
     took = []
     for _ in range(STARTS):
         begin = time.perf_counter()
-        agent = subprocess.Popen([*mingle(program, 0), "--json"], stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
-        ready = json.loads(agent.stdout.readline())
+        agent = Agent(program, "m0", 18000)
         took.append((time.perf_counter() - begin) * 1000)
-        assert ready["event"] == "ready"
         agent.kill()
-        agent.wait()
     print(f"mingle, start to ready: {statistics.median(took):.1f} ms median, {max(took):.1f} ms maximum of {STARTS}")
 
 

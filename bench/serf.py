@@ -9,7 +9,6 @@ Both kinds of agent get the same commands, through Serf's RPC.
 
 import json
 import os
-import socket
 import statistics
 import subprocess
 import sys
@@ -22,12 +21,10 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
+from agents import isolate, run, start, wait
+
 EVENTS, QUERIES, ROUNDS = 30, 10, 21
 HANDLERS = ("user=echo $SERF_USER_EVENT >> $SERF_SELF_NAME", "query:who=echo here")
-
-
-def run(*words: str) -> str:
-    return subprocess.run(words, check=True, capture_output=True, text=True).stdout
 
 
 @dataclass(frozen=True)
@@ -71,16 +68,11 @@ def cluster(programs: dict[str, str], serfs: int, mingles: int) -> Iterator[Clus
     agents = [Agent(kind, f"127.0.1.{n}") for n, kind in enumerate(["Serf"] * serfs + ["mingle"] * mingles, 1)]
     with tempfile.TemporaryDirectory() as folder, ExitStack() as ends:
         for agent in agents:
-            process = subprocess.Popen(agent.command(programs[agent.kind]), cwd=folder, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-            ends.callback(process.wait)
-            ends.callback(process.kill)
+            start(ends, *agent.command(programs[agent.kind]), cwd=folder)
             time.sleep(0.05)
-        started, deadline = Cluster(programs, agents, Path(folder)), time.monotonic() + 180
+        started = Cluster(programs, agents, Path(folder))
         for agent in agents:
-            while not started.knows_all(agent):
-                if time.monotonic() > deadline:
-                    raise TimeoutError(f"{agent} does not know all members")
-                time.sleep(0.2)
+            wait(f"{agent} knows all members", 180, lambda: started.knows_all(agent))
         time.sleep(5)  # let the traffic of the joins end
         yield started
 
@@ -150,9 +142,7 @@ def query(programs: dict[str, str]) -> None:
 def main() -> None:
     if len(sys.argv) < 3 or sys.argv[3:4] not in ([], ["mixes"], ["query"]):
         sys.exit(__doc__)
-    if [name for _, name in socket.if_nameindex()] != ["lo"]:
-        os.execvp("unshare", ["unshare", "--net", "--map-root-user", sys.executable, *sys.argv])
-    run("ip", "link", "set", "lo", "up")
+    isolate()
     programs = {"mingle": os.path.abspath(sys.argv[1]), "Serf": os.path.abspath(sys.argv[2])}
     if sys.argv[3:4] != ["query"]:
         mixes(programs, int(sys.argv[4]) if len(sys.argv) > 4 else 0)

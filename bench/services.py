@@ -19,17 +19,21 @@ import tempfile
 import time
 import urllib.request
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
+
+from agents import isolate, run, start, wait
 
 IPS = ["127.0.0.11", "127.0.0.12", "127.0.0.13"]
 WATCHED, WATCHERS = 50, 20
+TIMEOUT = 90
 Command = Callable[[str, str], list[str]]
 
 
 def mingle(program: str) -> Command:
     def command(ip: str, folder: str) -> list[str]:
         places = ["--bind", f"{ip}:7946", "--http", f"{ip}:7374", "--dns", f"{ip}:8600", "--consul-api", f"{ip}:8500"]
+        places += ["--dns-domain", "consul"]
         return [program, "agent", "--name", ip.replace(".", "-"), "--state", folder, *places, "--retry-join", f"{IPS[0]}:7946"]
 
     return command
@@ -42,20 +46,6 @@ def consul(program: str) -> Command:
         return [program, "agent", "-server", "-bootstrap-expect", "3", "-node", ip.replace(".", "-"), *places, "-hcl", settings]
 
     return command
-
-
-def run(*words: str) -> str:
-    return subprocess.run(words, check=True, capture_output=True, text=True).stdout
-
-
-def wait(what: str, is_done: Callable[[], bool], seconds: float = 90) -> float:
-    """Returns the seconds until `is_done()`."""
-    begin = time.monotonic()
-    while not is_done():
-        if time.monotonic() - begin > seconds:
-            raise TimeoutError(f"{what}: not within {seconds} s")
-        time.sleep(0.02)
-    return time.monotonic() - begin
 
 
 def listed(ip: str, name: str = "web") -> set[str]:
@@ -87,26 +77,19 @@ class Cluster:
 
     def gone(self, victim: str) -> float:
         others = set(IPS) - {victim}
-        return wait("the instance leaves", lambda: all(listed(ip) == others for ip in others))
+        return wait("the instance leaves", TIMEOUT, lambda: all(listed(ip) == others for ip in others))
 
 
 @contextmanager
 def cluster(command: Command) -> Iterator[Cluster]:
     """Starts three agents, which offer `web`."""
-    environment = {**os.environ, "MINGLE_DNS_DOMAIN": "consul"}
-    with tempfile.TemporaryDirectory() as folder:
-        quiet = subprocess.DEVNULL
-        agents = {ip: subprocess.Popen(command(ip, f"{folder}/{ip}"), env=environment, stdout=quiet, stderr=quiet) for ip in IPS}
-        try:
-            for ip in IPS:
-                wait("the registration", lambda: register(ip, "web"))
-            wait("all list all", lambda: all(listed(ip) == set(IPS) for ip in IPS))
-            time.sleep(5)  # let the traffic of the joins end
-            yield Cluster(agents)
-        finally:
-            for agent in agents.values():
-                agent.kill()
-                agent.wait()
+    with tempfile.TemporaryDirectory() as folder, ExitStack() as cleanup:
+        agents = {ip: start(cleanup, *command(ip, f"{folder}/{ip}")) for ip in IPS}
+        for ip in IPS:
+            wait("the registration", TIMEOUT, lambda: register(ip, "web"))
+        wait("all list all", TIMEOUT, lambda: all(listed(ip) == set(IPS) for ip in IPS))
+        time.sleep(5)  # let the traffic of the joins end
+        yield Cluster(agents)
 
 
 def killed(agents: Cluster) -> float:
@@ -148,7 +131,7 @@ def blocking(_: Cluster) -> str:
     names = [f"s{number}" for number in range(WATCHED)]
     for name in names:
         register(IPS[1], name)
-    wait("the services arrive", lambda: all(listed(IPS[0], name) for name in names))
+    wait("the services arrive", TIMEOUT, lambda: all(listed(IPS[0], name) for name in names))
     with selectors.DefaultSelector() as waiting:
         for name in names:
             path = f"/v1/health/service/{name}"
@@ -172,7 +155,7 @@ def alone(agents: Cluster) -> str:
     for ip in IPS[1:]:
         agents.agents[ip].kill()
     try:
-        return f"in DNS after {wait('the service', lambda: register(IPS[0], 'late') and bool(listed(IPS[0], 'late')), 20):.2f} s"
+        return f"in DNS after {wait('the service', 20, lambda: register(IPS[0], 'late') and listed(IPS[0], 'late')):.2f} s"
     except TimeoutError as error:
         return str(error)
 
@@ -192,9 +175,7 @@ def measure(name: str, command: Command, rounds: int) -> None:
 def main() -> None:
     if len(sys.argv) not in (3, 4):
         sys.exit(__doc__)
-    if [name for _, name in socket.if_nameindex()] != ["lo"]:
-        os.execvp("unshare", ["unshare", "--net", "--map-root-user", sys.executable, *sys.argv])
-    run("ip", "link", "set", "lo", "up")
+    isolate()
     rounds = int(sys.argv[3]) if len(sys.argv) == 4 else 5
     measure("mingle", mingle(sys.argv[1]), rounds)
     measure("Consul", consul(sys.argv[2]), rounds)
