@@ -26,7 +26,7 @@ groups:
             The agents have had different views for five minutes, and some members are missing. Compare the output of
             "mingle members" on two agents. If each sees the other as dead, run "mingle join" on one of them, which reports why
             they cannot reach each other. Look for a firewall or a route that blocks TCP and UDP, and for different keys or labels.
-          runbook_url: https://github.com/mingle-rs/mingle/blob/main/docs/operating/troubleshooting/members.md#agents-see-different-members
+          runbook_url: docs/operating/troubleshooting/members.md#agents-see-different-members
 
       # An agent that has seeds but sees only itself is useless. It tries its seeds at least every
       # 30 s (`wan`), so ten attempts have failed after five minutes.
@@ -42,7 +42,7 @@ groups:
           description: >-
             None of this agent's seeds responds. On its machine, run "mingle join" with the address of a seed. The output has the
             reason, which is usually a wrong address, a firewall, or a different key or label.
-          runbook_url: https://github.com/mingle-rs/mingle/blob/main/docs/operating/troubleshooting/joining.md#a-join-fails
+          runbook_url: docs/operating/troubleshooting/joining.md#a-join-fails
 
       # Agents report their fingerprint in acks, so this includes members that are not scraped. A
       # report is as old as the last probe of that member. Under `lan` it takes 15 minutes to probe
@@ -57,7 +57,7 @@ groups:
           description: >-
             Agents exchange their views as soon as they differ, so something prevents that. Compare the output of "mingle info"
             and "mingle members" on several agents. Look for two nodes with the same name, and for blocked streams (TCP).
-          runbook_url: https://github.com/mingle-rs/mingle/blob/main/docs/operating/troubleshooting/members.md#agents-see-different-members
+          runbook_url: docs/operating/troubleshooting/members.md#agents-see-different-members
 
       # A machine that reboots is back within 15 minutes. One that does not return counts as missing
       # until it is marked as left, or until `reap_time` has passed.
@@ -71,7 +71,7 @@ groups:
           description: >-
             "mingle members --state dead" lists them, and "mingle why NAME" explains each failure. Restart them, or run
             "mingle force-leave NAME" for those that will not come back.
-          runbook_url: https://github.com/mingle-rs/mingle/blob/main/docs/operating/troubleshooting/members.md#why-is-this-member-dead
+          runbook_url: docs/operating/troubleshooting/members.md#why-is-this-member-dead
 
       # As above, but less urgent, because seeds are only needed when an agent starts.
       - alert: MingleSeedMissing
@@ -84,7 +84,7 @@ groups:
           description: >-
             An agent that starts may not find the cluster. Run "mingle join" with the address of the seed to see the reason. Start
             the agent there, or correct "retry_join" and run "mingle reload".
-          runbook_url: https://github.com/mingle-rs/mingle/blob/main/docs/operating/troubleshooting/joining.md#a-join-fails
+          runbook_url: docs/operating/troubleshooting/joining.md#a-join-fails
 
       # A single crash or network failure causes one burst of changes. Members that come back in
       # every five-minute window for 15 minutes are flapping.
@@ -99,7 +99,7 @@ groups:
             Find the member in the "membership" lines of any agent's log, or with "mingle monitor". "mingle why NAME" shows which
             agents accuse it, and why. If there is one accuser, check that agent. If there are many, check the CPU and the network
             of the member.
-          runbook_url: https://github.com/mingle-rs/mingle/blob/main/docs/operating/troubleshooting/members.md#a-live-member-is-reported-dead
+          runbook_url: docs/operating/troubleshooting/members.md#a-live-member-is-reported-dead
 
       # The same problem as seen by the accused member, so that the alert names it. A single
       # refutation only means a lost packet.
@@ -113,7 +113,7 @@ groups:
           description: >-
             It is alive, but its answers reach other members too late. On its machine, "mingle why" without a name shows which
             members accuse it. Check its CPU (see MingleLoopLate and MinglePaused), and look for packet loss in both directions.
-          runbook_url: https://github.com/mingle-rs/mingle/blob/main/docs/operating/troubleshooting/members.md#a-live-member-is-reported-dead
+          runbook_url: docs/operating/troubleshooting/members.md#a-live-member-is-reported-dead
 
       # The first rest ends after a minute without trouble, so a longer one means that the trouble
       # goes on.
@@ -127,7 +127,7 @@ groups:
           description: >-
             Other members see it as dead until its network has worked for a while. On its machine, "mingle why" without a name
             shows the reason and the progress. Look for packet loss in both directions, and for long pauses.
-          runbook_url: https://github.com/mingle-rs/mingle/blob/main/docs/operating/flapping.md#what-to-do
+          runbook_url: docs/operating/flapping.md#what-to-do
 
       # A restart of a single instance takes less than this.
       - alert: MingleServiceCritical
@@ -139,7 +139,7 @@ groups:
           summary: "{{ $labels.instance }} has services that fail their checks (services: {{ $value }})."
           description: >-
             They get no traffic. On its machine, "mingle services own" shows the output of the checks.
-          runbook_url: https://github.com/mingle-rs/mingle/blob/main/docs/guides/checks.md#health-checks
+          runbook_url: docs/guides/checks.md#health-checks
 
       # Each agent sees all services, so the minimum ignores one whose view is wrong.
       - alert: MingleServiceDown
@@ -152,7 +152,7 @@ groups:
           description: >-
             "mingle services" lists them, and "mingle why NAME" shows the output of their checks. If a machine is gone for
             good, "mingle force-leave" removes its instances.
-          runbook_url: https://github.com/mingle-rs/mingle/blob/main/docs/guides/services.md#failures
+          runbook_url: docs/guides/services.md#failures
 
       # The state ends by itself after five minutes, so a longer wait would never fire.
       - alert: MingleServicesCutOff
@@ -164,7 +164,7 @@ groups:
           summary: "{{ $labels.instance }} is cut off, and sends traffic to instances that may be dead."
           description: >-
             Most members have fallen silent for it. Check its network, and whether those machines still run.
-          runbook_url: https://github.com/mingle-rs/mingle/blob/main/docs/guides/services.md#when-an-agent-is-cut-off
+          runbook_url: docs/guides/services.md#when-an-agent-is-cut-off
 
       # 0.25 s is half of the `probe_timeout` of `lan`, so answers that are processed this late can
       # miss it. If one deadline in ten is late, the cause is not temporary.
@@ -178,7 +178,7 @@ groups:
           description: >-
             The agent gets too little CPU time and will falsely accuse other members. Check the load of its machine, its CPU limits
             (cgroup quota), and swapping.
-          runbook_url: https://github.com/mingle-rs/mingle/blob/main/docs/operating/troubleshooting/members.md#an-agent-is-slow-or-paused
+          runbook_url: docs/operating/troubleshooting/members.md#an-agent-is-slow-or-paused
 
       # A late wake-up is a pause longer than a probe interval. A migrated or suspended machine has
       # one of them. Three in ten minutes have a lasting cause.
@@ -192,7 +192,7 @@ groups:
           description: >-
             Several times the process did not run for longer than a probe interval. Check whether its machine is suspended, paused
             by the hypervisor, swapping, throttled, or blocked by a slow disk.
-          runbook_url: https://github.com/mingle-rs/mingle/blob/main/docs/operating/troubleshooting/members.md#an-agent-is-slow-or-paused
+          runbook_url: docs/operating/troubleshooting/members.md#an-agent-is-slow-or-paused
 
       # With a health score of s, this agent's probes take s + 1 times as long, so with an
       # average of 1 it detects failures half as fast. A single failed probe raises the
@@ -207,7 +207,7 @@ groups:
           description: >-
             Its probes fail and its helpers do not respond. If other agents are healthy, check its machine and its network; there,
             "mingle why" without a name shows when the score changed. If many agents are affected, check the network.
-          runbook_url: https://github.com/mingle-rs/mingle/blob/main/docs/operating/troubleshooting/members.md#an-agent-is-slow-or-paused
+          runbook_url: docs/operating/troubleshooting/members.md#an-agent-is-slow-or-paused
 
       # A link counts as degraded after three consecutive answers on streams, or six through
       # helpers, which rules out chance. Ten minutes leave time for changes of a firewall.
@@ -221,7 +221,7 @@ groups:
           description: >-
             These members are alive, but only answer on streams or through helpers. "mingle members" on the machine of this agent
             lists them. Allow UDP in both directions, and check the MTU.
-          runbook_url: https://github.com/mingle-rs/mingle/blob/main/docs/operating/troubleshooting/members.md#packets-get-lost-on-a-link
+          runbook_url: docs/operating/troubleshooting/members.md#packets-get-lost-on-a-link
 
       # An agent retries at least once a minute, so a problem of five minutes is not temporary. The
       # agent continues to work, but a restart would load outdated state.
@@ -235,7 +235,7 @@ groups:
           description: >-
             "mingle info" on its machine shows the reason. Free disk space, or give the agent write access to the folder of --state.
             It then recovers by itself.
-          runbook_url: https://github.com/mingle-rs/mingle/blob/main/docs/operating/troubleshooting/agent.md#the-agent-cant-write-its-files
+          runbook_url: docs/operating/troubleshooting/agent.md#the-agent-cant-write-its-files
 
       # This depends only on the settings. Five minutes leave time for a
       # restart with other settings.
@@ -249,7 +249,7 @@ groups:
           description: >-
             Anyone who can reach its port can read and change the membership. Give all agents the same key with --keyring-file and
             restart them, or bind to an address that only members can reach.
-          runbook_url: https://github.com/mingle-rs/mingle/blob/main/docs/operating/troubleshooting/agent.md#gossip-is-not-encrypted
+          runbook_url: docs/operating/troubleshooting/agent.md#gossip-is-not-encrypted
 
       # A port scan or a damaged packet is over soon. A node with another key or label keeps trying,
       # at least every 30 s.
@@ -266,7 +266,7 @@ groups:
           description: >-
             Its log has "packets are refused" or "streams are refused" with the source and the reason. Give that node the same key
             and label, or block its access to the port.
-          runbook_url: https://github.com/mingle-rs/mingle/blob/main/docs/operating/troubleshooting/joining.md#packets-or-streams-are-refused
+          runbook_url: docs/operating/troubleshooting/joining.md#packets-or-streams-are-refused
 
       # These counters do not rise in normal operation, except briefly when the system refuses
       # packets to a host that has just disappeared.
@@ -285,7 +285,7 @@ groups:
             See which counter rises in /metrics, or in the panel "Dropped" of the dashboard. "datagrams_unsent": a firewall or a
             missing route on its machine. "accept_errors": too few file descriptors. "streams_..." and "..._refused": more requests
             from peers than it can handle.
-          runbook_url: https://github.com/mingle-rs/mingle/blob/main/docs/operating/troubleshooting/agent.md#packets-streams-or-requests-are-dropped
+          runbook_url: docs/operating/troubleshooting/agent.md#packets-streams-or-requests-are-dropped
 
       # A node that has moved causes conflicts for some seconds. Two nodes with the same name cause
       # them permanently.
@@ -298,7 +298,7 @@ groups:
           summary: "{{ $labels.instance }} sees two nodes with the same name."
           description: >-
             Its log has "two nodes claim the same name" with the name and both addresses. Restart one of the two with another --name.
-          runbook_url: https://github.com/mingle-rs/mingle/blob/main/docs/operating/troubleshooting/joining.md#two-nodes-have-the-same-name
+          runbook_url: docs/operating/troubleshooting/joining.md#two-nodes-have-the-same-name
 
       # An election takes less than a second. This rule and the next need all voters to be scraped.
       - alert: MingleCouncilWithoutMajority
@@ -310,7 +310,7 @@ groups:
           summary: "The council has no majority, so it grants no locks."
           description: >-
             Holders lose their locks, and elections have no leaders. "mingle council status" shows the reason for each voter.
-          runbook_url: https://github.com/mingle-rs/mingle/blob/main/docs/operating/troubleshooting/council.md#the-council-has-no-majority
+          runbook_url: docs/operating/troubleshooting/council.md#the-council-has-no-majority
 
       - alert: MingleVoterFailing
         expr: mingle_council_failing == 1
@@ -321,7 +321,7 @@ groups:
           summary: "{{ $labels.instance }} should vote in the council, but can't."
           description: >-
             Its disk may be full, or its council file may be damaged, outdated or missing. "mingle info" on it shows the reason.
-          runbook_url: https://github.com/mingle-rs/mingle/blob/main/docs/operating/troubleshooting/council.md#a-voter-does-not-vote
+          runbook_url: docs/operating/troubleshooting/council.md#a-voter-does-not-vote
 
       # Five minutes are enough for a restart.
       - alert: MingleVoterMissing
@@ -333,7 +333,7 @@ groups:
           summary: "A voter of the council does not vote."
           description: >-
             The council survives fewer further failures. "mingle council status" shows the reason. Repair or replace the voter.
-          runbook_url: https://github.com/mingle-rs/mingle/blob/main/docs/operating/troubleshooting/council.md#a-voter-does-not-vote
+          runbook_url: docs/operating/troubleshooting/council.md#a-voter-does-not-vote
 
       # Each voter reports all jobs, and one that is cut off has old results.
       - alert: MingleJobOverdue
@@ -345,7 +345,7 @@ groups:
           summary: "The job {{ $labels.name }} has not succeeded for a whole period."
           description: >-
             "mingle council status" shows its last run. Check its crontabs, or remove a retired job with "mingle council forget".
-          runbook_url: https://github.com/mingle-rs/mingle/blob/main/docs/operating/troubleshooting/council.md#a-job-does-not-succeed
+          runbook_url: docs/operating/troubleshooting/council.md#a-job-does-not-succeed
 
       - alert: MingleJobFailing
         expr: min without (instance) (mingle_job_last_run_failed) == 1
@@ -356,7 +356,7 @@ groups:
           summary: "The last run of the job {{ $labels.name }} has failed."
           description: >-
             No other caller has made up for it. "mingle council status" names the member on which it ran.
-          runbook_url: https://github.com/mingle-rs/mingle/blob/main/docs/operating/troubleshooting/council.md#a-job-does-not-succeed
+          runbook_url: docs/operating/troubleshooting/council.md#a-job-does-not-succeed
 
 # All members have the same entries, so one alert for each store is enough.
       - alert: MingleStoreNearlyFull
@@ -368,7 +368,7 @@ groups:
           summary: "A store is more than 90 % full."
           description: >-
             Writes fail at the limit. Remove entries with "mingle kv rm", or raise --store-size on all agents.
-          runbook_url: https://github.com/mingle-rs/mingle/blob/main/docs/operating/troubleshooting/store.md#a-store-is-full
+          runbook_url: docs/operating/troubleshooting/store.md#a-store-is-full
 
       # Another agent may remove entries at any moment, so only a lasting state needs an operator.
       - alert: MingleReplicaBehind
@@ -380,7 +380,7 @@ groups:
           summary: "{{ $labels.instance }} serves old data of a store."
           description: >-
             Other agents have far more data than its limit allows. Give all agents the same --store-size, or remove entries on another agent.
-          runbook_url: https://github.com/mingle-rs/mingle/blob/main/docs/operating/troubleshooting/store.md#an-agent-is-behind
+          runbook_url: docs/operating/troubleshooting/store.md#an-agent-is-behind
 
       # An agent retries every second, so a problem of five minutes is not temporary.
       - alert: MingleReplicaFileFailing
@@ -393,7 +393,7 @@ groups:
           description: >-
             It confirms no writes meanwhile. "mingle info" on its machine shows the reason. Free disk space, or give the agent write
             access to the folder of --state.
-          runbook_url: https://github.com/mingle-rs/mingle/blob/main/docs/operating/troubleshooting/store.md#the-file-of-a-store-fails
+          runbook_url: docs/operating/troubleshooting/store.md#the-file-of-a-store-fails
 
       # These limits are far above the needs of a cluster, so a single refusal is enough. The window
       # of 15 minutes keeps the alert active between refusals.
@@ -409,7 +409,7 @@ groups:
           description: >-
             Either a node sends made-up members, or the cluster has outgrown the limits on members, dead members, tombstones or
             seeds. Look for unknown names in "mingle members", and block the node that sends them.
-          runbook_url: https://github.com/mingle-rs/mingle/blob/main/docs/operating/troubleshooting/agent.md#a-limit-is-reached
+          runbook_url: docs/operating/troubleshooting/agent.md#a-limit-is-reached
 
   # A key is safe for 2^32 messages of all agents together (SECURITY.md). The agents' counters
   # restart at zero with each agent, so a recording rule stores the increase of every hour for each
@@ -439,7 +439,7 @@ groups:
           description: >-
             Change the key of the cluster with "mingle keys rotate". At the
             current rate, the time left is as long as the time since the last change.
-          runbook_url: https://github.com/mingle-rs/mingle/blob/main/docs/operating/troubleshooting/agent.md#a-key-is-nearly-used-up
+          runbook_url: docs/operating/troubleshooting/agent.md#a-key-is-nearly-used-up
 
       # Three quarters of the budget: the same hundred nodes have six days left.
       - alert: MingleKeyNearlyUsedUp
@@ -454,4 +454,4 @@ groups:
           description: >-
             After 2^32 messages a nonce may repeat, which breaks the encryption of two messages and the authentication of all.
             Change the key now, with "mingle keys rotate".
-          runbook_url: https://github.com/mingle-rs/mingle/blob/main/docs/operating/troubleshooting/agent.md#a-key-is-nearly-used-up
+          runbook_url: docs/operating/troubleshooting/agent.md#a-key-is-nearly-used-up

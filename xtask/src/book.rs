@@ -1,15 +1,15 @@
 //! `cargo xtask book`: builds the repository's pages as a book with mdbook.
 //!
 //! The pages link to files of the repository. The book has the chapters of `docs/SUMMARY.md` at the
-//! same paths, so that links between them keep working. Links to other files are changed to lead to
-//! GitHub. A warning of mdbook or a broken link in the finished book is an error.
+//! same paths, so that links between them keep working. It also has a copy of each other file that
+//! they link to. A warning of mdbook or a broken link in the finished book is an error.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 
 use crate::shell::{cargo, root, run as shell, target_folder};
@@ -24,12 +24,7 @@ pub(crate) struct Options {
 }
 
 const SUMMARY: &str = "docs/SUMMARY.md";
-const README: &str = "README.md";
 const SETTINGS: &str = "docs/book.toml";
-/// The address at which GitHub shows files that are not chapters.
-const HOST: &str = "https://github.com/mingle-rs/mingle/blob/main/";
-/// The extensions of images, which are copied into the book with the chapters.
-const PICTURES: [&str; 3] = [".png", ".svg", ".jpg"];
 
 /// Builds the book in the target folder. Installs mdbook there first if it is missing.
 ///
@@ -75,7 +70,7 @@ fn install(tools: &Path) -> Result<PathBuf> {
 
 const VERSION: &str = "0.5.4";
 
-/// Copies the chapters and images to mdbook's source folder, at their paths in the repository.
+/// Copies the chapters and the files that they link to into mdbook's source folder.
 fn lay_out(root: &Path, source: &Path) -> Result<()> {
     if source.exists() {
         fs::remove_dir_all(source)?;
@@ -83,15 +78,18 @@ fn lay_out(root: &Path, source: &Path) -> Result<()> {
     let read =
         |path: &str| fs::read_to_string(root.join(path)).with_context(|| format!("reading {path}"));
     let summary = read(SUMMARY)?;
-    let chapters = chapters(&summary)?;
+    let chapters = linked_files(SUMMARY, &summary);
+    ensure!(!chapters.is_empty(), "{SUMMARY} has no chapters");
     for path in &chapters {
-        let text = chapter(path, &read(path)?, &chapters)?;
-        write(&source.join("src").join(place(path)), text.as_bytes())?;
-        for picture in pictures(path, &text) {
-            write(&source.join("src").join(&picture), &fs::read(root.join(&picture))?)?;
+        let text = read(path)?;
+        write(&source.join("src").join(place(path)), chapter(&text).as_bytes())?;
+        for file in linked_files(path, &text).difference(&chapters) {
+            let bytes =
+                fs::read(root.join(file)).with_context(|| format!("{path} links to {file}"))?;
+            write(&source.join("src").join(file), &bytes)?;
         }
     }
-    let moved = relinked(&summary, |target| Some(place(&join(SUMMARY, target)?).to_owned()));
+    let moved = relinked(&summary, |target| Some(place(&join(SUMMARY, target)?)));
     write(&source.join("src/SUMMARY.md"), moved.as_bytes())?;
     write(&source.join("book.toml"), read(SETTINGS)?.as_bytes())
 }
@@ -102,42 +100,21 @@ fn write(path: &Path, bytes: &[u8]) -> Result<()> {
     fs::write(path, bytes).with_context(|| format!("writing {}", path.display()))
 }
 
-/// Returns the paths of the pages that the summary lists, relative to the root.
-fn chapters(summary: &str) -> Result<BTreeSet<String>> {
-    let chapters: BTreeSet<_> =
-        targets(summary).into_iter().filter_map(|(_, target)| join(SUMMARY, target)).collect();
-    ensure!(!chapters.is_empty(), "{SUMMARY} has no chapters");
-    Ok(chapters)
+/// Returns the paths of the files that a page links to, relative to the root.
+fn linked_files(path: &str, text: &str) -> BTreeSet<String> {
+    let files = targets(text).into_iter().filter_map(|(_, target)| target.split('#').next());
+    files.filter(|file| !file.is_empty()).filter_map(|file| join(path, file)).collect()
 }
 
 /// Returns the path of a chapter in the book. mdbook turns a README into the index, but does not
 /// change the links to it.
-fn place(path: &str) -> &str {
-    if path == README { "index.md" } else { path }
+fn place(path: &str) -> String {
+    path.replace("README.md", "index.md")
 }
 
-/// Converts a page for the book: links to files that are not chapters lead to GitHub.
-fn chapter(path: &str, text: &str, chapters: &BTreeSet<String>) -> Result<String> {
-    let mut outside = None;
-    let relinked = relinked(text, |target| {
-        let (file, heading) = target.split_once('#').unwrap_or((target, ""));
-        if file.is_empty() {
-            return None;
-        }
-        let Some(file) = join(path, file) else {
-            outside = Some(target.to_owned());
-            return None;
-        };
-        if chapters.contains(&file) || PICTURES.iter().any(|end| file.ends_with(end)) {
-            return target.contains(README).then(|| target.replace(README, place(README)));
-        }
-        let mark = if heading.is_empty() { "" } else { "#" };
-        Some(format!("{HOST}{file}{mark}{heading}"))
-    });
-    match outside {
-        Some(target) => bail!("{path}: {target} leads out of the repository"),
-        None => Ok(plain_headings(&relinked)),
-    }
+/// Converts a page for the book.
+fn chapter(text: &str) -> String {
+    plain_headings(&relinked(text, |target| Some(place(target))))
 }
 
 /// Escapes braces at the end of headings, because mdbook would parse them as attributes.
@@ -162,11 +139,6 @@ fn relinked(text: &str, mut other: impl FnMut(&str) -> Option<String>) -> String
         }
     }
     lines.join("\n") + "\n"
-}
-
-fn pictures(path: &str, text: &str) -> Vec<String> {
-    let files = targets(text).into_iter().filter_map(|(_, target)| join(path, target));
-    files.filter(|file| PICTURES.iter().any(|end| file.ends_with(end))).collect()
 }
 
 /// Runs mdbook, and fails if it warns.
@@ -250,29 +222,19 @@ fn broken_links(pages: &BTreeMap<String, Html>) -> Vec<String> {
 mod tests {
     use super::*;
 
-    fn chapters_of(paths: &[&str]) -> BTreeSet<String> {
-        paths.iter().map(|path| (*path).to_owned()).collect()
+    const PAGE: &str =
+        "# x/{name}\n[1](b.md#x) [2](#y) [3](../README.md#z) [4](../x.rs#L1) ![p](p.png)\n";
+
+    #[test]
+    fn links_are_resolved_from_the_folder_of_their_page() {
+        let files: Vec<_> = linked_files("docs/a.md", PAGE).into_iter().collect();
+        assert_eq!(files, ["README.md", "docs/b.md", "docs/p.png", "x.rs"]);
     }
 
     #[test]
-    fn the_summary_names_pages_from_its_own_folder() {
-        let found = chapters("# Summary\n\n[a](../README.md)\n- [b](b.md)\n").unwrap();
-        assert_eq!(found, chapters_of(&["README.md", "docs/b.md"]));
-        assert!(chapters("nothing").is_err());
-    }
-
-    #[test]
-    fn links_to_files_that_are_not_chapters_lead_to_github() {
-        let all = chapters_of(&["README.md", "docs/a.md"]);
-        let text =
-            "# x/{name}\n[1](a.md#x) [2](#y) [3](../README.md#z) [4](../x.rs#L1) ![p](p.png)\n";
-        let expected = text
-            .replace('}', "&#125;")
-            .replace("../README.md#z", "../index.md#z")
-            .replace("../x.rs#L1", &format!("{HOST}x.rs#L1"));
-        assert_eq!(chapter("docs/a.md", text, &all).unwrap(), expected);
-        assert_eq!(pictures("docs/a.md", text), ["docs/p.png"]);
-        assert!(chapter("docs/a.md", "[out](../../x)", &all).is_err());
+    fn a_chapter_links_to_the_index_and_escapes_braces() {
+        let expected = PAGE.replace('}', "&#125;").replace("../README.md#z", "../index.md#z");
+        assert_eq!(chapter(PAGE), expected);
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! Builds the Debian package, and installs, runs, removes and purges it in a fresh Debian.
 
 use std::collections::BTreeSet;
+use std::env;
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
@@ -45,11 +46,14 @@ pub(super) fn check() -> Result<()> {
 /// Compiles the agent, generates its documentation, and builds the package.
 fn packaged() -> Result<PathBuf> {
     let program = build(None)?;
-    describe(&program)?;
-    versions_agree()?;
+    let maintainer = env::var("MINGLE_MAINTAINER").or_else(|_| last_commit("%an <%ae>"))?;
+    let described = target_folder().join("dist/described");
+    describe(&program, &described)?;
+    write_changelog(&maintainer, &described)?;
     let deb = tools::crate_installed(&target_folder().join("tools"), "cargo-deb", "3.8.0", &[])?;
     let mut pack = Command::new(deb);
     pack.args(["--locked", "--no-build", "--profile", "dist", "--package", "mingle-agent"]);
+    pack.args(["--maintainer", &maintainer]);
     pack.arg("--output").arg(fresh("deb")?).current_dir(root());
     shell(&mut pack)?;
     let found = fs::read_dir(folder().join("deb"))?.next().context("no package was made")??;
@@ -58,10 +62,9 @@ fn packaged() -> Result<PathBuf> {
 
 /// Generates the manual pages, completions and default settings with the agent itself. Writes them
 /// and the licence notices to the folder that the agent's manifest names.
-fn describe(program: &Path) -> Result<()> {
-    let folder = target_folder().join("dist/described");
+fn describe(program: &Path, folder: &Path) -> Result<()> {
     if folder.exists() {
-        fs::remove_dir_all(&folder)?;
+        fs::remove_dir_all(folder)?;
     }
     fs::create_dir_all(folder.join("man"))?;
     let print = |words: &[&str]| output(Command::new(program).args(words));
@@ -91,15 +94,20 @@ fn commands(help: &str) -> Vec<&str> {
     names.filter_map(|line| line.split_whitespace().next()).collect()
 }
 
-/// Checks that Debian's changelog, which is written by hand, begins with the current version.
-fn versions_agree() -> Result<()> {
-    let changelog = fs::read_to_string(root().join("deploy/debian/changelog"))?;
-    let version = format!("mingle ({}-1)", env!("CARGO_PKG_VERSION"));
-    ensure!(
-        changelog.starts_with(&version),
-        "deploy/debian/changelog does not begin with {version}"
-    );
-    Ok(())
+/// Writes the changelog that Debian requires of each package.
+fn write_changelog(maintainer: &str, folder: &Path) -> Result<()> {
+    let title = format!("mingle ({}-1) unstable; urgency=medium", env!("CARGO_PKG_VERSION"));
+    let date = last_commit("%cD")?;
+    let path = folder.join("changelog.Debian");
+    fs::write(&path, format!("{title}\n\n  * New version.\n\n -- {maintainer}  {date}\n"))?;
+    shell(Command::new("gzip").args(["--best", "--no-name"]).arg(path))
+}
+
+/// Describes the current commit in a format of `git log`.
+fn last_commit(format: &str) -> Result<String> {
+    let mut log = Command::new("git");
+    log.args(["log", "-1", &format!("--format={format}")]).current_dir(root());
+    Ok(output(&mut log)?.trim().to_owned())
 }
 
 /// Checks the package with lintian. Two tags are suppressed: the package closes no Debian bug, and
@@ -178,7 +186,8 @@ const SETTINGS: &str = "/etc/mingle/mingle.toml";
 /// does not enable it.
 fn unit_is_sound(room: &Room) -> Result<()> {
     let analyze = |words: &[&str]| room.command([&["systemd-analyze"], words].concat());
-    shell(&mut analyze(&["verify", "mingle.service"]))?;
+    // The minimal Debian has no `man` to look up the unit's documentation with.
+    shell(&mut analyze(&["verify", "--man=no", "mingle.service"]))?;
     let security = ["security", "--offline=true", "--no-pager", "mingle.service"];
     let strict = ["--threshold=1"];
     ensure!(

@@ -35,18 +35,13 @@ pub(super) fn runbooks_resolve(tree: &Tree) -> Vec<Finding> {
     for file in deployed(tree) {
         for (line, text) in file.lines() {
             let Some(link) = text.trim().strip_prefix("runbook_url: ") else { continue };
-            let target = link.strip_prefix(OURS);
-            let target = target.ok_or_else(|| format!("the link does not begin with {OURS}"));
-            if let Err(what) = target.and_then(|target| follow(tree, "README.md", target)) {
+            if let Err(what) = follow(tree, "README.md", link) {
                 findings.push(Finding::new(&file.path, line, what, "correct the link"));
             }
         }
     }
     findings
 }
-
-/// The address of the repository's pages on the web.
-const OURS: &str = "https://github.com/mingle-rs/mingle/blob/main/";
 
 fn deployed(tree: &Tree) -> impl Iterator<Item = &File> {
     tree.find("deploy/prometheus/", ".yml").chain(tree.find("deploy/grafana/", ".json"))
@@ -94,11 +89,9 @@ mod tests {
 
     #[test]
     fn a_broken_runbook_link_is_found() {
-        let rules = format!(
-            "runbook_url: {OURS}docs/troubleshooting.md#keys\n  runbook_url: {OURS}docs/troubleshooting.md#locks\n\
-             runbook_url: https://example.org/docs/troubleshooting.md#keys\n"
-        );
-        let tree = Tree::of(&[(RULES, &rules), ("docs/troubleshooting.md", "## Keys\n")]);
+        let rules = "runbook_url: docs/troubleshooting.md#keys\n  runbook_url: docs/troubleshooting.md#locks\n\
+             runbook_url: https://example.org/docs/troubleshooting.md#keys\n";
+        let tree = Tree::of(&[(RULES, rules), ("docs/troubleshooting.md", "## Keys\n")]);
         let wanted = [format!("{RULES}:2"), format!("{RULES}:3")];
         assert_eq!(places(&runbooks_resolve(&tree)), wanted);
     }
