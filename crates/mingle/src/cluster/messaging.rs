@@ -9,8 +9,8 @@ use crate::driver::Command;
 use crate::error::SendError;
 use crate::history::member::Member;
 use crate::messaging::codec::encode;
+use crate::messaging::dispatch::Dispatch;
 use crate::messaging::payload::Payload;
-use crate::messaging::requests::sending::Dispatch;
 use crate::messaging::{
     Answers, ByteStream, ByteStreams, CallError, CodecMessage, CodecRequest, Group, Publishing,
     RawMessages, Requesting, Requests, Subscriber, Target, record_streams,
@@ -167,7 +167,9 @@ impl Cluster {
     ///
     /// Fails if no member of the target accepts the stream.
     pub async fn open(&self, to: impl Into<Target>, name: &str) -> Result<ByteStream, CallError> {
-        record_streams::bytes::open(&self.node, &self.layers.messaging, to.into(), name).await
+        let target = to.into();
+        let members = self.layers.messaging.best(&target);
+        record_streams::bytes::open(&self.node, &target, members, name).await
     }
 
     /// Subscribes to streams that members open with this name.

@@ -86,12 +86,13 @@
 
 pub(crate) mod codec;
 mod compression;
+pub(crate) mod dispatch;
 mod error;
 pub(crate) mod payload;
 mod publishing;
 mod raw;
 pub(crate) mod record_streams;
-pub(crate) mod requests;
+mod requests;
 mod sessions;
 mod state;
 mod targets;
@@ -102,8 +103,9 @@ pub use codec::{Codec, CustomCodec};
 pub use compression::Snappy;
 pub use compression::{Compression, Compressor, Lz4};
 pub use error::{CallError, DecodeError, NotSent, Unclear};
-pub use publishing::sending::{Publishing, Receipt};
-pub use publishing::topics::{Received, Subscriber};
+pub use publishing::receipt::Receipt;
+pub use publishing::sending::Publishing;
+pub use publishing::subscriber::{Received, Subscriber};
 pub use raw::RawMessages;
 pub use record_streams::bytes::{ByteStream, ByteStreams};
 pub use requests::receiving::{Call, Requests, RespondError};
@@ -117,7 +119,7 @@ pub use crate::user_messages::{
     Broadcast, BroadcastReceipt, Broadcasts, Message, Messages, Recipient,
 };
 
-pub(crate) use publishing::sending::supports_messages;
+pub(crate) use dispatch::supports_messages;
 pub(crate) use record_streams::accepting::serve;
 pub(crate) use record_streams::dialing::open as dial;
 pub(crate) use sessions::PING;

@@ -2,8 +2,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::dispatch::Dispatch;
 use super::payload::Payload;
-use super::requests::sending::Dispatch;
 use super::{Answers, Messaging, Publishing, Raw, Requesting, Requests, Subscriber, Target};
 use crate::driver::Handle;
 

@@ -3,11 +3,11 @@ use std::sync::Arc;
 
 use tokio::sync::Semaphore;
 
-use super::publishing::sending::Numbers;
+use super::publishing::numbers::Numbers;
 use super::publishing::topics::Topics;
 use super::publishing::transfer::Transfers;
-use super::requests::reply::IncomingRequest;
 use super::sessions::pool::Sessions;
+use super::sessions::reply::IncomingRequest;
 use super::{ByteStream, Compression, Target};
 use crate::history::member::Member;
 use crate::queues::work::WorkQueues;

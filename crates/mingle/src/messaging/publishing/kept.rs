@@ -8,13 +8,13 @@ use mingle_rumor::Machine;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
-use super::sending::{Receipt, recipients};
+use super::receipt::{Receipt, recipients};
 use super::topics::TopicMessage;
 use crate::history::member::Member;
 use crate::messaging::Target;
+use crate::messaging::dispatch::Dispatch;
 use crate::messaging::error::{CallError, NotSent, Unclear};
 use crate::messaging::payload::Payload;
-use crate::messaging::requests::sending::Dispatch;
 use crate::messaging::targets::target::EncodedTarget;
 use crate::replication::{Id, Item};
 use crate::shared::Shared;

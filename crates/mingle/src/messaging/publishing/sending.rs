@@ -1,43 +1,22 @@
 //! Messages to any number of members.
 
 use std::collections::BTreeSet;
-use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use mingle_proto::RequestError;
 use mingle_wire::messaging::{Audience, Body, Publication, Purpose};
 use tokio::time::Instant;
 
-use super::topics::TopicMessage;
+use super::kept;
+use super::receipt::{Receipt, recipients};
 use super::transfer::{self, Id, LocalCopy};
 use crate::driver::{Command, Handle};
 use crate::history::member::Member;
+use crate::messaging::dispatch::Dispatch;
 use crate::messaging::error::{CallError, NotSent, Unclear};
 use crate::messaging::payload::Payload;
-use crate::messaging::requests::reply::ReplyTo;
-use crate::messaging::requests::sending::Dispatch;
-
-/// The numbers of the messages that this node publishes.
-#[derive(Debug)]
-pub(crate) struct Numbers {
-    run: u64,
-    last: [AtomicU64; 2],
-}
-
-impl Numbers {
-    /// `run` is a random number.
-    pub(crate) fn new(run: u64) -> Self {
-        Self { run, last: [AtomicU64::new(0), AtomicU64::new(0)] }
-    }
-
-    fn next(&self, audience: Audience) -> u64 {
-        let last = &self.last[usize::from(audience != Audience::All)];
-        last.fetch_add(1, Ordering::Relaxed) + 1
-    }
-}
 
 /// A message to several members, which is sent when you `await` it:
 /// [`Cluster::publish`](crate::Cluster::publish).
@@ -48,45 +27,10 @@ pub struct Publishing {
     keep: Option<Duration>,
 }
 
-/// Says which members have a published message.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-#[must_use = "the receipt says which members do not have the message"]
-pub struct Receipt {
-    /// The members that have the message.
-    pub reached: Vec<Arc<str>>,
-    /// The members that did not confirm it, with the reason.
-    pub missing: Vec<CallError>,
-}
-
 /// The most members that get a message directly from this node.
 const MAX_DIRECT: usize = 8;
 /// The longest message that is sent directly to several members.
 const MAX_DIRECT_BYTES: usize = 64 << 10;
-
-impl Receipt {
-    /// Returns `true` if all members of the target have the message.
-    #[must_use]
-    pub const fn is_complete(&self) -> bool {
-        self.missing.is_empty()
-    }
-
-    pub(crate) fn note(&mut self, member: &str, result: Result<(), CallError>) {
-        match result {
-            Ok(()) => self.reached.push(member.into()),
-            Err(error) => self.missing.push(error),
-        }
-    }
-}
-
-/// Writes the number of members, and the reason for each that does not have the message.
-impl fmt::Display for Receipt {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (reached, of) = (self.reached.len(), self.reached.len() + self.missing.len());
-        write!(f, "{reached} of {of} members have the message")?;
-        self.missing.iter().try_for_each(|error| write!(f, "; {error}"))
-    }
-}
 
 impl Publishing {
     pub(crate) const fn new(dispatch: Dispatch) -> Self {
@@ -136,9 +80,7 @@ impl IntoFuture for Publishing {
 
     fn into_future(self) -> Self::IntoFuture {
         match self.keep {
-            Some(time) => {
-                Box::pin(crate::messaging::publishing::kept::publish(self.dispatch, time))
-            }
+            Some(time) => Box::pin(kept::publish(self.dispatch, time)),
             None => Box::pin(publish(self.dispatch)),
         }
     }
@@ -157,7 +99,7 @@ pub(crate) async fn publish(dispatch: Dispatch) -> Result<Receipt, CallError> {
     let (local, others) = recipients(&dispatch, &mut receipt);
     let payload = dispatch.pack(&others).map_err(|why| CallError::NotSent { member: None, why })?;
     for member in local {
-        deliver_here(&dispatch, payload.clone()).await;
+        dispatch.deliver_here(payload.clone()).await;
         receipt.reached.push(member.name().into());
     }
     if others.is_empty() {
@@ -170,37 +112,6 @@ pub(crate) async fn publish(dispatch: Dispatch) -> Result<Receipt, CallError> {
         spread(&dispatch, &others, payload, &mut receipt).await?;
     }
     Ok(receipt)
-}
-
-/// Returns this node if it is in the target, and the other members that can receive the message.
-/// Adds the rest to the receipt as missing.
-pub(crate) fn recipients(
-    dispatch: &Dispatch,
-    receipt: &mut Receipt,
-) -> (Vec<Arc<Member>>, Vec<Arc<Member>>) {
-    let (own_name, target) = (&dispatch.node.shared.published.name, &dispatch.target);
-    let members = dispatch.messaging.select(target);
-    for name in target.names_without(&members) {
-        let why = NotSent::no_member(&(&*name).into());
-        receipt.missing.push(CallError::not_sent(&name, why));
-    }
-    let (local, mut others): (Vec<_>, Vec<_>) =
-        members.into_iter().partition(|member| member.name() == own_name);
-    others.retain(|member| {
-        let Err(why) = dispatch.check_version(member) else { return true };
-        receipt.missing.push(CallError::not_sent(member.name(), why));
-        false
-    });
-    (local, others)
-}
-
-pub(crate) async fn deliver_here(dispatch: &Dispatch, payload: Payload) {
-    let shared = &dispatch.node.shared;
-    let (reply, delivered) = ReplyTo::local();
-    let from = shared.published.name.as_str().into();
-    dispatch.messaging.topics.deliver(&dispatch.name, TopicMessage { from, payload }, Some(reply));
-    // Waiting keeps a publisher from filling the memory. It cannot fail.
-    let _ = tokio::time::timeout(dispatch.within, delivered).await;
 }
 
 /// Sends the message to each member on its session.
@@ -266,10 +177,6 @@ async fn spread(
         receipt.note(name, if is_missing { Err(CallError::unclear(name, why())) } else { Ok(()) });
     }
     Ok(())
-}
-
-pub(crate) fn supports_messages(member: &Member) -> bool {
-    member.versions().dialect() >= Some(1)
 }
 
 /// Returns `true` if the target still consists of these members, besides this node.

@@ -16,9 +16,8 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tracing::debug;
 
-use super::topics::payload;
+use super::topics::{Topics, payload};
 use crate::history::member::Member;
-use crate::messaging::Messaging;
 use crate::messaging::record_streams::bytes::ByteStream;
 use crate::messaging::record_streams::dialing;
 use crate::shared::Shared;
@@ -285,7 +284,11 @@ async fn read_block(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>
 }
 
 /// Receives a message from another member, delivers it, and passes it on.
-pub(crate) async fn receive(messaging: &Messaging, mut stream: ByteStream) -> io::Result<()> {
+pub(crate) async fn receive(
+    transfers: &Transfers,
+    topics: &Topics,
+    mut stream: ByteStream,
+) -> io::Result<()> {
     let head = read_block(&mut stream).await?;
     let transfer = Transfer::decode(&head).map_err(io::Error::other)?;
     let (publication, body) = (transfer.publication, transfer.publication.body);
@@ -295,21 +298,21 @@ pub(crate) async fn receive(messaging: &Messaging, mut stream: ByteStream) -> io
     }
     let id = Arc::new(Id::from(&publication));
     let receivers: Vec<Arc<str>> = transfer.receivers.into_iter().map(Into::into).collect();
-    if receivers.is_empty() && messaging.topics.has(&publication) {
+    if receivers.is_empty() && topics.has(&publication) {
         in_time(stream.write_u64(length as u64)).await?;
         return finish(&mut stream, &[]).await;
     }
     let kibibytes = u32::try_from(length >> 10).unwrap_or(u32::MAX);
-    let memory = messaging.transfers.memory.acquire_many(kibibytes);
+    let memory = transfers.memory.acquire_many(kibibytes);
     let _memory = timeout(STALLED / 2, memory).await.map_err(io::Error::from)?;
-    let copy = messaging.transfers.copy(&id, body);
+    let copy = transfers.copy(&id, body);
     let first = copy.length();
     in_time(stream.write_u64(first as u64)).await?;
 
     let (mut reader, mut writer) = tokio::io::split(stream);
     let arrival = async {
         if length == 0 {
-            deliver(messaging, &id, &copy, Bytes::new());
+            deliver(topics, &id, &copy, Bytes::new());
         }
         let (mut position, mut chunk) = (first, vec![0; CHUNK]);
         while position < length {
@@ -318,13 +321,13 @@ pub(crate) async fn receive(messaging: &Messaging, mut stream: ByteStream) -> io
                 return Err(io::Error::from(io::ErrorKind::UnexpectedEof));
             }
             if let Some(whole) = copy.put(position, chunk.get(..read).unwrap_or_default()) {
-                deliver(messaging, &id, &copy, whole);
+                deliver(topics, &id, &copy, whole);
             }
             position += read;
         }
         Ok(())
     };
-    let (to, of, with) = (Arc::clone(&messaging.shared), Arc::clone(&id), Arc::clone(&copy));
+    let (to, of, with) = (Arc::clone(&topics.shared), Arc::clone(&id), Arc::clone(&copy));
     let passing = pass_on(to, of, with, receivers, None);
     let work = async { tokio::try_join!(arrival, async { Ok(passing.await) }) };
     match while_alive(&mut writer, work).await {
@@ -339,9 +342,9 @@ pub(crate) async fn receive(messaging: &Messaging, mut stream: ByteStream) -> io
     }
 }
 
-fn deliver(messaging: &Messaging, id: &Id, copy: &LocalCopy, whole: Bytes) {
+fn deliver(topics: &Topics, id: &Id, copy: &LocalCopy, whole: Bytes) {
     let body = copy.body;
-    messaging.topics.deliver_once(&id.publication(body), payload(body, whole));
+    topics.deliver_once(&id.publication(body), payload(body, whole));
 }
 
 /// Does the work, and sends a sign of life every second until it is done.

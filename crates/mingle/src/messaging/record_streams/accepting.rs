@@ -48,7 +48,8 @@ pub(crate) async fn serve<S: Stream>(
             }
             Service::Transfer => {
                 let stream = ByteStream::new(records, sender, &shared, Some(slot));
-                if let Err(error) = transfer::receive(&messaging, stream).await {
+                let Messaging { transfers, topics, .. } = &*messaging;
+                if let Err(error) = transfer::receive(transfers, topics, stream).await {
                     debug!(target: TARGET, %peer, %error, "a transfer ended early");
                 }
             }

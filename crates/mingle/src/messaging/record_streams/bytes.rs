@@ -15,8 +15,8 @@ use super::dialing;
 use super::records::{Broken, Records};
 use crate::driver::Handle;
 use crate::history::member::Member;
+use crate::messaging::Target;
 use crate::messaging::error::{CallError, NotSent};
-use crate::messaging::{Messaging, Target};
 use crate::queues::work::{Consumer, WorkQueues};
 use crate::shared::Shared;
 
@@ -193,23 +193,23 @@ impl Stream for ByteStreams {
     }
 }
 
-/// Opens a stream to the first member of a target that accepts it.
+/// Opens a stream to the first of these members of a target that accepts it.
 pub(crate) async fn open(
     node: &Handle,
-    messaging: &Messaging,
-    target: Target,
+    target: &Target,
+    members: Vec<Arc<Member>>,
     name: &str,
 ) -> Result<ByteStream, CallError> {
     crate::messaging::codec::check_name(name)
         .map_err(|why| CallError::NotSent { member: None, why })?;
     let mut last = None;
-    for member in messaging.best(&target) {
+    for member in members {
         match open_to(node, &member, name).await {
             Ok(stream) => return Ok(stream),
             Err(why) => last = Some(CallError::not_sent(member.name(), why)),
         }
     }
-    Err(last.unwrap_or(CallError::NotSent { member: None, why: NotSent::no_member(&target) }))
+    Err(last.unwrap_or(CallError::NotSent { member: None, why: NotSent::no_member(target) }))
 }
 
 async fn open_to(node: &Handle, member: &Arc<Member>, name: &str) -> Result<ByteStream, NotSent> {

@@ -1,5 +1,4 @@
 //! Requests and their responses, on the side of the caller and of the subscriber.
 
 pub(crate) mod receiving;
-pub(crate) mod reply;
 pub(crate) mod sending;

@@ -12,8 +12,8 @@ use futures_core::Stream;
 use mingle_wire::messaging::Outcome;
 use tracing::debug;
 
-use super::reply::{IncomingRequest, ReplyTo};
 use crate::messaging::payload::Payload;
+use crate::messaging::sessions::reply::{IncomingRequest, ReplyTo};
 use crate::messaging::{Compression, Exchange, Messaging};
 use crate::queues::work::Consumer;
 use crate::shared::Shared;

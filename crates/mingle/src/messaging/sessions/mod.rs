@@ -3,6 +3,8 @@
 pub(crate) mod calling;
 mod frames;
 pub(crate) mod pool;
+pub(crate) mod reply;
+mod served;
 pub(crate) mod serving;
 mod watchdog;
 

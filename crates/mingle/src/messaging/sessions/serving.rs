@@ -1,82 +1,23 @@
 //! The listener's side of a session: one stream with all calls of a member.
 
 use std::future::poll_fn;
-use std::sync::{Arc, Mutex};
-use std::task::{Context, Poll, Waker};
+use std::sync::Arc;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
-use mingle_messaging::{Answer, Event, Incoming, Responder};
+use mingle_messaging::{Answer, Event, Incoming};
 use mingle_wire::messaging::{Body, Outcome, Purpose, frames};
 use tokio::time::timeout;
 
 use super::frames::{Ended, FrameStream};
+use super::reply::{IncomingRequest, ReplyTo};
+use super::served::Served;
 use crate::messaging::Messaging;
 use crate::messaging::payload::Payload;
 use crate::messaging::publishing::topics::TopicMessage;
 use crate::messaging::record_streams::records::Records;
-use crate::messaging::requests::reply::{IncomingRequest, ReplyTo};
 use crate::sync::lock;
-
-/// A session that a peer opened, as its requests see it.
-#[derive(Debug, Default)]
-pub(crate) struct Served(Mutex<State>);
-
-#[derive(Debug, Default)]
-struct State {
-    responder: Responder,
-    /// The task of the session while it sleeps.
-    task: Option<Waker>,
-    /// Subscribers that want to know when a call is cancelled.
-    watchers: Vec<(u32, Waker)>,
-    is_closed: bool,
-}
-
-impl Served {
-    /// Notes that a subscriber has taken a call. Returns `false` if nobody waits for the answer.
-    pub(crate) fn taken(&self, id: u32) -> bool {
-        self.change(|state| state.responder.taken(id))
-    }
-
-    /// Answers a call. Returns `false` if nobody waits for the answer.
-    pub(crate) fn answer(&self, id: u32, answer: Answer) -> bool {
-        let is_awaited = self.change(|state| state.responder.answer(id, answer));
-        // Every call ends here, and a waker that stayed would keep its whole task in memory.
-        self.cancel(Some(id));
-        is_awaited
-    }
-
-    fn change<R>(&self, change: impl FnOnce(&mut State) -> R) -> R {
-        let mut state = lock(&self.0);
-        let result = change(&mut state);
-        let task = if state.responder.has_output() { state.task.take() } else { None };
-        drop(state);
-        if let Some(task) = task {
-            task.wake();
-        }
-        result
-    }
-
-    pub(crate) fn poll_cancelled(&self, id: u32, context: &Context<'_>) -> Poll<()> {
-        let mut state = lock(&self.0);
-        if state.is_closed || !state.responder.is_awaited(id) {
-            return Poll::Ready(());
-        }
-        state.watchers.retain(|(of, waker)| *of != id || !waker.will_wake(context.waker()));
-        state.watchers.push((id, context.waker().clone()));
-        Poll::Pending
-    }
-
-    /// Wakes and forgets the subscribers that work on a call that is over, or on any call.
-    fn cancel(&self, id: Option<u32>) {
-        let mut state = lock(&self.0);
-        state.is_closed |= id.is_none();
-        let is_over = |(of, _): &mut (u32, Waker)| id.is_none_or(|id| id == *of);
-        let over: Vec<_> = state.watchers.extract_if(.., is_over).collect();
-        drop(state);
-        over.into_iter().for_each(|(_, watcher)| watcher.wake());
-    }
-}
 
 /// The most records to write and to read before other tasks have their turn.
 const ROUNDS: usize = 32;

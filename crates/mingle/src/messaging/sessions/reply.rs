@@ -7,8 +7,8 @@ use mingle_proto::Instant;
 use mingle_wire::messaging::Outcome;
 use tokio::sync::oneshot;
 
+use super::served::Served;
 use crate::messaging::payload::Payload;
-use crate::messaging::sessions::serving::Served;
 
 /// A request for the application, with the means to answer it.
 #[derive(Debug)]
@@ -40,7 +40,7 @@ impl ReplyTo {
     }
 
     /// Creates the reply to a call on the session of a peer.
-    pub(crate) fn remote(session: Arc<Served>, id: u32) -> Self {
+    pub(super) fn remote(session: Arc<Served>, id: u32) -> Self {
         Self { to: Caller::Remote { session, id }, is_taken: false, is_answered: false }
     }
 

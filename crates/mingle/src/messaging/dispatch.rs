@@ -1,0 +1,187 @@
+//! Sends a request or a message to one member, which may be this node.
+
+use std::slice;
+use std::sync::Arc;
+use std::time::Duration;
+
+use mingle_messaging::Outgoing;
+use mingle_proto::Instant;
+use mingle_wire::messaging::{Outcome, Purpose};
+
+use super::codec::check_name;
+use super::error::{CallError, NotSent, Unclear, shortened};
+use super::payload::{Format, Payload};
+use super::publishing::topics::TopicMessage;
+use super::sessions::calling::{CallFailure, Response};
+use super::sessions::pool;
+use super::sessions::reply::{IncomingRequest, ReplyTo};
+use super::{Messaging, Target};
+use crate::driver::Handle;
+use crate::history::member::Member;
+
+/// The time that a request may take by default.
+const TIME_LIMIT: Duration = Duration::from_secs(10);
+
+/// Everything that is needed to send a request or to publish a message.
+#[derive(Clone, Debug)]
+pub(crate) struct Dispatch {
+    pub(crate) node: Handle,
+    pub(crate) messaging: Arc<Messaging>,
+    pub(crate) target: Target,
+    pub(crate) name: Arc<str>,
+    /// The message before compression, which depends on the receivers.
+    pub(crate) payload: Result<Payload, NotSent>,
+    pub(crate) within: Duration,
+}
+
+impl Dispatch {
+    pub(crate) fn new(
+        node: &Handle,
+        messaging: &Arc<Messaging>,
+        target: Target,
+        name: &str,
+        payload: Result<Payload, String>,
+    ) -> Self {
+        let encoding = |reason: String| NotSent::Encoding { reason: reason.into() };
+        let payload =
+            check_name(name).and_then(|()| payload.map_err(encoding)).and_then(Payload::checked);
+        let (node, messaging, name) = (node.clone(), Arc::clone(messaging), name.into());
+        Self { node, messaging, target, name, payload, within: TIME_LIMIT }
+    }
+
+    /// Returns the message as it is sent to these members.
+    pub(crate) fn pack(&self, members: &[Arc<Member>]) -> Result<Payload, NotSent> {
+        self.messaging.compression.pack(self.payload.clone()?, members.iter().cloned().map(Some))
+    }
+
+    /// Checks that the version of another member can read the message.
+    pub(crate) fn check_version(&self, member: &Member) -> Result<(), NotSent> {
+        if !supports_messages(member) {
+            return Err(NotSent::Unsupported);
+        }
+        if member.versions().dialect() < Some(2)
+            && let Ok(Ok(Format::Custom(codec))) = self.payload.as_ref().map(Payload::format)
+        {
+            return Err(NotSent::UnsupportedCodec { codec: codec.into() });
+        }
+        Ok(())
+    }
+
+    /// Sends the request to the best member. Tries the next one only if the request was certainly
+    /// not carried out.
+    pub(crate) async fn call_one(
+        &self,
+        purpose: Purpose,
+    ) -> Result<(Arc<Member>, Payload), CallError> {
+        let not_sent = |why| CallError::NotSent { member: None, why };
+        self.payload.as_ref().map_err(|why| not_sent(why.clone()))?;
+        let deadline = self.node.shared.clock.now() + self.within;
+        let mut last = None;
+        for member in self.messaging.best(&self.target) {
+            let payload = self.pack(slice::from_ref(&member)).map_err(not_sent)?;
+            match self.call(&member, purpose, payload, deadline).await {
+                Ok(answer) => return Ok((member, answer)),
+                Err(error @ CallError::NotSent { .. }) => last = Some(error),
+                Err(error) => return Err(error),
+            }
+            if self.node.shared.clock.until(deadline).is_zero() {
+                break;
+            }
+        }
+        Err(last.unwrap_or_else(|| not_sent(NotSent::no_member(&self.target))))
+    }
+
+    /// Sends the request to one member.
+    pub(crate) async fn call(
+        &self,
+        member: &Arc<Member>,
+        purpose: Purpose,
+        payload: Payload,
+        deadline: Instant,
+    ) -> Result<Payload, CallError> {
+        let name = member.name();
+        let response = if name == self.node.shared.published.name {
+            match purpose {
+                Purpose::Request => self.call_locally(payload, deadline).await,
+                _ => {
+                    self.deliver_here(payload).await;
+                    return Ok(Payload::default());
+                }
+            }
+        } else {
+            self.check_version(member).map_err(|why| CallError::not_sent(name, why))?;
+            let Payload { codec, plain, bytes } = payload;
+            let name = Arc::clone(&self.name);
+            let message = Outgoing { name, purpose, codec, plain, payload: bytes };
+            pool::call(&self.messaging.sessions, &self.node, member, message, deadline).await
+        };
+        match response {
+            Ok(Response { outcome, payload }) => self.payload_of(name, outcome, payload),
+            Err(CallFailure::NotSent(why)) => Err(CallError::not_sent(name, why)),
+            Err(CallFailure::Unclear(why)) => Err(CallError::unclear(name, why)),
+        }
+    }
+
+    /// Passes the message to the subscribers of this node.
+    pub(crate) async fn deliver_here(&self, payload: Payload) {
+        let shared = &self.node.shared;
+        let (reply, delivered) = ReplyTo::local();
+        let from = shared.published.name.as_str().into();
+        self.messaging.topics.deliver(&self.name, TopicMessage { from, payload }, Some(reply));
+        // Waiting keeps a publisher from filling the memory. It cannot fail.
+        let _ = tokio::time::timeout(self.within, delivered).await;
+    }
+
+    /// Passes the request to a subscriber of this node.
+    async fn call_locally(
+        &self,
+        payload: Payload,
+        deadline: Instant,
+    ) -> Result<Response, CallFailure> {
+        let shared = &self.node.shared;
+        let no_subscriber = || NotSent::NoSubscriber { name: Arc::clone(&self.name) };
+        let queue = self.messaging.requests.get(&self.name);
+        let queue = queue.ok_or_else(|| CallFailure::NotSent(no_subscriber()))?;
+        let (reply, answer) = ReplyTo::local();
+        let from = shared.published.name.as_str().into();
+        queue.push(IncomingRequest { from, deadline, payload, reply });
+        drop(queue);
+        let answer = tokio::time::timeout(shared.clock.until(deadline), answer).await;
+        match answer {
+            Ok(Ok((outcome, payload))) => Ok(Response { outcome, payload }),
+            Ok(Err(_)) => Err(CallFailure::Unclear(Unclear::Stopped)),
+            Err(_) => Err(CallFailure::Unclear(Unclear::TimedOut)),
+        }
+    }
+
+    /// Returns the answer, or the error that the outcome stands for.
+    fn payload_of(
+        &self,
+        member: &str,
+        outcome: Outcome,
+        payload: Payload,
+    ) -> Result<Payload, CallError> {
+        let why = match outcome {
+            Outcome::Done => {
+                let answer = self.messaging.compression.unpack(payload);
+                return answer.map_err(|reason| undecodable(member, reason));
+            }
+            Outcome::Unanswered => return Err(CallError::unclear(member, Unclear::Unanswered)),
+            Outcome::NoSubscriber => NotSent::NoSubscriber { name: Arc::clone(&self.name) },
+            Outcome::Expired => NotSent::TimedOut,
+            Outcome::Undecodable => {
+                NotSent::Undecodable { reason: shortened(&String::from_utf8_lossy(&payload.bytes)) }
+            }
+            _ => NotSent::Busy,
+        };
+        Err(CallError::not_sent(member, why))
+    }
+}
+
+pub(super) fn undecodable(member: &str, reason: String) -> CallError {
+    CallError::unclear(member, Unclear::Undecodable { reason: reason.into() })
+}
+
+pub(crate) fn supports_messages(member: &Member) -> bool {
+    member.versions().dialect() >= Some(1)
+}
