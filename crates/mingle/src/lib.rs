@@ -111,6 +111,7 @@ mod packets;
 mod queues;
 mod random;
 mod refusals;
+mod serf_layer;
 mod shared;
 mod stats;
 mod streams;

@@ -5,8 +5,6 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use mingle_proto::{RequestError, Via};
-use mingle_serf::{Heard, Packets};
-use mingle_wire::{Checksum, memberlist};
 use mingle_wire::{OpenError, StreamError};
 
 use crate::clock::Clock;
@@ -20,7 +18,7 @@ use crate::join::admission::Admission;
 use crate::packets::bundles::{BUNDLE_SIZE, Bundle, Bundler, Destination};
 use crate::packets::sealer::Sealer;
 use crate::packets::sender::PacketSender;
-use crate::queues::fanout::{Subscription, Topic};
+use crate::queues::fanout::Topic;
 use crate::refusals::Refusals;
 use crate::registry::lookup::Lookup;
 use crate::registry::peers::Peers;
@@ -55,9 +53,6 @@ pub(crate) struct Published {
     pub(crate) broadcasts: Topic<Broadcast>,
     pub(crate) user_states: Topic<PeerState>,
     pub(crate) pongs: Topic<Pong>,
-    pub(crate) serf: Topic<Heard>,
-    /// Keeps the events that a restarted node has missed for its first listener, which may come after the join.
-    pub(crate) serf_since_start: Mutex<Option<Subscription<Heard>>>,
     pub(crate) repetitions: Repetitions,
 }
 
@@ -123,8 +118,6 @@ impl Published {
             broadcasts: Topic::new(),
             user_states: Topic::new(),
             pongs: Topic::new(),
-            serf: Topic::new(),
-            serf_since_start: Mutex::default(),
             repetitions: Repetitions::default(),
         }
     }
@@ -153,7 +146,6 @@ impl Published {
         self.broadcasts.close();
         self.user_states.close();
         self.pongs.close();
-        self.serf.close();
     }
 }
 
@@ -205,30 +197,6 @@ impl Traffic {
         tokio::task::yield_now().await;
         drop(pending);
         self.packets.check_running()
-    }
-
-    /// Sends messages of Serf's protocol. Those in a row for the same members share packets.
-    pub(crate) fn send_to_serf(&self, all: impl Iterator<Item = Packets>) -> Result<(), SendError> {
-        let (mut all, mut body, mut part) = (all.peekable(), Vec::new(), Vec::new());
-        while let Some(Packets { to, payload, .. }) = all.next() {
-            part.clear();
-            mingle_wire::Message::User(&payload).encode(&mut part);
-            memberlist::append_part(&mut body, &part);
-            let room =
-                self.packets.packet_size.saturating_sub(self.sealer.current().envelope.overhead());
-            // A compound takes two bytes, and two for each part. A user message has a type byte.
-            let fits =
-                |next: &Packets| next.to == to && body.len() + next.payload.len() + 7 <= room;
-            if !all.peek().is_some_and(fits)
-                || memberlist::part_count(&body) == memberlist::MAX_PARTS
-            {
-                for to in to {
-                    self.send_body((to, Checksum::Omit), |out| out.extend_from_slice(&body))?;
-                }
-                body.clear();
-            }
-        }
-        Ok(())
     }
 
     /// Sends the packet that `write` encodes.

@@ -177,7 +177,3 @@ impl Queued for PeerState {
 impl Queued for Pong {
     const MISSED: Tally = Tally::PongsMissed;
 }
-
-impl Queued for mingle_serf::Heard {
-    const MISSED: Tally = Tally::SerfMessagesMissed;
-}

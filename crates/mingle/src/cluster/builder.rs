@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use mingle_proto::{Config, ConfigError, Local, Node, Room, Rules, check_name};
-use mingle_serf::Snapshot;
+use mingle_serf::{Serf, Snapshot};
 use mingle_wire::{
     Address, Ciphers, Delegate, Envelope, EnvelopeError, Incarnation, Keyring, Label, MAX_LABEL,
     MAX_META, Mark, TagsError, Versions, memberlist,
@@ -40,6 +40,7 @@ use crate::registry::asking::AnyRegistry;
 use crate::registry::lookup::Lookup;
 use crate::registry::peers::Peers;
 use crate::replication;
+use crate::serf_layer::{SerfLayer, SerfLink};
 use crate::tags::{self, Fields, TagValue};
 use crate::transport::{NetTransport, Transport, directory};
 
@@ -564,10 +565,10 @@ impl Builder {
         }
         let inherited = &self.snapshot;
         let opened = self.state.as_deref().map(|it| ClockFile::open(it, inherited)).transpose()?;
-        let (clock_file, resumed) = opened.map_or_else(
-            || (None, clocks::resume(None, inherited)),
-            |(file, it)| (Some(Arc::new(file)), it),
-        );
+        let (clock_file, resumed) = opened
+            .map_or_else(|| (None, clocks::resume(None, inherited)), |(file, it)| (Some(file), it));
+        let serf_machine = Serf::new(&node, resumed, seed);
+        let serf = Arc::new(SerfLink::new(clock_file, resumed));
         let mut remembered = state.as_ref().map(Plan::remembered).unwrap_or_default();
         if remembered.is_empty() {
             self.snapshot.members.remove(&name);
@@ -596,15 +597,13 @@ impl Builder {
                 retry_interval: self.retry_interval,
                 record,
                 remembered,
-                resumed,
-                seed,
                 hold: self.hold,
                 state,
             },
             |shared| Layers::new(shared, replicas, self.compression),
+            |shared| Box::new(SerfLayer::new(serf_machine, &serf, shared)),
         );
-        let (serf, changing_meta) = Default::default();
-        Ok(Cluster { node, layers, state_file, clock_file, serf, metadata, changing_meta })
+        Ok(Cluster { node, layers, state_file, serf, metadata, changing_meta: Arc::default() })
     }
 
     fn open_state(&self) -> Result<Option<Opened>, StartError> {

@@ -11,9 +11,8 @@ mod replicas;
 mod settings;
 mod status;
 
-use std::any::Any;
 use std::fmt;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
 pub(crate) use builder::host_name;
 pub use membership::LeaveReceipt;
@@ -21,9 +20,9 @@ use mingle_proto::RequestError;
 use tokio::sync::Mutex;
 
 use self::layers::Layers;
-use crate::disk::clocks::ClockFile;
 use crate::disk::state;
 use crate::driver::Handle;
+use crate::serf_layer::SerfLink;
 use crate::tags::Fields;
 
 /// The handle of a running node. It is cheap to clone, and works from any thread.
@@ -44,9 +43,7 @@ pub struct Cluster {
     pub(crate) node: Handle,
     layers: Arc<Layers>,
     state_file: Option<Arc<state::Status>>,
-    pub(crate) clock_file: Option<Arc<ClockFile>>,
-    /// The state of [`crate::serf::Serf`], while somebody has that handle.
-    pub(crate) serf: Arc<std::sync::Mutex<Option<Weak<dyn Any + Send + Sync>>>>,
+    pub(crate) serf: Arc<SerfLink>,
     /// The fields of the last metadata. It is locked while some tags change and the others stay.
     metadata: Arc<Mutex<Fields>>,
     /// It is locked from reading the meta until it is replaced, so that no hidden tag gets lost.

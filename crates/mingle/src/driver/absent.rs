@@ -7,6 +7,7 @@ use std::sync::Arc;
 use mingle_proto::Command as Order;
 use mingle_wire::native::Forget;
 
+use super::extension::Departure;
 use super::replies::Waiting;
 use super::{Driver, Reply};
 use crate::history::roll::Entry;
@@ -47,7 +48,7 @@ impl<T: Transport> Driver<T> {
             Entry { address: forget.address, incarnation, has_left: true },
         )]);
         if origin == self.shared.published.name {
-            self.serf.prune(&self.node, forget);
+            self.extension.on_departure(&self.node, Departure::Forgotten(forget));
         }
     }
 

@@ -9,6 +9,7 @@ use mingle_proto::{Command as Order, Input, RequestError, RequestId, SeedKind};
 use mingle_wire::Capabilities;
 use tokio::sync::{mpsc, oneshot};
 
+use super::extension::{Departure, Work};
 use super::replies::Waiting;
 use super::{Driver, MAX_REMEMBERED, Reply, feed};
 use crate::history::roll::Entries;
@@ -60,9 +61,8 @@ pub(crate) enum Command {
         to: Recipient,
         reply: oneshot::Sender<Result<Option<Lane>, RequestError>>,
     },
-    /// Works with the state machine for Serf. The channel closes when its outputs are carried out.
-    Serf(super::serf::Work, oneshot::Sender<()>),
-    AskAgents(super::serf::Asking),
+    /// Calls the extension. The channel closes when that is flushed.
+    Extension(Work, oneshot::Sender<()>),
     /// Runs a task as long as the node runs.
     Run(Task),
     Stats(oneshot::Sender<Stats>),
@@ -81,7 +81,11 @@ impl<T: Transport> Driver<T> {
                 self.submit(Waiting::Join(reply), |request| Order::Join { request, to });
             }
             Command::Leave(reply) => self.leave(reply),
-            Command::ForceLeave { name, reply } => self.force_leave(&name, reply),
+            Command::ForceLeave { name, reply } => {
+                let order = |request| Order::ForceLeave { request, name: &name };
+                self.submit(Waiting::Done(reply), order);
+                self.extension.on_departure(&self.node, Departure::Forced(&name));
+            }
             Command::AnnounceLeaving(reply) => {
                 self.submit(Waiting::Done(reply), |request| Order::AnnounceLeaving { request });
             }
@@ -91,11 +95,10 @@ impl<T: Transport> Driver<T> {
                 self.submit(Waiting::Done(reply), order);
             }
             Command::SpreadMeta => self.handle(self.clock.now(), Input::Command(Order::SpreadMeta)),
-            Command::Serf(work, _done) => {
-                work(&mut self.serf, self.clock.now(), &self.node);
-                self.serve_serf();
+            Command::Extension(work, _done) => {
+                work(&mut *self.extension, &self.node);
+                self.serve_extension();
             }
-            Command::AskAgents(asking) => self.ask_agents(asking),
             Command::SetAckPayload(payload) => {
                 self.has_ack_payload = !payload.is_empty();
                 self.handle(self.clock.now(), Input::Command(Order::SetAckPayload(&payload)));

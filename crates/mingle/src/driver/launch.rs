@@ -3,10 +3,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mingle_proto::Node;
-use mingle_serf::{Clocks, Serf};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
+use super::extension::Extension;
 use super::seeds::{LocalAddresses, Seeds};
 use super::{Driver, Handle, Hooks, Reported};
 use crate::clock::Clock;
@@ -19,7 +19,6 @@ use crate::packets::sealer::Sealer;
 use crate::registry::peers::Peers;
 use crate::shared::{Lifetime, Published, Shared, Traffic};
 use crate::streams::exchange::Detail;
-use crate::sync::lock;
 use crate::transport::Transport;
 
 /// The components and settings that a node starts with.
@@ -35,9 +34,6 @@ pub(crate) struct Launch {
     pub(crate) state: Option<state::Plan>,
     /// The members from before the restart, the most promising first.
     pub(crate) remembered: Vec<(String, Entry)>,
-    /// The times that Serf's events and queries had reached then.
-    pub(crate) resumed: Option<Clocks>,
-    pub(crate) seed: u64,
     /// The node is silent until this closes.
     pub(crate) hold: Option<watch::Receiver<()>>,
 }
@@ -70,6 +66,7 @@ pub(crate) fn launch<T: Transport, H: Hooks<T::Stream>>(
     transport: T,
     launch: Launch,
     attach: impl FnOnce(&Arc<Shared>) -> H,
+    extend: impl FnOnce(&Arc<Shared>) -> Box<dyn Extension>,
 ) -> (Handle, Arc<H>) {
     let Launch { node, clock, sealer, packet_size, record, state, .. } = launch;
     let local = node.local();
@@ -81,7 +78,6 @@ pub(crate) fn launch<T: Transport, H: Hooks<T::Stream>>(
         published.timeline.enrol(name, *entry);
     }
     let remembered: Vec<_> = launch.remembered.iter().map(|(_, entry)| entry.address).collect();
-    *lock(&published.serf_since_start) = launch.resumed.map(|_| published.serf.subscribe());
     let traffic = Traffic::new(sealer, &transport, packet_size, node.config().tcp_timeout);
     let lifetime = Lifetime::new(Arc::clone(&given));
     let admission = Admission { app: launch.app, ..Admission::default() };
@@ -103,8 +99,7 @@ pub(crate) fn launch<T: Transport, H: Hooks<T::Stream>>(
         reported: Reported::default(),
         state_file: state.as_ref().map(state::Plan::status),
         state_saver: state.map(|plan| StateSaver::start(plan, &shared)),
-        serf: Serf::new(&node, launch.resumed, launch.seed),
-        askers: BTreeMap::new(),
+        extension: extend(&shared),
         has_ack_payload: false,
         goodbyes: Vec::new(),
         node,

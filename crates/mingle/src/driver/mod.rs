@@ -3,6 +3,7 @@
 
 mod absent;
 mod commands;
+pub(crate) mod extension;
 mod gate;
 mod handle;
 mod hooks;
@@ -13,7 +14,6 @@ mod publish;
 mod replies;
 mod rest;
 mod seeds;
-mod serf;
 mod wakes;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,7 +26,6 @@ use mingle_proto::{
     Answer, Content, Counter, Done, ExchangeEnd, ExchangeId, Input, Instant, Node, Output,
     RequestError, RequestId, Room, SendFailure, Sought,
 };
-use mingle_serf::Serf;
 use mingle_wire::native::{Forget, Replicated};
 use mingle_wire::{Checksum, Scratch, memberlist};
 use tokio::sync::{OwnedSemaphorePermit, mpsc, watch};
@@ -48,6 +47,7 @@ use crate::sync::lock;
 use crate::transport::{self, Transport};
 
 pub(crate) use commands::{Command, Commands, Task};
+use extension::Extension;
 pub(crate) use handle::Handle;
 pub(crate) use hooks::Hooks;
 use launch::OnEnd;
@@ -57,12 +57,10 @@ pub(crate) use replies::{Failed, Reply};
 
 struct Driver<T: Transport> {
     node: Node,
-    serf: Serf,
-    /// The callers that wait for the replies of Serf agents, by the id of their query.
-    askers: BTreeMap<u32, mpsc::UnboundedSender<mingle_serf::Reply>>,
-    /// `true` if acks have a payload of the application, which leaves no room for a coordinate.
+    extension: Box<dyn Extension>,
+    /// `true` if acks have a payload of the application, which leaves no room for the extension's.
     has_ack_payload: bool,
-    /// Callers of `leave`, until Serf agents know that this node leaves.
+    /// Callers of `leave`, until the extension lets the node leave.
     goodbyes: Vec<Reply<Vec<Arc<str>>>>,
     recorder: Option<Recorder>,
     /// The addresses of members from before the restart.
@@ -171,7 +169,7 @@ impl<T: Transport> Driver<T> {
     /// Does what is due after any wake-up.
     async fn catch_up(&mut self) {
         self.fire().await;
-        self.serve_serf();
+        self.serve_extension();
         self.report_neighbours();
         if let Some(recorder) = &mut self.recorder {
             recorder.tick();
@@ -237,13 +235,13 @@ impl<T: Transport> Driver<T> {
         self.shared.traffic.tallies.count(Tally::DatagramsIn);
         self.shared.traffic.tallies.add(Tally::DatagramBytesIn, length);
         let sealing = self.shared.traffic.sealer.current();
-        let Self { node, recorder, hooks, serf, .. } = self;
+        let Self { node, recorder, hooks, extension, .. } = self;
         let refused = node.counters().refused_in_all();
         let opened = sealing.envelope.open_packet(datagram, scratch, |body| {
             match Replicated::decode(body).filter(|_| node.config().allows(from.ip())) {
                 Some(packet) => hooks.on_replica_packet(packet),
                 None => {
-                    let take = |_| serf::take_keys(serf, now, node, from, body);
+                    let take = |_| extension.take_secrets(node, from, body);
                     let blanked = recorder.as_ref().and_then(take);
                     let body = blanked.as_deref().unwrap_or(body);
                     feed(node, recorder.as_mut(), now, Input::Packet { from, received: now, body });
@@ -475,12 +473,12 @@ impl<T: Transport> Driver<T> {
         }
     }
 
-    /// Adds the application's state to a push/pull, or else Serf's.
+    /// Adds the application's state to a push/pull, or else the extension's.
     fn add_user_state(&mut self, content: Content, body: &mut Vec<u8>) {
         let Content::PushPull { .. } = content else { return };
         if !self.user_state.is_empty() {
             memberlist::append_user_state(body, &self.user_state);
-        } else if let Some(state) = self.serf.state(self.clock.now(), &self.node) {
+        } else if let Some(state) = self.extension.state(&self.node) {
             memberlist::append_user_state(body, &state);
         }
     }
@@ -564,8 +562,8 @@ impl<T: Transport> Driver<T> {
                 {
                     return self.on_forgotten(origin, &forget);
                 }
-                self.forward_to_serf(&event);
-                let machines = (&self.node, &self.serf);
+                self.extension.on_event(&self.node, &event);
+                let machines = (&self.node, &*self.extension);
                 let found = match &event {
                     Event::Member { change: Change::Joined, member, .. }
                         if member.name() != self.shared.published.name =>
@@ -590,7 +588,7 @@ impl<T: Transport> Driver<T> {
         stats.add_node(&self.node, &self.reported.seeds);
         stats.add_driver(&self.shared.traffic.tallies);
         self.shared.traffic.sealer.add_to(&mut stats);
-        self.add_serf_stats(&mut stats);
+        self.extension.add_to(&mut stats);
         stats.gauge(
             "exchanges_open",
             "Open streams of exchanges.",

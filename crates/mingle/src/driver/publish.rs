@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::time::{Instant, SystemTime};
 
 use mingle_proto::{Change, Event as NodeEvent, Evidence, Node};
-use mingle_serf::Serf;
 use mingle_wire::messaging::Publication;
 use mingle_wire::{Incarnation, State};
 use tracing::{debug, field, info, warn};
 
 use super::Hooks;
+use super::extension::Extension;
 use crate::clock::Clock;
 use crate::history::event::{Conflict, EventKind, LinkChange, MemberChange, reason};
 use crate::history::log_limit::{LogLimit, Verdict};
@@ -27,7 +27,7 @@ const TARGET: &str = "mingle::events";
 pub(super) fn publish<S: 'static>(
     shared: &Shared,
     hooks: &dyn Hooks<S>,
-    (node, serf): (&Node, &Serf),
+    (node, extension): (&Node, &dyn Extension),
     event: NodeEvent,
     clock: &Clock,
 ) {
@@ -40,7 +40,7 @@ pub(super) fn publish<S: 'static>(
                 hooks.on_member_gone(member.name());
             }
             let evidence = published.repetitions.share(evidence);
-            member_changed(shared, (node, serf), at(), change, &member, evidence);
+            member_changed(shared, (node, extension), at(), change, &member, evidence);
         }
         NodeEvent::Conflict { member, other } => {
             let (held, claimed) = (member.address().socket_addr(), other.socket_addr());
@@ -98,7 +98,7 @@ pub(super) fn record(shared: &Shared, at: SystemTime, kind: EventKind) {
 
 fn member_changed(
     shared: &Shared,
-    (node, serf): (&Node, &Serf),
+    (node, extension): (&Node, &dyn Extension),
     at: SystemTime,
     change: Change,
     member: &mingle_proto::Member,
@@ -112,7 +112,7 @@ fn member_changed(
     shared.traffic.tallies.changed(change, evidence.before);
     let mut next = Member::after(change, &evidence, (at, version), member, before.as_deref());
     next.port_closed = node.port_closed(member.name());
-    next.intent = next.intent.or(serf.is_leaving(member.name()).then_some(Intent::Leave));
+    next.intent = next.intent.or(extension.is_leaving(member.name()).then_some(Intent::Leave));
     if change == Change::Renewed {
         let incarnation = member.incarnation.get();
         debug!(target: TARGET, member = member.name(), incarnation, "renewed");

@@ -112,7 +112,7 @@ impl<T: Transport> Driver<T> {
     fn arm(&self, mut timer: Pin<&mut Sleep>, armed: &mut Option<Instant>) {
         let until_tick = self.recorder.as_ref().and_then(Recorder::until_tick);
         let tick = until_tick.map(|until_tick| self.clock.now() + until_tick);
-        let due = [self.node.poll_timeout(), self.serf.poll_timeout(), tick];
+        let due = [self.node.poll_timeout(), self.extension.poll_timeout(), tick];
         let due = due.into_iter().flatten().min();
         if due.is_none() || due != *armed {
             *armed = due;

@@ -14,6 +14,7 @@ use super::error::{MessageError, check};
 use super::outbox::too_long;
 use super::wire::{self, Ping, QueryAnswer};
 use crate::messaging::{Answer, Answers, CallError, NotSent, Target, Unclear};
+use crate::serf_layer::SerfLayer;
 
 const TIME_LIMIT: Duration = Duration::from_secs(10);
 
@@ -109,12 +110,11 @@ impl SendingQuery {
         let mut responses =
             Responses { ready: VecDeque::new(), members, agents: mpsc::unbounded_channel().1 };
         if !agents.is_empty() {
-            match cluster
+            let names = agents.clone();
+            let asked = cluster
                 .node
-                .ask_agents(question, agents.clone())
-                .await
-                .ok_or(MessageError::Stopped)?
-            {
+                .with_extension(|layer, node| SerfLayer::ask(layer, node, question, names));
+            match asked.await.ok_or(MessageError::Stopped)? {
                 Ok(replies) => responses.agents = replies,
                 Err(error) => responses.ready.extend(agents.into_iter().map(|member| Answer {
                     result: Err(CallError::not_sent(&member, too_long(error))),

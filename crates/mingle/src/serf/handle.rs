@@ -78,7 +78,7 @@ impl Serf {
     /// Returns the handle of this node. Call it inside a tokio runtime.
     #[must_use]
     pub fn open(cluster: &Cluster) -> Self {
-        let mut slot = lock(&cluster.serf);
+        let mut slot = lock(&cluster.serf.handle);
         if let Some(owner) = slot.as_ref().and_then(|it| it.upgrade()?.downcast().ok()) {
             return Self(owner);
         }

@@ -12,6 +12,7 @@ use super::error::MAX_PAYLOAD;
 use super::wire::{self, QueryAnswer};
 use crate::cluster::Cluster;
 use crate::messaging::{Call, RespondError};
+use crate::serf_layer;
 use crate::shared::Shared;
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.
@@ -124,7 +125,7 @@ impl Query {
             warn!(target: TARGET, name, bytes, "dropped the end of an answer, because Serf takes only 1 KiB");
         }
         let packets = query.answer(&payload).into_iter().flatten();
-        self.shared.traffic.send_to_serf(packets).map_err(|_| RespondError::NotAwaited)
+        serf_layer::send(&self.shared.traffic, packets).map_err(|_| RespondError::NotAwaited)
     }
 
     /// Reports a failure, with the output until then and the number of bytes that were cut off from it. A Serf

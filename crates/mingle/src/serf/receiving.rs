@@ -21,7 +21,6 @@ use super::{Query, UserEvent};
 use crate::messaging::{Received, Requests, Subscriber};
 use crate::queues::fanout::{Item, Queued, Subscription};
 use crate::stats::Tally;
-use crate::sync::lock;
 
 /// An item of [`Serf::listen`](super::Serf::listen).
 #[derive(Clone, Debug)]
@@ -47,9 +46,7 @@ type Flushes = mpsc::UnboundedReceiver<oneshot::Sender<()>>;
 
 /// Subscribes before the task runs, so that no message arrives without a subscriber.
 pub(super) fn start(core: Arc<Core>, flushes: Flushes) -> impl Future<Output = ()> {
-    let (cluster, published) = (&core.cluster, &core.cluster.node.shared.published);
-    let heard =
-        lock(&published.serf_since_start).take().unwrap_or_else(|| published.serf.subscribe());
+    let (cluster, heard) = (&core.cluster, core.cluster.serf.subscribe());
     let (batches, unstamped, queries) =
         (cluster.subscribe(), cluster.subscribe(), cluster.requests());
     async move {
@@ -135,7 +132,7 @@ impl Core {
             Item::Item(Heard::Clocks(clocks)) => Some(*clocks),
             _ => None,
         });
-        if let Some((file, clocks)) = self.cluster.clock_file.as_ref().zip(clocks) {
+        if let Some((file, clocks)) = self.cluster.serf.clock_file.as_ref().zip(clocks) {
             file.store(clocks, &self.cluster.node.shared.traffic.tallies).await;
         }
         for item in items {

@@ -1,0 +1,128 @@
+//! Runs a protocol that has a say in membership, next to the node.
+
+use std::any::Any;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use mingle_proto::{Command as Order, Event, Input, Instant, Node};
+use mingle_wire::native::Forget;
+use tokio::sync::oneshot;
+
+use super::replies::Waiting;
+use super::{Command, Driver, Handle, Reply};
+use crate::stats::Stats;
+use crate::transport::Transport;
+
+/// A protocol on top of membership that reads the node and makes requests to it, unlike those behind
+/// [`Hooks`](super::Hooks). It runs on the driver's task, because the node is not shared, so it must not block.
+pub(crate) trait Extension: Any + Send {
+    /// Takes the messages that a recording must not contain. Returns the packet with zeros in their
+    /// place, or `None` if it has no such message.
+    fn take_secrets(&mut self, node: &Node, from: SocketAddr, body: &[u8]) -> Option<Vec<u8>>;
+
+    /// Receives an event of the node, before subscribers get it.
+    fn on_event(&mut self, node: &Node, event: &Event);
+
+    /// Notes that this node leaves, or removes another member.
+    fn on_departure(&mut self, node: &Node, departure: Departure<'_>);
+
+    /// Returns `true` once the node may say goodbye after [`Departure::Own`].
+    fn may_leave(&self) -> bool;
+
+    /// Returns `true` if a member has announced in this protocol that it leaves.
+    fn is_leaving(&self, name: &str) -> bool;
+
+    /// Returns the state for a push/pull. A state of the application takes precedence.
+    fn state(&mut self, node: &Node) -> Option<Vec<u8>>;
+
+    /// Returns the latest time for the next [`Self::advance`].
+    fn poll_timeout(&self) -> Option<Instant>;
+
+    /// Does what is due. The driver then carries out all requests, and calls [`Self::flush`].
+    fn advance(&mut self, node: &Node);
+
+    fn poll_request(&mut self, node: &Node) -> Option<Request>;
+
+    /// Sends the pending packets, and wakes the protocol's own subscribers.
+    fn flush(&mut self);
+
+    fn add_to(&self, stats: &mut Stats);
+}
+
+pub(crate) enum Departure<'a> {
+    Own,
+    Forced(&'a str),
+    Forgotten(&'a Forget<'a>),
+}
+
+/// A request of an [`Extension`] to the driver.
+pub(crate) enum Request {
+    Publish(Box<Event>),
+    Forget(Box<str>),
+    ForceLeave(Box<str>),
+    /// A payload of the application takes precedence.
+    SetAckPayload(Vec<u8>),
+}
+
+pub(crate) type Work = Box<dyn FnOnce(&mut dyn Any, &Node) + Send>;
+
+impl Handle {
+    /// Calls the extension on the driver's task, and waits until it is flushed. Returns `None` if the
+    /// node has stopped.
+    pub(crate) async fn with_extension<E: Extension, R: Send + 'static>(
+        &self,
+        work: impl FnOnce(&mut E, &Node) -> R + Send + 'static,
+    ) -> Option<R> {
+        let ((sender, result), (done, flushed)) = (oneshot::channel(), oneshot::channel());
+        let work: Work = Box::new(move |extension, node| {
+            let extension = extension.downcast_mut().expect("all nodes have the same extension");
+            // The caller may be gone.
+            let _ = sender.send(work(extension, node));
+        });
+        self.command(Command::Extension(work, done)).await.ok()?;
+        let _ = flushed.await;
+        result.await.ok()
+    }
+}
+
+impl<T: Transport> Driver<T> {
+    /// Leaves as soon as the extension has informed its peers.
+    pub(super) fn leave(&mut self, reply: Reply<Vec<Arc<str>>>) {
+        self.goodbyes.push(reply);
+        self.extension.on_departure(&self.node, Departure::Own);
+        if !self.extension.may_leave() {
+            // Those peers show this node as leaving in the meantime, and so should mingle nodes.
+            self.submit(Waiting::Done(no_caller()), |request| Order::AnnounceLeaving { request });
+        }
+        self.serve_extension();
+    }
+
+    pub(super) fn serve_extension(&mut self) {
+        self.extension.advance(&self.node);
+        while let Some(request) = self.extension.poll_request(&self.node) {
+            match request {
+                Request::Publish(event) => self.on_event(*event),
+                Request::Forget(name) => self.forget(&name, no_caller()),
+                Request::ForceLeave(name) => {
+                    let order = |request| Order::ForceLeave { request, name: &name };
+                    self.submit(Waiting::Done(no_caller()), order);
+                }
+                Request::SetAckPayload(_) if self.has_ack_payload => {}
+                Request::SetAckPayload(payload) => {
+                    self.handle(self.clock.now(), Input::Command(Order::SetAckPayload(&payload)));
+                }
+            }
+        }
+        self.extension.flush();
+        if !self.goodbyes.is_empty() && self.extension.may_leave() {
+            for reply in std::mem::take(&mut self.goodbyes) {
+                self.submit(Waiting::Leave(reply), |request| Order::Leave { request });
+            }
+        }
+    }
+}
+
+/// Returns a channel that discards its result.
+fn no_caller<T>() -> Reply<T> {
+    oneshot::channel().0
+}
