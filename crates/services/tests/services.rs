@@ -2,10 +2,13 @@
 
 #![expect(clippy::unwrap_used, reason = "a test that panics has failed, as it should")]
 
+use std::future::poll_fn;
 use std::net::SocketAddr;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_core::Stream;
 use mingle::error::MetaError;
 use mingle::transport::MemoryNetwork;
 use mingle::{Change, Cluster, Config, EventKind, Member, State};
@@ -136,4 +139,23 @@ async fn a_tag_that_does_not_fit_is_an_error() {
         assert!(matches!(error, Error::Tag(MetaError::TooLong { .. } | MetaError::OpaqueMeta)));
         assert!(services.all().is_empty());
     }
+}
+
+async fn next_of_stream<S: Stream + Unpin>(stream: &mut S) -> Option<S::Item> {
+    let next = poll_fn(|context| Pin::new(&mut *stream).poll_next(context));
+    timeout(Duration::from_secs(120), next).await.unwrap()
+}
+
+#[tokio::test]
+async fn watches_are_streams_that_end_with_the_node() {
+    let (cluster, services) = start(&MemoryNetwork::new(), 1).await.remove(0);
+    let (mut changes, mut watch) = (services.changes(), services.watch("db"));
+    assert_eq!(next_of_stream(&mut changes).await, Some(()));
+    assert_eq!(next_of_stream(&mut watch).await.unwrap().iter().count(), 0);
+    services.offer(Service::new("db", 5432), Status::Passing).unwrap();
+    assert_eq!(next_of_stream(&mut changes).await, Some(()));
+    assert_eq!(next_of_stream(&mut watch).await.unwrap().iter().count(), 1);
+    cluster.stop().await;
+    while next_of_stream(&mut watch).await.is_some() {}
+    assert!(watch.next().await.is_none(), "an ended watch stays ended");
 }

@@ -3,9 +3,12 @@
 use std::fmt;
 use std::future::poll_fn;
 use std::net::SocketAddr;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll, ready};
 use std::time::{Duration, SystemTime};
 
+use futures_core::Stream;
 use mingle_proto::{Change, Evidence, LinkKind};
 use mingle_wire::Incarnation;
 
@@ -98,11 +101,19 @@ impl Watch {
     ///
     /// Dropping the future loses nothing.
     pub async fn next(&mut self) -> Option<Update> {
-        Some(match poll_fn(|context| self.0.poll(context)).await? {
+        poll_fn(|context| Pin::new(&mut *self).poll_next(context)).await
+    }
+}
+
+impl Stream for Watch {
+    type Item = Update;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        Poll::Ready(ready!(self.0.poll(context)).map(|step| match step {
             Step::Snapshot(snapshot) => Update::Snapshot(snapshot),
             Step::Gap { missed } => Update::Gap { missed },
             Step::Item(diff) => Update::Diff(diff),
-        })
+        }))
     }
 }
 

@@ -3,10 +3,13 @@
 use std::fmt;
 use std::net::SocketAddr;
 use std::ops::RangeInclusive;
+use std::pin::Pin;
 use std::str::FromStr;
 use std::sync::Mutex;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
+use futures_core::Stream;
 use mingle_wire::{NodeState, State, StreamMessage, memberlist};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
@@ -120,6 +123,14 @@ impl Joiners {
     /// Dropping the future loses nothing.
     pub async fn next(&mut self) -> Option<Joiner> {
         self.0.next().await
+    }
+}
+
+impl Stream for Joiners {
+    type Item = Joiner;
+
+    fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        self.0.poll_next(context)
     }
 }
 

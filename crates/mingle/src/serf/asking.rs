@@ -1,11 +1,14 @@
 //! Asks mingle members and Serf agents, and merges their responses.
 
 use std::collections::{BTreeSet, VecDeque};
+use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use futures_core::Stream;
 use mingle_serf::{Question, Reaction, Reply, is_agent};
 use tokio::sync::mpsc;
 
@@ -184,15 +187,27 @@ impl Responses {
     /// Waits for the next response. Returns `None` after the last one of all members. Dropping the future loses
     /// nothing.
     pub async fn next(&mut self) -> Option<Answer<Response>> {
+        poll_fn(|context| Pin::new(&mut *self).poll_next(context)).await
+    }
+}
+
+impl Stream for Responses {
+    type Item = Answer<Response>;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         if let Some(answer) = self.ready.pop_front() {
-            return Some(answer);
+            return Poll::Ready(Some(answer));
         }
-        tokio::select! {
-            Some(Answer { member, result }) = self.members.next() => Some(Answer { member, result: of_member(result) }),
-            Some(Reply { member, reaction, .. }) = self.agents.recv() => {
-                Some(Answer { result: of_agent(&member, reaction), member })
+        let members = Pin::new(&mut self.members).poll_next(context);
+        if let Poll::Ready(Some(Answer { member, result })) = members {
+            return Poll::Ready(Some(Answer { member, result: of_member(result) }));
+        }
+        match ready!(self.agents.poll_recv(context)) {
+            Some(Reply { member, reaction, .. }) => {
+                Poll::Ready(Some(Answer { result: of_agent(&member, reaction), member }))
             }
-            else => None,
+            None if members.is_pending() => Poll::Pending,
+            None => Poll::Ready(None),
         }
     }
 }

@@ -1,10 +1,13 @@
 //! The handle, and the state that it shares with its tasks.
 
 use std::fmt;
+use std::pin::Pin;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, OnceLock};
+use std::task::{Context, Poll};
 use std::time::Duration;
 
+use futures_core::Stream;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 
@@ -153,5 +156,13 @@ impl<T> Listener<T> {
     /// Waits for the next item. Returns `None` when the node has stopped. Dropping the future loses nothing.
     pub async fn next(&mut self) -> Option<Item<T>> {
         self.items.next().await
+    }
+}
+
+impl<T> Stream for Listener<T> {
+    type Item = Item<T>;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        Pin::new(&mut self.items).poll_next(context)
     }
 }

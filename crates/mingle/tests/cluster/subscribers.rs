@@ -2,10 +2,14 @@
 //! implementations (R11 and R23 in `docs/internals/regressions.md`).
 
 use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::pin::Pin;
 use std::time::Duration;
 
+use futures_core::Stream;
+use mingle::serf::{Incoming, Response, Serf};
 use mingle::transport::MemoryNetwork;
-use mingle::{Change, Cluster, Event, EventKind, Events, Member, State};
+use mingle::{Change, Cluster, Event, EventKind, Events, Item, Member, State, Update};
 
 use crate::common::{eventually, follow, in_memory, memory_address, next_event, quick, stop_all};
 
@@ -184,4 +188,41 @@ async fn a_subscriber_can_call_the_node_for_each_event() {
     next_change(&mut events, "node-1", Change::Left).await;
     nodes[1].stop().await;
     late.stop().await;
+}
+
+async fn next_of_stream<S: Stream + Unpin>(stream: &mut S) -> Option<S::Item> {
+    without_deadlock(poll_fn(|context| Pin::new(&mut *stream).poll_next(context))).await
+}
+
+#[tokio::test]
+async fn the_watch_the_joiners_and_the_subscriptions_of_serf_are_streams() {
+    let network = MemoryNetwork::new();
+    let (node, other) = (in_memory(&network, 1), in_memory(&network, 2));
+    #[expect(deprecated, reason = "the watch of mingle 0.1 is a stream too")]
+    let mut watch = node.watch();
+    assert!(matches!(next_of_stream(&mut watch).await, Some(Update::Snapshot(_))));
+
+    let serf = Serf::open(&node);
+    let mut listener = serf.listen();
+    let mut responses = serf.query("load", "").within(Duration::from_secs(60)).await.unwrap();
+    let answering = async {
+        let item = next_of_stream(&mut listener).await;
+        let Some(Item::Item(Incoming::Query(query))) = item else { panic!("no query: {item:?}") };
+        query.answer("low").unwrap();
+    };
+    let (answer, ()) = tokio::join!(next_of_stream(&mut responses), answering);
+    assert_eq!(
+        answer.unwrap().result,
+        Ok(Response::Answered { payload: "low".into(), dropped: 0 })
+    );
+    assert_eq!(next_of_stream(&mut responses).await, None);
+
+    let mut joiners = node.joiners();
+    let admitting = async { assert!(next_of_stream(&mut joiners).await.is_some()) };
+    let (report, ()) = tokio::join!(other.join([node.local_addr()]), admitting);
+    assert!(report.succeeded(), "{report}");
+
+    stop_all(&[node, other]).await;
+    assert!(next_of_stream(&mut joiners).await.is_none());
+    assert!(next_of_stream(&mut listener).await.is_none());
 }
