@@ -125,13 +125,19 @@ impl<'a> Check<'a> {
     }
 }
 
+// The numbers of Serf's `MemberStatus`, which Consul passes on.
+const SERF_STATUS_ALIVE: u8 = 1;
+const SERF_STATUS_LEAVING: u8 = 2;
+const SERF_STATUS_LEFT: u8 = 3;
+const SERF_STATUS_FAILED: u8 = 4;
+
 /// Returns a member as `consul members` reads it.
 pub(super) fn member(member: &Member, datacenter: &str) -> Value {
     let status = match member.state {
-        State::Alive | State::Suspect if member.is_leaving() => 2,
-        State::Alive | State::Suspect => 1,
-        State::Left => 3,
-        State::Dead => 4,
+        State::Alive | State::Suspect if member.is_leaving() => SERF_STATUS_LEAVING,
+        State::Alive | State::Suspect => SERF_STATUS_ALIVE,
+        State::Left => SERF_STATUS_LEFT,
+        State::Dead => SERF_STATUS_FAILED,
     };
     let mut tags = member.tags();
     tags.extend(
