@@ -96,6 +96,8 @@ pub mod registry;
 pub mod replication;
 pub mod rumors;
 pub mod serf;
+#[doc(hidden)]
+pub mod sync;
 pub mod tags;
 pub mod transport;
 
@@ -115,7 +117,6 @@ mod serf_layer;
 mod shared;
 mod stats;
 mod streams;
-mod sync;
 mod user_messages;
 
 pub use cluster::builder::Builder;

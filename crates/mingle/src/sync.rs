@@ -1,4 +1,6 @@
 //! Small tools for data that tasks share.
+//!
+//! The other crates of mingle use it too. It may change with any version.
 
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
@@ -6,7 +8,7 @@ use tokio::sync::Notify;
 
 /// Locks a mutex whose data is changed in single steps, so that a panic elsewhere can't leave it
 /// broken.
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, SystemTime};
 
 use mingle::error::MetaError;
+use mingle::sync::lock;
 use mingle::tags::HiddenTag;
 use mingle::{Cluster, Member, State as Belief};
 use mingle_catalogue::{Catalogue, Presence, Service, Status};
@@ -67,7 +68,7 @@ impl Shared {
     }
 
     pub(crate) fn lock(&self) -> Guard<'_> {
-        Guard(self.state.lock().unwrap_or_else(PoisonError::into_inner))
+        Guard(lock(&self.state))
     }
 
     pub(crate) fn now(&self) -> Duration {

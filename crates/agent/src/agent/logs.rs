@@ -1,9 +1,10 @@
 //! Streams the agent's log to clients. Lines are formatted only while a client follows them.
 
 use std::fmt::Debug;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, SystemTime};
 
+use mingle::sync::lock;
 use serde_json::{Map, Value};
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::broadcast::{Receiver, Sender, channel};
@@ -111,7 +112,7 @@ impl Logs {
     }
 
     fn change<T>(&self, change: impl FnOnce(&mut Vec<LevelFilter>) -> T) -> T {
-        let mut levels = self.levels.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut levels = lock(&self.levels);
         let before = levels.iter().max().copied();
         let result = change(&mut levels);
         let now = levels.iter().max().copied();

@@ -1,8 +1,9 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
+use mingle::sync::lock;
 use mingle::transport::{NetTransport, Transport};
 
 /// Pairs of addresses between which packets are dropped, in both directions.
@@ -23,7 +24,7 @@ impl Cuts {
     }
 
     fn change<T>(&self, change: impl FnOnce(&mut BTreeSet<[SocketAddr; 2]>) -> T) -> T {
-        change(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        change(&mut lock(&self.0))
     }
 }
 

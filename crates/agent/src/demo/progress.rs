@@ -1,7 +1,8 @@
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use mingle::State;
+use mingle::sync::lock;
 use tokio::sync::Notify;
 
 use super::agents::Agents;
@@ -126,6 +127,6 @@ impl Progress {
     }
 
     pub(super) fn contents(&self) -> MutexGuard<'_, Contents> {
-        self.contents.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.contents)
     }
 }

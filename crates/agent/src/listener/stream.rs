@@ -3,10 +3,11 @@
 use std::future::Future;
 use std::io;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
+use mingle::sync::lock;
 use mingle::transport::unstable::explain;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
@@ -63,7 +64,7 @@ impl Tls {
 fn log_handshake(error: &io::Error) {
     static WARNED: Mutex<Option<Instant>> = Mutex::new(None);
     let Some(error) = error.get_ref().and_then(|inner| inner.downcast_ref()) else { return };
-    let mut warned = WARNED.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut warned = lock(&WARNED);
     let is_due = warned.is_none_or(|at| at.elapsed() >= Duration::from_secs(60));
     if is_due && matches!(error, Error::AlertReceived(_)) {
         *warned = Some(Instant::now());

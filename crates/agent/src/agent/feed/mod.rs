@@ -10,10 +10,11 @@ mod member_texts;
 mod watcher;
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
+use mingle::sync::lock;
 use mingle::{Event, Events};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Interval, MissedTickBehavior};
@@ -139,7 +140,7 @@ impl Feed {
     fn log(&self) -> MutexGuard<'_, EventLog> {
         // A panic elsewhere cannot leave the log inconsistent, because each change is a single
         // step.
-        self.log.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.log)
     }
 }
 

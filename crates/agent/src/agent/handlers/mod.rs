@@ -8,11 +8,12 @@ mod input;
 mod runner;
 
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use mingle::Cluster;
+use mingle::sync::lock;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::timeout;
 
@@ -92,7 +93,7 @@ impl Handlers {
 
     /// Replaces all handlers. The old ones first finish what waits for them.
     pub(crate) fn set(self: &Arc<Self>, settings: &HandlerArgs) {
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         if state.is_stopping {
             return;
         }
@@ -160,7 +161,7 @@ impl Handlers {
 
     /// Closes the queues, and returns their tasks.
     fn close(&self) -> Vec<Worker> {
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         (state.is_stopping, state.generation) = (true, watch::Sender::default());
         self.messages.end();
         state.workers.clone()
@@ -179,10 +180,6 @@ impl Handlers {
 
     fn is_cut_off(&self) -> bool {
         *self.cut.borrow()
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

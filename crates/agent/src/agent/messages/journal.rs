@@ -6,9 +6,9 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant, SystemTime};
 
 use mingle::serf::{MAX_NAME, Query, UserEvent};
+use mingle::sync::lock;
 use tracing::{debug, info, warn};
 
-use super::lock;
 use super::notice::sender;
 use crate::agent::feed::Feed;
 use crate::api::{DecisionView, Details, DroppedView, GapEvent, HandlerFailedView, ReceivedView};

@@ -13,11 +13,12 @@ mod targets;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use mingle::Cluster;
 use mingle::serf::{MessageError, Serf};
+use mingle::sync::lock;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use self::client::MAX_CLIENTS;
@@ -179,8 +180,4 @@ impl From<MessageError> for Error {
             if error == MessageError::Stopped { Code::Conflict } else { Code::InvalidRequest };
         Self::new(code, error.to_string())
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

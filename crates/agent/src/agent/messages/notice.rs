@@ -2,6 +2,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use mingle::serf::{Query, UserEvent};
+use mingle::sync::lock;
 use mingle::{Member, RespondError};
 
 use crate::api::{Payload, QueryView, UserEventView};
@@ -112,10 +113,7 @@ impl ReceivedQuery {
 
     /// Notes why a handler failed, and what it has written. `dropped` more bytes were cut off.
     pub(crate) fn fail_with(&self, reason: String, payload: Vec<u8>, dropped: u64) {
-        self.failure
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .get_or_insert((reason, payload, dropped));
+        lock(&self.failure).get_or_insert((reason, payload, dropped));
     }
 
     /// Returns `true` if there is an answer, or if the asking member no longer waits.

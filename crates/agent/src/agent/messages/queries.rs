@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use mingle::join::Census;
 use mingle::serf::{MessageError, Response, Responses};
+use mingle::sync::lock;
 use mingle::{Answer, CallError, NotSent};
 use tokio::time::timeout;
 
 use super::events::bytes;
 use super::targets::{Chosen, choose};
-use super::{KEEP_ALIVE, Messages, lock};
+use super::{KEEP_ALIVE, Messages};
 use crate::api::{
     AnswerRequest, AnswerView, MAX_PAYLOAD, Payload, QueryRequest, SKIPPED, StreamEvent,
 };

@@ -5,12 +5,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use mingle::serf::{Incoming, Listener, Query, UserEvent};
+use mingle::sync::lock;
 use mingle::{Events, Item};
 use tokio::task::coop::consume_budget;
 
 use super::members::Members;
 use super::notice::{Notice, ReceivedQuery};
-use super::{Flushes, Messages, lock};
+use super::{Flushes, Messages};
 
 impl Messages {
     /// Receives events and queries until the node stops.

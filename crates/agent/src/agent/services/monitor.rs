@@ -1,9 +1,10 @@
 //! Runs one check again and again, and derives its status from the results.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, SystemTime};
 
+use mingle::sync::lock;
 use mingle_services::Status;
 use sha2::{Digest as _, Sha256};
 use tokio::sync::Notify;
@@ -218,7 +219,7 @@ impl Shared {
     }
 
     fn health(&self) -> MutexGuard<'_, Health> {
-        self.health.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.health)
     }
 }
 

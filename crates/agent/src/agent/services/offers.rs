@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::future::pending;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use mingle::Cluster;
 use mingle::error::MetaError;
+use mingle::sync::lock;
 use mingle_services::{Service, Services, Status};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -139,8 +140,9 @@ impl Offers {
             }
         };
         let _ = timeout(FIRST_RESULTS, first_results).await;
+        self.announce();
         // A failure becomes a warning of the agent.
-        let _ = self.change(|_| Ok(())).and(self.announced().await);
+        let _ = self.announced().await;
     }
 
     /// Announces the results of checks, and removes services that stay critical, until the node stops.
@@ -148,7 +150,7 @@ impl Offers {
         loop {
             let due = lock(&self.table).values().filter_map(Offer::removal).min();
             tokio::select! {
-                () = self.changed.notified() => drop(self.change(|_| Ok(()))),
+                () = self.changed.notified() => self.announce(),
                 () = async { match due { Some(due) => sleep_until(due).await, None => pending().await } } => {
                     self.remove_critical().await;
                 }
@@ -394,6 +396,12 @@ impl Offers {
         Ok(self.view(&offer))
     }
 
+    /// Offers the same services again, with the latest results of their checks.
+    fn announce(&self) {
+        // No client waits for the result, and the next change offers all services again.
+        let _ = self.change(|_unchanged| Ok(()));
+    }
+
     /// Changes a copy of the table, and keeps that if it can be offered.
     fn change<T>(&self, change: impl FnOnce(&mut Table) -> Result<T, Error>) -> Result<T, Error> {
         let mut table = lock(&self.table);
@@ -524,10 +532,6 @@ fn changeable(offer: &Offer) -> Result<(), Error> {
         offer.definition.service.id
     );
     if offer.source == Source::Settings { Err(Error::new(Code::Conflict, detail)) } else { Ok(()) }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl From<mingle_services::Error> for Error {

@@ -3,10 +3,11 @@
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::{Duration, SystemTime};
 
 use mingle::durable::{Draft, PRIVATE};
+use mingle::sync::lock;
 use serde_json::json;
 
 use super::archive::{Line, VERSION};
@@ -66,7 +67,7 @@ pub(super) fn run(args: &ExportArgs) -> Result<(), Failure> {
 fn draft_of(file: &Path) -> io::Result<Draft> {
     static DRAFT: Mutex<Option<PathBuf>> = Mutex::new(None);
     // With the lock, a signal waits until the file has a name.
-    let mut path = DRAFT.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut path = lock(&DRAFT);
     #[cfg(unix)]
     crate::process::before_stop(|| drop(DRAFT.lock().map(|it| it.as_ref().map(fs::remove_file))))?;
     Draft::beside(file, PRIVATE).inspect(|draft| *path = Some(draft.path().to_owned()))

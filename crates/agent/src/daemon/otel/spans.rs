@@ -1,7 +1,8 @@
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use mingle::sync::lock;
 use mingle::{EventKind, Events};
 use opentelemetry::trace::{Span, Tracer};
 use opentelemetry::{Context, KeyValue, Value};
@@ -103,7 +104,7 @@ impl Spans {
     fn queue(&self) -> MutexGuard<'_, Queue> {
         // A panic elsewhere cannot leave the queue inconsistent, because each change is a single
         // step.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 }
 
