@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use mingle_proto::{ExchangeId, Input, Node};
 
 use super::results::{Checker, Results};
-use crate::watch::Turn;
+use crate::observers::Turn;
 
 /// The open exchanges of all nodes.
 #[derive(Debug, Default)]

@@ -57,8 +57,8 @@ use serde::Serialize;
 pub use results::Tally;
 
 use crate::network::Traffic;
+use crate::observers::{Observer, Sent, Stop, Turn};
 use crate::scenario::{Fault, Scenario};
-use crate::watch::{Observer, Sent, Stop, Turn};
 use broadcasts::Broadcasts;
 use differences::Differences;
 use exchanges::Exchanges;

@@ -5,7 +5,7 @@ use mingle_wire::native::{Doubt, Native, Spread, UrgentClaim};
 use mingle_wire::{Message, Opinion, StreamMessage, Suspect, memberlist};
 
 use super::results::{Checker, Results};
-use crate::watch::Sent;
+use crate::observers::Sent;
 
 /// The maximum length of a message that a node writes to a stream.
 const MAX_STREAM_MESSAGE: usize = mingle_wire::MAX_FRAME;

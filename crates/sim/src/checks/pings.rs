@@ -14,7 +14,7 @@ use super::names::{NameId, Names};
 use super::results::{Checker, Results};
 use super::shadows::Handled;
 use super::transmits::Occasion;
-use crate::watch::Sent;
+use crate::observers::Sent;
 
 /// The answers that nodes owe to pings and indirect pings. Only the first message of a packet can
 /// ask for one.

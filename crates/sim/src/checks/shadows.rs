@@ -31,7 +31,7 @@ use super::transmits::{Occasion, Transmits};
 use super::verdicts::{Case, Verdicts};
 use super::views::View;
 use super::{order, packets, view_claims};
-use crate::watch::{Sent, Turn};
+use crate::observers::{Sent, Turn};
 
 /// The reconstructed nodes, and the checkers that depend on them.
 #[derive(Debug, Default)]

@@ -12,7 +12,7 @@ use super::differences::step_of;
 use super::names::{NameId, Names};
 use super::results::{Checker, Results};
 use super::views::View;
-use crate::watch::Turn;
+use crate::observers::Turn;
 
 /// The views that a node writes to streams in this step.
 ///

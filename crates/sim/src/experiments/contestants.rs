@@ -4,10 +4,9 @@ use mingle_proto::{Config, ConfigError};
 use mingle_wire::Incarnation;
 
 use super::lifeguard::System;
-use super::{converged, observed};
-use crate::guest::Implementation;
 use crate::scenario::Standing;
-use crate::world::{Launch, World};
+use crate::world::guest::Implementation;
+use crate::world::{Launch, World, converged, observed};
 
 /// The implementation and the rules that an experiment tests. All nodes of a world share them.
 #[derive(Clone, Copy, Debug)]

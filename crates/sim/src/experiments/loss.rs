@@ -8,13 +8,15 @@ use serde::Serialize;
 
 use super::lifeguard::System;
 use super::text::{aligned, rate, row, shown};
-use super::{Contestant, Verdict, lossy, quantile, to_f64};
+use super::{Contestant, lossy};
+use crate::base::rng::Rng;
+use crate::base::statistics::{quantile, to_f64};
+use crate::base::units::all_seconds;
 use crate::network::Carrier;
-use crate::page::{Chart, Page, Scale, Series};
-use crate::repeat::{Progress, side_by_side};
-use crate::rng::Rng;
-use crate::units::all_seconds;
-use crate::watch::Stop;
+use crate::observers::Stop;
+use crate::observers::ledger::Verdict;
+use crate::report::page::{Chart, Page, Scale, Series};
+use crate::run::repeat::{Progress, cores, side_by_side};
 
 /// The parameters of the experiment.
 #[derive(Clone, Debug)]
@@ -104,7 +106,7 @@ impl Experiment {
         for &loss in &self.losses {
             for &who in &self.contestants {
                 let live = |&seed: &u64| self.live(who, loss, seed, progress);
-                let worlds = side_by_side(&seeds, crate::cores(), progress, live);
+                let worlds = side_by_side(&seeds, cores(), progress, live);
                 rows.push(Row { system: who.to_string(), loss, worlds });
             }
         }

@@ -7,14 +7,17 @@ use std::time::Duration;
 use mingle_proto::{Config, Instant};
 use serde::Serialize;
 
+use super::lossy;
 use super::text::{aligned, row};
-use super::{Ledger, converged, lossy, quantile, to_f64};
+use crate::base::rng::Rng;
+use crate::base::statistics::{quantile, to_f64};
 use crate::network::{Carrier, Latency};
-use crate::repeat::{Progress, side_by_side};
-use crate::rng::Rng;
+use crate::observers::Stop;
+use crate::observers::ledger::Ledger;
+use crate::observers::ledger::Verdict;
+use crate::run::repeat::{Progress, side_by_side};
 use crate::scenario::Standing;
-use crate::watch::Stop;
-use crate::world::World;
+use crate::world::{World, converged};
 
 /// The cluster to plan for, and the target.
 #[derive(Clone, Debug)]
@@ -39,16 +42,16 @@ pub struct Question {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct Settings {
     /// See [`Config::probe_interval`].
-    #[serde(with = "crate::units::duration")]
+    #[serde(with = "crate::base::units::duration")]
     pub probe_interval: Duration,
     /// See [`Config::probe_timeout`].
-    #[serde(with = "crate::units::duration")]
+    #[serde(with = "crate::base::units::duration")]
     pub probe_timeout: Duration,
     /// See [`Config::gossip_interval`].
-    #[serde(with = "crate::units::duration")]
+    #[serde(with = "crate::base::units::duration")]
     pub gossip_interval: Duration,
     /// See [`Config::pause_tolerance`].
-    #[serde(with = "crate::units::duration")]
+    #[serde(with = "crate::base::units::duration")]
     pub pause_tolerance: Duration,
 }
 
@@ -266,7 +269,7 @@ impl Question {
         let complete = known.values().filter(|at| at.len() >= others);
         let all = complete.filter_map(|at| at.last().map(|at| at.since(begin)));
         let ledger = world.watch.ledger.as_ref()?;
-        let of_others = |list: &[super::Verdict]| {
+        let of_others = |list: &[Verdict]| {
             list.iter().filter(|verdict| !crashed.contains(&verdict.subject)).count() as u64
         };
         let life = Life {

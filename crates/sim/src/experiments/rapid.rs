@@ -11,15 +11,15 @@ use serde::Serialize;
 
 use super::lifeguard::System;
 use super::text::{aligned, row, shown};
-use super::{Interval, converged, mean_with_interval, to_f64};
+use crate::base::rng::{Chance, Rng};
+use crate::base::statistics::{Interval, mean_with_interval, to_f64};
+use crate::network::nodes::NodeSet;
 use crate::network::{Carrier, Effect, Rule, RuleId};
-use crate::nodes::NodeSet;
-use crate::page::{Chart, Page, Scale, Series};
-use crate::repeat::{Progress, side_by_side};
-use crate::rng::{Chance, Rng};
+use crate::observers::Stop;
+use crate::report::page::{Chart, Page, Scale, Series};
+use crate::run::repeat::{Progress, cores, side_by_side};
 use crate::scenario::Standing;
-use crate::watch::Stop;
-use crate::world::{Launch, World};
+use crate::world::{Launch, World, converged};
 
 /// The parameters of the experiments.
 #[derive(Clone, Debug)]
@@ -202,7 +202,7 @@ impl Experiment {
     ) -> Vec<T> {
         let seeds: Vec<u64> =
             (0..u64::from(self.repetitions)).map(|number| self.seed.wrapping_add(number)).collect();
-        side_by_side(&seeds, crate::cores(), progress, |&seed| world(seed))
+        side_by_side(&seeds, cores(), progress, |&seed| world(seed))
     }
 
     fn start(&self, system: System, nodes: u32, seed: u64, progress: &Progress) -> Option<Birth> {

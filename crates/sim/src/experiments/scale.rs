@@ -5,16 +5,16 @@ use std::time::Duration;
 use mingle_proto::{ConfigError, Instant};
 use serde::Serialize;
 
+use super::Contestant;
 use super::lifeguard::System;
 use super::text::{aligned, row};
-use super::{Contestant, mean_with_interval, to_f64};
-use crate::page::{Chart, Page, Scale, Series};
-use crate::repeat::{Progress, side_by_side};
-use crate::rng::Rng;
-use crate::run::SEEDS;
+use crate::base::rng::Rng;
+use crate::base::statistics::{mean_with_interval, to_f64};
+use crate::observers::Stop;
+use crate::report::page::{Chart, Page, Scale, Series};
+use crate::run::repeat::{Progress, cores, side_by_side};
 use crate::scenario::Standing;
-use crate::watch::Stop;
-use crate::world::World;
+use crate::world::{SEEDS, World};
 
 /// The parameters of the experiment.
 #[derive(Clone, Debug)]
@@ -40,7 +40,7 @@ impl Default for Experiment {
             nodes: vec![100, 300, 1000, 3000, 10_000],
             crashes: 5,
             repetitions: 3,
-            at_a_time: crate::cores(),
+            at_a_time: cores(),
             seed: 1,
         }
     }

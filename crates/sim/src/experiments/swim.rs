@@ -8,15 +8,16 @@ use mingle_proto::{Config, ConfigError, Counter, Instant, Node};
 use mingle_wire::Incarnation;
 use serde::Serialize;
 
+use super::lossy;
 use super::text::{aligned, row, shown};
-use super::{Interval, converged, lossy, mean_with_interval};
+use crate::base::rng::Rng;
+use crate::base::statistics::{Interval, mean_with_interval};
 use crate::network::Carrier;
-use crate::page::{Chart, Page, Scale, Series};
-use crate::repeat::{Progress, side_by_side};
-use crate::rng::Rng;
+use crate::observers::Stop;
+use crate::report::page::{Chart, Page, Scale, Series};
+use crate::run::repeat::{Progress, cores, side_by_side};
 use crate::scenario::Standing;
-use crate::watch::Stop;
-use crate::world::{Launch, World};
+use crate::world::{Launch, World, converged};
 
 /// The parameters of the experiment.
 #[derive(Clone, Debug)]
@@ -149,7 +150,7 @@ impl Experiment {
 
     fn detect(&self, config: &Config, nodes: u32, progress: &Progress) -> Detection {
         let crash = |&seed: &u64| (!progress.is_stopped()).then(|| crash(config, nodes, seed));
-        let found = side_by_side(&self.seeds(self.crashes), crate::cores(), progress, crash);
+        let found = side_by_side(&self.seeds(self.crashes), cores(), progress, crash);
         let suspected: Vec<f64> = found.iter().map(|(suspected, _)| *suspected).collect();
         // A failed probe takes a whole period.
         let asked: Vec<f64> = suspected.iter().map(|suspected| suspected - 1.0).collect();
@@ -180,7 +181,7 @@ impl Experiment {
                     let done = !progress.is_stopped();
                     done.then(|| (sum(Counter::Probes), sum(Counter::ProbesFailed)))
                 };
-                let found = side_by_side(&self.seeds(WORLDS), crate::cores(), progress, count);
+                let found = side_by_side(&self.seeds(WORLDS), cores(), progress, count);
                 rows.push(Probes {
                     loss,
                     helpers,
@@ -200,7 +201,7 @@ impl Experiment {
             let config = config();
             for &loss in &self.losses {
                 let grow = |&seed: &u64| grow(&config, loss, seed, progress);
-                let sizes = side_by_side(&self.seeds(GROUP_WORLDS), crate::cores(), progress, grow);
+                let sizes = side_by_side(&self.seeds(GROUP_WORLDS), cores(), progress, grow);
                 rows.push(Group { loss, rules, size: mean_with_interval(&sizes) });
             }
         }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use mingle_leases::{Command, Demand, Name, Reply, Request, Slot, Table, Ticket, Timers};
 
 use super::Fault;
-use crate::rng::Rng;
+use crate::base::rng::Rng;
 use crate::swarm::{Trouble, trouble};
 
 const HOURS: u32 = 12;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use mingle_leases::{Command, Name, Reply, Table, Ticket, Timers};
 
 use super::Fault;
-use crate::rng::Rng;
+use crate::base::rng::Rng;
 
 /// A monotonic clock.
 #[derive(Clone, Copy)]

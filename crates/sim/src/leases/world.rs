@@ -7,7 +7,7 @@ use mingle_leases::{Claim, Command, Reply, Request, Ticket};
 
 use super::voters::{Clock, Voters, name};
 use super::{Fault, Operation, Pauses, Step, check};
-use crate::rng::Rng;
+use crate::base::rng::Rng;
 use crate::swarm::{Summary, Trouble};
 
 pub(super) struct World {

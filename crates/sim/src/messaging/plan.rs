@@ -1,7 +1,7 @@
 use std::time::Duration;
 
+use crate::base::rng::{Chance, Rng};
 use crate::network::Latency;
-use crate::rng::{Chance, Rng};
 
 /// The size, load and faults of a world.
 #[derive(Clone, Debug)]

@@ -6,8 +6,8 @@ use mingle_proto::Instant;
 use super::ledger::Publication;
 use super::plan::{Faults, Load, Plan};
 use super::world::World;
+use crate::base::rng::Rng;
 use crate::network::Latency;
-use crate::rng::Rng;
 
 /// A message that one member publishes to others.
 #[derive(Clone, Copy, Debug)]

@@ -4,8 +4,8 @@ use mingle_proto::Instant;
 use mingle_wire::Side;
 
 use super::world::HostId;
+use crate::base::rng::Rng;
 use crate::network::{Latency, Sampler};
-use crate::rng::Rng;
 
 pub(super) type StreamId = usize;
 

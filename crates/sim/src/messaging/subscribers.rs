@@ -10,7 +10,7 @@ use super::requests::{Request, payload};
 use super::sessions::name_index;
 use super::streams::{End, StreamId};
 use super::world::{Event, HostId, NAMES, World};
-use crate::rng::Rng;
+use crate::base::rng::Rng;
 
 /// The application that receives the messages of one name.
 #[derive(Debug, Default)]

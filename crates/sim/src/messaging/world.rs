@@ -13,7 +13,7 @@ use super::requests::Request;
 use super::sessions::Session;
 use super::streams::{End, StreamId, Streams};
 use super::subscribers::{Arrival, Subscriber};
-use crate::rng::Rng;
+use crate::base::rng::Rng;
 use crate::swarm::Summary;
 
 pub(super) type HostId = usize;

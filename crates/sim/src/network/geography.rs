@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Link;
 use super::latency::{Factors, Latency, Sampler};
-use crate::rng::Rng;
+use crate::base::rng::Rng;
 
 /// A cloud region.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

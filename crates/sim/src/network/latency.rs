@@ -3,8 +3,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::rng::Rng;
-use crate::units::{self, duration};
+use crate::base::rng::Rng;
+use crate::base::units::{self, duration};
 
 /// The distribution of a latency.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]

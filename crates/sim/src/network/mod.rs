@@ -6,6 +6,7 @@
 
 mod geography;
 mod latency;
+pub(crate) mod nodes;
 mod rule;
 
 use std::time::Duration;
@@ -20,8 +21,8 @@ pub(crate) use latency::Sampler;
 pub use rule::Carrier;
 pub(crate) use rule::{Bursts, Effect, Rule, RuleId};
 
-use crate::nodes::NodeSet;
-use crate::rng::Rng;
+use crate::base::rng::Rng;
+use nodes::NodeSet;
 use rule::{LinkStates, Load};
 
 /// The direction from one node to another.
@@ -213,7 +214,7 @@ impl Rule {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::rng::Chance;
+    use crate::base::rng::Chance;
 
     #[test]
     fn packets_on_persistent_streams_arrive_in_order_or_the_stream_fails() {

@@ -5,9 +5,9 @@ use mingle_proto::Instant;
 use serde::{Deserialize, Serialize};
 
 use super::latency::Sampler;
+use super::nodes::NodeSet;
 use super::{Link, Passage};
-use crate::nodes::NodeSet;
-use crate::rng::{Chance, Rng};
+use crate::base::rng::{Chance, Rng};
 
 /// Identifies an active rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

@@ -251,7 +251,8 @@ impl Description {
 
     fn view(self, view: &PushPull<'_>) -> Self {
         let purpose = if view.join { "push/pull to join" } else { "push/pull" };
-        let purpose = crate::tape::words::differences(view).unwrap_or_else(|| purpose.to_owned());
+        let purpose =
+            crate::observers::tape::words::differences(view).unwrap_or_else(|| purpose.to_owned());
         let mut line = self.say(format!("{purpose} with {} members:", view.nodes));
         for (place, record) in view.records().enumerate() {
             line = match record {

@@ -6,8 +6,8 @@ use mingle_reconcile::Replica;
 use serde::Serialize;
 
 use super::world::World;
+use crate::base::rng::{Chance, Rng};
 use crate::network::Latency;
-use crate::rng::{Chance, Rng};
 
 /// The network of an experiment.
 #[derive(Clone, Copy, Debug)]

@@ -11,8 +11,8 @@ use mingle_rumor::{Cursor, Machine};
 use super::ledger::{KEYS, Ledger, ensure};
 use super::life::LONGEST_WAY;
 use super::world::{Event, World, address};
+use crate::base::rng::{Chance, Rng};
 use crate::network::Latency;
-use crate::rng::{Chance, Rng};
 use crate::swarm::{Summary, Trouble};
 
 /// Runs the world of a seed.

@@ -8,8 +8,8 @@ use mingle_proto::Instant;
 use mingle_reconcile::{Id, Now, Replica};
 use mingle_rumor::{Machine, Output, RestoreError, Save};
 
+use crate::base::rng::{Chance, Rng};
 use crate::network::{Latency, Sampler};
-use crate::rng::{Chance, Rng};
 
 pub(super) struct World {
     pub(super) rng: Rng,

@@ -6,14 +6,13 @@ use std::time::Duration;
 
 use mingle_wire::{Alive, Dead, Delegate, Incarnation, Mark, Message, Suspect, Versions};
 
-use super::{Restart, Run, Step, Trouble};
-use crate::hostile;
-use crate::measure::Impairment;
+use super::{Restart, Run, Step, Trouble, hostile};
+use crate::base::rng::Chance;
+use crate::network::nodes::{NodeSet, Nodes};
 use crate::network::{Carrier, Effect, Rule, RuleId};
-use crate::nodes::{NodeSet, Nodes};
-use crate::rng::Chance;
+use crate::observers::measure::Impairment;
+use crate::observers::{Observer as _, Stop};
 use crate::scenario::{Address, Claim, Disturbance, Fault, Hostile, Memory, ScenarioError, Timed};
-use crate::watch::{Observer as _, Stop};
 use crate::world::Condition;
 
 /// An address without a host. Forged packets come from it.

@@ -1,6 +1,10 @@
 //! Runs scenarios.
 
+mod crowd;
 mod faults;
+mod hostile;
+pub(crate) mod outcome;
+pub(crate) mod repeat;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,18 +12,20 @@ use std::time::Duration;
 use mingle_proto::{Command, Instant};
 use mingle_wire::Incarnation;
 
-use crate::agreement::{Disagreement, all_agree, disagreements, finding_time, settling_time};
-use crate::measure::Impairment;
+use crate::base::rng::Rng;
 use crate::network::RuleId;
-use crate::nodes::Nodes;
-use crate::outcome::{Outcome, RawOutcome};
-use crate::repeat::Progress;
-use crate::rng::Rng;
+use crate::network::nodes::Nodes;
+use crate::observers::measure::Impairment;
+use crate::observers::story::Story;
+use crate::observers::tape::{Tape, Topic};
+use crate::observers::{Observer as _, Stop};
 use crate::scenario::{Address, Memory, Rules, Scenario, ScenarioError, Start};
-use crate::story::Story;
-use crate::tape::{Tape, Topic};
-use crate::watch::{Observer as _, Stop, Watch};
-use crate::world::{Launch, World};
+use crate::world::agreement::{
+    Disagreement, all_agree, disagreements, finding_time, settling_time,
+};
+use crate::world::{Launch, SEEDS, Watch, World};
+use outcome::{Outcome, RawOutcome};
+use repeat::Progress;
 
 pub(crate) use faults::NOWHERE;
 
@@ -73,8 +79,6 @@ const AGREEMENT_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// Wall-clock time at the beginning of a run, in seconds since 2020. It is years later, as in any
 /// cluster of today.
 const WALL_CLOCK: i64 = 200_000_000;
-/// Number of seeds. All nodes join the first few nodes, as operators usually configure it.
-pub(crate) const SEEDS: u32 = 3;
 
 impl Scenario {
     /// Runs the scenario to its end.
@@ -124,7 +128,7 @@ impl Scenario {
         progress: &Progress,
     ) -> Result<Outcome, ScenarioError> {
         match self.crowd {
-            Some(crowd) => crate::crowd::run(self, crowd, (seed, watch), progress),
+            Some(crowd) => crowd::run(self, crowd, (seed, watch), progress),
             None => Run::new(self, seed, watch)?.finish(progress),
         }
     }

@@ -8,7 +8,7 @@ use super::keys::{check_keys, line_of_field, syntax};
 use super::network::{Disturbance, Standing};
 use super::{Crowd, Scenario};
 use crate::network::Latency;
-use crate::nodes::Nodes;
+use crate::network::nodes::Nodes;
 
 /// The reason why a scenario cannot be run.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

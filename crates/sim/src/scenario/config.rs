@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::check::ScenarioError;
-use crate::units::parse_duration;
+use crate::base::units::parse_duration;
 
 /// A preset of the configuration.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -2,7 +2,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::units::duration;
+use crate::base::units::duration;
 
 /// Simulated peers around a single real node. They allow clusters that would not fit into memory,
 /// as one of their nodes sees them. The peers answer pings and exchanges, and gossip about each

@@ -2,7 +2,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::units::optional_duration;
+use crate::base::units::optional_duration;
 
 /// The expected results. A scenario passes if all of them are met; results without an expectation
 /// are not checked. Times and counts are limits for the worst case in each run, with the terms of

@@ -3,9 +3,9 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::network::Disturbance;
+use crate::base::units::{duration, optional_duration};
 use crate::network::Carrier;
-use crate::nodes::Nodes;
-use crate::units::{duration, optional_duration};
+use crate::network::nodes::Nodes;
 
 /// A fault, with its time and duration.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -11,8 +11,8 @@ use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 use super::check::ScenarioError;
-use crate::nodes::Nodes;
-use crate::units::parse_duration;
+use crate::base::units::parse_duration;
+use crate::network::nodes::Nodes;
 
 /// The sample, which contains every key.
 pub(super) const EVERY_KEY: &str = include_str!("every-key.toml");

@@ -9,6 +9,7 @@ mod crowd;
 mod expect;
 mod fault;
 mod keys;
+pub(crate) mod memory;
 mod network;
 
 use std::time::Duration;
@@ -23,8 +24,8 @@ pub use fault::{Address, Claim, Fault, Hostile, Memory, Timed};
 pub(crate) use network::Everywhere;
 pub use network::{Disturbance, Standing};
 
-use crate::nodes::Nodes;
-use crate::units::{duration, optional_duration};
+use crate::base::units::{duration, optional_duration};
+use crate::network::nodes::Nodes;
 
 /// A run from its beginning to its end.
 ///

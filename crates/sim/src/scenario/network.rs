@@ -2,8 +2,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::base::rng::Chance;
 use crate::network::{Bursts, Carrier, Effect, Geography, Latency, Network, Region, Rule, Sampler};
-use crate::rng::Chance;
 
 /// The permanent properties of the network.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

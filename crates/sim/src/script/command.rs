@@ -8,9 +8,9 @@ use mingle_wire::{Incarnation, State};
 use super::forgery::Forgery;
 use super::words::{Words, number};
 use crate::network::Carrier;
+use crate::observers::Stop;
+use crate::observers::tape::{Topic, labelled};
 use crate::scenario::{Address, Memory, Profile, Rules};
-use crate::tape::{Topic, labelled};
-use crate::watch::Stop;
 
 /// A command.
 #[derive(Clone, Debug, PartialEq)]

@@ -2,7 +2,7 @@ use mingle_wire::{Alive, Dead, Delegate, Incarnation, Mark, Message, Suspect, Ve
 
 use super::command::{self, Hosts};
 use super::words::Words;
-use crate::nodes::Nodes;
+use crate::network::nodes::Nodes;
 use crate::run::NOWHERE;
 use crate::scenario::{self as fault, Fault};
 use crate::world::World;

@@ -9,13 +9,13 @@ use serde_json::Value;
 use super::command::{Command, Condition, Cut, Hosts, Setup};
 use super::forgery::Forgery;
 use super::table;
-use crate::agreement::disagreements;
+use crate::network::nodes::{NodeSet, Nodes};
 use crate::network::{Effect, Latency, Rule, RuleId};
-use crate::nodes::{NodeSet, Nodes};
+use crate::observers::Observer as _;
+use crate::observers::tape::{self, Tape};
 use crate::scenario::{Address as Place, Fault, Memory, Overrides, Scenario, Standing};
-use crate::tape::{self, Tape};
-use crate::watch::{Observer as _, Watch};
-use crate::world::{Condition as Health, Launch, World};
+use crate::world::agreement::disagreements;
+use crate::world::{Condition as Health, Launch, Watch, World};
 
 /// A running script.
 #[derive(Debug)]

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use mingle_proto::{Counter, Member, Node};
 
-use crate::tape::label;
+use crate::observers::tape::label;
 use crate::world::World;
 
 /// Returns a row for each viewer, with a column for each member that any viewer knows.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use mingle_wire::Incarnation;
 
-use crate::units::parse_duration;
+use crate::base::units::parse_duration;
 
 /// The arguments of a command, which are taken one by one.
 #[derive(Debug)]

@@ -9,7 +9,7 @@ use mingle_serf::{Clocks, Heard, Serf, UserEvent};
 use mingle_wire::{Delegate, Mark, Versions};
 
 use super::agent::Agent;
-use crate::rng::Rng;
+use crate::base::rng::Rng;
 use crate::swarm::{Trouble, trouble};
 
 const ACTIONS: usize = 120;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use mingle_serf::{KeyRequest, Rotation, Step};
 use mingle_wire::{Key, Keyring};
 
-use crate::rng::Rng;
+use crate::base::rng::Rng;
 use crate::swarm::{Trouble, trouble};
 
 /// The least and the most milliseconds for a message, and for one of a member that is paused.

@@ -6,7 +6,7 @@ mod agent;
 mod events;
 mod keys;
 
-use crate::rng::Rng;
+use crate::base::rng::Rng;
 use crate::swarm::Summary;
 
 /// Runs the world of a seed.

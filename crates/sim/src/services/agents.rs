@@ -8,7 +8,7 @@ use mingle_proto::{Cause, Command, Event, Instant, Node, Via};
 use mingle_wire::{State, memberlist};
 
 use crate::network::Link;
-use crate::tape::labelled;
+use crate::observers::tape::labelled;
 use crate::world::World;
 
 const TAG: &str = "mingle._svc";

@@ -8,8 +8,8 @@ use mingle_proto::Instant;
 use mingle_wire::State;
 
 use super::agents::{Agent, Agents};
+use crate::observers::tape::labelled;
 use crate::swarm::{Trouble, trouble};
-use crate::tape::labelled;
 
 /// The promise of the manual. It is written again here, so that a wrong constant is noticed.
 const BOUND: Duration = Duration::from_secs(300);

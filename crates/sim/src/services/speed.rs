@@ -7,10 +7,10 @@ use mingle_proto::{Change, Config, Event, Instant};
 use serde::Serialize;
 
 use super::agents::{announce, take_events};
-use crate::experiments::{converged, nearest_rank, to_f64};
+use crate::base::statistics::{nearest_rank, to_f64};
+use crate::observers::tape::labelled;
 use crate::scenario::Standing;
-use crate::tape::labelled;
-use crate::world::World;
+use crate::world::{World, converged};
 
 /// The result of [`speed`].
 #[derive(Clone, Copy, Debug, Serialize)]

@@ -7,14 +7,13 @@ use mingle_proto::{Command, Config};
 
 use super::agents::Agents;
 use super::checks::Checks;
-use crate::experiments::converged;
+use crate::base::rng::{Chance, Rng};
+use crate::network::nodes::NodeSet;
 use crate::network::{Carrier, Effect, Rule};
-use crate::nodes::NodeSet;
-use crate::rng::{Chance, Rng};
+use crate::observers::Stop;
 use crate::scenario::Standing;
 use crate::swarm::{Summary, Trouble};
-use crate::watch::Stop;
-use crate::world::Launch;
+use crate::world::{Launch, converged};
 
 const STEP: Duration = Duration::from_millis(50);
 const FAULTS: Duration = Duration::from_secs(120);

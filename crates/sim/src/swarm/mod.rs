@@ -17,7 +17,7 @@ use serde::Serialize;
 pub use draw::draw;
 pub use shrink::{Shrunk, shrink};
 
-use crate::outcome::Outcome;
+use crate::run::outcome::Outcome;
 use crate::scenario::Scenario;
 
 /// The failure of a run.

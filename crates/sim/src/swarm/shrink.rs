@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use super::Trouble;
-use crate::nodes::Nodes;
+use crate::network::nodes::Nodes;
 use crate::scenario::{Fault, Overrides, Scenario, Start};
 
 /// The result of shrinking.

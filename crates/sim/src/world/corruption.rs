@@ -1,6 +1,6 @@
 use mingle_wire::{Checksum, Envelope, Key, Keyring, Scratch, Side, StreamDecoder};
 
-use crate::rng::Rng;
+use crate::base::rng::Rng;
 
 /// Seals packets and messages, to test that corrupted ones are rejected. All others travel
 /// unsealed, because sealing does not change what nodes do.

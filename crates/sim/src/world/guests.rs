@@ -4,9 +4,9 @@ use std::net::SocketAddr;
 
 use mingle_proto::{Input, Instant};
 
+use super::guest::{Arrival, Implementation, Output};
 use super::sending::Sending;
 use super::{Host, World, u32_of};
-use crate::guest::{Arrival, Implementation, Output};
 
 impl World {
     /// Starts guests on all idle hosts. All of them know each other.
@@ -99,12 +99,12 @@ mod tests {
     use mingle_wire::State;
 
     use super::*;
-    use crate::agreement::all_agree;
-    use crate::experiments::{Ledger, observed};
-    use crate::guest::Guest;
+    use crate::observers::Stop;
+    use crate::observers::ledger::Ledger;
     use crate::scenario::Standing;
-    use crate::watch::Stop;
-    use crate::world::Condition;
+    use crate::world::agreement::all_agree;
+    use crate::world::guest::Guest;
+    use crate::world::{Condition, observed};
 
     /// Suspects its neighbour ten times a second, and sends it a packet every tenth time.
     #[derive(Debug)]

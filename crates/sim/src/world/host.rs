@@ -6,8 +6,8 @@ use mingle_proto::{Activity, Instant, Node, RequestId};
 use mingle_wire::Incarnation;
 
 use super::clock::Clock;
+use super::guest::Guest;
 use super::mail::Mail;
-use crate::guest::Guest;
 
 /// A machine, with a process that runs a node or used to run one.
 #[derive(Debug)]

@@ -1,8 +1,10 @@
 //! A cluster in one process: hosts, a network, one random generator, and simulated time that jumps
 //! to the next event. It needs neither an async runtime nor threads.
 
+pub(crate) mod agreement;
 mod clock;
 mod corruption;
+pub mod guest;
 mod guests;
 mod host;
 mod mail;
@@ -10,6 +12,8 @@ mod queue;
 mod sending;
 mod streams;
 mod transcript;
+mod unchecked;
+mod watch;
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
@@ -23,15 +27,20 @@ use mingle_wire::{Delegate, Incarnation, Mark, Versions};
 
 pub(crate) use host::{Condition, Host};
 pub(crate) use transcript::Transcript;
+pub(crate) use unchecked::{converged, observed};
+pub(crate) use watch::Watch;
 
+use crate::base::rng::Rng;
 use crate::network::Network;
-use crate::rng::Rng;
-use crate::watch::{Observer as _, Stop, Watch};
+use crate::observers::{Observer as _, Stop};
 use corruption::Seal;
 use mail::{Bag, Content, Mail};
 use queue::{Happening, Queue};
 use sending::Sending;
 use streams::{End, Streams};
+
+/// Number of seeds. All nodes join the first few nodes, as operators usually configure it.
+pub(crate) const SEEDS: u32 = 3;
 
 /// The nodes, the network between them, and everything in transit.
 #[derive(Debug)]

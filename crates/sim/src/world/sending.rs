@@ -10,7 +10,7 @@ use super::World;
 use super::mail::Content;
 use super::streams::{End, Stream};
 use crate::network::Link;
-use crate::watch::{Observer as _, Sent, Turn};
+use crate::observers::{Observer as _, Sent, Turn};
 
 /// An output that a process could not send yet.
 #[derive(Debug)]

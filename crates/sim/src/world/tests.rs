@@ -4,8 +4,8 @@ use mingle_proto::Config;
 use mingle_wire::State;
 
 use super::*;
+use crate::base::rng::Chance;
 use crate::network::{Effect, Geography, Latency, Rule};
-use crate::rng::Chance;
 
 fn network() -> Network {
     let median = Duration::from_micros(250);

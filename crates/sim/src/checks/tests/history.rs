@@ -6,8 +6,8 @@ use std::rc::Rc;
 
 use mingle_proto::{Command, Event, ExchangeEnd, ExchangeId, Input, Instant, Node, RequestId};
 
+use crate::observers::{Observer, Sent, Stop, Turn};
 use crate::scenario::Fault;
-use crate::watch::{Observer, Sent, Stop, Turn};
 
 /// A recorded call.
 #[derive(Clone, Debug)]

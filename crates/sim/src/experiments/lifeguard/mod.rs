@@ -16,12 +16,13 @@ use clap::ValueEnum;
 use mingle_proto::{Buddies, Config, ConfigError, Confirmations, Instant, Nacks, Rules, Timeouts};
 use serde::{Deserialize, Serialize};
 
-use super::{Contestant, Verdict};
-use crate::agreement::all_agree;
-use crate::repeat::{Progress, side_by_side};
-use crate::rng::Rng;
+use crate::base::rng::Rng;
+use crate::base::units::{all_seconds, seconds};
+use crate::experiments::Contestant;
+use crate::observers::ledger::Verdict;
+use crate::run::repeat::{Progress, cores, side_by_side};
 use crate::scenario::Standing;
-use crate::units::{all_seconds, seconds};
+use crate::world::agreement::all_agree;
 use crate::world::{Condition, World};
 
 pub use page::page;
@@ -258,7 +259,7 @@ impl Experiment {
         let seeds = (0..).map(|number| self.seed.wrapping_add(number));
         let numbered: Vec<_> = seeds.zip(plans).collect();
         let run = |(seed, plan): &(u64, Plan)| self.carry_out(who, *plan, *seed, progress);
-        Ok(side_by_side(&numbered, crate::cores(), progress, run))
+        Ok(side_by_side(&numbered, cores(), progress, run))
     }
 
     fn carry_out(

@@ -1,6 +1,6 @@
 use super::{Experiment, Kind, Trial, paper, tables};
-use crate::experiments::to_f64;
-use crate::page::{Chart, Page, Scale, Series};
+use crate::base::statistics::to_f64;
+use crate::report::page::{Chart, Page, Scale, Series};
 
 /// Renders the tables and a chart as an HTML page. `command` reproduces it.
 #[must_use]

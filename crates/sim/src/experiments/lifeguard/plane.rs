@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::{Kind, Results, Trial};
+use crate::base::statistics::{Interval, quantile, to_f64};
 use crate::experiments::text::{aligned, rate, row, shown};
-use crate::experiments::{Interval, quantile, to_f64};
-use crate::page::{Chart, Page, Scale, Series};
+use crate::report::page::{Chart, Page, Scale, Series};
 
 /// The detection time and the accuracy of a system.
 #[derive(Clone, Debug)]
@@ -113,7 +113,7 @@ pub fn plane_page(places: &[Place], command: &str) -> String {
 mod tests {
     use super::super::{Experiment, System};
     use super::*;
-    use crate::repeat::Progress;
+    use crate::run::repeat::Progress;
 
     fn run(kind: Kind, concurrent: &[u32], systems: &[System]) -> Results {
         let experiment = Experiment {

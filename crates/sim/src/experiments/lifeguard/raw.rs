@@ -89,7 +89,7 @@ pub fn read(from: &mut dyn BufRead) -> Result<Results, RawError> {
 mod tests {
     use super::super::{Kind, System, tables};
     use super::*;
-    use crate::repeat::Progress;
+    use crate::run::repeat::Progress;
 
     #[test]
     fn results_that_are_written_and_read_give_the_same_tables() {

@@ -2,8 +2,8 @@ use std::time::Duration;
 
 use super::paper::{self, Figures};
 use super::{Experiment, Kind, System, Trial};
+use crate::base::statistics::{quantile, sum_with_interval};
 use crate::experiments::text::{aligned, rate, shown};
-use crate::experiments::{quantile, sum_with_interval};
 
 /// Formats our results next to the paper's figures.
 #[must_use]

@@ -2,8 +2,8 @@ use std::time::Duration;
 
 use super::network::{carrier, disturbance};
 use super::{list, one, some};
-use crate::nodes::Nodes;
-use crate::rng::{Chance, Rng};
+use crate::base::rng::{Chance, Rng};
+use crate::network::nodes::Nodes;
 use crate::scenario::{Address, Claim, Fault, Hostile, Memory, Timed};
 
 /// The address after a restart. A new address could cause a name conflict, because other nodes

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use super::{one, share, some};
+use crate::base::rng::{Chance, Rng};
 use crate::network::Carrier;
-use crate::nodes::Nodes;
-use crate::rng::{Chance, Rng};
+use crate::network::nodes::Nodes;
 use crate::scenario::{Disturbance, Fault, Rules, Scenario, Timed};
 
 /// Adds such a fault to some of the worlds that are large enough for a rest.

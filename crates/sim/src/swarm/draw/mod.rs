@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::nodes::Nodes;
-use crate::rng::{Chance, Rng};
+use crate::base::rng::{Chance, Rng};
+use crate::network::nodes::Nodes;
 use crate::scenario::{Expect, Overrides, Profile, Rules, Scenario, Start};
 
 /// Draws the size, settings, faults and requests of a world from its seed.

@@ -1,8 +1,8 @@
 use std::time::Duration;
 
 use super::share;
+use crate::base::rng::{Chance, Rng};
 use crate::network::{Carrier, Latency, Region};
-use crate::rng::{Chance, Rng};
 use crate::scenario::{Disturbance, Everywhere, Profile, Standing};
 
 /// Draws the permanent properties of the network.

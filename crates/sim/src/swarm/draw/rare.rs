@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use super::list;
-use crate::nodes::Nodes;
-use crate::rng::{Chance, Rng};
+use crate::base::rng::{Chance, Rng};
+use crate::network::nodes::Nodes;
 use crate::scenario::{Fault, Rules, Scenario, Timed};
 
 /// Time limit for agreement in worlds that need not reach it.

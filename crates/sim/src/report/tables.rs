@@ -2,10 +2,10 @@
 
 use std::fmt::Write as _;
 
-use crate::agreement::MOST;
-use crate::measure::{Distribution, Measured};
-use crate::outcome::{Hash, Outcome, Verdict};
+use crate::observers::measure::{Distribution, Measured};
+use crate::run::outcome::{Hash, Outcome, Verdict, worlds};
 use crate::scenario::Scenario;
+use crate::world::agreement::MOST;
 
 /// One measure of a world, shown as a row.
 #[derive(Clone, Copy, Debug)]
@@ -161,11 +161,6 @@ pub fn summary(scenario: &Scenario, outcomes: &[Outcome], repeat_with: &str) -> 
     }
     line(&mut text, format_args!("{}", Verdict::of(scenario, outcomes)));
     text
-}
-
-/// Formats a number of worlds.
-pub(crate) fn worlds(count: usize) -> String {
-    if count == 1 { "1 world".to_owned() } else { format!("{count} worlds") }
 }
 
 fn line(text: &mut String, what: std::fmt::Arguments<'_>) {

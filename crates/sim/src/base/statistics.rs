@@ -2,7 +2,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use crate::rng::Rng;
+use super::rng::Rng;
 
 /// A figure with its 95 % confidence interval, which reflects how much worlds differ by chance.
 ///

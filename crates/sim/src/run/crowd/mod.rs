@@ -22,15 +22,15 @@ use mingle_wire::{
     StreamMessage, Suspect, Versions,
 };
 
-use crate::agreement::Disagreement;
-use crate::measure::{Distribution, Measured};
+use crate::base::rng::{Chance, Rng};
 use crate::network::{Link, Network};
-use crate::outcome::{Outcome, RawOutcome};
-use crate::repeat::Progress;
-use crate::rng::{Chance, Rng};
+use crate::observers::measure::{Distribution, Measured};
+use crate::observers::{Observer as _, Sent, Turn};
+use crate::run::outcome::{Outcome, RawOutcome};
+use crate::run::repeat::Progress;
 use crate::scenario::{Crowd as Size, Scenario, ScenarioError, Start};
-use crate::watch::{Observer as _, Sent, Turn, Watch};
-use crate::world::Transcript;
+use crate::world::agreement::Disagreement;
+use crate::world::{Transcript, Watch};
 use news::News;
 use view::{SharedView, Written};
 

@@ -9,8 +9,8 @@ use std::net::SocketAddr;
 use mingle_proto::{Event, ExchangeEnd, Input, Instant, Node};
 use mingle_wire::{Ack, DecodeError, Message, Nack, SECOND_DIALECT, SeqNo, memberlist};
 
+use crate::observers::{Observer, Sent, Stop};
 use crate::scenario::Fault;
-use crate::watch::{Observer, Sent, Stop};
 use book::AddressBook;
 
 /// The topic of a line, by which transcripts are filtered.

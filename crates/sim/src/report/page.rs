@@ -8,7 +8,7 @@ use plotters::coord::types::RangedCoordf64;
 use plotters::prelude::*;
 use plotters::style::text_anchor::{HPos, Pos, VPos};
 
-use crate::experiments::to_f64;
+use crate::base::statistics::to_f64;
 
 /// A data series, drawn as a line or as points.
 #[derive(Clone, Debug)]

@@ -2,7 +2,7 @@
 
 use mingle_wire::{Checksum, Envelope, Incarnation, Message, Scratch, Suspect};
 
-use crate::rng::Rng;
+use crate::base::rng::Rng;
 use crate::scenario::Hostile;
 
 /// Builds a datagram of this kind. Claims in it are about the node `about`.

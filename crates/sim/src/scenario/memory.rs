@@ -1,8 +1,8 @@
 //! Estimates whether worlds fit into memory.
 
-use crate::nodes::Nodes;
-use crate::rng::Rng;
-use crate::scenario::{Fault, Scenario, Start};
+use super::{Fault, Scenario, Start};
+use crate::base::rng::Rng;
+use crate::network::nodes::Nodes;
 
 /// Bytes per node for each member that it has known from the start, measurements and checkers
 /// included, rounded up. Measured as the peak of a process with a converged cluster and one

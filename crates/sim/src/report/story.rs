@@ -1,72 +1,23 @@
 //! Charts of one world: how the other nodes saw one node, and how much all nodes sent.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::ops::Range;
 
-use mingle_proto::{Change, Event, Instant, Node};
+use mingle_proto::Instant;
 use mingle_wire::State;
 
-use crate::experiments::to_f64;
-use crate::page::{Chart, Lanes, Page, Paint, Scale, Series, Span};
-use crate::tape::{label, labelled};
-use crate::watch::{Observer, Sent, Stop};
-
-/// The data that is recorded for a page.
-#[derive(Clone, Debug)]
-pub struct Story {
-    /// The node that the page is about, if the user has chosen one.
-    about: Option<u32>,
-    lives: Vec<Life>,
-    turns: Vec<Turn>,
-    /// The number of turns that were dropped because too many were recorded.
-    missed: u64,
-    /// Bytes sent in packets and on streams, for each second.
-    sent: Vec<[u64; 2]>,
-    end: Instant,
-}
-
-/// The lifetime of a process.
-#[derive(Clone, Copy, Debug)]
-struct Life {
-    host: u32,
-    from: Instant,
-    until: Option<Instant>,
-    /// `true` if the process already knew other members when it started.
-    knows_others: bool,
-}
-
-/// A change in one observer's view of one node.
-#[derive(Clone, Copy, Debug)]
-struct Turn {
-    at: Instant,
-    observer: u32,
-    subject: u32,
-    /// The new state; `None` if the observer removed the member.
-    seen: Option<State>,
-}
+use super::page::{Chart, Lanes, Page, Paint, Scale, Series, Span};
+use crate::base::statistics::to_f64;
+use crate::observers::story::{Story, Turn};
+use crate::observers::tape::label;
 
 /// The states in which each observer saw one node, with their time ranges in seconds.
 type Views = BTreeMap<u32, Vec<(Range<f64>, Option<State>)>>;
 
-/// The maximum number of turns that are recorded. They take 32 MiB.
-const MOST_TURNS: usize = 1 << 20;
 /// The maximum number of lanes that are drawn.
 const MOST_LANES: usize = 32;
 
 impl Story {
-    /// Records data about this node, or about all nodes if it is `None`.
-    pub(crate) fn new(about: Option<u32>) -> Self {
-        let (lives, turns, sent) = (Vec::new(), Vec::new(), Vec::new());
-        Self { about, lives, turns, missed: 0, sent, end: Instant::ORIGIN }
-    }
-
-    fn count(&mut self, now: Instant, way: usize, bytes: usize) {
-        let second = usize::try_from(now.as_nanos() / 1_000_000_000).unwrap_or(usize::MAX);
-        self.sent.resize(self.sent.len().max(second + 1), [0; 2]);
-        self.sent[second][way] += bytes as u64;
-    }
-
     /// Returns the node that others suspected and declared dead most often.
     fn most_doubted(&self) -> u32 {
         let mut doubts = BTreeMap::<u32, u64>::new();
@@ -245,47 +196,10 @@ fn seconds(at: Instant) -> f64 {
     at.since(Instant::ORIGIN).as_secs_f64()
 }
 
-impl Observer for Story {
-    fn started(&mut self, now: Instant, host: u32, _: Instant, node: &Node) {
-        let knows_others = node.member_count() > 1;
-        self.lives.push(Life { host, from: now, until: None, knows_others });
-    }
-
-    fn stopped(&mut self, now: Instant, host: u32, _: Stop) {
-        if let Some(life) = self.lives.iter_mut().rev().find(|life| life.host == host) {
-            life.until = Some(now);
-        }
-    }
-
-    fn sent(&mut self, now: Instant, packet: Sent<'_>) {
-        self.count(now, 0, packet.body.len());
-    }
-
-    fn sent_message(&mut self, now: Instant, _: u32, _: SocketAddr, body: &[u8]) {
-        self.count(now, 1, body.len());
-    }
-
-    fn event(&mut self, now: Instant, host: u32, _: Instant, event: &Event) {
-        let Event::Member { change, member, .. } = event else { return };
-        let is_it = |&subject: &u32| self.about.is_none_or(|about| about == subject);
-        let Some(subject) = labelled(member.name()).filter(is_it) else { return };
-        let seen = (*change != Change::Reaped).then_some(member.state);
-        if self.turns.len() < MOST_TURNS {
-            self.turns.push(Turn { at: now, observer: host, subject, seen });
-        } else {
-            self.missed += 1;
-        }
-    }
-
-    fn handled(&mut self, now: Instant, _: u32, _: Instant, _: &Node) {
-        self.end = now;
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::repeat::Progress;
+    use crate::run::repeat::Progress;
     use crate::scenario::Scenario;
 
     const CRASH: &str =

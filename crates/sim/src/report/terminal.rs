@@ -1,9 +1,11 @@
+//! Shows progress on a terminal, and ends quietly in a pipeline.
+
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
-use crate::repeat::Progress;
+use crate::run::repeat::Progress;
 
 /// Interval between progress lines when standard error is not a terminal.
 pub const BETWEEN_LINES: Duration = Duration::from_secs(20);
@@ -40,4 +42,20 @@ fn show(name: &str, all: u64, progress: &Progress, over: &AtomicBool) {
         std::thread::park_timeout(REDRAW);
     }
     bar.finish_and_clear();
+}
+
+/// Makes a closed output pipe end the process quietly, as it ends `cat` in `cat FILE | head`.
+///
+/// Without this, `println!` panics when the reader is gone. Call it only in programs that write to
+/// no other pipe.
+pub fn exit_on_closed_pipe() {
+    #[cfg(unix)]
+    {
+        use std::sync::Arc;
+        use std::sync::atomic::AtomicBool;
+        let always = Arc::new(AtomicBool::new(true));
+        let signal = signal_hook::consts::SIGPIPE;
+        // Every Unix has SIGPIPE. If registration fails, a closed pipe still panics.
+        let _ = signal_hook::flag::register_conditional_default(signal, always);
+    }
 }

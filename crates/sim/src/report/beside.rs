@@ -1,8 +1,8 @@
 //! Compares sets of rules in a Markdown table, with a row for each scenario and set of rules.
 
-use crate::measure::{Distribution, Measured};
-use crate::outcome::{Outcome, Verdict};
-use crate::report::{median, worlds};
+use super::tables::median;
+use crate::observers::measure::{Distribution, Measured};
+use crate::run::outcome::{Outcome, Verdict, worlds};
 use crate::scenario::{Rules, Scenario};
 
 /// The table's header. Counts are sums over all worlds; times and rates are medians.

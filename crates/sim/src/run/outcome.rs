@@ -4,13 +4,13 @@ use std::time::Duration;
 use mingle_proto::Instant;
 use serde::Serialize;
 
-use crate::agreement::{self, Disagreement};
 use crate::checks::{Finding, Tally};
-use crate::measure::{Distribution, Measured};
 use crate::network::Traffic;
+use crate::observers::measure::{Distribution, Measured};
+use crate::observers::story::Story;
+use crate::observers::tape::Tape;
 use crate::scenario::{Expect, Scenario};
-use crate::story::Story;
-use crate::tape::Tape;
+use crate::world::agreement::{self, Disagreement};
 use crate::world::{Transcript, World};
 
 /// The result of one world.
@@ -281,10 +281,15 @@ impl fmt::Display for Verdict {
         match self {
             Self::Passed => f.write_str("passed"),
             Self::KnownShortfall { shortfall, .. } => write!(f, "known shortfall: {shortfall}"),
-            Self::Failed { fails, worlds } => {
-                write!(f, "failed in {fails} of {}", crate::report::worlds(*worlds))
+            Self::Failed { fails, worlds: count } => {
+                write!(f, "failed in {fails} of {}", worlds(*count))
             }
             Self::NoShortfall => f.write_str("passed; no world shows the stated shortfall"),
         }
     }
+}
+
+/// Formats a number of worlds.
+pub(crate) fn worlds(count: usize) -> String {
+    if count == 1 { "1 world".to_owned() } else { format!("{count} worlds") }
 }

@@ -14,9 +14,9 @@ use mingle_wire::{Incarnation, State};
 
 pub use measured::{Distribution, Measured, Times};
 
+use crate::observers::tape::labelled;
+use crate::observers::{Observer, Sent, Stop};
 use crate::scenario::Scenario;
-use crate::tape::labelled;
-use crate::watch::{Observer, Sent, Stop};
 use sights::Sights;
 
 /// The measurements of a running world.

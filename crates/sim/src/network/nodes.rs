@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::rng::Rng;
+use crate::base::rng::Rng;
 
 /// A selection of nodes, written as `all`, `3`, `0-4`, `0,2,5-9`, `50-` or `10%`.
 ///

@@ -5,9 +5,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::Duration;
 
-use crate::outcome::Outcome;
+use super::outcome::Outcome;
 use crate::scenario::{Scenario, ScenarioError};
-use crate::watch::Watch;
+use crate::world::Watch;
 
 /// The progress of running worlds, readable from other threads.
 #[derive(Debug, Default)]

@@ -9,9 +9,8 @@ use mingle_proto::{Config, Member, Node, Reconnects};
 use mingle_wire::State;
 use serde::Serialize;
 
-use crate::guest::Guest;
-use crate::run::SEEDS;
-use crate::world::{Host, JOIN_RETRY_DELAY, World};
+use super::guest::Guest;
+use super::{Host, JOIN_RETRY_DELAY, SEEDS, World};
 
 /// One difference between a node's view and the truth.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]

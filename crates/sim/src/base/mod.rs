@@ -1,0 +1,5 @@
+//! Randomness, time and numbers, which know nothing about clusters.
+
+pub(crate) mod rng;
+pub(crate) mod statistics;
+pub(crate) mod units;
