@@ -6,7 +6,7 @@ use std::time::{Duration, Instant, SystemTime};
 use mingle::Target;
 use tokio::task::JoinSet;
 
-use crate::Error;
+use crate::error::Error;
 use crate::messages::{Request, Response};
 use crate::node::{HELLO, Node};
 

@@ -9,12 +9,13 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::warn;
 
-use crate::client::{DECISION, find_leader};
-use crate::messages::Request;
-use crate::node::{HELLO, Node, lock, random};
+use crate::error::{Error, Problem};
+use crate::messages::{Header, Request};
+use crate::node::calls::{DECISION, find_leader};
+use crate::node::{HELLO, Node};
 use crate::roster::{Roster, Voters, names};
-use crate::voter::Header;
-use crate::{Error, Problem, clock};
+use crate::support::{lock, random};
+use crate::voter::{Seat, with_new_fences};
 
 /// Founds a council, and waits for its first leader.
 pub(crate) async fn create(node: &Arc<Node>, voters: Vec<String>) -> Result<(), Error> {
@@ -107,18 +108,9 @@ impl Reservation {
     }
 }
 
-/// Creates the file of a voter, for a founder or for the leader of a council.
-pub(crate) async fn enlist(node: &Arc<Node>, header: Header) -> Result<(), Error> {
-    let is_founding = header.since == 0;
-    if is_founding {
-        node.reservation.take(node, header.council).await?;
-    }
-    node.seat.enlist(node, header).await.map_err(|problem| problem.of(node.cluster.name()))
-}
-
 /// Checks that this node could become a voter of a new council.
-pub(crate) async fn inspect(node: &Arc<Node>) -> Result<(), Error> {
-    let is_free = node.seat.check_free(node, None).await;
+pub(crate) async fn inspect(node: &Arc<Node>, seat: &Seat) -> Result<(), Error> {
+    let is_free = seat.check_free(node, None).await;
     // This comes second, because the file may belong to a council that was founded just now.
     check_no_council(node).await?;
     is_free.map_err(|problem| problem.of(node.cluster.name()))
@@ -141,7 +133,7 @@ fn check_no_roster(node: &Node) -> Result<(), Error> {
 }
 
 /// Founds a council with this node as its only voter, from the leases in this node's file.
-pub(crate) async fn recover(node: &Arc<Node>) -> Result<(), Error> {
+pub(crate) async fn recover(node: &Arc<Node>, seat: &Seat) -> Result<(), Error> {
     match find_leader(node).await {
         Ok((roster, _)) => return Err(Error::Exists { voters: names(&roster.voters) }),
         Err(Error::NoMajority { .. } | Error::SeveralCouncils { .. }) => {}
@@ -150,7 +142,7 @@ pub(crate) async fn recover(node: &Arc<Node>) -> Result<(), Error> {
     }
     let name = node.cluster.name();
     let own = |problem: Problem| problem.of(name);
-    let header = node.seat.refound(node).await.map_err(own)?;
+    let header = seat.refound(node).await.map_err(own)?;
     warn!("this node has replaced the council, and is its only voter; add two more");
     let voters = Voters::from([(header.id, name.to_owned())]);
     node.rosters.replace_all(&Roster {
@@ -158,15 +150,7 @@ pub(crate) async fn recover(node: &Arc<Node>) -> Result<(), Error> {
         version: 0,
         voters: voters.clone(),
     });
-    node.seat.review(node).await;
+    seat.review(node).await;
     node.order(name, Request::Found(header.council, voters)).await?;
     find_leader(node).await.map(drop)
-}
-
-/// Continues the fences from the microseconds since 1970. They are then above those of an earlier
-/// council that is lost completely, and still exact in JSON.
-pub(crate) fn with_new_fences(mut table: Table) -> Table {
-    let micros = clock::local().as_micros();
-    table.skip_fences(u64::try_from(micros).unwrap_or(0));
-    table
 }

@@ -39,23 +39,20 @@
 mod calendar;
 mod client;
 mod clock;
-mod council;
 mod error;
 mod founding;
-mod jobs;
 mod messages;
 mod node;
-mod pages;
 mod roster;
+mod server;
 mod status;
+mod support;
 mod voter;
 
 pub use calendar::{Calendar, ZoneError};
-pub use client::{Election, Leaders, Lock, Locking, Renewal};
-pub use council::Council;
+pub use client::{Council, Election, Leaders, Lock, Locking, NextPage, Renewal};
 pub use error::{Error, Problem};
 pub use mingle_leases::{
     Demand, Holder, JobStatus, Name, Outcome, PERIOD, Run, Schedule, Slot, TTL, Ticket, Unit,
 };
-pub use pages::NextPage;
 pub use status::{Held, LocalStatus, Status, VoterStatus};

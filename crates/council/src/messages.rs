@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
-use mingle_leases::{Command, JobStatus, Name, Reply, Run, Ticket};
+use mingle_leases::{Command, JobStatus, Name, Reply, Run, Table, Ticket};
 use openraft::LogId;
 use serde::{Deserialize, Serialize};
 
+use crate::error::{Error, Problem};
 use crate::roster::Voters;
-use crate::voter::Header;
-use crate::{Error, Held, Problem};
+use crate::status::Held;
+use crate::support::random;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Request {
@@ -100,4 +101,23 @@ pub(crate) struct Condition {
     /// `true` if it leads, or has just received something from a leader.
     pub(crate) has_leader: bool,
     pub(crate) last_entry: Option<LogId<u64>>,
+}
+
+/// The part of a voter's file that never changes.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Header {
+    pub(crate) council: u64,
+    /// The voter's id. It is random, so a member with a new disk cannot vote a second time in a term.
+    pub(crate) id: u64,
+    pub(crate) name: String,
+    /// The index of the leader's last entry when the file was created. Older rosters lack this voter.
+    pub(crate) since: u64,
+    /// The leases before the first log entry.
+    pub(crate) start: Table,
+}
+
+impl Header {
+    pub(crate) fn new(council: u64, name: &str, start: Table) -> Self {
+        Self { council, id: random(), name: name.to_owned(), since: 0, start }
+    }
 }

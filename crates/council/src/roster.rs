@@ -7,7 +7,7 @@ use mingle::replication::{OpenError, Replicator};
 use serde::{Deserialize, Serialize};
 use tracing::warn;
 
-use crate::Error;
+use crate::error::Error;
 
 /// The names of voters by their ids. An id is random, and belongs to one council file.
 pub(crate) type Voters = BTreeMap<u64, String>;

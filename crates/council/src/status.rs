@@ -1,7 +1,7 @@
 use mingle_leases::{Holder, JobStatus, Name, Run};
 use serde::{Deserialize, Serialize};
 
-use crate::Problem;
+use crate::error::Problem;
 
 /// The council as this node can reach it: [`Council::status`](crate::Council::status).
 #[derive(Clone, Debug, PartialEq, Eq)]

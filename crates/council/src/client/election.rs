@@ -1,9 +1,10 @@
 use mingle_leases::{Holder, Name, Reply};
 
-use super::calls::{poll, read};
-use super::locator::ROUND;
+use super::{Council, Locking};
+use crate::error::Error;
 use crate::messages::Order;
-use crate::{Council, Error, Locking};
+use crate::node::calls::{poll, read};
+use crate::node::locator::ROUND;
 
 /// An election: [`Council::election`]. Its leader is the candidate that has waited longest.
 #[derive(Clone, Debug)]

@@ -7,11 +7,12 @@ use mingle_leases::{Claim, Name, Reply, Ticket};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use super::calls::{apply, poll};
-use super::releases::{self, Lease};
-use crate::Error;
+use crate::error::Error;
 use crate::messages::Order;
-use crate::node::{Node, random};
+use crate::node::Node;
+use crate::node::calls::{apply, poll};
+use crate::node::releases::{self, Lease};
+use crate::support::random;
 
 /// A lease, shared by its handle and its task.
 #[derive(Clone)]

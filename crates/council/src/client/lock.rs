@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use mingle_leases::{Claim, Command, Name, Reply, Request, Ticket, safe_time};
 
-use super::calls::{apply, check};
+use super::Council;
 use super::keeper::{Keeper, check_group, new_ticket};
+use crate::error::Error;
 use crate::node::Node;
-use crate::{Council, Error};
+use crate::node::calls::{apply, check};
 
 /// A request for a lock or a lead, which is sent when you `await` it.
 ///

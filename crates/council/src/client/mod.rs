@@ -1,15 +1,13 @@
-//! The side of a member that uses locks and elections.
+//! The handles with which a program uses locks, elections and jobs.
 
-mod calls;
+mod council;
 mod election;
+mod jobs;
 mod keeper;
-mod locator;
 mod lock;
-mod releases;
+mod pages;
 
+pub use council::Council;
 pub use election::{Election, Leaders};
 pub use lock::{Lock, Locking, Renewal};
-
-pub(crate) use calls::{DECISION, apply, check, decide, find_leader, read};
-pub(crate) use locator::Locator;
-pub(crate) use releases::{Releases, release};
+pub use pages::NextPage;

@@ -9,7 +9,7 @@ use openraft::{Entry, LogId, Vote};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use super::Types;
+use super::format::Types;
 
 /// The entries of the last append to the log, from the moment at which it begins.
 #[derive(Clone, Default)]

@@ -9,12 +9,12 @@ use openraft::{BasicNode, ChangeMembers};
 use tokio::time::{sleep, timeout};
 use tracing::{debug, info};
 
-use super::{Header, Voter, voters_of};
-use crate::client::DECISION;
-use crate::messages::Request;
+use super::{Voter, voters_of};
+use crate::error::{Error, Problem};
+use crate::messages::{Header, Request};
 use crate::node::Node;
+use crate::node::calls::DECISION;
 use crate::roster::{Roster, Voters, names};
-use crate::{Error, Problem};
 
 /// The most voters, which leaves room to replace two of five.
 const MAX_VOTERS: usize = 7;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
-use std::fs::{self, File, OpenOptions};
+use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
@@ -13,13 +13,12 @@ use mingle_leases::{Command, Table};
 use openraft::{Entry, EntryPayload, LogId, StorageError, StorageIOError, Vote};
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
 
-use super::Types;
+use super::format::{Applied, Types, decode, encode};
 use super::mark::{Mark, Promise};
-use super::state::Applied;
-use crate::Problem;
-use crate::node::{lock, random};
+use crate::error::Problem;
+use crate::messages::Header;
+use crate::support::lock;
 
 /// The log entries by index.
 const LOG: TableDefinition<u64, &[u8]> = TableDefinition::new("log");
@@ -30,25 +29,6 @@ const META: TableDefinition<&str, &[u8]> = TableDefinition::new("meta");
 /// mingle opens the file until a newer feature is used.
 const FIRST_VERSION: u8 = 1;
 const LAST_VERSION: u8 = 3;
-
-/// The part of a file that never changes.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Header {
-    pub(crate) council: u64,
-    /// The voter's id. It is random, so a member with a new disk cannot vote a second time in a term.
-    pub(crate) id: u64,
-    pub(crate) name: String,
-    /// The index of the leader's last entry when the file was created. Older rosters lack this voter.
-    pub(crate) since: u64,
-    /// The leases before the first log entry.
-    pub(crate) start: Table,
-}
-
-impl Header {
-    pub(crate) fn new(council: u64, name: &str, start: Table) -> Self {
-        Self { council, id: random(), name: name.to_owned(), since: 0, start }
-    }
-}
 
 pub(super) struct Contents {
     pub(super) header: Header,
@@ -309,15 +289,6 @@ impl Disk {
     }
 }
 
-/// Returns the options for writing to a file that only its owner can read.
-pub(super) fn private() -> OpenOptions {
-    let mut options = File::options();
-    #[cfg(unix)]
-    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-    options.write(true).create(true).truncate(false);
-    options
-}
-
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, redb::Error> + Send + 'static,
 ) -> Result<T, redb::Error> {
@@ -409,14 +380,6 @@ fn get<T: DeserializeOwned>(
     key: &str,
 ) -> Result<Option<T>, redb::Error> {
     Ok(meta.get(key)?.map(|bytes| decode(bytes.value())).transpose()?)
-}
-
-pub(super) fn encode(value: &impl Serialize) -> Vec<u8> {
-    postcard::to_stdvec(value).expect("the values of a council are plain data")
-}
-
-pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<T> {
-    postcard::from_bytes(bytes).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
 }
 
 #[cfg(test)]

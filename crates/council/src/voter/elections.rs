@@ -11,7 +11,8 @@ use tokio::time::{sleep, timeout};
 use tracing::info;
 
 use super::{LOYALTY, Voter, voters_of};
-use crate::node::{Node, lock, random};
+use crate::node::Node;
+use crate::support::{lock, random};
 
 impl Voter {
     pub(super) async fn keep_a_leader(&self, node: &Arc<Node>) {

@@ -7,23 +7,20 @@ use mingle_leases::{Command, Reply};
 use tokio::sync::{MutexGuard, mpsc, oneshot};
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::{Voter, voters_of};
-use crate::client::check;
+use super::{MAX_BATCH, Proposal, Voter, voters_of};
+use crate::clock;
+use crate::error::Error;
 use crate::messages::{Order, Response};
 use crate::node::Node;
+use crate::node::calls::check;
 use crate::roster::names;
-use crate::{Error, clock};
 
 /// The time in which a leader that has restarted applies its log, and meets the other voters.
 const SETTLING: Duration = Duration::from_secs(3);
-/// The most commands in one log entry.
-pub(super) const MAX_BATCH: usize = 256;
 /// The bytes of memory from which a page of holders is full.
 const PAGE: usize = 64 << 10;
 /// The pause between checks for leases whose time is over.
 const EXPIRY_CHECK: Duration = Duration::from_millis(50);
-
-pub(super) type Proposal = (Command, oneshot::Sender<Reply>);
 
 impl Voter {
     pub(crate) async fn lead(&self, node: &Arc<Node>, order: Order) -> Response {

@@ -5,13 +5,14 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use openraft::storage::{LogFlushed, RaftLogStorage};
-use openraft::{Entry, LogId, LogState, RaftLogReader, StorageError, Vote};
+use openraft::{Entry, LogId, LogState, RaftLogReader, Vote};
 
-use super::Types;
 use super::ahead::Ahead;
-use super::disk::{Disk, Entries, Header, Write, encode};
+use super::disk::{Disk, Entries, Write};
+use super::format::{Stored, Types, encode};
 use super::state::State;
-use crate::node::lock;
+use crate::messages::Header;
+use crate::support::lock;
 
 #[derive(Clone)]
 pub(super) struct Log {
@@ -26,8 +27,6 @@ pub(super) struct Log {
 
 /// The size at which a message to a follower gets no further entry, so that it arrives in time.
 const MESSAGE_BYTES: usize = 64 << 10;
-
-pub(super) type Stored<T> = Result<T, StorageError<u64>>;
 
 impl Log {
     pub(super) fn new(disk: &Disk, header: &Header, entries: Entries, state: &State) -> Self {

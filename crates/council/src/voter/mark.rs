@@ -3,13 +3,13 @@
 //! The note is written after each commit and is not synced, so it costs almost nothing. A loss of
 //! power can leave it behind the file, but never ahead.
 
-use std::fs::File;
+use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Seek, Write};
 use std::path::Path;
 
 use openraft::{LeaderId, LogId, Vote};
 
-use super::disk::{decode, encode, private};
+use super::format::{decode, encode};
 
 /// The latest promise of a voter: the leader that it has voted for, and the length of the log that
 /// it has from that leader. It never decreases, because only a later leader can delete entries.
@@ -74,4 +74,13 @@ impl Mark {
         self.raise(Promise::BROKEN)?;
         self.file.sync_all()
     }
+}
+
+/// Returns the options for writing to a file that only its owner can read.
+fn private() -> OpenOptions {
+    let mut options = File::options();
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+    options.write(true).create(true).truncate(false);
+    options
 }

@@ -4,6 +4,7 @@ mod ahead;
 mod changes;
 mod disk;
 mod elections;
+mod format;
 mod leading;
 mod log;
 mod mark;
@@ -12,35 +13,29 @@ mod receipts;
 mod seat;
 mod state;
 
-use std::io::Cursor;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use mingle::monitoring::RestGuard;
 use mingle_leases::{Command, Reply};
 use openraft::{BasicNode, Config, Membership, Raft, SnapshotPolicy};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-pub(crate) use self::disk::Header;
 use self::disk::{Contents, Disk};
-use self::leading::Proposal;
+use self::format::Types;
 use self::log::Log;
 pub(crate) use self::network::Rpc;
 use self::receipts::Receipts;
-pub(crate) use self::seat::Seat;
+pub(crate) use self::seat::{Seat, with_new_fences};
 use self::state::State;
-use crate::client::DECISION;
-use crate::messages::Condition;
-use crate::node::{Node, lock};
+use crate::error::{Error, Problem};
+use crate::messages::{Condition, Header};
+use crate::node::Node;
+use crate::node::calls::DECISION;
 use crate::roster::Voters;
-use crate::{Error, Problem};
-
-openraft::declare_raft_types!(
-    /// A log entry has many commands, so that they share one sync. A node's address is its name.
-    pub(crate) Types: D = Vec<Command>, R = Vec<Reply>
-);
+use crate::support::lock;
 
 /// A running voter.
 pub(crate) struct Voter {
@@ -62,6 +57,10 @@ pub(crate) struct Voter {
     _stays: RestGuard,
 }
 
+type Proposal = (Command, oneshot::Sender<Reply>);
+
+/// The most commands in one log entry.
+const MAX_BATCH: usize = 256;
 /// The milliseconds after a message from the leader in which a voter supports no other candidate.
 const LOYALTY: u64 = 300;
 /// The milliseconds without answers from a majority after which a leader refuses commands.
@@ -89,7 +88,7 @@ impl Voter {
         let raft = Raft::new(header.id, Arc::new(config), network, log.clone(), state.clone());
         let failure = |error| disk.failure().unwrap_or_else(|| disk.place.problem(&error));
         let raft = Box::pin(raft).await.map_err(failure)?;
-        let (proposals, queue) = mpsc::channel(leading::MAX_BATCH);
+        let (proposals, queue) = mpsc::channel(MAX_BATCH);
         let (led, changing, task) = (Mutex::new(Instant::now()), ().into(), Mutex::default());
         let ballot = ().into();
         let voter = Self {

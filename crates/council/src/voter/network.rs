@@ -14,10 +14,13 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use tracing::warn;
 
+use super::Voter;
 use super::ahead::Ahead;
+use super::format::Types;
 use super::receipts::Receipts;
-use super::{Header, Types, Voter};
-use crate::node::{Node, lock};
+use crate::messages::Header;
+use crate::node::Node;
+use crate::support::lock;
 
 /// A message for one voter. A member with the same name but another file refuses it.
 #[derive(Clone, Serialize, Deserialize)]

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use openraft::{LogId, Vote};
 
-use crate::node::lock;
+use crate::support::lock;
 
 #[derive(Clone, Default)]
 pub(super) struct Receipts(Arc<Mutex<BTreeMap<u64, Receipt>>>);

@@ -4,14 +4,17 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use mingle::Cluster;
+use mingle_leases::Table;
 use tokio::time::timeout;
 use tracing::{info, warn};
 
+use super::Voter;
 use super::disk::{Contents, Place};
-use super::{Header, Voter};
-use crate::Problem;
-use crate::founding::with_new_fences;
-use crate::node::{Node, lock, random};
+use crate::clock;
+use crate::error::Problem;
+use crate::messages::Header;
+use crate::node::Node;
+use crate::support::{lock, random};
 
 pub(crate) struct Seat {
     /// `None` without a state folder.
@@ -185,4 +188,12 @@ impl Seat {
 /// Refuses while another node has this name, because it may have a copy of the file.
 fn check_name(node: &Node) -> Result<(), Problem> {
     node.cluster.conflicting_node().map(Problem::Namesake).map_or(Ok(()), Err)
+}
+
+/// Continues the fences from the microseconds since 1970. They are then above those of an earlier
+/// council that is lost completely, and still exact in JSON.
+pub(crate) fn with_new_fences(mut table: Table) -> Table {
+    let micros = clock::local().as_micros();
+    table.skip_fences(u64::try_from(micros).unwrap_or(0));
+    table
 }

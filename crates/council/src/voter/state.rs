@@ -1,27 +1,28 @@
 //! The state machine for openraft: the table of leases, its timers and its snapshots.
 
 use std::collections::BTreeMap;
-use std::io::{self, Cursor};
+use std::io::Cursor;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use mingle::Cluster;
-use mingle_leases::{Command, Extension, JobStatus, Name, Reply, Run, Table, Ticket, Timers};
+use mingle_leases::{Command, JobStatus, Name, Reply, Run, Table, Ticket, Timers};
 use openraft::storage::RaftStateMachine;
 use openraft::{
     BasicNode, Entry, EntryPayload, LogId, RaftSnapshotBuilder, Snapshot, SnapshotMeta,
     StorageIOError, StoredMembership,
 };
-use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use super::disk::{Disk, Write, decode, encode};
-use super::log::Stored;
-use super::{Header, Types};
-use crate::client::DECISION;
-use crate::node::{HELLO, lock};
-use crate::{Held, clock};
+use super::disk::{Disk, Write};
+use super::format::{Applied, Stored, Types};
+use crate::clock;
+use crate::messages::Header;
+use crate::node::HELLO;
+use crate::node::calls::DECISION;
+use crate::status::Held;
+use crate::support::lock;
 
 #[derive(Clone)]
 pub(crate) struct State {
@@ -32,14 +33,6 @@ pub(crate) struct State {
     snapshot: watch::Sender<Option<Encoded>>,
     /// Locked while a snapshot is written, so that an older one never replaces a newer one.
     saving: Arc<tokio::sync::Mutex<()>>,
-}
-
-/// The result of all entries up to one. It is also the content of a snapshot.
-#[derive(Clone, Serialize, Deserialize)]
-pub(super) struct Applied {
-    pub(super) last: Option<LogId<u64>>,
-    membership: StoredMembership<u64, BasicNode>,
-    pub(super) table: Table,
 }
 
 /// A snapshot as bytes, which take a fraction of the memory of a second table.
@@ -63,34 +56,6 @@ enum Subject {
 }
 
 impl Applied {
-    pub(super) fn new(table: Table) -> Self {
-        Self { last: None, membership: StoredMembership::default(), table }
-    }
-
-    /// The extension of the table follows the format of mingle 0.2, once there is one. Its notes come last, where
-    /// mingle 0.3 ignores them.
-    fn encode(&self) -> Vec<u8> {
-        let mut bytes = encode(self);
-        if let Some(extension) = &self.table.extension {
-            bytes.extend(encode(&(extension, extension.notes())));
-        }
-        bytes
-    }
-
-    pub(super) fn decode(bytes: &[u8]) -> io::Result<Self> {
-        let invalid = |error| io::Error::new(io::ErrorKind::InvalidData, error);
-        let (mut applied, rest): (Self, _) = postcard::take_from_bytes(bytes).map_err(invalid)?;
-        if !rest.is_empty() {
-            let (mut extension, notes): (Extension, _) =
-                postcard::take_from_bytes(rest).map_err(invalid)?;
-            if !notes.is_empty() {
-                extension.restore(decode(notes)?);
-            }
-            applied.table.extension = Some(extension);
-        }
-        Ok(applied)
-    }
-
     fn encoded(&self) -> Encoded {
         let (last_log_id, last_membership) = (self.last, self.membership.clone());
         let snapshot_id = format!("{last_log_id:?}");

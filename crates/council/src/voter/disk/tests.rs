@@ -114,7 +114,7 @@ async fn a_leader_whose_disk_hangs_stops_claiming_to_lead_and_then_says_why() {
     let node = Cluster::builder("a").bind("127.0.0.1:0").state(folder.path());
     let council = Council::join(&node.start().await.unwrap()).await.unwrap();
     council.create(["a"]).await.unwrap();
-    let voter = council.node().seat.voter().unwrap();
+    let voter = council.seat().voter().unwrap();
     let hanging = lock(&voter.disk.open);
     tokio::spawn(council.lock("x").into_future());
     until(|| !voter.leads()).await;
@@ -136,7 +136,7 @@ async fn followers_get_an_entry_during_the_leaders_sync_and_a_crash_then_does_no
         Council::join(&node).await.unwrap()
     };
     let mut councils = vec![start("a").await, start("b").await, start("c").await];
-    let voter_of = |council: &Council| council.node().seat.voter().unwrap();
+    let voter_of = |council: &Council| council.seat().voter().unwrap();
     councils[0].create(names).await.unwrap();
     _ = councils[0].lock("x").ttl(HOUR).await.unwrap().detach();
     until(|| {

@@ -7,7 +7,7 @@ use mingle_leases::{Command, Holder, MAX_NAME, MAX_VALUE, Name, PERIOD, Reply, T
 use tokio::time::{Instant, sleep};
 
 use super::locator::ROUND;
-use crate::Error;
+use crate::error::Error;
 use crate::messages::{Order, Request, Response};
 use crate::node::{HELLO, Node};
 use crate::roster::{Roster, names};
@@ -100,7 +100,7 @@ pub(crate) async fn decide<T>(
 }
 
 /// Asks the leader to report a change. Returns `None` if the leader is unknown or has failed.
-pub(super) async fn poll(node: &Arc<Node>, order: Order) -> Option<Reply> {
+pub(crate) async fn poll(node: &Arc<Node>, order: Order) -> Option<Reply> {
     Some(attempt(node, order, HELLO * 3 / 2, reply).await?.ok()?.1)
 }
 

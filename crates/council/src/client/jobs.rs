@@ -4,9 +4,12 @@ use std::time::Duration;
 
 use mingle_leases::{Command, Demand, JobStatus, Reply, Schedule, Slot, Ticket};
 
-use crate::client::{DECISION, apply, decide};
+use super::Council;
+use crate::calendar::Calendar;
+use crate::clock;
+use crate::error::{Error, Problem};
 use crate::messages::{Order, Request, Response};
-use crate::{Calendar, Council, Error, Problem, clock};
+use crate::node::calls::{DECISION, apply, decide};
 
 /// Jobs that many members start, and that must succeed once in each period.
 impl Council {
@@ -126,7 +129,7 @@ impl Council {
     /// Returns the jobs as this voter knows them, without any request. Other members have none.
     #[must_use]
     pub fn local_jobs(&self) -> Vec<JobStatus> {
-        self.node().seat.voter().map(|voter| voter.state.jobs()).unwrap_or_default()
+        self.seat().voter().map(|voter| voter.state.jobs()).unwrap_or_default()
     }
 
     async fn about_slot(&self, command: Command) -> Result<(Slot, Demand), Error> {

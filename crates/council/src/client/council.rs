@@ -4,17 +4,16 @@ use std::sync::Arc;
 use mingle::Cluster;
 use mingle::replication::OpenError;
 use mingle_leases::{Command, Holder, Name, Ticket};
-use tokio::sync::watch;
 
-use crate::client::{self, Locator};
+use super::{Election, Leaders, Lock, Locking, NextPage, Renewal};
+use crate::error::{Error, Problem};
+use crate::founding;
 use crate::messages::{Order, Request};
-use crate::node::Node;
+use crate::node::{Node, calls, releases};
 use crate::roster::{Rosters, names};
+use crate::server::Server;
+use crate::status::{LocalStatus, Status, VoterStatus};
 use crate::voter::Seat;
-use crate::{
-    Election, Error, Leaders, LocalStatus, Lock, Locking, NextPage, Problem, Renewal, Status,
-    VoterStatus, founding,
-};
 
 /// A member's handle of the council. It is cheap to clone, and works from any thread.
 ///
@@ -22,11 +21,14 @@ use crate::{
 #[derive(Clone)]
 pub struct Council(Arc<CloseOnDrop>);
 
-struct CloseOnDrop(Arc<Node>);
+struct CloseOnDrop {
+    server: Arc<Server>,
+    node: Arc<Node>,
+}
 
 impl Drop for CloseOnDrop {
     fn drop(&mut self) {
-        self.0.closing.send_replace(true);
+        self.node.closing.send_replace(true);
     }
 }
 
@@ -38,24 +40,18 @@ impl Council {
     ///
     /// Fails if this node has joined already, or if its state folder can't be read.
     pub async fn join(cluster: &Cluster) -> Result<Self, OpenError> {
-        let node = Arc::new(Node {
-            cluster: cluster.clone(),
-            rosters: Rosters::open(cluster).await?,
-            seat: Seat::new(cluster),
-            locator: Locator::default(),
-            releases: client::Releases::default(),
-            reservation: founding::Reservation::default(),
-            closing: watch::Sender::new(false),
-            stopped: watch::Sender::new(false),
-        });
-        tokio::spawn(Arc::clone(&node).run(cluster.requests(), cluster.requests()));
-        let council = Self(Arc::new(CloseOnDrop(node)));
-        council.node().seat.review(council.node()).await;
+        let (server, node) = Server::start(cluster, Rosters::open(cluster).await?);
+        let council = Self(Arc::new(CloseOnDrop { server, node }));
+        council.seat().review(council.node()).await;
         Ok(council)
     }
 
     pub(crate) fn node(&self) -> &Arc<Node> {
-        &self.0.0
+        &self.0.node
+    }
+
+    pub(crate) fn seat(&self) -> &Seat {
+        &self.0.server.seat
     }
 
     /// Waits in line for a lock. [`Locking::no_wait`] only tries.
@@ -80,7 +76,7 @@ impl Council {
     ///
     /// Fails without a majority.
     pub async fn holder(&self, name: &Name) -> Result<Option<Holder>, Error> {
-        client::read(self.node(), name).await
+        calls::read(self.node(), name).await
     }
 
     /// Follows the holder of a lock or an election.
@@ -124,7 +120,7 @@ impl Council {
     ///
     /// Fails without a majority. This node then repeats the release until one is back.
     pub async fn release(&self, ticket: Ticket) -> Result<(), Error> {
-        client::release(self.node(), ticket).await
+        releases::release(self.node(), ticket).await
     }
 }
 
@@ -177,12 +173,12 @@ impl Council {
 
     async fn change(&self, order: Order) -> Result<(), Error> {
         let node = self.node();
-        let (roster, leader) = client::find_leader(node).await?;
+        let (roster, leader) = calls::find_leader(node).await?;
         let mut rosters = node.rosters.0.lock().watch("");
         node.order(&leader, Request::Leader(roster.council, order)).await?;
         // The change is done, but the next call needs the new roster and perhaps a new leader.
-        let _ = tokio::time::timeout(client::DECISION, rosters.next()).await;
-        let _ = client::find_leader(node).await;
+        let _ = tokio::time::timeout(calls::DECISION, rosters.next()).await;
+        let _ = calls::find_leader(node).await;
         Ok(())
     }
 
@@ -194,7 +190,7 @@ impl Council {
     /// Fails without a majority, and while a voter runs mingle 0.2.
     pub async fn revoke(&self, name: &Name) -> Result<Option<Holder>, Error> {
         let Some(holder) = self.holder(name).await? else { return Ok(None) };
-        client::apply(self.node(), Command::Revoke(name.clone(), holder.fence)).await?;
+        calls::apply(self.node(), Command::Revoke(name.clone(), holder.fence)).await?;
         Ok(Some(holder))
     }
 
@@ -209,7 +205,7 @@ impl Council {
     ///
     /// Fails if the council still works, or if this node has no state folder.
     pub async fn recover(&self) -> Result<(), Error> {
-        founding::recover(self.node()).await
+        founding::recover(self.node(), self.seat()).await
     }
 
     /// Asks all voters for their condition, and the leader for all holders and waiters.
@@ -284,7 +280,7 @@ impl Council {
         if let Err(error @ Error::SeveralCouncils { .. }) = node.rosters.current() {
             status.warnings.push(error.to_string());
         }
-        match node.seat.voter() {
+        match self.seat().voter() {
             Ok(voter) => {
                 (status.votes, status.leads) = (true, voter.leads());
                 (status.holders, status.waiters) = voter.state.counts();

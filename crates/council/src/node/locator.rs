@@ -8,11 +8,12 @@ use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use crate::node::{Node, lock};
+use crate::node::Node;
 use crate::roster::{Roster, names};
+use crate::support::lock;
 
 /// The pause between rounds of the search.
-pub(super) const ROUND: Duration = Duration::from_millis(40);
+pub(crate) const ROUND: Duration = Duration::from_millis(40);
 
 #[derive(Default)]
 pub(crate) struct Locator {

@@ -5,12 +5,13 @@ use std::sync::Arc;
 
 use mingle_leases::Name;
 
-use crate::client::DECISION;
+use crate::error::{Error, Problem};
 use crate::messages::{Order, Request, Response};
 use crate::node::Node;
-use crate::{Error, Held, Problem};
+use crate::node::calls::DECISION;
+use crate::status::Held;
 
-/// The holders that follow those of [`Council::status_in_pages`](crate::Council::status_in_pages).
+/// The holders that follow those of [`Council::status_in_pages`](super::Council::status_in_pages).
 pub struct NextPage {
     node: Arc<Node>,
     council: u64,

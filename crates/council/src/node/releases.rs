@@ -13,12 +13,12 @@ use tokio::time::sleep;
 use tracing::warn;
 
 use super::calls::apply;
-use crate::Error;
+use crate::error::Error;
 use crate::node::Node;
 
 /// The caller's knowledge of a lease.
 #[derive(Clone, Copy)]
-pub(super) enum Lease {
+pub(crate) enum Lease {
     Granted,
     /// Its request got no answer, so it probably does not exist.
     Requested,
@@ -29,7 +29,7 @@ pub(crate) async fn release(node: &Arc<Node>, ticket: Ticket) -> Result<(), Erro
     end(node, ticket, Lease::Granted).await
 }
 
-pub(super) async fn end(node: &Arc<Node>, ticket: Ticket, lease: Lease) -> Result<(), Error> {
+pub(crate) async fn end(node: &Arc<Node>, ticket: Ticket, lease: Lease) -> Result<(), Error> {
     let mut pending = QueueOnDrop(&node.releases, Some((ticket, lease)));
     apply(node, Command::Release(ticket)).await?;
     pending.1.take();

@@ -1,0 +1,119 @@
+//! The council's part of one node, through which its clients and its voter send requests.
+
+pub(crate) mod calls;
+pub(crate) mod locator;
+pub(crate) mod releases;
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use mingle::Cluster;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use self::locator::Locator;
+use self::releases::Releases;
+use crate::error::{Error, Problem};
+use crate::messages::{Condition, Request, Response};
+use crate::roster::{Rosters, Voters};
+
+pub(crate) struct Node {
+    pub(crate) cluster: Cluster,
+    pub(crate) rosters: Rosters,
+    pub(crate) locator: Locator,
+    pub(crate) releases: Releases,
+    handler: Handler,
+    /// `true` when the council closes. The task of each lock has a receiver until it has released.
+    pub(crate) closing: watch::Sender<bool>,
+    /// `true` when all tasks have ended.
+    pub(crate) stopped: watch::Sender<bool>,
+}
+
+/// Answers requests. The server passes it in, because answering can involve asking.
+type Handler = Box<dyn Fn(Arc<Node>, Request) -> Answer + Send + Sync>;
+type Answer = Pin<Box<dyn Future<Output = Response> + Send>>;
+
+/// The timeout for a question that a member answers from memory.
+pub(crate) const HELLO: Duration = Duration::from_millis(500);
+
+impl Node {
+    pub(crate) fn new(cluster: &Cluster, rosters: Rosters, handler: Handler) -> Arc<Self> {
+        Arc::new(Self {
+            cluster: cluster.clone(),
+            rosters,
+            locator: Locator::default(),
+            releases: Releases::default(),
+            handler,
+            closing: watch::Sender::new(false),
+            stopped: watch::Sender::new(false),
+        })
+    }
+
+    pub(crate) fn answer(self: &Arc<Self>, request: Request) -> Answer {
+        (self.handler)(Arc::clone(self), request)
+    }
+
+    pub(crate) async fn closed(&self) {
+        drop(self.closing.subscribe().wait_for(|is_closing| *is_closing).await);
+    }
+
+    /// Sends a request to a member, which may be this node.
+    pub(crate) async fn request(
+        self: &Arc<Self>,
+        member: &str,
+        request: Request,
+        within: Duration,
+    ) -> Result<Response, Problem> {
+        // A node that is leaving accepts no requests, but it still releases its own locks.
+        let answer = if member == self.cluster.name() {
+            timeout(within, self.answer(request)).await.map_err(|error| error.to_string())
+        } else {
+            let call = self.cluster.request(member, &request).within(within);
+            call.await.map_err(|error| match error {
+                mingle::CallError::NotSent { why, .. } => why.to_string(),
+                mingle::CallError::Unclear { why, .. } => why.to_string(),
+                error => error.to_string(),
+            })
+        };
+        answer.map_err(Problem::Unreachable)
+    }
+
+    /// Sends a request that a member carries out once.
+    pub(crate) async fn order(
+        self: &Arc<Self>,
+        member: &str,
+        request: Request,
+    ) -> Result<(), Error> {
+        let response = self.request(member, request, Duration::from_secs(45)).await;
+        match response.map_err(|it| it.of(member))? {
+            Response::Done => Ok(()),
+            Response::Failed(error) => Err(error),
+            _ => Err(Error::Unfinished("the leader has changed".to_owned())),
+        }
+    }
+
+    /// Returns `true` if a member is known to have an older dialect than this one.
+    pub(crate) fn lacks(&self, member: &str, dialect: u8) -> bool {
+        self.cluster.member(member).is_some_and(|it| it.versions().dialect() < Some(dialect))
+    }
+
+    /// Asks the voter with this id and name for its condition.
+    pub(crate) async fn hello(self: Arc<Self>, id: u64, name: String) -> Greeting {
+        let condition = match self.request(&name, Request::Hello, HELLO).await {
+            Ok(Response::Hello(Ok(condition))) if condition.id == id => Ok(condition),
+            Ok(Response::Hello(Err(problem))) | Err(problem) => Err(problem),
+            Ok(_) => Err(Problem::LostDisk),
+        };
+        (name, condition)
+    }
+
+    /// Asks all voters for their conditions at once.
+    pub(crate) fn hello_all(self: &Arc<Self>, voters: Voters) -> JoinSet<Greeting> {
+        voters.into_iter().map(|(id, name)| Arc::clone(self).hello(id, name)).collect()
+    }
+}
+
+/// The name of a voter, and its answer.
+pub(crate) type Greeting = (String, Result<Condition, Problem>);

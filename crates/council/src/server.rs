@@ -1,0 +1,146 @@
+//! Runs the tasks of a node, and answers the requests of all members.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use mingle::{Cluster, Requests};
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use crate::clock;
+use crate::error::{Error, Problem};
+use crate::founding::{self, Reservation};
+use crate::messages::{Header, Request, Response};
+use crate::node::Node;
+use crate::roster::Rosters;
+use crate::voter::{Rpc, Seat};
+
+pub(crate) struct Server {
+    pub(crate) seat: Seat,
+    reservation: Reservation,
+}
+
+/// The most requests of clients in progress. Further ones wait.
+const MAX_CALLS: usize = 2 * mingle_leases::MAX_LEASES;
+/// The time that locks get for their release when the council closes.
+const LAST_RELEASES: Duration = Duration::from_secs(2);
+
+impl Server {
+    pub(crate) fn start(cluster: &Cluster, rosters: Rosters) -> (Arc<Self>, Arc<Node>) {
+        let server =
+            Arc::new(Self { seat: Seat::new(cluster), reservation: Reservation::default() });
+        let own = Arc::clone(&server);
+        let node = Node::new(
+            cluster,
+            rosters,
+            Box::new(move |node, request| Box::pin(Arc::clone(&own).answer(node, request))),
+        );
+        let (requests, rpcs) = (cluster.requests(), cluster.requests());
+        tokio::spawn(Arc::clone(&server).run(Arc::clone(&node), requests, rpcs));
+        (server, node)
+    }
+
+    /// Runs until the council closes, or the node leaves or stops.
+    async fn run(
+        self: Arc<Self>,
+        node: Arc<Node>,
+        requests: Requests<Request>,
+        rpcs: Requests<Rpc>,
+    ) {
+        let closed = async {
+            node.closed().await;
+            // A lease that is not released expires.
+            let _ = timeout(LAST_RELEASES, node.closing.closed()).await;
+        };
+        let work = async {
+            tokio::join!(
+                self.serve(&node, requests, rpcs),
+                self.seat.supervise(&node),
+                node.locator.run(&node),
+                node.releases.run(&node)
+            )
+        };
+        tokio::select! {
+            () = closed => {}
+            _ = work => {}
+        }
+        node.releases.abandon();
+        self.seat.vacate().await;
+        node.rosters.0.close().await;
+        node.stopped.send_replace(true);
+    }
+
+    async fn serve(
+        &self,
+        node: &Arc<Node>,
+        mut requests: Requests<Request>,
+        mut rpcs: Requests<Rpc>,
+    ) {
+        let mut calls = JoinSet::new();
+        loop {
+            let node = Arc::clone(node);
+            tokio::select! {
+                Some(_) = calls.join_next() => {}
+                Some(call) = rpcs.next() => {
+                    let Ok(voter) = self.seat.voter() else { continue };
+                    calls.spawn(async move {
+                        tokio::select! {
+                            result = voter.handle_rpc(Rpc::clone(&call)) => drop(call.respond(&result)),
+                            () = call.cancelled() => {}
+                        }
+                    });
+                }
+                call = requests.next(), if calls.len() < MAX_CALLS => {
+                    let Some(call) = call else { break };
+                    calls.spawn(async move {
+                        tokio::select! {
+                            answer = node.answer(Request::clone(&call)) => {
+                                drop(call.respond(&readable_for(&node, call.from(), answer)));
+                            }
+                            () = call.cancelled() => {}
+                        }
+                    });
+                }
+            }
+        }
+        node.closing.send_replace(true);
+    }
+
+    async fn answer(self: Arc<Self>, node: Arc<Node>, request: Request) -> Response {
+        let own = |problem: Problem| problem.of(node.cluster.name());
+        match (request, self.seat.voter()) {
+            (Request::Hello, voter) => Response::Hello(voter.map(|voter| voter.condition())),
+            (Request::Clock, _) => Response::Time(clock::local()),
+            (Request::Inspect, _) => founding::inspect(&node, &self.seat).await.into(),
+            (Request::Reserve(council), _) => self.reservation.take(&node, council).await.into(),
+            (Request::Enlist(header), _) => self.enlist(&node, *header).await.into(),
+            (Request::Found(council, voters), Ok(voter)) => {
+                voter.found(council, voters).await.into()
+            }
+            (Request::Found(..), Err(problem)) => Response::Failed(own(problem)),
+            (Request::Leader(council, order), Ok(voter)) if voter.header.council == council => {
+                voter.lead(&node, order).await
+            }
+            (Request::Leader(..), _) => Response::NotLeader,
+        }
+    }
+
+    /// Creates the file of a voter, for a founder or for the leader of a council.
+    async fn enlist(&self, node: &Arc<Node>, header: Header) -> Result<(), Error> {
+        let is_founding = header.since == 0;
+        if is_founding {
+            self.reservation.take(node, header.council).await?;
+        }
+        self.seat.enlist(node, header).await.map_err(|problem| problem.of(node.cluster.name()))
+    }
+}
+
+/// Replaces an error that mingle 0.3 could not decode.
+fn readable_for(node: &Node, member: &str, response: Response) -> Response {
+    match response {
+        Response::Failed(error @ Error::ClocksDisagree { .. }) if node.lacks(member, 3) => {
+            Response::Failed(Problem::Unreachable(error.to_string()).of(node.cluster.name()))
+        }
+        other => other,
+    }
+}
