@@ -1,11 +1,10 @@
-use std::path::PathBuf;
 use std::time::Duration;
 
-use mingle_sim::Progress;
 use mingle_sim::experiments::loss::{Experiment, page, tables};
 
+use super::experiment::Common;
 use super::systems::Name;
-use super::{Failure, deliver, duration, or, share, stop_on_interrupt, watched, writable};
+use super::{Failure, duration, or, share};
 
 /// Measure what packet loss does to a cluster: false alarms, detection times and traffic.
 ///
@@ -34,15 +33,8 @@ pub(super) struct Options {
     /// Number of worlds for each combination of rules and loss.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     repetitions: u32,
-    /// Seed of the first world; each further world has the next seed.
-    #[arg(long, default_value_t = 1)]
-    seed: u64,
-    /// Print the result of each world as JSON, instead of tables.
-    #[arg(long)]
-    json: bool,
-    /// Write tables and charts to a self-contained HTML file.
-    #[arg(long, value_name = "FILE", value_parser = writable)]
-    report: Option<PathBuf>,
+    #[command(flatten)]
+    common: Common,
 }
 
 pub(super) fn run(options: &Options) -> Result<(), Failure> {
@@ -55,14 +47,13 @@ pub(super) fn run(options: &Options) -> Result<(), Failure> {
         crashes: options.crashes,
         lasts: options.lasts,
         repetitions: options.repetitions,
-        seed: options.seed,
+        seed: options.common.seed,
     };
-    let progress = Progress::until(stop_on_interrupt()?);
-    let rows = watched("loss", experiment.runs(), &progress, || experiment.run(&progress));
-    let rows = rows.map_err(|error| Failure::Input(error.to_string()))?;
-    let report = options.report.as_deref();
-    let text = tables(&experiment, &rows);
-    deliver(&progress, options.json, report, &rows, &text, |command| {
-        page(&experiment, &rows, command)
-    })
+    options.common.conduct(
+        "loss",
+        experiment.runs(),
+        |progress| experiment.run(progress),
+        |results| tables(&experiment, results),
+        |results, command| page(&experiment, results, command),
+    )
 }

@@ -3,6 +3,7 @@
 //! Exit codes: 0 for success, 1 if an expectation was not met, 2 for wrong input.
 
 mod compare;
+mod experiment;
 mod lifeguard;
 mod loss;
 mod plan;

@@ -1,11 +1,10 @@
-use std::path::PathBuf;
 use std::time::Duration;
 
-use mingle_sim::Progress;
 use mingle_sim::experiments::rapid::{Experiment, page, tables};
 
+use super::experiment::Common;
 use super::systems::Name;
-use super::{Failure, deliver, duration, or, stop_on_interrupt, watched, writable};
+use super::{Failure, duration, or};
 
 /// Repeat the experiments of the Rapid paper: mass starts, crashes and partial network failures.
 ///
@@ -38,15 +37,8 @@ pub(super) struct Options {
     /// Number of worlds for each experiment and set of rules.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=1000))]
     repetitions: u32,
-    /// Seed of the first world; each further world has the next seed.
-    #[arg(long, default_value_t = 1)]
-    seed: u64,
-    /// Print the result of each world as JSON, instead of tables.
-    #[arg(long)]
-    json: bool,
-    /// Write tables and charts to a self-contained HTML file.
-    #[arg(long, value_name = "FILE", value_parser = writable)]
-    report: Option<PathBuf>,
+    #[command(flatten)]
+    common: Common,
 }
 
 impl Options {
@@ -75,19 +67,18 @@ impl Options {
             faulty,
             lasts: self.lasts,
             repetitions: self.repetitions,
-            seed: self.seed,
+            seed: self.common.seed,
         })
     }
 }
 
 pub(super) fn run(options: &Options) -> Result<(), Failure> {
     let experiment = options.experiment()?;
-    let progress = Progress::until(stop_on_interrupt()?);
-    let results = watched("rapid", experiment.runs(), &progress, || experiment.run(&progress));
-    let results = results.map_err(|error| Failure::Input(error.to_string()))?;
-    let report = options.report.as_deref();
-    let text = tables(&experiment, &results);
-    deliver(&progress, options.json, report, &results, &text, |command| {
-        page(&experiment, &results, command)
-    })
+    options.common.conduct(
+        "rapid",
+        experiment.runs(),
+        |progress| experiment.run(progress),
+        |results| tables(&experiment, results),
+        |results, command| page(&experiment, results, command),
+    )
 }

@@ -1,10 +1,8 @@
-use std::path::PathBuf;
-
-use mingle_sim::Progress;
 use mingle_sim::experiments::scale::{Experiment, page, tables};
 
+use super::experiment::Common;
 use super::systems::Name;
-use super::{Failure, deliver, or, stop_on_interrupt, watched, writable};
+use super::{Failure, or};
 
 /// Measure how detection, dissemination, joins and traffic depend on the size of a cluster.
 #[derive(Debug, clap::Args)]
@@ -28,15 +26,8 @@ pub(super) struct Options {
     /// core].
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..))]
     at_a_time: Option<u16>,
-    /// Seed of the first world; each further world has the next seed.
-    #[arg(long, default_value_t = 1)]
-    seed: u64,
-    /// Print the result of each world as JSON, instead of tables.
-    #[arg(long)]
-    json: bool,
-    /// Write tables and charts to a self-contained HTML file.
-    #[arg(long, value_name = "FILE", value_parser = writable)]
-    report: Option<PathBuf>,
+    #[command(flatten)]
+    common: Common,
 }
 
 pub(super) fn run(options: &Options) -> Result<(), Failure> {
@@ -48,14 +39,13 @@ pub(super) fn run(options: &Options) -> Result<(), Failure> {
         crashes: options.crashes,
         repetitions: options.repetitions,
         at_a_time: options.at_a_time.map_or(default.at_a_time, usize::from),
-        seed: options.seed,
+        seed: options.common.seed,
     };
-    let progress = Progress::until(stop_on_interrupt()?);
-    let rows = watched("scale", experiment.runs(), &progress, || experiment.run(&progress));
-    let rows = rows.map_err(|error| Failure::Input(error.to_string()))?;
-    let report = options.report.as_deref();
-    let text = tables(&experiment, &rows);
-    deliver(&progress, options.json, report, &rows, &text, |command| {
-        page(&experiment, &rows, command)
-    })
+    options.common.conduct(
+        "scale",
+        experiment.runs(),
+        |progress| experiment.run(progress),
+        |results| tables(&experiment, results),
+        |results, command| page(&experiment, results, command),
+    )
 }

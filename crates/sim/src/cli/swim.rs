@@ -1,10 +1,9 @@
-use std::path::PathBuf;
 use std::time::Duration;
 
-use mingle_sim::Progress;
 use mingle_sim::experiments::swim::{Experiment, page, tables};
 
-use super::{Failure, deliver, duration, or, stop_on_interrupt, watched, writable};
+use super::experiment::Common;
+use super::{Failure, duration, or};
 
 /// Compare mingle with the formulas and measurements of the SWIM paper.
 ///
@@ -30,15 +29,8 @@ pub(super) struct Options {
     /// Simulated time for which probes are counted, in each of four worlds.
     #[arg(long, default_value = "10m", value_name = "TIME", value_parser = duration)]
     lasts: Duration,
-    /// Seed of the first world; each further world has the next seed.
-    #[arg(long, default_value_t = 1)]
-    seed: u64,
-    /// Print the results as JSON, instead of tables.
-    #[arg(long)]
-    json: bool,
-    /// Write tables and a chart to a self-contained HTML file.
-    #[arg(long, value_name = "FILE", value_parser = writable)]
-    report: Option<PathBuf>,
+    #[command(flatten)]
+    common: Common,
 }
 
 fn share(text: &str) -> Result<f64, String> {
@@ -54,12 +46,13 @@ pub(super) fn run(options: &Options) -> Result<(), Failure> {
         losses: or(&options.loss, default.losses),
         helpers: or(&options.helpers, default.helpers),
         lasts: options.lasts,
-        seed: options.seed,
+        seed: options.common.seed,
     };
-    let progress = Progress::until(stop_on_interrupt()?);
-    let results = watched("swim", experiment.runs(), &progress, || experiment.run(&progress));
-    let results = results.map_err(|error| Failure::Input(error.to_string()))?;
-    let report = options.report.as_deref();
-    let text = tables(&results);
-    deliver(&progress, options.json, report, &results, &text, |command| page(&results, command))
+    options.common.conduct(
+        "swim",
+        experiment.runs(),
+        |progress| experiment.run(progress),
+        tables,
+        page,
+    )
 }

@@ -16,14 +16,20 @@ pub const REDRAW: Duration = Duration::from_millis(200);
 /// Runs `work`, which takes `worlds` runs, and shows its progress on standard error: as a bar on a
 /// terminal, and otherwise as lines.
 pub fn watched<R>(name: &str, worlds: usize, progress: &Progress, work: impl FnOnce() -> R) -> R {
+    let mut result = None;
+    show_during(name, worlds, progress, Box::new(|| result = Some(work())));
+    result.expect("the work has ended")
+}
+
+/// Takes a trait object, so that the code for the thread is not compiled again for each caller.
+fn show_during(name: &str, worlds: usize, progress: &Progress, work: Box<dyn FnOnce() + '_>) {
     let over = AtomicBool::new(false);
     std::thread::scope(|scope| {
         let shown = scope.spawn(|| show(name, worlds as u64, progress, &over));
-        let result = work();
+        work();
         over.store(true, Ordering::Relaxed);
         shown.thread().unpark();
-        result
-    })
+    });
 }
 
 fn show(name: &str, all: u64, progress: &Progress, over: &AtomicBool) {

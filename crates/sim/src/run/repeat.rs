@@ -76,23 +76,24 @@ pub(crate) fn side_by_side<T: Sync, R: Send>(
     progress: &Progress,
     work: impl Fn(&T) -> Option<R> + Sync,
 ) -> Vec<R> {
+    let results = Mutex::new(items.iter().map(|_| None).collect::<Vec<_>>());
     let next = AtomicUsize::new(0);
-    let results = Mutex::new(Vec::with_capacity(items.len()));
+    on_threads(at_a_time.min(items.len()), &|| loop {
+        let index = next.fetch_add(1, Ordering::Relaxed);
+        let Some(result) = items.get(index).and_then(&work) else { return };
+        progress.done.fetch_add(1, Ordering::Relaxed);
+        results.lock().unwrap_or_else(PoisonError::into_inner)[index] = Some(result);
+    });
+    results.into_inner().unwrap_or_else(PoisonError::into_inner).into_iter().flatten().collect()
+}
+
+/// Takes a trait object, so that the code for threads is not compiled again for each experiment.
+fn on_threads(count: usize, work: &(dyn Fn() + Sync)) {
     thread::scope(|scope| {
-        for _ in 0..at_a_time.clamp(1, items.len().max(1)) {
-            scope.spawn(|| {
-                loop {
-                    let index = next.fetch_add(1, Ordering::Relaxed);
-                    let Some(result) = items.get(index).and_then(&work) else { return };
-                    progress.done.fetch_add(1, Ordering::Relaxed);
-                    results.lock().unwrap_or_else(PoisonError::into_inner).push((index, result));
-                }
-            });
+        for _ in 0..count.max(1) {
+            scope.spawn(work);
         }
     });
-    let mut results = results.into_inner().unwrap_or_else(PoisonError::into_inner);
-    results.sort_by_key(|(index, _)| *index);
-    results.into_iter().map(|(_, result)| result).collect()
 }
 
 /// Returns how many worlds can run in parallel.
