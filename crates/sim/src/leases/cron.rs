@@ -6,6 +6,7 @@ use std::time::Duration;
 use mingle_leases::{Command, Demand, Name, Reply, Request, Slot, Table, Ticket, Timers};
 
 use super::Fault;
+use crate::base::agenda::Agenda;
 use crate::base::rng::Rng;
 use crate::swarm::{Trouble, trouble};
 
@@ -16,7 +17,7 @@ const MINUTE: Duration = Duration::from_secs(60);
 const EPOCH: Duration = Duration::from_secs(1000 * 3600);
 const TTL: Duration = Duration::from_secs(600);
 
-pub(super) struct World {
+pub(super) struct CronWorld {
     rng: Rng,
     fault: Option<Fault>,
     now: Duration,
@@ -24,9 +25,8 @@ pub(super) struct World {
     timers: Timers,
     /// The time of the leader's clock at the start. It is up to a minute wrong, and so is that of each machine.
     epoch: Duration,
-    /// The steps of callers and the late copies of their commands, by time and number.
-    queue: BTreeMap<(Duration, usize), Happening>,
-    planned: usize,
+    /// The steps of callers and the late copies of their commands.
+    queue: Agenda<Duration, Happening>,
     /// The results by the start of their slot, of which only those with a success are there.
     slots: BTreeMap<Duration, Successes>,
     pub(super) story: Vec<String>,
@@ -63,33 +63,23 @@ struct Successes {
     unreported: usize,
 }
 
-impl World {
+impl CronWorld {
     pub(super) fn draw(seed: u64, fault: Option<Fault>) -> Self {
         let (table, timers, queue, now, slots, story) = Default::default();
-        Self {
-            rng: Rng::new(seed),
-            fault,
-            now,
-            table,
-            timers,
-            epoch: EPOCH,
-            queue,
-            planned: 0,
-            slots,
-            story,
-        }
+        Self { rng: Rng::new(seed), fault, now, table, timers, epoch: EPOCH, queue, slots, story }
     }
 
     pub(super) fn run(&mut self) -> Result<(), Trouble> {
         for start in (1..=HOURS).map(|hour| hour * HOUR) {
             for _ in 0..MACHINES {
                 let late = if self.rng.below(3) == 0 { 20 * MINUTE } else { 2 * MINUTE };
-                let caller = Caller { hour: EPOCH + start, ticket: Ticket(self.planned as u128) };
+                let caller =
+                    Caller { hour: EPOCH + start, ticket: Ticket(self.queue.added().into()) };
                 let at = start.saturating_sub(MINUTE) + self.rng.time_within(Duration::ZERO, late);
-                self.plan(at, Happening::Step(caller, Step::Inquire));
+                self.queue.add(at, Happening::Step(caller, Step::Inquire));
             }
         }
-        while let Some(((at, _), happening)) = self.queue.pop_first() {
+        while let Some((at, happening)) = self.queue.pop() {
             self.now = at;
             for expiry in Vec::from_iter(self.timers.due(at)) {
                 self.decide(expiry);
@@ -132,7 +122,7 @@ impl World {
                 MINUTE / 60
             };
             let at = self.now + self.rng.time_within(pause / 10, pause);
-            self.plan(at, Happening::Step(caller, next));
+            self.queue.add(at, Happening::Step(caller, next));
         }
         Ok(())
     }
@@ -177,7 +167,7 @@ impl World {
     fn send(&mut self, command: Command) -> Option<Reply> {
         if self.rng.below(10) == 0 {
             let at = self.now + self.rng.time_within(Duration::ZERO, 5 * MINUTE);
-            self.plan(at, Happening::Copy(command.clone()));
+            self.queue.add(at, Happening::Copy(command.clone()));
         }
         let fate = self.rng.below(20);
         (fate > 0).then(|| self.decide(command)).filter(|_| fate > 1)
@@ -195,10 +185,5 @@ impl World {
         let reply = self.table.apply(&command);
         command.ticket().into_iter().for_each(|it| self.timers.update(&self.table, it, self.now));
         reply
-    }
-
-    fn plan(&mut self, at: Duration, happening: Happening) {
-        self.planned += 1;
-        self.queue.insert((at, self.planned), happening);
     }
 }

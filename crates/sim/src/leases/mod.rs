@@ -13,7 +13,8 @@ pub use faults::Fault;
 pub use history::{Operation, Pauses, Step, check};
 
 use crate::swarm::Summary;
-use world::World;
+use cron::CronWorld;
+use world::LockWorld;
 
 /// Runs the world of a seed.
 #[must_use]
@@ -28,17 +29,17 @@ pub fn run_with(seed: u64, fault: Fault) -> Summary {
 }
 
 fn play(seed: u64, fault: Option<Fault>) -> Summary {
-    let mut summary = World::draw(seed, fault).run();
-    summary.trouble = summary.trouble.or_else(|| cron::World::draw(seed, fault).run().err());
+    let mut summary = LockWorld::draw(seed, fault).run();
+    summary.trouble = summary.trouble.or_else(|| CronWorld::draw(seed, fault).run().err());
     summary
 }
 
 /// Runs the world of a seed, and returns a line for each operation of a client.
 #[must_use]
 pub fn story(seed: u64) -> Vec<String> {
-    let mut world = World::draw(seed, None);
+    let mut world = LockWorld::draw(seed, None);
     world.run();
-    let mut cron = cron::World::draw(seed, None);
+    let mut cron = CronWorld::draw(seed, None);
     // The summary has the trouble.
     let _ = cron.run();
     world.history.iter().map(ToString::to_string).chain(cron.story).collect()

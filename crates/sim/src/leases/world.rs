@@ -1,24 +1,24 @@
 //! Clients that compete for one lock, on a network that delays, loses and repeats messages.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use mingle_leases::{Claim, Command, Reply, Request, Ticket};
 
 use super::voters::{Clock, Voters, name};
 use super::{Fault, Operation, Pauses, Step, check};
+use crate::base::agenda::Agenda;
 use crate::base::rng::Rng;
 use crate::swarm::{Summary, Trouble};
 
-pub(super) struct World {
+pub(super) struct LockWorld {
     rng: Rng,
     now: Duration,
     fault: Option<Fault>,
     pauses: Pauses,
     voters: Voters,
     clients: Vec<Client>,
-    /// Messages by their time of arrival and a serial number.
-    network: BTreeMap<(Duration, u64), Message>,
+    network: Agenda<Duration, Message>,
+    /// The number of messages and claims so far, from which a claim takes its ticket.
     serial: u64,
     pub(super) history: Vec<Operation>,
 }
@@ -60,7 +60,7 @@ struct Call {
 
 const SECOND: Duration = Duration::from_secs(1);
 
-impl World {
+impl LockWorld {
     pub(super) fn draw(seed: u64, fault: Option<Fault>) -> Self {
         let (mut rng, now) = (Rng::new(seed), Duration::ZERO);
         let pauses = [Pauses::None, Pauses::Processes, Pauses::Clocks][rng.index(3)];
@@ -69,7 +69,7 @@ impl World {
             let clock = Clock::draw(&mut rng);
             Client { clock, attempt: None, paused_until: now, cut_until: now, late_write: None }
         };
-        let (clients, network) = ((0..count).map(client).collect(), BTreeMap::new());
+        let (clients, network) = ((0..count).map(client).collect(), Agenda::default());
         Self { rng, now, fault, pauses, voters, clients, network, serial: 0, history: Vec::new() }
     }
 
@@ -97,8 +97,8 @@ impl World {
 
     fn advance(&mut self) {
         self.now += Duration::from_millis(1 + self.rng.below(20));
-        while let Some(next) = self.network.first_entry().filter(|it| it.key().0 <= self.now) {
-            match next.remove() {
+        while let Some((_, message)) = self.network.pop_due(self.now) {
+            match message {
                 Message::Command(call, command) => {
                     let reply = self.voters.decide(&mut self.rng, command);
                     call.into_iter().for_each(|it| self.send(&Message::Reply(it, reply.clone())));
@@ -116,7 +116,7 @@ impl World {
             let longest = if self.rng.below(6) == 0 { 2 * SECOND } else { SECOND / 50 };
             self.serial += 1;
             let at = self.now + self.rng.time_within(SECOND / 1000, longest);
-            self.network.insert((at, self.serial), message.clone());
+            self.network.add(at, message.clone());
         }
     }
 

@@ -8,7 +8,7 @@ use super::publishing::LONGEST;
 use super::requests::Request;
 use super::streams::End;
 use super::subscribers::Subscriber;
-use super::world::{Event, HostId, NAMES, World};
+use super::world::{Event, HostId, MessageWorld, NAMES};
 
 /// Something that applications or faults begin.
 #[derive(Clone, Copy, Debug)]
@@ -35,7 +35,7 @@ const PAUSE: Duration = Duration::from_secs(3);
 /// The time that a subscriber works on a slow request.
 const SLOW: Duration = Duration::from_secs(30);
 
-impl World {
+impl MessageWorld {
     /// Schedules everything that the plan contains.
     pub(super) fn plan_deeds(&mut self) {
         let (load, faults) = (self.plan.load.clone(), self.plan.faults.clone());

@@ -18,12 +18,12 @@ mod world;
 pub use speed::{Publishing, Spread, spread};
 
 use crate::swarm::Summary;
-use world::World;
+use world::MessageWorld;
 
 /// Runs the world of a seed.
 #[must_use]
 pub fn run(seed: u64) -> Summary {
-    let mut world = World::draw(seed);
+    let mut world = MessageWorld::draw(seed);
     world.run();
     world.result()
 }
@@ -31,7 +31,7 @@ pub fn run(seed: u64) -> Summary {
 /// Runs the world of a seed, and returns a line for everything that happens.
 #[must_use]
 pub fn story(seed: u64) -> Vec<String> {
-    let mut world = World::draw(seed);
+    let mut world = MessageWorld::draw(seed);
     world.story = Some(Vec::new());
     world.run();
     world.story.unwrap_or_default()

@@ -8,7 +8,7 @@ use mingle_wire::messaging::Audience;
 
 use super::ledger::Publication;
 use super::streams::{End, StreamId};
-use super::world::{Event, HostId, Parcel, World};
+use super::world::{Event, HostId, MessageWorld, Parcel};
 
 pub(super) type PublicationId = usize;
 pub(super) type PassingId = usize;
@@ -97,7 +97,7 @@ fn host_of(name: &str) -> HostId {
     name.get(1..).and_then(|number| number.parse().ok()).expect("hosts have numbers as names")
 }
 
-impl World {
+impl MessageWorld {
     pub(super) fn begin_publication(&mut self) {
         let from = self.rng.index(self.hosts.len());
         if self.hosts[from].is_up {

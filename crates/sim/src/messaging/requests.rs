@@ -8,7 +8,7 @@ use mingle_wire::messaging::{Outcome, Purpose};
 use super::ledger::{CallId, Fate};
 use super::streams::End;
 use super::subscribers::Arrival;
-use super::world::{Event, HostId, NAMES, World};
+use super::world::{Event, HostId, MessageWorld, NAMES};
 
 /// A request of an application, or a message to one member.
 #[derive(Clone, Debug)]
@@ -50,7 +50,7 @@ fn is_payload(call: CallId, length: usize, payload: &[u8]) -> bool {
         && blocks.all(|(block, bytes)| bytes.iter().all(|byte| *byte == content(call, block)))
 }
 
-impl World {
+impl MessageWorld {
     pub(super) fn request(&mut self, request: Request) {
         self.requests.push(request);
         self.try_next(self.requests.len() - 1);

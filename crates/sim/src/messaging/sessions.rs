@@ -7,7 +7,7 @@ use mingle_wire::messaging::{Frame, frames};
 
 use super::ledger::{CallId, Stored};
 use super::streams::{End, StreamId};
-use super::world::{Event, HostId, NAMES, Parcel, World};
+use super::world::{Event, HostId, MessageWorld, NAMES, Parcel};
 
 /// Both sides of a session. Only the streams connect them.
 #[derive(Debug, Default)]
@@ -26,7 +26,7 @@ pub(super) struct Session {
     pub(super) stored: Stored,
 }
 
-impl World {
+impl MessageWorld {
     /// Sends a message on the session between two hosts. Opens it if necessary.
     pub(super) fn call(
         &mut self,

@@ -5,7 +5,7 @@ use mingle_proto::Instant;
 
 use super::ledger::Publication;
 use super::plan::{Faults, Load, Plan};
-use super::world::World;
+use super::world::MessageWorld;
 use crate::base::rng::Rng;
 use crate::network::Latency;
 
@@ -47,7 +47,7 @@ pub fn spread(publishing: Publishing, seed: u64) -> Spread {
     let Publishing { members, silent, bytes, is_direct, .. } = publishing;
     let live = members.checked_sub(silent).filter(|live| *live > 0);
     let live = live.expect("at least one member must be live");
-    let mut world = World::new(plan(publishing), Rng::new(seed));
+    let mut world = MessageWorld::new(plan(publishing), Rng::new(seed));
     let mut others: Vec<usize> = (1..=members).collect();
     world.rng.shuffle(&mut others);
     for host in others.into_iter().take(silent) {

@@ -9,7 +9,7 @@ use super::plan::Plan;
 use super::requests::{Request, payload};
 use super::sessions::name_index;
 use super::streams::{End, StreamId};
-use super::world::{Event, HostId, NAMES, World};
+use super::world::{Event, HostId, MessageWorld, NAMES};
 use crate::base::rng::Rng;
 
 /// The application that receives the messages of one name.
@@ -39,7 +39,7 @@ impl Subscriber {
     }
 }
 
-impl World {
+impl MessageWorld {
     pub(super) fn on_session_event(&mut self, stream: StreamId, event: SessionEvent) {
         let host = self.streams.host(End::listener(stream));
         let Some(session) = self.sessions.get_mut(&stream) else { return };

@@ -13,6 +13,7 @@ use super::requests::Request;
 use super::sessions::Session;
 use super::streams::{End, StreamId, Streams};
 use super::subscribers::{Arrival, Subscriber};
+use crate::base::agenda::Agenda;
 use crate::base::rng::Rng;
 use crate::swarm::Summary;
 
@@ -24,7 +25,7 @@ pub(super) const NAMES: [&str; 3] = ["a", "b", "c"];
 
 /// Hosts, their streams, and everything that will happen.
 #[derive(Debug)]
-pub(super) struct World {
+pub(super) struct MessageWorld {
     pub(super) now: Instant,
     pub(super) rng: Rng,
     pub(super) plan: Plan,
@@ -42,8 +43,7 @@ pub(super) struct World {
     pub(super) ledger: Ledger,
     /// A line for everything that happens, if there is a reader.
     pub(super) story: Option<Vec<String>>,
-    agenda: BTreeMap<(Instant, u64), Event>,
-    scheduled: u64,
+    agenda: Agenda<Instant, Event>,
 }
 
 #[derive(Debug)]
@@ -106,7 +106,7 @@ impl Parcel {
     }
 }
 
-impl World {
+impl MessageWorld {
     /// Draws a world from a seed.
     pub(super) fn draw(seed: u64) -> Self {
         let mut rng = Rng::new(seed);
@@ -145,8 +145,7 @@ impl World {
             are_faults_over: false,
             ledger: Ledger::default(),
             story: None,
-            agenda: BTreeMap::new(),
-            scheduled: 0,
+            agenda: Agenda::default(),
         }
     }
 
@@ -162,8 +161,7 @@ impl World {
     }
 
     pub(super) fn schedule_at(&mut self, at: Instant, event: Event) {
-        self.scheduled += 1;
-        self.agenda.insert((at, self.scheduled), event);
+        self.agenda.add(at, event);
     }
 
     /// Adds a line to the story if there is one.
@@ -191,7 +189,7 @@ impl World {
 
     /// Lets the next event happen. Returns `false` if nothing is left.
     pub(super) fn step(&mut self) -> bool {
-        let Some(((at, _), event)) = self.agenda.pop_first() else { return false };
+        let Some((at, event)) = self.agenda.pop() else { return false };
         self.now = at;
         self.happen(event);
         true

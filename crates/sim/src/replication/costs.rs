@@ -5,7 +5,7 @@ use std::time::Duration;
 use mingle_reconcile::Replica;
 use serde::Serialize;
 
-use super::world::World;
+use super::world::ReplicaWorld;
 use crate::base::rng::{Chance, Rng};
 use crate::network::Latency;
 
@@ -78,9 +78,9 @@ pub fn costs(setup: Setup, seed: u64, progress: impl Fn()) -> Costs {
     Costs { healing_bytes: pair.bytes, ..costs }
 }
 
-fn started(setup: Setup, seed: u64) -> World {
+fn started(setup: Setup, seed: u64) -> ReplicaWorld {
     let latency = Latency::LogNormal { median: setup.rtt / 2, sigma: 0.2 };
-    let mut world = World::new(Rng::new(seed), setup.peers, latency);
+    let mut world = ReplicaWorld::new(Rng::new(seed), setup.peers, latency);
     world.loss = Chance::of(setup.loss);
     for host in 0..setup.peers {
         world.start(host).expect("there is no file");
@@ -90,17 +90,17 @@ fn started(setup: Setup, seed: u64) -> World {
     world
 }
 
-fn wait(world: &mut World, time: Duration) {
+fn wait(world: &mut ReplicaWorld, time: Duration) {
     let end = world.now + time;
     while world.step(end).is_some() {}
 }
 
-fn replica(world: &mut World, host: usize) -> &mut Replica {
+fn replica(world: &mut ReplicaWorld, host: usize) -> &mut Replica {
     world.machine(host).expect("all hosts run").replica_mut()
 }
 
 /// Publishes a message, and returns the times at which the peers have it, in order.
-fn spread(world: &mut World) -> Vec<Duration> {
+fn spread(world: &mut ReplicaWorld) -> Vec<Duration> {
     let (publisher, began) = (world.rng.index(world.hosts.len()), world.now);
     let id = replica(world, publisher).publish("t", PAYLOAD[..].into(), DAY).expect("it has room");
     world.flush(publisher);
@@ -117,7 +117,7 @@ fn spread(world: &mut World) -> Vec<Duration> {
     times
 }
 
-fn catch_up(world: &mut World) -> u64 {
+fn catch_up(world: &mut ReplicaWorld) -> u64 {
     world.hosts[0].side = 1;
     for publisher in (1..world.hosts.len()).cycle().take(100) {
         for _ in 0..100 {
@@ -132,10 +132,10 @@ fn catch_up(world: &mut World) -> u64 {
 
 /// Fills a store, and lets each side of a partition add, change and remove 500 random keys. Returns
 /// the bytes of those keys and their new values.
-fn diverge(world: &mut World) -> usize {
+fn diverge(world: &mut ReplicaWorld) -> usize {
     let mut keys: Vec<String> = (0..101_000).map(|n| format!("route/{n:06}")).collect();
     let mut new = keys.split_off(100_000);
-    let put = |world: &mut World, host, key: &String| {
+    let put = |world: &mut ReplicaWorld, host, key: &String| {
         replica(world, host).put(key, PAYLOAD[..].into(), None).expect("it has room");
         key.len() + PAYLOAD.len()
     };
@@ -155,7 +155,7 @@ fn diverge(world: &mut World) -> usize {
     difference
 }
 
-fn heal(world: &mut World) {
+fn heal(world: &mut ReplicaWorld) {
     world.hosts[0].side = 0;
     let end = world.now + DAY;
     while !world.agrees() && world.step(end).is_some() {}

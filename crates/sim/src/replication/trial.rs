@@ -10,7 +10,7 @@ use mingle_rumor::{Cursor, Machine};
 
 use super::ledger::{KEYS, Ledger, ensure};
 use super::life::LONGEST_WAY;
-use super::world::{Event, World, address};
+use super::world::{Event, ReplicaWorld, address};
 use crate::base::rng::{Chance, Rng};
 use crate::network::Latency;
 use crate::swarm::{Summary, Trouble};
@@ -34,7 +34,7 @@ pub fn story(seed: u64) -> Vec<String> {
 }
 
 struct Trial {
-    world: World,
+    world: ReplicaWorld,
     ledger: Ledger,
     cursors: Vec<Option<Cursor>>,
     /// Each write for which its host has requested confirmations.
@@ -53,7 +53,7 @@ impl Trial {
     fn draw(seed: u64) -> Self {
         let mut rng = Rng::new(seed);
         let (hosts, high) = (2 + rng.index(4), Duration::from_millis(1 + rng.below(40)));
-        let mut world = World::new(rng, hosts, Latency::Uniform { low: high / 10, high });
+        let mut world = ReplicaWorld::new(rng, hosts, Latency::Uniform { low: high / 10, high });
         world.loss = Chance::of([0.0, 0.1, 0.4][world.rng.index(3)]);
         world.duplication = Chance::of([0.0, 0.1][world.rng.index(2)]);
         world.room = [128, 1340][world.rng.index(2)];

@@ -1,6 +1,5 @@
 //! Hosts with disks and clocks, and the network between them.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -8,10 +7,11 @@ use mingle_proto::Instant;
 use mingle_reconcile::{Id, Now, Replica};
 use mingle_rumor::{Machine, Output, RestoreError, Save};
 
+use crate::base::agenda::Agenda;
 use crate::base::rng::{Chance, Rng};
 use crate::network::{Latency, Sampler};
 
-pub(super) struct World {
+pub(super) struct ReplicaWorld {
     pub(super) rng: Rng,
     pub(super) now: Instant,
     pub(super) hosts: Vec<Host>,
@@ -23,8 +23,7 @@ pub(super) struct World {
     /// The bytes that all hosts have sent, with [`OVERHEAD`] for each message.
     pub(super) bytes: usize,
     latency: Sampler,
-    queue: BTreeMap<(Instant, u64), (usize, Event)>,
-    scheduled: u64,
+    queue: Agenda<Instant, (usize, Event)>,
 }
 
 #[derive(Default)]
@@ -63,7 +62,7 @@ pub(super) fn address(host: usize) -> SocketAddr {
     ([10, 0, 0, 1], u16::try_from(host).expect("there are fewer hosts than ports")).into()
 }
 
-impl World {
+impl ReplicaWorld {
     pub(super) fn new(rng: Rng, hosts: usize, latency: Latency) -> Self {
         Self {
             rng,
@@ -74,8 +73,7 @@ impl World {
             room: 1340,
             bytes: 0,
             latency: Sampler::of(latency),
-            queue: BTreeMap::new(),
-            scheduled: 0,
+            queue: Agenda::default(),
         }
     }
 
@@ -138,7 +136,7 @@ impl World {
         Now::new(self.now, wall.saturating_add_signed(self.hosts[host].skew))
     }
 
-    /// Returns the machine of a running host, at the present time. Call [`World::flush`] afterwards.
+    /// Returns the machine of a running host, at the present time. Call [`ReplicaWorld::flush`] afterwards.
     pub(super) fn machine(&mut self, host: usize) -> Option<&mut Machine> {
         let now = self.clocks(host);
         let machine = self.hosts[host].machine.as_mut()?;
@@ -148,11 +146,10 @@ impl World {
 
     /// Handles the next event before `end`, and returns its host. Without one, moves the time to `end`.
     pub(super) fn step(&mut self, end: Instant) -> Option<usize> {
-        let Some(next) = self.queue.first_entry().filter(|next| next.key().0 <= end) else {
+        let Some((at, (host, event))) = self.queue.pop_due(end) else {
             self.now = end;
             return None;
         };
-        let ((at, _), (host, event)) = next.remove_entry();
         self.now = at;
         self.handle(host, event);
         self.flush(host);
@@ -209,11 +206,11 @@ impl World {
         if save.is_some() {
             self.hosts[from].writing = save;
             let millis = if is_disk_full { 1000 } else { self.rng.below(40) };
-            self.schedule(self.now + Duration::from_millis(millis), from, Event::Saved { run });
+            self.queue.add(self.now + Duration::from_millis(millis), (from, Event::Saved { run }));
         }
         if let Some(due) = due.filter(|&due| timer.is_none_or(|timer| due < timer)) {
             self.hosts[from].timer = Some(due);
-            self.schedule(due.max(self.now), from, Event::Timer);
+            self.queue.add(due.max(self.now), (from, Event::Timer));
         }
     }
 
@@ -225,7 +222,7 @@ impl World {
         }
         if self.rng.chance(self.duplication) {
             let at = self.now + Duration::from_millis(self.rng.below(2000));
-            self.schedule(at, to, Event::Packet { from, bytes: bytes.clone() });
+            self.queue.add(at, (to, Event::Packet { from, bytes: bytes.clone() }));
         }
         self.send(to, Event::Packet { from, bytes });
     }
@@ -236,12 +233,7 @@ impl World {
 
     pub(super) fn send(&mut self, to: usize, event: Event) {
         let at = self.now + self.latency.draw(&mut self.rng);
-        self.schedule(at, to, event);
-    }
-
-    fn schedule(&mut self, at: Instant, host: usize, event: Event) {
-        self.scheduled += 1;
-        self.queue.insert((at, self.scheduled), (host, event));
+        self.queue.add(at, (to, event));
     }
 
     pub(super) fn machines(&self) -> impl Iterator<Item = &Machine> {

@@ -6,12 +6,12 @@ mod hostile;
 pub(crate) mod outcome;
 pub(crate) mod repeat;
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use mingle_proto::{Command, Instant};
 use mingle_wire::Incarnation;
 
+use crate::base::agenda::Agenda;
 use crate::base::rng::Rng;
 use crate::network::RuleId;
 use crate::network::nodes::Nodes;
@@ -37,8 +37,7 @@ pub(crate) struct Run<'s> {
     world: World,
     /// A separate generator for faults, so that removing one fault does not change the others.
     rng: Rng,
-    steps: BTreeMap<(Instant, u64), Step>,
-    next: u64,
+    steps: Agenda<Instant, Step>,
 }
 
 /// A scheduled step of a fault.
@@ -148,7 +147,7 @@ impl<'s> Run<'s> {
         world.watch = watch;
         world.add_hosts(scenario.nodes);
         let rng = Rng::new(seed.wrapping_add(0x5eed));
-        let mut run = Self { scenario, seed, world, rng, steps: BTreeMap::new(), next: 0 };
+        let mut run = Self { scenario, seed, world, rng, steps: Agenda::default() };
         if let Some(nodes) = &scenario.memberlist {
             let hosts = run.pick(nodes);
             run.world.use_memberlist(&hosts);
@@ -169,19 +168,16 @@ impl<'s> Run<'s> {
     }
 
     fn at(&mut self, at: Duration, step: Step) {
-        self.steps.insert((Instant::ORIGIN + at, self.next), step);
-        self.next += 1;
+        self.steps.add(Instant::ORIGIN + at, step);
     }
 
     fn after(&mut self, after: Duration, step: Step) {
-        self.steps.insert((self.world.now + after, self.next), step);
-        self.next += 1;
+        self.steps.add(self.world.now + after, step);
     }
 
     fn finish(mut self, progress: &Progress) -> Result<Outcome, ScenarioError> {
         let end = Instant::ORIGIN + self.scenario.duration;
-        while let Some(entry) = self.steps.first_entry().filter(|entry| entry.key().0 <= end) {
-            let ((at, _), step) = entry.remove_entry();
+        while let Some((at, step)) = self.steps.pop_due(end) {
             self.run_until(at, progress);
             self.step(step)?;
         }
@@ -214,7 +210,8 @@ impl<'s> Run<'s> {
 
     /// Ends all faults, and lets all nodes join again if the scenario says so.
     fn calm_down(&mut self) -> Result<(), ScenarioError> {
-        for (_, step) in std::mem::take(&mut self.steps) {
+        let mut remaining = std::mem::take(&mut self.steps);
+        while let Some((_, step)) = remaining.pop() {
             if matches!(step, Step::Recover(..) | Step::RemoveRules(..)) {
                 self.step(step)?;
             }

@@ -9,6 +9,7 @@ use mingle_serf::{Clocks, Heard, Serf, UserEvent};
 use mingle_wire::{Delegate, Mark, Versions};
 
 use super::agent::Agent;
+use crate::base::agenda::Agenda;
 use crate::base::rng::Rng;
 use crate::swarm::{Trouble, trouble};
 
@@ -27,15 +28,14 @@ enum Mail {
     Direct(UserEvent),
 }
 
-pub(super) struct World {
+pub(super) struct EventWorld {
     rng: Rng,
     now: Instant,
     members: Vec<Member>,
     /// The percentage of packets that get lost.
     loss: u64,
-    /// The mail by its arrival and its number, with its recipient.
-    mail: BTreeMap<(Instant, usize), (usize, Mail)>,
-    posted: usize,
+    /// The mail in transit, with its recipient.
+    mail: Agenda<Instant, (usize, Mail)>,
     /// The last arrival of a direct copy between two members. Those keep their order.
     last_direct: BTreeMap<(usize, usize), Instant>,
     /// For each event, whether agents must get it too. Its name is its number.
@@ -52,7 +52,7 @@ fn address(member: usize) -> SocketAddr {
     SocketAddr::from(([10, 0, 0, 1], 1 + u16::try_from(member).expect("there are few")))
 }
 
-impl World {
+impl EventWorld {
     pub(super) fn draw(seed: u64) -> Self {
         let (mut rng, now) = (Rng::new(seed), Instant::ORIGIN);
         let count = 2 + rng.index(19);
@@ -76,7 +76,7 @@ impl World {
             Member::Mingle { serf: Box::new(Serf::new(&node, None, 0)), node, stored: None }
         };
         let (members, run) = ((0..count).map(member).collect(), vec![BTreeSet::new(); count]);
-        let (mail, posted, last_direct, is_for_all, latest, restarted) = Default::default();
+        let (mail, last_direct, is_for_all, latest, restarted) = Default::default();
         let loss = rng.below(3) * rng.below(30);
         Self {
             rng,
@@ -84,7 +84,6 @@ impl World {
             members,
             loss,
             mail,
-            posted,
             last_direct,
             is_for_all,
             direct: BTreeSet::new(),
@@ -177,8 +176,7 @@ impl World {
             let delay = self.rng.time_within(Duration::ZERO, Duration::from_millis(300));
             let last = self.last_direct.entry((from, to)).or_insert(self.now);
             *last = (self.now + delay).max(*last);
-            self.mail.insert((*last, self.posted), (to, Mail::Direct(event.clone())));
-            self.posted += 1;
+            self.mail.add(*last, (to, Mail::Direct(event.clone())));
         }
         self.deliver(from, Mail::Direct(event))
     }
@@ -189,7 +187,7 @@ impl World {
             self.restarted.insert(member);
             self.direct.retain(|(to, _)| *to != member);
             // The library asks the sender, and drops those.
-            self.mail.retain(|_, (to, mail)| *to != member || matches!(mail, Mail::Packet(_)));
+            self.mail.retain(|(to, mail)| *to != member || matches!(mail, Mail::Packet(_)));
         }
         self.exchange(member, seed)
     }
@@ -214,8 +212,7 @@ impl World {
 
     fn wait(&mut self, time: Duration) -> Result<(), Trouble> {
         let end = self.now + time;
-        while let Some(entry) = self.mail.first_entry().filter(|it| it.key().0 <= end) {
-            let ((at, _), (to, mail)) = entry.remove_entry();
+        while let Some((at, (to, mail))) = self.mail.pop_due(end) {
             self.now = at;
             self.deliver(to, mail)?;
         }
@@ -276,8 +273,7 @@ impl World {
     fn post(&mut self, to: usize, bytes: &[u8]) {
         if self.rng.below(100) >= self.loss {
             let delay = self.rng.time_within(Duration::ZERO, Duration::from_millis(400));
-            self.mail.insert((self.now + delay, self.posted), (to, Mail::Packet(bytes.to_vec())));
-            self.posted += 1;
+            self.mail.add(self.now + delay, (to, Mail::Packet(bytes.to_vec())));
         }
     }
 

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use mingle_serf::{KeyRequest, Rotation, Step};
 use mingle_wire::{Key, Keyring};
 
+use crate::base::agenda::Agenda;
 use crate::base::rng::Rng;
 use crate::swarm::{Trouble, trouble};
 
@@ -26,13 +27,12 @@ struct Running {
     answers: Vec<Vec<Key>>,
 }
 
-pub(super) struct World {
+pub(super) struct KeyWorld {
     rng: Rng,
     now: u64,
     rings: Vec<Keyring>,
-    /// The happenings by their time and number, each with the number of its rotation.
-    queue: BTreeMap<(u64, usize), (u8, Happening)>,
-    planned: usize,
+    /// The happenings, each with the number of its rotation.
+    queue: Agenda<u64, (u8, Happening)>,
     running: BTreeMap<u8, Running>,
     pub(super) begun: u8,
 }
@@ -41,19 +41,11 @@ fn key(number: u8) -> Key {
     Key::from_bytes(&[number; 32]).expect("the length is valid")
 }
 
-impl World {
+impl KeyWorld {
     pub(super) fn draw(seed: u64) -> Self {
         let mut rng = Rng::new(seed);
         let rings = vec![Keyring::new(vec![key(0)]); 2 + rng.index(6)];
-        Self {
-            rng,
-            now: 0,
-            rings,
-            queue: BTreeMap::new(),
-            planned: 0,
-            running: BTreeMap::new(),
-            begun: 0,
-        }
+        Self { rng, now: 0, rings, queue: Agenda::default(), running: BTreeMap::new(), begun: 0 }
     }
 
     pub(super) fn run(&mut self, story: &mut Vec<String>) -> Result<(), Trouble> {
@@ -74,7 +66,7 @@ impl World {
     }
 
     fn play(&mut self, has_kills: bool, story: &mut Vec<String>) -> Result<(), Trouble> {
-        while let Some(((at, _), (rotation, happening))) = self.queue.pop_first() {
+        while let Some((at, (rotation, happening))) = self.queue.pop() {
             self.now = at;
             match happening {
                 Happening::Begin => {
@@ -146,8 +138,7 @@ impl World {
     }
 
     fn plan(&mut self, after: u64, rotation: u8, happening: Happening) {
-        self.planned += 1;
-        self.queue.insert((self.now + after, self.planned), (rotation, happening));
+        self.queue.add(self.now + after, (rotation, happening));
     }
 
     fn check(&self) -> Result<(), Trouble> {

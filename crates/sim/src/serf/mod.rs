@@ -8,6 +8,8 @@ mod keys;
 
 use crate::base::rng::Rng;
 use crate::swarm::Summary;
+use events::EventWorld;
+use keys::KeyWorld;
 
 /// Runs the world of a seed.
 #[must_use]
@@ -25,7 +27,7 @@ pub fn story(seed: u64) -> Vec<String> {
 
 fn play(seed: u64, story: &mut Vec<String>) -> Summary {
     let mut rng = Rng::new(seed);
-    let (mut events, mut keys) = (events::World::draw(rng.next()), keys::World::draw(rng.next()));
+    let (mut events, mut keys) = (EventWorld::draw(rng.next()), KeyWorld::draw(rng.next()));
     let trouble = events.run(story).and_then(|()| keys.run(story)).err();
     let counts = [("events", events.sent()), ("rotations", keys.begun.into())];
     Summary { simulated: events.elapsed(), counts, trouble }

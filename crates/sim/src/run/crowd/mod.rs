@@ -8,7 +8,6 @@
 mod news;
 mod view;
 
-use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
@@ -22,6 +21,7 @@ use mingle_wire::{
     StreamMessage, Suspect, Versions,
 };
 
+use crate::base::agenda::Agenda;
 use crate::base::rng::{Chance, Rng};
 use crate::network::{Link, Network};
 use crate::observers::measure::{Distribution, Measured};
@@ -45,8 +45,7 @@ struct Crowd<'s> {
     peers: Vec<Peer>,
     news: News,
     view: SharedView,
-    schedule: BTreeMap<(Instant, u64), Planned>,
-    order: u64,
+    schedule: Agenda<Instant, Planned>,
     network: Network,
     rng: Rng,
     watch: Watch,
@@ -144,8 +143,7 @@ impl<'s> Crowd<'s> {
             peers,
             news: News::new(config.retransmit_mult.saturating_mul(digits)),
             view,
-            schedule: BTreeMap::new(),
-            order: 0,
+            schedule: Agenda::default(),
             network: scenario.network.build(1),
             rng,
             watch,
@@ -192,20 +190,19 @@ impl<'s> Crowd<'s> {
     }
 
     fn schedule(&mut self, after: Duration, what: Planned) {
-        self.order += 1;
-        self.schedule.insert((self.now + after, self.order), what);
+        self.schedule.add(self.now + after, what);
     }
 
     fn run_until(&mut self, end: Instant) {
         while !self.watch.wants_to_stop() {
-            let next = self.schedule.first_key_value().map(|(&(at, _), _)| at);
+            let next = self.schedule.next_time();
             let due = self.node.poll_timeout();
             let first = [next, due, self.view.due()].into_iter().flatten().min();
             let Some(at) = first.filter(|&at| at <= end) else { break };
             self.now = self.now.max(at);
             // Handle arrivals before timers, as the driver does.
             if next == Some(at) {
-                let (_, what) = self.schedule.pop_first().expect("the queue has a first event");
+                let (_, what) = self.schedule.pop().expect("the queue has a first event");
                 self.happen(what);
             } else if due == Some(at) {
                 self.input(Input::Timeout);
