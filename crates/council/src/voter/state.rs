@@ -33,6 +33,9 @@ pub(crate) struct State {
     snapshot: watch::Sender<Option<Encoded>>,
     /// Locked while a snapshot is written, so that an older one never replaces a newer one.
     saving: Arc<tokio::sync::Mutex<()>>,
+    /// A test locks this to keep committed entries from being applied.
+    #[cfg(test)]
+    pub(super) applying: Arc<tokio::sync::Mutex<()>>,
 }
 
 /// A snapshot as bytes, which take a fraction of the memory of a second table.
@@ -103,7 +106,15 @@ impl State {
         let applied = snapshot.unwrap_or_else(|| Applied::new(header.start.clone()));
         let live = Arc::new(Mutex::new(Live::new(applied, cluster.uptime())));
         let (snapshot, saving) = (watch::Sender::new(saved), Arc::default());
-        Self { cluster: cluster.clone(), disk: disk.clone(), live, snapshot, saving }
+        Self {
+            cluster: cluster.clone(),
+            disk: disk.clone(),
+            live,
+            snapshot,
+            saving,
+            #[cfg(test)]
+            applying: Arc::default(),
+        }
     }
 
     pub(super) fn membership(&self) -> StoredMembership<u64, BasicNode> {
@@ -219,6 +230,8 @@ impl RaftStateMachine<Types> for State {
     where
         I: IntoIterator<Item = Entry<Types>> + Send,
     {
+        #[cfg(test)]
+        let _applying = self.applying.lock().await;
         let (mut live, now) = (lock(&self.live), self.cluster.uptime());
         let apply = |Entry { log_id, payload }: Entry<Types>| {
             live.applied.last = Some(log_id);

@@ -170,6 +170,36 @@ async fn followers_get_an_entry_during_the_leaders_sync_and_a_crash_then_does_no
     assert_eq!(restarted.local().problem, None);
 }
 
+#[tokio::test]
+async fn a_new_leader_answers_no_read_until_it_has_applied_its_log() {
+    let folder = tempfile::tempdir().unwrap();
+    let start = async || {
+        let transport =
+            MemoryNetwork::new().transport(std::net::SocketAddr::from(([10, 0, 0, 1], 1)));
+        let node = Cluster::builder("a").state(folder.path()).start_on(transport.unwrap());
+        Council::join(&node.unwrap()).await.unwrap()
+    };
+    let council = start().await;
+    council.create(["a"]).await.unwrap();
+    _ = council.lock("x").ttl(HOUR).await.unwrap().detach();
+    council.node().cluster.stop().await;
+    council.close().await;
+
+    // The runtime has one thread, so the voter cannot be elected before this test has the lock.
+    let council = start().await;
+    let voter = council.seat().voter().unwrap();
+    let applying = voter.state.applying.try_lock().unwrap();
+    until(|| voter.leads()).await;
+    assert_eq!(voter.state.counts(), (0, 0));
+    let early = voter.lead(council.node(), Order::List).await;
+    assert!(matches!(early, Response::NotLeader), "{early:?}");
+
+    drop(applying);
+    until(|| voter.state.counts() == (1, 0) && voter.leads()).await;
+    let late = voter.lead(council.node(), Order::List).await;
+    assert!(matches!(&late, Response::List(held) if held.len() == 1), "{late:?}");
+}
+
 async fn until(condition: impl Fn() -> bool) {
     let waiting = async {
         while !condition() {
