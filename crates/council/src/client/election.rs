@@ -1,3 +1,9 @@
+use std::fmt;
+use std::pin::Pin;
+use std::sync::Mutex;
+use std::task::{Context, Poll, ready};
+
+use futures_core::Stream;
 use mingle_leases::{Holder, Name, Reply};
 
 use super::{Council, Locking};
@@ -5,6 +11,7 @@ use crate::error::Error;
 use crate::messages::Order;
 use crate::node::calls::{poll, read};
 use crate::node::locator::ROUND;
+use crate::support::lock;
 
 /// An election: [`Council::election`]. Its leader is the candidate that has waited longest.
 #[derive(Clone, Debug)]
@@ -44,16 +51,21 @@ impl Election {
 }
 
 /// Follows the leader of an election, or the holder of a lock. It may skip one that lasts briefly.
-#[derive(Debug)]
+///
+/// It is also a [`Stream`] of the states that [`Leaders::next`] returns.
 pub struct Leaders {
     council: Council,
     name: Name,
     last: Option<Result<Option<Holder>, Error>>,
+    /// The call that the stream waits for. The mutex only keeps this type `Sync`.
+    pending: Mutex<Option<NextState>>,
 }
+
+type NextState = Pin<Box<dyn Future<Output = Option<Result<Option<Holder>, Error>>> + Send>>;
 
 impl Leaders {
     pub(crate) fn new(council: &Council, name: Name) -> Self {
-        Self { council: council.clone(), name, last: None }
+        Self { council: council.clone(), name, last: None, pending: Mutex::default() }
     }
 
     /// Waits for the next state: a leader, no leader, or the reason why that is unknown. It continues
@@ -61,6 +73,8 @@ impl Leaders {
     ///
     /// Dropping the future loses nothing.
     pub async fn next(&mut self) -> Option<Result<Option<Holder>, Error>> {
+        // A call that the stream has begun would later report the same state again.
+        *lock(&self.pending) = None;
         self.last = tokio::select! {
             biased;
             () = self.council.node().closed() => None,
@@ -83,5 +97,30 @@ impl Leaders {
             }
             tokio::time::sleep(ROUND).await;
         }
+    }
+}
+
+impl Stream for Leaders {
+    type Item = Result<Option<Holder>, Error>;
+
+    fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        let Self { council, name, last, pending } = self.get_mut();
+        let mut pending = lock(pending);
+        let call = pending.get_or_insert_with(|| {
+            let mut copy = Self { last: last.clone(), ..Self::new(council, name.clone()) };
+            Box::pin(async move { copy.next().await })
+        });
+        *last = ready!(call.as_mut().poll(context));
+        *pending = None;
+        Poll::Ready(last.clone())
+    }
+}
+
+impl fmt::Debug for Leaders {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Leaders")
+            .field("name", &self.name)
+            .field("last", &self.last)
+            .finish_non_exhaustive()
     }
 }

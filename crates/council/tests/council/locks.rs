@@ -1,10 +1,14 @@
 //! Locks and elections.
 
+use std::future::poll_fn;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::task::{Context, Waker};
 use std::time::{Duration, Instant};
 
-use mingle_council::{Council, Error, Name};
+use futures_core::Stream;
+use mingle_council::{Council, Error, Leaders, Name};
 use tokio::task::JoinSet;
 
 use crate::{HOUR, Members, VOTERS, eventually, soon};
@@ -136,28 +140,22 @@ async fn leases_and_fences_survive_a_restart_of_everything() {
 }
 
 #[tokio::test]
-async fn the_first_status_of_a_new_leader_has_all_holders() {
-    let mut members = Members::founded().await;
-    for number in 0..200 {
-        let _ = members["d"].lock(number.to_string()).ttl(HOUR).await.unwrap().detach();
-    }
-    for name in VOTERS {
-        members.stop(name).await;
-    }
-    for name in VOTERS {
-        members.start(name).await;
-    }
-    let first = async {
-        // No pause, because the leader applies its log within milliseconds.
-        loop {
-            let status = members["a"].status().await?;
-            if status.leader.is_some() {
-                return Ok::<_, Error>(status);
-            }
-            tokio::task::yield_now().await;
-        }
+async fn a_watch_reports_each_state_once_as_a_stream_and_through_next() {
+    let members = Members::new().await;
+    let council = &members["a"];
+    council.create(["a"]).await.unwrap();
+    let mut leaders = council.watch(Name::lock("x"));
+    let streamed = async |leaders: &mut Leaders| {
+        soon(poll_fn(|context| Pin::new(&mut *leaders).poll_next(context))).await
     };
-    assert_eq!(soon(first).await.unwrap().held.len(), 200);
+    assert_eq!(streamed(&mut leaders).await, Some(Ok(None)));
+    assert!(Pin::new(&mut leaders).poll_next(&mut Context::from_waker(Waker::noop())).is_pending());
+    let lock = council.lock("x").ttl(HOUR).await.unwrap();
+    assert_eq!(soon(leaders.next()).await.unwrap().unwrap().unwrap().fence, lock.fence());
+    lock.release().await.unwrap();
+    assert_eq!(streamed(&mut leaders).await, Some(Ok(None)));
+    council.close().await;
+    assert_eq!(streamed(&mut leaders).await, None);
 }
 
 #[tokio::test]
