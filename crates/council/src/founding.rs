@@ -4,6 +4,7 @@ use std::sync::{Arc, Mutex};
 
 use mingle::Target;
 use mingle::join::Census;
+use mingle::sync::lock;
 use mingle_leases::Table;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
@@ -13,8 +14,8 @@ use crate::error::{Error, Problem};
 use crate::messages::{Header, Request};
 use crate::node::calls::{DECISION, find_leader};
 use crate::node::{HELLO, Node};
+use crate::random::random;
 use crate::roster::{Roster, Voters, names};
-use crate::support::{lock, random};
 use crate::voter::{Seat, with_new_fences};
 
 /// Founds a council, and waits for its first leader.

@@ -43,10 +43,10 @@ mod error;
 mod founding;
 mod messages;
 mod node;
+mod random;
 mod roster;
 mod server;
 mod status;
-mod support;
 mod voter;
 
 pub use calendar::{Calendar, ZoneError};

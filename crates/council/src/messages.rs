@@ -7,9 +7,9 @@ use openraft::LogId;
 use serde::{Deserialize, Serialize};
 
 use crate::error::{Error, Problem};
+use crate::random::random;
 use crate::roster::Voters;
 use crate::status::Held;
-use crate::support::random;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Request {

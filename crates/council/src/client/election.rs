@@ -4,6 +4,7 @@ use std::sync::Mutex;
 use std::task::{Context, Poll, ready};
 
 use futures_core::Stream;
+use mingle::sync::lock;
 use mingle_leases::{Holder, Name, Reply};
 
 use super::{Council, Locking};
@@ -11,7 +12,6 @@ use crate::error::Error;
 use crate::messages::Order;
 use crate::node::calls::{poll, read};
 use crate::node::locator::ROUND;
-use crate::support::lock;
 
 /// An election: [`Council::election`]. Its leader is the candidate that has waited longest.
 #[derive(Clone, Debug)]

@@ -12,7 +12,7 @@ use crate::messages::Order;
 use crate::node::Node;
 use crate::node::calls::{apply, poll};
 use crate::node::releases::{self, Lease};
-use crate::support::random;
+use crate::random::random;
 
 /// A lease, shared by its handle and its task.
 #[derive(Clone)]

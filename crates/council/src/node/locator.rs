@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use mingle::sync::lock;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::node::Node;
 use crate::roster::{Roster, names};
-use crate::support::lock;
 
 /// The pause between rounds of the search.
 pub(crate) const ROUND: Duration = Duration::from_millis(40);

@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::time::SystemTime;
 
 use mingle::durable::{Draft, PRIVATE};
+use mingle::sync::lock;
 use mingle_leases::{Command, Table};
 use openraft::{Entry, EntryPayload, LogId, StorageError, StorageIOError, Vote};
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
@@ -18,7 +19,6 @@ use super::format::{Applied, Types, decode, encode};
 use super::mark::{Mark, Promise};
 use crate::error::Problem;
 use crate::messages::Header;
-use crate::support::lock;
 
 /// The log entries by index.
 const LOG: TableDefinition<u64, &[u8]> = TableDefinition::new("log");

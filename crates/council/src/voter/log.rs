@@ -4,6 +4,7 @@ use std::ops::RangeBounds;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use mingle::sync::lock;
 use openraft::storage::{LogFlushed, RaftLogStorage};
 use openraft::{Entry, LogId, LogState, RaftLogReader, Vote};
 
@@ -12,7 +13,6 @@ use super::disk::{Disk, Entries, Write};
 use super::format::{Stored, Types, encode};
 use super::state::State;
 use crate::messages::Header;
-use crate::support::lock;
 
 #[derive(Clone)]
 pub(super) struct Log {

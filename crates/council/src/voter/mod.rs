@@ -17,6 +17,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use mingle::monitoring::RestGuard;
+use mingle::sync::lock;
 use mingle_leases::{Command, Reply};
 use openraft::{BasicNode, Config, Membership, Raft, SnapshotPolicy};
 use tokio::sync::{mpsc, oneshot};
@@ -35,7 +36,6 @@ use crate::messages::{Condition, Header};
 use crate::node::Node;
 use crate::node::calls::DECISION;
 use crate::roster::Voters;
-use crate::support::lock;
 
 /// A running voter.
 pub(crate) struct Voter {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use mingle::sync::lock;
 use mingle::{Cluster, Request};
 use openraft::error::{InstallSnapshotError, RPCError, RaftError, RemoteError, Unreachable};
 use openraft::network::{Backoff, RPCOption};
@@ -20,7 +21,6 @@ use super::format::Types;
 use super::receipts::Receipts;
 use crate::messages::Header;
 use crate::node::Node;
-use crate::support::lock;
 
 /// A message for one voter. A member with the same name but another file refuses it.
 #[derive(Clone, Serialize, Deserialize)]

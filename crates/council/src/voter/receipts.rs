@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
+use mingle::sync::lock;
 use openraft::{LogId, Vote};
-
-use crate::support::lock;
 
 #[derive(Clone, Default)]
 pub(super) struct Receipts(Arc<Mutex<BTreeMap<u64, Receipt>>>);

@@ -4,6 +4,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use mingle::Cluster;
+use mingle::sync::lock;
 use mingle_leases::Table;
 use tokio::time::timeout;
 use tracing::{info, warn};
@@ -14,7 +15,7 @@ use crate::clock;
 use crate::error::Problem;
 use crate::messages::Header;
 use crate::node::Node;
-use crate::support::{lock, random};
+use crate::random::random;
 
 pub(crate) struct Seat {
     /// `None` without a state folder.

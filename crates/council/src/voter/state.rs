@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use mingle::Cluster;
+use mingle::sync::lock;
 use mingle_leases::{Command, JobStatus, Name, Reply, Run, Table, Ticket, Timers};
 use openraft::storage::RaftStateMachine;
 use openraft::{
@@ -22,7 +23,6 @@ use crate::messages::Header;
 use crate::node::HELLO;
 use crate::node::calls::DECISION;
 use crate::status::Held;
-use crate::support::lock;
 
 #[derive(Clone)]
 pub(crate) struct State {
