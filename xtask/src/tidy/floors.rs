@@ -1,4 +1,4 @@
-//! Checks the directions of the imports inside the agent and the library.
+//! Checks the directions of the imports inside the larger crates.
 
 use std::collections::BTreeSet;
 
@@ -46,13 +46,39 @@ const LIBRARY: Floors = Floors {
     apart: &[],
 };
 
-/// The most files of the agent that may use each other in a circle.
+/// The laboratory ends with `report`. Below it are the kinds of runs, then the world and its checkers.
+/// `cli` belongs to the program, so the compiler keeps it on top.
+const SIMULATOR: Floors = Floors {
+    src: "crates/sim/src/",
+    order: "experiments report script replay services messaging replication leases serf swarm run \
+            world checks observers scenario network base",
+    upward: &[],
+    apart: &[],
+};
+
+const COUNCIL: Floors = Floors {
+    src: "crates/council/src/",
+    order: "client server founding voter clock node messages roster calendar status error random",
+    upward: &[],
+    apart: &[],
+};
+
+/// The most files that may use each other in a circle.
 const MAX_CIRCLE: usize = 5;
 
-/// Checks that modules only use lower ones, and that the agent has no large circle of files.
+/// Checks that modules only use lower ones, and that the agent and the council have no large circle of files.
 pub(super) fn hold(tree: &Tree) -> Vec<Finding> {
     let (agent, library) = (arrows(tree, AGENT.src), arrows(tree, LIBRARY.src));
-    [AGENT.check(&agent), LIBRARY.check(&library), circles(AGENT.src, &agent)].concat()
+    let (simulator, council) = (arrows(tree, SIMULATOR.src), arrows(tree, COUNCIL.src));
+    [
+        AGENT.check(&agent),
+        LIBRARY.check(&library),
+        SIMULATOR.check(&simulator),
+        COUNCIL.check(&council),
+        circles(AGENT.src, &agent),
+        circles(COUNCIL.src, &council),
+    ]
+    .concat()
 }
 
 impl Floors {
