@@ -3,6 +3,7 @@
 pub(crate) mod bind;
 pub(crate) mod host_port;
 pub(crate) mod join_address;
+mod name_servers;
 pub(crate) mod resolver;
 
 use std::net::SocketAddr;

@@ -6,13 +6,8 @@ use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::sync::Arc;
 
-use hickory_resolver::TokioResolver;
-use hickory_resolver::config::{NameServerConfig, ResolverConfig};
-use hickory_resolver::net::runtime::TokioRuntimeProvider;
-use hickory_resolver::proto::rr::RData;
-use hickory_resolver::proto::rr::rdata::SRV;
-
 use super::join_address::ResolveError;
+use super::name_servers::NameServers;
 
 /// Looks up names instead of the system: [`Resolver::new`].
 pub trait Resolve: Send + Sync + 'static {
@@ -148,52 +143,21 @@ impl Resolve for System {
     }
 
     async fn service(&self, name: &str) -> io::Result<Vec<(String, u16)>> {
-        let system = TokioResolver::builder_tokio().and_then(|builder| builder.build());
-        services(&system.map_err(io::Error::other)?, name).await
+        NameServers::of_system()?.service(name).await
     }
 }
 
 /// A DNS server that the application has chosen.
 struct NameServer(SocketAddr);
 
-impl NameServer {
-    fn client(&self) -> io::Result<TokioResolver> {
-        let mut server = NameServerConfig::udp_and_tcp(self.0.ip());
-        server.connections.iter_mut().for_each(|connection| connection.port = self.0.port());
-        let config = ResolverConfig::from_parts(None, Vec::new(), vec![server]);
-        let builder = TokioResolver::builder_with_config(config, TokioRuntimeProvider::default());
-        builder.build().map_err(io::Error::other)
-    }
-}
-
 impl Resolve for NameServer {
     async fn host(&self, name: &str) -> io::Result<Vec<IpAddr>> {
-        match self.client()?.lookup_ip(name).await {
-            Ok(found) => Ok(found.iter().collect()),
-            Err(error) if error.is_no_records_found() => Ok(Vec::new()),
-            Err(error) => Err(io::Error::other(error)),
-        }
+        NameServers::at(self.0).host(name).await
     }
 
     async fn service(&self, name: &str) -> io::Result<Vec<(String, u16)>> {
-        services(&self.client()?, name).await
+        NameServers::at(self.0).service(name).await
     }
-}
-
-/// Returns the hosts and ports of a service by priority.
-async fn services(servers: &TokioResolver, name: &str) -> io::Result<Vec<(String, u16)>> {
-    let found = match servers.srv_lookup(name).await {
-        Ok(found) => found,
-        Err(error) if error.is_no_records_found() => return Ok(Vec::new()),
-        Err(error) => return Err(io::Error::other(error)),
-    };
-    let services = found.answers().iter().filter_map(|record| match &record.data {
-        RData::SRV(service) => Some(service),
-        _ => None,
-    });
-    let mut services: Vec<&SRV> = services.collect();
-    services.sort_by_key(|service| service.priority);
-    Ok(services.into_iter().map(|service| (service.target.to_utf8(), service.port)).collect())
 }
 
 type Lookup<'a, T> = Pin<Box<dyn Future<Output = io::Result<Vec<T>>> + Send + 'a>>;
