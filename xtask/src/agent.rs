@@ -15,9 +15,9 @@ use crate::shell::{cargo, output, run as shell, target_folder};
 ///
 /// Fails if the agent does not compile.
 pub(crate) fn for_tests(features: &[&str]) -> Result<PathBuf> {
-    // Building only the agent would select other features of its dependencies, and
-    // compile them all again.
-    let mut build = cargo(["test", "--workspace", "--test", "cli", "--test", "list", "--no-run"]);
+    // Without the workspace and a test, Cargo would select other features of the dependencies,
+    // and compile them all again.
+    let mut build = cargo(["build", "--workspace", "--bins", "--test", "list"]);
     shell(build.args(features.iter().map(|feature| format!("--features=mingle-agent/{feature}"))))?;
     Ok(target_folder().join("debug/mingle"))
 }

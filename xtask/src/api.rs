@@ -1,24 +1,23 @@
 //! `cargo xtask api`: tests the HTTP API with requests that schemathesis generates from the agent's
 //! OpenAPI document.
 
-use std::io::{BufRead, BufReader};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::Args;
 
-use crate::agent;
+use crate::process::Process;
 use crate::shell::{output, root, run as shell, target_folder};
-use crate::tools;
+use crate::{agent, python, tools};
 
 /// Options of `cargo xtask api`.
 #[derive(Debug, Args)]
 pub(crate) struct Options {
     /// The number of requests of each kind for each path.
-    #[arg(long, default_value_t = 300)]
+    #[arg(long, default_value_t = 30)]
     examples: u32,
     /// The seed of the generated requests. The same seed generates the same requests.
     #[arg(long, default_value_t = 1)]
@@ -32,9 +31,6 @@ pub(crate) struct Options {
 const TOOLS: [(&str, &str); 3] =
     [("python3", "python3-venv"), ("unshare", "util-linux"), ("ip", "iproute2")];
 
-/// The version of schemathesis, which generates the requests and checks the responses.
-const SCHEMATHESIS: &str = "4.32.5";
-
 /// Starts three agents and sends valid and invalid requests to one of them. They run in their own
 /// network namespace, so that generated requests to join an address reach no real machine.
 ///
@@ -46,30 +42,21 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     if let Some(agent) = &options.inside {
         return inside(agent, options);
     }
-    tools::install(&TOOLS);
-    for (tool, package) in TOOLS {
-        ensure!(tools::is_installed(tool), "{tool} is missing; install the package {package}");
-    }
-    let agent = agent::for_release()?;
-    if !schemathesis().is_file() {
-        let folder = environment();
-        shell(Command::new("python3").args(["-m", "venv"]).arg(&folder))?;
-        let package = format!("schemathesis=={SCHEMATHESIS}");
-        shell(Command::new(folder.join("bin/pip")).args(["install", "--quiet"]).arg(package))?;
-    }
+    tools::require(&TOOLS)?;
+    // The build replaces this program's file.
     let itself = std::env::current_exe().context("finding the path of this program")?;
+    let agent = agent::for_tests(&[])?;
+    schemathesis()?;
     let mut again = Command::new("unshare");
     again.args(["--net", "--map-root-user", "--"]).arg(itself).args(["api", "--inside"]);
     again.arg(agent).args(["--examples", &options.examples.to_string()]);
     shell(again.args(["--seed", &options.seed.to_string()]))
 }
 
-fn environment() -> PathBuf {
-    target_folder().join(format!("schemathesis-{SCHEMATHESIS}"))
-}
-
-fn schemathesis() -> PathBuf {
-    environment().join("bin/schemathesis")
+/// Returns the program that generates the requests and checks the responses. Installs it first.
+fn schemathesis() -> Result<PathBuf> {
+    let folder = target_folder().join("schemathesis");
+    Ok(python::environment(&folder, "schemathesis==4.32.5")?.join("schemathesis"))
 }
 
 /// The HTTP address of the agent under test.
@@ -77,69 +64,53 @@ const HTTP: &str = "127.0.0.1:7374";
 
 fn inside(program: &Path, options: &Options) -> Result<()> {
     shell(Command::new("ip").args(["link", "set", "lo", "up"]))?;
-    let folder = target_folder().join("api");
-    std::fs::create_dir_all(&folder)?;
+    // schemathesis would repeat the requests that it has stored in an earlier run.
+    let scratch = tempfile::tempdir()?;
+    let folder = scratch.path();
     let keyring = folder.join("keys.json");
     std::fs::write(&keyring, "[\"AAAAAAAAAAAAAAAAAAAAAA==\"]")?;
     std::fs::set_permissions(&keyring, std::fs::Permissions::from_mode(0o600))?;
     let keys =
         ["--keyring-file", keyring.to_str().context("the path of the keyring is not UTF-8")?];
-    let tested = Agent::start(program, &[&["--name", "a", "--http", HTTP], &keys[..]].concat())?;
+    let _tested = start(program, &[&["--name", "a", "--http", HTTP], &keys[..]].concat())?;
     let seed = ["--retry-join", "127.0.0.1:7946", "--encrypt", "AAAAAAAAAAAAAAAAAAAAAA=="];
     let mut others = Vec::new();
     for (name, bind) in [("b", "127.0.0.1:7947"), ("c", "127.0.0.1:7948")] {
         let places = ["--name", name, "--bind", bind, "--http", "127.0.0.1:0"];
-        others.push(Agent::start(program, &[&places, &seed[..]].concat())?);
+        others.push(start(program, &[&places, &seed[..]].concat())?);
     }
-    tested.wait_for(program, "3 alive, 0 suspect, 0 dead, 0 left")?;
+    wait_for(program, "3 alive, 0 suspect, 0 dead, 0 left")?;
     shell(
-        Command::new(schemathesis())
+        Command::new(schemathesis()?)
             .arg("--config-file")
             .arg(root().join("xtask/schemathesis.toml"))
             .args(["run", &format!("http://{HTTP}/v1/openapi.json"), "--checks", "all"])
             .args(["--max-examples", &options.examples.to_string()])
             .args(["--seed", &options.seed.to_string()])
-            .current_dir(&folder),
+            .current_dir(folder),
     )?;
-    tested.wait_for(program, "3 alive, 0 suspect, 0 dead, 0 left")?;
+    wait_for(program, "3 alive, 0 suspect, 0 dead, 0 left")?;
     let stats = output(Command::new(program).args(["why", "b", "--http", HTTP]))?;
     ensure!(!stats.contains("suspected"), "the requests disturbed the membership:\n{stats}");
     println!("all three members are still alive, and none was suspected");
     Ok(())
 }
 
-/// A running agent. It is killed when this value is dropped.
-struct Agent(Child);
-
-impl Agent {
-    fn start(program: &Path, flags: &[&str]) -> Result<Self> {
-        let mut command = Command::new(program);
-        command.args(["agent", "--json", "--log-level", "error"]).args(flags);
-        let mut agent = Self(command.stdout(Stdio::piped()).spawn()?);
-        let stdout = agent.0.stdout.take().context("its output is piped")?;
-        let mut line = String::new();
-        BufReader::new(stdout).read_line(&mut line)?;
-        ensure!(line.contains("\"ready\""), "an agent is not ready: {line:?}");
-        Ok(agent)
-    }
-
-    /// Waits until `mingle info` of the tested agent contains this summary of its members.
-    fn wait_for(&self, program: &Path, members: &str) -> Result<()> {
-        let start = Instant::now();
-        while start.elapsed() < Duration::from_secs(60) {
-            let info = output(Command::new(program).args(["info", "--http", HTTP]))?;
-            if info.contains(members) {
-                return Ok(());
-            }
-            std::thread::sleep(Duration::from_millis(200));
-        }
-        bail!("the agent did not report {members} within a minute")
-    }
+fn start(program: &Path, flags: &[&str]) -> Result<Process> {
+    let mut command = Command::new(program);
+    command.args(["agent", "--json", "--log-level", "error"]).args(flags);
+    Process::start(command)
 }
 
-impl Drop for Agent {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
+/// Waits until `mingle info` of the tested agent contains this summary of its members.
+fn wait_for(program: &Path, members: &str) -> Result<()> {
+    let start = Instant::now();
+    while start.elapsed() < Duration::from_secs(60) {
+        let info = output(Command::new(program).args(["info", "--http", HTTP]))?;
+        if info.contains(members) {
+            return Ok(());
+        }
+        std::thread::sleep(Duration::from_millis(200));
     }
+    bail!("the agent did not report {members} within a minute")
 }

@@ -5,7 +5,7 @@ use std::env;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result};
 use clap::Args;
 
 use crate::agent;
@@ -52,25 +52,6 @@ pub(crate) fn run(options: &Options) -> Result<ExitCode> {
     let code = status.code().and_then(|code| u8::try_from(code).ok());
     Ok(code.map_or(ExitCode::FAILURE, ExitCode::from))
 }
-
-/// Runs the short cases as a step of `cargo xtask ci`.
-///
-/// # Errors
-///
-/// Fails if a case failed twice, and like [`run`].
-pub(crate) fn run_short() -> Result<()> {
-    let mut code = run(&Options::default())?;
-    if code == ExitCode::FAILURE {
-        println!("running the cases again, because a busy machine may have caused the failure");
-        code = run(&Options::default())?;
-    }
-    ensure!(code != ExitCode::from(UNFIT), "this machine cannot run the cases; add --skip chaos");
-    ensure!(code == ExitCode::SUCCESS, "a case failed");
-    Ok(())
-}
-
-/// The exit code of `mingle-interop chaos` on a machine that cannot run the cases.
-pub(crate) const UNFIT: u8 = 2;
 
 fn arguments(options: &Options) -> Result<Vec<String>> {
     let Options { filter, long, keep_logs, jobs, json, transport } = options;

@@ -3,9 +3,9 @@
 use std::env;
 use std::process::Command;
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 
-use crate::shell::{root, run as shell, target_folder};
+use crate::shell::{root, run as shell};
 use crate::{agent, tools};
 
 const DEBIAN: [(&str, &str); 7] = [
@@ -35,13 +35,8 @@ mv "$0.new" "$0""#;
 /// Fails if a client can't be installed, or if a test fails.
 pub(crate) fn run() -> Result<()> {
     tools::install(&DEBIAN);
-    let folder = target_folder().join("clients");
+    let folder = tools::conda("clients", &CONDA)?;
     let python = folder.join("bin/python");
-    if !folder.join("bin/prometheus").exists() {
-        let mut create = Command::new("micromamba");
-        create.args(["create", "-q", "-y", "-c", "conda-forge", "-p"]).arg(&folder).args(CONDA);
-        shell(&mut create).context("Consul and Traefik come from conda-forge, with micromamba")?;
-    }
     shell(Command::new(&python).args([
         "-m",
         "pip",

@@ -2,10 +2,10 @@
 
 use std::process::ExitCode;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result};
 use clap::Args;
 
-use crate::chaos::{TOOLS, UNFIT};
+use crate::chaos::TOOLS;
 use crate::interop::interop;
 use crate::shell::cargo;
 use crate::{agent, tools};
@@ -35,12 +35,4 @@ pub(crate) fn run(options: &Options) -> Result<ExitCode> {
     let status = program.arg("council").args(&options.options).status();
     let code = status.context("can't start mingle-interop")?.code();
     Ok(code.and_then(|code| u8::try_from(code).ok()).map_or(ExitCode::FAILURE, ExitCode::from))
-}
-
-/// Runs a few councils as a step of `cargo xtask ci`.
-pub(crate) fn run_short() -> Result<()> {
-    let code = run(&Options::default())?;
-    ensure!(code != ExitCode::from(UNFIT), "this machine cannot run councils; add --skip council");
-    ensure!(code == ExitCode::SUCCESS, "a council failed");
-    Ok(())
 }

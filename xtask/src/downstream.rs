@@ -12,10 +12,11 @@ use std::path::Path;
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 
-use crate::shell::{cargo, output, root, run as shell, target_folder};
+use crate::shell::{cargo, oldest_rust, packages, root, run as shell, target_folder};
+use crate::tools;
 
 /// Builds and runs each program with the newest versions of its dependencies, and again with the
-/// oldest versions that the library allows.
+/// oldest versions and the oldest Rust that the library allows.
 ///
 /// # Errors
 ///
@@ -23,11 +24,14 @@ use crate::shell::{cargo, output, root, run as shell, target_folder};
 pub(crate) fn run() -> Result<()> {
     let oldest = oldest_versions()?;
     let programs = [first_program()?, embedding()?];
-    for (which, versions) in [("newest", ""), ("oldest", oldest.as_str())] {
+    let old_rustc = tools::rustc(&oldest_rust("mingle")?)?;
+    for (which, versions, rustc) in
+        [("newest", "", Path::new("rustc")), ("oldest", &oldest, &old_rustc)]
+    {
         for program in &programs {
             println!("{} with the {which} versions of its dependencies", program.page);
             program
-                .run(versions)
+                .run(versions, rustc)
                 .with_context(|| format!("{} with the {which} versions", program.page))?;
         }
     }
@@ -83,11 +87,12 @@ fn block<'a>(page: &'a str, language: &str, mark: &str) -> Option<&'a str> {
 }
 
 impl Program {
-    fn run(&self, versions: &str) -> Result<()> {
+    fn run(&self, versions: &str, rustc: &Path) -> Result<()> {
         let folder = tempfile::tempdir()?;
         write_crate(folder.path(), self, versions)?;
         let mut run = cargo(["run", "--quiet"]);
         run.current_dir(folder.path()).env("CARGO_TARGET_DIR", target_folder().join("downstream"));
+        run.env("RUSTC", rustc);
         shell(run.env("CARGO_PROFILE_DEV_DEBUG", "0").env("CARGO_INCREMENTAL", "0"))
     }
 }
@@ -106,10 +111,8 @@ fn write_crate(folder: &Path, program: &Program, versions: &str) -> Result<()> {
 
 /// Returns manifest lines that pin every dependency of the library to the lowest allowed version.
 fn oldest_versions() -> Result<String> {
-    let metadata = output(&mut cargo(["metadata", "--format-version", "1", "--no-deps"]))?;
-    let metadata: Value = serde_json::from_str(&metadata)?;
     let mut pins = BTreeSet::new();
-    for package in metadata["packages"].as_array().context("no packages")? {
+    for package in packages()? {
         if LIBRARY.iter().any(|name| package["name"] == *name) {
             let dependencies = package["dependencies"].as_array().context("no dependencies")?;
             pins.extend(dependencies.iter().filter_map(pin));

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::process::Command;
 
-use anyhow::{Result, bail};
+use anyhow::Result;
 use clap::Args;
 
 use crate::agent;
@@ -24,10 +24,24 @@ pub(crate) struct Options {
 ///
 /// Fails if a missing tool cannot be installed, or if a test fails.
 pub(crate) fn run(options: &Options) -> Result<()> {
-    if let Some(obstacle) = obstacle()? {
-        bail!(obstacle);
+    tools::require(&[("chromium", "chromium")])?;
+    tools::require(&tools::NETWORK)?;
+    install_packages()?;
+    // One test drops packets, so they all run in a network of their own.
+    let mut tests = Command::new("unshare");
+    tests.args([
+        "--net",
+        "--map-root-user",
+        "sh",
+        "-c",
+        "ip link set lo up && exec npx playwright test",
+    ]);
+    tests.current_dir(folder()).env("MINGLE_PAGE_NETWORK", "own");
+    tests.env("AGENT_TO_TRY", agent::for_tests(&[])?);
+    if let Some(screenshots) = &options.screenshots {
+        tests.env("SCREENSHOTS", std::path::absolute(screenshots)?);
     }
-    perform(options)
+    shell(&mut tests)
 }
 
 /// Checks the types of the page's sources.
@@ -36,27 +50,13 @@ pub(crate) fn run(options: &Options) -> Result<()> {
 ///
 /// Fails at a wrong type, or if TypeScript cannot be installed.
 pub(crate) fn check_types() -> Result<()> {
-    tools::install(&[("npm", "npm")]);
-    shell(&mut npm(&["ci", "--no-audit", "--no-fund"]))?;
+    install_packages()?;
     shell(&mut npm(&["run", "types"]))
 }
 
-/// The required programs, and the Debian packages that contain them.
-const TOOLS: [(&str, &str); 2] = [("chromium", "chromium"), ("npm", "npm")];
-
-/// Installs missing tools. Returns the reason if this machine still cannot run the tests.
-fn obstacle() -> Result<Option<String>> {
-    tools::install(&TOOLS);
-    if let Some((tool, package)) = TOOLS.iter().find(|(tool, _)| !tools::is_installed(tool)) {
-        return Ok(Some(format!("{tool} is missing; install the package {package}")));
-    }
-    let Err(error) = shell(&mut npm(&["ci", "--no-audit", "--no-fund"])) else { return Ok(None) };
-    // If the registry is reachable, the list of packages must be wrong. That is an error, not a
-    // reason to skip the tests.
-    if shell(&mut npm(&["ping"])).is_ok() {
-        return Err(error);
-    }
-    Ok(Some("the npm registry is not reachable".to_owned()))
+fn install_packages() -> Result<()> {
+    tools::require(&[("npm", "npm")])?;
+    shell(&mut npm(&["ci", "--no-audit", "--no-fund"]))
 }
 
 fn npm(arguments: &[&str]) -> Command {
@@ -67,39 +67,4 @@ fn npm(arguments: &[&str]) -> Command {
 
 fn folder() -> PathBuf {
     root().join("e2e")
-}
-
-fn perform(options: &Options) -> Result<()> {
-    let agent = agent::for_release()?;
-    let mut tests = if can_have_network() {
-        let mut tests = in_own_network("exec npx playwright test");
-        tests.env("MINGLE_PAGE_NETWORK", "own");
-        tests
-    } else {
-        println!(
-            "skipped: the test that drops packets, because this machine cannot create a network namespace"
-        );
-        let mut tests = Command::new("npx");
-        tests.args(["playwright", "test"]);
-        tests
-    };
-    tests.current_dir(folder()).env("AGENT_TO_TRY", agent);
-    if let Some(screenshots) = &options.screenshots {
-        tests.env("SCREENSHOTS", std::path::absolute(screenshots)?);
-    }
-    shell(&mut tests)
-}
-
-/// Returns `true` if this machine can create a network namespace and drop packets in it.
-fn can_have_network() -> bool {
-    tools::install(&tools::NETWORK);
-    shell(&mut in_own_network("nft list ruleset")).is_ok()
-}
-
-/// Returns a shell command that runs in a new network namespace, which has only a loopback
-/// interface. The namespace disappears with its last process.
-fn in_own_network(command: &str) -> Command {
-    let mut unshare = Command::new("unshare");
-    unshare.args(["--net", "--", "sh", "-c", &format!("ip link set lo up && {command}")]);
-    unshare
 }

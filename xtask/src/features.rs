@@ -1,13 +1,13 @@
-//! `cargo xtask features`: checks that each feature compiles alone.
+//! `cargo xtask features`: checks that each feature compiles alone, with the oldest supported Rust.
 //!
 //! A build of the workspace enables the features that any of its packages needs, so it hides a
 //! feature that lacks one of its dependencies.
 
 use anyhow::{Context as _, Result};
 use clap::Args;
-use serde_json::Value;
 
-use crate::shell::{cargo, output, run as shell};
+use crate::shell::{cargo, oldest_rust, packages, run as shell, target_folder};
+use crate::tools;
 
 /// Options of `cargo xtask features`.
 #[derive(Debug, Default, Args)]
@@ -17,23 +17,26 @@ pub(crate) struct Options {
     all: bool,
 }
 
-/// Lints each package that has features: without any, and with each one alone.
+/// Checks each program without features, and the library with each feature alone. The programs
+/// contain all other published packages.
 ///
 /// # Errors
 ///
 /// Returns the first command that fails.
 pub(crate) fn check(options: &Options) -> Result<()> {
-    let metadata = output(&mut cargo(["metadata", "--format-version", "1", "--no-deps"]))?;
-    let metadata: Value = serde_json::from_str(&metadata)?;
-    for package in metadata["packages"].as_array().context("no packages")? {
+    let rustc = tools::rustc(&oldest_rust("mingle-agent")?)?;
+    for package in packages()? {
         let name = package["name"].as_str().context("a package has no name")?;
         let features = package["features"].as_object().context("no table of features")?;
-        let none = (!features.is_empty()).then_some("");
+        let none = ["mingle", "mingle-agent", "mingle-sim"].contains(&name).then_some("");
         let alone = features.keys().filter(|_| options.all || name != "mingle-agent");
         for feature in none.into_iter().chain(alone.map(String::as_str)) {
             println!("{name} with the features [{feature}]");
-            let mut clippy = cargo(["clippy", "--quiet", "-p", name, "--features", feature]);
-            shell(clippy.args(["--no-deps", "--", "-D", "warnings"]))?;
+            let mut check = cargo(["check", "--quiet", "-p", name, "--features", feature]);
+            check.arg("--target-dir").arg(target_folder().join("lint"));
+            // The state of incremental builds would take a gigabyte for each few features.
+            check.env("CARGO_INCREMENTAL", "0");
+            shell(check.env("RUSTC", &rustc).env("RUSTFLAGS", "-Dwarnings"))?;
         }
     }
     Ok(())

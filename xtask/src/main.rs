@@ -15,11 +15,11 @@ mod e2e;
 mod features;
 mod fuzz;
 mod interop;
-mod meanwhile;
 mod mutate;
 mod notices;
 mod otel;
 mod package;
+mod process;
 mod python;
 mod separate;
 mod shell;
@@ -42,8 +42,10 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Run the checks that every change must pass, and stop at the first failure.
+    /// Run the checks that every change must pass, unless they have passed with the same inputs.
     Ci(ci::Options),
+    /// Run all checks, also of packages and released versions, and the long forms; takes hours.
+    ReleaseCheck(ci::Options),
     /// Check the conventions that no compiler checks: dependencies, bans, file lengths,
     /// documentation, links.
     Tidy(tidy::Options),
@@ -62,7 +64,7 @@ enum Command {
     /// Use every feature of five agents in a loop, and fail if their memory, tasks, descriptors or
     /// files grow.
     Soak(soak::Options),
-    /// Check that each feature of the library compiles alone.
+    /// Check that each feature of the library compiles alone, with the oldest supported Rust.
     Features(features::Options),
     /// Send an agent thousands of valid and invalid requests, and compare the responses with its
     /// OpenAPI document.
@@ -115,10 +117,10 @@ fn main() -> ExitCode {
 fn ignore_closed_output() {
     let report = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
-        let is_closed = |text: &str| {
+        let is_closed = |text: &String| {
             text.starts_with("failed printing to stdout") && text.contains("Broken pipe")
         };
-        if !panic.payload_as_str().is_some_and(is_closed) {
+        if !panic.payload().downcast_ref().is_some_and(is_closed) {
             report(panic);
         }
     }));
@@ -139,7 +141,8 @@ fn perform(command: Command) -> Result<ExitCode> {
         Command::Clients => clients::run(),
         Command::Python => python::check(),
         Command::Bench(options) => bench::run(&options),
-        Command::Ci(options) => ci::run(&options),
+        Command::Ci(options) => ci::run(&options, ci::Scope::Change),
+        Command::ReleaseCheck(options) => ci::run(&options, ci::Scope::Release),
         Command::Tidy(options) => tidy::run(options),
         Command::Interop(options) => interop::run(&options),
         Command::Mutate(options) => mutate::run(&options),

@@ -11,7 +11,7 @@ const LINTED: [&str; 2] = ["bench/data", "bench/nats"];
 const OTHERS: [&str; 2] = ["bench/peers/rust", "fuzz"];
 
 /// What the client of etcd needs to compile. Debian packages the standard types separately.
-pub(crate) const PROTOC: [(&str, &str); 2] = [
+const PROTOC: [(&str, &str); 2] = [
     ("protoc", "protobuf-compiler"),
     ("/usr/include/google/protobuf/descriptor.proto", "libprotobuf-dev"),
 ];

@@ -1,11 +1,12 @@
 //! Runs other programs from the root of the repository.
 
 use std::env;
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context as _, Result, bail, ensure};
+use serde_json::Value;
 
 /// Returns the root of the repository.
 pub(crate) fn root() -> &'static Path {
@@ -19,8 +20,15 @@ pub(crate) fn target_folder() -> PathBuf {
 
 /// Creates a command for the Cargo that runs us.
 pub(crate) fn cargo<'a>(arguments: impl IntoIterator<Item = &'a str>) -> Command {
-    let mut command = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    command.args(arguments).current_dir(root());
+    let mut cargo = command(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    cargo.args(arguments);
+    cargo
+}
+
+/// Creates a command that runs in the root of the repository.
+pub(crate) fn command(program: impl AsRef<OsStr>) -> Command {
+    let mut command = Command::new(program);
+    command.current_dir(root());
     // `cargo run` sets these for us. ring's build script watches them, so a plain `cargo` would compile it
     // again, with all crates above it.
     let is_ours =
@@ -29,6 +37,19 @@ pub(crate) fn cargo<'a>(arguments: impl IntoIterator<Item = &'a str>) -> Command
         command.env_remove(name);
     }
     command
+}
+
+/// Returns the members of the workspace, as `cargo metadata` describes them.
+pub(crate) fn packages() -> Result<Vec<Value>> {
+    let metadata = output(&mut cargo(["metadata", "--format-version", "1", "--no-deps"]))?;
+    Ok(serde_json::from_value(metadata.parse::<Value>()?["packages"].take())?)
+}
+
+/// Returns the `rust-version` of a member.
+pub(crate) fn oldest_rust(name: &str) -> Result<String> {
+    let package =
+        packages()?.into_iter().find(|package| package["name"] == name).unwrap_or_default();
+    Ok(package["rust_version"].as_str().context("a package has no rust-version")?.to_owned())
 }
 
 /// Runs a command to its end. It shares our standard output and error.
@@ -71,17 +92,6 @@ fn shown(command: &Command) -> String {
         .map(|word| word.to_string_lossy())
         .collect::<Vec<_>>()
         .join(" ")
-}
-
-/// Returns a number that depends only on the commit, so that every machine chooses the same checks.
-///
-/// # Errors
-///
-/// Fails outside of a Git repository.
-pub(crate) fn turn_of_commit() -> Result<u64> {
-    let hash = output(Command::new("git").args(["rev-parse", "HEAD"]).current_dir(root()))?;
-    let start = hash.get(..12).context("git printed no commit hash")?;
-    Ok(u64::from_str_radix(start, 16)?)
 }
 
 #[cfg(test)]

@@ -44,8 +44,3 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     };
     shell(soak.arg(command).args(&options.options).env("MINGLE_AGENT", agent))
 }
-
-/// Runs the short form as a step of `cargo xtask ci`.
-pub(crate) fn run_short() -> Result<()> {
-    run(&Options { count: true, options: Vec::new() })
-}

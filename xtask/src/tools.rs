@@ -1,12 +1,12 @@
 //! Installs the programs that some checks need.
 
-use std::env;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::{env, fs};
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 
-use crate::shell::{cargo, output, root, run as shell};
+use crate::shell::{cargo, output, root, run as shell, target_folder};
 
 /// The programs that create networks and drop packets in them.
 pub(crate) const NETWORK: [(&str, &str); 2] = [("ip", "iproute2"), ("nft", "nftables")];
@@ -31,6 +31,33 @@ pub(crate) fn install(tools: &[(&str, &str)]) {
     if let Err(error) = result {
         eprintln!("xtask: {error:#}");
     }
+}
+
+/// Installs missing programs like [`install`], and fails if one is still missing.
+pub(crate) fn require(tools: &[(&str, &str)]) -> Result<()> {
+    install(tools);
+    for (tool, package) in tools {
+        ensure!(is_installed(tool), "{tool} is missing; install the package {package}");
+    }
+    Ok(())
+}
+
+/// Returns a folder with these packages of conda-forge, and installs them unless it has them.
+pub(crate) fn conda(name: &str, packages: &[&str]) -> Result<PathBuf> {
+    let folder = target_folder().join("conda").join(name);
+    let (installed, wanted) = (folder.join("packages.txt"), packages.join(" "));
+    if !fs::read_to_string(&installed).is_ok_and(|text| text == wanted) {
+        let mut create = Command::new("micromamba");
+        create.args(["create", "-q", "-y", "-c", "conda-forge", "-p"]).arg(&folder).args(packages);
+        shell(&mut create).with_context(|| format!("micromamba must install {wanted}"))?;
+        fs::write(installed, wanted)?;
+    }
+    Ok(folder)
+}
+
+/// Returns the path of this version of rustc.
+pub(crate) fn rustc(version: &str) -> Result<PathBuf> {
+    Ok(conda(&format!("rust-{version}"), &[&format!("rust={version}")])?.join("bin/rustc"))
 }
 
 pub(crate) fn is_installed(program: &str) -> bool {

@@ -2,18 +2,18 @@
 
 use std::collections::BTreeSet;
 use std::fs::File;
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::path::Path;
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 
-use crate::shell::output;
+use crate::process::Process;
 
 /// The location of an agent: the number of its cluster, and its own number in that cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,7 +44,7 @@ impl Place {
 /// A running agent. It is killed when this value is dropped.
 #[derive(Debug)]
 pub(crate) struct Agent {
-    child: Child,
+    pub(crate) process: Process,
     pub(crate) place: Place,
 }
 
@@ -76,48 +76,13 @@ impl Agent {
                 command.args([flag, value]);
             }
         }
-        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(log);
-        let mut child = command.spawn().context("can't start the agent")?;
-        let stdout = child.stdout.take().expect("it is piped");
-        let agent = Self { child, place };
-        let mut line = String::new();
-        BufReader::new(stdout).read_line(&mut line)?;
-        ensure!(!line.is_empty(), "the agent {name} ended during its start; see its log");
-        Ok(agent)
-    }
-
-    /// Sends a signal to the process, for example `-STOP`.
-    pub(crate) fn signal(&self, signal: &str) -> Result<()> {
-        output(Command::new("kill").args([signal, &self.child.id().to_string()])).map(drop)
-    }
-
-    /// Waits until the process ends.
-    pub(crate) fn end(&mut self) -> Result<ExitStatus> {
-        let began = Instant::now();
-        loop {
-            if let Some(status) = self.child.try_wait()? {
-                return Ok(status);
-            }
-            ensure!(began.elapsed() < TIMEOUT, "the agent did not end within {TIMEOUT:?}");
-            thread::sleep(Duration::from_millis(20));
-        }
-    }
-
-    pub(crate) fn process(&self) -> u32 {
-        self.child.id()
+        command.stdin(Stdio::null()).stderr(log);
+        Ok(Self { process: Process::start(command)?, place })
     }
 
     /// Fetches `/metrics`.
     pub(crate) fn metrics(&self) -> Result<String> {
         get(self.place.http(), "/metrics")
-    }
-}
-
-impl Drop for Agent {
-    fn drop(&mut self) {
-        // This fails if the process has already ended.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 
@@ -134,9 +99,9 @@ impl Stutter {
         let ended = Arc::clone(&end);
         let turns = thread::spawn(move || {
             while !ended.load(Ordering::Relaxed) {
-                agent.signal("-STOP")?;
+                agent.process.signal("STOP")?;
                 thread::sleep(still);
-                agent.signal("-CONT")?;
+                agent.process.signal("CONT")?;
                 thread::sleep(run);
             }
             Ok(())
@@ -154,7 +119,7 @@ impl Drop for Stutter {
     }
 }
 
-/// The time limit for a response, and for the end of a process.
+/// The time limit for a response.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Sends a GET request and returns the body of the response.

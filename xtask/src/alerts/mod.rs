@@ -11,7 +11,7 @@ use std::env;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use clap::Args;
 
 use crate::agent;
@@ -58,10 +58,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     if let (Some(folder), Some(agent)) = (&options.inside, &options.agent) {
         return trial::run(agent, folder);
     }
-    tools::install(&TOOLS);
-    for (tool, package) in TOOLS {
-        ensure!(tools::is_installed(tool), "{tool} is missing; install the package {package}");
-    }
+    tools::require(&TOOLS)?;
     shell(Command::new("promtool").args(["check", "rules", RULES]).current_dir(root()))?;
     shell(Command::new("promtool").args(["test", "rules", TESTS]).current_dir(root()))?;
     let agent = match &options.agent {

@@ -7,7 +7,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 use serde_json::{Value, json};
 
@@ -50,7 +50,7 @@ type Figures = BTreeMap<String, BTreeMap<String, u64>>;
 /// Fails if a figure differs from the committed one by more than [`TOLERANCE`],
 /// or cannot be measured.
 pub(crate) fn run(options: &Options) -> Result<()> {
-    tools::install(&[VALGRIND]);
+    tools::require(&[VALGRIND])?;
     shell(&mut cargo(["build", "--release", "-p", "mingle-bench", "--bin", "guard"]))?;
     let program = target_folder().join("release/guard");
     let now = taken(&program)?;
@@ -171,18 +171,6 @@ fn change(before: u64, now: u64) -> f64 {
         (0, _) => f64::INFINITY,
         (before, now) => now as f64 / before as f64 - 1.0,
     }
-}
-
-/// Runs the comparison as a step of `cargo xtask ci`.
-///
-/// # Errors
-///
-/// Fails like [`run`], and on other systems than Linux.
-pub(crate) fn check() -> Result<()> {
-    if !cfg!(target_os = "linux") {
-        bail!("this check needs callgrind on Linux; skip it with --skip guard");
-    }
-    run(&Options::default())
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::Args;
 
-use crate::shell::{root, turn_of_commit};
+use crate::shell::root;
 use outcome::{Outcome, Verdict};
 use patch::{Patch, Search};
 use scratch::{Scratch, Swarm};
@@ -23,24 +23,17 @@ use scratch::{Scratch, Swarm};
 #[derive(Debug, Args)]
 pub(crate) struct Options {
     /// Run the mutations whose names contain one of these words.
-    #[arg(value_name = "NAME", conflicts_with_all = ["all", "some"])]
+    #[arg(value_name = "NAME", conflicts_with = "all")]
     names: Vec<String>,
     /// Run all mutations.
-    #[arg(long, conflicts_with = "some")]
+    #[arg(long)]
     all: bool,
-    /// Run this many mutations.
-    #[arg(long, value_name = "N")]
-    some: Option<usize>,
-    /// The group of N mutations to run with --some: each turn takes the next N. By default it
-    /// depends on the commit.
-    #[arg(long, value_name = "T", requires = "some")]
-    turn: Option<u64>,
     /// The number of seeds after which a mutation counts as undetected. Worlds with typed messages are
     /// small, so 20 times as many run.
     #[arg(long, value_name = "N", default_value_t = SEEDS)]
     seeds: u64,
     /// Only check that all mutations apply to the sources.
-    #[arg(long, conflicts_with_all = ["names", "all", "some"])]
+    #[arg(long, conflicts_with_all = ["names", "all"])]
     check: bool,
     /// Print the result of each mutation as a line of JSON.
     #[arg(long)]
@@ -48,11 +41,7 @@ pub(crate) struct Options {
 }
 
 const SEEDS: u64 = 300;
-/// The time limit for a mutation without a measured run before it.
-const LIMIT: Duration = Duration::from_secs(300);
 const A_DAY: Duration = Duration::from_secs(24 * 60 * 60);
-/// The number of mutations that `cargo xtask ci` runs.
-const SOME: usize = 1;
 
 /// Runs the selected mutations.
 ///
@@ -70,21 +59,11 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     let scratch = Scratch::make()?;
     let searches: BTreeSet<Search> = chosen.iter().map(|patch| patch.search).collect();
     let limits = verify(&scratch, &searches, options.seeds)?;
-    try_all(&scratch, &chosen, options.seeds, |search| limits[&search], options.json)
-}
-
-fn try_all(
-    scratch: &Scratch,
-    chosen: &[&Patch],
-    seeds: u64,
-    limit: impl Fn(Search) -> Duration,
-    is_json: bool,
-) -> Result<()> {
     let mut missed = Vec::new();
-    for patch in chosen {
-        let outcome = try_out(scratch, patch, seeds, limit(patch.search))?;
+    for patch in &chosen {
+        let outcome = try_out(&scratch, patch, options.seeds, limits[&patch.search])?;
         eprintln!("{outcome}");
-        if is_json {
+        if options.json {
             println!("{}", outcome.json());
         }
         if !outcome.is_caught() {
@@ -100,18 +79,6 @@ fn try_all(
     );
     eprintln!("all {all} mutations were detected");
     Ok(())
-}
-
-/// Checks that all mutations apply, and runs a few that depend on the commit. The tests have already
-/// run the first of the same worlds without a mutation.
-///
-/// # Errors
-///
-/// Fails like [`run`].
-pub(crate) fn run_some() -> Result<()> {
-    let patches = applicable()?;
-    let chosen = some(&patches.iter().collect::<Vec<_>>(), SOME, turn_of_commit()?);
-    try_all(&Scratch::make()?, &chosen, SEEDS, |_| LIMIT, false)
 }
 
 /// Reads all mutations. Fails if one does not apply to the sources.
@@ -136,12 +103,7 @@ fn choose<'p>(patches: &'p [Patch], options: &Options) -> Result<Vec<&'p Patch>>
     if options.all {
         return Ok(patches.iter().collect());
     }
-    if let Some(count) = options.some {
-        let turn =
-            options.turn.map_or_else(turn_of_commit, Ok).context("without Git, use --turn T")?;
-        return Ok(some(&patches.iter().collect::<Vec<_>>(), count, turn));
-    }
-    ensure!(!options.names.is_empty(), "name some mutations, or use --all, --some N or --check");
+    ensure!(!options.names.is_empty(), "name some mutations, or use --all or --check");
     for name in &options.names {
         if !patches.iter().any(|patch| patch.name.contains(name.as_str())) {
             bail!("there is no mutation {name:?}; crates/sim/mutations contains all of them");
@@ -149,15 +111,6 @@ fn choose<'p>(patches: &'p [Patch], options: &Options) -> Result<Vec<&'p Patch>>
     }
     let is_named = |patch: &&Patch| options.names.iter().any(|n| patch.name.contains(n.as_str()));
     Ok(patches.iter().filter(is_named).collect())
-}
-
-/// Returns `count` mutations. Each turn returns the next ones, and wraps around at the end.
-fn some<T: Copy>(all: &[T], count: usize, turn: u64) -> Vec<T> {
-    let length = all.len() as u64;
-    let first = (turn % length.max(1)) * count as u64;
-    let count = count.min(all.len()) as u64;
-    let place = |i| usize::try_from((first + i) % length).expect("it is below a length");
-    (0..count).map(|i| all[place(i)]).collect()
 }
 
 /// Fails if the simulator reports an error without a mutation. Returns the time limits for mutations.
@@ -209,15 +162,5 @@ mod tests {
     fn every_mutation_applies() {
         let patches = applicable().unwrap();
         assert!(patches.len() >= 40);
-    }
-
-    #[test]
-    fn successive_turns_cover_all_mutations() {
-        let all: Vec<u32> = (0..7).collect();
-        assert_eq!(some(&all, 3, 0), [0, 1, 2]);
-        assert_eq!(some(&all, 3, 1), [3, 4, 5]);
-        assert_eq!(some(&all, 3, 2), [6, 0, 1]);
-        assert_eq!(some(&all, 9, 1).len(), 7);
-        assert_eq!(some(&all, 3, u64::MAX), some(&all, 3, u64::MAX % 7));
     }
 }

@@ -9,7 +9,7 @@ use std::env;
 use std::path::PathBuf;
 use std::process::Command;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use clap::Args;
 
 use crate::shell::{cargo, isolated, output, run as shell, target_folder};
@@ -46,10 +46,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     if let (Some(folder), Some(agent)) = (&options.inside, &options.agent) {
         return trial::run(agent, &collector()?, folder);
     }
-    tools::install(&TOOLS);
-    for (tool, package) in TOOLS {
-        ensure!(tools::is_installed(tool), "{tool} is missing; install the package {package}");
-    }
+    tools::require(&TOOLS)?;
     if collector().is_err() {
         install()?;
     }

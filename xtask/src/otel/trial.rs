@@ -191,8 +191,8 @@ fn difference(before: &Samples, received: &Samples, after: &Samples) -> Option<S
 /// Checks that the agent leaves and stops in time, whatever the state of the collector.
 fn ends(agent: &mut Agent) -> Result<()> {
     let began = Instant::now();
-    agent.signal("-TERM")?;
-    let status = agent.end()?;
+    agent.process.signal("TERM")?;
+    let status = agent.process.end()?;
     ensure!(
         status.success() && began.elapsed() < ENDS_WITHIN,
         "{status} after {:?}",

@@ -68,10 +68,7 @@ const TOOLS: [(&str, &str); 13] = [
 ///
 /// Returns the error of the first part that fails, or the first missing tool.
 pub(crate) fn run(options: &Options) -> Result<()> {
-    tools::install(&TOOLS);
-    for (tool, package) in TOOLS {
-        ensure!(tools::is_installed(tool), "{tool} is missing; install the package {package}");
-    }
+    tools::require(&TOOLS)?;
     let user = output(Command::new("id").arg("-u"))?;
     ensure!(user.trim() == "0", "this needs chroot; run it as root");
     fs::create_dir_all(folder())?;

@@ -12,7 +12,7 @@ mod serf;
 mod services;
 mod swarm;
 
-/// Returns `true` in `cargo xtask ci`, where the tests run more worlds than in `cargo test`.
+/// Returns `true` in the step `worlds` of `cargo xtask ci`, which runs more of them.
 fn is_full() -> bool {
-    std::env::var_os("MINGLE_TESTS").is_some_and(|value| value == "full")
+    std::env::var_os("MINGLE_TESTS").is_some_and(|value| value == "long")
 }

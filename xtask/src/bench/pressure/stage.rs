@@ -131,7 +131,7 @@ impl Stage {
 
     /// The process of the agent under load.
     pub(super) fn process(&self) -> u32 {
-        self.agents[0].process()
+        self.agents[0].process.id()
     }
 
     /// Returns a metric of the agent under load. `name` includes the labels as in `/metrics`.

@@ -1,0 +1,143 @@
+//! The steps of `cargo xtask ci` and `cargo xtask release-check`.
+
+pub(super) struct Step {
+    pub(super) name: &'static str,
+    /// A line for the shell, in the root of the repository.
+    pub(super) command: &'static str,
+    /// Git's pathspecs for the files that can change the result, besides [`TOOLING`].
+    /// A step without any always runs.
+    pub(super) inputs: &'static [&'static [&'static str]],
+}
+
+const fn step(
+    name: &'static str,
+    command: &'static str,
+    inputs: &'static [&'static [&'static str]],
+) -> Step {
+    Step { name, command, inputs }
+}
+
+/// The inputs of every step.
+pub(super) const TOOLING: &[&str] = &["Cargo.toml", "Cargo.lock", ".cargo", ".ci", "xtask"];
+
+// These name what they leave out, so that a new crate or folder is an input by default.
+const CODE: &[&str] = &[".", ":!docs", ":!*.md"];
+const CRATES: &[&str] = &["crates", ":!crates/*/README.md"];
+const NO_TESTS: &[&str] = &[":!crates/*/tests/*"];
+const NO_AGENT: &[&str] = &[":!crates/agent/src", ":!crates/agent/page", ":!crates/agent/tests"];
+const NO_SIMULATOR: &[&str] = &[":!crates/sim/src", ":!crates/sim/scenarios"];
+const NO_LIBRARY: &[&str] =
+    &[":!crates/mingle", ":!crates/store", ":!crates/council", ":!crates/services"];
+const LIVE: &[&[&str]] = &[CRATES, NO_TESTS, &["interop", "bench/peers/go", ":!*.md"]];
+
+/// The steps that all others wait for.
+pub(super) const FIRST: &[Step] = &[
+    step("fmt", "cargo fmt --all --check", &[]),
+    step("tidy", "cargo xtask tidy", &[]),
+    step("build", "cargo test --workspace --no-run", &[]),
+];
+
+/// The steps that run real processes in real time, and therefore often wait.
+pub(super) const FOREGROUND: &[Step] = &[
+    step("test", "MINGLE_TESTS=full cargo test --workspace --no-fail-fast", &[CODE]),
+    step("reference", "cargo test -q --workspace --tests -- reference:: the_manual_", &[]),
+    step("manual", "cargo test --workspace --test docs", &[&["."]]),
+    step(
+        "system",
+        "cargo test --workspace --test namespaces --test proxies",
+        &[CRATES, &["deploy"]],
+    ),
+    step("types", "cargo xtask types", &[&["*.py", "e2e", "crates/agent/page"]]),
+    step(
+        "python",
+        "cargo xtask python",
+        &[CRATES, NO_TESTS, NO_SIMULATOR, &["python", "docs", "README.md"]],
+    ),
+    step("interop", "cargo xtask interop", LIVE),
+    step("chaos", "cargo xtask chaos", LIVE),
+    step("council", "cargo xtask council", LIVE),
+    step(
+        "clients",
+        "cargo xtask clients",
+        &[CRATES, NO_TESTS, NO_SIMULATOR, &["*.py", "interop/clients", "deploy/services"]],
+    ),
+    step("api", "cargo xtask api", &[CRATES, NO_TESTS, NO_SIMULATOR]),
+    step("e2e", "cargo xtask e2e", &[CRATES, NO_TESTS, NO_SIMULATOR, &["e2e"]]),
+    step("soak", "cargo xtask soak --count", LIVE),
+];
+
+/// The steps that only compute. They use the time in which the others wait, and compile outside of
+/// `target/debug`, because Cargo locks that folder during a build.
+pub(super) const BACKGROUND: &[Step] = &[
+    step(
+        "worlds",
+        "MINGLE_TESTS=long cargo test --workspace --test worlds",
+        &[CRATES, NO_AGENT, NO_LIBRARY],
+    ),
+    step(
+        "clippy",
+        "cargo clippy --target-dir target/lint --workspace --all-targets --all-features \
+         --test docs --test namespaces --test proxies -- -D warnings",
+        &[CODE],
+    ),
+    step(
+        "doc",
+        "RUSTDOCFLAGS=-Dwarnings cargo doc --target-dir target/lint --workspace --no-deps",
+        &[CODE],
+    ),
+    step("features", "cargo xtask features", &[CRATES, NO_TESTS]),
+    step(
+        "guard",
+        "cargo xtask bench guard",
+        &[CRATES, NO_TESTS, NO_AGENT, NO_LIBRARY, &["bench", ":!*.md"]],
+    ),
+    step(
+        "downstream",
+        "cargo xtask downstream",
+        &[
+            CRATES,
+            NO_TESTS,
+            NO_AGENT,
+            NO_SIMULATOR,
+            &["docs/start/library.md", "docs/guides/library/embedding.md"],
+        ],
+    ),
+    step("deny", "cargo xtask deny", &[]),
+];
+
+/// The steps that only `cargo xtask release-check` runs.
+pub(super) const RELEASE: &[Step] = &[
+    step("released", "cargo xtask interop --released", &[]),
+    step("all-features", "cargo xtask features --all", &[]),
+    step("separate", "cargo xtask separate", &[]),
+    step("book", "cargo xtask book", &[]),
+    step("package", "cargo xtask package", &[]),
+    step("alerts", "cargo xtask alerts", &[]),
+    step("otel", "cargo xtask otel", &[]),
+    step("pressure", "cargo xtask bench pressure", &[]),
+    step("mutate", "cargo xtask mutate --all", &[]),
+    step("replicas", "cargo run --release -p mingle-sim -- replicas --seeds 1000000", &[]),
+    step("services", "cargo run --release -p mingle-sim -- services --seeds 10000", &[]),
+    step("leases", "cargo run --release -p mingle-sim -- leases --seeds 100000", &[]),
+    step("kills", "KILLS=1000 cargo test --workspace --test store kills", &[]),
+    step("busy", "MINGLE_TESTS=long cargo test --workspace --test busy", &[]),
+    step("long-api", "cargo xtask api --examples 300", &[]),
+    step("long-chaos", "cargo xtask chaos --long", &[]),
+    step("long-council", "cargo xtask council --release --runs 1000 --jobs 16", &[]),
+    step("long-soak", "cargo xtask soak", &[]),
+];
+
+/// The programs that tests and background steps use, and the Debian packages that contain them.
+/// They are installed first, because apt refuses to run twice at once.
+pub(super) const TOOLS: &[(&str, &str)] = &[
+    ("faketime", "faketime"),
+    ("dig", "bind9-dnsutils"),
+    ("ip", "iproute2"),
+    ("unshare", "util-linux"),
+    ("curl", "curl"),
+    ("openssl", "openssl"),
+    ("pkill", "procps"),
+    ("nginx", "nginx"),
+    ("haproxy", "haproxy"),
+    crate::bench::guard::VALGRIND,
+];
