@@ -194,7 +194,8 @@ impl<T: Transport> Driver<T> {
         }
         self.take_packets(DATAGRAMS_AT_ONCE);
         self.take_steps();
-        let lag = now.since(due);
+        // The process may have been paused since `now`, and the packets have told the node so.
+        let lag = self.clock.now().since(due);
         self.shared.traffic.tallies.fired(lag);
         let late = self.node.counters().get(Counter::LateWakeups);
         self.handle(now, Input::Timeout);
