@@ -41,11 +41,9 @@ pub(super) fn run(program: &Path, folder: &Path) -> Result<()> {
     let mut grounds = numbered().map(start).collect::<Result<Vec<_>>>()?;
     let rules = prometheus.alerts()?;
     cover(&rules, &fs::read_to_string(root().join(TESTS))?)?;
-    let pages = grounds.iter().flat_map(|ground| &ground.agents).map(|agent| agent.metrics());
-    let pages = pages.collect::<Result<Vec<_>>>()?;
-    syntax::check(&rules, &pages.iter().flat_map(|page| names(page)).collect(), folder)?;
+    let agents: usize = grounds.iter().map(|ground| ground.agents.len()).sum();
 
-    println!("{} agents are running; no alert may fire for {} s", pages.len(), QUIET.as_secs());
+    println!("{agents} agents are running; no alert may fire for {} s", QUIET.as_secs());
     thread::sleep(QUIET);
     let fired = prometheus.fired()?;
     ensure!(fired.is_empty(), "alerts fired before any fault: {}", shown(&fired));
@@ -54,6 +52,10 @@ pub(super) fn run(program: &Path, folder: &Path) -> Result<()> {
         case.induce(ground)?;
     }
     wait_for_alerts(&prometheus)?;
+    // Some metrics exist only after a fault, such as those of a job. Other faults stop an agent.
+    let agents = grounds.iter().flat_map(|ground| &ground.agents);
+    let pages: Vec<_> = agents.filter_map(|agent| agent.metrics().ok()).collect();
+    syntax::check(&rules, &pages.iter().flat_map(|page| names(page)).collect(), folder)?;
     let fired = prometheus.fired()?;
     let healthy: Vec<_> = fired.into_iter().filter(|alert| alert.cluster == HEALTHY).collect();
     ensure!(healthy.is_empty(), "alerts fired in the cluster without a fault: {}", shown(&healthy));
