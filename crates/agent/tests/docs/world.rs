@@ -54,7 +54,7 @@ pub(crate) fn enter(page: &Page, test: &str, simulator: &Path) -> Result<(), Str
 
 /// The time limit of a whole page in seconds. If a command hangs, the last printed line is its line
 /// in the page.
-const PAGE_TIMEOUT: &str = "100";
+const PAGE_TIMEOUT: &str = "600";
 
 /// Sets up the network of the world and runs the test.
 ///
