@@ -36,7 +36,11 @@ pub(crate) fn check(options: &Options) -> Result<()> {
             check.arg("--target-dir").arg(target_folder().join("lint"));
             // The state of incremental builds would take a gigabyte for each few features.
             check.env("CARGO_INCREMENTAL", "0");
-            shell(check.env("RUSTC", &rustc).env("RUSTFLAGS", "-Dwarnings"))?;
+            // compio needs the current Rust, although it states no version.
+            if feature != "io-uring" {
+                check.env("RUSTC", &rustc);
+            }
+            shell(check.env("RUSTFLAGS", "-Dwarnings"))?;
         }
     }
     Ok(())

@@ -29,8 +29,9 @@ impl Slot {
     pub fn at(now: Duration, period: Duration) -> Self {
         let period = period.clamp(*PERIOD.start(), *PERIOD.end());
         let shifted = now.saturating_add(Self::TOLERANCE.min(period / 8));
-        let start = shifted.as_nanos() / period.as_nanos() * period.as_nanos();
-        Self { start: Duration::from_nanos_u128(start), period }
+        let into = shifted.as_nanos() % period.as_nanos();
+        let into = Duration::from_nanos(u64::try_from(into).expect("a period is below 584 years"));
+        Self { start: shifted - into, period }
     }
 
     /// Returns the beginning of the next slot.

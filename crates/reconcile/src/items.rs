@@ -129,10 +129,11 @@ impl Items {
         };
         self.touched.entry(Arc::clone(key)).or_insert_with(|| Values::new(&values));
         change(&mut values);
-        if !values.is_empty() {
-            entry.insert_entry(Values::new(&values));
-        } else if let Entry::Occupied(old) = entry {
-            old.remove();
+        match entry {
+            Entry::Occupied(old) if values.is_empty() => drop(old.remove()),
+            Entry::Occupied(old) => *old.into_mut() = Values::new(&values),
+            Entry::Vacant(_) if values.is_empty() => {}
+            Entry::Vacant(new) => _ = new.insert(Values::new(&values)),
         }
     }
 

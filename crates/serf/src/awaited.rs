@@ -34,6 +34,7 @@ impl Awaited {
     /// Returns the next event that must run without its sender.
     pub(crate) fn overdue(&mut self, now: Instant) -> Option<UserEvent> {
         let is_full = self.0.len() > MAX_WAITING;
-        self.0.pop_front_if(|(due, _)| is_full || *due <= now).map(|(_, event)| event)
+        self.0.front().filter(|(due, _)| is_full || *due <= now)?;
+        self.0.pop_front().map(|(_, event)| event)
     }
 }

@@ -168,7 +168,8 @@ impl<'a> KeyAnswer<'a> {
                 (1.., [first @ .., _]) => (keys, message) = (first, TRUNCATED),
                 (excess @ 1.., []) if !message.is_empty() => {
                     let end = message.len().saturating_sub(excess);
-                    message = &message[..message.floor_char_boundary(end)];
+                    message =
+                        (0..=end).rev().find_map(|end| message.get(..end)).unwrap_or_default();
                 }
                 _ => return bytes,
             }

@@ -43,7 +43,9 @@ impl Leavers {
         if self.next_expiry.is_none_or(|expiry| expiry > now) {
             return;
         }
-        self.changed.extend(self.until.extract_if(.., |_, until| *until <= now).map(|it| it.0));
+        let expired = self.until.iter().filter(|(_, until)| **until <= now);
+        self.changed.extend(expired.map(|(name, _)| name.clone()));
+        self.until.retain(|_, until| *until > now);
         self.next_expiry = self.until.values().min().copied();
     }
 

@@ -19,7 +19,7 @@ struct Floors {
 const AGENT: Floors = Floors {
     src: "crates/agent/src/",
     order: "main demo commands daemon http consul dns serf_rpc mdns listener agent \
-            process settings api output exit error secrets",
+            process settings api output exit error secrets text",
     upward: &[],
     // The commands are a client of the HTTP interface, and front ends do not know each other.
     apart: &[
@@ -38,9 +38,9 @@ const AGENT: Floors = Floors {
 /// Membership begins with `events`, so it knows neither messaging nor replication.
 const LIBRARY: Floors = Floors {
     src: "crates/mingle/src/",
-    order: "serf rumors cluster messaging replication \
-            events tags driver disk streams shared packets user_messages history joining transport \
-            refusals random error encryption addresses queues stats hidden histogram clock durable sync",
+    order: "serf rumors cluster serf_layer messaging replication \
+            events tags driver disk streams shared packets user_messages history join registry transport \
+            refusals random error encryption addresses queues stats meta histogram clock durable sync",
     // The state that all tasks share contains the limits and lanes of streams.
     upward: &[("shared", "streams")],
     apart: &[],

@@ -24,7 +24,7 @@ pub(super) fn inherits(tree: &Tree, packages: &[Package]) -> Vec<Finding> {
 }
 
 const FIELDS: [&str; 3] = ["version", "edition", "license"];
-const PUBLISHED: [&str; 3] = ["rust-version", "keywords", "categories"];
+const PUBLISHED: [&str; 2] = ["keywords", "categories"];
 
 fn is_inherited(manifest: &str, section: &str, field: &str) -> bool {
     sections(manifest).any(|(_, current, line)| {

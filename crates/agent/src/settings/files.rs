@@ -10,7 +10,7 @@ pub(crate) fn open(path: &Path) -> io::Result<File> {
     let found = fs::metadata(path)?.file_type();
     let is_handed_over =
         ["/dev/stdin", "/dev/fd", "/proc/self/fd"].iter().any(|folder| path.starts_with(folder));
-    if found.is_file() || path == "/dev/null" || (is_handed_over && is_pipe(found)) {
+    if found.is_file() || path == Path::new("/dev/null") || (is_handed_over && is_pipe(found)) {
         return File::open(path);
     }
     Err(io::Error::other("it is not a regular file"))

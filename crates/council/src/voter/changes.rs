@@ -32,7 +32,8 @@ impl Voter {
             ));
         }
         let mut voters = voters_of(&self.membership());
-        let old = voters.extract_if(.., |_, other| other == name).next();
+        let old = voters.iter().find(|(_, other)| *other == name).map(|(id, _)| *id);
+        let old = old.and_then(|id| voters.remove_entry(&id));
         if let Some((id, _)) = old {
             // Enlisting replaces the member's file, which a working voter must keep.
             match Arc::clone(node).hello(id, name.to_owned()).await.1 {
@@ -63,9 +64,10 @@ impl Voter {
         let _changing = self.changing.lock().await;
         self.finish_change().await?;
         let mut voters = voters_of(&self.membership());
-        if voters.extract_if(.., |_, other| other == name).count() == 0 {
+        if !voters.values().any(|other| other == name) {
             return Err(Problem::NotAVoter.of(name));
         }
+        voters.retain(|_, other| other != name);
         if voters.is_empty() {
             return Err(Error::Voters { voters: Vec::new() });
         }

@@ -54,8 +54,11 @@ impl ClockFile {
     pub(crate) async fn store(&self, clocks: Clocks, tallies: &Tallies) {
         let path = self.path.clone();
         let write = move || {
-            let written =
-                replace(&path, &path.with_added_extension("tmp"), clocks.to_string().as_bytes());
+            let written = replace(
+                &path,
+                &super::files::with_suffix(&path, ".tmp"),
+                clocks.to_string().as_bytes(),
+            );
             // Old times would make the next run repeat events. With an empty file, it skips them.
             written.inspect_err(|_| {
                 let _ = fs::remove_file(&path);
@@ -113,7 +116,7 @@ mod tests {
         file.store(event(7).unwrap(), &tallies).await;
         assert_eq!((resumed(3), resumed(9)), (event(7), event(9)));
         // A folder in the place of the draft makes the next write fail.
-        fs::create_dir(file.path.with_added_extension("tmp")).unwrap();
+        fs::create_dir(crate::disk::files::with_suffix(&file.path, ".tmp")).unwrap();
         file.store(event(8).unwrap(), &tallies).await;
         assert_eq!(resumed(3), None);
         fs::write(&file.path, "event-clock: 8").unwrap();

@@ -41,9 +41,15 @@ pub(crate) fn replace(file: &Path, draft: &Path, bytes: &[u8]) -> io::Result<()>
 /// The most damaged files to keep. With one more, the node does not start.
 const MAX_DAMAGED: u32 = 9;
 
+pub(super) fn with_suffix(file: &Path, suffix: &str) -> PathBuf {
+    let mut path = file.to_owned();
+    path.as_mut_os_string().push(suffix);
+    path
+}
+
 /// Renames a damaged file, and returns its new path.
 pub(crate) fn set_aside(file: &Path) -> Result<PathBuf, StartError> {
-    let mut names = (1..=MAX_DAMAGED).map(|n| file.with_added_extension(format!("damaged-{n}")));
+    let mut names = (1..=MAX_DAMAGED).map(|n| with_suffix(file, &format!(".damaged-{n}")));
     // The caller has a lock, so no other node creates this file in the meantime.
     let free = names.find(|name| name.symlink_metadata().is_err());
     let too_many = || StartError::StateDamaged { file: file.to_owned(), aside: MAX_DAMAGED };

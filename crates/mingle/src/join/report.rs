@@ -88,7 +88,7 @@ impl JoinError {
     pub(crate) fn cut_off(&self) -> Self {
         match self {
             Self::Remote { text } => {
-                let end = text.floor_char_boundary(MAX_TEXT);
+                let end = (0..=MAX_TEXT).rfind(|&end| text.is_char_boundary(end)).unwrap_or(0);
                 Self::Remote { text: text[..end].to_owned() }
             }
             Self::Unreachable { .. }

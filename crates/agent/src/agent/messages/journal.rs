@@ -105,7 +105,7 @@ fn received(name: &str, from: &str, ltime: u64) -> ReceivedView {
 
 /// Cuts a name that may be invalid to the length of valid ones.
 fn beginning(name: &str) -> &str {
-    &name[..name.floor_char_boundary(MAX_NAME)]
+    crate::text::truncated(name, MAX_NAME)
 }
 
 /// The most characters of a payload in a description.

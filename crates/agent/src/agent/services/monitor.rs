@@ -129,7 +129,7 @@ impl Monitor {
 
     /// Takes the report of an application, which counts at once.
     pub(super) fn report(&self, status: Status, output: &str) {
-        let output = &output[..output.floor_char_boundary(MAX_OUTPUT)];
+        let output = crate::text::truncated(output, MAX_OUTPUT);
         self.shared.record((status, output.to_owned()), (1, 1));
     }
 

@@ -458,8 +458,12 @@ impl Offers {
 
     async fn remove_critical(self: &Arc<Self>) {
         let is_due =
-            |_: &String, it: &mut Offer| it.removal().is_some_and(|at| at <= Instant::now());
-        let removed = self.change(|table| Ok(Vec::from_iter(table.extract_if(.., is_due))));
+            |(_, offer): &(String, Offer)| offer.removal().is_some_and(|at| at <= Instant::now());
+        let removed = self.change(|table| {
+            let due;
+            (due, *table) = std::mem::take(table).into_iter().partition(is_due);
+            Ok(due)
+        });
         for (id, _) in removed.expect("fewer services fit too") {
             warn!(target: TARGET, id, "removed a service that has been critical for its remove_after");
         }

@@ -29,7 +29,7 @@ pub(super) fn run(args: &ExportArgs) -> Result<(), Failure> {
     }
     let count = if *dry_run {
         write(args, io::sink())?
-    } else if file == "-" {
+    } else if file == Path::new("-") {
         return write(args, io::stdout().lock()).map(drop);
     } else if is_stream(file) {
         let opened = File::options().append(true).open(file);
@@ -48,7 +48,7 @@ pub(super) fn run(args: &ExportArgs) -> Result<(), Failure> {
     };
     let verb = if *dry_run { "would export" } else { "exported" };
     let mut text = format!("{verb} {}", entries_text(count));
-    if file != "-" {
+    if file != Path::new("-") {
         let part = prefix.as_ref().map_or_else(
             || ", the whole store,".to_owned(),
             |it| format!(" with the prefix {it:?}"),
@@ -104,7 +104,7 @@ fn write(
     let check = |result: io::Result<()>| match result {
         Ok(()) => Ok(Reader::There),
         // A shell reports the failure of the next command in a pipeline, but not of one in `>(...)`.
-        Err(error) if is_closed(&error) && file == "-" => Ok(Reader::Gone),
+        Err(error) if is_closed(&error) && file == Path::new("-") => Ok(Reader::Gone),
         Err(error) => Err(unwritten(file, &error)),
     };
     let head = json!({ "mingle_export": VERSION, "store": of.store, "time": timestamp_millis(SystemTime::now()) });
@@ -141,7 +141,7 @@ fn write(
 const LONGEST: Duration = Duration::from_secs(7000 * 365 * 24 * 3600);
 
 fn unwritten(file: &Path, error: &io::Error) -> Failure {
-    let name = if file == "-" {
+    let name = if file == Path::new("-") {
         "the export".to_owned()
     } else {
         output::escape(&file.display().to_string())

@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read, Seek, Write};
+use std::path::Path;
 use std::time::SystemTime;
 
 use mingle::replication::Item;
@@ -67,7 +68,11 @@ pub(super) fn run(args: &ImportArgs) -> Result<(), Failure> {
 fn check(
     ImportArgs { file, prefix, force, write, .. }: &ImportArgs,
 ) -> Result<(Batches, usize), Failure> {
-    let name = if file == "-" { "stdin".to_owned() } else { escape(&file.display().to_string()) };
+    let name = if file == Path::new("-") {
+        "stdin".to_owned()
+    } else {
+        escape(&file.display().to_string())
+    };
     let refuse = |why: String| {
         Failure::Invalid(format!("nothing was imported from {name}: {}", printable(&why)))
     };

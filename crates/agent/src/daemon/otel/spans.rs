@@ -113,7 +113,7 @@ fn cut_off(value: &mut Value) {
         && text.as_str().len() > MAX_TEXT
     {
         let text = text.as_str();
-        *value = text[..text.floor_char_boundary(MAX_TEXT)].to_owned().into();
+        *value = crate::text::truncated(text, MAX_TEXT).to_owned().into();
     }
 }
 

@@ -69,14 +69,15 @@ async fn open_stream(
         shared.traffic.tallies.count(Tally::StreamMessagesRefused);
         return Err(NotSent::Disconnected);
     };
-    match Accepted::of(ack.seq) {
-        Some(Accepted::Yes)
-            if open.decoder.buffered() == 0
-                && let Ok((keying, theirs)) = Keying::decode_answer(ack.payload) =>
-        {
-            let agreed = Agreed { salts: [salt, theirs], keying };
-            Ok(Records::new(open.stream, to, Arc::clone(shared), Side::Dialer, &agreed))
-        }
+    let accepted = Accepted::of(ack.seq);
+    if matches!(accepted, Some(Accepted::Yes))
+        && open.decoder.buffered() == 0
+        && let Ok((keying, theirs)) = Keying::decode_answer(ack.payload)
+    {
+        let agreed = Agreed { salts: [salt, theirs], keying };
+        return Ok(Records::new(open.stream, to, Arc::clone(shared), Side::Dialer, &agreed));
+    }
+    match accepted {
         Some(Accepted::OtherNode) => Err(NotSent::OtherNode),
         Some(Accepted::NoSubscriber) => {
             let name = if let Opening::Bytes { name } = opening { name } else { "" };

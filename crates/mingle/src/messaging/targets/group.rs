@@ -72,8 +72,11 @@ impl<T: Default> Group<T> {
 
     fn replace(&mut self, members: &[Arc<Member>]) {
         let names: BTreeSet<&str> = members.iter().map(|member| member.name()).collect();
-        let gone = self.members.extract_if(.., |name, _| !names.contains(&**name));
-        self.waiting.extend(gone.map(|(_, (member, _))| GroupChange::Removed(member)));
+        let gone;
+        (self.members, gone) = std::mem::take(&mut self.members)
+            .into_iter()
+            .partition(|(name, _)| names.contains(&**name));
+        self.waiting.extend(gone.into_values().map(|(member, _)| GroupChange::Removed(member)));
         members.iter().for_each(|member| self.update(member));
     }
 
