@@ -194,7 +194,8 @@ test.describe('when the agent stops', () => {
     expect(again.gossip).not.toBe(gossip);
     await expect(page.getByRole('alert')).toContainText('The agent is back.');
     await expect(row(page, 'a')).toContainText(again.gossip);
-    await expect(row(page, 'e')).not.toHaveAttribute('data-state', 'alive');
+    // If the others have suspected e before the join, the new agent never lists it.
+    await expect(row(page, 'e').and(page.locator('[data-state="alive"]'))).toHaveCount(0);
     await expect(entries(page).filter({ hasText: 'reconnected to the agent' })).toHaveCount(1);
     await expect(entries(page).filter({ hasText: 'noticed that the agent restarted' })).toHaveCount(1);
     await expect(page.locator('body')).not.toHaveClass(/stale/);
