@@ -82,7 +82,8 @@ pub(super) const BACKGROUND: &[Step] = &[
     ),
     step(
         "doc",
-        "RUSTDOCFLAGS=-Dwarnings cargo doc --target-dir target/lint --workspace --no-deps",
+        "RUSTDOCFLAGS=-Dwarnings cargo doc --target-dir target/lint --workspace --no-deps \
+         --all-features",
         &[CODE],
     ),
     step("features", "cargo xtask features", &[CRATES, NO_TESTS]),
