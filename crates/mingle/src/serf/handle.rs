@@ -60,7 +60,7 @@ pub struct Serf(pub(super) Arc<Owner>);
 pub(super) struct Owner {
     pub(super) core: Arc<Core>,
     tasks: Mutex<JoinSet<()>>,
-    /// The requests of [`Serf::flush`], once somebody listens.
+    /// The requests of [`Serf::flush`], once there is a listener.
     flushes: OnceLock<mpsc::UnboundedSender<oneshot::Sender<()>>>,
 }
 
