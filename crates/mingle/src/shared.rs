@@ -27,7 +27,7 @@ use crate::streams::connector::Connector;
 use crate::streams::exchange::Limits;
 use crate::streams::lanes::Lanes;
 use crate::sync::{Flag, lock};
-use crate::transport::{ReceiveBuffer, Transport};
+use crate::transport::{AnyTransport, ReceiveBuffer, Transport as _};
 use crate::user_messages::{Broadcast, Message, PeerState, Pong};
 
 #[derive(Debug)]
@@ -103,7 +103,7 @@ impl Shared {
 
 impl Published {
     pub(crate) fn new(
-        transport: &impl Transport,
+        transport: &AnyTransport,
         local: &mingle_proto::Member,
         clock: &Clock,
     ) -> Self {
@@ -153,7 +153,7 @@ impl Traffic {
     /// `within` is the time limit for each step on a stream.
     pub(crate) fn new(
         sealer: Sealer,
-        transport: &Arc<impl Transport>,
+        transport: &Arc<AnyTransport>,
         packet_size: usize,
         within: Duration,
     ) -> Self {

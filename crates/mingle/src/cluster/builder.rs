@@ -42,7 +42,7 @@ use crate::registry::peers::Peers;
 use crate::replication;
 use crate::serf_layer::{SerfLayer, SerfLink};
 use crate::tags::{self, Fields, TagValue};
-use crate::transport::{NetTransport, Transport, directory};
+use crate::transport::{AnyTransport, NetTransport, Transport, directory};
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.
 const TARGET: &str = "mingle::builder";
@@ -437,7 +437,7 @@ impl Builder {
                  membership: give all nodes the same key (`Builder::keyring`, or `--encrypt` of the agent)"
             );
         }
-        self.launch(transport, sealer, default_port)
+        self.launch(AnyTransport::new(transport), sealer, default_port)
     }
 
     /// Starts the node on a transport other than UDP and TCP. [`Builder::bind`] has no effect.
@@ -448,7 +448,7 @@ impl Builder {
     pub fn start_on<T: Transport>(self, transport: T) -> Result<Cluster, StartError> {
         let sealer = self.check()?;
         let default_port = transport.local_addr().port();
-        self.launch(transport, sealer, default_port)
+        self.launch(AnyTransport::new(transport), sealer, default_port)
     }
 
     /// Keeps the node from answering and from contacting its seeds until the [`Hold`] is dropped. After a quick
@@ -536,9 +536,9 @@ impl Builder {
         Ok(Keyring::new(keys))
     }
 
-    fn launch<T: Transport>(
+    fn launch(
         mut self,
-        transport: T,
+        transport: AnyTransport,
         sealer: Sealer,
         default_port: u16,
     ) -> Result<Cluster, StartError> {

@@ -12,7 +12,7 @@ use crate::messaging::{self, Compression, Messaging};
 use crate::replication::{self, ReplicaSet};
 use crate::shared::Shared;
 use crate::stats::Tally;
-use crate::streams::exchange::{Open, Stream};
+use crate::streams::exchange::Open;
 
 /// The protocols of one node that run on top of membership.
 pub(super) struct Layers {
@@ -45,7 +45,7 @@ impl Layers {
     }
 }
 
-impl<S: Stream> Hooks<S> for Layers {
+impl Hooks for Layers {
     fn on_replica_packet(&self, packet: Replicated<'_>) {
         let Shared { published, traffic, .. } = &*self.messaging.shared;
         let sender = published.timeline.member(packet.sender);
@@ -62,7 +62,7 @@ impl<S: Stream> Hooks<S> for Layers {
         self.messaging.sessions.member_gone(name);
     }
 
-    fn serve(&self, open: Open<S>, body: Vec<u8>, within: Duration) -> Task {
+    fn serve(&self, open: Open, body: Vec<u8>, within: Duration) -> Task {
         Box::pin(messaging::serve(Arc::clone(&self.messaging), open, body, within))
     }
 

@@ -11,10 +11,9 @@ use super::extension::Departure;
 use super::replies::Waiting;
 use super::{Driver, Reply};
 use crate::history::roll::Entry;
-use crate::transport::Transport;
 use crate::user_messages::BroadcastReceipt;
 
-impl<T: Transport> Driver<T> {
+impl Driver {
     pub(super) fn enrol(&self, entries: &[(Arc<str>, Entry)]) {
         for (name, entry) in entries {
             if self.shared.published.timeline.enrol(name, *entry)

@@ -15,7 +15,6 @@ use super::{Driver, MAX_REMEMBERED, Reply, feed};
 use crate::history::roll::Entries;
 use crate::stats::Stats;
 use crate::streams::lanes::{self, Lane, Peer, Streams};
-use crate::transport::Transport;
 use crate::user_messages::{BroadcastReceipt, Recipient};
 
 /// A command from a handle, with a channel for its result.
@@ -74,7 +73,7 @@ pub(crate) type Task = Pin<Box<dyn Future<Output = ()> + Send>>;
 /// The channel for commands.
 pub(crate) type Commands = mpsc::Sender<Box<Command>>;
 
-impl<T: Transport> Driver<T> {
+impl Driver {
     pub(super) fn on_command(&mut self, command: Command) {
         match command {
             Command::Join { to, reply } => {
@@ -146,7 +145,7 @@ impl<T: Transport> Driver<T> {
         let (lane, queue) = mpsc::channel(lanes::MAX_QUEUED);
         self.shared.traffic.lanes.insert(to.clone(), peer.address, lane.clone());
         let (transport, shared) = (Arc::clone(&self.transport), Arc::clone(&self.shared));
-        self.help(async move { lanes::run(&*transport, &shared, to, peer, queue).await });
+        self.help(async move { lanes::run(&transport, &shared, to, peer, queue).await });
         Ok(Some(lane))
     }
 

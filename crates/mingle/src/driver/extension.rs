@@ -11,7 +11,6 @@ use tokio::sync::oneshot;
 use super::replies::Waiting;
 use super::{Command, Driver, Handle, Reply};
 use crate::stats::Stats;
-use crate::transport::Transport;
 
 /// A protocol on top of membership that reads the node and makes requests to it, unlike those behind
 /// [`Hooks`](super::Hooks). It runs on the driver's task, because the node is not shared, so it must not block.
@@ -85,7 +84,7 @@ impl Handle {
     }
 }
 
-impl<T: Transport> Driver<T> {
+impl Driver {
     /// Leaves as soon as the extension has informed its peers.
     pub(super) fn leave(&mut self, reply: Reply<Vec<Arc<str>>>) {
         self.goodbyes.push(reply);

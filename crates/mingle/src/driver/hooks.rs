@@ -6,12 +6,11 @@ use mingle_wire::native::Replicated;
 use super::Task;
 use crate::streams::exchange::Open;
 
-/// Receives the traffic and the changes that concern the protocols on top of membership. `S` is the
-/// stream of the transport.
+/// Receives the traffic and the changes that concern the protocols on top of membership.
 ///
 /// The driver calls these methods on its own task, so they must not block. They are calls instead of
 /// subscriptions, because a queue would let a later message overtake an earlier one.
-pub(crate) trait Hooks<S>: Send + Sync + 'static {
+pub(crate) trait Hooks: Send + Sync + 'static {
     /// Receives a packet for a replica.
     fn on_replica_packet(&self, packet: Replicated<'_>);
 
@@ -22,7 +21,7 @@ pub(crate) trait Hooks<S>: Send + Sync + 'static {
     fn on_member_gone(&self, name: &str);
 
     /// Serves a stream of records that a peer opened. `body` is its first message.
-    fn serve(&self, open: Open<S>, body: Vec<u8>, within: Duration) -> Task;
+    fn serve(&self, open: Open, body: Vec<u8>, within: Duration) -> Task;
 
     /// Saves everything that belongs in the state folder. The node unlocks the folder afterwards.
     fn save(&self) -> Task;

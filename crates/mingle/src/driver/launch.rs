@@ -19,7 +19,7 @@ use crate::packets::sealer::Sealer;
 use crate::registry::peers::Peers;
 use crate::shared::{Lifetime, Published, Shared, Traffic};
 use crate::streams::exchange::Detail;
-use crate::transport::Transport;
+use crate::transport::{AnyTransport, Transport as _};
 
 /// The components and settings that a node starts with.
 pub(crate) struct Launch {
@@ -39,12 +39,12 @@ pub(crate) struct Launch {
 }
 
 /// Ends all subscriptions and pending calls when the driver ends, even after a panic.
-pub(super) struct OnEnd<S: 'static> {
+pub(super) struct OnEnd {
     shared: Arc<Shared>,
-    hooks: Arc<dyn Hooks<S>>,
+    hooks: Arc<dyn Hooks>,
 }
 
-impl<S> Drop for OnEnd<S> {
+impl Drop for OnEnd {
     fn drop(&mut self) {
         if std::thread::panicking() {
             tracing::error!("the node has stopped because of a panic; its message has the cause");
@@ -62,8 +62,8 @@ const MAX_COMMANDS: usize = 256;
 
 /// Starts the driver. Returns the first handle, and the hooks that `attach` created before the node
 /// got its first input.
-pub(crate) fn launch<T: Transport, H: Hooks<T::Stream>>(
-    transport: T,
+pub(crate) fn launch<H: Hooks>(
+    transport: AnyTransport,
     launch: Launch,
     attach: impl FnOnce(&Arc<Shared>) -> H,
     extend: impl FnOnce(&Arc<Shared>) -> Box<dyn Extension>,
@@ -73,7 +73,7 @@ pub(crate) fn launch<T: Transport, H: Hooks<T::Stream>>(
     transport.advertise(local.address().socket_addr());
     let transport = Arc::new(transport);
     let given = Arc::new(launch.seeds);
-    let published = Published::new(&*transport, &local, &clock);
+    let published = Published::new(&transport, &local, &clock);
     for (name, entry) in launch.remembered.iter().rev() {
         published.timeline.enrol(name, *entry);
     }

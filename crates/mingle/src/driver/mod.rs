@@ -44,7 +44,7 @@ use crate::shared::Shared;
 use crate::stats::{Stats, Tally};
 use crate::streams::exchange::{self, Detail, Dial, Finished, Held, Outcome};
 use crate::sync::lock;
-use crate::transport::{self, Transport};
+use crate::transport::{self, AnyStream, AnyTransport, Transport as _};
 
 pub(crate) use commands::{Command, Commands, Task};
 use extension::Extension;
@@ -55,7 +55,7 @@ pub(crate) use launch::{Launch, launch};
 use replies::Waiting;
 pub(crate) use replies::{Failed, Reply};
 
-struct Driver<T: Transport> {
+struct Driver {
     node: Node,
     extension: Box<dyn Extension>,
     /// `true` if acks have a payload of the application, which leaves no room for the extension's.
@@ -69,16 +69,16 @@ struct Driver<T: Transport> {
     state_saver: Option<StateSaver>,
     state_file: Option<Arc<state::Status>>,
     clock: Clock,
-    transport: Arc<T>,
+    transport: Arc<AnyTransport>,
     shared: Arc<Shared>,
-    hooks: Arc<dyn Hooks<T::Stream>>,
+    hooks: Arc<dyn Hooks>,
     commands: mpsc::Receiver<Box<Command>>,
     packet_size: usize,
-    exchanges: BTreeMap<ExchangeId, Slot<T::Stream>>,
-    steps: JoinSet<Finished<T::Stream>>,
+    exchanges: BTreeMap<ExchangeId, Slot>,
+    steps: JoinSet<Finished>,
     helpers: JoinSet<()>,
     /// Replies that are sent after all outputs, because the node may still close their exchanges.
-    replies: Vec<(ExchangeId, Held<T::Stream>, Vec<u8>)>,
+    replies: Vec<(ExchangeId, Held, Vec<u8>)>,
     /// Failures of outputs, which the node receives after all outputs are done.
     failures: Vec<Failure>,
     requests: BTreeMap<RequestId, Waiting>,
@@ -111,11 +111,11 @@ struct Reported {
 }
 
 /// The stream of an exchange.
-enum Slot<S> {
+enum Slot {
     /// A task is using it.
     Running(AbortHandle),
     /// It waits for the node's decision.
-    Held(Held<S>),
+    Held(Held),
 }
 
 #[derive(Clone, Copy)]
@@ -135,8 +135,8 @@ const MAX_REMEMBERED: usize = 1024;
 /// The most rounds of outputs in a row, each due to failures in the last. The rest waits.
 const MAX_ROUNDS: usize = 4;
 
-impl<T: Transport> Driver<T> {
-    async fn run(mut self: Box<Self>, hold: Option<watch::Receiver<()>>, on_end: OnEnd<T::Stream>) {
+impl Driver {
+    async fn run(mut self: Box<Self>, hold: Option<watch::Receiver<()>>, on_end: OnEnd) {
         self.request_neighbours();
         if let Some(released) = hold {
             self.hold(released).await;
@@ -298,7 +298,7 @@ impl<T: Transport> Driver<T> {
         publish::record(&self.shared, self.clock.system_time(self.clock.now()), kind);
     }
 
-    fn on_accepted(&mut self, accepted: io::Result<(T::Stream, SocketAddr)>) {
+    fn on_accepted(&mut self, accepted: io::Result<(AnyStream, SocketAddr)>) {
         let (stream, from) = match accepted {
             Ok(accepted) => accepted,
             Err(error) => {
@@ -326,7 +326,7 @@ impl<T: Transport> Driver<T> {
     fn run_step(
         &mut self,
         exchange: ExchangeId,
-        step: impl Future<Output = Outcome<T::Stream>> + Send + 'static,
+        step: impl Future<Output = Outcome> + Send + 'static,
     ) {
         let step = async move { Finished { exchange, outcome: step.await } };
         let task = self.steps.spawn(step);
@@ -340,7 +340,7 @@ impl<T: Transport> Driver<T> {
         }
     }
 
-    fn on_step(&mut self, finished: Result<Finished<T::Stream>, task::JoinError>) {
+    fn on_step(&mut self, finished: Result<Finished, task::JoinError>) {
         let Finished { exchange, outcome } = match finished {
             Ok(finished) => finished,
             Err(failed) if failed.is_panic() => return self.on_panic(&failed),
@@ -385,7 +385,7 @@ impl<T: Transport> Driver<T> {
     /// Ends the exchange of a task that panicked, which is a bug. The node continues.
     fn on_panic(&mut self, failed: &task::JoinError) {
         error!(%failed, "a stream's task panicked");
-        let of_task = |slot: &Slot<T::Stream>| match slot {
+        let of_task = |slot: &Slot| match slot {
             Slot::Running(task) => task.id() == failed.id(),
             Slot::Held(_) => false,
         };

@@ -3,9 +3,9 @@
 use mingle_proto::{Command as Order, Input};
 
 use super::Driver;
-use crate::transport::Transport;
+use crate::transport::Transport as _;
 
-impl<T: Transport> Driver<T> {
+impl Driver {
     /// Makes the node keep neighbours, if each peer costs a connection.
     pub(super) fn request_neighbours(&mut self) {
         if self.transport.has_connections() {

@@ -24,9 +24,9 @@ use crate::user_messages::{Broadcast, PeerState, Pong};
 const TARGET: &str = "mingle::events";
 
 /// Publishes an event of the node.
-pub(super) fn publish<S: 'static>(
+pub(super) fn publish(
     shared: &Shared,
-    hooks: &dyn Hooks<S>,
+    hooks: &dyn Hooks,
     (node, extension): (&Node, &dyn Extension),
     event: NodeEvent,
     clock: &Clock,

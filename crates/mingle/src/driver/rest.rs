@@ -6,12 +6,11 @@ use tracing::{info, warn};
 use super::{Driver, feed};
 use crate::history::event::EventKind;
 use crate::history::rest::Rest;
-use crate::transport::Transport;
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.
 const TARGET: &str = "mingle::events";
 
-impl<T: Transport> Driver<T> {
+impl Driver {
     /// Passes on a change of the guards. The node's probes wake the driver often enough for that.
     pub(super) fn apply_rest_guards(&mut self) {
         let is_prevented = self.shared.published.rests.is_prevented();

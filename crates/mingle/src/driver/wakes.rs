@@ -20,15 +20,15 @@ use crate::disk::recorder::Recorder;
 use crate::shared::Shared;
 use crate::stats::Tally;
 use crate::streams::exchange::Finished;
-use crate::transport::Transport;
+use crate::transport::{AnyStream, Transport as _};
 
 /// The reason why the driver woke up.
-enum Wake<S> {
+enum Wake {
     Stop,
     Command(Option<Box<Command>>),
     Packets(io::Result<()>),
-    Accepted(io::Result<(S, SocketAddr)>),
-    Step(Option<Result<Finished<S>, JoinError>>),
+    Accepted(io::Result<(AnyStream, SocketAddr)>),
+    Step(Option<Result<Finished, JoinError>>),
     Time,
 }
 
@@ -39,7 +39,7 @@ const DATAGRAMS_IN_A_ROW: usize = 128;
 /// above the longest pause between probes on a LAN, so that it causes no wake-ups there.
 const LONGEST_SLEEP: Duration = Duration::from_millis(1500);
 
-impl<T: Transport> Driver<T> {
+impl Driver {
     /// Takes only commands, until the channel closes or the node must stop.
     pub(super) async fn hold(&mut self, mut released: watch::Receiver<()>) {
         let shared = Arc::clone(&self.shared);

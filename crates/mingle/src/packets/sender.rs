@@ -2,8 +2,6 @@
 //! task is not involved.
 
 use std::fmt;
-use std::io;
-use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
 
 use crate::error::SendError;
@@ -13,40 +11,18 @@ use crate::packets::sealer::Sealer;
 use crate::random::fill_nonce;
 use crate::refusals::Refused;
 use crate::stats::{Tallies, Tally};
-use crate::transport::Transport;
+use crate::transport::{AnyTransport, Transport as _};
 
 /// Sends packets as long as the node runs. The driver owns the transport.
 pub(crate) struct PacketSender {
-    transport: Weak<dyn Packets>,
+    transport: Weak<AnyTransport>,
     /// The largest packet in bytes, including its envelope.
     pub(crate) packet_size: usize,
 }
 
-/// The part of a transport that sends packets.
-trait Packets: Send + Sync {
-    fn try_send(&self, packet: &[u8], to: SocketAddr) -> io::Result<()>;
-    fn dropped(&self) -> Option<u64>;
-    fn refused_hosts(&self) -> Vec<Refused>;
-}
-
-impl<T: Transport> Packets for T {
-    fn try_send(&self, packet: &[u8], to: SocketAddr) -> io::Result<()> {
-        self.try_send_to(packet, to)
-    }
-
-    fn dropped(&self) -> Option<u64> {
-        self.packets_dropped()
-    }
-
-    fn refused_hosts(&self) -> Vec<Refused> {
-        self.refused()
-    }
-}
-
 impl PacketSender {
-    pub(crate) fn new<T: Transport>(transport: &Arc<T>, packet_size: usize) -> Self {
-        let transport: Weak<T> = Arc::downgrade(transport);
-        Self { transport, packet_size }
+    pub(crate) fn new(transport: &Arc<AnyTransport>, packet_size: usize) -> Self {
+        Self { transport: Arc::downgrade(transport), packet_size }
     }
 
     /// Updates the number of packets that the system dropped. It may read files, so another thread
@@ -54,7 +30,8 @@ impl PacketSender {
     pub(crate) async fn count_dropped(&self, tallies: &Tallies) {
         let transport = Weak::clone(&self.transport);
         // That thread may start late, and must not keep the sockets open until then.
-        let dropped = tokio::task::spawn_blocking(move || transport.upgrade()?.dropped()).await;
+        let dropped =
+            tokio::task::spawn_blocking(move || transport.upgrade()?.packets_dropped()).await;
         if let Ok(Some(dropped)) = dropped {
             tallies.set(Tally::DatagramsDropped, dropped);
         }
@@ -62,7 +39,7 @@ impl PacketSender {
 
     /// Returns the hosts that the transport has refused recently.
     pub(crate) fn refused(&self) -> Vec<Refused> {
-        self.transport.upgrade().map(|transport| transport.refused_hosts()).unwrap_or_default()
+        self.transport.upgrade().map(|transport| transport.refused()).unwrap_or_default()
     }
 
     /// Fails if the node has stopped.
@@ -85,7 +62,7 @@ impl PacketSender {
             write(&mut outbox.body);
             let packet = outbox.seal(&sealing.envelope, checksum, &sealing.nonce(fill_nonce));
             // `sent` counts a failure, and a lost packet is no error.
-            let _ = tallies.sent(transport.try_send(packet, to), packet.len(), to);
+            let _ = tallies.sent(transport.try_send_to(packet, to), packet.len(), to);
         });
         Ok(())
     }

@@ -20,7 +20,7 @@ use crate::random::fill_nonce;
 use crate::refusals::Refusals;
 use crate::registry::peers::Peers;
 use crate::replication::{Core, Link, Server, read_all, read_request, write_all};
-use crate::transport::{AnyTransport, Transport};
+use crate::transport::{AnyStream, AnyTransport, Transport};
 
 pub(super) struct Sockets {
     transport: AnyTransport,
@@ -103,7 +103,7 @@ impl Sockets {
     async fn answer(
         self: Arc<Self>,
         core: Arc<Core>,
-        (mut stream, mut from): (<AnyTransport as Transport>::Stream, SocketAddr),
+        (mut stream, mut from): (AnyStream, SocketAddr),
         transfers: Arc<Semaphore>,
     ) -> io::Result<()> {
         let sealed = read_request(&mut stream).await;

@@ -14,7 +14,7 @@ use std::time::Duration;
 use mingle_proto::{Answer, Content, ExchangeEnd, ExchangeId};
 use mingle_wire::messaging::Opening;
 use mingle_wire::{Polled, Side, StreamDecoder, StreamError, StreamMessage};
-use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadBuf};
+use tokio::io::{AsyncRead as _, AsyncReadExt, AsyncWriteExt, ReadBuf};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 use tracing::field::{self, Empty};
@@ -28,8 +28,8 @@ use crate::shared::Shared;
 use crate::stats::Tally;
 use crate::streams::inbound::{Entry, Inbound};
 use crate::streams::lanes;
-use crate::transport::Transport;
 use crate::transport::refusal::{Explained, other_transport};
+use crate::transport::{AnyStream, AnyTransport, Transport as _};
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.
 const TARGET: &str = "mingle::exchange";
@@ -85,8 +85,8 @@ impl Limits {
 }
 
 /// An open stream and its state, between two steps.
-pub(crate) struct Open<S> {
-    pub(crate) stream: S,
+pub(crate) struct Open {
+    pub(crate) stream: AnyStream,
     /// The address of the peer.
     pub(crate) peer: SocketAddr,
     side: Side,
@@ -113,18 +113,18 @@ pub(crate) struct Open<S> {
 }
 
 /// A stream that waits for the node's decision.
-pub(crate) type Held<S> = Box<Open<S>>;
+pub(crate) type Held = Box<Open>;
 
 /// An exchange, and the result of its last step.
-pub(crate) struct Finished<S> {
+pub(crate) struct Finished {
     pub(crate) exchange: ExchangeId,
-    pub(crate) outcome: Outcome<S>,
+    pub(crate) outcome: Outcome,
 }
 
 /// The result of a step.
-pub(crate) enum Outcome<S> {
+pub(crate) enum Outcome {
     /// The peer's message is complete.
-    Message { open: Held<S>, body: Vec<u8> },
+    Message { open: Held, body: Vec<u8> },
     /// The exchange has ended.
     Ended(ExchangeEnd, Detail),
 }
@@ -155,11 +155,7 @@ pub(crate) struct Dial {
 }
 
 /// Dials a peer, sends the message, and reads the answer if one is expected.
-pub(crate) async fn dial<T: Transport>(
-    transport: Arc<T>,
-    shared: Arc<Shared>,
-    dial: Dial,
-) -> Outcome<T::Stream> {
+pub(crate) async fn dial(transport: Arc<AnyTransport>, shared: Arc<Shared>, dial: Dial) -> Outcome {
     let Dial { to, message, answer, content, within, slot } = dial;
     let tallies = Arc::clone(&shared);
     let span = info_span!(
@@ -171,7 +167,7 @@ pub(crate) async fn dial<T: Transport>(
     let is_ping = content == Content::Whole
         && matches!(mingle_wire::memberlist::decode_stream(&message), Ok(StreamMessage::Ping(_)));
     let work = async {
-        let stream = match connect(&*transport, &shared, to).await {
+        let stream = match connect(&transport, &shared, to).await {
             Ok(stream) => stream,
             // A refusal is an answer of the peer's machine. A ping that finds no way there has got none.
             Err((_, detail @ Detail::Io(kind)))
@@ -203,11 +199,11 @@ pub(crate) async fn dial<T: Transport>(
 }
 
 /// Dials a peer, and counts a failure.
-pub(crate) async fn connect<T: Transport>(
-    transport: &T,
+pub(crate) async fn connect(
+    transport: &AnyTransport,
     shared: &Shared,
     to: SocketAddr,
-) -> Result<T::Stream, (ExchangeEnd, Detail)> {
+) -> Result<AnyStream, (ExchangeEnd, Detail)> {
     transport.dial(to).await.map_err(|error| {
         debug!(target: TARGET, %to, %error, "dialling failed");
         shared.traffic.tallies.count(Tally::DialsFailed);
@@ -221,14 +217,14 @@ pub(crate) async fn connect<T: Transport>(
 }
 
 /// Reads the first message on a stream that a peer dialled. A stream of records goes to `serve`.
-pub(crate) async fn accept<S: Stream, F: Future<Output = ()>>(
-    stream: S,
+pub(crate) async fn accept<F: Future<Output = ()>>(
+    stream: AnyStream,
     peer: SocketAddr,
     shared: Arc<Shared>,
     entry: Entry,
     within: Duration,
-    serve: impl FnOnce(Open<S>, Vec<u8>) -> F,
-) -> Outcome<S> {
+    serve: impl FnOnce(Open, Vec<u8>) -> F,
+) -> Outcome {
     let tallies = Arc::clone(&shared);
     let span = info_span!(
         target: TARGET,
@@ -275,11 +271,7 @@ const PART_FOR_HEAD: u32 = 2;
 const HEAD: usize = 5;
 
 /// Sends a further message, and reads the next one.
-pub(crate) async fn reply<S: Stream>(
-    mut open: Held<S>,
-    message: Vec<u8>,
-    within: Duration,
-) -> Outcome<S> {
+pub(crate) async fn reply(mut open: Held, message: Vec<u8>, within: Duration) -> Outcome {
     open.free_buffers();
     let (tallies, span) = (Arc::clone(&open.shared), open.span.clone());
     let work = async {
@@ -292,11 +284,7 @@ pub(crate) async fn reply<S: Stream>(
 }
 
 /// Sends the last message, and closes the stream.
-pub(crate) async fn reply_and_close<S: Stream>(
-    mut open: Held<S>,
-    message: Vec<u8>,
-    within: Duration,
-) -> Outcome<S> {
+pub(crate) async fn reply_and_close(mut open: Held, message: Vec<u8>, within: Duration) -> Outcome {
     open.free_buffers();
     let (tallies, span) = (Arc::clone(&open.shared), open.span.clone());
     let work = async {
@@ -309,12 +297,12 @@ pub(crate) async fn reply_and_close<S: Stream>(
     in_time(within, &tallies, span, work).await
 }
 
-async fn in_time<S>(
+async fn in_time(
     within: Duration,
     shared: &Shared,
     span: Span,
-    work: impl Future<Output = Outcome<S>>,
-) -> Outcome<S> {
+    work: impl Future<Output = Outcome>,
+) -> Outcome {
     let outcome = timeout(within, work.instrument(span.clone())).await.unwrap_or_else(|_| {
         shared.traffic.tallies.count(Tally::StreamsTimedOut);
         Outcome::Ended(ExchangeEnd::TimedOut, Detail::None)
@@ -343,14 +331,6 @@ const fn name_of(content: Content) -> &'static str {
 /// The name of messages on a stream that stays open.
 pub(crate) const MESSAGES: &str = "messages";
 
-/// The streams of all transports.
-pub(crate) trait Stream:
-    tokio::io::AsyncRead + tokio::io::AsyncWrite + Send + Unpin + 'static
-{
-}
-
-impl<S: tokio::io::AsyncRead + tokio::io::AsyncWrite + Send + Unpin + 'static> Stream for S {}
-
 /// The reason why no message arrived.
 pub(crate) enum ReadError {
     Io(io::Error),
@@ -360,9 +340,9 @@ pub(crate) enum ReadError {
     TimedOut,
 }
 
-impl<S: Stream> Open<S> {
+impl Open {
     pub(crate) fn new(
-        stream: S,
+        stream: AnyStream,
         peer: SocketAddr,
         side: Side,
         shared: Arc<Shared>,
@@ -392,7 +372,7 @@ impl<S: Stream> Open<S> {
     }
 
     /// Returns the stream alone, and frees everything else.
-    pub(crate) fn into_stream(self) -> S {
+    pub(crate) fn into_stream(self) -> AnyStream {
         self.stream
     }
 
@@ -412,7 +392,7 @@ impl<S: Stream> Open<S> {
     }
 
     /// Returns a function that seals the next message, on any thread.
-    fn next_seal(&mut self) -> impl FnOnce(&[u8], &mut Vec<u8>) + Send + use<S> {
+    fn next_seal(&mut self) -> impl FnOnce(&[u8], &mut Vec<u8>) + Send + use<> {
         let nonce = self.sealing.nonce(fill_nonce);
         let side = if self.has_sent { Side::Listener } else { self.side };
         self.has_sent = true;
@@ -424,7 +404,7 @@ impl<S: Stream> Open<S> {
     pub(crate) fn seal_on_thread(
         &mut self,
         message: Vec<u8>,
-    ) -> impl Future<Output = Vec<u8>> + Send + use<S> {
+    ) -> impl Future<Output = Vec<u8>> + Send + use<> {
         let (seal, turns) = (self.next_seal(), Arc::clone(&self.shared.traffic.limits.seals));
         let work = move || {
             let mut sealed = Vec::new();
@@ -448,7 +428,7 @@ impl<S: Stream> Open<S> {
         Ok(())
     }
 
-    async fn read(mut self) -> Outcome<S> {
+    async fn read(mut self) -> Outcome {
         match self.read_message().await {
             Ok(body) => Outcome::Message { open: Box::new(self), body },
             Err(error) => self.on_read_error(error).await,
@@ -483,7 +463,7 @@ impl<S: Stream> Open<S> {
     }
 
     /// Counts the reason why no message arrived. Informs the peer if the settings differ.
-    pub(crate) async fn on_read_error(&mut self, error: ReadError) -> Outcome<S> {
+    pub(crate) async fn on_read_error(&mut self, error: ReadError) -> Outcome {
         match error {
             ReadError::Closed => Outcome::Ended(ExchangeEnd::Closed, Detail::None),
             ReadError::Io(error) => self.broken(&error),
@@ -595,7 +575,7 @@ impl<S: Stream> Open<S> {
         Ok(())
     }
 
-    pub(crate) fn broken(&self, error: &io::Error) -> Outcome<S> {
+    pub(crate) fn broken(&self, error: &io::Error) -> Outcome {
         debug!(target: TARGET, peer = %self.peer, %error, "a stream failed");
         self.shared.traffic.tallies.count(Tally::StreamsBroken);
         let detail = match Explained::of(error) {
@@ -606,7 +586,7 @@ impl<S: Stream> Open<S> {
     }
 
     /// Counts and logs a peer that uses another transport, and informs it if it has dialled.
-    async fn refuse_transport(&mut self, remedy: &'static str) -> Outcome<S> {
+    async fn refuse_transport(&mut self, remedy: &'static str) -> Outcome {
         self.shared.traffic.tallies.count(Tally::StreamMessagesRefused);
         if self.side == Side::Listener {
             self.shared.traffic.refusals.log_transport(self.peer, remedy);
@@ -617,7 +597,7 @@ impl<S: Stream> Open<S> {
     }
 
     /// Answers a join with the reason for refusing it. Go members log it.
-    async fn refuse_join(mut self, reason: &str) -> Outcome<S> {
+    async fn refuse_join(mut self, reason: &str) -> Outcome {
         self.explain(reason).await;
         Outcome::Ended(ExchangeEnd::Closed, Detail::None)
     }

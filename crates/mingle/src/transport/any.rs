@@ -1,3 +1,4 @@
+use std::any::Any;
 use std::fmt;
 use std::io;
 use std::net::SocketAddr;
@@ -11,8 +12,7 @@ use crate::refusals::Refused;
 
 /// A transport of any type, for programs that choose it at run time.
 ///
-/// It costs an allocation for each wait, and makes the program much smaller than one node type for
-/// each transport.
+/// Every node holds its transport in this form, so that its code is compiled only once.
 ///
 /// ```
 /// use mingle::Cluster;
@@ -41,7 +41,11 @@ impl AnyTransport {
     /// Hides the type of a transport.
     #[must_use]
     pub fn new(transport: impl Transport) -> Self {
-        Self(Box::new(transport))
+        let mut given = Some(transport);
+        // A second box around one of these would cost another allocation for each wait.
+        let erased =
+            (&mut given as &mut dyn Any).downcast_mut::<Option<Self>>().and_then(Option::take);
+        erased.unwrap_or_else(|| Self(Box::new(given.expect("it was not taken"))))
     }
 }
 
@@ -56,7 +60,7 @@ pub trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Duplex for S {}
 
-type AnyStream = Box<dyn Duplex>;
+pub(crate) type AnyStream = Box<dyn Duplex>;
 type Pending<'a, T> = Pin<Box<dyn Future<Output = io::Result<T>> + Send + 'a>>;
 
 /// [`Transport`] without its type.

@@ -74,6 +74,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::refusals::Refused;
 
+pub(crate) use any::AnyStream;
 pub use any::AnyTransport;
 pub use dialer::Dialer;
 pub use directory::{Directory, Finding, Place};

@@ -18,7 +18,7 @@ use crate::messaging::sessions::serving::Serving;
 use crate::queues::work::WorkQueue;
 use crate::random::entropy;
 use crate::stats::Tally;
-use crate::streams::exchange::{Open, Stream};
+use crate::streams::exchange::Open;
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.
 const TARGET: &str = "mingle::messaging::arrival";
@@ -27,9 +27,9 @@ const TARGET: &str = "mingle::messaging::arrival";
 const MAX_WAITING: usize = 128;
 
 /// Serves a stream of messages that a peer opened. `body` is its first message.
-pub(crate) async fn serve<S: Stream>(
+pub(crate) async fn serve(
     messaging: Arc<Messaging>,
-    mut open: Open<S>,
+    mut open: Open,
     body: Vec<u8>,
     within: Duration,
 ) {
@@ -39,7 +39,7 @@ pub(crate) async fn serve<S: Stream>(
         drop(body);
         let Opened { service, sender, agreed, slot } = accepted;
         let (peer, shared) = (open.peer, Arc::clone(&open.shared));
-        let stream = Box::new(open.into_stream());
+        let stream = open.into_stream();
         let records = Records::new(stream, peer, Arc::clone(&shared), Side::Listener, &agreed);
         match service {
             Service::Session => Serving::new(records, messaging, sender).run().await,
@@ -73,11 +73,7 @@ enum Service {
 }
 
 /// Answers the first message. Returns `None` if the stream was refused.
-async fn accept<S: Stream>(
-    messaging: &Messaging,
-    open: &mut Open<S>,
-    body: &[u8],
-) -> Option<Opened> {
+async fn accept(messaging: &Messaging, open: &mut Open, body: &[u8]) -> Option<Opened> {
     let shared = Arc::clone(&open.shared);
     let own: [u8; SALT] = entropy().ok()?;
     let Parties { recipient, sender, .. } = memberlist::parties(body).unwrap_or_default();

@@ -17,7 +17,7 @@ use crate::packets::buffers::Inbox;
 use crate::packets::nonces::Nonces;
 use crate::shared::Shared;
 use crate::stats::Tally;
-use crate::streams::connector::AnyStream;
+use crate::transport::AnyStream;
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.
 const TARGET: &str = "mingle::messaging::records";

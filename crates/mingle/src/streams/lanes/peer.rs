@@ -16,7 +16,7 @@ use crate::error::SendError;
 use crate::shared::Shared;
 use crate::stats::Tally;
 use crate::streams::exchange::{Open, ReadError, connect};
-use crate::transport::Transport;
+use crate::transport::AnyTransport;
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.
 const TARGET: &str = "mingle::lanes::peer";
@@ -66,9 +66,9 @@ impl Peer {
 
     /// Verifies that the member is at its address, if it does not check names itself. Nodes answer
     /// only pings with their own name.
-    pub(super) async fn identify<T: Transport>(
+    pub(super) async fn identify(
         &mut self,
-        transport: &T,
+        transport: &AnyTransport,
         shared: &Arc<Shared>,
     ) -> Result<(), SendError> {
         let is_proven = self.proven_until.is_some_and(|until| Instant::now() < until);

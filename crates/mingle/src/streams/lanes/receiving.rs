@@ -12,7 +12,7 @@ use tracing::debug;
 
 use super::{KEEPS, REFUSED};
 use crate::stats::Tally;
-use crate::streams::exchange::{Detail, Open, Outcome, ReadError, Stream};
+use crate::streams::exchange::{Detail, Open, Outcome, ReadError};
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.
 const TARGET: &str = "mingle::lanes::receiving";
@@ -28,11 +28,7 @@ const MAX_DELAY: Duration = Duration::from_secs(1);
 /// get one ack, so a message without an ack may have arrived too.
 ///
 /// The first message may name its recipient. If that is another node, it is refused.
-pub(crate) async fn receive<S: Stream>(
-    mut open: Open<S>,
-    mut body: Vec<u8>,
-    within: Duration,
-) -> Outcome<S> {
+pub(crate) async fn receive(mut open: Open, mut body: Vec<u8>, within: Duration) -> Outcome {
     open.record_persistent();
     let Parties { recipient, sender, .. } = memberlist::parties(&body).unwrap_or_default();
     if !recipient.is_empty() && recipient != open.shared.published.name {
@@ -87,7 +83,7 @@ pub(crate) async fn receive<S: Stream>(
 }
 
 /// Waits for the rest of a message, and opens it with the current keys.
-async fn rest<S: Stream>(open: &mut Open<S>) -> Result<Vec<u8>, ReadError> {
+async fn rest(open: &mut Open) -> Result<Vec<u8>, ReadError> {
     loop {
         open.sealing = open.shared.traffic.sealer.current();
         if let Some(body) = open.decode().await? {
@@ -98,8 +94,8 @@ async fn rest<S: Stream>(open: &mut Open<S>) -> Result<Vec<u8>, ReadError> {
 }
 
 /// Passes this message and all that arrived with it to subscribers. Returns the last number.
-async fn take_all<S: Stream>(
-    open: &mut Open<S>,
+async fn take_all(
+    open: &mut Open,
     sender: Option<&Arc<str>>,
     body: Vec<u8>,
     mut last: SeqNo,
@@ -129,7 +125,7 @@ const fn refused() -> ReadError {
 }
 
 /// Refuses the first message, and sends this node's name to the dialer.
-async fn refuse<S: Stream>(mut open: Open<S>, within: Duration) -> Outcome<S> {
+async fn refuse(mut open: Open, within: Duration) -> Outcome {
     let shared = Arc::clone(&open.shared);
     let refused = acknowledge_and_close(&mut open, REFUSED, shared.published.name.as_bytes());
     match timeout(within, refused).await {
@@ -139,22 +135,18 @@ async fn refuse<S: Stream>(mut open: Open<S>, within: Duration) -> Outcome<S> {
     }
 }
 
-async fn acknowledge<S: Stream>(open: &mut Open<S>, seq: SeqNo, payload: &[u8]) -> io::Result<()> {
+async fn acknowledge(open: &mut Open, seq: SeqNo, payload: &[u8]) -> io::Result<()> {
     let mut ack = Vec::new();
     StreamMessage::Ack(Ack { seq, payload }).encode(&mut ack);
     open.write(&ack).await
 }
 
-async fn acknowledge_and_close<S: Stream>(
-    open: &mut Open<S>,
-    seq: SeqNo,
-    payload: &[u8],
-) -> io::Result<()> {
+async fn acknowledge_and_close(open: &mut Open, seq: SeqNo, payload: &[u8]) -> io::Result<()> {
     acknowledge(open, seq, payload).await?;
     open.stream.shutdown().await
 }
 
-fn too_slow<S: Stream>(open: &Open<S>) -> Outcome<S> {
+fn too_slow(open: &Open) -> Outcome {
     open.shared.traffic.tallies.count(Tally::StreamsTimedOut);
     Outcome::Ended(ExchangeEnd::TimedOut, Detail::None)
 }

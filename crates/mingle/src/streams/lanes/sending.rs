@@ -13,7 +13,7 @@ use mingle_proto::{ExchangeEnd, RequestError};
 use mingle_wire::{
     DecodeError, MAX_NAME, Polled, SeqNo, Side, StreamError, StreamMessage, memberlist,
 };
-use tokio::io::AsyncWriteExt;
+use tokio::io::{AsyncWrite as _, AsyncWriteExt};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::time::{Instant, timeout};
 use tracing::field::Empty;
@@ -23,8 +23,8 @@ use super::{Delivery, DeliverySender, FIRST, KEEPS, Outgoing, Peer, REFUSED, Str
 use crate::error::SendError;
 use crate::shared::Shared;
 use crate::stats::Tally;
-use crate::streams::exchange::{MAX_DIRECT, MESSAGES, Open, Outcome, ReadError, Stream, connect};
-use crate::transport::Transport;
+use crate::streams::exchange::{MAX_DIRECT, MESSAGES, Open, Outcome, ReadError, connect};
+use crate::transport::AnyTransport;
 use crate::user_messages::Recipient;
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.
@@ -40,8 +40,8 @@ const MAX_OUT: usize = 64 << 10;
 const LONGEST_ACK: usize = 1024;
 
 /// Sends messages to a node until the lane is idle. Each must be acknowledged in time.
-pub(crate) async fn run<T: Transport>(
-    transport: &T,
+pub(crate) async fn run(
+    transport: &AnyTransport,
     shared: &Arc<Shared>,
     to: Recipient,
     mut peer: Peer,
@@ -117,17 +117,17 @@ pub(super) fn failed(to: SocketAddr, end: ExchangeEnd) -> SendError {
 }
 
 /// Counts a broken stream, and returns the error for its messages.
-pub(super) fn broken<S: Stream>(open: &Open<S>, error: &io::Error) -> SendError {
+pub(super) fn broken(open: &Open, error: &io::Error) -> SendError {
     ended(open.peer, &open.broken(error))
 }
 
 /// Counts the reason why no answer arrived, and returns the error for the message.
-pub(super) async fn unanswered<S: Stream>(open: &mut Open<S>, why: ReadError) -> SendError {
+pub(super) async fn unanswered(open: &mut Open, why: ReadError) -> SendError {
     let outcome = open.on_read_error(why).await;
     ended(open.peer, &outcome)
 }
 
-fn ended<S>(to: SocketAddr, outcome: &Outcome<S>) -> SendError {
+fn ended(to: SocketAddr, outcome: &Outcome) -> SendError {
     match outcome {
         Outcome::Ended(end, _) => failed(to, *end),
         Outcome::Message { .. } => failed(to, ExchangeEnd::Broken),
@@ -135,19 +135,19 @@ fn ended<S>(to: SocketAddr, outcome: &Outcome<S>) -> SendError {
 }
 
 /// A stream that the peer keeps open, and its slot.
-struct OpenLane<S> {
-    open: Open<S>,
+struct OpenLane {
+    open: Open,
     _slot: OwnedSemaphorePermit,
 }
 
 /// Sends the first message on a new stream, which stays open if both sides have a free slot. If the
 /// peer accepts one message on each stream, the node has to send it.
-async fn pass<T: Transport>(
-    transport: &T,
+async fn pass(
+    transport: &AnyTransport,
     shared: &Arc<Shared>,
     peer: &mut Peer,
     payload: Vec<u8>,
-) -> Result<(Delivery, Option<OpenLane<T::Stream>>), SendError> {
+) -> Result<(Delivery, Option<OpenLane>), SendError> {
     peer.identify(transport, shared).await?;
     if peer.streams == Streams::Single {
         return Ok((Delivery::Verified { payload, to: peer.address }, None));
@@ -161,12 +161,12 @@ async fn pass<T: Transport>(
 }
 
 /// Dials, and sends the first message. Returns whether the peer keeps the stream open.
-async fn begin<T: Transport>(
-    transport: &T,
+async fn begin(
+    transport: &AnyTransport,
     shared: &Arc<Shared>,
     peer: &Peer,
     payload: &[u8],
-) -> Result<(Open<T::Stream>, bool), SendError> {
+) -> Result<(Open, bool), SendError> {
     let to = peer.address;
     let stream = connect(transport, shared, to).await.map_err(|(end, _)| failed(to, end))?;
     let side = "dialled";
@@ -204,8 +204,8 @@ async fn begin<T: Transport>(
 }
 
 /// A lane with an open stream.
-struct Sending<S> {
-    open: Open<S>,
+struct Sending {
+    open: Open,
     within: Duration,
     /// The number of the next message.
     next: SeqNo,
@@ -230,8 +230,8 @@ struct Unacknowledged {
     due: Instant,
 }
 
-impl<S: Stream> Sending<S> {
-    fn new(open: Open<S>, within: Duration) -> Self {
+impl Sending {
+    fn new(open: Open, within: Duration) -> Self {
         Self {
             open,
             within,
