@@ -408,9 +408,8 @@ impl Members {
         assert!(dead.eq(self.dead.iter().map(|key| key.index())), "`dead` has all dead members");
         let live = self.iter().skip(1).filter(|slot| slot.state.is_live()).count();
         assert_eq!(live, self.ring.len(), "all live others are in the ring");
-        for slot in self.iter() {
-            let found = self.find(slot.profile.name()).expect("every name is in the index");
-            assert_eq!(self.get(found).profile.name(), slot.profile.name());
+        for (key, slot) in self.entries() {
+            assert_eq!(self.find_bytes(slot.profile.name_bytes()), Some(key), "the index finds it");
             assert!(slot.profile_incarnation <= slot.incarnation);
         }
     }

@@ -47,7 +47,7 @@ pub(super) fn payload(call: CallId, length: usize) -> Bytes {
 fn is_payload(call: CallId, length: usize, payload: &[u8]) -> bool {
     let mut blocks = payload.chunks(BLOCK).enumerate();
     payload.len() == length
-        && blocks.all(|(block, bytes)| bytes.iter().all(|byte| *byte == content(call, block)))
+        && blocks.all(|(block, bytes)| [content(call, block); BLOCK].starts_with(bytes))
 }
 
 impl MessageWorld {
