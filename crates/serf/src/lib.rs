@@ -45,3 +45,6 @@ pub use machine::{Counters, INTERNAL, Question, Reaction, Reply, Serf};
 pub use peers::is_agent;
 pub use rotation::{Rotation, Step};
 pub use snapshot::{Clocks, Snapshot};
+// The agent uses these too. They may change with any version.
+#[doc(hidden)]
+pub use {budget::Budget, conflict::MemberStatus};

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use mingle::{Member, State};
+use mingle::Member;
+use mingle::serf::MemberStatus;
 use mingle_services::{Doubt, Instance, Service, Status};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
@@ -125,20 +126,10 @@ impl<'a> Check<'a> {
     }
 }
 
-// The numbers of Serf's `MemberStatus`, which Consul passes on.
-const SERF_STATUS_ALIVE: u8 = 1;
-const SERF_STATUS_LEAVING: u8 = 2;
-const SERF_STATUS_LEFT: u8 = 3;
-const SERF_STATUS_FAILED: u8 = 4;
-
 /// Returns a member as `consul members` reads it.
 pub(super) fn member(member: &Member, datacenter: &str) -> Value {
-    let status = match member.state {
-        State::Alive | State::Suspect if member.is_leaving() => SERF_STATUS_LEAVING,
-        State::Alive | State::Suspect => SERF_STATUS_ALIVE,
-        State::Left => SERF_STATUS_LEFT,
-        State::Dead => SERF_STATUS_FAILED,
-    };
+    let status =
+        if member.is_leaving() { MemberStatus::Leaving } else { member.state.into() } as u8;
     let mut tags = member.tags();
     tags.extend(
         [("role", "node"), ("dc", datacenter)].map(|(key, it)| (key.to_owned(), it.to_owned())),

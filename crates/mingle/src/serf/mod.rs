@@ -80,6 +80,8 @@ pub use events::{EventReceipt, SendingEvent};
 pub use handle::{Listener, Serf};
 pub use keys::{KeyQuery, KeyReport, KeyReports};
 pub use mingle_proto::Rules;
+#[doc(hidden)]
+pub use mingle_serf::{Budget, MemberStatus};
 pub use mingle_serf::{
     Clocks, Coordinate, INTERNAL, KeyRefusal, KeyRequest, Pattern, Snapshot, UserEvent, is_agent,
 };

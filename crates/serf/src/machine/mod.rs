@@ -17,7 +17,7 @@ pub use self::asking::{Question, Reaction, Reply};
 use self::members::Own;
 pub use self::queries::INTERNAL;
 use crate::awaited::Awaited;
-use crate::budget::Budget;
+use crate::budget::{BYTES, Budget};
 use crate::clock::{Clock, FAR_FUTURE};
 use crate::coalescer::Coalescer;
 use crate::coordinate::Coordinate;
@@ -80,7 +80,7 @@ pub struct Serf {
     own: Own,
     statuses: Statuses,
     leavers: Leavers,
-    budget: Budget,
+    budget: Budget<Instant, BYTES>,
     counters: Counters,
     /// The members that agents have pruned, until the driver has taken them.
     pruned: VecDeque<Box<str>>,

@@ -3,9 +3,9 @@
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Instant, SystemTime};
 
-use mingle::serf::{MAX_NAME, Query, UserEvent};
+use mingle::serf::{Budget, MAX_NAME, Query, UserEvent};
 use mingle::sync::lock;
 use tracing::{debug, info, warn};
 
@@ -88,7 +88,7 @@ impl Journal {
         let entry = DecisionView { at, first, times: 1, kind: kind.to_owned(), text, details };
         let mut entries = lock(&self.entries);
         entries.push(entry.clone());
-        if entries.shown.has_room(Instant::now()) {
+        if entries.shown.spend(Instant::now(), 1) {
             self.feed.show(entry);
         }
     }
@@ -128,7 +128,7 @@ fn preview(payload: &[u8]) -> String {
 struct Entries {
     recent: VecDeque<DecisionView>,
     dropped: Option<DroppedView>,
-    shown: RateLimit,
+    shown: Budget<Instant, MAX_SHOWN>,
 }
 
 /// The most entries of one kind, so that many events do not push out a failure.
@@ -150,37 +150,21 @@ impl Entries {
     }
 }
 
-/// Limits how many entries are shown to those who watch the agent. Each one costs every watcher
-/// time.
-#[derive(Default)]
-struct RateLimit {
-    since: Option<Instant>,
-    count: u32,
-}
-
-/// The most entries that are shown in a second.
-const MAX_SHOWN: u32 = 50;
-
-impl RateLimit {
-    fn has_room(&mut self, now: Instant) -> bool {
-        if self.since.is_none_or(|since| now.duration_since(since) >= Duration::from_secs(1)) {
-            *self = Self { since: Some(now), count: 0 };
-        }
-        self.count = self.count.saturating_add(1);
-        self.count <= MAX_SHOWN
-    }
-}
+/// The most entries that are shown in a second. Each one costs every watcher time.
+const MAX_SHOWN: usize = 50;
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     #[test]
     fn only_some_events_of_a_second_are_shown() {
-        let (mut shown, start) = (RateLimit::default(), Instant::now());
+        let (mut shown, start) = (Entries::default().shown, Instant::now());
         let mut count = |milliseconds| {
             let now = start + Duration::from_millis(milliseconds);
-            (0..80).filter(|_| shown.has_room(now)).count()
+            (0..80).filter(|_| shown.spend(now, 1)).count()
         };
         assert_eq!([0, 999, 1000, 5000].map(&mut count), [50, 0, 50, 50]);
     }
