@@ -1,5 +1,6 @@
 //! Moves a cluster from Serf to mingle one machine at a time, and back.
 
+use std::collections::BTreeSet;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -12,6 +13,8 @@ use crate::peers::Key;
 use crate::poll::{Attempt, wait_until};
 
 const MACHINES: usize = 20;
+/// The shortest time in which Serf declares one of these machines failed.
+const DETECTION: Duration = Duration::from_secs(5);
 
 pub(super) fn plain(context: &Context) -> Result<()> {
     there_and_back(context, None)
@@ -25,13 +28,13 @@ struct Cluster {
     machines: Vec<Machine>,
     /// The names of all events so far.
     events: Vec<String>,
-    /// The longest time between the stop of an agent and the first answer of its successor.
-    longest_gap: Duration,
+    /// The machines that had no agent for longer than [`DETECTION`], so that they really failed.
+    were_down: BTreeSet<String>,
 }
 
 fn there_and_back(context: &Context, key: Option<&Key>) -> Result<()> {
     let mut cluster =
-        Cluster { machines: Vec::new(), events: Vec::new(), longest_gap: Duration::ZERO };
+        Cluster { machines: Vec::new(), events: Vec::new(), were_down: BTreeSet::new() };
     context.step("Serf agents start", || {
         for number in 0..MACHINES {
             let mut machine = Machine::new(context, number, cluster.machines.first(), key)?;
@@ -56,7 +59,7 @@ fn there_and_back(context: &Context, key: Option<&Key>) -> Result<()> {
             }
         }
     }
-    cluster.ensure_nobody_failed()
+    cluster.ensure_no_false_failure()
 }
 
 impl Cluster {
@@ -68,8 +71,8 @@ impl Cluster {
     ) -> Result<()> {
         let (next, name) = ((number + 1) % MACHINES, format!("meanwhile-{}", self.events.len()));
         let [machine, neighbour] = self.machines.get_disjoint_mut([number, next])?;
-        machine.stop()?;
         let stopped = Instant::now();
+        machine.stop()?;
         thread::scope(|scope| {
             // A mingle agent waits for the stopped one, so the command runs beside the start.
             let event = with_event
@@ -83,7 +86,7 @@ impl Cluster {
                 })
             })?;
             start(machine)?;
-            self.longest_gap = self.longest_gap.max(stopped.elapsed());
+            self.were_down.extend((stopped.elapsed() > DETECTION).then(|| machine.name.clone()));
             event.map(|event| event.join().expect("it does not panic")).transpose()
         })?;
         self.events.extend(with_event.then_some(name));
@@ -94,17 +97,18 @@ impl Cluster {
         let mut askers = [number, next].into_iter().filter(|_| number.is_multiple_of(9));
         let all = Vec::from_iter(&self.machines);
         askers.try_for_each(|asker| self.machines[asker].ask(&[], &all))?;
-        self.ensure_nobody_failed()
+        self.ensure_no_false_failure()
     }
 
-    fn ensure_nobody_failed(&self) -> Result<()> {
+    fn ensure_no_false_failure(&self) -> Result<()> {
         for machine in &self.machines {
-            if let Some(failed) = machine.read("failed").split_whitespace().next() {
+            let failures = machine.read("failed");
+            let mut names = failures.lines().filter_map(|line| line.split_whitespace().next());
+            if let Some(failed) = names.find(|name| !self.were_down.contains(*name)) {
                 let log = machine.process()?.log()?;
                 bail!(
-                    "{} has seen {failed} fail; the slowest restart took {:.1?}, and may take 5 s\n{}",
+                    "{} has seen {failed} fail, which was back within {DETECTION:?}\n{}",
                     machine.name,
-                    self.longest_gap,
                     Vec::from_iter(log.lines().filter(|line| line.contains(failed))).join("\n")
                 );
             }
