@@ -5,9 +5,8 @@ const isRoot = process.getuid?.() === 0;
 export default defineConfig({
   testDir: '.',
   testMatch: '*.test.js',
-  // Each test starts its own cluster. Run them one at a time, so that they do
-  // not slow each other down.
-  workers: 1,
+  // Each test starts its own cluster. Most of its time is spent waiting for the agents.
+  workers: 3,
   // Allows for the detection of a failure. With `--profile local` an unconfirmed suspicion runs for
   // 18 s, and longer if a busy agent has a bad health score.
   timeout: 120_000,

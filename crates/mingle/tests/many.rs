@@ -14,10 +14,10 @@ use mingle::{Cause, Change, Cluster, Config, EventKind, Events, MemberChange, St
 /// The changes that any node has seen, except for joins and updates.
 type Seen = Arc<Mutex<Vec<MemberChange>>>;
 
-/// Returns the time during which no node joins, leaves or fails: 20 s in `cargo xtask ci`.
+/// Returns the time during which no node joins, leaves or fails.
 fn steady() -> Duration {
-    let is_full = std::env::var_os("MINGLE_TESTS").is_some_and(|value| value == "full");
-    Duration::from_secs(if is_full { 20 } else { 10 })
+    let is_long = std::env::var_os("MINGLE_TESTS").is_some_and(|value| value == "long");
+    Duration::from_secs(if is_long { 20 } else { 10 })
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,4 +1,4 @@
-//! The short form: the live allocations after 10,000 operations must be those after 1,000.
+//! The short form: the live allocations after many operations must be those after 1,000.
 
 use std::ops::Sub as _;
 use std::thread;
@@ -20,18 +20,21 @@ pub struct CountOptions {
     /// Count only this kind of operation, such as `lock`.
     #[arg(long, value_name = "KIND")]
     only: Option<String>,
+    /// The number of operations of each kind. More of them find smaller leaks.
+    #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u16).range(3_000..))]
+    operations: u16,
     /// The transport of the agents.
     #[arg(long, value_enum, default_value_t)]
     transport: Transport,
 }
 
 const FEW: usize = 1_000;
-const MANY: usize = 10_000;
 /// The number of operations in which a voter shortens its log at least once.
 const WATCHED: usize = 300;
-/// The noise of timers, connections and buffers. It hides a leak only if that affects less than one
-/// operation in thirty, and takes less than 15 bytes for each operation.
-const NOISE: Heap = Heap { allocations: 300.0, bytes: 131_072.0 };
+/// The noise of timers, connections and buffers. With 10,000 operations, it hides a leak only if that
+/// affects less than one in ninety, and takes less than 15 bytes for each. With 3,000, these limits are
+/// one in twenty and 66 bytes.
+const NOISE: Heap = Heap { allocations: 100.0, bytes: 131_072.0 };
 
 /// Longer than an agent remembers an operation by design: two minutes for a broadcast.
 const SHRINKING: Duration = Duration::from_secs(150);
@@ -55,7 +58,7 @@ pub fn run_count(options: &CountOptions) -> Result<()> {
     let failed: usize = thread::scope(|scope| {
         let mut runs = Vec::new();
         for kinds in clusters.iter().filter(|kinds| !kinds.is_empty()) {
-            runs.push(scope.spawn(|| count_all(options.transport, kinds)));
+            runs.push(scope.spawn(|| count_all(options, kinds)));
         }
         let ends: Vec<_> = runs.into_iter().map(|run| run.join().expect("no panic")).collect();
         ends.into_iter().sum::<Result<_>>()
@@ -67,13 +70,13 @@ pub fn run_count(options: &CountOptions) -> Result<()> {
 }
 
 /// Counts these kinds in a new cluster, and returns the number of those that failed.
-fn count_all(transport: Transport, kinds: &[&Operation]) -> Result<usize> {
-    let stage = Stage::start(transport)?;
+fn count_all(options: &CountOptions, kinds: &[&Operation]) -> Result<usize> {
+    let stage = Stage::start(options.transport)?;
     fill_histories(&stage)?;
     let mut failed = 0;
     for operation in kinds {
         let start = Instant::now();
-        let (verdict, text) = match count(&stage, operation) {
+        let (verdict, text) = match count(&stage, operation, options.operations.into()) {
             Ok(most) => ("ok", format!("at most {most}")),
             Err(error) => {
                 failed += 1;
@@ -92,7 +95,7 @@ fn count_all(transport: Transport, kinds: &[&Operation]) -> Result<usize> {
 /// It compares the lowest values while one client goes on working, because a voter only shortens
 /// its log after some hundred entries. Also, the duplicate filter of broadcasts only forgets old
 /// ones when a new one arrives.
-fn count(stage: &Stage, operation: &Operation) -> Result<Heap> {
+fn count(stage: &Stage, operation: &Operation, many: usize) -> Result<Heap> {
     let run = |number: usize| {
         let agent = &stage.agents[ASKED[number / 2 % 2]];
         operation
@@ -118,8 +121,8 @@ fn count(stage: &Stage, operation: &Operation) -> Result<Heap> {
             lower(&mut before)?;
         }
     }
-    repeat(stage, operation, FEW + WATCHED..MANY)?;
-    let mut numbers = MANY..;
+    repeat(stage, operation, FEW + WATCHED..many)?;
+    let mut numbers = many..;
     wait_until("the heaps to shrink", SHRINKING, || {
         numbers.by_ref().take(1).try_for_each(run)?;
         lower(&mut after)?;

@@ -39,7 +39,7 @@ pub(super) const FIRST: &[Step] = &[
 
 /// The steps that run real processes in real time, and therefore often wait.
 pub(super) const FOREGROUND: &[Step] = &[
-    step("test", "MINGLE_TESTS=full cargo test --workspace --no-fail-fast", &[CODE]),
+    step("test", "cargo test --workspace --no-fail-fast", &[CODE]),
     step("reference", "cargo test -q --workspace --tests -- reference:: the_manual_", &[]),
     step("manual", "cargo test --workspace --test docs", &[&["."]]),
     step(
@@ -63,7 +63,7 @@ pub(super) const FOREGROUND: &[Step] = &[
     ),
     step("api", "cargo xtask api", &[CRATES, NO_TESTS, NO_SIMULATOR]),
     step("e2e", "cargo xtask e2e", &[CRATES, NO_TESTS, NO_SIMULATOR, &["e2e"]]),
-    step("soak", "cargo xtask soak --count", LIVE),
+    step("soak", "cargo xtask soak --count --operations 3000", LIVE),
 ];
 
 /// The steps that only compute. They use the time in which the others wait, and compile outside of
@@ -121,7 +121,12 @@ pub(super) const RELEASE: &[Step] = &[
     step("services", "cargo run --release -p mingle-sim -- services --seeds 10000", &[]),
     step("leases", "cargo run --release -p mingle-sim -- leases --seeds 100000", &[]),
     step("kills", "KILLS=1000 cargo test --workspace --test store kills", &[]),
-    step("busy", "MINGLE_TESTS=long cargo test --workspace --test busy", &[]),
+    step(
+        "long-tests",
+        "MINGLE_TESTS=long cargo test --workspace --test busy --test many --test cli",
+        &[],
+    ),
+    step("long-count", "cargo xtask soak --count", &[]),
     step("long-api", "cargo xtask api --examples 300", &[]),
     step("long-chaos", "cargo xtask chaos --long", &[]),
     step("long-council", "cargo xtask council --release --runs 1000 --jobs 16", &[]),

@@ -171,7 +171,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_service_is_found_behind_failing_servers_and_in_a_later_domain() {
-        let mut servers = NameServers::parse("search a.test b.test");
+        let mut servers = NameServers::parse("search a.test b.test\noptions timeout:1 attempts:1");
         let closed = ServerConf::new(([127, 0, 0, 1], 1).into(), Transport::UdpTcp);
         servers.0.servers = vec![closed, server(ResponseCode::ServFail).await];
         let error = servers.service("web").await.unwrap_err().to_string();

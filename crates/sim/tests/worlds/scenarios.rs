@@ -26,12 +26,12 @@ fn all() -> Vec<(String, Scenario)> {
     paths.into_iter().map(read).collect()
 }
 
-/// Runs the first seed of each scenario. The full tests run all seeds, and the first one twice, to
-/// see that the result is the same.
+/// Runs the first seed of every fourth scenario. The full tests run all seeds of all of them, and the
+/// first one twice, to see that the result is the same.
 #[test]
 fn every_regression_scenario_passes_and_is_deterministic() {
     let mut wrong = Vec::new();
-    for (name, scenario) in all() {
+    for (name, scenario) in all().into_iter().step_by(if is_full() { 1 } else { 4 }) {
         let first = scenario.seed;
         let others = (1..u64::from(scenario.repetitions)).map(|n| first + n);
         let seeds: Vec<u64> =

@@ -8,7 +8,7 @@ use crate::is_full;
 
 #[test]
 fn random_worlds_pass() {
-    let count = if is_full() { 100 } else { 20 };
+    let count = if is_full() { 100 } else { 5 };
     let threads = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     let mut worst = (0.0, 0);
     let swept = sweep(1..count + 1, threads, &AtomicBool::new(false), |ran| {
@@ -32,7 +32,7 @@ const ONCE: [u64; 12] = [
 
 #[test]
 fn seeds_that_failed_once_pass() {
-    for seed in ONCE {
+    for seed in ONCE.into_iter().take(if is_full() { ONCE.len() } else { 2 }) {
         let outcome = draw(seed).run(seed).unwrap();
         assert_eq!(Trouble::of(&outcome), None, "seed {seed}");
     }

@@ -34,7 +34,7 @@ fn a_job_is_repeated_after_a_failure_or_a_loss_and_then_skipped_in_silence() {
 
 #[test]
 fn five_machines_run_each_job_once_while_their_agents_are_killed() {
-    let is_full = std::env::var_os("MINGLE_TESTS").is_some_and(|value| value == "full");
+    let is_long = std::env::var_os("MINGLE_TESTS").is_some_and(|value| value == "long");
     let (folder, names) = (tempfile::tempdir().unwrap(), ["a", "b", "c", "d", "e"]);
     let mut agents =
         vec![voter("a", &folder, &["--bind", "127.0.0.78:0", "--http", "127.0.0.78:0"])];
@@ -47,7 +47,7 @@ fn five_machines_run_each_job_once_while_their_agents_are_killed() {
     }
     names.iter().for_each(|name| agents[0].wait_for_state(name, "alive"));
     agents[0].ask(&["council", "init", "a", "b", "c"]);
-    let (rounds, mut lost) = (if is_full { 200 } else { 20 }, 0);
+    let (rounds, mut lost) = (if is_long { 200 } else { 50 }, 0);
     for round in 0_usize..rounds {
         let start = |agent| {
             let mut job = command(
@@ -60,7 +60,7 @@ fn five_machines_run_each_job_once_while_their_agents_are_killed() {
         let callers = Vec::from_iter(agents.iter().map(start));
         if round % 10 == 5 {
             // The kills hit each phase of a round.
-            std::thread::sleep(std::time::Duration::from_millis(round as u64 / 2));
+            std::thread::sleep(std::time::Duration::from_millis((round * 100 / rounds) as u64));
             let (victim, name) = (&mut agents[round / 10 % 5], names[round / 10 % 5]);
             victim.kill();
             *victim = voter(name, &folder, &["--bind", &victim.gossip(), "--http", &victim.http]);
