@@ -12,7 +12,7 @@ use super::queries::QUERY_COST;
 use super::*;
 use crate::leavers::PATIENCE;
 use crate::message::{Intent, IntentKind, Response};
-use crate::{UserEvent, awaited, budget, coalescer, conflict};
+use crate::{UserEvent, awaited, coalescer, conflict};
 
 const NOW: Instant = Instant::from_nanos(1_000_000_000);
 
@@ -406,7 +406,7 @@ fn floods_of_queries_and_events_are_limited_and_counted() {
     for id in 0..300 {
         serf.receive(NOW, &node, &query(id, "load", "", true, None));
     }
-    assert_eq!((drain(&mut serf).len(), serf.refused()), (budget::BYTES / QUERY_COST, 44));
+    assert_eq!((drain(&mut serf).len(), serf.refused()), (BYTES / QUERY_COST, 44));
     heard(&mut serf);
     let (later, name) = (NOW + Duration::from_secs(1), "n".repeat(1000));
     (1..=200).for_each(|time| serf.receive(later, &node, &event(time, &name)));
