@@ -167,7 +167,7 @@ impl EventLog {
         let empty = SnapshotEvent { version: self.version, now, members: Vec::new() };
         let event = Event::new(Some((self.epoch, self.number)), &StreamEvent::Snapshot(empty));
         let end = event.bytes.len() - event::END_OF_LIST.len();
-        debug_assert_eq!(&event.bytes[end..], event::END_OF_LIST.as_bytes());
+        assert_eq!(&event.bytes[end..], event::END_OF_LIST.as_bytes());
         let first = event.bytes.slice(..end);
         let members = self.members.format();
         let last = event.bytes.slice(end..);
