@@ -4,13 +4,13 @@
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 
-use crate::process::Process;
+use crate::agent::process::Process;
 use crate::shell::{output, root, run as shell, target_folder};
+use crate::wait::until;
 use crate::{agent, python, tools};
 
 /// Options of `cargo xtask api`.
@@ -104,13 +104,6 @@ fn start(program: &Path, flags: &[&str]) -> Result<Process> {
 
 /// Waits until `mingle info` of the tested agent contains this summary of its members.
 fn wait_for(program: &Path, members: &str) -> Result<()> {
-    let start = Instant::now();
-    while start.elapsed() < Duration::from_secs(60) {
-        let info = output(Command::new(program).args(["info", "--http", HTTP]))?;
-        if info.contains(members) {
-            return Ok(());
-        }
-        std::thread::sleep(Duration::from_millis(200));
-    }
-    bail!("the agent did not report {members} within a minute")
+    let info = || output(Command::new(program).args(["info", "--http", HTTP]));
+    until(members, || Ok(info()?.contains(members)))
 }

@@ -19,7 +19,6 @@ mod mutate;
 mod notices;
 mod otel;
 mod package;
-mod process;
 mod python;
 mod separate;
 mod shell;
@@ -27,6 +26,7 @@ mod soak;
 mod tidy;
 mod tools;
 mod types;
+mod wait;
 
 use std::process::ExitCode;
 

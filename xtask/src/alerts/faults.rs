@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 
-use super::agents::{Agent, Place, Stutter};
+use crate::agent::loopback::{Agent, Place, Stutter};
 use crate::shell::output;
 
 /// A cluster and its fault.

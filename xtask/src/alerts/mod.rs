@@ -1,7 +1,6 @@
 //! `cargo xtask alerts`: tests the alert rules and the dashboard with real agents, induced faults
 //! and a real Prometheus.
 
-pub(crate) mod agents;
 mod faults;
 mod prometheus;
 mod syntax;

@@ -5,15 +5,14 @@ use std::fs::{self, File};
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::thread;
-use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 
 use super::RULES;
-use super::agents::{Place, get};
+use crate::agent::loopback::{Place, get};
 use crate::shell::root;
+use crate::wait::until;
 
 /// The number of real seconds that replace a minute of the rules. A smaller value would leave fewer
 /// than two scrapes for each of these minutes.
@@ -53,14 +52,7 @@ impl Prometheus {
             .stderr(File::create(folder.join("prometheus.log"))?);
         let child = command.spawn().context("can't start prometheus")?;
         let prometheus = Self { child, address };
-        let began = Instant::now();
-        while let Err(error) = get(address, "/-/ready") {
-            ensure!(
-                began.elapsed() < START_TIMEOUT,
-                "prometheus is not ready: {error:#}; see its log"
-            );
-            thread::sleep(Duration::from_millis(200));
-        }
+        until("Prometheus is ready; see its log", || Ok(get(address, "/-/ready").is_ok()))?;
         Ok(prometheus)
     }
 
@@ -106,8 +98,6 @@ impl Drop for Prometheus {
         let _ = self.child.wait();
     }
 }
-
-const START_TIMEOUT: Duration = Duration::from_secs(30);
 
 fn named(labels: &Value) -> Result<Alert> {
     let of = |label: &str| labels[label].as_str().map(str::to_owned);

@@ -11,10 +11,10 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, bail, ensure};
 use serde_json::Value;
 
-use super::agents::names;
 use super::faults::{CASES, Case, HEALTHY, prepare};
 use super::prometheus::{Alert, Prometheus};
 use super::{TESTS, syntax};
+use crate::agent::loopback::names;
 use crate::shell::root;
 
 /// The time limit for the whole test.

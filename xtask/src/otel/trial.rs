@@ -11,11 +11,10 @@ use anyhow::{Context as _, Result, ensure};
 
 use super::collector::{Collector, URL};
 use super::received::{Samples, page};
-use crate::alerts::agents::{Agent, Place, get};
+use crate::agent::loopback::{Agent, Place, get};
 use crate::shell::output;
+use crate::wait::until;
 
-/// The time limit for each condition.
-const LIMIT: Duration = Duration::from_secs(30);
 /// The time limit for an agent to stop, including leaving the cluster and the last export.
 const ENDS_WITHIN: Duration = Duration::from_secs(4);
 
@@ -213,15 +212,6 @@ fn logged(folder: &Path, place: Place, text: &str, times: usize) -> Result<()> {
 fn count(folder: &Path, place: Place, text: &str) -> Result<usize> {
     let log = folder.join(format!("{}-{}.log", place.cluster, place.agent));
     Ok(fs::read_to_string(log)?.matches(text).count())
-}
-
-fn until(what: &str, mut holds: impl FnMut() -> Result<bool>) -> Result<()> {
-    let began = Instant::now();
-    while !holds()? {
-        ensure!(began.elapsed() < LIMIT, "not within {LIMIT:?}: {what}");
-        thread::sleep(Duration::from_millis(100));
-    }
-    Ok(())
 }
 
 #[cfg(test)]

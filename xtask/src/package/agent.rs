@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use serde_json::Value;
 
 use super::room::{Room, in_network_of};
-pub(super) use crate::process::Process as Agent;
+pub(super) use crate::agent::process::Process as Agent;
 use crate::shell::output;
 
 impl Agent {

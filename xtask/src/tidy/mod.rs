@@ -99,13 +99,3 @@ fn findings(tree: &Tree, workspace: &Workspace) -> Vec<Finding> {
     findings.sort();
     findings
 }
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn the_repository_is_tidy() {
-        if let Err(error) = super::check() {
-            panic!("{error:#}; `cargo xtask tidy` lists them");
-        }
-    }
-}

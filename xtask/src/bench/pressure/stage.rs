@@ -4,13 +4,14 @@ use std::io::{PipeReader, Read as _, Write as _, pipe};
 use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result};
 use serde_json::Value;
 
 use super::Case;
-use crate::alerts::agents::{Agent, Place, get};
+use crate::agent::loopback::{Agent, Place, get};
+use crate::wait::until;
 
 /// Agents in a cluster.
 const AGENTS: u8 = 3;
@@ -106,11 +107,7 @@ impl Stage {
             agents.push(Agent::start(program, folder, place, &["--join", &seed])?);
         }
         let stage = Self { agents, _unread: unread, before: Delays::default() };
-        let begin = Instant::now();
-        while !stage.is_complete()? {
-            ensure!(begin.elapsed() < TIMEOUT, "the agents did not find each other");
-            thread::sleep(Duration::from_millis(50));
-        }
+        until("the agents find each other", || stage.is_complete())?;
         Ok(stage)
     }
 

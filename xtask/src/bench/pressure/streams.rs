@@ -9,7 +9,7 @@ use anyhow::{Result, ensure};
 
 use super::Case;
 use super::stage::{Reader, Stage};
-use crate::alerts::agents::Place;
+use crate::agent::loopback::Place;
 
 pub(super) const CASE: Case = Case {
     name: "streams",

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 
-use crate::process::Process;
+use crate::agent::process::Process;
 
 /// The location of an agent: the number of its cluster, and its own number in that cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,4 +1,7 @@
-//! Compiles the agent for the other checks.
+//! Compiles and runs the agent for the other checks.
+
+pub(crate) mod loopback;
+pub(crate) mod process;
 
 use std::path::PathBuf;
 use std::process::Command;
