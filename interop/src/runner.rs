@@ -10,6 +10,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, anyhow, ensure};
+use mingle::sync::lock;
 
 use crate::context::Context;
 use crate::peers::Peers;
@@ -66,7 +67,7 @@ pub fn run(peers: &Peers, groups: &[&[Scenario]], options: &RunOptions) -> Resul
         }
         work_through(queue, options.jobs, |(scenario, context)| {
             let (verdict, report) = run_one(scenario, &context);
-            let mut tally = tally.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut tally = lock(&tally);
             tally.count(verdict);
             print!("{report}");
         });
@@ -88,7 +89,7 @@ pub(crate) fn work_through<T: Send>(
     work: impl Fn(T) + Sync,
 ) {
     let queue = Mutex::new(queue);
-    let next = || queue.lock().unwrap_or_else(PoisonError::into_inner).pop_front();
+    let next = || lock(&queue).pop_front();
     thread::scope(|scope| {
         for _ in 0..jobs.get() {
             scope.spawn(|| {

@@ -32,6 +32,7 @@ use std::thread;
 use std::time::Instant;
 
 use anyhow::{Result, anyhow, ensure};
+use mingle::sync::lock;
 
 use self::cases::{CASES, Case};
 use self::report::{Outcome, Verdict};
@@ -90,7 +91,7 @@ pub fn run_chaos(peers: &Peers, options: &ChaosOptions) -> Result<Results> {
         if outcome.verdict == Verdict::Failed {
             eprint!("{}", indented_timeline(&context));
         }
-        outcomes.lock().unwrap_or_else(PoisonError::into_inner).push((number, outcome));
+        lock(&outcomes).push((number, outcome));
     });
     interrupt::ensure_not_interrupted()?;
     let mut outcomes = outcomes.into_inner().unwrap_or_else(PoisonError::into_inner);

@@ -5,11 +5,12 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::process::{ChildStdin, ChildStdout, Command};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
+use mingle::sync::lock;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
@@ -294,12 +295,12 @@ impl GoPeer {
     /// Returns all events since the start, or since [`Self::forget_events`].
     #[must_use]
     pub fn events(&self) -> Vec<GoEvent> {
-        self.inbox.lock().events.clone()
+        lock(&self.inbox.arrived).events.clone()
     }
 
     /// Discards all events so far, so that only new ones can end a wait.
     pub fn forget_events(&self) {
-        self.inbox.lock().events.clear();
+        lock(&self.inbox.arrived).events.clear();
     }
 
     /// Returns the first event that `wanted` accepts, and waits for it if necessary.
@@ -320,7 +321,7 @@ impl GoPeer {
     }
 
     fn exchange(&self, line: &str, timeout: Duration) -> Result<Value> {
-        let mut commands = self.commands.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut commands = lock(&self.commands);
         writeln!(commands.input, "{line}")?;
         commands.sent += 1;
         let number = commands.sent;
@@ -485,15 +486,16 @@ impl Inbox {
     fn fill(&self, output: ChildStdout) {
         let mut reason = "it closed its output".to_owned();
         for line in BufReader::new(output).lines() {
-            let accepted =
-                line.context("reading its output").and_then(|line| self.lock().accept(&line));
+            let accepted = line
+                .context("reading its output")
+                .and_then(|line| lock(&self.arrived).accept(&line));
             if let Err(error) = accepted {
                 reason = format!("{error:#}");
                 break;
             }
             self.changed.notify_all();
         }
-        self.lock().ended = Some(reason);
+        lock(&self.arrived).ended = Some(reason);
         self.changed.notify_all();
     }
 
@@ -504,7 +506,7 @@ impl Inbox {
         mut take: impl FnMut(&mut Arrived) -> Option<T>,
     ) -> Result<T> {
         let deadline = Instant::now() + timeout;
-        let mut arrived = self.lock();
+        let mut arrived = lock(&self.arrived);
         loop {
             if let Some(found) = take(&mut arrived) {
                 return Ok(found);
@@ -517,10 +519,6 @@ impl Inbox {
             arrived =
                 self.changed.wait_timeout(arrived, left).unwrap_or_else(PoisonError::into_inner).0;
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Arrived> {
-        self.arrived.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -6,10 +6,11 @@ use std::fs::{self, OpenOptions};
 use std::future::Future;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use mingle::sync::lock;
 use mingle::{
     BroadcastReceipt, Cluster, Config, Delegate, Item, Keyring, State, Stats, Subscription, Via,
 };
@@ -442,8 +443,4 @@ fn runtime_with_log(log: &Path) -> Result<Runtime> {
         .on_thread_start(move || std::mem::forget(tracing::dispatcher::set_default(&dispatch)))
         .build()?;
     Ok(runtime)
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
