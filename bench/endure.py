@@ -49,7 +49,9 @@ def kills(program, times):
                 print(f"{number} kills; time until all saw the agent again: {statistics.median(back):.2f} s median, {max(back):.2f} s maximum", flush=True)
         damaged = [name for name in os.listdir(folder) if "damaged" in name]
         log.seek(0)
-        warnings = sum('"level":"WARN"' in line or '"level":"ERROR"' in line for line in log)
+        # The agent is right to warn about the flood of tags.
+        unexpected = (line for line in log if "changes too often" not in line)
+        warnings = sum('"level":"WARN"' in line or '"level":"ERROR"' in line for line in unexpected)
         deaths = sum(change_count(agent, "failed") for agent in others)
         if damaged or warnings:
             sys.exit(f"damaged files: {damaged}; warnings and errors in its log, {log.name}: {warnings}")
