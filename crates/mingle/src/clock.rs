@@ -66,6 +66,8 @@ mod tests {
         let (before, after) = (clock.now(), clock.now());
         assert!(before <= after);
         assert_eq!(clock.until(before), Duration::ZERO);
-        assert!(clock.until(after + Duration::from_secs(5)) > Duration::from_secs(4));
+        let deadline = after + Duration::from_secs(5);
+        let left = clock.until(deadline);
+        assert!((deadline.since(clock.now())..=deadline.since(after)).contains(&left));
     }
 }

@@ -5,12 +5,11 @@ use std::io::Write;
 use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Output, Stdio};
-use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
 use crate::http::{JSON, refused};
-use crate::process::{Agent, cluster, mingle, run_refused, sentence, wait};
+use crate::process::{Agent, DEADLINE, Running, cluster, mingle, run_refused, sentence, wait};
 use crate::watch::Events;
 
 /// Runs a command against an agent, with this text on stdin.
@@ -28,12 +27,11 @@ fn content(path: &Path) -> Vec<u8> {
 
 /// Runs `mingle query` with JSON output. Returns its exit code, and the answers ordered by name.
 fn query(http: &str, args: &[&str]) -> (Option<i32>, Vec<Value>) {
-    let output = run_with(http, &[&["query", "--json"], args].concat(), b"");
-    let text = String::from_utf8(output.stdout).unwrap();
-    let mut answers: Vec<Value> =
-        text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    let mut query = Running::start(mingle(&["query", "--json", "--http", http]).args(args));
+    let lines = std::iter::from_fn(|| query.1.recv_timeout(DEADLINE).ok());
+    let mut answers: Vec<Value> = lines.map(|line| serde_json::from_str(&line).unwrap()).collect();
     answers.sort_by_key(|answer| answer["member"].to_string());
-    (output.status.code(), answers)
+    (query.end(), answers)
 }
 
 #[test]
@@ -99,13 +97,8 @@ fn a_query_ends_when_the_last_member_has_answered() {
         &["--on", "user:load=echo no", web[0], web[1]],
         &["--on", "query:load=echo wrong; echo because >&2; exit 3"],
     ]);
-    let start = Instant::now();
-    let (code, answers) = query(&a.http, &["load", "it's $(id)", "--timeout", "40s"]);
-    let took = start.elapsed();
-    assert!(
-        (Duration::from_secs(1)..Duration::from_secs(20)).contains(&took),
-        "{took:?} {answers:?}"
-    );
+    // The query ends with its last answer, long before its timeout.
+    let (code, answers) = query(&a.http, &["load", "it's $(id)", "--timeout", "1h"]);
     assert_eq!(code, Some(1));
     let of = |field: &str| answers.iter().map(|answer| &answer[field]).collect::<Vec<_>>();
     assert_eq!(of("member"), ["a", "b", "c", "d"]);
@@ -326,15 +319,17 @@ fn programs_receive_events_and_answer_queries_over_http() {
     });
 
     // When the program is gone, the asking member does not wait until its timeout.
-    let start = Instant::now();
     std::thread::scope(|scope| {
         let asking = scope.spawn(|| query(&a.http, &["load", "--node", "b", "--timeout", "40s"]));
         events.find(|event| event.kind == "query");
         drop(events);
         let (code, answers) = asking.join().unwrap();
         assert_eq!((code, &answers[0]["outcome"]), (Some(1), &json!("failed")), "{answers:?}");
+        assert!(
+            answers[0]["error"].as_str().unwrap().contains("its listener ended"),
+            "{answers:?}"
+        );
     });
-    assert!(start.elapsed() < Duration::from_secs(20), "{:?}", start.elapsed());
 }
 
 #[test]

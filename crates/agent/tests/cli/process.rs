@@ -240,10 +240,8 @@ pub(crate) fn cluster<const N: usize>(flags: [&[&str]; N]) -> [Agent; N] {
 }
 
 /// A command in the background, with the lines of its output.
-#[cfg(unix)]
 pub(crate) struct Running(pub(crate) Child, pub(crate) Receiver<String>);
 
-#[cfg(unix)]
 impl Running {
     pub(crate) fn start(command: &mut Command) -> Self {
         let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
@@ -255,6 +253,7 @@ impl Running {
         self.1.recv_timeout(DEADLINE).unwrap()
     }
 
+    #[cfg(unix)]
     pub(crate) fn signal(&self, name: &str) {
         send_signal(&self.0, &format!("-{name}"));
     }
@@ -266,7 +265,6 @@ impl Running {
     }
 }
 
-#[cfg(unix)]
 impl Drop for Running {
     fn drop(&mut self) {
         let _ = self.0.kill();

@@ -432,8 +432,11 @@ mod tests {
         assert_eq!(receive(&a).await, (b"ping".to_vec(), b.local_addr()));
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_peer_that_reads_nothing_loses_its_oldest_packets_and_delays_no_other() {
+        // The clock stands still while a blocking task runs, so no timeout can end the jam.
+        let (_running, ended) = std::sync::mpsc::channel::<()>();
+        tokio::task::spawn_blocking(move || ended.recv_timeout(Duration::from_secs(60)));
         let (a, b) = (framed().await, framed().await);
         // The system accepts connections for it, and nobody reads them.
         let stuck = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
@@ -448,7 +451,7 @@ mod tests {
         let sent = Instant::now();
         a.try_send_to(b"ping", b.local_addr()).unwrap();
         assert_eq!(receive(&b).await.0, b"ping");
-        assert!(sent.elapsed() < Duration::from_secs(1));
+        assert_eq!(sent.elapsed(), Duration::ZERO);
     }
 
     #[tokio::test]
