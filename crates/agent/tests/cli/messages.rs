@@ -193,7 +193,6 @@ fn handlers_that_hang_or_fork_or_write_a_gigabyte_hold_up_nobody() {
     assert_eq!(answers[0]["dropped_bytes"], 1_000_000_000 - 64 * 1024);
     assert_eq!(answers[1]["error"], "its handler was killed after 3.0s");
     assert_eq!(answers[2]["payload"], "forked\n");
-    end(&mut d);
 
     for name in ["b", "c"] {
         wait_for_end(&folder.path().join(format!("pid-{name}")));
@@ -204,7 +203,7 @@ fn handlers_that_hang_or_fork_or_write_a_gigabyte_hold_up_nobody() {
     for name in ["a", "b", "c", "d"] {
         assert_eq!(d.state_of(name).as_deref(), Some("alive"));
     }
-    [&mut a, &mut b, &mut c].into_iter().for_each(end);
+    [&mut a, &mut b, &mut c, &mut d].into_iter().for_each(end);
 }
 
 /// Ends an agent in a way that also ends its handlers.
