@@ -74,21 +74,42 @@ pub(crate) fn refused(folder: &Path, error: &io::Error) -> StartError {
     }
 }
 
+/// Keeps a file locked until it is dropped.
+#[derive(Debug)]
+pub(crate) struct FileLock(File);
+
+impl Drop for FileLock {
+    fn drop(&mut self) {
+        // Closing is not enough: a child that another thread is starting has a copy of the descriptor.
+        let _ = self.0.unlock();
+    }
+}
+
 /// Locks a file. Fails with [`io::ErrorKind::WouldBlock`] if another node has locked it, in
 /// this process or another one.
-pub(crate) fn lock_file(path: &Path) -> io::Result<File> {
+pub(crate) fn lock_file(path: &Path) -> io::Result<FileLock> {
     let mut options = OpenOptions::new();
     options.write(true).create(true).truncate(false);
     #[cfg(unix)]
     std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
     let file = options.open(path)?;
     file.try_lock()?;
-    Ok(file)
+    Ok(FileLock(file))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_lock_ends_although_a_copy_of_its_descriptor_is_open() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let lock = lock_file(file.path()).unwrap();
+        let _inherited = lock.0.try_clone().unwrap();
+        assert_eq!(lock_file(file.path()).unwrap_err().kind(), io::ErrorKind::WouldBlock);
+        drop(lock);
+        lock_file(file.path()).unwrap();
+    }
 
     #[test]
     fn node_names_are_converted_to_file_names() {

@@ -8,7 +8,7 @@ use super::Rumors;
 use super::sockets::Sockets;
 use crate::addresses::resolver::Resolver;
 use crate::cluster::{Cluster, host_name};
-use crate::disk::files::{create_folder, lock_file, refused};
+use crate::disk::files::{FileLock, create_folder, lock_file, refused};
 use crate::error::StartError;
 use crate::packets::PACKET_SIZE;
 use crate::packets::sealer::Sealer;
@@ -205,7 +205,7 @@ impl RumorsBuilder {
 }
 
 /// Locks the replica's file against other processes, and reads it.
-fn open(settings: &Settings<'_>) -> Result<(Arc<Core>, Option<std::fs::File>), StartError> {
+fn open(settings: &Settings<'_>) -> Result<(Arc<Core>, Option<FileLock>), StartError> {
     let lock = settings.folder.map(|folder| {
         let lock = || lock_file(&folder.join(format!("{}.lock", settings.name)));
         create_folder(folder).and_then(|()| lock()).map_err(|error| refused(folder, &error))

@@ -2,7 +2,6 @@
 //!
 //! A stream carries one sealed packet of any length in each direction.
 
-use std::fs::File;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -14,6 +13,7 @@ use mingle_wire::{Checksum, Scratch};
 use tokio::sync::Semaphore;
 
 use super::peers;
+use crate::disk::files::FileLock;
 use crate::packets::buffers::Inbox;
 use crate::packets::sealer::Sealing;
 use crate::random::fill_nonce;
@@ -30,7 +30,7 @@ pub(super) struct Sockets {
     peers: Arc<Peers>,
     refusals: Refusals,
     /// The lock of the replica's file, which must last as long as its task.
-    _lock: Option<File>,
+    _lock: Option<FileLock>,
 }
 
 /// The pause after an error of a socket, which may fail again at once.
@@ -43,7 +43,7 @@ impl Sockets {
         sealing: Arc<Sealing>,
         name: &str,
         peers: Arc<Peers>,
-        lock: Option<File>,
+        lock: Option<FileLock>,
     ) -> Self {
         let (transport, name) = (AnyTransport::new(transport), name.to_owned());
         Self { transport, sealing, name, peers, refusals: Refusals::default(), _lock: lock }

@@ -5,7 +5,9 @@ use std::path::{Path, PathBuf};
 use tracing::warn;
 
 use super::saved::{Saved, Unreadable, VERSION};
-use crate::disk::files::{check_file, create_folder, lock_file, refused, replace, set_aside, stem};
+use crate::disk::files::{
+    FileLock, check_file, create_folder, lock_file, refused, replace, set_aside, stem,
+};
 use crate::error::StartError;
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.
@@ -15,7 +17,7 @@ const TARGET: &str = "mingle::state::folder";
 #[derive(Debug)]
 pub(crate) struct Folder {
     path: PathBuf,
-    lock: Option<File>,
+    lock: Option<FileLock>,
 }
 
 /// The extension of state files.
