@@ -5,11 +5,12 @@
 
 use std::net::SocketAddr;
 use std::sync::Mutex;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use mingle_wire::memberlist::{self, COMPOUND_OVERHEAD, PART_OVERHEAD};
 use mingle_wire::{Checksum, Message};
 use tokio::task;
+use tokio::time::Instant;
 
 use crate::sync::lock;
 

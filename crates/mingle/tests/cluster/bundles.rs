@@ -50,7 +50,7 @@ fn assert_complete(messages: &[Vec<u8>], tasks: impl Iterator<Item = u8>) {
     assert_eq!(numbers, tasks.map(|task| (task, (0..50).collect())).collect());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn concurrent_tasks_share_short_packets_and_a_single_task_does_not() {
     let network = MemoryNetwork::new();
     let (node, peer) = (in_memory(&network, 1), network.transport(memory_address(2)).unwrap());
@@ -80,7 +80,7 @@ async fn each_message_goes_to_its_own_address() {
     assert_complete(&packets(&peers[1]).concat(), 4..8);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_cancelled_call_leaves_no_message_behind_and_a_stopped_node_refuses() {
     let network = MemoryNetwork::new();
     let (node, peer) = (in_memory(&network, 1), network.transport(memory_address(2)).unwrap());
