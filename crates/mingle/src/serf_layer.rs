@@ -1,15 +1,17 @@
 //! Owns the state machine for Serf's protocol. Every node runs it, because a member that ignores that
 //! protocol harms the Serf agents in its cluster. [`crate::serf`] is the optional handle on top of it.
+//!
+//! The machine is behind a mutex, so that the events of mingle members never wait for the driver.
 
 use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter::from_fn;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
 use mingle_proto::{Event, Instant, Node};
 use mingle_serf::{
-    Clocks, Counters, Heard, Packets, Question, Reply, Serf, TooLong, may_have_keys,
+    Clocks, Counters, Heard, Packets, Question, Reply, Serf, TooLong, is_agent, may_have_keys,
 };
 use mingle_wire::{Checksum, Message, memberlist};
 use tokio::sync::mpsc;
@@ -24,55 +26,132 @@ use crate::stats::{Stats, Tally};
 use crate::sync::lock;
 
 pub(crate) struct SerfLayer {
-    serf: Serf,
-    /// The callers that wait for the replies of Serf agents, by the id of their query.
-    askers: BTreeMap<u32, mpsc::UnboundedSender<Reply>>,
-    link: Arc<SerfLink>,
+    machine: Mutex<Machine>,
+    heard: Topic<Heard>,
+    /// Keeps the events that a restarted node has missed for its first listener, which may come after the join.
+    since_start: Mutex<Option<Subscription<Heard>>>,
+    pub(crate) clock_file: Option<ClockFile>,
+    /// The state of [`crate::serf::Serf`], while the program has that handle.
+    pub(crate) handle: Mutex<Option<Weak<dyn Any + Send + Sync>>>,
     shared: Arc<Shared>,
 }
 
+struct Machine {
+    serf: Serf,
+    /// The callers that wait for the replies of Serf agents, by the id of their query.
+    askers: BTreeMap<u32, mpsc::UnboundedSender<Reply>>,
+    has_stopped: bool,
+}
+
 impl SerfLayer {
-    pub(crate) fn new(serf: Serf, link: &Arc<SerfLink>, shared: &Arc<Shared>) -> Self {
-        Self { serf, askers: BTreeMap::new(), link: Arc::clone(link), shared: Arc::clone(shared) }
+    /// `resumed` has the times that events and queries had reached before a restart.
+    pub(crate) fn new(
+        serf: Serf,
+        clock_file: Option<ClockFile>,
+        resumed: Option<Clocks>,
+        shared: &Arc<Shared>,
+    ) -> Self {
+        let machine = Mutex::new(Machine { serf, askers: BTreeMap::new(), has_stopped: false });
+        let (heard, shared) = (Topic::new(), Arc::clone(shared));
+        let since_start = Mutex::new(resumed.map(|_| heard.subscribe()));
+        Self { machine, heard, since_start, clock_file, handle: Mutex::default(), shared }
+    }
+
+    pub(crate) fn subscribe(&self) -> Subscription<Heard> {
+        lock(&self.since_start).take().unwrap_or_else(|| self.heard.subscribe())
+    }
+
+    /// Calls the state machine on the caller's task. Returns `None` if the node has stopped.
+    pub(crate) async fn call<R>(
+        &self,
+        driver: &Handle,
+        work: impl FnOnce(&mut Serf, Instant) -> R,
+    ) -> Option<R> {
+        let (result, needs_driver) = {
+            let (mut machine, now) = self.lock();
+            let Machine { serf, has_stopped: false, .. } = &mut *machine else { return None };
+            let before = serf.poll_timeout();
+            let result = work(serf, now);
+            self.publish_heard(serf);
+            (result, serf.poll_timeout().is_some_and(|due| due <= now || Some(due) != before))
+        };
+        // The driver has the timer, and the view by which the gossip to Serf agents is addressed.
+        if needs_driver {
+            driver.read_node(|_| ()).await;
+        }
+        Some(result)
+    }
+
+    /// Calls the state machine on the driver's task, where it can read the node.
+    pub(crate) async fn call_with_node<R: Send + 'static>(
+        self: &Arc<Self>,
+        driver: &Handle,
+        work: impl FnOnce(&mut Serf, Instant, &Node) -> R + Send + 'static,
+    ) -> Option<R> {
+        let layer = Arc::clone(self);
+        driver
+            .read_node(move |node| {
+                let (mut machine, now) = layer.lock();
+                work(&mut machine.serf, now, node)
+            })
+            .await
     }
 
     /// Sends a query to the Serf agents with these names.
     pub(crate) fn ask(
-        &mut self,
+        &self,
         node: &Node,
         question: Question,
         agents: BTreeSet<Arc<str>>,
     ) -> Result<mpsc::UnboundedReceiver<Reply>, TooLong> {
         // A random id keeps strangers from forging a response. Go's has 31 bits.
         let id = u32::try_from(crate::random::number() >> 33).unwrap_or_default();
-        self.serf.ask(self.shared.clock.now(), node, Question { id, ..question }, agents)?;
+        let (mut machine, now) = self.lock();
+        machine.serf.ask(now, node, Question { id, ..question }, agents)?;
         let (sender, replies) = mpsc::unbounded_channel();
-        self.askers.insert(id, sender);
+        machine.askers.insert(id, sender);
         Ok(replies)
     }
 
-    fn pass_replies(&mut self) {
-        while let Some(reply) = self.serf.poll_reply() {
-            let _ = self.askers.get(&reply.id).map(|asker| asker.send(reply));
+    /// Ends all queries and subscriptions.
+    pub(crate) fn close(&self) {
+        let mut machine = lock(&self.machine);
+        machine.has_stopped = true;
+        machine.askers.clear();
+        self.heard.close();
+    }
+
+    /// Reads the clock under the lock, so that the machine's time never goes back.
+    fn lock(&self) -> (MutexGuard<'_, Machine>, Instant) {
+        (lock(&self.machine), self.shared.clock.now())
+    }
+
+    fn publish_heard(&self, serf: &mut Serf) {
+        while let Some(heard) = serf.poll_heard() {
+            let bytes = match &heard {
+                Heard::Event(event) => event.payload.len(),
+                Heard::Query(query) => query.payload.len(),
+                Heard::Clocks(_) | Heard::Missed(_) => 0,
+            };
+            self.heard.publish(&self.shared.traffic.tallies, bytes, || heard);
         }
-        self.askers.retain(|&id, asker| {
-            if asker.is_closed() {
-                self.serf.cancel(id);
-            }
-            self.serf.is_asking(id)
-        });
     }
 }
 
+impl Queued for Heard {
+    const MISSED: Tally = Tally::SerfMessagesMissed;
+}
+
 impl Extension for SerfLayer {
-    fn take_secrets(&mut self, node: &Node, from: SocketAddr, body: &[u8]) -> Option<Vec<u8>> {
+    fn take_secrets(&self, node: &Node, from: SocketAddr, body: &[u8]) -> Option<Vec<u8>> {
         let mut blanked = None;
         for message in memberlist::messages(body) {
             if let Ok(Message::User(payload)) = message
                 && may_have_keys(payload)
             {
                 if node.config().allows(from.ip()) {
-                    self.serf.receive(self.shared.clock.now(), node, payload);
+                    let (mut machine, now) = self.lock();
+                    machine.serf.receive(now, node, payload);
                 }
                 let at = payload.as_ptr().addr() - body.as_ptr().addr();
                 blanked.get_or_insert_with(|| body.to_vec())[at..][..payload.len()].fill(0);
@@ -81,75 +160,90 @@ impl Extension for SerfLayer {
         blanked
     }
 
-    fn on_event(&mut self, node: &Node, event: &Event) {
-        // Serf sends its messages as user messages, so the application also receives them.
-        if let Event::UserMessage { payload, .. } = event {
-            self.serf.receive(self.shared.clock.now(), node, payload);
-        } else if let Event::UserState { state, .. } = event {
-            self.serf.merge(state);
+    fn on_event(&self, node: &Node, event: &Event) {
+        let (mut machine, now) = self.lock();
+        let serf = &mut machine.serf;
+        // A program may send an event as soon as it sees an agent, or its join has ended. The machine
+        // must have that agent and its Lamport time by then, so it advances at once.
+        if let Event::UserState { state, .. } = event {
+            serf.merge(state);
+            serf.advance(now, node);
         } else if let Event::Member { change, member, .. } = event {
-            self.serf.member_changed(*change, member);
+            serf.member_changed(*change, member);
+            if is_agent(member.versions()) {
+                serf.advance(now, node);
+            }
+        } else if let Event::UserMessage { payload, .. } = event {
+            // Serf sends its messages as user messages, so the application also receives them.
+            serf.receive(now, node, payload);
         } else if let Event::Pong { member, rtt, payload } = event {
-            self.serf.measured(member.name(), *rtt, payload);
+            serf.measured(member.name(), *rtt, payload);
         }
     }
 
-    fn on_departure(&mut self, node: &Node, departure: Departure<'_>) {
+    fn on_departure(&self, node: &Node, departure: Departure<'_>) {
+        let (mut machine, now) = self.lock();
         match departure {
-            Departure::Own => self.serf.leave(self.shared.clock.now(), node),
-            Departure::Forced(name) => self.serf.force_leave(node, name),
-            Departure::Forgotten(forget) => self.serf.prune(node, forget),
+            Departure::Own => machine.serf.leave(now, node),
+            Departure::Forced(name) => machine.serf.force_leave(node, name),
+            Departure::Forgotten(forget) => machine.serf.prune(node, forget),
         }
     }
 
     /// An agent that gets the goodbye before the intent sees this node as failed.
     fn may_leave(&self) -> bool {
-        self.serf.may_send_leave()
+        lock(&self.machine).serf.may_send_leave()
     }
 
     fn is_leaving(&self, name: &str) -> bool {
-        self.serf.is_leaving(name)
+        lock(&self.machine).serf.is_leaving(name)
     }
 
-    fn state(&mut self, node: &Node) -> Option<Vec<u8>> {
-        self.serf.state(self.shared.clock.now(), node)
+    fn state(&self, node: &Node) -> Option<Vec<u8>> {
+        let (mut machine, now) = self.lock();
+        machine.serf.state(now, node)
     }
 
     fn poll_timeout(&self) -> Option<Instant> {
-        self.serf.poll_timeout()
+        lock(&self.machine).serf.poll_timeout()
     }
 
-    fn advance(&mut self, node: &Node) {
-        self.serf.advance(self.shared.clock.now(), node);
+    fn advance(&self, node: &Node) {
+        let (mut machine, now) = self.lock();
+        machine.serf.advance(now, node);
     }
 
-    fn poll_request(&mut self, node: &Node) -> Option<Request> {
-        let update = self.serf.poll_update(node).map(Box::new).map(Request::Publish);
+    fn poll_request(&self, node: &Node) -> Option<Request> {
+        let serf = &mut lock(&self.machine).serf;
+        let update = serf.poll_update(node).map(Box::new).map(Request::Publish);
         update
             // The intent to prune reaches only a few mingle nodes, so this one informs the others.
-            .or_else(|| self.serf.poll_pruned().map(Request::Forget))
-            .or_else(|| self.serf.poll_forced().map(Request::ForceLeave))
-            .or_else(|| self.serf.poll_ack_payload().map(Request::SetAckPayload))
+            .or_else(|| serf.poll_pruned().map(Request::Forget))
+            .or_else(|| serf.poll_forced().map(Request::ForceLeave))
+            .or_else(|| serf.poll_ack_payload().map(Request::SetAckPayload))
     }
 
-    fn flush(&mut self) {
-        while let Some(heard) = self.serf.poll_heard() {
-            let bytes = match &heard {
-                Heard::Event(event) => event.payload.len(),
-                Heard::Query(query) => query.payload.len(),
-                Heard::Clocks(_) | Heard::Missed(_) => 0,
-            };
-            self.link.heard.publish(&self.shared.traffic.tallies, bytes, || heard);
+    fn flush(&self) {
+        let Machine { serf, askers, .. } = &mut *lock(&self.machine);
+        self.publish_heard(serf);
+        while let Some(reply) = serf.poll_reply() {
+            let _ = askers.get(&reply.id).map(|asker| asker.send(reply));
         }
-        self.pass_replies();
+        askers.retain(|&id, asker| {
+            if asker.is_closed() {
+                serf.cancel(id);
+            }
+            serf.is_asking(id)
+        });
         // It fails only if the node has stopped.
-        let _ = send(&self.shared.traffic, from_fn(|| self.serf.poll_output()));
+        let _ = send(&self.shared.traffic, from_fn(|| serf.poll_output()));
     }
 
     fn add_to(&self, stats: &mut Stats) {
+        let serf = &lock(&self.machine).serf;
         let help = "Messages of Serf agents that were not passed on or answered because there were too many.";
-        stats.counter("serf_queries_refused", help, self.serf.refused());
-        let counters @ Counters { passed_on, untimely, filters_unread, .. } = self.serf.counters();
+        stats.counter("serf_queries_refused", help, serf.refused());
+        let counters @ Counters { passed_on, untimely, filters_unread, .. } = serf.counters();
         stats.counter(
             "serf_messages_passed_on",
             "Messages of Serf agents that were passed on.",
@@ -168,52 +262,6 @@ impl Extension for SerfLayer {
         let help =
             "Responses of Serf agents that were ignored because they were forged, late or copies.";
         stats.counter("serf_responses_unasked", help, counters.responses_unasked);
-    }
-}
-
-impl Drop for SerfLayer {
-    fn drop(&mut self) {
-        self.link.heard.close();
-    }
-}
-
-/// The part of the layer that the handles of a node reach from any task.
-pub(crate) struct SerfLink {
-    heard: Topic<Heard>,
-    /// Keeps the events that a restarted node has missed for its first listener, which may come after the join.
-    since_start: Mutex<Option<Subscription<Heard>>>,
-    pub(crate) clock_file: Option<ClockFile>,
-    /// The state of [`crate::serf::Serf`], while the program has that handle.
-    pub(crate) handle: Mutex<Option<Weak<dyn Any + Send + Sync>>>,
-}
-
-impl SerfLink {
-    /// `resumed` has the times that events and queries had reached before a restart.
-    pub(crate) fn new(clock_file: Option<ClockFile>, resumed: Option<Clocks>) -> Self {
-        let heard = Topic::new();
-        let since_start = Mutex::new(resumed.map(|_| heard.subscribe()));
-        Self { heard, since_start, clock_file, handle: Mutex::default() }
-    }
-
-    pub(crate) fn subscribe(&self) -> Subscription<Heard> {
-        lock(&self.since_start).take().unwrap_or_else(|| self.heard.subscribe())
-    }
-}
-
-impl Queued for Heard {
-    const MISSED: Tally = Tally::SerfMessagesMissed;
-}
-
-impl Handle {
-    /// Calls the state machine where it can read the node. Returns `None` if the node has stopped.
-    pub(crate) async fn with_serf<R: Send + 'static>(
-        &self,
-        work: impl FnOnce(&mut Serf, Instant, &Node) -> R + Send + 'static,
-    ) -> Option<R> {
-        let work = |layer: &mut SerfLayer, node: &Node| {
-            work(&mut layer.serf, layer.shared.clock.now(), node)
-        };
-        self.with_extension(work).await
     }
 }
 

@@ -11,7 +11,7 @@
 //! what [`Serf::poll_output`] returns. It adds [`Serf::state`] to each push/pull.
 //! [`Serf::poll_update`], [`Serf::poll_forced`] and [`Serf::poll_pruned`] return what the agents have
 //! announced about members, and [`Serf::poll_heard`] the events and queries for the application.
-//! [`Serf::send_event`] and [`Serf::ask`] send its own to the agents.
+//! [`Serf::stamp_event`] and [`Serf::ask`] send its own to the agents.
 //!
 //! The messages are those of Serf's protocol versions 2 to 5.
 

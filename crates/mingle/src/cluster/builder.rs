@@ -40,7 +40,7 @@ use crate::registry::asking::AnyRegistry;
 use crate::registry::lookup::Lookup;
 use crate::registry::peers::Peers;
 use crate::replication;
-use crate::serf_layer::{SerfLayer, SerfLink};
+use crate::serf_layer::SerfLayer;
 use crate::tags::{self, Fields, TagValue};
 use crate::transport::{AnyTransport, NetTransport, Transport, directory};
 
@@ -567,8 +567,7 @@ impl Builder {
         let opened = self.state.as_deref().map(|it| ClockFile::open(it, inherited)).transpose()?;
         let (clock_file, resumed) = opened
             .map_or_else(|| (None, clocks::resume(None, inherited)), |(file, it)| (Some(file), it));
-        let serf_machine = Serf::new(&node, resumed, seed);
-        let serf = Arc::new(SerfLink::new(clock_file, resumed));
+        let serf = Serf::new(&node, resumed, seed);
         let mut remembered = state.as_ref().map(Plan::remembered).unwrap_or_default();
         if remembered.is_empty() {
             self.snapshot.members.remove(&name);
@@ -600,10 +599,12 @@ impl Builder {
                 hold: self.hold,
                 state,
             },
-            |shared| Layers::new(shared, replicas, self.compression),
-            |shared| Box::new(SerfLayer::new(serf_machine, &serf, shared)),
+            |shared| {
+                let serf = SerfLayer::new(serf, clock_file, resumed, shared);
+                Layers::new(shared, replicas, self.compression, serf)
+            },
         );
-        Ok(Cluster { node, layers, state_file, serf, metadata, changing_meta: Arc::default() })
+        Ok(Cluster { node, layers, state_file, metadata, changing_meta: Arc::default() })
     }
 
     fn open_state(&self) -> Result<Option<Opened>, StartError> {

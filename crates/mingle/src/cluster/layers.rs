@@ -1,4 +1,4 @@
-//! Connects messaging and replication to membership, which knows neither of them.
+//! Connects messaging, replication and Serf's layer to membership, which knows none of them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,9 +7,11 @@ use mingle_wire::messaging::Publication;
 use mingle_wire::native::Replicated;
 
 use super::replicas::ClusterLink;
+use crate::driver::extension::Extension;
 use crate::driver::{Hooks, Task};
 use crate::messaging::{self, Compression, Messaging};
 use crate::replication::{self, ReplicaSet};
+use crate::serf_layer::SerfLayer;
 use crate::shared::Shared;
 use crate::stats::Tally;
 use crate::streams::exchange::Open;
@@ -18,6 +20,7 @@ use crate::streams::exchange::Open;
 pub(super) struct Layers {
     pub(super) messaging: Arc<Messaging>,
     pub(super) replicas: Arc<ReplicaSet>,
+    pub(super) serf: Arc<SerfLayer>,
 }
 
 impl Layers {
@@ -25,6 +28,7 @@ impl Layers {
         shared: &Arc<Shared>,
         replicas: replication::Plan,
         compression: Compression,
+        serf: SerfLayer,
     ) -> Self {
         // Replicas pull on byte streams, and messaging keeps messages in a replica. The links get only
         // the queues of the streams, because a reference to all of messaging would be a cycle.
@@ -41,11 +45,15 @@ impl Layers {
         ));
         let messaging =
             Messaging::new(Arc::clone(shared), streams, Arc::clone(&replicas), compression);
-        Self { messaging: Arc::new(messaging), replicas }
+        Self { messaging: Arc::new(messaging), replicas, serf: Arc::new(serf) }
     }
 }
 
 impl Hooks for Layers {
+    fn extension(&self) -> Arc<dyn Extension> {
+        Arc::<SerfLayer>::clone(&self.serf)
+    }
+
     fn on_replica_packet(&self, packet: Replicated<'_>) {
         let Shared { published, traffic, .. } = &*self.messaging.shared;
         let sender = published.timeline.member(packet.sender);
@@ -71,6 +79,7 @@ impl Hooks for Layers {
     }
 
     fn close(&self) {
+        self.serf.close();
         self.messaging.close();
         drop(self.replicas.close());
     }

@@ -22,7 +22,7 @@ use tokio::sync::Mutex;
 use self::layers::Layers;
 use crate::disk::state;
 use crate::driver::Handle;
-use crate::serf_layer::SerfLink;
+use crate::serf_layer::SerfLayer;
 use crate::tags::Fields;
 
 /// The handle of a running node. It is cheap to clone, and works from any thread.
@@ -43,11 +43,16 @@ pub struct Cluster {
     pub(crate) node: Handle,
     layers: Arc<Layers>,
     state_file: Option<Arc<state::Status>>,
-    pub(crate) serf: Arc<SerfLink>,
     /// The fields of the last metadata. It is locked while some tags change and the others stay.
     metadata: Arc<Mutex<Fields>>,
     /// It is locked from reading the meta until it is replaced, so that no hidden tag gets lost.
     changing_meta: Arc<Mutex<()>>,
+}
+
+impl Cluster {
+    pub(crate) fn serf(&self) -> &Arc<SerfLayer> {
+        &self.layers.serf
+    }
 }
 
 fn check_length(length: usize, limit: usize, remedy: &'static str) -> Result<(), RequestError> {

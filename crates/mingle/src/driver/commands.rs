@@ -5,11 +5,11 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 
-use mingle_proto::{Command as Order, Input, RequestError, RequestId, SeedKind};
+use mingle_proto::{Command as Order, Input, Node, RequestError, RequestId, SeedKind};
 use mingle_wire::Capabilities;
 use tokio::sync::{mpsc, oneshot};
 
-use super::extension::{Departure, Work};
+use super::extension::Departure;
 use super::replies::Waiting;
 use super::{Driver, MAX_REMEMBERED, Reply, feed};
 use crate::history::roll::Entries;
@@ -60,8 +60,8 @@ pub(crate) enum Command {
         to: Recipient,
         reply: oneshot::Sender<Result<Option<Lane>, RequestError>>,
     },
-    /// Calls the extension. The channel closes when that is flushed.
-    Extension(Work, oneshot::Sender<()>),
+    /// Calls a function with the node. The channel closes when the extension has been served afterwards.
+    Read(Box<dyn FnOnce(&Node) + Send>, oneshot::Sender<()>),
     /// Runs a task as long as the node runs.
     Run(Task),
     Stats(oneshot::Sender<Stats>),
@@ -94,8 +94,8 @@ impl Driver {
                 self.submit(Waiting::Done(reply), order);
             }
             Command::SpreadMeta => self.handle(self.clock.now(), Input::Command(Order::SpreadMeta)),
-            Command::Extension(work, _done) => {
-                work(&mut *self.extension, &self.node);
+            Command::Read(read, _served) => {
+                read(&self.node);
                 self.serve_extension();
             }
             Command::SetAckPayload(payload) => {

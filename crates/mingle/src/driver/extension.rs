@@ -1,6 +1,5 @@
 //! Runs a protocol that has a say in membership, next to the node.
 
-use std::any::Any;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -9,21 +8,21 @@ use mingle_wire::native::Forget;
 use tokio::sync::oneshot;
 
 use super::replies::Waiting;
-use super::{Command, Driver, Handle, Reply};
+use super::{Driver, Reply};
 use crate::stats::Stats;
 
 /// A protocol on top of membership that reads the node and makes requests to it, unlike those behind
-/// [`Hooks`](super::Hooks). It runs on the driver's task, because the node is not shared, so it must not block.
-pub(crate) trait Extension: Any + Send {
+/// [`Hooks`](super::Hooks). The driver calls it on its own task, so it must not block.
+pub(crate) trait Extension: Send + Sync {
     /// Takes the messages that a recording must not contain. Returns the packet with zeros in their
     /// place, or `None` if it has no such message.
-    fn take_secrets(&mut self, node: &Node, from: SocketAddr, body: &[u8]) -> Option<Vec<u8>>;
+    fn take_secrets(&self, node: &Node, from: SocketAddr, body: &[u8]) -> Option<Vec<u8>>;
 
     /// Receives an event of the node, before subscribers get it.
-    fn on_event(&mut self, node: &Node, event: &Event);
+    fn on_event(&self, node: &Node, event: &Event);
 
     /// Notes that this node leaves, or removes another member.
-    fn on_departure(&mut self, node: &Node, departure: Departure<'_>);
+    fn on_departure(&self, node: &Node, departure: Departure<'_>);
 
     /// Returns `true` once the node may say goodbye after [`Departure::Own`].
     fn may_leave(&self) -> bool;
@@ -32,18 +31,18 @@ pub(crate) trait Extension: Any + Send {
     fn is_leaving(&self, name: &str) -> bool;
 
     /// Returns the state for a push/pull. A state of the application takes precedence.
-    fn state(&mut self, node: &Node) -> Option<Vec<u8>>;
+    fn state(&self, node: &Node) -> Option<Vec<u8>>;
 
     /// Returns the latest time for the next [`Self::advance`].
     fn poll_timeout(&self) -> Option<Instant>;
 
     /// Does what is due. The driver then carries out all requests, and calls [`Self::flush`].
-    fn advance(&mut self, node: &Node);
+    fn advance(&self, node: &Node);
 
-    fn poll_request(&mut self, node: &Node) -> Option<Request>;
+    fn poll_request(&self, node: &Node) -> Option<Request>;
 
     /// Sends the pending packets, and wakes the protocol's own subscribers.
-    fn flush(&mut self);
+    fn flush(&self);
 
     fn add_to(&self, stats: &mut Stats);
 }
@@ -61,27 +60,6 @@ pub(crate) enum Request {
     ForceLeave(Box<str>),
     /// A payload of the application takes precedence.
     SetAckPayload(Vec<u8>),
-}
-
-pub(crate) type Work = Box<dyn FnOnce(&mut dyn Any, &Node) + Send>;
-
-impl Handle {
-    /// Calls the extension on the driver's task, and waits until it is flushed. Returns `None` if the
-    /// node has stopped.
-    pub(crate) async fn with_extension<E: Extension, R: Send + 'static>(
-        &self,
-        work: impl FnOnce(&mut E, &Node) -> R + Send + 'static,
-    ) -> Option<R> {
-        let ((sender, result), (done, flushed)) = (oneshot::channel(), oneshot::channel());
-        let work: Work = Box::new(move |extension, node| {
-            let extension = extension.downcast_mut().expect("all nodes have the same extension");
-            // The caller may be gone.
-            let _ = sender.send(work(extension, node));
-        });
-        self.command(Command::Extension(work, done)).await.ok()?;
-        let _ = flushed.await;
-        result.await.ok()
-    }
 }
 
 impl Driver {

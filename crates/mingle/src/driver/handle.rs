@@ -1,7 +1,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use mingle_proto::RequestError;
+use mingle_proto::{Node, RequestError};
 use tokio::sync::oneshot;
 
 use super::{Command, Commands, Reply};
@@ -31,6 +31,19 @@ impl Handle {
         self.commands.send(Box::new(command(reply))).await.ok()?;
         let result = answer.await.ok()?;
         Some(result.map_err(|failed| failed.error))
+    }
+
+    /// Calls a function with the node, and waits until the driver has served its extension afterwards.
+    /// Returns `None` if the node has stopped.
+    pub(crate) async fn read_node<R: Send + 'static>(
+        &self,
+        read: impl FnOnce(&Node) -> R + Send + 'static,
+    ) -> Option<R> {
+        let ((sender, result), (done, served)) = (oneshot::channel(), oneshot::channel());
+        let read = Box::new(move |node: &Node| drop(sender.send(read(node))));
+        self.command(Command::Read(read, done)).await.ok()?;
+        let _ = served.await;
+        result.await.ok()
     }
 
     /// Runs a task on the node's runtime, and returns its result; `None` if the node stops first.

@@ -1,9 +1,11 @@
+use std::sync::Arc;
 use std::time::Duration;
 
 use mingle_wire::messaging::Publication;
 use mingle_wire::native::Replicated;
 
 use super::Task;
+use super::extension::Extension;
 use crate::streams::exchange::Open;
 
 /// Receives the traffic and the changes that concern the protocols on top of membership.
@@ -11,6 +13,9 @@ use crate::streams::exchange::Open;
 /// The driver calls these methods on its own task, so they must not block. They are calls instead of
 /// subscriptions, because a queue would let a later message overtake an earlier one.
 pub(crate) trait Hooks: Send + Sync + 'static {
+    /// Returns the protocol that also reads the node.
+    fn extension(&self) -> Arc<dyn Extension>;
+
     /// Receives a packet for a replica.
     fn on_replica_packet(&self, packet: Replicated<'_>);
 

@@ -6,7 +6,6 @@ use mingle_proto::Node;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
-use super::extension::Extension;
 use super::seeds::{LocalAddresses, Seeds};
 use super::{Driver, Handle, Hooks, Reported};
 use crate::clock::Clock;
@@ -66,7 +65,6 @@ pub(crate) fn launch<H: Hooks>(
     transport: AnyTransport,
     launch: Launch,
     attach: impl FnOnce(&Arc<Shared>) -> H,
-    extend: impl FnOnce(&Arc<Shared>) -> Box<dyn Extension>,
 ) -> (Handle, Arc<H>) {
     let Launch { node, clock, sealer, packet_size, record, state, .. } = launch;
     let local = node.local();
@@ -99,7 +97,7 @@ pub(crate) fn launch<H: Hooks>(
         reported: Reported::default(),
         state_file: state.as_ref().map(state::Plan::status),
         state_saver: state.map(|plan| StateSaver::start(plan, &shared)),
-        extension: extend(&shared),
+        extension: hooks.extension(),
         has_ack_payload: false,
         goodbyes: Vec::new(),
         node,

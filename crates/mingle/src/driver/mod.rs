@@ -57,7 +57,7 @@ pub(crate) use replies::{Failed, Reply};
 
 struct Driver {
     node: Node,
-    extension: Box<dyn Extension>,
+    extension: Arc<dyn Extension>,
     /// `true` if acks have a payload of the application, which leaves no room for the extension's.
     has_ack_payload: bool,
     /// Callers of `leave`, until the extension lets the node leave.

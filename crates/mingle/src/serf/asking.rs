@@ -17,7 +17,6 @@ use super::error::{MessageError, check};
 use super::outbox::too_long;
 use super::wire::{self, Ping, QueryAnswer};
 use crate::messaging::{Answer, Answers, CallError, NotSent, Target, Unclear};
-use crate::serf_layer::SerfLayer;
 
 const TIME_LIMIT: Duration = Duration::from_secs(10);
 
@@ -104,7 +103,9 @@ impl SendingQuery {
         check(&question.name, &question.payload)?;
         let (cluster, seen) =
             (&serf.0.core.cluster, serf.0.core.seen_query.load(Ordering::Relaxed));
-        let time = cluster.node.with_serf(move |serf, now, node| serf.query_time(now, node, seen));
+        let time = cluster
+            .serf()
+            .call_with_node(&cluster.node, move |serf, now, node| serf.query_time(now, node, seen));
         question.time = time.await.ok_or(MessageError::Stopped)?;
         let agents = serf.agents(&to);
         let (name, payload) = (question.name.clone(), question.payload.clone());
@@ -113,10 +114,8 @@ impl SendingQuery {
         let mut responses =
             Responses { ready: VecDeque::new(), members, agents: mpsc::unbounded_channel().1 };
         if !agents.is_empty() {
-            let names = agents.clone();
-            let asked = cluster
-                .node
-                .with_extension(|layer, node| SerfLayer::ask(layer, node, question, names));
+            let (layer, names) = (Arc::clone(cluster.serf()), agents.clone());
+            let asked = cluster.node.read_node(move |node| layer.ask(node, question, names));
             match asked.await.ok_or(MessageError::Stopped)? {
                 Ok(replies) => responses.agents = replies,
                 Err(error) => responses.ready.extend(agents.into_iter().map(|member| Answer {

@@ -61,8 +61,10 @@ impl Serf {
     /// Returns the coordinates of the members by name. One that has just joined may lack them.
     pub async fn coordinates(&self) -> Arc<BTreeMap<String, Coordinate>> {
         let cluster = &self.0.core.cluster;
-        if let Some(Some(all)) =
-            cluster.node.with_serf(|serf, _, node| serf.coordinates(node)).await
+        if let Some(Some(all)) = cluster
+            .serf()
+            .call_with_node(&cluster.node, |serf, _, node| serf.coordinates(node))
+            .await
         {
             return Arc::new(all);
         }

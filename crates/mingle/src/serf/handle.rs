@@ -81,7 +81,7 @@ impl Serf {
     /// Returns the handle of this node. Call it inside a tokio runtime.
     #[must_use]
     pub fn open(cluster: &Cluster) -> Self {
-        let mut slot = lock(&cluster.serf.handle);
+        let mut slot = lock(&cluster.serf().handle);
         if let Some(owner) = slot.as_ref().and_then(|it| it.upgrade()?.downcast().ok()) {
             return Self(owner);
         }
@@ -135,7 +135,8 @@ impl Serf {
 
     /// Returns the Lamport times of the next intent, event and query; `None` if the node has stopped.
     pub async fn times(&self) -> Option<[u64; 3]> {
-        self.0.core.cluster.node.with_serf(|serf, _, _| serf.times()).await
+        let cluster = &self.0.core.cluster;
+        cluster.serf().call(&cluster.node, |serf, _| serf.times()).await
     }
 }
 

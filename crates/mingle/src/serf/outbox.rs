@@ -107,18 +107,16 @@ impl Outbox {
         };
         let agents = names(|member| is_agent(member.versions()));
         let is_for_all = to.is_everybody();
+        let (layer, driver) = (cluster.serf(), &cluster.node);
         if is_for_all && !agents.is_empty() {
-            tokio::time::sleep(cluster.node.with_serf(|serf, now, _| serf.pause(now)).await?).await;
+            tokio::time::sleep(layer.call(driver, |serf, now| serf.pause(now)).await?).await;
         }
         let (mut events, replies): (Vec<_>, Vec<_>) =
             queued.into_iter().map(|it| (it.event, it.reply)).unzip();
-        let stamped = cluster.node.with_serf(move |serf, now, node| {
-            let fits = Vec::from_iter(
-                events.iter_mut().map(|it| serf.send_event(now, node, it, is_for_all)),
-            );
-            (events, fits)
+        let stamping = layer.call(driver, |serf, now| {
+            events.iter_mut().map(|event| serf.stamp_event(now, event, is_for_all)).collect()
         });
-        let (events, fits) = stamped.await?;
+        let fits: Vec<_> = stamping.await?;
         let stamp = Stamp { run: self.run, incarnation: cluster.local().incarnation.get(), number };
         let batch = Batch { stamp, events: events.into_iter().map(Into::into).collect() };
         let newer = cluster

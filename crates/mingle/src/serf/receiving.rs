@@ -46,7 +46,7 @@ type Flushes = mpsc::UnboundedReceiver<oneshot::Sender<()>>;
 
 /// Subscribes before the task runs, so that no message arrives without a subscriber.
 pub(super) fn start(core: Arc<Core>, flushes: Flushes) -> impl Future<Output = ()> {
-    let (cluster, heard) = (&core.cluster, core.cluster.serf.subscribe());
+    let (cluster, heard) = (&core.cluster, core.cluster.serf().subscribe());
     let (batches, unstamped, queries) =
         (cluster.subscribe(), cluster.subscribe(), cluster.requests());
     async move {
@@ -84,7 +84,7 @@ impl Core {
                     self.take(message.events, &from, order.admit(cluster, &from, message.stamp).await).await;
                 }
                 Some(done) = flushes.recv() => {
-                    cluster.node.with_serf(|serf, _, _| serf.release_events()).await;
+                    cluster.serf().call(&cluster.node, |serf, _| serf.release_events()).await;
                     self.pass_on(None, &mut heard).await;
                     drop(done);
                 }
@@ -110,8 +110,8 @@ impl Core {
                 .for_each(|event| self.publish(Incoming::Late(Arc::new(event))));
         }
         let count = events.len() as u64;
-        let taking = self.cluster.node.with_serf(move |serf, now, node| {
-            events.into_iter().for_each(|event| serf.take_event(now, node, event));
+        let taking = self.cluster.serf().call(&self.cluster.node, |serf, now| {
+            events.into_iter().for_each(|event| serf.accept_event(now, event));
         });
         if taking.await.is_none() {
             self.incoming.miss(count);
@@ -132,7 +132,7 @@ impl Core {
             Item::Item(Heard::Clocks(clocks)) => Some(*clocks),
             _ => None,
         });
-        if let Some((file, clocks)) = self.cluster.serf.clock_file.as_ref().zip(clocks) {
+        if let Some((file, clocks)) = self.cluster.serf().clock_file.as_ref().zip(clocks) {
             file.store(clocks, &self.cluster.node.shared.traffic.tallies).await;
         }
         for item in items {

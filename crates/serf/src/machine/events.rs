@@ -31,12 +31,11 @@ impl Serf {
         self.paced_until.since(now + BURST)
     }
 
-    /// Gives an event of this node its time, and sends it to the agents if it is for all members. Pass it
-    /// to [`Serf::take_event`] of each mingle member afterwards, and of this node too.
+    /// Calls [`Serf::stamp_event`] with the node's current view, so that the packets are ready at once.
     ///
     /// # Errors
     ///
-    /// Fails if it is too long for the agents. It has its time even then.
+    /// Fails if the event is too long for the agents.
     pub fn send_event(
         &mut self,
         now: Instant,
@@ -45,26 +44,50 @@ impl Serf {
         is_for_all: bool,
     ) -> Result<(), TooLong> {
         self.catch_up(now, node);
+        let fits = self.stamp_event(now, event, is_for_all);
+        self.catch_up(now, node);
+        fits
+    }
+
+    /// Gives an event of this node its time. If it is for all members, the next [`Serf::advance`] sends it
+    /// to the agents. Pass it to [`Serf::accept_event`] of each mingle member, and of this node too.
+    ///
+    /// # Errors
+    ///
+    /// Fails if it is too long for the agents. It has its time even then.
+    pub fn stamp_event(
+        &mut self,
+        now: Instant,
+        event: &mut UserEvent,
+        is_for_all: bool,
+    ) -> Result<(), TooLong> {
         let is_for_agents = self.has_agents && is_for_all;
         event.time = self.events.clock.time();
         let unmarked = || EventMessage { is_marked: false, ..event.message() }.encode().len();
         let fits = if is_for_agents { TooLong::check(unmarked(), MAX_LENGTH) } else { Ok(()) };
         event.is_gossiped = is_for_agents && fits.is_ok();
         if event.is_gossiped {
-            self.gossip(now, node, event.message());
+            self.gossip(now, event.message());
         } else {
             event.time = self.events.tick_aside(now, self.has_agents);
         }
         fits
     }
 
-    /// Handles an event that a mingle member has sent to this node directly.
-    pub fn take_event(&mut self, now: Instant, node: &Node, mut event: UserEvent) {
+    /// Calls [`Serf::accept_event`] with the node's current view, so that the packets are ready at once.
+    pub fn take_event(&mut self, now: Instant, node: &Node, event: UserEvent) {
         self.catch_up(now, node);
+        self.accept_event(now, event);
+        self.catch_up(now, node);
+    }
+
+    /// Handles an event that a mingle member has sent to this node directly. If it is in Serf's gossip too,
+    /// the next [`Serf::advance`] passes it on.
+    pub fn accept_event(&mut self, now: Instant, mut event: UserEvent) {
         event.is_gossiped &= event.time < FAR_FUTURE && event.payload.len() <= MAX_LENGTH;
         if event.is_gossiped {
             self.has_received = true;
-            self.gossip(now, node, event.message());
+            self.gossip(now, event.message());
             self.gossiped.cancel(&event);
             if self.events.set_run(event.time, event.message().identity(), false) {
                 return;
@@ -75,9 +98,9 @@ impl Serf {
         self.deliver(now, event);
     }
 
-    fn gossip(&mut self, now: Instant, node: &Node, event: EventMessage<'_>) {
+    fn gossip(&mut self, now: Instant, event: EventMessage<'_>) {
         if self.note_event(now, event) == Seen::Never {
-            self.pass_on(now, node, &event.encode());
+            self.unaddressed.push(event.encode());
         }
     }
 

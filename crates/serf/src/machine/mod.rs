@@ -77,6 +77,8 @@ pub struct Serf {
     state_until: Instant,
     /// The states that have arrived since the last call with the node.
     states: Vec<Vec<u8>>,
+    /// The events for the gossip since then, whose recipients depend on the node's view.
+    unaddressed: Vec<Vec<u8>>,
     own: Own,
     statuses: Statuses,
     leavers: Leavers,
@@ -143,6 +145,7 @@ impl Serf {
             has_agents: false,
             has_received: false,
             states: Vec::new(),
+            unaddressed: Vec::new(),
             own: Own::default(),
             statuses: Statuses::default(),
             leavers: Leavers::default(),
@@ -248,7 +251,12 @@ impl Serf {
     pub fn poll_timeout(&self) -> Option<Instant> {
         let dues =
             [self.own.due(), self.leavers.next_expiry(), self.gossiped.due(), self.coalescer.due()];
-        dues.into_iter().flatten().chain(self.open.values().map(|open| open.due)).min()
+        let at_once = self.unaddressed.first().map(|_| Instant::ORIGIN);
+        dues.into_iter()
+            .flatten()
+            .chain(at_once)
+            .chain(self.open.values().map(|open| open.due))
+            .min()
     }
 
     /// Returns the next message to send, or `None` if all have been returned.
@@ -276,7 +284,7 @@ impl Serf {
         Counters { events_coalesced: self.coalescer.replaced, ..self.counters }
     }
 
-    /// Applies the changes of the node's view, and the states that have arrived.
+    /// Applies the changes of the node's view, and does what has waited for the node.
     fn catch_up(&mut self, now: Instant, node: &Node) {
         if self.view != Some(node.view_version()) {
             (self.view, self.peers) = (Some(node.view_version()), None);
@@ -292,6 +300,9 @@ impl Serf {
             {
                 self.on_state(now, node, state);
             }
+        }
+        for event in std::mem::take(&mut self.unaddressed) {
+            self.pass_on(now, node, &event);
         }
     }
 

@@ -469,6 +469,17 @@ fn an_event_of_a_mingle_node_runs_once_in_whatever_order_its_three_copies_come()
 }
 
 #[test]
+fn an_event_that_is_stamped_without_the_node_is_gossiped_at_the_next_advance() {
+    let (node, mut serf, _) = cluster_of(&[member("s", Mark::Plain)]);
+    serf.advance(NOW, &node);
+    serf.stamp_event(NOW, &mut UserEvent::new("deploy", ""), true).unwrap();
+    assert!(serf.poll_timeout().is_some_and(|due| due <= NOW));
+    serf.advance(NOW, &node);
+    assert_eq!(drain(&mut serf).len(), 1);
+    assert_eq!(serf.poll_timeout(), None);
+}
+
+#[test]
 fn an_event_whose_sender_never_calls_runs_at_the_timeout_or_when_too_many_wait() {
     let (node, mut serf, _) = cluster_of(&[member("s", Mark::Plain)]);
     let gossip = |time| {
