@@ -94,6 +94,8 @@ pub mod messaging;
 pub mod monitoring;
 pub mod registry;
 pub mod replication;
+#[doc(hidden)]
+pub mod ring;
 pub mod rumors;
 pub mod serf;
 #[doc(hidden)]
@@ -152,7 +154,7 @@ pub use {
     history::conflicts::NatMember as Translated,
     history::event::{Attempt, Conflict, LinkChange, MemberChange},
     history::member::DegradedLink,
-    history::ring::{Dropped, History},
+    history::recent::{Dropped, History},
     history::timeline::Snapshot,
     join::admission::{AppVersion, Joiner, Joiners},
     join::advertise::{Advertise, AdvertiseParseError},

@@ -40,7 +40,7 @@ const LIBRARY: Floors = Floors {
     src: "crates/mingle/src/",
     order: "serf rumors cluster serf_layer messaging replication \
             events tags driver disk streams shared packets user_messages history join registry transport \
-            refusals random error encryption addresses queues stats meta histogram clock durable sync",
+            refusals random error encryption addresses queues stats meta histogram clock durable ring sync",
     // The state that all tasks share contains the limits and lanes of streams.
     upward: &[("shared", "streams")],
     apart: &[],

@@ -13,7 +13,7 @@ use crate::driver::{Command, join_attempts};
 use crate::error::{ForgetError, LeaveError, SendError};
 use crate::events::{Events, Why};
 use crate::history::member::Member;
-use crate::history::ring::History;
+use crate::history::recent::History;
 use crate::join::admission::{self, Joiners};
 use crate::join::report::JoinReport;
 use crate::user_messages::BroadcastReceipt;

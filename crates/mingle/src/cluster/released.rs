@@ -6,7 +6,7 @@ use super::Cluster;
 use super::builder::Builder;
 use crate::events::released::{Decision, Decisions, Notice, Notices, Watch};
 use crate::history::conflicts::NatMember;
-use crate::history::ring::Dropped;
+use crate::history::recent::Dropped;
 
 impl Cluster {
     /// Subscribes to changes of members, beginning with a snapshot of all members.

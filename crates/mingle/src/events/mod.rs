@@ -84,4 +84,4 @@ pub use why::Why;
 
 pub use crate::history::event::{Attempt, Conflict, Event, EventKind, LinkChange, MemberChange};
 pub use crate::history::member::DegradedLink;
-pub use crate::history::ring::{Dropped, History};
+pub use crate::history::recent::{Dropped, History};

@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 use super::released::Decision;
 use crate::history::event::{Event, EventKind};
 use crate::history::member::Member;
-use crate::history::ring::{Dropped, History};
+use crate::history::recent::{Dropped, History};
 use crate::shared::Shared;
 
 /// The events that explain this node's view of a member. Returned by [`crate::Cluster::why`].

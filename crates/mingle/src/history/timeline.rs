@@ -8,7 +8,7 @@ use mingle_proto::Change;
 
 use crate::history::event::{Event, EventKind, MemberChange};
 use crate::history::member::Member;
-use crate::history::ring::{History, Ring};
+use crate::history::recent::{History, Recent};
 use crate::history::roll::{Entries, Entry, Roll};
 use crate::queues::fanout::{Covered, Queue, Queued, Topic};
 use crate::stats::{Tallies, Tally};
@@ -30,7 +30,7 @@ struct Now {
     members: BTreeSet<ByName>,
     /// No member is in both.
     roll: Roll,
-    ring: Ring,
+    recent: Recent,
     health: u32,
 }
 
@@ -48,8 +48,13 @@ impl Timeline {
     #[expect(clippy::mutable_key_type, reason = "the order depends on names, which never change")]
     pub(crate) fn new(local: Member) -> Self {
         let members = BTreeSet::from([ByName(Arc::new(local))]);
-        let now =
-            Now { version: 0, members, roll: Roll::default(), ring: Ring::default(), health: 0 };
+        let now = Now {
+            version: 0,
+            members,
+            roll: Roll::default(),
+            recent: Recent::default(),
+            health: 0,
+        };
         Self { now: RwLock::new(now), subscribers: Topic::new() }
     }
 
@@ -59,10 +64,10 @@ impl Timeline {
         let is_hidden = now.is_hidden(&kind);
         now.apply(&kind);
         let version = now.version;
-        let event = now.ring.merge(kind, at, version);
+        let event = now.recent.merge(kind, at, version);
         self.subscribers.publish(tallies, event.kind.bytes(), || event.clone());
         if !is_hidden {
-            tallies.add(Tally::EventsDropped, now.ring.push(event));
+            tallies.add(Tally::EventsDropped, now.recent.push(event));
         }
     }
 
@@ -102,7 +107,7 @@ impl Timeline {
     }
 
     pub(crate) fn history(&self) -> History {
-        self.read().ring.read()
+        self.read().recent.read()
     }
 
     /// Returns the subscribers to events.

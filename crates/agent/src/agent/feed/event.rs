@@ -1,4 +1,5 @@
 use bytes::Bytes;
+use mingle::ring::Kept;
 
 use crate::api::StreamEvent;
 
@@ -20,6 +21,16 @@ impl Event {
         // Unlike `format!`, this leaves no spare capacity, which the log would keep but not count.
         let bytes = [id_line, event.as_server_sent()].concat().into();
         Self { number: id.map(|(_, number)| number), bytes }
+    }
+}
+
+/// The limits are those of the events that a reconnecting watcher can catch up on.
+impl Kept for Event {
+    const MAX_ITEMS: usize = 1024;
+    const MAX_BYTES: usize = 1 << 20;
+
+    fn bytes(&self) -> usize {
+        self.bytes.len()
     }
 }
 

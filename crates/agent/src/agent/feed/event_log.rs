@@ -3,6 +3,7 @@ use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
+use mingle::ring::Ring;
 use mingle::{Change, EventKind, Member, MemberChange};
 use tokio::sync::broadcast;
 
@@ -14,9 +15,6 @@ use crate::output::timestamp_millis;
 
 /// The maximum number of events that wait for a slow watcher before some are dropped.
 const MAX_QUEUED: usize = 1024;
-/// The maximum number and size of the events that a reconnecting watcher can catch up on.
-const MAX_RECENT: usize = 1024;
-const MAX_RECENT_BYTES: usize = 1 << 20;
 
 /// The recent events, and the state that a new watcher needs first.
 pub(super) struct EventLog {
@@ -27,8 +25,7 @@ pub(super) struct EventLog {
     /// The version of the view after that event.
     version: u64,
     members: MemberTexts,
-    recent: VecDeque<Event>,
-    recent_bytes: usize,
+    recent: Ring<Event>,
     status_count: u32,
     rtts: Bytes,
     ended: bool,
@@ -53,8 +50,7 @@ impl EventLog {
             number: 0,
             version: 0,
             members: MemberTexts::default(),
-            recent: VecDeque::new(),
-            recent_bytes: 0,
+            recent: Ring::default(),
             status_count: 0,
             rtts: Bytes::new(),
             ended: false,
@@ -88,8 +84,7 @@ impl EventLog {
         members.iter().for_each(|member| self.members.insert(member));
         self.number += 1;
         // No watcher can resume from before a snapshot.
-        self.recent.clear();
-        self.recent_bytes = 0;
+        self.recent = Ring::default();
         self.send(Message::Resync);
     }
 
@@ -154,11 +149,12 @@ impl EventLog {
 
     /// Returns the events after this one, or `None` if some are no longer available.
     fn since(&self, (epoch, number): (u64, u64)) -> Option<VecDeque<Bytes>> {
-        let oldest = self.recent.front().and_then(|event| event.number).unwrap_or(self.number + 1);
+        let recent = self.recent.items();
+        let oldest = recent.front().and_then(|event| event.number).unwrap_or(self.number + 1);
         let is_complete = epoch == self.epoch && number <= self.number && oldest <= number + 1;
         let is_later = |event: &&Event| event.number > Some(number);
         let bytes = |event: &Event| event.bytes.clone();
-        is_complete.then(|| self.recent.iter().filter(is_later).map(bytes).collect())
+        is_complete.then(|| recent.iter().filter(is_later).map(bytes).collect())
     }
 
     /// Builds a snapshot in pieces, most of which are shared with other snapshots.
@@ -198,12 +194,7 @@ impl EventLog {
     fn record(&mut self, event: &StreamEvent) {
         self.number += 1;
         let event = Event::new(Some((self.epoch, self.number)), event);
-        self.recent_bytes += event.bytes.len();
-        self.recent.push_back(event.clone());
-        while self.recent.len() > MAX_RECENT || self.recent_bytes > MAX_RECENT_BYTES {
-            let Some(oldest) = self.recent.pop_front() else { break };
-            self.recent_bytes -= oldest.bytes.len();
-        }
+        self.recent.push(event.clone(), drop);
         self.send(Message::Event(event));
     }
 

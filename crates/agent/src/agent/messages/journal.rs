@@ -1,10 +1,10 @@
 //! Records events, queries and their failures in the log and the history, and shows them to those
 //! who watch the agent.
 
-use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 use std::time::{Instant, SystemTime};
 
+use mingle::ring::{Kept, Ring};
 use mingle::serf::{Budget, MAX_NAME, Query, UserEvent};
 use mingle::sync::lock;
 use tracing::{debug, info, warn};
@@ -82,12 +82,12 @@ impl Journal {
         self.add("events_missed", text, Details::EventsMissed(GapEvent { missed }));
     }
 
-    fn add(&self, kind: &str, text: String, details: Details) {
+    fn add(&self, kind: &'static str, text: String, details: Details) {
         let at = output::timestamp_millis(SystemTime::now());
         let (first, details) = (at.clone(), Some(details));
         let entry = DecisionView { at, first, times: 1, kind: kind.to_owned(), text, details };
         let mut entries = lock(&self.entries);
-        entries.push(entry.clone());
+        entries.push(Entry(kind, entry.clone()));
         if entries.shown.spend(Instant::now(), 1) {
             self.feed.show(entry);
         }
@@ -126,27 +126,33 @@ fn preview(payload: &[u8]) -> String {
 /// The recent entries, the oldest first.
 #[derive(Default)]
 struct Entries {
-    recent: VecDeque<DecisionView>,
+    recent: Ring<Entry>,
     dropped: Option<DroppedView>,
     shown: Budget<Instant, MAX_SHOWN>,
 }
 
-/// The most entries of one kind, so that many events do not push out a failure.
-const MAX_OF_KIND: usize = 32;
-
 impl Entries {
-    fn push(&mut self, entry: DecisionView) {
-        let mut same = self.recent.iter().enumerate().rev().filter(|(_, it)| it.kind == entry.kind);
-        let oldest = same.nth(MAX_OF_KIND - 1).map(|(index, _)| index);
-        if let Some(oldest) = oldest.and_then(|index| self.recent.remove(index)) {
+    fn push(&mut self, entry: Entry) {
+        self.recent.push(entry, |Entry(_, oldest)| {
             let one = DroppedView { count: 1, until: oldest.at };
             self.dropped = DroppedView::sum(self.dropped.take(), Some(one));
-        }
-        self.recent.push_back(entry);
+        });
     }
 
     fn read(&self) -> (Vec<DecisionView>, Option<DroppedView>) {
-        (self.recent.iter().cloned().collect(), self.dropped.clone())
+        (self.recent.items().iter().map(|entry| entry.1.clone()).collect(), self.dropped.clone())
+    }
+}
+
+/// An entry and its kind.
+struct Entry(&'static str, DecisionView);
+
+impl Kept for Entry {
+    /// Room for 32 of each kind.
+    const MAX_ITEMS: usize = 5 * 32;
+
+    fn kind(&self) -> &'static str {
+        self.0
     }
 }
 
@@ -172,13 +178,13 @@ mod tests {
     #[test]
     fn many_events_do_not_push_out_a_failure() {
         let mut entries = Entries::default();
-        let kinds = ["handler_failed"].into_iter().chain(["user_event"; 100]);
+        let kinds = ["handler_failed"].into_iter().chain(["user_event"; 200]);
         for (at, kind) in kinds.enumerate() {
-            let (at, kind) = (format!("{at:03}"), kind.to_owned());
-            entries.push(DecisionView { at, kind, ..DecisionView::default() });
+            let view = DecisionView { at: format!("{at:03}"), ..DecisionView::default() };
+            entries.push(Entry(kind, view));
         }
         let (recent, dropped) = entries.read();
-        assert_eq!((recent.len(), &*recent[0].kind, &*recent[1].at), (33, "handler_failed", "069"));
-        assert_eq!(dropped, Some(DroppedView { count: 68, until: "068".to_owned() }));
+        assert_eq!((recent.len(), &*recent[0].at, &*recent[1].at), (160, "000", "042"));
+        assert_eq!(dropped, Some(DroppedView { count: 41, until: "041".to_owned() }));
     }
 }

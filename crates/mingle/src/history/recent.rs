@@ -1,10 +1,10 @@
-use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use crate::history::event::{Conflict, Event, EventKind};
 use crate::history::member::Member;
+use crate::ring::{Kept, Ring};
 
 /// The last events of a node. Returned by [`crate::Cluster::history`].
 #[derive(Clone, Debug)]
@@ -26,26 +26,19 @@ pub struct Dropped {
     pub until: SystemTime,
 }
 
-/// Keeps the last events in bounded memory.
+/// Keeps the last events, and merges repeated ones.
 #[derive(Debug, Default)]
-pub(crate) struct Ring {
+pub(crate) struct Recent {
     /// Ordered by the last time that each happened.
-    events: VecDeque<Stored>,
-    bytes: usize,
-    /// The number of events of each kind.
-    counts: BTreeMap<&'static str, usize>,
+    events: Ring<Stored>,
     dropped: Option<Dropped>,
 }
 
-const MAX_EVENTS: usize = 256;
-/// Names may have 255 bytes, and a verdict may list many accusers.
-const MAX_BYTES: usize = 256 << 10;
 /// Late wake-ups within this time become one event.
 const MERGE_LATENESS: Duration = Duration::from_secs(60);
 
-impl Ring {
-    /// Creates an event. If it repeats an earlier one, that one is removed from the ring and merged
-    /// into it.
+impl Recent {
+    /// Creates an event. If it repeats an earlier one, that one is removed and merged into it.
     pub(crate) fn merge(&mut self, kind: EventKind, at: SystemTime, version: u64) -> Event {
         let Some(earlier) = self.take_repeated(&kind, at) else {
             return Event::once(kind, at, version);
@@ -60,45 +53,29 @@ impl Ring {
         Event { kind, at, first: earlier.first, times: earlier.times + 1, version }
     }
 
-    /// Adds an event, and returns how many were dropped for it: the oldest ones of the most
-    /// frequent kind, so that a flood of one kind does not push out all others.
+    /// Adds an event, and returns how many were dropped for it.
     pub(crate) fn push(&mut self, event: Event) -> usize {
-        self.bytes += event.kind.bytes();
-        *self.counts.entry(event.kind.as_str()).or_default() += 1;
-        self.events.push_back(Stored::new(event));
-        let mut dropped = 0;
-        while self.events.len() > MAX_EVENTS || self.bytes > MAX_BYTES {
-            self.drop_one();
-            dropped += 1;
-        }
-        dropped
+        let mut count = 0;
+        self.events.push(Stored::new(event), |stored| {
+            let at = stored.event().at;
+            let before = self.dropped.unwrap_or(Dropped { count: 0, until: at });
+            self.dropped = Some(Dropped { count: before.count + 1, until: before.until.max(at) });
+            count += 1;
+        });
+        count
     }
 
     pub(crate) fn read(&self) -> History {
-        let events = self.events.iter().map(Stored::event).collect();
+        let events = self.events.items().iter().map(Stored::event).collect();
         History { events, dropped: self.dropped }
     }
 
     fn take_repeated(&mut self, kind: &EventKind, at: SystemTime) -> Option<Event> {
         let subject = Subject::of(kind)?;
         let same = |stored: &Stored| stored.subject().as_ref() == Some(&subject);
-        let index = self.events.iter().rposition(same)?;
-        repeats(&self.events[index].event(), kind, at).then(|| self.remove(index))
-    }
-
-    fn drop_one(&mut self) {
-        let most = self.counts.iter().max_by_key(|&(_, count)| count).map(|(&kind, _)| kind);
-        let oldest = self.events.iter().position(|stored| Some(stored.kind()) == most);
-        let Event { at, .. } = self.remove(oldest.unwrap_or_default());
-        let before = self.dropped.unwrap_or(Dropped { count: 0, until: at });
-        self.dropped = Some(Dropped { count: before.count + 1, until: before.until.max(at) });
-    }
-
-    fn remove(&mut self, index: usize) -> Event {
-        let event = self.events.remove(index).expect("the index was just found").event();
-        self.bytes -= event.kind.bytes();
-        *self.counts.entry(event.kind.as_str()).or_default() -= 1;
-        event
+        let index = self.events.items().iter().rposition(same)?;
+        let is_repeated = repeats(&self.events.items()[index].event(), kind, at);
+        is_repeated.then(|| self.events.remove(index).event())
     }
 }
 
@@ -130,6 +107,19 @@ impl Stored {
         }
     }
 
+    fn subject(&self) -> Option<Subject<'_>> {
+        match self {
+            Self::Reason(_) => None,
+            Self::Other(event) => Subject::of(&event.kind),
+        }
+    }
+}
+
+impl Kept for Stored {
+    const MAX_ITEMS: usize = 256;
+    /// Names may have 255 bytes, and a verdict may list many accusers.
+    const MAX_BYTES: usize = 256 << 10;
+
     fn kind(&self) -> &'static str {
         match self {
             Self::Reason(_) => "member",
@@ -137,11 +127,8 @@ impl Stored {
         }
     }
 
-    fn subject(&self) -> Option<Subject<'_>> {
-        match self {
-            Self::Reason(_) => None,
-            Self::Other(event) => Subject::of(&event.kind),
-        }
+    fn bytes(&self) -> usize {
+        self.event().kind.bytes()
     }
 }
 
@@ -218,30 +205,30 @@ mod tests {
     }
 
     /// Adds an event at this second, and returns how many were dropped.
-    fn add(ring: &mut Ring, at: u64, kind: EventKind) -> usize {
-        let event = ring.merge(kind, second(at), at);
-        ring.push(event)
+    fn add(recent: &mut Recent, at: u64, kind: EventKind) -> usize {
+        let event = recent.merge(kind, second(at), at);
+        recent.push(event)
     }
 
     /// Returns the kind, first second, last second and number of times of each event.
-    fn lines(ring: &Ring) -> Vec<(&'static str, u64, u64, u64)> {
+    fn lines(recent: &Recent) -> Vec<(&'static str, u64, u64, u64)> {
         let seconds = |at: SystemTime| at.duration_since(second(0)).unwrap().as_secs();
         let line = |event: &Event| {
             (event.kind.as_str(), seconds(event.first), seconds(event.at), event.times)
         };
-        ring.read().events.iter().map(line).collect()
+        recent.read().events.iter().map(line).collect()
     }
 
     #[test]
     fn a_flood_of_one_kind_leaves_the_other_kinds() {
-        let mut ring = Ring::default();
-        add(&mut ring, 1, EventKind::Health { before: 0, score: 2 });
+        let mut recent = Recent::default();
+        add(&mut recent, 1, EventKind::Health { before: 0, score: 2 });
         let mut dropped = 0;
         for n in 0..10_000 {
-            dropped += add(&mut ring, 2 + n, change("member", Cause::Goodbye));
+            dropped += add(&mut recent, 2 + n, change("member", Cause::Goodbye));
         }
-        let history = ring.read();
-        assert_eq!(history.events.len(), MAX_EVENTS);
+        let history = recent.read();
+        assert_eq!(history.events.len(), Stored::MAX_ITEMS);
         assert_eq!(history.events[0].kind.as_str(), "health");
         assert_eq!(history.events[1].at, second(2 + 10_000 - 255));
         let expected = Dropped { count: 10_000 - 255, until: second(2 + 10_000 - 256) };
@@ -250,7 +237,7 @@ mod tests {
 
     #[test]
     fn the_reason_for_a_state_is_compact_and_reads_back_whole() {
-        let mut ring = Ring::default();
+        let mut recent = Recent::default();
         let EventKind::Member(failed) = change("a", Cause::Goodbye) else { unreachable!() };
         let node = Node::new(Config::lan(), Local::new("a", address(1).into()), 0, Instant::ORIGIN);
         let local = node.expect("it can run").local();
@@ -261,73 +248,72 @@ mod tests {
                 Member::after(change, &evidence, (second(at), at), &local, before.as_deref());
             let member = Arc::new(member);
             before = Some(Arc::clone(&member));
-            add(&mut ring, at, EventKind::Member(MemberChange { change, member, evidence }));
+            add(&mut recent, at, EventKind::Member(MemberChange { change, member, evidence }));
         }
         let is_reason = |stored: &Stored| matches!(stored, Stored::Reason(_));
-        assert!(ring.events.iter().map(is_reason).eq([true, false]));
-        let events = ring.read().events;
+        assert!(recent.events.items().iter().map(is_reason).eq([true, false]));
+        let events = recent.read().events;
         let texts: Vec<_> = events.iter().map(ToString::to_string).collect();
         assert_eq!(texts, ["\"a\" failed: it said goodbye", "\"a\" updated: it said goodbye"]);
         assert_eq!(events.iter().map(|event| event.version).collect::<Vec<_>>(), [1, 2]);
-        assert_eq!(lines(&ring), [("member", 1, 1, 1), ("member", 2, 2, 1)]);
+        assert_eq!(lines(&recent), [("member", 1, 1, 1), ("member", 2, 2, 1)]);
     }
 
     #[test]
     fn long_names_and_many_accusers_are_bounded_in_bytes() {
-        let mut ring = Ring::default();
+        let mut recent = Recent::default();
         let name = "x".repeat(255);
         let accusers = vec![Arc::from(name.as_str()); 100];
         let cause = Cause::SuspicionExpired { accusers, ran: Duration::from_secs(1) };
         for n in 0..1000 {
-            add(&mut ring, n, change(&name, cause.clone()));
+            add(&mut recent, n, change(&name, cause.clone()));
         }
-        let events = ring.read().events;
+        let events = recent.read().events;
         let bytes: usize = events.iter().map(|event| event.kind.bytes()).sum();
-        assert!(bytes <= MAX_BYTES, "{bytes}");
+        assert!(bytes <= Stored::MAX_BYTES, "{bytes}");
         assert!(events.len() >= 8, "{}", events.len());
-        assert_eq!(ring.bytes, bytes);
     }
 
     #[test]
     fn failed_attempts_at_one_address_are_one_event_until_one_succeeds() {
-        let mut ring = Ring::default();
+        let mut recent = Recent::default();
         for n in 0..1000 {
-            add(&mut ring, n, attempt(1, Some(JoinError::Unanswered)));
+            add(&mut recent, n, attempt(1, Some(JoinError::Unanswered)));
         }
-        add(&mut ring, 1000, attempt(2, Some(JoinError::Unanswered)));
-        add(&mut ring, 1001, attempt(1, None));
-        add(&mut ring, 1002, attempt(1, Some(JoinError::Unanswered)));
+        add(&mut recent, 1000, attempt(2, Some(JoinError::Unanswered)));
+        add(&mut recent, 1001, attempt(1, None));
+        add(&mut recent, 1002, attempt(1, Some(JoinError::Unanswered)));
         let expected = [
             ("reconnect", 0, 999, 1000),
             ("reconnect", 1000, 1000, 1),
             ("reconnect", 1001, 1001, 1),
             ("reconnect", 1002, 1002, 1),
         ];
-        assert_eq!(lines(&ring), expected);
-        assert_eq!(ring.read().dropped, None);
+        assert_eq!(lines(&recent), expected);
+        assert_eq!(recent.read().dropped, None);
     }
 
     #[test]
     fn a_conflict_that_goes_on_is_one_event_and_comes_last() {
-        let mut ring = Ring::default();
+        let mut recent = Recent::default();
         let conflict = |held, claimed| {
             let (held, claimed) = (address(held), address(claimed));
             EventKind::Conflict(Box::new(Conflict { name: "a".into(), held, claimed }))
         };
-        add(&mut ring, 1, conflict(1, 2));
-        add(&mut ring, 2, conflict(1, 3));
-        add(&mut ring, 3, conflict(1, 2));
-        assert_eq!(lines(&ring), [("conflict", 2, 2, 1), ("conflict", 1, 3, 2)]);
+        add(&mut recent, 1, conflict(1, 2));
+        add(&mut recent, 2, conflict(1, 3));
+        add(&mut recent, 3, conflict(1, 2));
+        assert_eq!(lines(&recent), [("conflict", 2, 2, 1), ("conflict", 1, 3, 2)]);
     }
 
     #[test]
     fn lateness_within_a_minute_is_one_event_with_the_longest_delay() {
-        let mut ring = Ring::default();
+        let mut recent = Recent::default();
         for (at, by) in [(1, 3), (50, 7), (100, 2), (200, 1)] {
-            add(&mut ring, at, EventKind::Late { by: Duration::from_secs(by) });
+            add(&mut recent, at, EventKind::Late { by: Duration::from_secs(by) });
         }
-        assert_eq!(lines(&ring), [("late", 1, 100, 3), ("late", 200, 200, 1)]);
-        let text = ring.read().events[0].to_string();
+        assert_eq!(lines(&recent), [("late", 1, 100, 3), ("late", 200, 200, 1)]);
+        let text = recent.read().events[0].to_string();
         assert_eq!(text, "late: this node could not run for 7.0s (3 times)");
     }
 }
