@@ -19,6 +19,7 @@ mod reference;
 mod secrets;
 mod serf_rpc;
 mod settings;
+mod task;
 mod text;
 
 use std::ffi::OsString;

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use mingle::messaging::{CodecRequest, OnlyPostcard};
 use mingle_leases::{Command, JobStatus, Name, Reply, Run, Table, Ticket};
 use openraft::LogId;
 use serde::{Deserialize, Serialize};
@@ -81,9 +82,10 @@ pub(crate) enum Response {
     Time(Duration),
 }
 
-impl mingle::Request for Request {
+impl CodecRequest for Request {
     const NAME: &'static str = "mingle.council";
     type Response = Response;
+    type Codec = OnlyPostcard;
 }
 
 impl From<Result<(), Error>> for Response {

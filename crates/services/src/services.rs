@@ -226,9 +226,18 @@ impl Services {
         &self,
         change: impl FnOnce(&mut BTreeMap<String, (Service, Status)>) -> Result<(), Error>,
     ) -> Result<(), Error> {
-        let (shared, mut state) = (&self.shared, self.shared.lock());
+        let mut state = self.shared.lock();
         let mut own = state.own.clone();
         change(&mut own)?;
+        self.replace(&mut state, own)
+    }
+
+    fn replace(
+        &self,
+        state: &mut State,
+        own: BTreeMap<String, (Service, Status)>,
+    ) -> Result<(), Error> {
+        let shared = &self.shared;
         let unreachable = own.iter().find(|(_, (service, _))| service.address.is_none());
         if let Some((id, _)) = unreachable.filter(|_| shared.cluster.local().url().is_some()) {
             return Err(Error::NoAddress(id.clone()));

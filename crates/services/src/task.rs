@@ -8,9 +8,9 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use mingle::events::{Cause, MemberChange, Via};
-use mingle::messaging::Requests;
+use mingle::messaging::{CodecRequest, OnlyPostcard, Requests};
 use mingle::serf::Pongs;
-use mingle::{Event, EventKind, Events, Request};
+use mingle::{Event, EventKind, Events};
 use mingle_catalogue::{Fetch, Hash, Output};
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
@@ -24,9 +24,10 @@ use crate::shared::Shared;
 #[derive(Serialize, Deserialize)]
 struct Definitions(Vec<Hash>);
 
-impl Request for Definitions {
+impl CodecRequest for Definitions {
     const NAME: &'static str = "mingle.services";
     type Response = Vec<Vec<u8>>;
+    type Codec = OnlyPostcard;
 }
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.

@@ -19,7 +19,7 @@ struct Floors {
 const AGENT: Floors = Floors {
     src: "crates/agent/src/",
     order: "main demo commands daemon http consul dns serf_rpc mdns listener agent \
-            process settings api output exit error secrets text",
+            process settings api output exit error secrets task text",
     upward: &[],
     // The commands are a client of the HTTP interface, and front ends do not know each other.
     apart: &[

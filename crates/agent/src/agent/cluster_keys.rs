@@ -12,6 +12,7 @@ use crate::api::keys::{ClusterKeysView, MemberKeys, RotationStep};
 use crate::api::{KeysRequest, MissingMember};
 use crate::error::{Code, Error};
 use crate::settings::keys::{self, TARGET, fingerprint};
+use crate::task::spawn;
 
 pub(crate) async fn list(serf: &Serf) -> Result<ClusterKeysView, Error> {
     Ok(view(serf.keys(&KeyRequest::List).await?))
@@ -86,7 +87,7 @@ pub(crate) fn rotate(
     let new = keys::random(32)?;
     let (sender, steps) = mpsc::unbounded_channel();
     let last = RotationStep { key: fingerprint(&new), ..RotationStep::default() };
-    tokio::spawn(run(
+    spawn(run(
         agent.cluster.clone(),
         agent.messages.serf.rotate(new).despite_missing(is_compromised),
         last,

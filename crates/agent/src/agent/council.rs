@@ -10,6 +10,7 @@ use crate::api::council::{
     CouncilView, HeldView, HolderState, HolderView, LeaseView, RunView, TurnEvent, VoterView,
 };
 use crate::error::{Code, Error};
+use crate::task::spawn;
 
 /// Returns the voters, their leader, and the first page of the holders. [`pages`] fetches the rest.
 pub(crate) async fn status(council: &Council) -> Result<(CouncilView, Option<NextPage>), Error> {
@@ -42,7 +43,7 @@ pub(crate) enum Change {
 /// Makes a change, which finishes even if the caller stops waiting.
 pub(crate) async fn change(council: &Council, change: Change) -> Result<(), Error> {
     let council = council.clone();
-    let changing = tokio::spawn(async move {
+    let changing = spawn(async move {
         match change {
             Change::Found(voters) => council.create(voters).await,
             Change::AddVoter(name) => council.add_voter(&name).await,

@@ -11,6 +11,7 @@ use crate::api::{KeyView, KeysRequest, KeysView};
 use crate::error::Error;
 use crate::exit::Failure;
 use crate::settings::keys::{self, KeySource, TARGET, fingerprint, fingerprints};
+use crate::task::spawn;
 
 /// Returns the keys of an agent as fingerprints.
 pub(crate) async fn view(agent: &Agent) -> KeysView {
@@ -38,8 +39,7 @@ pub(crate) async fn view(agent: &Agent) -> KeysView {
 /// agree.
 pub(crate) async fn change(agent: &Arc<Agent>, request: KeysRequest) -> Result<KeysView, Error> {
     let changed = Arc::clone(agent);
-    let changing =
-        tokio::spawn(async move { apply(&changed, &resolve(&changed, &request)?).await });
+    let changing = spawn(async move { apply(&changed, &resolve(&changed, &request)?).await });
     changing.await.expect("changing keys does not panic")?;
     Ok(view(agent).await)
 }

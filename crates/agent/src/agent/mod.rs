@@ -9,7 +9,7 @@ pub(crate) mod feed;
 pub(crate) mod followers;
 pub(crate) mod handlers;
 mod health;
-#[cfg(feature = "count-allocations")]
+#[cfg(all(feature = "count-allocations", not(test)))]
 mod heap;
 mod hints;
 pub(crate) mod invitation;
@@ -59,6 +59,7 @@ use crate::settings::endpoint::ListenAddress;
 use crate::settings::plan::Recording;
 use crate::settings::timing::Timing;
 use crate::settings::transport::Transport;
+use crate::task::spawn;
 
 /// A running agent, shared by the front ends and the background tasks.
 pub(crate) struct Agent {
@@ -187,14 +188,12 @@ impl Agent {
     /// Starts the delivery of events, queries and the results of checks, which ends when the node stops.
     pub(crate) fn start(self: &Arc<Self>) {
         let agent = Arc::clone(self);
-        tokio::spawn(
-            async move { agent.feed.run(agent.cluster.events(), || agent.status()).await },
-        );
+        spawn(async move { agent.feed.run(agent.cluster.events(), || agent.status()).await });
         self.messages.start();
-        tokio::spawn(members::inherit(self.cluster.clone()));
-        tokio::spawn(keys::answer_members(Arc::clone(self)));
-        tokio::spawn(Arc::clone(&self.offers).run());
-        tokio::spawn(services::why::answer(&self.cluster, Arc::clone(&self.offers)));
+        spawn(members::inherit(self.cluster.clone()));
+        spawn(keys::answer_members(Arc::clone(self)));
+        spawn(Arc::clone(&self.offers).run());
+        spawn(services::why::answer(&self.cluster, Arc::clone(&self.offers)));
     }
 
     /// Ends the streams of all clients.

@@ -19,6 +19,7 @@ use crate::settings::config::{self, Settings};
 use crate::settings::files;
 use crate::settings::keys::{self, KeySource};
 use crate::settings::plan::{self, Advertised, Plan};
+use crate::task::spawn;
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.
 const TARGET: &str = "mingle::reload";
@@ -56,7 +57,7 @@ pub(crate) struct Changing {
 pub(crate) async fn reload(agent: &Arc<Agent>) -> Result<ReloadAnswer, Error> {
     let agent = Arc::clone(agent);
     let work = async move { apply(&agent).await.inspect_err(|_| agent.access.await_certificate()) };
-    let reloading = tokio::spawn(work.instrument(info_span!(target: TARGET, "reload")));
+    let reloading = spawn(work.instrument(info_span!(target: TARGET, "reload")));
     Ok(reloading.await.expect("a reload does not panic")?)
 }
 

@@ -16,6 +16,7 @@ use crate::api::{BatchAnswer, NewEntry, StoreView, WriteAnswer};
 use crate::error::{Code, Error};
 use crate::exit::Failure;
 use crate::settings::stores::{DEFAULT_STORE, StoreArgs};
+use crate::task::spawn;
 
 /// The stores of an agent.
 #[derive(Clone, Default)]
@@ -34,11 +35,7 @@ impl Stores {
                 Ok(store) => {
                     let (name, status) = (name.to_owned(), store.status());
                     if status.file.is_some() && status.writes > 0 {
-                        tokio::spawn(report_outdated_file(
-                            name.clone(),
-                            status.writes,
-                            store.clone(),
-                        ));
+                        spawn(report_outdated_file(name.clone(), status.writes, store.clone()));
                         stores.restored.insert(name.clone());
                     }
                     stores.open.insert(name, store);

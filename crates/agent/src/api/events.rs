@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+use serde_json::from_slice;
 use utoipa::ToSchema;
 
 use super::council::{HolderState, TurnEvent};
@@ -97,23 +98,25 @@ impl StreamEvent {
 
     /// Parses the `event` and `data` fields of a server-sent event.
     pub(crate) fn parse(kind: &str, data: &str) -> serde_json::Result<Self> {
+        // Responses are parsed from bytes, and each kind of input has its own copy of every parser.
+        let data = data.as_bytes();
         Ok(match kind {
-            "snapshot" => Self::Snapshot(serde_json::from_str(data)?),
-            "change" => Self::Change(serde_json::from_str(data)?),
-            "decision" => Self::Decision(serde_json::from_str(data)?),
-            "gap" => Self::Gap(serde_json::from_str(data)?),
-            "status" => Self::Status(serde_json::from_str(data)?),
-            "rtts" => Self::Rtts(serde_json::from_str(data)?),
-            "log" => Self::Log(serde_json::from_str(data)?),
-            "user_event" => Self::UserEvent(serde_json::from_str(data)?),
-            "query" => Self::Query(serde_json::from_str(data)?),
-            "answer" | "skipped" => Self::Answer(serde_json::from_str(data)?),
-            "rotation" => Self::Rotation(serde_json::from_str(data)?),
-            "entry" => Self::Entry(serde_json::from_str(data)?),
-            "holder" => Self::Holder(serde_json::from_str(data)?),
-            "turn" => Self::Turn(serde_json::from_str(data)?),
-            "services" => Self::Services(serde_json::from_str(data)?),
-            "instances" => Self::Instances(serde_json::from_str(data)?),
+            "snapshot" => Self::Snapshot(from_slice(data)?),
+            "change" => Self::Change(from_slice(data)?),
+            "decision" => Self::Decision(from_slice(data)?),
+            "gap" => Self::Gap(from_slice(data)?),
+            "status" => Self::Status(from_slice(data)?),
+            "rtts" => Self::Rtts(from_slice(data)?),
+            "log" => Self::Log(from_slice(data)?),
+            "user_event" => Self::UserEvent(from_slice(data)?),
+            "query" => Self::Query(from_slice(data)?),
+            "answer" | "skipped" => Self::Answer(from_slice(data)?),
+            "rotation" => Self::Rotation(from_slice(data)?),
+            "entry" => Self::Entry(from_slice(data)?),
+            "holder" => Self::Holder(from_slice(data)?),
+            "turn" => Self::Turn(from_slice(data)?),
+            "services" => Self::Services(from_slice(data)?),
+            "instances" => Self::Instances(from_slice(data)?),
             "still" => Self::Still,
             "end" => Self::End,
             _ => Self::Unknown,

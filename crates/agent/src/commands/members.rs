@@ -29,7 +29,7 @@ pub(crate) fn members(args: &MembersArgs) -> Result<ExitCode, Failure> {
         return output::print(&text).map(|()| ExitCode::SUCCESS);
     }
     let invalid = |_| client.not_an_agent();
-    let mut members: Vec<MemberView> = serde_json::from_str(&text).map_err(invalid)?;
+    let mut members: Vec<MemberView> = serde_json::from_slice(text.as_bytes()).map_err(invalid)?;
     if args.quiet {
         return Ok(ExitCode::from(u8::from(members.is_empty())));
     }

@@ -14,6 +14,7 @@ use crate::http::PrivateSocket;
 use crate::process::Variables;
 use crate::settings::endpoint::{self, ListenAddress};
 use crate::settings::files;
+use crate::task::spawn;
 
 /// The task that tells handlers the way to their agent.
 pub(super) struct Contact(JoinHandle<()>);
@@ -23,7 +24,7 @@ impl Contact {
         agent: Arc<Agent>,
         mut requests: UnboundedReceiver<ContactRequest>,
     ) -> Self {
-        Self(tokio::spawn(async move {
+        Self(spawn(async move {
             let mut route = Route::default();
             while let Some(request) = requests.recv().await {
                 // The handler may have been cut off.

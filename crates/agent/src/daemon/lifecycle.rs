@@ -33,6 +33,7 @@ use crate::mdns::Discovery;
 use crate::settings::cli::AgentArgs;
 use crate::settings::endpoint::{self, ListenAddress};
 use crate::settings::plan::{Advertised, LeaveOnSignal, Plan, Recording};
+use crate::task::spawn;
 use crate::{output, secrets};
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.
@@ -114,8 +115,8 @@ async fn serve(
     let server = Server::start(listener, ports, Arc::clone(&agent));
     let exporting = export.map(|export| export.start(&agent));
     // Both tasks end with the node.
-    tokio::spawn(supervisor::feed_watchdog(agent.cluster.clone()));
-    tokio::spawn(moved::watch(agent.cluster.clone(), agent.own_ip));
+    spawn(supervisor::feed_watchdog(agent.cluster.clone()));
+    spawn(moved::watch(agent.cluster.clone(), agent.own_ip));
     let ending = tokio::select! {
         failure = work(plan, &agent, announce) => Ending::Failed(failure),
         ending = stop_requested(&agent.cluster, &mut signals, requests) => ending,
@@ -229,7 +230,7 @@ async fn start(plan: &Plan, gossip: &Handle) -> Result<(Cluster, Hold), Failure>
             error => Failure::Invalid(error.to_string()),
         })?;
     if let Some(discovery) = discovery {
-        tokio::spawn(discovery.answer(cluster.clone()).map_err(|error| {
+        spawn(discovery.answer(cluster.clone()).map_err(|error| {
             let reason = output::reason(&error);
             Failure::Failed(format!(
                 "can't listen for multicast DNS: {reason}; give --bind the IPv4 address of an interface, or \

@@ -4,6 +4,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use futures_util::FutureExt as _;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
@@ -91,15 +92,16 @@ impl Server {
         let [(first, http), (second, consul), (third, dns), (fourth, rpc)] =
             [(); 4].map(|()| oneshot::channel());
         let mut front_ends = JoinSet::new();
-        front_ends.spawn(http::serve(connections, Arc::clone(&agent), http));
+        front_ends.spawn(http::serve(connections, Arc::clone(&agent), http).boxed());
         if let Some((connections, datacenter)) = ports.consul {
-            front_ends.spawn(consul::serve(connections, Arc::clone(&agent), datacenter, consul));
+            front_ends
+                .spawn(consul::serve(connections, Arc::clone(&agent), datacenter, consul).boxed());
         }
         if let Some(sockets) = ports.dns {
-            front_ends.spawn(sockets.serve(Arc::clone(&agent), dns));
+            front_ends.spawn(sockets.serve(Arc::clone(&agent), dns).boxed());
         }
         if let Some(port) = ports.rpc {
-            front_ends.spawn(port.serve(Arc::clone(&agent), rpc));
+            front_ends.spawn(port.serve(Arc::clone(&agent), rpc).boxed());
         }
         Self { agent, front_ends, running: [first, second, third, fourth] }
     }

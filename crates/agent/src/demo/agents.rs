@@ -21,6 +21,7 @@ use crate::settings::choices::Profile;
 use crate::settings::endpoint::ListenAddress;
 use crate::settings::services::ServiceArgs;
 use crate::settings::stores::DEFAULT_STORE;
+use crate::task::spawn;
 
 /// The agents of the demo.
 pub(super) struct Agents {
@@ -93,7 +94,7 @@ impl Agents {
     fn observe(&self, cluster: &Cluster) {
         let (by, sender): (Arc<str>, _) = (cluster.name().into(), self.sender.clone());
         let mut events = cluster.events();
-        tokio::spawn(async move {
+        spawn(async move {
             while let Some(event) = events.next().await {
                 let EventKind::Member(change) = event.kind else { continue };
                 let observation = Observation {

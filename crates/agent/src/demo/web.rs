@@ -17,6 +17,7 @@ use super::shared::failed;
 use super::wait::{since, wait_until};
 use crate::api::services::{CheckDefinition, ServiceDefinition};
 use crate::exit::Failure;
+use crate::task::spawn;
 
 pub(super) const NAME: &str = "web.service.mingle";
 /// Shorter than the default, so that the viewer does not wait.
@@ -59,7 +60,7 @@ async fn offer(live: &Live, servers: &mut JoinSet<()>) -> Result<u16, Failure> {
 
 async fn serve(listener: TcpListener) {
     while let Ok((mut stream, _)) = listener.accept().await {
-        tokio::spawn(async move {
+        spawn(async move {
             let _request = stream.read(&mut [0; 4096]).await?;
             stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 6\r\n\r\nhello\n").await
         });

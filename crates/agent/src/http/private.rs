@@ -16,6 +16,7 @@ use super::routes::router;
 use crate::agent::Agent;
 use crate::listener::{bind, serve};
 use crate::settings::endpoint::ListenAddress;
+use crate::task::spawn;
 
 /// A Unix socket that needs neither TLS nor the token, because only the agent's user and root can
 /// open it. Dropping this value removes it.
@@ -41,7 +42,7 @@ impl PrivateSocket {
         };
         let router = router(Arc::clone(agent)).layer(map_request(authorize));
         let (stop, stopped) = oneshot::channel();
-        tokio::spawn(serve(connections, router, stopped));
+        spawn(serve(connections, router, stopped));
         Ok(Self { path, _folder: folder, _stop: stop })
     }
 }

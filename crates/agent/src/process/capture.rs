@@ -7,6 +7,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 
 use super::{Deadline, End, Event, Job, Spec};
+use crate::task::spawn;
 
 /// The result of a command.
 pub(crate) struct Captured {
@@ -71,7 +72,7 @@ pub(crate) async fn capture(
     };
     if !is_read {
         // A daemon has inherited the pipes, and would die of SIGPIPE if they were closed.
-        tokio::spawn(async move {
+        spawn(async move {
             let (mut output, mut errors) = (Output::default(), Output::default());
             tokio::join!(output.read(&mut stdout, 0), errors.read(&mut stderr, 0))
         });

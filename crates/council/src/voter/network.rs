@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use mingle::Cluster;
+use mingle::messaging::{CodecRequest, OnlyPostcard};
 use mingle::sync::lock;
-use mingle::{Cluster, Request};
 use openraft::error::{InstallSnapshotError, RPCError, RaftError, RemoteError, Unreachable};
 use openraft::network::{Backoff, RPCOption};
 use openraft::raft::{
@@ -44,9 +45,10 @@ pub(crate) enum RpcResponse {
     Snapshot(Result<InstallSnapshotResponse<u64>, InstallSnapshotError>),
 }
 
-impl Request for Rpc {
+impl CodecRequest for Rpc {
     const NAME: &'static str = "mingle.council.raft";
     type Response = Option<RpcResponse>;
+    type Codec = OnlyPostcard;
 }
 
 impl Voter {

@@ -11,7 +11,7 @@ use super::Cluster;
 use crate::driver::Command;
 use crate::history::member::Member;
 use crate::history::roll::{Entries, Entry, MAX_ENTRIES};
-use crate::messaging::{Request, Requests, Target};
+use crate::messaging::{CodecRequest, OnlyPostcard, Requests, Target};
 use crate::random::entropy;
 
 /// Everybody: all members that have joined, until they leave or an operator [removes](Cluster::force_leave) them.
@@ -52,9 +52,10 @@ pub struct NotJoined;
 #[derive(Serialize, Deserialize)]
 pub(crate) struct RollCall(u32);
 
-impl Request for RollCall {
+impl CodecRequest for RollCall {
     const NAME: &'static str = "mingle/census";
     type Response = Entries;
+    type Codec = OnlyPostcard;
 }
 
 const WITHIN: Duration = Duration::from_secs(2);

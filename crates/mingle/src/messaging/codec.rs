@@ -164,6 +164,34 @@ impl<K: Choice, T: Serialize + DeserializeOwned> CustomCodec<T> for Serde<K> {
     }
 }
 
+/// The codec of mingle's own messages. Its receivers decode no other one, so the other codecs are not
+/// compiled for these types.
+#[doc(hidden)]
+pub struct OnlyPostcard;
+
+impl<T: Serialize + DeserializeOwned> CustomCodec<T> for OnlyPostcard {
+    const NAME: &'static str = Format::name_of(POSTCARD);
+
+    fn encode(value: &T) -> io::Result<Vec<u8>> {
+        postcard::to_stdvec(value).map_err(io::Error::other)
+    }
+
+    fn decode(bytes: Bytes) -> io::Result<T> {
+        from_postcard(&bytes).map_err(io::Error::other)
+    }
+
+    fn encode_payload(value: &T) -> Result<Payload, String> {
+        Ok(Payload::built_in(POSTCARD, Self::encode(value).map_err(text)?.into()))
+    }
+
+    fn decode_payload(payload: Payload) -> Result<T, String> {
+        match payload.format()? {
+            Format::BuiltIn(POSTCARD) => from_postcard(&payload.bytes),
+            other => Err(mismatch(other, <Self as CustomCodec<T>>::NAME)),
+        }
+    }
+}
+
 impl Codec {
     const fn number(self) -> u8 {
         match self {
@@ -188,10 +216,7 @@ impl Codec {
 
 fn deserialize<T: DeserializeOwned>(codec: u8, bytes: &[u8]) -> Result<T, String> {
     match codec {
-        POSTCARD => match postcard::take_from_bytes(bytes).map_err(text)? {
-            (value, []) => Ok(value),
-            (_, rest) => Err(format!("{} bytes are left over", rest.len())),
-        },
+        POSTCARD => from_postcard(bytes),
         #[cfg(feature = "messagepack")]
         MESSAGE_PACK => rmp_serde::from_slice(bytes).map_err(text),
         #[cfg(feature = "json")]
@@ -201,6 +226,13 @@ fn deserialize<T: DeserializeOwned>(codec: u8, bytes: &[u8]) -> Result<T, String
         #[cfg(not(feature = "json"))]
         JSON => Err(missing("json")),
         codec => Err(format!("its encoding {codec} is unknown; update mingle")),
+    }
+}
+
+fn from_postcard<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
+    match postcard::take_from_bytes(bytes).map_err(text)? {
+        (value, []) => Ok(value),
+        (_, rest) => Err(format!("{} bytes are left over", rest.len())),
     }
 }
 

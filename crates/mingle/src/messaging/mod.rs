@@ -98,7 +98,7 @@ mod state;
 mod targets;
 mod typed;
 
-pub use codec::{Codec, CustomCodec};
+pub use codec::{Codec, CustomCodec, OnlyPostcard};
 #[cfg(feature = "snappy")]
 pub use compression::Snappy;
 pub use compression::{Compression, Compressor, Lz4};

@@ -8,7 +8,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::UserEvent;
-use crate::messaging::{PING, Request, TypedMessage};
+use crate::messaging::{CodecMessage, CodecRequest, OnlyPostcard, PING};
 
 /// A named event for all members. Only members that run mingle 0.2 send or get it on its own.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,8 +19,9 @@ pub(super) struct Unstamped {
     pub(super) payload: Vec<u8>,
 }
 
-impl TypedMessage for Unstamped {
+impl CodecMessage for Unstamped {
     const NAME: &'static str = "mingle/user-event";
+    type Codec = OnlyPostcard;
 }
 
 /// An event in a batch.
@@ -53,8 +54,9 @@ pub(super) struct Batch {
     pub(super) events: Vec<Sent>,
 }
 
-impl TypedMessage for Batch {
+impl CodecMessage for Batch {
     const NAME: &'static str = "mingle/events";
+    type Codec = OnlyPostcard;
 }
 
 /// The position of a batch among those of its sender.
@@ -69,9 +71,10 @@ pub(super) struct Stamp {
 }
 
 /// Asks the sender how long ago it finished sending the batch.
-impl Request for Stamp {
+impl CodecRequest for Stamp {
     const NAME: &'static str = "mingle/events/age";
     type Response = Age;
+    type Codec = OnlyPostcard;
 }
 
 /// The answer of a sender about one of its batches.
@@ -92,9 +95,10 @@ pub(super) struct Query {
     pub(super) payload: Vec<u8>,
 }
 
-impl Request for Query {
+impl CodecRequest for Query {
     const NAME: &'static str = "mingle/query";
     type Response = QueryAnswer;
+    type Codec = OnlyPostcard;
 }
 
 /// The answer of a member to a query.
@@ -117,16 +121,18 @@ pub(super) enum QueryAnswer {
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Measured(pub(super) Option<String>);
 
-impl Request for Measured {
+impl CodecRequest for Measured {
     const NAME: &'static str = "mingle/rtts";
     type Response = Vec<(String, Duration)>;
+    type Codec = OnlyPostcard;
 }
 
 /// A request without a subscriber. A member that says so can be reached.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Ping;
 
-impl Request for Ping {
+impl CodecRequest for Ping {
     const NAME: &'static str = PING;
     type Response = ();
+    type Codec = OnlyPostcard;
 }

@@ -56,6 +56,7 @@ mod quic;
 mod redial;
 pub(crate) mod refusal;
 mod retention;
+mod tasks;
 mod tcp;
 #[cfg(feature = "tls")]
 mod tls;

@@ -23,6 +23,7 @@ use self::event_log::{EventLog, Subscription};
 pub(crate) use self::watcher::Watcher;
 use crate::api::{DecisionView, StatusEvent};
 use crate::error::{Code, Error};
+use crate::task::spawn;
 
 /// The maximum number of watchers.
 const MAX_WATCHERS: usize = 256;
@@ -88,7 +89,7 @@ impl Feed {
         let subscription = subscribing.await.expect("formatting members does not panic");
         if !self.caches_texts.swap(true, Ordering::Relaxed) {
             let feed = Arc::clone(self);
-            tokio::spawn(async move {
+            spawn(async move {
                 tokio::time::sleep(CACHE_TIME).await;
                 feed.caches_texts.store(false, Ordering::Relaxed);
                 feed.log().clear_texts();

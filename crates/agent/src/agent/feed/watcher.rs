@@ -11,6 +11,7 @@ use super::event::{self, Event};
 use super::event_log::{Message, Subscription};
 use super::{Feed, Permit};
 use crate::api::{GapEvent, StreamEvent};
+use crate::task::spawn;
 
 /// A client that receives events.
 pub(crate) struct Watcher {
@@ -35,7 +36,7 @@ impl Pending {
         let time = MIN_READ_TIME + Duration::from_secs((bytes / MIN_SPEED) as u64);
         let pending = Arc::new(Self(Mutex::new(Some(first))));
         let late = Arc::downgrade(&pending);
-        tokio::spawn(async move {
+        spawn(async move {
             tokio::time::sleep(time).await;
             if let Some(pending) = late.upgrade() {
                 pending.lock().take_if(|left| !left.is_empty());

@@ -23,6 +23,7 @@ use crate::agent::services::Catalogue;
 use crate::agent::stores::Stores;
 use crate::process::{GRACE, Variables};
 use crate::settings::handlers::{Handler, HandlerArgs};
+use crate::task::spawn;
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.
 pub(crate) const TARGET: &str = "mingle::handlers";
@@ -121,7 +122,7 @@ impl Handlers {
                 };
                 let before = old.iter().filter(is_before).cloned().collect();
                 let ((life, alive), handlers) = (watch::channel(()), Arc::clone(self));
-                tokio::spawn(async move {
+                spawn(async move {
                     tokio::select! {
                         () = finished(before) => {}
                         () = handlers.cut_off() => {}

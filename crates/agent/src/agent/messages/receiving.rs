@@ -12,6 +12,7 @@ use tokio::task::coop::consume_budget;
 use super::members::Members;
 use super::notice::{Notice, ReceivedQuery};
 use super::{Flushes, Messages};
+use crate::task::spawn;
 
 impl Messages {
     /// Receives events and queries until the node stops.
@@ -20,7 +21,7 @@ impl Messages {
         let (incoming, changes) = (self.serf.listen(), self.cluster.events());
         let [of_events, of_changes] = lock(&self.work).take().expect("an agent starts only once");
         let messages = Arc::clone(self);
-        tokio::spawn(async move {
+        spawn(async move {
             tokio::join!(
                 messages.incoming(incoming, of_events),
                 messages.changes(changes, of_changes)

@@ -18,6 +18,7 @@ use super::results::LastResult;
 use crate::api::services::{CheckView, Form};
 use crate::output;
 use crate::settings::services::check::{Check, Kind};
+use crate::task::spawn;
 
 /// A running check. Dropping it ends the check.
 pub(super) struct Monitor {
@@ -81,7 +82,7 @@ impl Monitor {
             changed: Arc::clone(changed),
             registered: Notify::new(),
         });
-        Self { task: tokio::spawn(Arc::clone(&shared).run()).abort_handle(), shared }
+        Self { task: spawn(Arc::clone(&shared).run()).abort_handle(), shared }
     }
 
     /// Returns `true` while the first run of the check is in progress.

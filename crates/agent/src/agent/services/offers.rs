@@ -399,7 +399,7 @@ impl Offers {
     /// Offers the same services again, with the latest results of their checks.
     fn announce(&self) {
         // No client waits for the result, and the next change offers all services again.
-        let _ = self.change(|_unchanged| Ok(()));
+        let _ = self.offer(&lock(&self.table));
     }
 
     /// Changes a copy of the table, and keeps that if it can be offered.
@@ -407,15 +407,20 @@ impl Offers {
         let mut table = lock(&self.table);
         let mut new = table.clone();
         let result = change(&mut new)?;
-        Definition::check_together(new.values().map(|it| &*it.definition))
-            .map_err(Error::invalid)?;
-        self.services
-            .offer_only(new.values().map(|it| (it.definition.service.clone(), it.status())))?;
-        if let Some(file) = &self.results {
-            file.set(results(&new, |monitor| monitor.check().takes_reports()));
-        }
+        self.offer(&new)?;
         *table = new;
         Ok(result)
+    }
+
+    fn offer(&self, table: &Table) -> Result<(), Error> {
+        Definition::check_together(table.values().map(|it| &*it.definition))
+            .map_err(Error::invalid)?;
+        self.services
+            .offer_only(table.values().map(|it| (it.definition.service.clone(), it.status())))?;
+        if let Some(file) = &self.results {
+            file.set(results(table, |monitor| monitor.check().takes_reports()));
+        }
+        Ok(())
     }
 
     /// Adds or replaces a service. Checks that stay the same keep their status.

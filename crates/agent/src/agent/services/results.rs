@@ -13,6 +13,7 @@ use tracing::warn;
 
 use super::TARGET;
 use crate::output;
+use crate::task::spawn;
 
 /// The results by the id of their check.
 pub(super) type Results = BTreeMap<String, LastResult>;
@@ -42,7 +43,7 @@ impl ResultFile {
         let found = path.is_file().then(|| serde_json::from_slice(&fs::read(&path).ok()?).ok());
         let (wanted, mut changes) = watch::channel((found.flatten().unwrap_or_default(), 0));
         let (done, written) = watch::channel(0);
-        tokio::spawn(async move {
+        spawn(async move {
             let mut is_failing = false;
             while changes.changed().await.is_ok() {
                 let ((results, number), file) = (changes.borrow_and_update().clone(), path.clone());

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use mingle::Cluster;
 use mingle::messaging::{CallError, NotSent};
-use mingle::{Cluster, Request};
+use mingle::messaging::{CodecRequest, OnlyPostcard};
 use mingle_services::{Doubt, Instance};
 use serde::{Deserialize, Serialize};
 
@@ -18,10 +19,11 @@ use crate::error::{Code, Error};
 #[derive(Serialize, Deserialize)]
 struct Checks(String);
 
-impl Request for Checks {
+impl CodecRequest for Checks {
     const NAME: &'static str = "mingle/service-checks";
     /// A list of [`OfferView`] in JSON, so that it can get new fields.
     type Response = String;
+    type Codec = OnlyPostcard;
 }
 
 /// The most members to ask.
@@ -92,5 +94,6 @@ async fn ask(cluster: &Cluster, member: &str, name: &str) -> Result<Vec<OfferVie
         }
         _ => error.to_string(),
     };
-    serde_json::from_str(&answer.map_err(unanswered)?).map_err(|error| error.to_string())
+    serde_json::from_slice(answer.map_err(unanswered)?.as_bytes())
+        .map_err(|error| error.to_string())
 }

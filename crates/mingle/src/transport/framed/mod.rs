@@ -198,14 +198,7 @@ impl<D: Dialer> Transport for Framed<D> {
 impl<D: Dialer> Inner<D> {
     /// Runs a task until the transport is dropped.
     fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
-        // Boxed, because the task would reserve memory for it twice.
-        let (mut running, work) = (self.running.clone(), Box::pin(work));
-        tokio::spawn(async move {
-            tokio::select! {
-                _ = running.changed() => {}
-                () = work => {}
-            }
-        });
+        super::tasks::spawn(&self.running, Box::pin(work));
     }
 
     fn begin_dialling(self: &Arc<Self>, outbox: Arc<Outbox>, to: SocketAddr) {

@@ -243,14 +243,7 @@ impl Transport for Quic {
 impl Inner {
     /// Runs a task until the transport is dropped.
     fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
-        // Boxed, because the task would reserve memory for it twice.
-        let (mut running, work) = (self.running.clone(), Box::pin(work));
-        tokio::spawn(async move {
-            tokio::select! {
-                _ = running.changed() => {}
-                () = work => {}
-            }
-        });
+        super::tasks::spawn(&self.running, Box::pin(work));
     }
 
     /// Does something with the state of a peer.

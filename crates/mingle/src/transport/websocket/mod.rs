@@ -203,8 +203,9 @@ async fn listen<D: Dialer>(listener: Arc<D>, route: Route) {
         };
         let (listener, route) = (Arc::clone(&listener), route.clone());
         tasks.spawn(async move {
-            let work =
-                async { route.clone().serve(listener.handshake(incoming).await?, from).await };
+            let work = async {
+                route.clone().serve(Box::new(listener.handshake(incoming).await?), from).await
+            };
             match timeout(REQUEST_WITHIN, work).await.map_err(io::Error::from).flatten() {
                 Ok(()) => {}
                 Err(error) if Explained::of(&error).is_some() => route.refuse(from, error),

@@ -15,10 +15,10 @@ use hyper::upgrade::OnUpgrade;
 use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::mpsc;
 
 use super::Tokens;
+use crate::transport::AnyStream;
 use crate::transport::refusal::Explained;
 
 /// The route for gossip in an HTTP server: [`WebSocket::route`](super::WebSocket::route).
@@ -100,10 +100,7 @@ impl Route {
     }
 
     /// Answers the request on a connection.
-    pub(super) async fn serve<C>(self, connection: C, from: SocketAddr) -> io::Result<()>
-    where
-        C: AsyncRead + AsyncWrite + Send + Unpin + 'static,
-    {
+    pub(super) async fn serve(self, connection: AnyStream, from: SocketAddr) -> io::Result<()> {
         let answer = service_fn(move |request: Request<Incoming>| {
             ready(Ok::<_, Infallible>(self.answer_from(request, from)))
         });
