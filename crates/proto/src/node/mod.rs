@@ -361,8 +361,12 @@ impl Node {
             Input::Command(command) => self.on_command(command),
         }
         self.finish_step();
+        // A check reads all members, and wrong derived state stays wrong. So larger views are checked
+        // less often, at times that follow from the inputs alone.
         #[cfg(debug_assertions)]
-        if self.members.len() <= MAX_CHECKED_MEMBERS {
+        if self.members.len() <= MAX_CHECKED_MEMBERS
+            && self.now.as_nanos().is_multiple_of(self.members.len() as u64 / 16 + 1)
+        {
             self.check();
         }
     }
