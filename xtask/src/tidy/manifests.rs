@@ -1,6 +1,8 @@
 //! Checks the manifests: inherited fields, reasons for dependencies, and the
 //! bans of the pure crates.
 
+use std::collections::BTreeSet;
+
 use super::finding::Finding;
 use super::packages::{Kind, Package};
 use super::tree::{File, Tree};
@@ -138,14 +140,14 @@ pub(super) fn profiles_agree(tree: &Tree) -> Vec<Finding> {
     let profile = |path| {
         let lines = sections(tree.get(path).map_or("", File::text));
         let lines = lines.filter(|(_, section, _)| section.starts_with("profile.release"));
-        let lines = lines.map(|(_, _, line)| line);
-        Vec::from_iter(lines.filter(|line| !line.starts_with("mingle-agent ")))
+        BTreeSet::from_iter(lines.map(|(_, _, line)| line))
     };
-    if profile("Cargo.toml") == profile(BENCH) {
-        return Vec::new();
-    }
-    let what = "the release profile differs from the workspace's";
-    vec![Finding::new(BENCH, 1, what, "copy it, without the line of mingle-agent")]
+    let (agent, bench) = (profile("Cargo.toml"), profile(BENCH));
+    let finding = |line| {
+        let what = format!("the workspace's release profile lacks {line}");
+        Finding::new(BENCH, 1, what, "copy the line of that package from there")
+    };
+    bench.difference(&agent).map(finding).collect()
 }
 
 /// Returns the numbered lines of each `[section]`, without empty lines and comment lines.
@@ -205,7 +207,7 @@ mod tests {
             ]))
             .len()
         };
-        assert_eq!([found(small), found("")], [0, 1]);
+        assert_eq!([found(small), found(&small.replace("\"s\"", "3"))], [0, 1]);
     }
 
     #[test]

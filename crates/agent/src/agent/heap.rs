@@ -1,5 +1,5 @@
 //! Counts the live allocations of the whole process. This slows every allocation down, so only
-//! builds with the feature `count-allocations` do it.
+//! debug builds and those with the feature `count-allocations` do it.
 
 use std::alloc::System;
 

@@ -48,7 +48,7 @@ pub(crate) struct Label {
 pub(crate) async fn families(agent: &Agent) -> Vec<Family> {
     let stats = agent.cluster.stats().await;
     let mut families = itself(agent);
-    #[cfg(feature = "count-allocations")]
+    #[cfg(all(feature = "count-allocations", not(test)))]
     families
         .extend(super::heap::gauges().map(|(name, help, live)| Family::gauge(name, help, live)));
     families.extend(handlers(&agent.handlers.counters, &agent.messages));
