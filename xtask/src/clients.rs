@@ -46,7 +46,9 @@ pub(crate) fn run() -> Result<()> {
         PY_CONSUL,
     ]))?;
     let resolved = folder.join("resolved");
-    shell(Command::new("sh").args(["-ec", UNPACK_RESOLVED]).arg(&resolved))?;
+    let mut unpack = Command::new("sh");
+    tools::apt_lock()
+        .and_then(|_lock| shell(unpack.args(["-ec", UNPACK_RESOLVED]).arg(&resolved)))?;
     let others = env::var_os("PATH").unwrap_or_default();
     let path = env::join_paths([folder.join("bin")].into_iter().chain(env::split_paths(&others)))?;
     let mut tests = Command::new("unshare");

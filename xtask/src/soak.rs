@@ -31,9 +31,8 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     let mut soak = interop();
     let (command, agent) = if options.count {
         // QUIC is a feature of the library, so most crates must be compiled again for it.
-        let quic = options.options.iter().any(|it| it.ends_with("quic")).then_some("quic");
-        let features: Vec<_> = ["count-allocations"].into_iter().chain(quic).collect();
-        ("count", agent::for_tests(&features)?)
+        let needs_quic = options.options.iter().any(|it| it.ends_with("quic"));
+        ("count", agent::for_tests(if needs_quic { &["quic"] } else { &[] })?)
     } else {
         agent::for_tests(&[])?;
         install_peers()?;

@@ -1,5 +1,6 @@
 //! Installs the programs that some checks need.
 
+use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, fs};
@@ -25,12 +26,20 @@ pub(crate) fn install(tools: &[(&str, &str)]) {
         let mut apt = Command::new("apt-get");
         shell(apt.args(words).env("DEBIAN_FRONTEND", "noninteractive"))
     };
-    let result = install(&["-qq", "update"]).and_then(|()| {
+    let result = apt_lock().and_then(|_lock| {
+        install(&["-qq", "update"])?;
         install(&[&["-qq", "install", "-y", "--no-install-recommends"], &packages[..]].concat())
     });
     if let Err(error) = result {
         eprintln!("xtask: {error:#}");
     }
+}
+
+/// Waits until no other check uses apt, which refuses to run twice at once.
+pub(crate) fn apt_lock() -> Result<File> {
+    let file = File::create(target_folder().join("apt.lock"))?;
+    file.lock()?;
+    Ok(file)
 }
 
 /// Installs missing programs like [`install`], and fails if one is still missing.

@@ -37,9 +37,6 @@ const PLAIN_COPIES: (&str, &str) = (
     "glibc.cpu.hwcaps=-AVX2,-AVX512F,-AVX512VL,-ERMS,-FSRM,-AVX_Fast_Unaligned_Load",
 );
 
-/// The program that counts instructions, and its Debian package.
-pub(crate) const VALGRIND: (&str, &str) = ("valgrind", "valgrind");
-
 /// The figures by workload, and then by quantity.
 type Figures = BTreeMap<String, BTreeMap<String, u64>>;
 
@@ -50,7 +47,7 @@ type Figures = BTreeMap<String, BTreeMap<String, u64>>;
 /// Fails if a figure differs from the committed one by more than [`TOLERANCE`],
 /// or cannot be measured.
 pub(crate) fn run(options: &Options) -> Result<()> {
-    tools::require(&[VALGRIND])?;
+    tools::require(&[("valgrind", "valgrind")])?;
     shell(&mut cargo(["build", "--release", "-p", "mingle-bench", "--bin", "guard"]))?;
     let program = target_folder().join("release/guard");
     let now = taken(&program)?;

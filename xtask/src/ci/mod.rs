@@ -13,7 +13,7 @@ use clap::Args;
 
 use crate::shell::{command, root, target_folder};
 use crate::tools;
-use steps::{BACKGROUND, FIRST, FOREGROUND, RELEASE, Step};
+use steps::{FIRST, LANES, RELEASE, Step};
 
 /// Options of `cargo xtask ci` and `cargo xtask release-check`.
 #[derive(Debug, Default, Args)]
@@ -44,7 +44,7 @@ pub(crate) enum Scope {
 /// Fails if a step fails.
 pub(crate) fn run(options: &Options, scope: Scope) -> Result<()> {
     let last = if scope == Scope::Release { RELEASE } else { &[] };
-    let all = || [FIRST, FOREGROUND, BACKGROUND, last].into_iter().flatten();
+    let all = || FIRST.iter().chain(in_lanes()).chain(last);
     for name in options.skip.iter().chain(&options.only) {
         ensure!(
             all().any(|step| step.name == name),
@@ -60,16 +60,25 @@ pub(crate) fn run(options: &Options, scope: Scope) -> Result<()> {
         return Ok(());
     }
     tools::install(steps::TOOLS);
-    let mut rows = run.each(FIRST, Lane::Foreground)?;
+    let mut rows = run.each(FIRST, Lane::Alone)?;
     if rows.iter().all(|row| row.verdict != Verdict::Failed) {
-        let (foreground, background) = thread::scope(|scope| {
-            let background = scope.spawn(|| run.each(BACKGROUND, Lane::Background));
-            (run.each(FOREGROUND, Lane::Foreground), background.join().expect("it does not panic"))
+        let lane =
+            |niceness| if options.only.len() == 1 { Lane::Alone } else { Lane::Shared(niceness) };
+        let lanes = thread::scope(|scope| {
+            let run = &run;
+            let lanes = LANES.map(|(nice, steps)| scope.spawn(move || run.each(steps, lane(nice))));
+            lanes.map(|lane| lane.join().expect("it does not panic"))
         });
-        rows.extend(foreground?.into_iter().chain(background?));
-        rows.extend(run.each(last, Lane::Foreground)?);
+        for lane in lanes {
+            rows.extend(lane?);
+        }
+        rows.extend(run.each(last, Lane::Alone)?);
     }
     report(&rows)
+}
+
+fn in_lanes() -> impl Iterator<Item = &'static Step> {
+    LANES.into_iter().flat_map(|(_, steps)| steps)
 }
 
 fn report(rows: &[Row]) -> Result<()> {
@@ -98,9 +107,9 @@ enum Plan {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Lane {
-    Foreground,
-    /// The step has the lowest priority, and its output appears at its end.
-    Background,
+    Alone,
+    /// The step has this niceness, and its output appears at its end.
+    Shared(u8),
 }
 
 struct Row {
@@ -149,17 +158,23 @@ impl Run<'_> {
 
     fn perform(&self, step: &Step, lane: Lane, why: String) -> Result<Row> {
         println!("== {}: {}", step.name, step.command);
-        let (record, list) = (self.passed.join(step.name), || inputs::list(self.root, step).ok());
         fs::create_dir_all(&self.passed)?;
-        if record.exists() {
-            fs::remove_file(&record)?;
+        let (list, mut records) = (|step| inputs::list(self.root, step).ok(), Vec::new());
+        for step in [step].into_iter().chain(step.includes) {
+            let record = self.passed.join(step.name);
+            if record.exists() {
+                fs::remove_file(&record)?;
+            }
+            records.push((record, step, list(step)));
         }
-        let (before, began) = (list(), Instant::now());
+        let began = Instant::now();
         let (verdict, core) = self.execute(step.command, lane)?;
         let (result, why) = if verdict == Verdict::Passed {
-            // After an edit during the step, it is unknown which version has passed.
-            if let Some(inputs) = list().filter(|now| Some(now) == before.as_ref()) {
-                fs::write(record, inputs)?;
+            for (record, step, before) in records {
+                // After an edit during the step, it is unknown which version has passed.
+                if let Some(inputs) = list(step).filter(|now| Some(now) == before.as_ref()) {
+                    fs::write(record, inputs)?;
+                }
             }
             ("passed", why)
         } else {
@@ -174,15 +189,17 @@ impl Run<'_> {
     /// Returns the verdict of a command, and the core seconds of its processes.
     fn execute(&self, line: &str, lane: Lane) -> Result<(Verdict, f64)> {
         let times = tempfile::NamedTempFile::new()?;
-        // `cargo xtask` would wait for the build of the other lane.
+        // `cargo xtask` would wait for the build of another lane.
         let line = line.replace("cargo xtask", "\"$0\"");
         let script = format!("TIMEFORMAT='%0U %0S'; {{ time {{ {line}; }} 2>&1; }} 2> \"$1\"");
         let (niceness, output) = match lane {
-            Lane::Foreground => ("-n0", Stdio::inherit()),
-            Lane::Background => ("-n19", Stdio::piped()),
+            Lane::Alone => (0, Stdio::inherit()),
+            Lane::Shared(niceness) => (niceness, Stdio::piped()),
         };
         let mut bash = command("nice");
-        bash.args([niceness, "bash", "-c", &script]).current_dir(self.root).stdout(output);
+        bash.args([&format!("-n{niceness}"), "bash", "-c", &script])
+            .current_dir(self.root)
+            .stdout(output);
         bash.arg(target_folder().join("debug/xtask")).arg(times.path());
         let ended = bash.output().context("can't start nice and bash")?;
         print!("{}", String::from_utf8_lossy(&ended.stdout));
@@ -194,6 +211,7 @@ impl Run<'_> {
 #[cfg(test)]
 mod tests {
     use super::Verdict::{Failed, Passed, Skipped};
+    use super::steps::step;
     use super::*;
     use crate::shell::output;
 
@@ -211,7 +229,7 @@ mod tests {
     #[test]
     fn a_step_runs_unless_it_has_passed_with_the_same_inputs() {
         in_repository(|mut run, shell| {
-            let steps = [Step { name: "check", command: "sh src/check", inputs: &[&["src"]] }];
+            let steps = [step("check", "sh src/check", &[&["src"]])];
             for (change, verdict) in [
                 ("mkdir src; echo true > src/check", Passed),
                 ("touch other src/check; git add .", Skipped),
@@ -226,12 +244,30 @@ mod tests {
                 ("", Skipped),
             ] {
                 shell(change);
-                let rows = run.each(&steps, Lane::Background).unwrap();
+                let rows = run.each(&steps, Lane::Shared(0)).unwrap();
                 assert_eq!(rows[0].verdict, verdict, "after {change:?}");
                 assert_eq!(report(&rows).is_err(), verdict == Failed);
             }
             run.scope = Scope::Release;
-            assert_eq!(run.each(&steps, Lane::Foreground).unwrap()[0].verdict, Passed);
+            assert_eq!(run.each(&steps, Lane::Alone).unwrap()[0].verdict, Passed);
+        });
+    }
+
+    #[test]
+    fn a_step_is_skipped_after_one_that_includes_it() {
+        const PART: Step = step("part", "true", &[&["all", "part"]]);
+        in_repository(|run, shell| {
+            let steps =
+                [Step { includes: Some(&PART), ..step("all", "sh all", &[&["all"]]) }, PART];
+            for (change, verdicts) in [
+                ("touch all part", [Passed, Skipped]),
+                ("echo > part", [Skipped, Passed]),
+                ("echo false > all", [Failed, Passed]),
+            ] {
+                shell(change);
+                let rows = run.each(&steps, Lane::Alone).unwrap();
+                assert_eq!([rows[0].verdict, rows[1].verdict], verdicts, "after {change:?}");
+            }
         });
     }
 
@@ -241,14 +277,14 @@ mod tests {
             ("crates/proto/src/law.rs", "types"),
             ("crates/new/src/lib.rs", "types"),
             ("crates/mingle/src/lib.rs", "types worlds guard"),
-            ("crates/agent/page/dom.js", "worlds guard downstream"),
+            ("crates/agent/page/dom.js", "test worlds guard downstream"),
             ("crates/sim/src/lib.rs", "types python clients api e2e downstream"),
         ];
         in_repository(|run, shell| {
             for (file, _) in files {
                 shell(&format!("mkdir -p $(dirname {file}); touch {file}"));
             }
-            for step in FOREGROUND.iter().chain(BACKGROUND).filter(|step| !step.inputs.is_empty()) {
+            for step in in_lanes().filter(|step| !step.inputs.is_empty()) {
                 let list = inputs::list(run.root, step).unwrap();
                 for (file, ignoring) in files {
                     let is_input = ignoring.split(' ').all(|name| name != step.name);
@@ -260,7 +296,7 @@ mod tests {
 
     #[test]
     fn the_paths_among_the_inputs_exist() {
-        let inputs = FOREGROUND.iter().chain(BACKGROUND).flat_map(|step| step.inputs.concat());
+        let inputs = in_lanes().flat_map(|step| step.inputs.concat());
         for path in inputs.filter(|input| !input.contains('*')) {
             assert!(root().join(path.trim_start_matches(":!")).exists(), "{path}");
         }

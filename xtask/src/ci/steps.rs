@@ -7,14 +7,16 @@ pub(super) struct Step {
     /// Git's pathspecs for the files that can change the result, besides [`TOOLING`].
     /// A step without any always runs.
     pub(super) inputs: &'static [&'static [&'static str]],
+    /// A later step of the same lane, all of whose checks this one runs too.
+    pub(super) includes: Option<&'static Self>,
 }
 
-const fn step(
+pub(super) const fn step(
     name: &'static str,
     command: &'static str,
     inputs: &'static [&'static [&'static str]],
 ) -> Step {
-    Step { name, command, inputs }
+    Step { name, command, inputs, includes: None }
 }
 
 /// The inputs of every step.
@@ -28,7 +30,7 @@ const NO_AGENT: &[&str] = &[":!crates/agent/src", ":!crates/agent/page", ":!crat
 const NO_SIMULATOR: &[&str] = &[":!crates/sim/src", ":!crates/sim/scenarios"];
 const NO_LIBRARY: &[&str] =
     &[":!crates/mingle", ":!crates/store", ":!crates/council", ":!crates/services"];
-const LIVE: &[&[&str]] = &[CRATES, NO_TESTS, &["interop", "bench/peers/go", ":!*.md"]];
+const INTEROP: &[&[&str]] = &[CRATES, NO_TESTS, &["interop", "bench/peers/go", ":!*.md"]];
 
 /// The steps that all others wait for.
 pub(super) const FIRST: &[Step] = &[
@@ -37,38 +39,54 @@ pub(super) const FIRST: &[Step] = &[
     step("build", "cargo test --workspace --no-run", &[]),
 ];
 
-/// The steps that run real processes in real time, and therefore often wait.
-pub(super) const FOREGROUND: &[Step] = &[
-    step("test", "cargo test --workspace --no-fail-fast", &[CODE]),
-    step("reference", "cargo test -q --workspace --tests -- reference:: the_manual_", &[]),
-    step("manual", "cargo test --workspace --test docs", &[&["."]]),
+/// The lists of steps that run at the same time, each with its niceness. Most steps wait for other
+/// processes, so a single list would leave the machine idle.
+pub(super) const LANES: [(u8, &[Step]); 4] = [(0, LIVE), (5, TESTS), (5, SOAK), (19, BACKGROUND)];
+
+/// The steps with the programs of others, and with deadlines in real time.
+const LIVE: &[Step] = &[
+    step("interop", "cargo xtask interop", INTEROP),
+    step("chaos", "cargo xtask chaos", INTEROP),
+    step("council", "cargo xtask council", INTEROP),
     step(
         "system",
         "cargo test --workspace --test namespaces --test proxies",
         &[CRATES, &["deploy"]],
     ),
-    step("types", "cargo xtask types", &[&["*.py", "e2e", "crates/agent/page"]]),
+    step("manual", "cargo test --workspace --test docs", &[&["."]]),
     step(
         "python",
         "cargo xtask python",
         &[CRATES, NO_TESTS, NO_SIMULATOR, &["python", "docs", "README.md"]],
     ),
-    step("interop", "cargo xtask interop", LIVE),
-    step("chaos", "cargo xtask chaos", LIVE),
-    step("council", "cargo xtask council", LIVE),
     step(
         "clients",
         "cargo xtask clients",
         &[CRATES, NO_TESTS, NO_SIMULATOR, &["*.py", "interop/clients", "deploy/services"]],
     ),
     step("api", "cargo xtask api", &[CRATES, NO_TESTS, NO_SIMULATOR]),
-    step("e2e", "cargo xtask e2e", &[CRATES, NO_TESTS, NO_SIMULATOR, &["e2e"]]),
-    step("soak", "cargo xtask soak --count --operations 3000", LIVE),
 ];
 
-/// The steps that only compute. They use the time in which the others wait, and compile outside of
-/// `target/debug`, because Cargo locks that folder during a build.
-pub(super) const BACKGROUND: &[Step] = &[
+const TESTS: &[Step] = &[
+    Step {
+        includes: Some(&AGENT),
+        ..step("test", "cargo test --workspace --no-fail-fast", &[CODE, NO_AGENT])
+    },
+    AGENT,
+    step("reference", "cargo test -q --workspace --tests -- reference:: the_manual_", &[]),
+    step("types", "cargo xtask types", &[&["*.py", "e2e", "crates/agent/page"]]),
+    step("e2e", "cargo xtask e2e", &[CRATES, NO_TESTS, NO_SIMULATOR, &["e2e"]]),
+];
+
+/// No package uses the agent, so only its own tests notice a change of it.
+const AGENT: Step =
+    step("agent", "cargo test --workspace --no-fail-fast --bin mingle --test cli", &[CODE]);
+
+const SOAK: &[Step] = &[step("soak", "cargo xtask soak --count --operations 3000", INTEROP)];
+
+/// The steps that only compute. They compile outside of `target/debug`, because Cargo locks that
+/// folder during a build.
+const BACKGROUND: &[Step] = &[
     step(
         "worlds",
         "MINGLE_TESTS=long cargo test --workspace --test worlds",
@@ -133,8 +151,7 @@ pub(super) const RELEASE: &[Step] = &[
     step("long-soak", "cargo xtask soak", &[]),
 ];
 
-/// The programs that tests and background steps use, and the Debian packages that contain them.
-/// They are installed first, because apt refuses to run twice at once.
+/// The programs that tests use, and the Debian packages that contain them.
 pub(super) const TOOLS: &[(&str, &str)] = &[
     ("faketime", "faketime"),
     ("dig", "bind9-dnsutils"),
@@ -145,5 +162,4 @@ pub(super) const TOOLS: &[(&str, &str)] = &[
     ("pkill", "procps"),
     ("nginx", "nginx"),
     ("haproxy", "haproxy"),
-    crate::bench::guard::VALGRIND,
 ];
