@@ -8,10 +8,11 @@ use std::process::Command;
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 
+use crate::agent::isolated::Isolated;
 use crate::agent::process::Process;
 use crate::shell::{output, root, run as shell, target_folder};
 use crate::wait::until;
-use crate::{agent, python, tools};
+use crate::{agent, python};
 
 /// Options of `cargo xtask api`.
 #[derive(Debug, Args)]
@@ -22,14 +23,9 @@ pub(crate) struct Options {
     /// The seed of the generated requests. The same seed generates the same requests.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Set in the process that runs inside the network namespace: the agent to test.
-    #[arg(long, hide = true)]
-    inside: Option<PathBuf>,
+    #[command(flatten)]
+    isolated: Isolated,
 }
-
-/// The required programs, and the Debian packages that contain them.
-const TOOLS: [(&str, &str); 3] =
-    [("python3", "python3-venv"), ("unshare", "util-linux"), ("ip", "iproute2")];
 
 /// Starts three agents and sends valid and invalid requests to one of them. They run in their own
 /// network namespace, so that generated requests to join an address reach no real machine.
@@ -39,18 +35,8 @@ const TOOLS: [(&str, &str); 3] =
 /// Fails if a tool is missing, a response contradicts the document, or the requests
 /// disturb the membership.
 pub(crate) fn run(options: &Options) -> Result<()> {
-    if let Some(agent) = &options.inside {
-        return inside(agent, options);
-    }
-    tools::require(&TOOLS)?;
-    // The build replaces this program's file.
-    let itself = std::env::current_exe().context("finding the path of this program")?;
-    let agent = agent::for_tests(&[])?;
-    schemathesis()?;
-    let mut again = Command::new("unshare");
-    again.args(["--net", "--map-root-user", "--"]).arg(itself).args(["api", "--inside"]);
-    again.arg(agent).args(["--examples", &options.examples.to_string()]);
-    shell(again.args(["--seed", &options.seed.to_string()]))
+    let install = || schemathesis().map(drop);
+    options.isolated.run(install, || agent::for_tests(&[]), |agent, _| check(agent, options))
 }
 
 /// Returns the program that generates the requests and checks the responses. Installs it first.
@@ -62,8 +48,7 @@ fn schemathesis() -> Result<PathBuf> {
 /// The HTTP address of the agent under test.
 const HTTP: &str = "127.0.0.1:7374";
 
-fn inside(program: &Path, options: &Options) -> Result<()> {
-    shell(Command::new("ip").args(["link", "set", "lo", "up"]))?;
+fn check(program: &Path, options: &Options) -> Result<()> {
     // schemathesis would repeat the requests that it has stored in an earlier run.
     let scratch = tempfile::tempdir()?;
     let folder = scratch.path();

@@ -6,14 +6,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::path::Path;
+use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 
-use crate::shell::{cargo, root, run as shell, target_folder};
+use crate::shell::{root, run as shell, target_folder};
 use crate::tidy::{join, targets};
+use crate::tools;
 
 /// Options of `cargo xtask book`.
 #[derive(Debug, Args)]
@@ -33,7 +34,9 @@ const SETTINGS: &str = "docs/book.toml";
 /// Fails if mdbook cannot be installed, fails or warns, or if a link is broken.
 pub(crate) fn run(options: &Options) -> Result<()> {
     let target = target_folder();
-    let program = install(&target.join("tools"))?;
+    let without_server = ["--no-default-features", "--features", "search"];
+    let program =
+        tools::crate_installed(&target.join("tools"), "mdbook", VERSION, &without_server)?;
     let (source, book) = (target.join("book-source"), target.join("book"));
     lay_out(root(), &source)?;
     build(&program, &source, &book)?;
@@ -49,25 +52,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// Installs mdbook. The version is fixed, because each version generates different pages. Leaving
-/// out optimisations and the built-in server reduces the compile time to a few minutes.
-fn install(tools: &Path) -> Result<PathBuf> {
-    let program = tools.join("bin/mdbook");
-    let version = Command::new(&program).arg("--version").stderr(Stdio::null()).output();
-    let is_ours =
-        |text: Vec<u8>| String::from_utf8_lossy(&text).trim() == format!("mdbook v{VERSION}");
-    if version.is_ok_and(|output| is_ours(output.stdout)) {
-        return Ok(program);
-    }
-    println!("installing mdbook {VERSION} into {}", tools.display());
-    let mut install =
-        cargo(["install", "--locked", "--debug", "--force", "--version", VERSION, "mdbook"]);
-    install.args(["--no-default-features", "--features", "search", "--root"]).arg(tools);
-    install.env("CARGO_PROFILE_DEV_DEBUG", "0").env_remove("CARGO_TARGET_DIR");
-    shell(&mut install).context("mdbook cannot be installed")?;
-    Ok(program)
-}
-
+/// The version of mdbook. It is fixed, because each version generates different pages.
 const VERSION: &str = "0.5.4";
 
 /// Copies the chapters and the files that they link to into mdbook's source folder.

@@ -1,47 +1,86 @@
-//! `cargo xtask interop`: tests the agent in clusters with real Serf and memberlist nodes.
+//! The commands that prepare and run `mingle-interop`: `interop`, `chaos`, `council` and `soak`.
 
-use std::process::Command;
+use std::process::{Command, ExitCode};
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use clap::Args;
 
-use crate::agent;
-use crate::shell::{run as shell, target_folder};
+use crate::shell::{cargo, run as shell, target_folder};
+use crate::{agent, python, tools};
 
-/// Options of `cargo xtask interop`.
-#[derive(Debug, Default, Args)]
+/// The options of a command of `mingle-interop`, which also answers `--help`.
+#[derive(Debug, Args)]
+#[command(disable_help_flag = true)]
 pub(crate) struct Options {
-    /// Run only the scenarios whose name contains this text.
-    #[arg(long, value_name = "TEXT")]
-    filter: Option<String>,
-    /// Test this version together with released versions of mingle. The first run compiles those
-    /// from the repository's history.
-    #[arg(long)]
-    released: bool,
+    #[arg(allow_hyphen_values = true)]
+    words: Vec<String>,
 }
 
-/// Compiles the agent, installs missing peers, and runs the scenarios.
-///
-/// # Errors
-///
-/// Fails if one of these steps fails.
-pub(crate) fn run(options: &Options) -> Result<()> {
-    let agent = agent::for_tests(&[])?;
-    let mut scenarios = interop();
-    scenarios.arg("run").env("MINGLE_AGENT", agent);
-    if options.released {
-        scenarios.arg("--released");
-    } else {
+/// The programs that virtual networks need, and the Debian packages that contain them.
+const TOOLS: [(&str, &str); 3] =
+    [("ip", "iproute2"), ("nft", "nftables"), ("dnsmasq", "dnsmasq-base")];
+
+impl Options {
+    pub(crate) fn scenarios(self) -> Result<ExitCode> {
+        let program = self.with_agent()?;
+        if !self.words.iter().any(|word| word == "--released") {
+            install_peers()?;
+        }
+        self.run(program, "run")
+    }
+
+    pub(crate) fn chaos(self) -> Result<ExitCode> {
+        tools::install(&TOOLS);
+        let program = self.with_agent()?;
         install_peers()?;
+        self.run(program, "chaos")
     }
-    if let Some(filter) = &options.filter {
-        scenarios.args(["--filter", filter]);
+
+    pub(crate) fn council(mut self) -> Result<ExitCode> {
+        tools::install(&TOOLS);
+        let optimised = cargo(["run", "--release", "-p", "mingle-interop", "--"]);
+        let program = if self.take("--release") { optimised } else { self.with_agent()? };
+        self.run(program, "council")
     }
-    shell(&mut scenarios)
+
+    pub(crate) fn soak(mut self) -> Result<ExitCode> {
+        if self.take("--count") {
+            let program = self.with_agent()?;
+            return self.run(program, "count");
+        }
+        agent::for_tests(&[])?;
+        install_peers()?;
+        shell(&mut cargo(["build", "--release", "--features", "count-allocations,quic"]))?;
+        let mut program = interop();
+        program.env("MINGLE_PYTHON", python::with_client()?);
+        program.env("MINGLE_AGENT", target_folder().join("release/mingle"));
+        self.run(program, "soak")
+    }
+
+    /// Removes a flag that `mingle-interop` does not have, and returns whether it was given.
+    fn take(&mut self, flag: &str) -> bool {
+        self.words.extract_if(.., |word| word == flag).count() > 0
+    }
+
+    /// Compiles `mingle-interop` and the agent, and returns a command for the one that uses the other.
+    fn with_agent(&self) -> Result<Command> {
+        // QUIC is a feature of the agent, which must be compiled again for it.
+        let needs_quic = self.words.iter().any(|word| word.ends_with("quic"));
+        let mut program = interop();
+        program.env("MINGLE_AGENT", agent::for_tests(if needs_quic { &["quic"] } else { &[] })?);
+        Ok(program)
+    }
+
+    /// Returns the program's exit code: 1 after a failure, 2 if this machine cannot run the command.
+    fn run(self, mut program: Command, command: &str) -> Result<ExitCode> {
+        let status = program.arg(command).args(self.words).status();
+        let code = status.context("can't start mingle-interop")?.code();
+        Ok(code.and_then(|code| u8::try_from(code).ok()).map_or(ExitCode::FAILURE, ExitCode::from))
+    }
 }
 
 /// Downloads and compiles missing peers.
-pub(crate) fn install_peers() -> Result<()> {
+fn install_peers() -> Result<()> {
     shell(interop().arg("install"))
 }
 

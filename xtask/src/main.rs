@@ -5,10 +5,8 @@ mod alerts;
 mod api;
 mod bench;
 mod book;
-mod chaos;
 mod ci;
 mod clients;
-mod council;
 mod deny;
 mod downstream;
 mod e2e;
@@ -22,7 +20,6 @@ mod package;
 mod python;
 mod separate;
 mod shell;
-mod soak;
 mod tidy;
 mod tools;
 mod types;
@@ -32,6 +29,8 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::{Parser, Subcommand};
+
+use crate::agent::isolated::Isolated;
 
 #[derive(Debug, Parser)]
 #[command(name = "cargo xtask", about = "The checks of this repository")]
@@ -53,17 +52,18 @@ enum Command {
     Interop(interop::Options),
     /// Test the agent with real Serf and memberlist nodes on a network that
     /// drops packets; needs root.
-    Chaos(chaos::Options),
+    Chaos(interop::Options),
     /// Test services with HAProxy, nginx, Traefik, Prometheus, dnsmasq and Consul's clients, and compare
     /// answers with Consul's; needs root and micromamba.
     Clients,
     /// Check the Python client with ruff and mypy, and test it with real agents.
     Python,
-    /// Check the locks of real processes that are killed, paused and cut off; needs root.
-    Council(council::Options),
+    /// Check the locks of real processes that are killed, paused and cut off; needs root. `--release`
+    /// compiles them with optimisations.
+    Council(interop::Options),
     /// Use every feature of five agents in a loop, and fail if their memory, tasks, descriptors or
-    /// files grow.
-    Soak(soak::Options),
+    /// files grow. `--count` runs the short form.
+    Soak(interop::Options),
     /// Check that each feature of the library compiles alone, with the oldest supported Rust.
     Features(features::Options),
     /// Send an agent thousands of valid and invalid requests, and compare the responses with its
@@ -77,10 +77,10 @@ enum Command {
     Types,
     /// Test the alert rules and the dashboard with real agents, induced faults
     /// and a real Prometheus.
-    Alerts(alerts::Options),
+    Alerts(Isolated),
     /// Test the export of metrics and traces to a real OpenTelemetry collector, which is stopped
     /// and restarted.
-    Otel(otel::Options),
+    Otel(Isolated),
     /// Build the pages in docs as a book and check its links. Installs mdbook if it is missing.
     Book(book::Options),
     /// Break the protocol on purpose, and check that the simulator detects it.
@@ -128,9 +128,10 @@ fn ignore_closed_output() {
 
 fn perform(command: Command) -> Result<ExitCode> {
     match command {
-        Command::Chaos(options) => return chaos::run(&options),
-        Command::Council(options) => return council::run(&options),
-        Command::Soak(options) => soak::run(&options),
+        Command::Interop(options) => return options.scenarios(),
+        Command::Chaos(options) => return options.chaos(),
+        Command::Council(options) => return options.council(),
+        Command::Soak(options) => return options.soak(),
         Command::Features(options) => features::check(&options),
         Command::Api(options) => api::run(&options),
         Command::Alerts(options) => alerts::run(&options),
@@ -144,7 +145,6 @@ fn perform(command: Command) -> Result<ExitCode> {
         Command::Ci(options) => ci::run(&options, ci::Scope::Change),
         Command::ReleaseCheck(options) => ci::run(&options, ci::Scope::Release),
         Command::Tidy(options) => tidy::run(options),
-        Command::Interop(options) => interop::run(&options),
         Command::Mutate(options) => mutate::run(&options),
         Command::Notices(options) => notices::run(&options),
         Command::Package(options) => package::run(&options),

@@ -5,7 +5,7 @@ use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 
 /// Returns the root of the repository.
@@ -65,23 +65,6 @@ pub(crate) fn output(command: &mut Command) -> Result<String> {
     let errors = String::from_utf8_lossy(&output.stderr);
     ensure!(output.status.success(), "{} ended with {}:\n{errors}", shown(command), output.status);
     Ok(String::from_utf8(output.stdout)?)
-}
-
-/// Creates an `unshare` command that runs a program in new network and process namespaces. Its
-/// addresses cannot conflict with others, and all its child processes end with it.
-pub(crate) fn isolated() -> Result<Command> {
-    let unshare = |more: &[&str]| {
-        let mut command = Command::new("unshare");
-        command.args(["--net", "--pid", "--fork", "--kill-child"]).args(more);
-        command
-    };
-    let works =
-        |more: &[&str]| unshare(more).arg("true").output().is_ok_and(|o| o.status.success());
-    match () {
-        () if works(&[]) => Ok(unshare(&[])),
-        () if works(&["--map-root-user"]) => Ok(unshare(&["--map-root-user"])),
-        () => bail!("this machine does not allow namespaces; run this as root"),
-    }
 }
 
 /// Returns the command as one would type it.

@@ -76,6 +76,8 @@ impl Agent {
                 command.args([flag, value]);
             }
         }
+        // For `cargo xtask otel`, which would otherwise wait a minute for each export.
+        command.env("OTEL_METRIC_EXPORT_INTERVAL", "200");
         command.stdin(Stdio::null()).stderr(log);
         Ok(Self { process: Process::start(command)?, place })
     }
@@ -120,10 +122,17 @@ impl Drop for Stutter {
 }
 
 /// The time limit for a response.
-const TIMEOUT: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Sends a GET request and returns the body of the response.
+/// Sends a GET request, and returns the body of the response unless that is an error.
 pub(crate) fn get(server: SocketAddr, path: &str) -> Result<String> {
+    let (status, body) = ask(server, path)?;
+    ensure!(status == 200, "{path} at {server}: {status}: {body}");
+    Ok(body)
+}
+
+/// Sends a GET request, and returns the status code and the body.
+pub(crate) fn ask(server: SocketAddr, path: &str) -> Result<(u16, String)> {
     let mut stream = TcpStream::connect_timeout(&server, TIMEOUT)?;
     stream.set_read_timeout(Some(TIMEOUT))?;
     // With HTTP/1.0 the server closes the connection after the body.
@@ -131,9 +140,7 @@ pub(crate) fn get(server: SocketAddr, path: &str) -> Result<String> {
     let mut answer = String::new();
     stream.read_to_string(&mut answer)?;
     let (head, body) = answer.split_once("\r\n\r\n").context("the response is not HTTP")?;
-    let status = head.lines().next().unwrap_or_default();
-    ensure!(status.contains(" 200 "), "{path} at {server}: {status}: {body}");
-    Ok(body.to_owned())
+    Ok((head.split(' ').nth(1).unwrap_or_default().parse()?, body.to_owned()))
 }
 
 /// Returns the names of the samples in the text of `/metrics`, as expressions use them.

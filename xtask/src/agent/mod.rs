@@ -1,5 +1,6 @@
 //! Compiles and runs the agent for the other checks.
 
+pub(crate) mod isolated;
 pub(crate) mod loopback;
 pub(crate) mod process;
 

@@ -175,7 +175,6 @@ impl Ground {
 
 /// Creates the firewall table and the chains that the faults use.
 pub(super) fn prepare() -> Result<()> {
-    output(Command::new("ip").args(["link", "set", "lo", "up"]))?;
     filter("add table inet mingle")?;
     filter("add chain inet mingle in { type filter hook input priority 0 ; }")?;
     filter("add chain inet mingle out { type filter hook output priority 0 ; }")

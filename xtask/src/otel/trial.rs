@@ -28,7 +28,6 @@ const C: Place = Place { cluster: 1, agent: 3 };
 ///
 /// Fails if expected data does not arrive, or if the agent does not log a change exactly once.
 pub(super) fn run(program: &Path, collector: &Path, folder: &Path) -> Result<()> {
-    output(Command::new("ip").args(["link", "set", "lo", "up"]))?;
     let exports = ["--otlp-endpoint", URL];
     let mut a = Agent::start(program, folder, A, &exports)?;
     logged(folder, A, GONE, 1)?;

@@ -7,7 +7,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 
 use super::Case;
-use super::stage::{Reader, Stage, status};
+use super::stage::{Reader, Stage};
+use crate::agent::loopback::ask;
 
 pub(super) const CASE: Case = Case {
     name: "connections",
@@ -32,7 +33,7 @@ fn press(stage: &mut Stage) -> Result<()> {
             let open =
                 (0..CONNECTIONS).map(|_| open(server, request)).collect::<Result<Vec<_>>>()?;
             let asked = Instant::now();
-            let answer = status(server, "/healthz")?;
+            let (answer, _) = ask(server, "/healthz")?;
             let waited = asked.elapsed();
             ensure!(answer == 200 && waited < OTHERS_WAIT, "{answer} after {waited:?}");
             drop(open);

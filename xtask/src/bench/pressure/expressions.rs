@@ -6,7 +6,8 @@ use std::{iter, thread};
 use anyhow::{Result, ensure};
 
 use super::Case;
-use super::stage::{Reader, Stage, status};
+use super::stage::{Reader, Stage};
+use crate::agent::loopback::ask;
 
 pub(super) const CASE: Case = Case {
     name: "expressions",
@@ -34,12 +35,12 @@ fn press(stage: &mut Stage) -> Result<()> {
         let begin = Instant::now();
         while begin.elapsed() < TIME {
             let asked = Instant::now();
-            let refused = status(server, &selection(1000))?;
+            let (refused, _) = ask(server, &selection(1000))?;
             let took = asked.elapsed();
             ensure!(refused == 400, "1,000 expressions got status {refused}");
             ensure!(took < REFUSED_WITHIN, "1,000 expressions were refused after {took:?}");
             // This one is close to the limit, so both responses are correct.
-            let answered = status(server, &selection(4))?;
+            let (answered, _) = ask(server, &selection(4))?;
             ensure!([200, 400].contains(&answered), "4 expressions got status {answered}");
         }
         Ok(())

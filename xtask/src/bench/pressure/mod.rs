@@ -11,17 +11,15 @@ mod streams;
 mod unread;
 mod watchers;
 
-use std::env;
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 use clap::Args;
 
 use self::stage::{Reader, Stage};
-use crate::agent;
-use crate::shell::{cargo, isolated, run as shell};
+use crate::agent::{self, isolated::Isolated};
+use crate::shell::{cargo, run as shell};
 
 /// One kind of load.
 #[derive(Debug)]
@@ -57,15 +55,8 @@ pub(super) struct Options {
     /// The cases to run; all of them without a name.
     #[arg(value_name = "CASE")]
     cases: Vec<String>,
-    /// Use this agent instead of compiling one.
-    #[arg(long, value_name = "FILE")]
-    agent: Option<PathBuf>,
-    /// Keep the logs of all agents in this folder.
-    #[arg(long, value_name = "DIR")]
-    keep_logs: Option<PathBuf>,
-    /// Set in the process that runs inside the namespaces; the logs go into this folder.
-    #[arg(long, hide = true, value_name = "DIR", requires = "agent")]
-    inside: Option<PathBuf>,
+    #[command(flatten)]
+    isolated: Isolated,
 }
 
 /// Runs the cases, and prints the longest delay of a deadline in each.
@@ -80,35 +71,13 @@ pub(super) fn run(options: &Options) -> Result<()> {
             bail!("there is no case {name:?}; choose from {}", names.join(", "));
         }
     }
-    if let (Some(folder), Some(agent)) = (&options.inside, &options.agent) {
-        return measure(agent, folder, &options.cases);
-    }
-    let agent = match &options.agent {
-        Some(agent) => std::path::absolute(agent)?,
-        None => agent::for_release()?,
-    };
-    if !watchers::crowd().exists() {
-        shell(&mut cargo(["build", "-p", "mingle-bench", "--example", "crowd"]))?;
-    }
-    let scratch = tempfile::tempdir()?;
-    let folder = match &options.keep_logs {
-        Some(folder) => std::path::absolute(folder)?,
-        None => scratch.path().to_owned(),
-    };
-    std::fs::create_dir_all(&folder)?;
-    let mut inside = isolated()?;
-    // Some cases read the agent's memory from `/proc`, by its process ID inside of the namespace.
-    inside
-        .arg("--mount-proc")
-        .arg(env::current_exe()?)
-        .args(["bench", "pressure", "--agent"])
-        .arg(agent);
-    shell(inside.arg("--inside").arg(folder).args(&options.cases))
+    let build_crowd = || shell(&mut cargo(["build", "--workspace", "--example", "crowd"]));
+    let check = |agent: &Path, logs: &Path| measure(agent, logs, &options.cases);
+    options.isolated.run(build_crowd, agent::for_release, check)
 }
 
 /// Runs the chosen cases one after another, each with agents of its own.
 fn measure(agent: &Path, folder: &Path, chosen: &[String]) -> Result<()> {
-    shell(Command::new("ip").args(["link", "set", "lo", "up"]))?;
     let is_chosen = |case: &Case| chosen.is_empty() || chosen.iter().any(|name| name == case.name);
     let mut failed = Vec::new();
     for (cluster, case) in (1..).zip(CASES).filter(|(_, case)| is_chosen(case)) {

@@ -1,7 +1,6 @@
 //! The cluster of a case: three agents, of which the first is under load.
 
-use std::io::{PipeReader, Read as _, Write as _, pipe};
-use std::net::{SocketAddr, TcpStream};
+use std::io::{PipeReader, pipe};
 use std::path::Path;
 use std::thread;
 use std::time::Duration;
@@ -15,8 +14,6 @@ use crate::wait::until;
 
 /// Agents in a cluster.
 const AGENTS: u8 = 3;
-/// The time limit for a response.
-const TIMEOUT: Duration = Duration::from_secs(20);
 /// The time after the load in which a suspicion may still begin: two probe intervals.
 const AFTERMATH: Duration = Duration::from_secs(2);
 /// The changes that show that a member was suspected. A later change replaces the
@@ -182,22 +179,6 @@ impl Stage {
         }
         Ok(suspected)
     }
-}
-
-/// Sends a GET request and returns the status code.
-///
-/// # Errors
-///
-/// Fails if there is no response.
-pub(super) fn status(server: SocketAddr, path: &str) -> Result<u16> {
-    let mut stream = TcpStream::connect_timeout(&server, TIMEOUT)?;
-    stream.set_read_timeout(Some(TIMEOUT))?;
-    write!(stream, "GET {path} HTTP/1.0\r\nHost: {server}\r\n\r\n")?;
-    let mut answer = Vec::new();
-    stream.read_to_end(&mut answer)?;
-    let head = String::from_utf8_lossy(answer.get(..12).unwrap_or(&answer)).into_owned();
-    let status = head.split(' ').nth(1).and_then(|status| status.parse().ok());
-    status.with_context(|| format!("the response is not HTTP: {head:?}"))
 }
 
 #[cfg(test)]

@@ -7,7 +7,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 
 use super::Case;
-use super::stage::{Reader, Stage, status};
+use super::stage::{Reader, Stage};
+use crate::agent::loopback::ask;
 
 pub(super) const CASE: Case = Case {
     name: "unread",
@@ -30,7 +31,7 @@ fn press(stage: &mut Stage) -> Result<()> {
         }
         thread::sleep(Duration::from_millis(10));
     }
-    let health = status(place.http(), "/healthz")?;
+    let (health, _) = ask(place.http(), "/healthz")?;
     ensure!(health == 200, "/healthz answered with {health}");
     let dropped = stage.metric("mingle_log_lines_dropped_total")?;
     ensure!(dropped > 0, "no line was dropped, so the log was not full");

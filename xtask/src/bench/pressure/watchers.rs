@@ -31,7 +31,7 @@ const SETTLE: Duration = Duration::from_secs(15);
 const MAX_MEMORY_KIB: u64 = 400 * 1024;
 
 /// Returns the path of the program that sends an agent many members.
-pub(super) fn crowd() -> PathBuf {
+fn crowd() -> PathBuf {
     target_folder().join("debug/examples/crowd")
 }
 
