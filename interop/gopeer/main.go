@@ -13,10 +13,7 @@
 //	send NAME TEXT       send a user message in a packet
 //	sendrel NAME TEXT    send a user message on a stream
 //	broadcast TEXT       spread a user message by gossip
-//	ping NAME            ping a member once, outside the schedule
-//	health               show memberlist's health score; 0 is healthy
 //	leave                leave the cluster and exit
-//	shutdown             exit without leaving
 package main
 
 import (
@@ -27,9 +24,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"net"
 	"os"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -167,7 +162,7 @@ func (p *peer) serve() {
 			answer["error"] = err.Error()
 		}
 		p.out.write(answer)
-		if verb == "leave" || verb == "shutdown" {
+		if verb == "leave" {
 			os.Exit(0)
 		}
 	}
@@ -190,14 +185,8 @@ func (p *peer) perform(verb, rest string) (object, error) {
 	case "broadcast":
 		p.queue.QueueBroadcast(broadcast(rest))
 		return nil, nil
-	case "ping":
-		return p.ping(rest)
-	case "health":
-		return object{"score": p.members.GetHealthScore()}, nil
 	case "leave":
 		return nil, errors.Join(p.members.Leave(leaveTimeout), p.members.Shutdown())
-	case "shutdown":
-		return nil, p.members.Shutdown()
 	}
 	return nil, fmt.Errorf("unknown command %q", verb)
 }
@@ -231,20 +220,6 @@ func (p *peer) send(rest string, by func(*memberlist.Node, []byte) error) error 
 		return err
 	}
 	return by(node, []byte(text))
-}
-
-func (p *peer) ping(name string) (object, error) {
-	node, err := p.find(name)
-	if err != nil {
-		return nil, err
-	}
-	address := net.JoinHostPort(node.Addr.String(), strconv.Itoa(int(node.Port)))
-	target, err := net.ResolveUDPAddr("udp", address)
-	if err != nil {
-		return nil, err
-	}
-	rtt, err := p.members.Ping(name, target)
-	return object{"rtt_us": rtt.Microseconds()}, err
 }
 
 func (p *peer) liveMembers() int { return int(p.live.Load()) }

@@ -11,7 +11,7 @@ use crate::peers::{Peers, Transport};
 
 /// The environment of one scenario: the installed peers, and a directory for its logs.
 #[derive(Debug, Clone)]
-pub struct Context {
+pub(crate) struct Context {
     peers: Peers,
     log_dir: PathBuf,
     transport: Transport,
@@ -19,32 +19,27 @@ pub struct Context {
 
 impl Context {
     /// Creates a context whose processes log to `log_dir`, which must exist.
-    #[must_use]
-    pub fn new(peers: Peers, log_dir: PathBuf) -> Self {
+    pub(crate) fn new(peers: Peers, log_dir: PathBuf) -> Self {
         Self { peers, log_dir, transport: Transport::default() }
     }
 
     /// Starts all mingle agents on this transport.
-    #[must_use]
-    pub fn over(self, transport: Transport) -> Self {
+    pub(crate) fn over(self, transport: Transport) -> Self {
         Self { transport, ..self }
     }
 
     /// Returns the transport of all mingle agents.
-    #[must_use]
-    pub fn transport(&self) -> Transport {
+    pub(crate) fn transport(&self) -> Transport {
         self.transport
     }
 
     /// Returns the installed peers.
-    #[must_use]
-    pub fn peers(&self) -> &Peers {
+    pub(crate) fn peers(&self) -> &Peers {
         &self.peers
     }
 
     /// Returns the directory for the logs of this scenario's processes, one `NAME.log` each.
-    #[must_use]
-    pub fn log_dir(&self) -> &Path {
+    pub(crate) fn log_dir(&self) -> &Path {
         &self.log_dir
     }
 
@@ -54,7 +49,7 @@ impl Context {
     /// # Errors
     ///
     /// Returns the error of the step.
-    pub fn step<T>(&self, name: &str, run: impl FnOnce() -> Result<T>) -> Result<T> {
+    pub(crate) fn step<T>(&self, name: &str, run: impl FnOnce() -> Result<T>) -> Result<T> {
         let start = Instant::now();
         let result = run();
         let verdict = if result.is_ok() { "ok" } else { "failed" };

@@ -1,4 +1,29 @@
-//! Installs the real peers and runs live tests against them.
+//! Live tests of mingle with the programs it must interoperate with: two releases of Serf, and
+//! gopeer, a small Go program on hashicorp/memberlist.
+//!
+//! Nothing is simulated. The peers are processes on loopback addresses, each with its own log file.
+//! A *scenario* starts peers, disturbs them, and waits until the survivors see the expected
+//! members. No test sleeps for a fixed time and then checks: everything polls with a deadline. A
+//! scenario gets what it needs from its [`context::Context`].
+//!
+//! A *chaos case* puts each process into its own network namespace and drops packets between them.
+//! [`run_chaos`] runs these cases.
+//!
+//! A *soak* uses every feature of five agents in a loop, and watches their costs: [`run_soak`].
+//!
+//! [`install()`] downloads the peers from Debian's archive and unpacks them into a directory. It
+//! installs nothing on the system.
+
+mod chaos;
+mod context;
+mod hex;
+mod interrupt;
+mod peers;
+mod poll;
+mod runner;
+mod scenarios;
+mod soak;
+mod view;
 
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
@@ -6,11 +31,15 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::{Args, Parser, Subcommand};
-use mingle_interop::{
-    ChaosOptions, CouncilOptions, CountOptions, Length, LogKeeping, MOVES, MemberOptions, Peers,
-    RELEASED, RunOptions, SCENARIOS, SoakOptions, Transport, crowds, install, install_released,
-    run, run_chaos, run_councils, run_count, run_member, run_soak, unmet_needs,
+
+use crate::chaos::{
+    ChaosOptions, CouncilOptions, Length, MemberOptions, run_chaos, run_councils, run_member,
+    unmet_needs,
 };
+use crate::peers::{Peers, Transport, crowds, install, install_released};
+use crate::runner::{LogKeeping, RunOptions, run};
+use crate::scenarios::{MOVES, RELEASED, SCENARIOS};
+use crate::soak::{CountOptions, SoakOptions, run_count, run_soak};
 
 /// Live tests against real Serf agents and real memberlist nodes.
 ///

@@ -8,7 +8,7 @@ use crate::interrupt;
 
 /// The result of checking a condition once.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Attempt<T> {
+pub(crate) enum Attempt<T> {
     /// The condition holds.
     Done(T),
     /// The condition does not hold yet. The text says what was seen instead.
@@ -21,7 +21,7 @@ pub enum Attempt<T> {
 ///
 /// Returns an error of `attempt` at once. Fails if this process is interrupted, or if `timeout`
 /// passes; that error names `what` and the last thing seen.
-pub fn wait_until<T>(
+pub(crate) fn wait_until<T>(
     what: &str,
     timeout: Duration,
     mut attempt: impl FnMut() -> Result<Attempt<T>>,

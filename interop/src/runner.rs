@@ -18,18 +18,18 @@ use crate::scenarios::Scenario;
 
 /// The options of a run: which scenarios to run, and how.
 #[derive(Debug, Clone)]
-pub struct RunOptions {
+pub(crate) struct RunOptions {
     /// Runs only the scenarios whose name contains this text. Empty selects all.
-    pub filter: String,
+    pub(crate) filter: String,
     /// Selects whether logs are kept.
-    pub logs: LogKeeping,
+    pub(crate) logs: LogKeeping,
     /// The number of scenarios that run at the same time. Each has its own log directory and ports.
-    pub jobs: NonZeroUsize,
+    pub(crate) jobs: NonZeroUsize,
 }
 
 /// Selects whether the logs of the processes are kept.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum LogKeeping {
+pub(crate) enum LogKeeping {
     /// Logs are removed. If a scenario fails, the last lines of its logs are printed first.
     Discard,
     /// Logs stay in this directory, in one subdirectory for each scenario.
@@ -38,11 +38,11 @@ pub enum LogKeeping {
 
 /// The numbers of scenarios that passed and failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Tally {
+pub(crate) struct Tally {
     /// Scenarios that passed.
-    pub passed: usize,
+    pub(crate) passed: usize,
     /// Scenarios that failed.
-    pub failed: usize,
+    pub(crate) failed: usize,
 }
 
 /// Runs the selected scenarios, one group after the other. Prints one line for each as it ends,
@@ -52,7 +52,7 @@ pub struct Tally {
 ///
 /// Fails if no scenario is selected, or if a log directory cannot be created. A failed scenario is
 /// counted in the [`Tally`] and is not an error.
-pub fn run(peers: &Peers, groups: &[&[Scenario]], options: &RunOptions) -> Result<Tally> {
+pub(crate) fn run(peers: &Peers, groups: &[&[Scenario]], options: &RunOptions) -> Result<Tally> {
     let scratch = tempfile::Builder::new().prefix("mingle-interop-").tempdir()?;
     let logs = match &options.logs {
         LogKeeping::Discard => scratch.path(),

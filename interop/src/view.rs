@@ -9,7 +9,7 @@ use anyhow::Result;
 use crate::poll::{Attempt, wait_until};
 
 /// A node whose view of the cluster can be queried.
-pub trait View {
+pub(crate) trait View {
     /// Returns the name of the node.
     fn name(&self) -> &str;
 
@@ -29,18 +29,18 @@ pub trait View {
 
 /// A member as another node sees it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct MemberSeen {
+pub(crate) struct MemberSeen {
     /// The member's state.
-    pub state: MemberState,
+    pub(crate) state: MemberState,
     /// The member's address.
-    pub addr: SocketAddr,
+    pub(crate) addr: SocketAddr,
     /// The tags or meta that the member advertises.
-    pub attributes: Attributes,
+    pub(crate) attributes: Attributes,
 }
 
 /// The state of a member in one node's view.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum MemberState {
+pub(crate) enum MemberState {
     /// Up. Serf also shows suspected members like this.
     Alive,
     /// Accused, with the suspicion still running. Serf does not show this state.
@@ -55,7 +55,7 @@ pub enum MemberState {
 
 /// The tags or meta of a member, as far as the observing program can decode them.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Attributes {
+pub(crate) enum Attributes {
     /// Serf's tags.
     Tags(BTreeMap<String, String>),
     /// memberlist's opaque bytes.
@@ -67,34 +67,31 @@ pub enum Attributes {
 /// The members that every view must contain, with their expected fates. Any other member is a
 /// mismatch.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Expectation(BTreeMap<String, Fate>);
+pub(crate) struct Expectation(BTreeMap<String, Fate>);
 
 impl Expectation {
     /// Expects these members to be alive, and no others.
-    pub fn alive<'a>(names: impl IntoIterator<Item = &'a str>) -> Self {
+    pub(crate) fn alive<'a>(names: impl IntoIterator<Item = &'a str>) -> Self {
         Self(names.into_iter().map(|name| (name.to_owned(), Fate::Alive)).collect())
     }
 
     /// Expects these members to be up, suspected or not, and no others.
-    pub fn up<'a>(names: impl IntoIterator<Item = &'a str>) -> Self {
+    pub(crate) fn up<'a>(names: impl IntoIterator<Item = &'a str>) -> Self {
         Self(names.into_iter().map(|name| (name.to_owned(), Fate::Up)).collect())
     }
 
     /// Expects `name` to be seen as failed.
-    #[must_use]
-    pub fn failed(self, name: &str) -> Self {
+    pub(crate) fn failed(self, name: &str) -> Self {
         self.with(name, Fate::Failed)
     }
 
     /// Expects `name` to be seen as having left.
-    #[must_use]
-    pub fn left(self, name: &str) -> Self {
+    pub(crate) fn left(self, name: &str) -> Self {
         self.with(name, Fate::Left)
     }
 
     /// Expects `name` to have the given fate.
-    #[must_use]
-    pub fn with(mut self, name: &str, fate: Fate) -> Self {
+    pub(crate) fn with(mut self, name: &str, fate: Fate) -> Self {
         self.0.insert(name.to_owned(), fate);
         self
     }
@@ -125,7 +122,7 @@ impl Expectation {
 
 /// The expected state of a member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Fate {
+pub(crate) enum Fate {
     /// Up and not suspected.
     Alive,
     /// Up, though perhaps suspected.
@@ -157,7 +154,7 @@ impl Fate {
 /// # Errors
 ///
 /// Fails if `timeout` passes. The error lists the views that differ, and how.
-pub fn wait_until_views_agree(
+pub(crate) fn wait_until_views_agree(
     views: &[&dyn View],
     expected: &Expectation,
     timeout: Duration,

@@ -52,7 +52,7 @@ const fn why_text(agent: &'static str, member: &'static str, text: &'static str)
 
 /// The duration of a case.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Length {
+pub(crate) enum Length {
     /// At most two minutes, or three if a limit is missed.
     Short,
     /// About eleven minutes, which is too long for routine checks.

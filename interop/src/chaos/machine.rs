@@ -14,8 +14,7 @@ use crate::peers::run_to_end;
 
 /// Returns what this machine lacks for chaos cases, each with a remedy. Empty if nothing is
 /// missing.
-#[must_use]
-pub fn unmet_needs() -> Vec<String> {
+pub(crate) fn unmet_needs() -> Vec<String> {
     let tools = TOOLS.iter().filter(|(tool, _)| !is_installed(tool)).map(|(tool, package)| {
         format!("`{tool}` is not in PATH; install it with `apt-get install {package}`")
     });

@@ -42,26 +42,26 @@ use crate::interrupt;
 use crate::peers::{Peers, Transport};
 use crate::runner::{LogKeeping, empty_folder, work_through};
 
-pub use self::cases::Length;
-pub use self::council::{CouncilOptions, MemberOptions, run_councils, run_member};
-pub use self::machine::unmet_needs;
-pub use self::report::Results;
+pub(crate) use self::cases::Length;
+pub(crate) use self::council::{CouncilOptions, MemberOptions, run_councils, run_member};
+pub(crate) use self::machine::unmet_needs;
+pub(crate) use self::report::Results;
 
 /// The options of a run: which cases to run, and how.
 #[derive(Debug, Clone)]
-pub struct ChaosOptions {
+pub(crate) struct ChaosOptions {
     /// Runs only the cases whose name contains this text. Empty selects all.
-    pub filter: String,
+    pub(crate) filter: String,
     /// Leaves out longer cases.
-    pub longest: Length,
+    pub(crate) longest: Length,
     /// Selects whether logs are kept. With [`LogKeeping::Discard`] they are still kept if a case
     /// fails.
-    pub logs: LogKeeping,
+    pub(crate) logs: LogKeeping,
     /// The number of cases that run at the same time. Each has its own network.
-    pub jobs: NonZeroUsize,
+    pub(crate) jobs: NonZeroUsize,
     /// The transport of the agents. On others than UDP, the clusters have no Serf agents and no
     /// memberlist nodes.
-    pub transport: Transport,
+    pub(crate) transport: Transport,
 }
 
 /// Runs the selected cases, prints each result to standard error as the case ends, and returns all
@@ -71,7 +71,7 @@ pub struct ChaosOptions {
 ///
 /// Fails if a peer is missing, no case is selected, a directory cannot be created, or this process
 /// is interrupted. A failed case is part of the [`Results`] and is not an error.
-pub fn run_chaos(peers: &Peers, options: &ChaosOptions) -> Result<Results> {
+pub(crate) fn run_chaos(peers: &Peers, options: &ChaosOptions) -> Result<Results> {
     peers.require_all()?;
     interrupt::install_handlers()?;
     machine::sweep()?;

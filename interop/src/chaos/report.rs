@@ -10,7 +10,7 @@ use super::trial::{Bound, Counts, Findings};
 
 /// The results of all selected cases.
 #[derive(Debug, Default, Serialize)]
-pub struct Results {
+pub(crate) struct Results {
     pub(super) cases: Vec<Outcome>,
 }
 
@@ -85,8 +85,7 @@ impl Verdict {
 
 impl Results {
     /// Returns the number of failed cases.
-    #[must_use]
-    pub fn failed(&self) -> usize {
+    pub(crate) fn failed(&self) -> usize {
         self.count(Verdict::Failed)
     }
 
@@ -95,13 +94,12 @@ impl Results {
     /// # Errors
     ///
     /// Never fails, because every field can be serialized.
-    pub fn json(&self) -> serde_json::Result<String> {
+    pub(crate) fn json(&self) -> serde_json::Result<String> {
         serde_json::to_string_pretty(self)
     }
 
     /// Returns a table with one row for each limit, and the totals below.
-    #[must_use]
-    pub fn table(&self) -> String {
+    pub(crate) fn table(&self) -> String {
         let mut rows = vec![HEADER.map(str::to_owned)];
         for outcome in &self.cases {
             rows.extend(outcome.rows());

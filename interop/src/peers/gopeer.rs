@@ -22,35 +22,34 @@ use crate::view::{Attributes, MemberSeen, MemberState, View};
 
 /// The options for starting a memberlist node.
 #[derive(Debug, Clone)]
-pub struct GoPeerOptions {
+pub(crate) struct GoPeerOptions {
     /// The name of the node and of its log.
-    pub name: String,
+    pub(crate) name: String,
     /// Another program that accepts the same flags and commands; gopeer if `None`.
-    pub program: Option<PathBuf>,
+    pub(crate) program: Option<PathBuf>,
     /// The address to listen on; a free port of `127.0.0.1` if `None`.
-    pub bind: Option<SocketAddr>,
+    pub(crate) bind: Option<SocketAddr>,
     /// The timing.
-    pub profile: Profile,
+    pub(crate) profile: Profile,
     /// The label of the cluster; empty for none.
-    pub label: String,
+    pub(crate) label: String,
     /// The key of the cluster; no encryption if `None`.
-    pub key: Option<Key>,
+    pub(crate) key: Option<Key>,
     /// Selects whether packets and streams are compressed.
-    pub compression: Compression,
+    pub(crate) compression: Compression,
     /// The delegate protocol versions that the node announces.
-    pub delegate: DelegateVersions,
+    pub(crate) delegate: DelegateVersions,
     /// The node's meta.
-    pub meta: Vec<u8>,
+    pub(crate) meta: Vec<u8>,
     /// The user state that the node sends in push/pulls; empty for none.
-    pub state: String,
+    pub(crate) state: String,
     /// The payload of its acks. If empty, the node has no ping delegate.
-    pub ack: String,
+    pub(crate) ack: String,
 }
 
 impl GoPeerOptions {
     /// Returns options for a node with local timing and without meta, key or label.
-    #[must_use]
-    pub fn named(name: &str) -> Self {
+    pub(crate) fn named(name: &str) -> Self {
         Self {
             name: name.to_owned(),
             program: None,
@@ -67,8 +66,7 @@ impl GoPeerOptions {
     }
 
     /// Returns options for a node that Serf agents accept: with their versions, and without tags.
-    #[must_use]
-    pub fn among_serf(name: &str) -> Self {
+    pub(crate) fn among_serf(name: &str) -> Self {
         Self { delegate: DelegateVersions::SERF, meta: SERF_NO_TAGS.to_vec(), ..Self::named(name) }
     }
 
@@ -97,23 +95,23 @@ const SERF_NO_TAGS: [u8; 2] = [0xff, 0x80];
 
 /// The delegate protocol versions that a node announces in addition to memberlist's own.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct DelegateVersions {
+pub(crate) struct DelegateVersions {
     /// The lowest version that the node understands.
-    pub min: u8,
+    pub(crate) min: u8,
     /// The highest version that the node understands.
-    pub max: u8,
+    pub(crate) max: u8,
     /// The version that the node speaks.
-    pub current: u8,
+    pub(crate) current: u8,
 }
 
 impl DelegateVersions {
     /// The versions that Serf announces.
-    pub const SERF: Self = Self { min: 2, max: 5, current: 5 };
+    pub(crate) const SERF: Self = Self { min: 2, max: 5, current: 5 };
 }
 
 /// A running memberlist node.
 #[derive(Debug)]
-pub struct GoPeer {
+pub(crate) struct GoPeer {
     name: String,
     bind: SocketAddr,
     process: Process,
@@ -133,7 +131,7 @@ impl GoPeer {
     /// # Errors
     ///
     /// Fails if the program is missing, exits at once, or is not ready in time.
-    pub fn start(context: &Context, options: &GoPeerOptions) -> Result<Self> {
+    pub(crate) fn start(context: &Context, options: &GoPeerOptions) -> Result<Self> {
         let bind = options.bind.map_or_else(loopback_v4, Ok)?;
         let program = options.program.clone().unwrap_or_else(|| context.peers().gopeer());
         let mut command = Command::new(program);
@@ -150,14 +148,12 @@ impl GoPeer {
     }
 
     /// Returns the address that the node listens on.
-    #[must_use]
-    pub fn addr(&self) -> SocketAddr {
+    pub(crate) fn addr(&self) -> SocketAddr {
         self.bind
     }
 
     /// Returns the node's process, for signals, exit status and log.
-    #[must_use]
-    pub fn process(&self) -> &Process {
+    pub(crate) fn process(&self) -> &Process {
         &self.process
     }
 
@@ -166,7 +162,7 @@ impl GoPeer {
     /// # Errors
     ///
     /// Fails if the file cannot be read.
-    pub fn logs(&self) -> Result<String> {
+    pub(crate) fn logs(&self) -> Result<String> {
         self.process.log()
     }
 
@@ -175,7 +171,7 @@ impl GoPeer {
     /// # Errors
     ///
     /// Fails if the node could not join.
-    pub fn join(&self, address: SocketAddr) -> Result<()> {
+    pub(crate) fn join(&self, address: SocketAddr) -> Result<()> {
         self.command(&format!("join {address}"), COMMAND_TIMEOUT).map(drop)
     }
 
@@ -184,7 +180,7 @@ impl GoPeer {
     /// # Errors
     ///
     /// Fails if the node does not answer.
-    pub fn members(&self) -> Result<Vec<GoMember>> {
+    pub(crate) fn members(&self) -> Result<Vec<GoMember>> {
         let mut reply = self.command("members", COMMAND_TIMEOUT)?;
         read(reply["members"].take())
     }
@@ -194,7 +190,7 @@ impl GoPeer {
     /// # Errors
     ///
     /// Fails if memberlist rejects the meta, or cannot announce it in time.
-    pub fn set_meta(&self, meta: &[u8]) -> Result<()> {
+    pub(crate) fn set_meta(&self, meta: &[u8]) -> Result<()> {
         self.command(&format!("meta {}", hex::encode(meta)), COMMAND_TIMEOUT).map(drop)
     }
 
@@ -203,7 +199,7 @@ impl GoPeer {
     /// # Errors
     ///
     /// Fails if there is no such member, or if the message could not be sent.
-    pub fn send(&self, name: &str, text: &str) -> Result<()> {
+    pub(crate) fn send(&self, name: &str, text: &str) -> Result<()> {
         self.command(&format!("send {name} {text}"), COMMAND_TIMEOUT).map(drop)
     }
 
@@ -212,7 +208,7 @@ impl GoPeer {
     /// # Errors
     ///
     /// Fails if there is no such member, or if the message could not be sent.
-    pub fn send_reliable(&self, name: &str, text: &str) -> Result<()> {
+    pub(crate) fn send_reliable(&self, name: &str, text: &str) -> Result<()> {
         self.command(&format!("sendrel {name} {text}"), COMMAND_TIMEOUT).map(drop)
     }
 
@@ -221,27 +217,8 @@ impl GoPeer {
     /// # Errors
     ///
     /// Fails if the node does not answer.
-    pub fn broadcast(&self, text: &str) -> Result<()> {
+    pub(crate) fn broadcast(&self, text: &str) -> Result<()> {
         self.command(&format!("broadcast {text}"), COMMAND_TIMEOUT).map(drop)
-    }
-
-    /// Pings a member once, outside the schedule, and returns the round-trip time.
-    ///
-    /// # Errors
-    ///
-    /// Fails if there is no such member, or if no ack arrives.
-    pub fn ping(&self, name: &str) -> Result<Duration> {
-        let reply = self.command(&format!("ping {name}"), COMMAND_TIMEOUT)?;
-        Ok(Duration::from_micros(read(reply["rtt_us"].clone())?))
-    }
-
-    /// Returns memberlist's health score; 0 is healthy.
-    ///
-    /// # Errors
-    ///
-    /// Fails if the node does not answer.
-    pub fn health(&self) -> Result<u32> {
-        read(self.command("health", COMMAND_TIMEOUT)?["score"].take())
     }
 
     /// Leaves the cluster and waits until the program has exited.
@@ -249,18 +226,8 @@ impl GoPeer {
     /// # Errors
     ///
     /// Fails if the node cannot leave, or if the program does not exit in time.
-    pub fn leave(&self) -> Result<()> {
+    pub(crate) fn leave(&self) -> Result<()> {
         self.command("leave", COMMAND_TIMEOUT)?;
-        self.process.wait_for_exit(COMMAND_TIMEOUT).map(drop)
-    }
-
-    /// Shuts the program down without leaving the cluster.
-    ///
-    /// # Errors
-    ///
-    /// Fails if the program does not exit in time.
-    pub fn shutdown(&self) -> Result<()> {
-        self.command("shutdown", COMMAND_TIMEOUT)?;
         self.process.wait_for_exit(COMMAND_TIMEOUT).map(drop)
     }
 
@@ -269,7 +236,7 @@ impl GoPeer {
     /// # Errors
     ///
     /// Fails if the process cannot be killed.
-    pub fn kill(&self) -> Result<()> {
+    pub(crate) fn kill(&self) -> Result<()> {
         self.process.kill()
     }
 
@@ -278,7 +245,7 @@ impl GoPeer {
     /// # Errors
     ///
     /// Fails if the program rejects the command, has exited, or does not answer in time.
-    pub fn command(&self, line: &str, timeout: Duration) -> Result<Value> {
+    pub(crate) fn command(&self, line: &str, timeout: Duration) -> Result<Value> {
         ensure!(!line.contains('\n'), "{line:?} is more than one line");
         let reply =
             self.exchange(line, timeout).with_context(|| format!("{line:?} to {}", self.name))?;
@@ -292,15 +259,9 @@ impl GoPeer {
         )
     }
 
-    /// Returns all events since the start, or since [`Self::forget_events`].
-    #[must_use]
-    pub fn events(&self) -> Vec<GoEvent> {
+    /// Returns all events since the start.
+    pub(crate) fn events(&self) -> Vec<GoEvent> {
         lock(&self.inbox.arrived).events.clone()
-    }
-
-    /// Discards all events so far, so that only new ones can end a wait.
-    pub fn forget_events(&self) {
-        lock(&self.inbox.arrived).events.clear();
     }
 
     /// Returns the first event that `wanted` accepts, and waits for it if necessary.
@@ -308,7 +269,7 @@ impl GoPeer {
     /// # Errors
     ///
     /// Fails if none arrives in time or the program exits first. The error names `what`.
-    pub fn wait_for_event(
+    pub(crate) fn wait_for_event(
         &self,
         what: &str,
         timeout: Duration,
@@ -351,7 +312,7 @@ const COMMAND_TIMEOUT: Duration = Duration::from_secs(15);
 /// An event that a memberlist node reported.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(tag = "event", rename_all = "kebab-case")]
-pub enum GoEvent {
+pub(crate) enum GoEvent {
     /// The node is listening.
     Ready,
     /// A member has come up. The first one is the node itself.
@@ -399,46 +360,44 @@ pub enum GoEvent {
 
 /// A member as memberlist sees it.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-pub struct GoMember {
+pub(crate) struct GoMember {
     /// The name.
-    pub name: String,
+    pub(crate) name: String,
     /// The IP address.
     #[serde(rename = "addr")]
-    pub ip: IpAddr,
+    pub(crate) ip: IpAddr,
     /// The port.
-    pub port: u16,
+    pub(crate) port: u16,
     /// The member's meta.
     #[serde(deserialize_with = "bytes")]
-    pub meta: Vec<u8>,
+    pub(crate) meta: Vec<u8>,
     /// The member's state, from a private record: memberlist never sets the public field.
     #[serde(deserialize_with = "state")]
-    pub state: MemberState,
+    pub(crate) state: MemberState,
     /// The member's incarnation.
-    pub incarnation: u32,
+    pub(crate) incarnation: u32,
     /// The lowest protocol version that the member understands.
-    pub pmin: u8,
+    pub(crate) pmin: u8,
     /// The highest protocol version that the member understands.
-    pub pmax: u8,
+    pub(crate) pmax: u8,
     /// The protocol version that the member speaks.
-    pub pcur: u8,
+    pub(crate) pcur: u8,
     /// The lowest delegate version that the member understands.
-    pub dmin: u8,
+    pub(crate) dmin: u8,
     /// The highest delegate version that the member understands.
-    pub dmax: u8,
+    pub(crate) dmax: u8,
     /// The delegate version that the member speaks.
-    pub dcur: u8,
+    pub(crate) dcur: u8,
 }
 
 impl GoMember {
     /// Returns the member's address.
-    #[must_use]
-    pub fn addr(&self) -> SocketAddr {
+    pub(crate) fn addr(&self) -> SocketAddr {
         SocketAddr::new(self.ip, self.port)
     }
 
     /// Returns the six version bytes in wire order.
-    #[must_use]
-    pub fn versions(&self) -> [u8; 6] {
+    pub(crate) fn versions(&self) -> [u8; 6] {
         [self.pmin, self.pmax, self.pcur, self.dmin, self.dmax, self.dcur]
     }
 

@@ -20,7 +20,7 @@ use super::{Peers, SerfVersion};
 /// # Errors
 ///
 /// Fails if a peer cannot be downloaded, unpacked, compiled or run.
-pub fn install(peers: &Peers) -> Result<Vec<String>> {
+pub(crate) fn install(peers: &Peers) -> Result<Vec<String>> {
     installing(peers, |installer| {
         let mut lines = Vec::new();
         for version in SerfVersion::ALL {

@@ -9,7 +9,7 @@ use base64::engine::general_purpose::STANDARD;
 
 /// The encryption key of a test cluster.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Key(Vec<u8>);
+pub(crate) struct Key(Vec<u8>);
 
 impl Key {
     /// Creates a keyring file that only its owner can read, as mingle demands.
@@ -19,32 +19,22 @@ impl Key {
     }
 
     /// Creates a 32-byte key. Different seeds give different keys.
-    #[must_use]
-    pub fn of_32_bytes(seed: u8) -> Self {
+    pub(crate) fn of_32_bytes(seed: u8) -> Self {
         Self::of_bytes((0..32).map(|at: u8| seed.wrapping_add(at)).collect())
     }
 
-    /// Creates a 16-byte key. Different seeds give different keys.
-    #[must_use]
-    pub fn of_16_bytes(seed: u8) -> Self {
-        Self::of_bytes((0..16).map(|at: u8| seed.wrapping_add(at)).collect())
-    }
-
     /// Creates a key from these bytes. Peers accept 16, 24 or 32 of them.
-    #[must_use]
-    pub fn of_bytes(bytes: Vec<u8>) -> Self {
+    pub(crate) fn of_bytes(bytes: Vec<u8>) -> Self {
         Self(bytes)
     }
 
     /// Returns the key's bytes.
-    #[must_use]
-    pub fn as_bytes(&self) -> &[u8] {
+    pub(crate) fn as_bytes(&self) -> &[u8] {
         &self.0
     }
 
     /// Encodes the key for command lines and configuration files.
-    #[must_use]
-    pub fn to_base64(&self) -> String {
+    pub(crate) fn to_base64(&self) -> String {
         STANDARD.encode(&self.0)
     }
 }

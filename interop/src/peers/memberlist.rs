@@ -15,21 +15,21 @@ use super::process::run_to_end;
 /// The crowd program for one release of Go memberlist. It runs many nodes in one process, for
 /// benchmarks.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Crowd {
+pub(crate) struct Crowd {
     /// The name of the system.
-    pub system: &'static str,
+    pub(crate) system: &'static str,
     /// The version of Debian's package, or memberlist's own version if the package is not
     /// available.
-    pub version: String,
+    pub(crate) version: String,
     /// The program, or the reason why it is missing.
     #[serde(flatten)]
-    pub program: CrowdProgram,
+    pub(crate) program: CrowdProgram,
 }
 
 /// The path of a crowd program, or the reason why it is missing.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub enum CrowdProgram {
+pub(crate) enum CrowdProgram {
     /// The executable.
     Path(PathBuf),
     /// The reason why the program could not be compiled or run.
@@ -43,7 +43,7 @@ pub enum CrowdProgram {
 ///
 /// Fails if the peers' directory cannot be used. A failure with one crowd is returned in its
 /// [`Crowd`].
-pub fn crowds(peers: &Peers) -> Result<Vec<Crowd>> {
+pub(crate) fn crowds(peers: &Peers) -> Result<Vec<Crowd>> {
     installing(peers, |installer| Ok(MemberlistVersion::ALL.map(|v| installer.crowd(v)).into()))
 }
 

@@ -4,7 +4,7 @@ use anyhow::{Context as _, Result};
 
 /// The metrics of a mingle agent at one moment.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub struct Metrics(Vec<Sample>);
+pub(crate) struct Metrics(Vec<Sample>);
 
 #[derive(Debug, Clone, PartialEq)]
 struct Sample {
@@ -26,7 +26,7 @@ impl Metrics {
     ///
     /// Fails if there is no metric of that name. Otherwise a check for zero would pass after a
     /// rename.
-    pub fn sum(&self, name: &str) -> Result<f64> {
+    pub(crate) fn sum(&self, name: &str) -> Result<f64> {
         let mut found = self.0.iter().filter(|sample| sample.name == name).peekable();
         found.peek().with_context(|| format!("there is no metric {name}"))?;
         Ok(found.map(|sample| sample.value).sum())
@@ -37,7 +37,7 @@ impl Metrics {
     /// # Errors
     ///
     /// Fails if there is no such metric or label.
-    pub fn by_reason(&self, name: &str, reason: &str) -> Result<f64> {
+    pub(crate) fn by_reason(&self, name: &str, reason: &str) -> Result<f64> {
         let label = format!("reason=\"{reason}\"");
         let is_it = |sample: &&Sample| sample.name == name && sample.labels.contains(&label);
         let found = self.0.iter().find(is_it);

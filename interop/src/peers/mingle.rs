@@ -22,45 +22,44 @@ use crate::view::{Attributes, MemberSeen, MemberState, View};
 
 /// The options for starting a mingle agent.
 #[derive(Debug, Clone)]
-pub struct MingleOptions {
+pub(crate) struct MingleOptions {
     /// The name of the node and of its log.
-    pub name: String,
+    pub(crate) name: String,
     /// The agent program. If `None`, it is the one that `MINGLE_AGENT` names, or the release build
     /// of this workspace.
-    pub program: Option<PathBuf>,
+    pub(crate) program: Option<PathBuf>,
     /// The address to listen on; a free port of `127.0.0.1` if `None`.
-    pub bind: Option<SocketAddr>,
+    pub(crate) bind: Option<SocketAddr>,
     /// The HTTP address; a free port of `127.0.0.1` if `None`.
-    pub http: Option<SocketAddr>,
+    pub(crate) http: Option<SocketAddr>,
     /// The key of the cluster; no encryption if `None`.
-    pub key: Option<Key>,
+    pub(crate) key: Option<Key>,
     /// The label of the cluster; empty for none.
-    pub label: String,
+    pub(crate) label: String,
     /// Selects whether packets and streams are compressed.
-    pub compression: Compression,
+    pub(crate) compression: Compression,
     /// The delegate protocol versions that the node announces: Serf's or none.
-    pub delegate: DelegateVersions,
+    pub(crate) delegate: DelegateVersions,
     /// The node's tags, in Serf's encoding.
-    pub tags: BTreeMap<String, String>,
+    pub(crate) tags: BTreeMap<String, String>,
     /// The node's meta as bytes, instead of tags.
-    pub meta: Option<Vec<u8>>,
+    pub(crate) meta: Option<Vec<u8>>,
     /// The timing.
-    pub profile: Profile,
+    pub(crate) profile: Profile,
     /// A file that replaces `/etc/resolv.conf` for this agent only. Needs root.
-    pub resolver: Option<PathBuf>,
+    pub(crate) resolver: Option<PathBuf>,
     /// Seeds. The agent is ready once one of them has answered.
-    pub join: Vec<SocketAddr>,
+    pub(crate) join: Vec<SocketAddr>,
     /// `trace`, `debug`, `info`, `warn` or `error`.
-    pub log_level: String,
+    pub(crate) log_level: String,
     /// Further flags of `mingle agent`.
-    pub extra: Vec<String>,
+    pub(crate) extra: Vec<String>,
 }
 
 impl MingleOptions {
     /// Returns options for an agent with local timing and Serf's versions, and without seeds, key,
     /// label or tags.
-    #[must_use]
-    pub fn named(name: &str) -> Self {
+    pub(crate) fn named(name: &str) -> Self {
         Self {
             name: name.to_owned(),
             program: None,
@@ -109,7 +108,7 @@ impl MingleOptions {
 
 /// A running mingle agent.
 #[derive(Debug)]
-pub struct MingleAgent {
+pub(crate) struct MingleAgent {
     name: String,
     bind: SocketAddr,
     http: SocketAddr,
@@ -125,7 +124,7 @@ impl MingleAgent {
     /// # Errors
     ///
     /// Fails if the program is missing, exits at once, or is not ready in time.
-    pub fn start(context: &Context, options: &MingleOptions) -> Result<Self> {
+    pub(crate) fn start(context: &Context, options: &MingleOptions) -> Result<Self> {
         let bind = options.bind.map_or_else(loopback_v4, Ok)?;
         let http = options.http.map_or_else(loopback_v4, Ok)?;
         let program = options.program.clone().map_or_else(mingle_program, Ok)?;
@@ -151,20 +150,17 @@ impl MingleAgent {
     }
 
     /// Returns the address that the node listens on.
-    #[must_use]
-    pub fn addr(&self) -> SocketAddr {
+    pub(crate) fn addr(&self) -> SocketAddr {
         self.bind
     }
 
     /// Returns the address of the HTTP interface.
-    #[must_use]
-    pub fn http(&self) -> SocketAddr {
+    pub(crate) fn http(&self) -> SocketAddr {
         self.http
     }
 
     /// Returns the agent's process, for signals, exit status and log.
-    #[must_use]
-    pub fn process(&self) -> &Process {
+    pub(crate) fn process(&self) -> &Process {
         &self.process
     }
 
@@ -173,7 +169,7 @@ impl MingleAgent {
     /// # Errors
     ///
     /// Fails if the file cannot be read.
-    pub fn logs(&self) -> Result<String> {
+    pub(crate) fn logs(&self) -> Result<String> {
         self.process.log()
     }
 
@@ -182,7 +178,7 @@ impl MingleAgent {
     /// # Errors
     ///
     /// Fails if the agent does not answer.
-    pub fn members(&self) -> Result<Vec<MingleMember>> {
+    pub(crate) fn members(&self) -> Result<Vec<MingleMember>> {
         self.get("/v1/members")
     }
 
@@ -191,7 +187,7 @@ impl MingleAgent {
     /// # Errors
     ///
     /// Fails if the join fails. The error contains the agent's answer.
-    pub fn join(&self, address: SocketAddr) -> Result<()> {
+    pub(crate) fn join(&self, address: SocketAddr) -> Result<()> {
         let body = json!({ "addresses": [self.transport.spell(&address.to_string())] });
         let answer: JoinAnswer = self.post("/v1/join", &body)?;
         ensure!(answer.joined, "{} could not join: {:?}", self.name, answer.attempts);
@@ -203,7 +199,7 @@ impl MingleAgent {
     /// # Errors
     ///
     /// Fails if the agent rejects the tag.
-    pub fn set_tag(&self, key: &str, value: &str) -> Result<()> {
+    pub(crate) fn set_tag(&self, key: &str, value: &str) -> Result<()> {
         let body = json!({ "set": { key: value } });
         self.post::<serde_json::Value>("/v1/tags", &body).map(drop)
     }
@@ -213,7 +209,7 @@ impl MingleAgent {
     /// # Errors
     ///
     /// Fails if the agent cannot leave, or if it does not exit in time.
-    pub fn leave(&self) -> Result<()> {
+    pub(crate) fn leave(&self) -> Result<()> {
         let answer: LeaveAnswer = self.post("/v1/leave", &json!({}))?;
         ensure!(answer.left, "{} could not leave: {:?}", self.name, answer.error);
         self.process.wait_for_exit(LEAVE_TIMEOUT).map(drop)
@@ -224,7 +220,7 @@ impl MingleAgent {
     /// # Errors
     ///
     /// Fails if the process cannot be killed.
-    pub fn kill(&self) -> Result<()> {
+    pub(crate) fn kill(&self) -> Result<()> {
         self.process.kill()
     }
 
@@ -233,7 +229,7 @@ impl MingleAgent {
     /// # Errors
     ///
     /// Fails if the agent does not answer, or if the answer is not in Prometheus' format.
-    pub fn metrics(&self) -> Result<Metrics> {
+    pub(crate) fn metrics(&self) -> Result<Metrics> {
         Metrics::parse(&self.text("/metrics")?)
     }
 
@@ -365,18 +361,18 @@ struct LeaveAnswer {
 
 /// A member in the JSON of a mingle agent.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-pub struct MingleMember {
+pub(crate) struct MingleMember {
     /// The name.
-    pub name: String,
+    pub(crate) name: String,
     /// The address.
-    pub address: SocketAddr,
+    pub(crate) address: SocketAddr,
     /// `alive`, `suspect`, `dead` or `left`.
     #[serde(deserialize_with = "state")]
-    pub state: MemberState,
+    pub(crate) state: MemberState,
     /// The member's tags. Empty if the member does not use Serf's encoding.
-    pub tags: BTreeMap<String, String>,
+    pub(crate) tags: BTreeMap<String, String>,
     /// The member's highest known incarnation.
-    pub incarnation: u32,
+    pub(crate) incarnation: u32,
 }
 
 impl MingleMember {

@@ -22,70 +22,62 @@ use std::path::{self, Path, PathBuf};
 use anyhow::{Result, ensure};
 
 pub(crate) use self::mingle::mingle_program;
-pub use self::mingle::{MingleAgent, MingleMember, MingleOptions};
-pub use gopeer::{DelegateVersions, GoEvent, GoMember, GoPeer, GoPeerOptions};
-pub use install::install;
-pub use key::Key;
-pub use memberlist::{Crowd, CrowdProgram, crowds};
-pub use metrics::Metrics;
-pub use node::{Ack, MingleNode, NodeMessage, NodeOptions, UserState, Way};
-pub use ports::{free_address, loopback_v4, loopback_v6};
-pub use process::Process;
+pub(crate) use self::mingle::{MingleAgent, MingleOptions};
+pub(crate) use gopeer::{DelegateVersions, GoEvent, GoPeer, GoPeerOptions};
+pub(crate) use install::install;
+pub(crate) use key::Key;
+pub(crate) use memberlist::crowds;
+pub(crate) use node::{Ack, MingleNode, NodeMessage, NodeOptions, UserState, Way};
+pub(crate) use ports::{free_address, loopback_v4, loopback_v6};
+pub(crate) use process::Process;
 pub(crate) use process::run_to_end;
-pub use released::{Release, install_released};
-pub use serf::{SerfAgent, SerfMember, SerfOptions, SerfProtocol};
-pub use transport::Transport;
+pub(crate) use released::{Release, install_released};
+pub(crate) use serf::{SerfAgent, SerfOptions};
+pub(crate) use transport::Transport;
 
 /// The directory in which the peers are, or will be, installed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Peers {
+pub(crate) struct Peers {
     root: PathBuf,
 }
 
 impl Peers {
     /// Returns the directory that the environment variable `MINGLE_PEERS` names, or by default
     /// `target/interop/peers` of this workspace.
-    #[must_use]
-    pub fn from_env() -> Self {
+    pub(crate) fn from_env() -> Self {
         let here = Path::new(env!("CARGO_MANIFEST_DIR"));
         let default = || here.parent().unwrap_or(here).join("target/interop/peers");
         Self::at(&env::var_os("MINGLE_PEERS").map_or_else(default, PathBuf::from))
     }
 
     /// Returns the peers in `root`.
-    #[must_use]
-    pub fn at(root: &Path) -> Self {
+    pub(crate) fn at(root: &Path) -> Self {
         Self { root: path::absolute(root).unwrap_or_else(|_| root.to_owned()) }
     }
 
     /// Returns the directory itself.
-    #[must_use]
-    pub fn root(&self) -> &Path {
+    pub(crate) fn root(&self) -> &Path {
         &self.root
     }
 
     /// Returns the path of that Serf release's program.
-    #[must_use]
-    pub fn serf(&self, version: SerfVersion) -> PathBuf {
+    pub(crate) fn serf(&self, version: SerfVersion) -> PathBuf {
         self.serf_folder(version).join("usr/bin/serf")
     }
 
     /// Returns the path of gopeer, our small program on memberlist.
-    #[must_use]
-    pub fn gopeer(&self) -> PathBuf {
+    pub(crate) fn gopeer(&self) -> PathBuf {
         self.gopeer_folder().join("gopeer")
     }
 
     /// Returns the path of a released mingle agent.
-    #[must_use]
-    pub fn released_agent(&self, release: Release) -> PathBuf {
+    pub(crate) fn released_agent(&self, release: Release) -> PathBuf {
         self.released_folder(release).join("target/release/mingle")
     }
 
     /// Returns the path of a program with a node of a released mingle library. It accepts the
     /// commands of [`Self::gopeer`].
-    #[must_use]
-    pub fn released_node(&self, release: Release) -> PathBuf {
+    pub(crate) fn released_node(&self, release: Release) -> PathBuf {
         self.released_folder(release).join("target/release/peer")
     }
 
@@ -94,7 +86,7 @@ impl Peers {
     /// # Errors
     ///
     /// Names the first missing peer, and how to install it.
-    pub fn require_all(&self) -> Result<()> {
+    pub(crate) fn require_all(&self) -> Result<()> {
         let serfs = SerfVersion::ALL.map(|version| (format!("serf {version}"), self.serf(version)));
         for (peer, path) in serfs.into_iter().chain([("gopeer".to_owned(), self.gopeer())]) {
             ensure!(
@@ -126,7 +118,7 @@ impl Peers {
 
 /// A release of Serf that Debian has packaged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum SerfVersion {
+pub(crate) enum SerfVersion {
     /// 0.9.4, released in 2020, from Debian 12, with memberlist 0.2.2.
     V0_9_4,
     /// 0.10.1, released in 2022, from Debian 13, with memberlist 0.5.0.
@@ -135,7 +127,7 @@ pub enum SerfVersion {
 
 impl SerfVersion {
     /// Both releases.
-    pub const ALL: [Self; 2] = [Self::V0_9_4, Self::V0_10_1];
+    pub(crate) const ALL: [Self; 2] = [Self::V0_9_4, Self::V0_10_1];
 
     fn suite(self) -> &'static str {
         match self {
@@ -156,11 +148,9 @@ impl fmt::Display for SerfVersion {
 
 /// The timing of a peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum Profile {
+pub(crate) enum Profile {
     /// For hosts in one local network.
     Lan,
-    /// For hosts in several places.
-    Wan,
     /// For one host. This is the fastest, and the default of the tests.
     #[default]
     Local,
@@ -170,7 +160,6 @@ impl Profile {
     fn flag(self) -> &'static str {
         match self {
             Self::Lan => "lan",
-            Self::Wan => "wan",
             Self::Local => "local",
         }
     }
@@ -178,7 +167,7 @@ impl Profile {
 
 /// Selects whether a peer compresses its messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum Compression {
+pub(crate) enum Compression {
     /// Messages are compressed, which is the default of the Go programs.
     #[default]
     On,

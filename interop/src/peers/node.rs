@@ -24,29 +24,28 @@ use crate::view::{Attributes, MemberSeen, MemberState, View};
 
 /// The options for starting a node of the library.
 #[derive(Debug, Clone)]
-pub struct NodeOptions {
+pub(crate) struct NodeOptions {
     /// The name of the node and of its log.
-    pub name: String,
+    pub(crate) name: String,
     /// The address to listen on; a free port of `127.0.0.1` if `None`.
-    pub bind: Option<SocketAddr>,
+    pub(crate) bind: Option<SocketAddr>,
     /// The key of the cluster; no encryption if `None`.
-    pub key: Option<Key>,
+    pub(crate) key: Option<Key>,
     /// The label of the cluster; empty for none.
-    pub label: String,
+    pub(crate) label: String,
     /// Selects whether packets and streams are compressed.
-    pub compression: Compression,
+    pub(crate) compression: Compression,
     /// The delegate protocol versions that the node announces.
-    pub delegate: DelegateVersions,
+    pub(crate) delegate: DelegateVersions,
     /// The node's meta. It must be empty if the node has an application.
-    pub meta: Vec<u8>,
+    pub(crate) meta: Vec<u8>,
     /// The name of the application, and its first and last version.
-    pub application: Option<(&'static str, u32, u32)>,
+    pub(crate) application: Option<(&'static str, u32, u32)>,
 }
 
 impl NodeOptions {
     /// Returns options for a node with local timing and without meta, key or label.
-    #[must_use]
-    pub fn named(name: &str) -> Self {
+    pub(crate) fn named(name: &str) -> Self {
         Self {
             name: name.to_owned(),
             bind: None,
@@ -77,7 +76,7 @@ impl NodeOptions {
 }
 
 /// A running node of the library. Dropping it stops it without a leave, like a crash.
-pub struct MingleNode {
+pub(crate) struct MingleNode {
     name: String,
     cluster: Cluster,
     received: Arc<Received>,
@@ -96,16 +95,16 @@ struct Received {
 
 /// A user message that the node received.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct NodeMessage {
+pub(crate) struct NodeMessage {
     /// The channel on which it arrived.
-    pub way: Way,
+    pub(crate) way: Way,
     /// The payload.
-    pub payload: Vec<u8>,
+    pub(crate) payload: Vec<u8>,
 }
 
 /// The channel of a user message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Way {
+pub(crate) enum Way {
     /// In a packet, best effort.
     Packet,
     /// On a stream of its own, reliably.
@@ -114,20 +113,20 @@ pub enum Way {
 
 /// A peer's user state that the node received in a push/pull.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct UserState {
+pub(crate) struct UserState {
     /// `true` if the push/pull was part of a join.
-    pub join: bool,
+    pub(crate) join: bool,
     /// The state.
-    pub state: Vec<u8>,
+    pub(crate) state: Vec<u8>,
 }
 
 /// An ack of a direct ping that the node received.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Ack {
+pub(crate) struct Ack {
     /// The name of the member that answered.
-    pub name: String,
+    pub(crate) name: String,
     /// The payload that the member's application added.
-    pub payload: Vec<u8>,
+    pub(crate) payload: Vec<u8>,
 }
 
 impl MingleNode {
@@ -136,7 +135,7 @@ impl MingleNode {
     /// # Errors
     ///
     /// Fails if the options are invalid, or if the address cannot be bound.
-    pub fn start(context: &Context, options: &NodeOptions) -> Result<Self> {
+    pub(crate) fn start(context: &Context, options: &NodeOptions) -> Result<Self> {
         let bind = options.bind.map_or_else(loopback_v4, Ok)?;
         let log = context.log_dir().join(format!("{}.log", options.name));
         let runtime = runtime_with_log(&log)?;
@@ -148,8 +147,7 @@ impl MingleNode {
     }
 
     /// Returns the address that the node listens on.
-    #[must_use]
-    pub fn addr(&self) -> SocketAddr {
+    pub(crate) fn addr(&self) -> SocketAddr {
         self.cluster.local_addr()
     }
 
@@ -158,7 +156,7 @@ impl MingleNode {
     /// # Errors
     ///
     /// Fails if the file cannot be read.
-    pub fn logs(&self) -> Result<String> {
+    pub(crate) fn logs(&self) -> Result<String> {
         fs::read_to_string(&self.log).with_context(|| format!("reading {}", self.log.display()))
     }
 
@@ -167,15 +165,14 @@ impl MingleNode {
     /// # Errors
     ///
     /// Fails if the join fails. The error contains the report of the join.
-    pub fn join(&self, address: SocketAddr) -> Result<()> {
+    pub(crate) fn join(&self, address: SocketAddr) -> Result<()> {
         let report = self.wait(self.cluster.join([address]))?;
         ensure!(report.succeeded(), "{}: {report}", self.name);
         Ok(())
     }
 
     /// Returns the library's record of a member.
-    #[must_use]
-    pub fn member(&self, name: &str) -> Option<Arc<mingle::Member>> {
+    pub(crate) fn member(&self, name: &str) -> Option<Arc<mingle::Member>> {
         self.cluster.member(name)
     }
 
@@ -184,7 +181,7 @@ impl MingleNode {
     /// # Errors
     ///
     /// Fails if the node rejects the meta.
-    pub fn set_meta(&self, meta: &[u8]) -> Result<()> {
+    pub(crate) fn set_meta(&self, meta: &[u8]) -> Result<()> {
         Ok(self.wait(self.cluster.set_meta(meta))??)
     }
 
@@ -193,7 +190,7 @@ impl MingleNode {
     /// # Errors
     ///
     /// Fails if the node rejects the tags.
-    pub fn set_tags(&self, tags: &BTreeMap<String, String>) -> Result<()> {
+    pub(crate) fn set_tags(&self, tags: &BTreeMap<String, String>) -> Result<()> {
         Ok(self.wait(self.cluster.set_tags(tags.clone()))??)
     }
 
@@ -202,7 +199,7 @@ impl MingleNode {
     /// # Errors
     ///
     /// Fails if the message could not be sent.
-    pub fn send(&self, way: Way, name: &str, payload: &[u8]) -> Result<()> {
+    pub(crate) fn send(&self, way: Way, name: &str, payload: &[u8]) -> Result<()> {
         match way {
             Way::Packet => self.wait(self.cluster.send(name, payload))??,
             Way::Stream => self.wait(self.cluster.send_reliable(name, payload))??,
@@ -215,7 +212,7 @@ impl MingleNode {
     /// # Errors
     ///
     /// Fails if the message could not be sent.
-    pub fn broadcast(&self, payload: &[u8]) -> Result<BroadcastReceipt> {
+    pub(crate) fn broadcast(&self, payload: &[u8]) -> Result<BroadcastReceipt> {
         Ok(self.wait(self.cluster.broadcast(payload))??)
     }
 
@@ -224,7 +221,7 @@ impl MingleNode {
     /// # Errors
     ///
     /// Fails if the node rejects the state.
-    pub fn set_user_state(&self, state: &[u8]) -> Result<()> {
+    pub(crate) fn set_user_state(&self, state: &[u8]) -> Result<()> {
         Ok(self.wait(self.cluster.set_user_state(state))??)
     }
 
@@ -233,7 +230,7 @@ impl MingleNode {
     /// # Errors
     ///
     /// Fails if the node rejects the payload.
-    pub fn set_ack_payload(&self, payload: &[u8]) -> Result<()> {
+    pub(crate) fn set_ack_payload(&self, payload: &[u8]) -> Result<()> {
         Ok(self.wait(self.cluster.set_ack_payload(payload))??)
     }
 
@@ -242,7 +239,7 @@ impl MingleNode {
     /// # Errors
     ///
     /// Fails if the node cannot leave in time.
-    pub fn leave(&self) -> Result<()> {
+    pub(crate) fn leave(&self) -> Result<()> {
         self.wait(self.cluster.leave())??;
         self.wait(self.cluster.stop())
     }
@@ -252,7 +249,7 @@ impl MingleNode {
     /// # Errors
     ///
     /// Fails if the node has left.
-    pub fn announce_leaving(&self) -> Result<()> {
+    pub(crate) fn announce_leaving(&self) -> Result<()> {
         Ok(self.wait(self.cluster.announce_leaving())??)
     }
 
@@ -261,13 +258,12 @@ impl MingleNode {
     /// # Errors
     ///
     /// Fails if the member is not gone.
-    pub fn forget(&self, name: &str) -> Result<()> {
+    pub(crate) fn forget(&self, name: &str) -> Result<()> {
         Ok(self.wait(self.cluster.forget(name))?.map(drop)?)
     }
 
     /// Returns the events that explain the node's view of a member, as text.
-    #[must_use]
-    pub fn why(&self, name: &str) -> Vec<String> {
+    pub(crate) fn why(&self, name: &str) -> Vec<String> {
         let events = self.cluster.why(name).into_iter().flat_map(|why| why.events);
         events.map(|event| event.kind.to_string()).collect()
     }
@@ -277,7 +273,7 @@ impl MingleNode {
     /// # Errors
     ///
     /// Fails if the node does not answer.
-    pub fn stats(&self) -> Result<Stats> {
+    pub(crate) fn stats(&self) -> Result<Stats> {
         self.wait(self.cluster.stats())
     }
 
@@ -286,7 +282,7 @@ impl MingleNode {
     /// # Errors
     ///
     /// Fails if it does not arrive in time.
-    pub fn wait_for_message(&self, wanted: &NodeMessage, timeout: Duration) -> Result<()> {
+    pub(crate) fn wait_for_message(&self, wanted: &NodeMessage, timeout: Duration) -> Result<()> {
         let what = format!("a message of {} bytes", wanted.payload.len());
         self.wait_for(&what, timeout, &self.received.messages, wanted)
     }
@@ -296,7 +292,7 @@ impl MingleNode {
     /// # Errors
     ///
     /// Fails if it does not arrive in time.
-    pub fn wait_for_broadcast(&self, wanted: &[u8], timeout: Duration) -> Result<()> {
+    pub(crate) fn wait_for_broadcast(&self, wanted: &[u8], timeout: Duration) -> Result<()> {
         self.wait_for("a broadcast", timeout, &self.received.broadcasts, &wanted.to_vec())
     }
 
@@ -305,7 +301,7 @@ impl MingleNode {
     /// # Errors
     ///
     /// Fails if it does not arrive in time.
-    pub fn wait_for_user_state(&self, wanted: &UserState, timeout: Duration) -> Result<()> {
+    pub(crate) fn wait_for_user_state(&self, wanted: &UserState, timeout: Duration) -> Result<()> {
         self.wait_for(&format!("{wanted:?}"), timeout, &self.received.user_states, wanted)
     }
 
@@ -314,7 +310,7 @@ impl MingleNode {
     /// # Errors
     ///
     /// Fails if it does not arrive in time.
-    pub fn wait_for_ack(&self, wanted: &Ack, timeout: Duration) -> Result<()> {
+    pub(crate) fn wait_for_ack(&self, wanted: &Ack, timeout: Duration) -> Result<()> {
         self.wait_for(&format!("{wanted:?}"), timeout, &self.received.acks, wanted)
     }
 

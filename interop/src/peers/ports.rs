@@ -11,7 +11,7 @@ use anyhow::{Result, bail};
 /// # Errors
 ///
 /// See [`free_address`].
-pub fn loopback_v4() -> Result<SocketAddr> {
+pub(crate) fn loopback_v4() -> Result<SocketAddr> {
     free_address(IpAddr::V4(Ipv4Addr::LOCALHOST))
 }
 
@@ -20,7 +20,7 @@ pub fn loopback_v4() -> Result<SocketAddr> {
 /// # Errors
 ///
 /// See [`free_address`].
-pub fn loopback_v6() -> Result<SocketAddr> {
+pub(crate) fn loopback_v6() -> Result<SocketAddr> {
     free_address(IpAddr::V6(Ipv6Addr::LOCALHOST))
 }
 
@@ -34,7 +34,7 @@ pub fn loopback_v6() -> Result<SocketAddr> {
 /// # Errors
 ///
 /// Fails if no port is free, for example because this machine does not have the address.
-pub fn free_address(ip: IpAddr) -> Result<SocketAddr> {
+pub(crate) fn free_address(ip: IpAddr) -> Result<SocketAddr> {
     let _lock = lock();
     for _ in 0..PORTS {
         let address = SocketAddr::new(ip, next_port());

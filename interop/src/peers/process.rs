@@ -16,7 +16,7 @@ use crate::poll::{Attempt, wait_until};
 
 /// A running program that logs to a file and is killed when this value is dropped.
 #[derive(Debug)]
-pub struct Process {
+pub(crate) struct Process {
     name: String,
     child: Mutex<Child>,
     log: PathBuf,
@@ -28,7 +28,7 @@ impl Process {
     /// # Errors
     ///
     /// Fails if the log cannot be opened or the program cannot be started.
-    pub fn spawn(name: &str, command: &mut Command, log_dir: &Path) -> Result<Self> {
+    pub(crate) fn spawn(name: &str, command: &mut Command, log_dir: &Path) -> Result<Self> {
         let (log, file) = open_log(name, log_dir)?;
         command.stdin(Stdio::null()).stdout(file.try_clone()?).stderr(file);
         Ok(Self { name: name.to_owned(), child: Mutex::new(start(command)?), log })
@@ -40,7 +40,7 @@ impl Process {
     /// # Errors
     ///
     /// Fails if the log cannot be opened or the program cannot be started.
-    pub fn spawn_piped(
+    pub(crate) fn spawn_piped(
         name: &str,
         command: &mut Command,
         log_dir: &Path,
@@ -54,8 +54,7 @@ impl Process {
     }
 
     /// Returns the process id.
-    #[must_use]
-    pub fn pid(&self) -> u32 {
+    pub(crate) fn pid(&self) -> u32 {
         self.child().id()
     }
 
@@ -64,7 +63,7 @@ impl Process {
     /// # Errors
     ///
     /// Fails if the program cannot be killed.
-    pub fn kill(&self) -> Result<()> {
+    pub(crate) fn kill(&self) -> Result<()> {
         let mut child = self.child();
         child.kill().with_context(|| format!("killing {}", self.name))?;
         child.wait().with_context(|| format!("waiting for {} to exit", self.name))?;
@@ -76,7 +75,7 @@ impl Process {
     /// # Errors
     ///
     /// Fails if the program has exited or cannot be signalled.
-    pub fn pause(&self) -> Result<()> {
+    pub(crate) fn pause(&self) -> Result<()> {
         self.signal(Signal::STOP)
     }
 
@@ -85,17 +84,8 @@ impl Process {
     /// # Errors
     ///
     /// Fails if the program has exited or cannot be signalled.
-    pub fn resume(&self) -> Result<()> {
+    pub(crate) fn resume(&self) -> Result<()> {
         self.signal(Signal::CONT)
-    }
-
-    /// Interrupts the program as Ctrl-C does (SIGINT).
-    ///
-    /// # Errors
-    ///
-    /// Fails if the program has exited or cannot be signalled.
-    pub fn interrupt(&self) -> Result<()> {
-        self.signal(Signal::INT)
     }
 
     /// Asks the program to exit, as service managers do (SIGTERM).
@@ -103,7 +93,7 @@ impl Process {
     /// # Errors
     ///
     /// Fails if the program has exited or cannot be signalled.
-    pub fn terminate(&self) -> Result<()> {
+    pub(crate) fn terminate(&self) -> Result<()> {
         self.signal(Signal::TERM)
     }
 
@@ -112,7 +102,7 @@ impl Process {
     /// # Errors
     ///
     /// Fails if the program has exited. The error contains its exit status.
-    pub fn ensure_running(&self) -> Result<()> {
+    pub(crate) fn ensure_running(&self) -> Result<()> {
         let status = self
             .child()
             .try_wait()
@@ -131,7 +121,7 @@ impl Process {
     /// # Errors
     ///
     /// Fails if the program is still running after `timeout`.
-    pub fn wait_for_exit(&self, timeout: Duration) -> Result<ExitStatus> {
+    pub(crate) fn wait_for_exit(&self, timeout: Duration) -> Result<ExitStatus> {
         wait_until(&format!("{} to exit", self.name), timeout, || {
             let status = self.child().try_wait()?;
             Ok(status.map_or_else(|| Attempt::NotYet("it is still running".into()), Attempt::Done))
@@ -139,8 +129,7 @@ impl Process {
     }
 
     /// Returns the path of the log.
-    #[must_use]
-    pub fn log_path(&self) -> &Path {
+    pub(crate) fn log_path(&self) -> &Path {
         &self.log
     }
 
@@ -149,7 +138,7 @@ impl Process {
     /// # Errors
     ///
     /// Fails if the file cannot be read.
-    pub fn log(&self) -> Result<String> {
+    pub(crate) fn log(&self) -> Result<String> {
         let bytes =
             fs::read(&self.log).with_context(|| format!("reading {}", self.log.display()))?;
         Ok(String::from_utf8_lossy(&bytes).into_owned())

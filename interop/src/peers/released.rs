@@ -14,7 +14,7 @@ use super::process::run_to_end;
 
 /// A released version. Every later version must be able to join its clusters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Release {
+pub(crate) enum Release {
     /// 0.1.0, with membership and broadcasts.
     V0_1,
     /// 0.2.0, which also has events, stores and locks.
@@ -39,7 +39,7 @@ impl Release {
 /// # Errors
 ///
 /// Fails if the repository's history does not contain a release, or if it does not compile.
-pub fn install_released(peers: &Peers) -> Result<()> {
+pub(crate) fn install_released(peers: &Peers) -> Result<()> {
     installing(peers, |_| {
         [Release::V0_1, Release::V0_2, Release::V0_3]
             .into_iter()

@@ -17,34 +17,33 @@ use crate::view::{Attributes, MemberSeen, MemberState, View};
 
 /// The options for starting a Serf agent.
 #[derive(Debug, Clone)]
-pub struct SerfOptions {
+pub(crate) struct SerfOptions {
     /// The name of the node and of its log.
-    pub name: String,
+    pub(crate) name: String,
     /// The address to listen on; a free port of `127.0.0.1` if `None`.
-    pub bind: Option<SocketAddr>,
+    pub(crate) bind: Option<SocketAddr>,
     /// The RPC address, for commands; a free port of `127.0.0.1` if `None`.
-    pub rpc: Option<SocketAddr>,
+    pub(crate) rpc: Option<SocketAddr>,
     /// The key of the cluster; no encryption if `None`.
-    pub key: Option<Key>,
+    pub(crate) key: Option<Key>,
     /// The node's tags.
-    pub tags: BTreeMap<String, String>,
+    pub(crate) tags: BTreeMap<String, String>,
     /// The timing.
-    pub profile: Profile,
+    pub(crate) profile: Profile,
     /// Selects whether packets are compressed.
-    pub compression: Compression,
+    pub(crate) compression: Compression,
     /// Seeds that the agent must join before it is ready.
-    pub join: Vec<SocketAddr>,
+    pub(crate) join: Vec<SocketAddr>,
     /// `TRACE`, `DEBUG`, `INFO`, `WARN` or `ERR`.
-    pub log_level: String,
+    pub(crate) log_level: String,
     /// Further flags of `serf agent`.
-    pub extra: Vec<String>,
+    pub(crate) extra: Vec<String>,
 }
 
 impl SerfOptions {
     /// Returns options for an agent with local timing and debug logs, and without seeds, key or
     /// tags.
-    #[must_use]
-    pub fn named(name: &str) -> Self {
+    pub(crate) fn named(name: &str) -> Self {
         Self {
             name: name.to_owned(),
             bind: None,
@@ -60,8 +59,7 @@ impl SerfOptions {
     }
 
     /// Adds a tag.
-    #[must_use]
-    pub fn tag(mut self, key: &str, value: &str) -> Self {
+    pub(crate) fn tag(mut self, key: &str, value: &str) -> Self {
         self.tags.insert(key.to_owned(), value.to_owned());
         self
     }
@@ -88,7 +86,7 @@ impl SerfOptions {
 
 /// A running Serf agent.
 #[derive(Debug)]
-pub struct SerfAgent {
+pub(crate) struct SerfAgent {
     name: String,
     bind: SocketAddr,
     rpc: SocketAddr,
@@ -102,7 +100,11 @@ impl SerfAgent {
     /// # Errors
     ///
     /// Fails if the program is missing, exits at once, or does not answer in time.
-    pub fn start(context: &Context, version: SerfVersion, options: &SerfOptions) -> Result<Self> {
+    pub(crate) fn start(
+        context: &Context,
+        version: SerfVersion,
+        options: &SerfOptions,
+    ) -> Result<Self> {
         let program = context.peers().serf(version);
         let bind = options.bind.map_or_else(loopback_v4, Ok)?;
         let rpc = options.rpc.map_or_else(loopback_v4, Ok)?;
@@ -115,20 +117,12 @@ impl SerfAgent {
     }
 
     /// Returns the address that the node listens on.
-    #[must_use]
-    pub fn addr(&self) -> SocketAddr {
+    pub(crate) fn addr(&self) -> SocketAddr {
         self.bind
     }
 
-    /// Returns the agent's RPC address.
-    #[must_use]
-    pub fn rpc_addr(&self) -> SocketAddr {
-        self.rpc
-    }
-
     /// Returns the agent's process, for signals, exit status and log.
-    #[must_use]
-    pub fn process(&self) -> &Process {
+    pub(crate) fn process(&self) -> &Process {
         &self.process
     }
 
@@ -137,7 +131,7 @@ impl SerfAgent {
     /// # Errors
     ///
     /// Fails if the file cannot be read.
-    pub fn logs(&self) -> Result<String> {
+    pub(crate) fn logs(&self) -> Result<String> {
         self.process.log()
     }
 
@@ -146,7 +140,7 @@ impl SerfAgent {
     /// # Errors
     ///
     /// Fails if the agent does not answer.
-    pub fn members(&self) -> Result<Vec<SerfMember>> {
+    pub(crate) fn members(&self) -> Result<Vec<SerfMember>> {
         parse_members(&self.command("members", &["-format=json"])?)
     }
 
@@ -155,7 +149,7 @@ impl SerfAgent {
     /// # Errors
     ///
     /// Fails if the agent could not join.
-    pub fn join(&self, address: SocketAddr) -> Result<()> {
+    pub(crate) fn join(&self, address: SocketAddr) -> Result<()> {
         self.command("join", &[&address.to_string()]).map(drop)
     }
 
@@ -164,7 +158,7 @@ impl SerfAgent {
     /// # Errors
     ///
     /// Fails if the agent rejects the tag.
-    pub fn set_tag(&self, key: &str, value: &str) -> Result<()> {
+    pub(crate) fn set_tag(&self, key: &str, value: &str) -> Result<()> {
         self.command("tags", &["-set", &format!("{key}={value}")]).map(drop)
     }
 
@@ -173,7 +167,7 @@ impl SerfAgent {
     /// # Errors
     ///
     /// Fails if the agent cannot leave, or if it does not exit in time.
-    pub fn leave(&self) -> Result<()> {
+    pub(crate) fn leave(&self) -> Result<()> {
         self.command("leave", &[])?;
         self.process.wait_for_exit(LEAVE_TIMEOUT).map(drop)
     }
@@ -183,7 +177,7 @@ impl SerfAgent {
     /// # Errors
     ///
     /// Fails if the process cannot be killed.
-    pub fn kill(&self) -> Result<()> {
+    pub(crate) fn kill(&self) -> Result<()> {
         self.process.kill()
     }
 
@@ -193,7 +187,7 @@ impl SerfAgent {
     /// # Errors
     ///
     /// Fails if the command fails, or if it does not exit within ten seconds.
-    pub fn command(&self, verb: &str, arguments: &[&str]) -> Result<String> {
+    pub(crate) fn command(&self, verb: &str, arguments: &[&str]) -> Result<String> {
         let mut command = Command::new(&self.program);
         command.arg(verb).arg(format!("-rpc-addr={}", self.rpc)).args(arguments);
         run_to_end(&mut command, COMMAND_TIMEOUT)
@@ -226,19 +220,19 @@ const LEAVE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// A member in the JSON of a Serf agent.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-pub struct SerfMember {
+pub(crate) struct SerfMember {
     /// The name.
-    pub name: String,
+    pub(crate) name: String,
     /// The address.
-    pub addr: SocketAddr,
+    pub(crate) addr: SocketAddr,
     /// The tags.
     #[serde(default)]
-    pub tags: BTreeMap<String, String>,
+    pub(crate) tags: BTreeMap<String, String>,
     /// `alive`, `leaving`, `left` or `failed`.
     #[serde(rename = "status", deserialize_with = "status")]
-    pub state: MemberState,
+    pub(crate) state: MemberState,
     /// The versions of Serf's protocol.
-    pub protocol: SerfProtocol,
+    pub(crate) protocol: SerfProtocol,
 }
 
 impl SerfMember {
@@ -250,13 +244,13 @@ impl SerfMember {
 /// The versions of Serf's own protocol that a member supports. memberlist calls them *delegate*
 /// versions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
-pub struct SerfProtocol {
+pub(crate) struct SerfProtocol {
     /// The lowest version that the member understands.
-    pub min: u8,
+    pub(crate) min: u8,
     /// The highest version that the member understands.
-    pub max: u8,
+    pub(crate) max: u8,
     /// The version that the member speaks.
-    pub version: u8,
+    pub(crate) version: u8,
 }
 
 #[derive(Deserialize)]

@@ -26,18 +26,18 @@ use crate::peers::{Release, Transport};
 
 /// One test with live peers.
 #[derive(Debug, Clone, Copy)]
-pub struct Scenario {
+pub(crate) struct Scenario {
     /// The name, for `--filter`.
-    pub name: &'static str,
+    pub(crate) name: &'static str,
     /// The behaviour that the scenario proves when it passes.
-    pub shows: &'static str,
+    pub(crate) shows: &'static str,
     /// The test. It fails by returning an error.
-    pub run: fn(&Context) -> Result<()>,
+    pub(crate) run: fn(&Context) -> Result<()>,
 }
 
 /// The scenarios that share the machine, in order. The control group comes first. If it fails, the
 /// real peers do not work together on this machine, and the other results say nothing about mingle.
-pub const SCENARIOS: &[Scenario] = &[
+pub(crate) const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "control-plain",
         shows: "serf 0.9.4, serf 0.10.1 and memberlist see each other, and notice when one is killed",
@@ -232,7 +232,7 @@ pub const SCENARIOS: &[Scenario] = &[
 
 /// Scenarios that run after the others. They must restart an agent within 5 s, which the load of the
 /// others can prevent.
-pub const MOVES: &[Scenario] = &[
+pub(crate) const MOVES: &[Scenario] = &[
     Scenario {
         name: "serf-move-plain",
         shows: "20 serf agents become mingle agents one by one, and back; no event is lost or repeated, and nobody fails",
@@ -246,7 +246,7 @@ pub const MOVES: &[Scenario] = &[
 ];
 
 /// Scenarios with released nodes of mingle. They need the repository's history, and no other peers.
-pub const RELEASED: &[Scenario] = &[
+pub(crate) const RELEASED: &[Scenario] = &[
     Scenario {
         name: "released-0.1-plain",
         shows: "nodes of mingle 0.1 and new ones form one cluster",

@@ -16,7 +16,7 @@ use crate::poll::{Attempt, wait_until};
 
 /// The options of the short form.
 #[derive(Debug, Args)]
-pub struct CountOptions {
+pub(crate) struct CountOptions {
     /// Count only this kind of operation, such as `lock`.
     #[arg(long, value_name = "KIND")]
     only: Option<String>,
@@ -44,7 +44,7 @@ const SHRINKING: Duration = Duration::from_secs(150);
 /// # Errors
 ///
 /// Fails if an operation fails, or if it leaves allocations behind.
-pub fn run_count(options: &CountOptions) -> Result<()> {
+pub(crate) fn run_count(options: &CountOptions) -> Result<()> {
     interrupt::install_handlers()?;
     let names = OPERATIONS.map(|operation| operation.name);
     if let Some(only) = &options.only {

@@ -20,7 +20,7 @@ use crate::view::View as _;
 
 /// The options of the long form.
 #[derive(Debug, Args)]
-pub struct SoakOptions {
+pub(crate) struct SoakOptions {
     /// The length of the run. Its first third does not count, because histories and caches fill up.
     #[arg(long, default_value = "1h", value_parser = humantime::parse_duration)]
     time: Duration,
@@ -42,7 +42,7 @@ const STALLED: usize = 10;
 /// # Errors
 ///
 /// Fails if a cost grows, if an agent ends or panics, or if many operations fail.
-pub fn run_soak(options: &SoakOptions) -> Result<()> {
+pub(crate) fn run_soak(options: &SoakOptions) -> Result<()> {
     interrupt::install_handlers()?;
     ensure!(options.time >= ROUND * 12, "a soak needs at least 3 minutes to see a trend");
     let is_wanted =

@@ -17,5 +17,5 @@ mod services;
 mod stage;
 mod trend;
 
-pub use count::{CountOptions, run_count};
-pub use long::{SoakOptions, run_soak};
+pub(crate) use count::{CountOptions, run_count};
+pub(crate) use long::{SoakOptions, run_soak};

@@ -14,7 +14,7 @@ use super::{below, now};
 
 /// The options of one member.
 #[derive(Debug, clap::Args)]
-pub struct MemberOptions {
+pub(crate) struct MemberOptions {
     /// The state folder.
     state: PathBuf,
     /// The position of this member among the addresses, which is also its name.
@@ -49,7 +49,7 @@ const LIFETIME: Duration = Duration::from_secs(300);
 ///
 /// Fails if the node does not start.
 #[tokio::main(flavor = "current_thread")]
-pub async fn run_member(options: MemberOptions) -> Result<()> {
+pub(crate) async fn run_member(options: MemberOptions) -> Result<()> {
     let MemberOptions { state, index, work, addresses, found } = options;
     tracing_subscriber::fmt()
         .with_env_filter(EnvFilter::new("mingle=info"))

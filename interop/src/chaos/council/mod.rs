@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use anyhow::{Result, ensure};
 
-pub use self::member::{MemberOptions, run_member};
+pub(crate) use self::member::{MemberOptions, run_member};
 use self::stage::Hosts;
 use super::machine;
 use crate::interrupt;
@@ -21,7 +21,7 @@ use crate::runner::work_through;
 
 /// The options of `mingle-interop council`.
 #[derive(Debug, clap::Args)]
-pub struct CouncilOptions {
+pub(crate) struct CouncilOptions {
     /// Number of councils to found and disturb.
     #[arg(long, value_name = "COUNT", default_value_t = 6)]
     runs: usize,
@@ -38,7 +38,7 @@ pub struct CouncilOptions {
 /// # Errors
 ///
 /// Fails if a history is wrong, or if a council does not recover.
-pub fn run_councils(options: &CouncilOptions) -> Result<()> {
+pub(crate) fn run_councils(options: &CouncilOptions) -> Result<()> {
     interrupt::install_handlers()?;
     machine::sweep()?;
     let hosts = |job: usize| Hosts::create(&format!("{}-{job}", machine::prefix()));

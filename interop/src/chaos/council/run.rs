@@ -10,7 +10,7 @@ use super::member::Work;
 use super::stage::{Hosts, Stage};
 use super::{below, now};
 use crate::chaos::machine::SmallDisk;
-use crate::{Attempt, wait_until};
+use crate::poll::{Attempt, wait_until};
 
 /// Runs a council, and returns the number of operations in its history.
 pub(super) fn run(hosts: &Hosts, number: usize) -> Result<usize> {

@@ -11,7 +11,8 @@ use tempfile::TempDir;
 
 use super::member::Work;
 use crate::chaos::network::{Cut, Host, Network, Traffic};
-use crate::{Attempt, Process, wait_until};
+use crate::peers::Process;
+use crate::poll::{Attempt, wait_until};
 
 /// A network for five voters and a client, which many councils use in turn.
 pub(super) struct Hosts {
