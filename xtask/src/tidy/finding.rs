@@ -3,7 +3,7 @@ use std::fmt;
 /// A violation of a convention: where it is, what is wrong, and how to fix it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Finding {
-    path: String,
+    pub(super) path: String,
     line: usize,
     what: String,
     remedy: String,

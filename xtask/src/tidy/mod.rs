@@ -1,4 +1,4 @@
-//! `cargo xtask tidy`: checks the conventions that no compiler checks. It also runs as a test.
+//! `cargo xtask tidy`: checks the conventions that no compiler checks.
 //!
 //! Each check is a function of the files or of the manifests. Its own test gives it a broken
 //! sample, which it must report.
@@ -90,6 +90,7 @@ fn findings(tree: &Tree, workspace: &Workspace) -> Vec<Finding> {
         source::no_ignored_tests(tree),
         source::no_placeholders(tree),
         source::no_unwraps(tree),
+        source::debug_assertions_run(tree),
         source::pure_crates_touch_nothing(tree),
         source::beliefs_change_in_one_place(tree),
         source::no_stray_whitespace(tree),

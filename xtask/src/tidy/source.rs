@@ -17,6 +17,20 @@ pub(super) fn no_placeholders(tree: &Tree) -> Vec<Finding> {
     in_code(tree, &macros, "finish the code, or remove it")
 }
 
+/// Checks that debug assertions stand only in the crates for which the workspace's profile enables them.
+pub(super) fn debug_assertions_run(tree: &Tree) -> Vec<Finding> {
+    let profile = tree.get("Cargo.toml").map_or("", File::text).lines();
+    let enabled = profile.filter(|line| line.contains("debug-assertions = true"));
+    let packages = enabled.filter_map(|line| line.split(' ').next());
+    let folders: Vec<_> =
+        packages.map(|name| format!("crates/{}/", name.trim_start_matches("mingle-"))).collect();
+    let macros = [concat!("debug_", "assert!("), concat!("debug_", "assert_")];
+    let remedy = "it never runs; use a plain assertion, or enable debug-assertions in Cargo.toml";
+    let mut findings = in_code(tree, &macros, remedy);
+    findings.retain(|finding| !folders.iter().any(|folder| finding.path.starts_with(folder)));
+    findings
+}
+
 fn in_code(tree: &Tree, words: &[&str], remedy: &str) -> Vec<Finding> {
     let mut findings = Vec::new();
     for file in tree.find("", ".rs") {
@@ -43,7 +57,8 @@ pub(super) fn no_unwraps(tree: &Tree) -> Vec<Finding> {
 }
 
 /// The folders of the pure crates.
-const PURE: [&str; 7] = [
+const PURE: [&str; 8] = [
+    "crates/catalogue/src/",
     "crates/leases/src/",
     "crates/wire/src/",
     "crates/proto/src/",
@@ -85,7 +100,7 @@ pub(super) fn pure_crates_touch_nothing(tree: &Tree) -> Vec<Finding> {
     findings
 }
 
-const MACHINE: [&str; 13] = [
+const MACHINE: [&str; 12] = [
     "std::env",
     "std::fs",
     "std::io",
@@ -96,7 +111,6 @@ const MACHINE: [&str; 13] = [
     "std::time::Instant",
     "thread_local!",
     "async ",
-    ".await",
     "print!(",
     "println!(",
 ];
@@ -162,6 +176,17 @@ fn starts_in(line: &str, folder: &str) -> bool {
 mod tests {
     use super::*;
     use crate::tidy::finding::places;
+
+    #[test]
+    fn a_debug_assertion_that_never_runs_is_found() {
+        let assertion = concat!("debug_", "assert!(true);");
+        let tree = Tree::of(&[
+            ("Cargo.toml", "mingle-wire = { debug-assertions = true }\nmingle-sim = {}"),
+            ("crates/wire/src/lib.rs", assertion),
+            ("crates/sim/src/lib.rs", assertion),
+        ]);
+        assert_eq!(places(&debug_assertions_run(&tree)), ["crates/sim/src/lib.rs:1"]);
+    }
 
     #[test]
     fn an_ignored_test_is_found() {

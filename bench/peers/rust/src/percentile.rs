@@ -3,7 +3,7 @@
 /// Returns the nearest-rank percentile: the smallest value that is not below `percent` % of all
 /// values. `None` without values.
 pub(crate) fn percentile(sorted: &[u64], percent: usize) -> Option<u64> {
-    debug_assert!(sorted.is_sorted() && (1..=100).contains(&percent));
+    assert!(sorted.is_sorted() && (1..=100).contains(&percent));
     let rank = (sorted.len() * percent).div_ceil(100);
     sorted.get(rank.checked_sub(1)?).copied()
 }
