@@ -50,7 +50,7 @@ def kills(program, times):
         damaged = [name for name in os.listdir(folder) if "damaged" in name]
         log.seek(0)
         # The agent is right to warn about the flood of tags.
-        unexpected = (line for line in log if "changes too often" not in line)
+        unexpected = (line for line in log if not ("changes too often" in line and '"member":"k"' in line))
         warnings = sum('"level":"WARN"' in line or '"level":"ERROR"' in line for line in unexpected)
         deaths = sum(change_count(agent, "failed") for agent in others)
         if damaged or warnings:
