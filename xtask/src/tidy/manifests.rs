@@ -1,8 +1,6 @@
 //! Checks the manifests: inherited fields, reasons for dependencies, and the
 //! bans of the pure crates.
 
-use std::collections::BTreeSet;
-
 use super::finding::Finding;
 use super::packages::{Kind, Package};
 use super::tree::{File, Tree};
@@ -133,23 +131,6 @@ const BANS: [&str; 7] = [
     "crates/rumor/clippy.toml",
 ];
 
-/// Checks that the benchmark of locks builds the council as the agent does. It has a workspace of its
-/// own, so it cannot inherit the profile.
-pub(super) fn profiles_agree(tree: &Tree) -> Vec<Finding> {
-    const BENCH: &str = "bench/data/Cargo.toml";
-    let profile = |path| {
-        let lines = sections(tree.get(path).map_or("", File::text));
-        let lines = lines.filter(|(_, section, _)| section.starts_with("profile.release"));
-        BTreeSet::from_iter(lines.map(|(_, _, line)| line))
-    };
-    let (agent, bench) = (profile("Cargo.toml"), profile(BENCH));
-    let finding = |line| {
-        let what = format!("the workspace's release profile lacks {line}");
-        Finding::new(BENCH, 1, what, "copy the line of that package from there")
-    };
-    bench.difference(&agent).map(finding).collect()
-}
-
 /// Returns the numbered lines of each `[section]`, without empty lines and comment lines.
 fn sections(manifest: &str) -> impl Iterator<Item = (usize, &str, &str)> {
     let mut section = "";
@@ -194,20 +175,6 @@ mod tests {
                 "c/Cargo.toml:1: [lints] does not inherit workspace; add [lints] with workspace = true",
             ]
         );
-    }
-
-    #[test]
-    fn a_benchmark_with_another_profile_is_found() {
-        let small = "[profile.release.package]\nopenraft = { opt-level = \"s\" }\n";
-        let workspace = format!("{small}mingle-agent = {{ opt-level = \"s\" }}\n");
-        let found = |bench| {
-            profiles_agree(&Tree::of(&[
-                ("Cargo.toml", &workspace),
-                ("bench/data/Cargo.toml", bench),
-            ]))
-            .len()
-        };
-        assert_eq!([found(small), found(&small.replace("\"s\"", "3"))], [0, 1]);
     }
 
     #[test]

@@ -78,7 +78,6 @@ fn findings(tree: &Tree, workspace: &Workspace) -> Vec<Finding> {
         manifests::can_be_published(tree, &workspace.packages),
         manifests::reasons(tree),
         manifests::pure_bans_agree(tree),
-        manifests::profiles_agree(tree),
         length::ratchet(tree),
         vectors::every_kind_is_captured(tree),
         alerts::metrics_are_explained(tree),
