@@ -37,7 +37,7 @@ async fn check(node: &Cluster, datagrams: &[(&str, Vec<u8>, Expected)]) {
     for (what, bytes, expected) in datagrams {
         let before = count(&node.stats().await, *expected);
         socket.send_to(bytes, node.local_addr()).unwrap();
-        eventually_stats(what, 10, node, |stats| count(stats, *expected) == before + 1).await;
+        eventually_stats(what, node, |stats| count(stats, *expected) == before + 1).await;
     }
     assert_eq!(node.members().len(), 1, "a member was added");
     assert_eq!(node.stats().await.get("view_version"), version, "a member has changed");
@@ -165,7 +165,7 @@ async fn decompressing_small_messages_to_megabytes_does_not_delay_the_node() {
         b"\x06\x83\xa5Nodes\xce\x00\x10\x00\x00\xacUserStateLen\x00\xa4Join\xc2".to_vec();
     view.resize(39 << 20, 0xc0);
     let messages = [compressed(&user), compressed(&view)];
-    let config = Config { tcp_timeout: Duration::from_secs(60), ..common::quick() };
+    let config = Config { tcp_timeout: common::NEVER, ..common::quick() };
     let node = loopback("a").config(config).start().await.unwrap();
     let to = node.local_addr();
     let send = |message: Vec<u8>| {
@@ -178,7 +178,7 @@ async fn decompressing_small_messages_to_megabytes_does_not_delay_the_node() {
     };
     let before = used();
     let clients: Vec<_> = (0..100).map(|number| send(messages[number % 2].clone())).collect();
-    eventually_stats("the node has read all messages", 60, &node, |stats| {
+    eventually_stats("the node has read all messages", &node, |stats| {
         let [user, view] = ["user_messages_received", "stream_messages_refused"];
         (stats.get(user), stats.get(view)) == (Some(50), Some(50))
     })

@@ -13,7 +13,7 @@ async fn every_other_member_receives_a_broadcast_once_and_acknowledges_it() {
     for node in &nodes[1..] {
         assert!(node.join([nodes[0].local_addr()]).await.succeeded());
     }
-    eventually("all see each other", 10, || all_see_alive(&nodes, 20)).await;
+    eventually("all see each other", || all_see_alive(&nodes, 20)).await;
     let mut subscriptions: Vec<_> = nodes.iter().map(Cluster::broadcasts).collect();
 
     for text in ["first", "second"] {

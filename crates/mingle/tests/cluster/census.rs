@@ -11,7 +11,7 @@ use crate::common::{eventually, loopback, quick};
 async fn start(builder: Builder, seed: &Cluster) -> Cluster {
     let node = builder.start().await.unwrap();
     assert!(node.join([seed.local_addr()]).await.succeeded());
-    eventually("the seed knows it", 60, || seed.member(node.name()).is_some()).await;
+    eventually("the seed knows it", || seed.member(node.name()).is_some()).await;
     node
 }
 
@@ -28,7 +28,7 @@ async fn a_reaped_member_counts_unless_it_has_left_even_if_the_node_missed_that(
         node.stop().await;
     }
     dead.stop().await;
-    eventually("all are reaped", 60, || a.members().len() == 1).await;
+    eventually("all are reaped", || a.members().len() == 1).await;
     assert_eq!(Census::local(&a).absent, ["dead".into()]);
     let b = start(loopback("b").state(state.path()), &a).await;
     assert_eq!(Census::local(&b).absent, ["dead".into(), "left".into()]);
@@ -75,7 +75,7 @@ async fn with_keys(name: &str) -> Cluster {
 async fn a_rotation_waits_for_a_member_that_has_just_left() {
     let (a, b) = (with_keys("a").await, with_keys("b").await);
     assert!(a.join([b.local_addr()]).await.succeeded());
-    eventually("b knows a", 60, || b.member("a").is_some()).await;
+    eventually("b knows a", || b.member("a").is_some()).await;
     b.leave().await.unwrap();
     b.stop().await;
     let mut rotation = Serf::open(&a).rotate(key(2));
@@ -88,7 +88,7 @@ async fn a_rotation_waits_for_a_member_that_has_just_left() {
 async fn a_rotation_stops_if_a_member_leaves_between_its_steps() {
     let (a, b, [old, new]) = (with_keys("a").await, with_keys("b").await, [1, 2].map(key));
     assert!(a.join([b.local_addr()]).await.succeeded());
-    eventually("b knows a", 60, || b.member("a").is_some()).await;
+    eventually("b knows a", || b.member("a").is_some()).await;
     let mut rotation = Serf::open(&a).rotate(new);
     rotation.next().await.unwrap();
     b.leave().await.unwrap();

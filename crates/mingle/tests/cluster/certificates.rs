@@ -148,7 +148,7 @@ impl Node {
 
     async fn has_refused(&self, words: &str) {
         let names = || self.node.refused().iter().any(|refused| refused.remedy.contains(words));
-        eventually(words, 30, names).await;
+        eventually(words, names).await;
     }
 }
 
@@ -346,7 +346,7 @@ async fn a_certificate_that_was_not_valid_yet_is_used_once_it_is() {
         files.write(name, &renewed.text(name));
     }
     // The paused clock lets the node look at the files many times before that, without any peer.
-    eventually("the new certificate is in use", 30, || identity.expires() > now + DAY).await;
+    eventually("the new certificate is in use", || identity.expires() > now + DAY).await;
 }
 
 async fn quic_pair() -> (Quic, Quic, SocketAddr) {

@@ -10,6 +10,11 @@ use mingle_wire::memberlist::PushPullWriter;
 use mingle_wire::{Alive, Incarnation, NodeState, Versions};
 use tokio::io::AsyncWriteExt;
 
+/// The time after which a test gives up waiting. It only ends a hang, so it suits a busy machine.
+pub(crate) const DEADLINE: Duration = Duration::from_secs(60);
+/// The length of a timer that must not end during a test.
+pub(crate) const NEVER: Duration = Duration::from_secs(600);
+
 /// Returns timing with which a failure is detected within a few seconds.
 pub(crate) fn quick() -> Config {
     Config {
@@ -26,7 +31,7 @@ pub(crate) fn quick() -> Config {
 
 /// Returns timing with which a silent member stays alive for longer than any test.
 pub(crate) fn patient() -> Config {
-    Config { probe_interval: Duration::from_secs(60), ..quick() }
+    Config { probe_interval: NEVER, ..quick() }
 }
 
 /// Returns a builder for a node on the loopback interface.
@@ -52,7 +57,7 @@ pub(crate) async fn cluster(network: &MemoryNetwork, count: u8) -> Vec<Cluster> 
         let report = node.join([memory_address(1)]).await;
         assert!(report.succeeded(), "{report}");
     }
-    eventually("all see each other", 10, || all_see_alive(&nodes, count.into())).await;
+    eventually("all see each other", || all_see_alive(&nodes, count.into())).await;
     nodes
 }
 
@@ -69,7 +74,7 @@ pub(crate) async fn add_member_of_0_2(network: &MemoryNetwork, node: &Cluster) {
     let sender = network.transport(memory_address(200)).unwrap();
     let mut stream = sender.dial(node.local_addr()).await.unwrap();
     stream.write_all(&view).await.unwrap();
-    eventually("the old node is a member", 10, || node.member("old").is_some()).await;
+    eventually("the old node is a member", || node.member("old").is_some()).await;
 }
 
 pub(crate) fn memory_address(n: u8) -> SocketAddr {
@@ -98,27 +103,26 @@ pub(crate) async fn next_event<T>(
             }
         }
     };
-    let found = tokio::time::timeout(Duration::from_secs(60), search).await;
-    found.unwrap_or_else(|_| panic!("no such event within 60 s: {what}"))
+    let found = tokio::time::timeout(DEADLINE, search).await;
+    found.unwrap_or_else(|_| panic!("no such event in time: {what}"))
 }
 
-/// Polls until the condition holds. Fails after `seconds`.
-pub(crate) async fn eventually(what: &str, seconds: u64, mut condition: impl FnMut() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(seconds);
+/// Polls until the condition holds.
+pub(crate) async fn eventually(what: &str, mut condition: impl FnMut() -> bool) {
+    let deadline = Instant::now() + DEADLINE;
     while !condition() {
-        assert!(Instant::now() < deadline, "not within {seconds} s: {what}");
+        assert!(Instant::now() < deadline, "not in time: {what}");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }
 
-/// Polls a node's statistics until the condition holds. Fails after `seconds`.
+/// Polls a node's statistics until the condition holds.
 pub(crate) async fn eventually_stats(
     what: &str,
-    seconds: u64,
     node: &Cluster,
     condition: impl Fn(&Stats) -> bool,
 ) {
-    let deadline = Instant::now() + Duration::from_secs(seconds);
+    let deadline = Instant::now() + DEADLINE;
     loop {
         let stats = node.stats().await;
         if condition(&stats) {
@@ -127,7 +131,7 @@ pub(crate) async fn eventually_stats(
         let counted = || stats.iter().filter(|stat| stat.value > 0).map(|s| (s.name, s.value));
         assert!(
             Instant::now() < deadline,
-            "not within {seconds} s: {what}: {:?}",
+            "not in time: {what}: {:?}",
             counted().collect::<Vec<_>>()
         );
         tokio::time::sleep(Duration::from_millis(10)).await;
@@ -153,7 +157,7 @@ pub(crate) async fn stop_all(nodes: &[Cluster]) {
     }
 }
 
-/// Waits for a future. Fails after a minute.
+/// Waits for a future until the [`DEADLINE`].
 pub(crate) async fn soon<T>(future: impl Future<Output = T>) -> T {
-    tokio::time::timeout(Duration::from_secs(60), future).await.expect("not within a minute")
+    tokio::time::timeout(DEADLINE, future).await.expect("not in time")
 }

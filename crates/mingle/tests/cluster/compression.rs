@@ -81,7 +81,7 @@ async fn cluster<const N: usize>(
     for node in &nodes[1..] {
         assert!(node.join([memory_address(1)]).await.succeeded());
     }
-    eventually("all see each other", 10, || all_see_alive(&nodes, N)).await;
+    eventually("all see each other", || all_see_alive(&nodes, N)).await;
     nodes
 }
 

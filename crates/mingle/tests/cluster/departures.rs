@@ -81,7 +81,7 @@ async fn leaving_needs_no_room_in_the_meta_but_the_mark_of_mingle() {
     let (a, b) = (start("a").await, start("b").await);
     assert!(b.join([a.local_addr()]).await.succeeded());
     b.announce_leaving().await.unwrap();
-    eventually("a sees it", 10, || sees_leaving(&a, "b")).await;
+    eventually("a sees it", || sees_leaving(&a, "b")).await;
     let seen = a.member("b").unwrap();
     assert_eq!((seen.state, seen.meta()), (State::Alive, &[7; 512][..]));
     let plain = loopback("c").mark(Mark::Plain).start().await.unwrap();
@@ -138,7 +138,7 @@ async fn a_member_that_is_gone_is_forgotten_by_all_until_it_restarts() {
     let mut broadcasts = nodes[1].broadcasts();
     nodes[2].stop().await;
     let is_dead = |node: &Cluster| node.member("node-3").unwrap().state == State::Dead;
-    eventually("both see it dead", 20, || nodes[..2].iter().all(is_dead)).await;
+    eventually("both see it dead", || nodes[..2].iter().all(is_dead)).await;
     let mut events = follow(&nodes[1]).await;
     let receipt = nodes[0].forget("node-3").await.unwrap();
     assert_eq!((receipt.reached, receipt.of), (1, 1));

@@ -55,7 +55,7 @@ async fn decisions_recorder_and_why_have_the_events_of_the_history() {
     // that it was late.
     std::thread::sleep(Duration::from_millis(600));
     let was_late = || !node.why("node-2").unwrap().ourselves.is_empty();
-    eventually("the node reports that it was late", 5, was_late).await;
+    eventually("the node reports that it was late", was_late).await;
     other.leave().await.unwrap();
     other.stop().await;
     node.stop().await;

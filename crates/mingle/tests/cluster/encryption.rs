@@ -111,7 +111,7 @@ async fn a_node_with_another_cipher_is_refused_with_a_hint_on_both_sides() {
         let report = joiner.join([seed.local_addr()]).await;
         assert!(!report.succeeded() && report.to_string().contains("cipher"), "{report}");
         let has_hint = || seed.refused().iter().any(|it| it.remedy.contains("the same --cipher"));
-        eventually("the seed has a hint", 10, has_hint).await;
+        eventually("the seed has a hint", has_hint).await;
     }
 }
 

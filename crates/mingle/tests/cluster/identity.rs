@@ -9,7 +9,7 @@ use mingle::{Cluster, Config, Item, Key, Keyring, Mark, Message, Messages, SendE
 use mingle_wire::{Ack, Envelope, SeqNo, Side, StreamMessage, memberlist};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::common::{eventually, memory_address, stop_all};
+use crate::common::{NEVER, eventually, memory_address, stop_all};
 
 /// A network, and the settings of the nodes in it.
 #[derive(Clone)]
@@ -32,7 +32,7 @@ impl Setup {
     /// Starts a node at this address, or at a free one. Its probe interval is longer than the
     /// tests, so it declares no member dead.
     async fn start(&self, name: &str, at: Option<SocketAddr>) -> Cluster {
-        let config = Config { probe_interval: Duration::from_secs(60), ..Config::lan() };
+        let config = Config { probe_interval: NEVER, ..Config::lan() };
         let mut builder = Cluster::builder(name).config(config).mark(self.mark);
         if let Some(key) = &self.key {
             builder = builder.label("lbl").keyring(Keyring::new(vec![key.clone()]));
@@ -53,10 +53,8 @@ impl Setup {
     async fn pair(&self) -> [Cluster; 2] {
         let nodes = [self.start("a", None).await, self.start("b", None).await];
         assert!(nodes[1].join([nodes[0].local_addr()]).await.succeeded());
-        eventually("both see each other", 10, || {
-            nodes.iter().all(|node| node.members().len() == 2)
-        })
-        .await;
+        eventually("both see each other", || nodes.iter().all(|node| node.members().len() == 2))
+            .await;
         nodes
     }
 }
@@ -193,7 +191,7 @@ async fn after_a_downgrade_to_memberlist_a_member_is_pinged_by_name() {
     let b = setup.start("b", Some(address)).await;
     assert!(b.join([a.local_addr()]).await.succeeded());
     let speaks_memberlist = || a.member("b").unwrap().versions().dialect().is_none();
-    eventually("a sees that b speaks memberlist", 10, speaks_memberlist).await;
+    eventually("a sees that b speaks memberlist", speaks_memberlist).await;
     b.stop().await;
 
     let other = network.transport(address).unwrap();

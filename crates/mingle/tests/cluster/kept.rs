@@ -72,10 +72,8 @@ async fn a_late_member_gets_what_is_meant_for_it_and_a_gap_for_what_expired() {
         drop(keep(&a, target, number).await);
     }
     let b = loopback("b").tag("role", "web").seeds([a.local_addr()]).start().await.unwrap();
-    eventually("b has them before it subscribes", 20, || {
-        b.replicas().iter().any(|it| it.items == 7)
-    })
-    .await;
+    eventually("b has them before it subscribes", || b.replicas().iter().any(|it| it.items == 7))
+        .await;
     for mut numbers in [b.subscribe(), b.subscribe()] {
         for expected in [Err(1), Ok(1), Ok(3), Ok(6), Ok(7)] {
             assert_eq!(next(&mut numbers).await, expected);

@@ -73,7 +73,7 @@ async fn a_link_that_loses_packets_one_way_is_degraded_until_they_arrive_again()
     // The link stays degraded when the member is updated.
     nodes[1].set_tags([("role", "db")]).await.unwrap();
     let has_tags = || !nodes[0].member("node-2").unwrap().tags().is_empty();
-    eventually("the new tags arrive", 10, has_tags).await;
+    eventually("the new tags arrive", has_tags).await;
     let member = nodes[0].member("node-2").unwrap();
     assert_eq!(member.degraded().unwrap().kind, LinkKind::StreamsOnly);
 
@@ -111,7 +111,7 @@ async fn a_dead_member_has_no_degraded_link() {
 
     nodes[1].stop().await;
     let is_dead = || nodes[0].member("node-2").unwrap().state == State::Dead;
-    eventually("node-2 is dead", 20, is_dead).await;
+    eventually("node-2 is dead", is_dead).await;
     assert_eq!(degraded(&nodes[0], "node-2"), None);
     assert_eq!(degraded_in_stats(&nodes[0]).await, Some(0));
     stop_all(&nodes).await;

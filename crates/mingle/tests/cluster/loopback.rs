@@ -9,7 +9,7 @@ use mingle::{
 };
 
 use crate::common::{
-    Start, all_see_alive, eventually, eventually_stats, loopback, quick, states, stop_all,
+    NEVER, Start, all_see_alive, eventually, eventually_stats, loopback, quick, states, stop_all,
 };
 
 fn key(byte: u8) -> Key {
@@ -28,7 +28,7 @@ async fn pair(first: mingle::Builder, second: mingle::Builder) -> [Cluster; 2] {
 async fn joined(nodes: [Cluster; 2]) -> [Cluster; 2] {
     let report = nodes[1].join([nodes[0].local_addr()]).await;
     assert!(report.succeeded(), "{report}");
-    eventually("both see each other", 5, || all_see_alive(&nodes, 2)).await;
+    eventually("both see each other", || all_see_alive(&nodes, 2)).await;
     nodes
 }
 
@@ -56,10 +56,10 @@ pub(crate) async fn join_exchange_messages_and_leave(start: impl Start) {
     let third = start(loopback("c").seeds([nodes[0].local_addr()])).await.unwrap();
     assert!(third.joined().await);
     let nodes = [nodes[0].clone(), nodes[1].clone(), third];
-    eventually("all see each other", 5, || all_see_alive(&nodes, 3)).await;
+    eventually("all see each other", || all_see_alive(&nodes, 3)).await;
     assert_eq!(nodes[2].member("b").unwrap().tags()["role"], "db");
     assert_eq!(nodes[2].member("b").unwrap().address(), nodes[1].local_addr());
-    eventually("round trips are measured", 5, || nodes[0].rtt("b").is_some()).await;
+    eventually("round trips are measured", || nodes[0].rtt("b").is_some()).await;
 
     let mut messages = nodes[0].messages();
     nodes[2].send("a", "packet").await.unwrap();
@@ -72,7 +72,7 @@ pub(crate) async fn join_exchange_messages_and_leave(start: impl Start) {
 
     nodes[1].leave().await.unwrap();
     let left = |node: &Cluster| states(node)["b"] == State::Left;
-    eventually("all see that b has left", 5, || nodes.iter().all(left)).await;
+    eventually("all see that b has left", || nodes.iter().all(left)).await;
     stop_all(&nodes).await;
 }
 
@@ -89,8 +89,8 @@ pub(crate) async fn use_ipv6(start: impl Start) {
     assert!(address.starts_with("[::1]:"));
     assert!(second.join([address]).await.succeeded());
     let nodes = [first, second];
-    eventually("both see each other", 5, || all_see_alive(&nodes, 2)).await;
-    eventually("a ping is answered", 5, || nodes[0].rtt("b").is_some()).await;
+    eventually("both see each other", || all_see_alive(&nodes, 2)).await;
+    eventually("a ping is answered", || nodes[0].rtt("b").is_some()).await;
     stop_all(&nodes).await;
 }
 
@@ -111,8 +111,8 @@ pub(crate) async fn bind_all_addresses(start: impl Start) {
         v6.leave().await.unwrap();
         v6.stop().await;
     }
-    eventually("it answers pings", 5, || v4.rtt("any").is_some()).await;
-    eventually("its pings are answered", 5, || any.rtt("v4").is_some()).await;
+    eventually("it answers pings", || v4.rtt("any").is_some()).await;
+    eventually("its pings are answered", || any.rtt("v4").is_some()).await;
     assert_eq!(any.local().address(), SocketAddr::from(([127, 0, 0, 1], port)));
     stop_all(&[any, v4]).await;
 }
@@ -123,7 +123,7 @@ async fn a_join_address_may_have_a_host_name_and_a_node_name() {
     let port = nodes[0].local_addr().port();
     let report = nodes[1].join([format!("a/localhost:{port}")]).await;
     assert!(report.succeeded(), "{report}");
-    eventually("both see each other", 5, || all_see_alive(&nodes, 2)).await;
+    eventually("both see each other", || all_see_alive(&nodes, 2)).await;
     stop_all(&nodes).await;
 }
 
@@ -186,7 +186,7 @@ async fn a_node_with_another_key_is_refused_and_counted() {
         refused_join(loopback("a").keyring(keyring(1)), loopback("b").keyring(keyring(2))).await;
     assert_eq!(error, JoinError::Unanswered);
     nodes[1].send(nodes[0].local_addr(), "hello").await.unwrap();
-    eventually_stats("the stream and the packet are counted", 5, &nodes[0], |stats| {
+    eventually_stats("the stream and the packet are counted", &nodes[0], |stats| {
         stats.get_reason("envelopes_refused", "decrypt") == Some(2)
     })
     .await;
@@ -199,7 +199,7 @@ async fn a_node_with_another_label_is_refused_and_counted() {
         refused_join(loopback("a").label("prod"), loopback("b").label("test")).await;
     assert_eq!(error, JoinError::Unanswered);
     nodes[1].send(nodes[0].local_addr(), "hello").await.unwrap();
-    eventually_stats("the stream and the packet are counted", 5, &nodes[0], |stats| {
+    eventually_stats("the stream and the packet are counted", &nodes[0], |stats| {
         stats.get_reason("envelopes_refused", "label_mismatch") == Some(2)
     })
     .await;
@@ -212,12 +212,12 @@ async fn encrypted_and_plain_nodes_refuse_each_other() {
     // The node encrypts its refusal, as memberlist does, so the other one cannot read it.
     assert!(matches!(error, JoinError::Refused { .. }), "{error}");
     nodes[1].send(nodes[0].local_addr(), "hello").await.unwrap();
-    eventually_stats("the stream and the packet are counted", 5, &nodes[0], |stats| {
+    eventually_stats("the stream and the packet are counted", &nodes[0], |stats| {
         stats.get_reason("envelopes_refused", "not_encrypted") == Some(2)
     })
     .await;
     nodes[0].send(nodes[1].local_addr(), "hello").await.unwrap();
-    eventually_stats("the refusal and the packet are counted", 5, &nodes[1], |stats| {
+    eventually_stats("the refusal and the packet are counted", &nodes[1], |stats| {
         stats.get("streams_encrypted_unexpectedly") == Some(1)
             && stats.get("messages_refused") == Some(1)
     })
@@ -241,7 +241,7 @@ async fn nodes_without_a_delegate_have_opaque_meta() {
     assert_eq!((member.meta(), member.tags().len()), (b"\x01\x02\xff".as_slice(), 0));
     assert_eq!(member.versions(), Versions([1, 5, 2, 0, 0, 0]));
     nodes[1].set_meta("new").await.unwrap();
-    eventually("the new meta arrives", 5, || nodes[0].member("b").unwrap().meta() == b"new").await;
+    eventually("the new meta arrives", || nodes[0].member("b").unwrap().meta() == b"new").await;
     stop_all(&nodes).await;
 }
 
@@ -293,7 +293,7 @@ async fn a_node_without_a_name_gets_one() {
 async fn silent_streams_time_out() {
     let node = loopback("a").start().await.unwrap();
     let silent = tokio::net::TcpStream::connect(node.local_addr()).await.unwrap();
-    eventually_stats("the silent stream times out", 10, &node, |stats| {
+    eventually_stats("the silent stream times out", &node, |stats| {
         stats.get("streams_timed_out") == Some(1)
     })
     .await;
@@ -304,7 +304,7 @@ async fn silent_streams_time_out() {
 #[tokio::test]
 async fn silent_and_slow_streams_do_not_prevent_a_join() {
     use tokio::io::AsyncWriteExt;
-    let config = Config { tcp_timeout: Duration::from_secs(60), ..quick() };
+    let config = Config { tcp_timeout: NEVER, ..quick() };
     let node = loopback("a").config(config).start().await.unwrap();
     let mut slow = Vec::new();
     for number in 0..300 {
@@ -313,7 +313,7 @@ async fn silent_and_slow_streams_do_not_prevent_a_join() {
         stream.write_all(&b"\x06\x83\xa4Join\xc2"[..number % 7]).await.unwrap();
         slow.push(stream);
     }
-    eventually_stats("all streams are open", 10, &node, |stats| {
+    eventually_stats("all streams are open", &node, |stats| {
         stats.get("streams_accepted") == Some(300)
     })
     .await;
@@ -331,7 +331,7 @@ async fn silent_and_slow_streams_do_not_prevent_a_join() {
 #[tokio::test]
 async fn the_memory_of_all_streams_together_is_bounded() {
     use tokio::io::AsyncWriteExt;
-    let config = Config { tcp_timeout: Duration::from_secs(30), ..quick() };
+    let config = Config { tcp_timeout: NEVER, ..quick() };
     let node = loopback("a").config(config).start().await.unwrap();
     let mut message = Vec::new();
     mingle_wire::StreamMessage::User(&vec![0; 20 << 20]).encode(&mut message);
@@ -343,13 +343,13 @@ async fn the_memory_of_all_streams_together_is_bounded() {
         let _ = stream.write_all(unfinished).await;
         streams.push(stream);
     }
-    eventually_stats("the limit is reached", 10, &node, |stats| {
+    eventually_stats("the limit is reached", &node, |stats| {
         stats.get("streams_over_budget") >= Some(1)
     })
     .await;
     drop(streams);
     let peer = loopback("b").start().await.unwrap();
-    eventually_stats("all streams are closed", 10, &node, |stats| {
+    eventually_stats("all streams are closed", &node, |stats| {
         stats.get("exchanges_open") == Some(0)
     })
     .await;

@@ -10,7 +10,7 @@ use mingle::{
 };
 
 use crate::common::{
-    all_see_alive, cluster, eventually, eventually_stats, follow, in_memory, memory_address,
+    NEVER, all_see_alive, cluster, eventually, eventually_stats, follow, in_memory, memory_address,
     next_event, quick, states, stop_all,
 };
 
@@ -22,12 +22,12 @@ async fn ten_nodes_join_leave_and_fail() {
     let receipt = nodes[9].leave().await.unwrap();
     assert_eq!(receipt.confirmed.len(), 3);
     let left = |node: &Cluster| states(node).get("node-10") == Some(&State::Left);
-    eventually("all see that node-10 has left", 5, || nodes.iter().all(left)).await;
+    eventually("all see that node-10 has left", || nodes.iter().all(left)).await;
     nodes.pop().unwrap().stop().await;
 
     nodes.pop().unwrap().stop().await;
     let failed = |node: &Cluster| states(node).get("node-9") == Some(&State::Dead);
-    eventually("all see that node-9 has failed", 20, || nodes.iter().all(failed)).await;
+    eventually("all see that node-9 has failed", || nodes.iter().all(failed)).await;
     assert!(all_see_alive(&nodes, 8));
     stop_all(&nodes).await;
 }
@@ -40,12 +40,12 @@ async fn a_node_that_has_left_can_join_again() {
     last.leave().await.unwrap();
     last.stop().await;
     let left = |node: &Cluster| states(node).get("node-3") == Some(&State::Left);
-    eventually("the others see that it has left", 5, || nodes.iter().all(left)).await;
+    eventually("the others see that it has left", || nodes.iter().all(left)).await;
 
     let again = in_memory(&network, 3);
     assert!(again.join([memory_address(1)]).await.succeeded());
     nodes.push(again);
-    eventually("all see it alive again", 5, || all_see_alive(&nodes, 3)).await;
+    eventually("all see it alive again", || all_see_alive(&nodes, 3)).await;
     stop_all(&nodes).await;
 }
 
@@ -60,7 +60,7 @@ async fn new_tags_reach_all_members() {
         member.tags().iter().map(|(k, v)| (k.as_str(), v.as_str())).collect::<BTreeMap<_, _>>()
             == expected
     };
-    eventually("all see the new tags", 5, || nodes.iter().all(has_tags)).await;
+    eventually("all see the new tags", || nodes.iter().all(has_tags)).await;
 
     let long = "x".repeat(600);
     let error = nodes[2].set_tags([("role", long)]).await.unwrap_err();
@@ -169,7 +169,7 @@ async fn a_slow_subscriber_gets_the_number_of_missed_events_and_a_new_snapshot()
     let network = MemoryNetwork::new();
     // A node that wakes up more than a probe interval late reports that too, which would add to the
     // number.
-    let config = Config { probe_interval: Duration::from_secs(60), ..quick() };
+    let config = Config { probe_interval: NEVER, ..quick() };
     let transport = network.transport(memory_address(1)).unwrap();
     let node = Cluster::builder("node-1").config(config).start_on(transport).unwrap();
     let mut events = follow(&node).await;
@@ -202,7 +202,7 @@ async fn a_node_can_be_stopped_twice_and_leaves_no_task() {
         node.stopped().await;
     }
     let alive = || tokio::runtime::Handle::current().metrics().num_alive_tasks();
-    eventually("all tasks have ended", 5, || alive() == 0).await;
+    eventually("all tasks have ended", || alive() == 0).await;
     assert_eq!(nodes[0].leave().await, Err(LeaveError::Stopped));
     assert!(!nodes[0].join([memory_address(2)]).await.succeeded());
     assert!(nodes[0].stats().await.get("streams_accepted").unwrap() > 0);
@@ -231,7 +231,7 @@ async fn dropping_the_last_handle_stops_the_node() {
     drop(other);
     while events.next().await.is_some() {}
     let alive = || tokio::runtime::Handle::current().metrics().num_alive_tasks();
-    eventually("all tasks have ended", 5, || alive() == 0).await;
+    eventually("all tasks have ended", || alive() == 0).await;
 }
 
 #[tokio::test]
@@ -263,13 +263,13 @@ async fn a_node_has_joined_if_its_seed_makes_contact_first() {
     for is_seed_before in [true, false] {
         let network = MemoryNetwork::new();
         // With these probes, the node's second attempt comes long after the seed's first.
-        let config = Config { probe_interval: Duration::from_secs(60), ..Config::lan() };
+        let config = Config { probe_interval: NEVER, ..Config::lan() };
         let seeds = is_seed_before.then(|| memory_address(1));
         let builder = Cluster::builder("node-2").config(config).seeds(seeds);
         let node = builder.start_on(network.transport(memory_address(2)).unwrap()).unwrap();
         let has_tried =
             |stats: &mingle::Stats| stats.get("reconnects") == Some(is_seed_before.into());
-        eventually_stats("the first attempt", 10, &node, has_tried).await;
+        eventually_stats("the first attempt", &node, has_tried).await;
         let seed = in_memory(&network, 1);
         assert!(seed.join([memory_address(2)]).await.succeeded());
         node.set_seeds([memory_address(1)]).unwrap();
@@ -283,7 +283,7 @@ async fn an_invalid_seed_counts_as_missing_and_is_never_dialled() {
     // A resolver would take the 28 for a host name.
     let builder = Cluster::builder("node-1").config(quick()).seeds(["10.0.0.0/28"]);
     let node = builder.start_on(network.transport(memory_address(1)).unwrap()).unwrap();
-    eventually_stats("the seed is counted as missing", 5, &node, |stats| {
+    eventually_stats("the seed is counted as missing", &node, |stats| {
         stats.get("missing_seeds") == Some(1)
     })
     .await;
@@ -334,10 +334,8 @@ async fn helpers_prevent_an_accusation_if_only_one_link_is_broken() {
     let nodes = cluster(&network, 4).await;
     network.cut(memory_address(1), memory_address(2));
     let before = nodes[0].stats().await.get("probes").unwrap();
-    eventually_stats("enough probes", 10, &nodes[0], |stats| {
-        stats.get("probes").unwrap() > before + 9
-    })
-    .await;
+    eventually_stats("enough probes", &nodes[0], |stats| stats.get("probes").unwrap() > before + 9)
+        .await;
     assert!(all_see_alive(&nodes, 4));
     network.mend(memory_address(1), memory_address(2));
     stop_all(&nodes).await;
@@ -351,14 +349,14 @@ async fn nodes_that_were_paused_do_not_declare_each_other_dead() {
     // suspicion.
     std::thread::sleep(Duration::from_secs(2));
     for node in &nodes {
-        eventually_stats("it notices the pause", 5, node, |stats| {
+        eventually_stats("it notices the pause", node, |stats| {
             stats.get("late_wakeups") >= Some(1)
                 && stats.get("loop_lag_max_microseconds") > Some(1_000_000)
         })
         .await;
     }
     let before = nodes[0].stats().await.get("probes").unwrap();
-    eventually_stats("the nodes probe again", 10, &nodes[0], |stats| {
+    eventually_stats("the nodes probe again", &nodes[0], |stats| {
         stats.get("probes").unwrap() > before + 10
     })
     .await;
@@ -385,7 +383,7 @@ async fn a_snapshot_has_the_version_from_the_statistics() {
 async fn at_the_limit_of_streams_the_busiest_source_loses_its_oldest() {
     let network = MemoryNetwork::new();
     let transport = network.transport(memory_address(1)).unwrap();
-    let config = Config { tcp_timeout: Duration::from_secs(60), ..quick() };
+    let config = Config { tcp_timeout: NEVER, ..quick() };
     let start = |n, transport| {
         Cluster::builder(format!("node-{n}")).config(config.clone()).start_on(transport).unwrap()
     };
@@ -399,7 +397,7 @@ async fn at_the_limit_of_streams_the_busiest_source_loses_its_oldest() {
             Err(_) => tokio::task::yield_now().await,
         }
     }
-    eventually_stats("the node accepts no more streams", 10, &node, |stats| {
+    eventually_stats("the node accepts no more streams", &node, |stats| {
         stats.get("streams_delayed") == Some(1) && stats.get("streams_accepted") == Some(512)
     })
     .await;

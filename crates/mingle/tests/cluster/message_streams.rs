@@ -16,7 +16,9 @@ use mingle_wire::{
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::task::JoinSet;
 
-use crate::common::{cluster, eventually, eventually_stats, in_memory, memory_address, stop_all};
+use crate::common::{
+    NEVER, cluster, eventually, eventually_stats, in_memory, memory_address, stop_all,
+};
 
 async fn count(node: &Cluster, name: &str) -> u64 {
     node.stats().await.get(name).unwrap()
@@ -35,8 +37,7 @@ async fn pair(key: Option<&Key>) -> [Cluster; 2] {
     };
     let nodes = [builder("a").start().await.unwrap(), builder("b").start().await.unwrap()];
     assert!(nodes[1].join([nodes[0].local_addr()]).await.succeeded());
-    eventually("both see each other", 10, || nodes.iter().all(|node| node.members().len() == 2))
-        .await;
+    eventually("both see each other", || nodes.iter().all(|node| node.members().len() == 2)).await;
     nodes
 }
 
@@ -132,7 +133,7 @@ async fn messages_to_or_from_a_memberlist_node_have_a_stream_each() {
     let (a, b) = (loopback("a").start(), loopback("b").mark(Mark::Plain).start());
     let [a, b] = [a.await.unwrap(), b.await.unwrap()];
     assert!(b.join([a.local_addr()]).await.succeeded());
-    eventually("a sees b", 10, || a.member("b").is_some()).await;
+    eventually("a sees b", || a.member("b").is_some()).await;
     for (from, to) in [(&a, &b), (&b, &a)] {
         let mut messages = to.messages();
         for number in 0..3_u32 {
@@ -182,7 +183,7 @@ async fn senders_wait_for_a_slow_subscriber() {
             sends.join_all().await
         }
     });
-    eventually_stats("the queue is full", 10, &b, |stats| {
+    eventually_stats("the queue is full", &b, |stats| {
         stats.get("kept_stream_messages_received").is_some_and(|received| received >= 1_024)
     })
     .await;
@@ -301,7 +302,7 @@ async fn keep_first_stream(transport: MemoryTransport) {
 async fn messages_arrive_at_more_members_than_streams_can_stay_open() {
     const MANY: u16 = 300;
     let network = MemoryNetwork::new();
-    let config = Config { probe_interval: Duration::from_secs(60), ..Config::lan() };
+    let config = Config { probe_interval: NEVER, ..Config::lan() };
     let transport = network.transport(memory_address(1)).unwrap();
     let node = Cluster::builder("a").config(config).start_on(transport).unwrap();
     let names: Vec<_> = (0..MANY).map(|number| format!("member-{number}")).collect();
@@ -320,7 +321,7 @@ async fn messages_arrive_at_more_members_than_streams_can_stay_open() {
     let mut stream =
         network.transport(memory_address(2)).unwrap().dial(memory_address(1)).await.unwrap();
     stream.write_all(&view).await.unwrap();
-    eventually("the node knows all members", 10, || node.members().len() == 1 + usize::from(MANY))
+    eventually("the node knows all members", || node.members().len() == 1 + usize::from(MANY))
         .await;
 
     for name in &names {

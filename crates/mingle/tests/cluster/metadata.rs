@@ -80,7 +80,7 @@ async fn a_struct_is_stored_as_ordinary_tags_and_read_by_other_members() {
     let primary = Database { role: Role::Primary, follows: None, shard: None, ..database() };
     db.set_metadata(&primary).await.unwrap();
     let read = || web.member("db").unwrap().metadata::<Database>().unwrap();
-    eventually("the change arrives", 10, || read() == primary).await;
+    eventually("the change arrives", || read() == primary).await;
 }
 
 #[tokio::test]

@@ -121,11 +121,11 @@ async fn the_dns_registry_follows_records_that_appear_and_change() {
     let registry = Dns::new(&format!("srv+{SERVICE}")).unwrap().resolver(dns.resolver.clone());
     let node = loopback("node").registry(registry.every(Duration::from_millis(100)));
     let node = node.start().await.unwrap();
-    eventually_stats("no record", 10, &node, |it| it.get("registry_failures") > Some(0)).await;
+    eventually_stats("no record", &node, |it| it.get("registry_failures") > Some(0)).await;
     for name in ["a", "b"] {
         let other = loopback(name).start().await.unwrap();
         dns.service(1, other.local_addr().port(), "node.example.test.");
-        eventually("it is found", 20, || node.member(name).is_some()).await;
+        eventually("it is found", || node.member(name).is_some()).await;
     }
     assert!(soon(node.joined()).await);
 }
@@ -189,10 +189,9 @@ mod urls {
         let d = world.start("d", |it| it.registry(PeerList::new([SEED]))).await;
         assert!(soon(c.joined()).await && soon(d.joined()).await);
         let nodes = [a, b, c, d];
-        eventually("all see each other", 20, || all_see_alive(&nodes, 4)).await;
+        eventually("all see each other", || all_see_alive(&nodes, 4)).await;
         nodes[3].send_reliable("b", "hello").await.unwrap();
-        eventually_stats("a is the seed", 10, &nodes[2], |it| it.get("missing_seeds") == Some(0))
-            .await;
+        eventually_stats("a is the seed", &nodes[2], |it| it.get("missing_seeds") == Some(0)).await;
     }
 
     #[tokio::test]

@@ -104,7 +104,7 @@ async fn a_target_selects_the_receivers() {
     let nodes = cluster(&network, 5).await;
     nodes[1].set_tags([("role", "db")]).await.unwrap();
     nodes[2].set_tags([("role", "db")]).await.unwrap();
-    eventually("all see the tags", 10, || {
+    eventually("all see the tags", || {
         nodes.iter().all(|node| node.select(&Target::tag("role", "db")).len() == 2)
     })
     .await;
@@ -152,7 +152,7 @@ async fn a_member_that_joins_later_gets_only_later_messages() {
     let late = in_memory(&network, 3);
     let mut subscriber = late.subscribe::<News>();
     assert!(late.join([memory_address(1)]).await.succeeded());
-    eventually("it is known", 5, || nodes[0].members().len() == 3).await;
+    eventually("it is known", || nodes[0].members().len() == 3).await;
     assert!(nodes[0].publish(Target::all(), &news(2, 5)).await.unwrap().is_complete());
     assert_eq!(next(&mut subscriber).await.number, 2);
 }

@@ -26,7 +26,7 @@ async fn pair(network: &MemoryNetwork, folder: &Path) -> [Cluster; 2] {
         node(2).start_on(transport(2)).unwrap(),
     ];
     assert!(nodes[1].join([memory_address(1)]).await.succeeded());
-    eventually("both see each other", 10, || all_see_alive(&nodes, 2)).await;
+    eventually("both see each other", || all_see_alive(&nodes, 2)).await;
     nodes
 }
 
@@ -61,7 +61,7 @@ async fn a_failure_is_recorded_with_its_evidence() {
     let network = MemoryNetwork::new();
     let [node, other] = pair(&network, &folder).await;
     other.stop().await;
-    eventually("node-2 is dead", 20, || states(&node).get("node-2") == Some(&State::Dead)).await;
+    eventually("node-2 is dead", || states(&node).get("node-2") == Some(&State::Dead)).await;
     node.stop().await;
 
     let files = files(&folder);
@@ -120,7 +120,7 @@ async fn a_node_keeps_running_when_its_recordings_are_deleted() {
     for _ in 0..300 {
         nodes[1].send("node-1", vec![7; 1000]).await.unwrap();
     }
-    eventually_stats("the recording has stopped", 10, &nodes[0], |stats| {
+    eventually_stats("the recording has stopped", &nodes[0], |stats| {
         stats.get("recordings_stopped") == Some(1)
     })
     .await;
@@ -135,7 +135,7 @@ async fn a_message_too_large_for_a_recording_leaves_a_gap() {
     let nodes = pair(&network, folder.path()).await;
     nodes[1].set_user_state(vec![7; 500_000]).await.unwrap();
     assert!(nodes[1].join([memory_address(1)]).await.succeeded());
-    eventually_stats("the gap is counted", 10, &nodes[0], |stats| {
+    eventually_stats("the gap is counted", &nodes[0], |stats| {
         stats.get("recording_gaps") == Some(1)
     })
     .await;

@@ -18,7 +18,7 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 use crate::common::{
-    eventually, eventually_stats, in_memory, loopback, memory_address, quick, soon,
+    NEVER, eventually, eventually_stats, in_memory, loopback, memory_address, quick, soon,
 };
 
 /// Starts a node in memory, where no packet reaches the addresses that the tests list.
@@ -30,7 +30,7 @@ fn start(network: &MemoryNetwork, change: impl FnOnce(Builder) -> Builder) -> Cl
 /// Waits until a node has this many seeds, none of which answers.
 async fn has_seeds(node: &Cluster, count: u64) {
     let what = format!("{count} seeds");
-    eventually_stats(&what, 10, node, |stats| stats.get("missing_seeds") == Some(count)).await;
+    eventually_stats(&what, node, |stats| stats.get("missing_seeds") == Some(count)).await;
 }
 
 async fn failures(node: &Cluster) -> u64 {
@@ -182,11 +182,13 @@ async fn all_sources_add_up_and_one_that_hangs_delays_neither_the_others_nor_the
 async fn a_node_with_the_rules_of_memberlist_joins_through_a_registry() {
     let (network, list) = (MemoryNetwork::new(), PeerList::new([memory_address(9)]));
     let config = Config { rules: Rules::MEMBERLIST, ..quick() };
-    let node = start(&network, |builder| builder.config(config).registry(list.clone()));
-    eventually_stats("it has tried", 10, &node, |it| it.get("dials_failed") > Some(0)).await;
+    let node = start(&network, |builder| {
+        builder.config(config).retry_interval(NEVER).registry(list.clone())
+    });
+    eventually_stats("it has tried", &node, |it| it.get("dials_failed") > Some(0)).await;
     let _other = in_memory(&network, 1);
     list.set([memory_address(1)]);
-    eventually("it joins before its next retry", 20, || node.member("node-1").is_some()).await;
+    eventually("it joins before its next retry", || node.member("node-1").is_some()).await;
 }
 
 #[tokio::test]
@@ -195,9 +197,9 @@ async fn rumors_take_their_peers_from_a_registry_and_count_its_failures() {
     let (early, list) = (peer().start().await.unwrap(), PeerList::new(["a:b:c"]));
     early.publish("hello").await.unwrap();
     let late = peer().registry(list.clone()).start().await.unwrap();
-    eventually("the list is refused", 10, || late.registry_failures() > 0).await;
+    eventually("the list is refused", || late.registry_failures() > 0).await;
     list.set([early.local_addr(), late.local_addr()]);
-    eventually("the message arrives", 10, || late.pending() == 1).await;
+    eventually("the message arrives", || late.pending() == 1).await;
 
     let cluster = loopback("a").start().await.unwrap();
     let refused = Rumors::builder("news").registry(list).among(&cluster).await.unwrap_err();

@@ -3,14 +3,13 @@
 
 use std::net::SocketAddr;
 use std::path::Path;
-use std::time::Duration;
 
 use mingle::transport::{MemoryNetwork, MemoryTransport, Transport};
 use mingle::{Cluster, Config, Item, Key, Keyring};
 use mingle_wire::{Envelope, Side, StreamDecoder, StreamMessage, memberlist};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::common::eventually;
+use crate::common::{NEVER, eventually};
 
 /// The address of the old node, which is part of the captured bytes.
 const OLD: &str = "127.0.0.1:17946";
@@ -27,7 +26,7 @@ fn captured(file: &str) -> Vec<u8> {
 fn start(key: Option<&Key>) -> (Cluster, MemoryTransport) {
     let network = MemoryNetwork::new();
     let old = network.transport(OLD.parse().unwrap()).unwrap();
-    let config = Config { probe_interval: Duration::from_secs(60), ..Config::lan() };
+    let config = Config { probe_interval: NEVER, ..Config::lan() };
     let mut builder = Cluster::builder("new").config(config);
     if let Some(key) = key {
         builder = builder.label("lbl-test").keyring(Keyring::new(vec![key.clone()]));
@@ -52,7 +51,7 @@ async fn a_node_of_version_0_1_can_join_and_send_messages() {
         let datagram = captured(&format!("alive{ending}"));
         old.try_send_to(&datagram, NEW.parse::<SocketAddr>().unwrap()).unwrap();
         for name in ["old", "other"] {
-            eventually(name, 5, || new.member(name).is_some()).await;
+            eventually(name, || new.member(name).is_some()).await;
             assert_eq!(new.member(name).unwrap().versions().dialect(), Some(0));
         }
 
@@ -72,7 +71,7 @@ async fn a_node_of_version_0_1_can_join_and_send_messages() {
 async fn a_node_of_version_0_1_accepts_a_message() {
     let (new, old) = start(None);
     replay(&old, "join-request.bin").await.read_exact(&mut [0; 1]).await.unwrap();
-    eventually("the old node is a member", 5, || new.member("old").is_some()).await;
+    eventually("the old node is a member", || new.member("old").is_some()).await;
     let sending = tokio::spawn({
         let new = new.clone();
         async move { new.send_reliable("old", "one").await }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use mingle::{CallError, Cluster, NotSent, Request, Target, Unclear};
 use serde::{Deserialize, Serialize};
 
-use crate::common::{all_see_alive, eventually, loopback};
+use crate::common::{NEVER, all_see_alive, eventually, loopback, soon};
 
 #[derive(Debug, Serialize, Deserialize)]
 struct Double(Vec<u8>);
@@ -43,7 +43,7 @@ async fn start(names: &[&str]) -> Vec<Cluster> {
     for node in &nodes[1..] {
         assert!(node.join([nodes[0].local_addr()]).await.succeeded());
     }
-    eventually("all see each other", 10, || all_see_alive(&nodes, names.len())).await;
+    eventually("all see each other", || all_see_alive(&nodes, names.len())).await;
     nodes
 }
 
@@ -208,7 +208,7 @@ async fn two_nodes_that_request_from_each_other_do_not_block() {
                     let answer = match depth.checked_sub(1) {
                         Some(depth) => {
                             let next = Double([&[depth], rest].concat());
-                            node.request(other, &next).await.unwrap()
+                            node.request(other, &next).within(NEVER).await.unwrap()
                         }
                         None => rest.to_vec(),
                     };
@@ -224,10 +224,9 @@ async fn two_nodes_that_request_from_each_other_do_not_block() {
         let node = node.clone();
         calls.spawn(async move {
             let payload = [vec![3], vec![i; 20_000]].concat();
-            assert_eq!(node.request(to, &Double(payload)).await.unwrap(), vec![i; 20_000]);
+            let answer = node.request(to, &Double(payload)).within(NEVER).await;
+            assert_eq!(answer.unwrap(), vec![i; 20_000]);
         });
     }
-    while let Some(done) = calls.join_next().await {
-        done.unwrap();
-    }
+    soon(calls.join_all()).await;
 }

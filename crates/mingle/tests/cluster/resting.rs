@@ -14,10 +14,10 @@ async fn flap_until_it_rests(network: &MemoryNetwork, nodes: &[Cluster]) {
     let is_dead = |node: &Cluster| node.member(sick.name()).unwrap().state == State::Dead;
     for deaths in 1..=10 {
         others.iter().for_each(|other| network.cut(other.local_addr(), sick.local_addr()));
-        eventually("all see it dead", 20, || others.iter().all(is_dead)).await;
+        eventually("all see it dead", || others.iter().all(is_dead)).await;
         others.iter().for_each(|other| network.mend(other.local_addr(), sick.local_addr()));
         let is_decided = || sick.resting().is_some() || all_see_alive(nodes, nodes.len());
-        eventually("it returns or rests", 20, is_decided).await;
+        eventually("it returns or rests", is_decided).await;
         if sick.resting().is_some() {
             return assert!(deaths > 1, "the first death is forgiven");
         }
@@ -44,13 +44,13 @@ async fn a_flapping_node_rests_until_it_joins_or_is_needed() {
     assert!(sick.join([memory_address(1)]).await.succeeded());
     let has_ended = |event: &mingle::Event| matches!(event.kind, EventKind::RestEnded { .. });
     next_event(&mut events, "the rest ends", |event| has_ended(event).then_some(())).await;
-    eventually("all see it again", 10, || all_see_alive(&nodes, 6)).await;
+    eventually("all see it again", || all_see_alive(&nodes, 6)).await;
     assert_eq!(sick.stats().await.get("resting"), Some(0));
 
     // A guard that is dropped has no lasting effect.
     drop(sick.prevent_rest());
     flap_until_it_rests(&network, &nodes).await;
     let _needed = sick.prevent_rest();
-    eventually("it returns", 10, || sick.resting().is_none() && all_see_alive(&nodes, 6)).await;
+    eventually("it returns", || sick.resting().is_none() && all_see_alive(&nodes, 6)).await;
     stop_all(&nodes).await;
 }

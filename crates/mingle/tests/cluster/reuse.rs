@@ -38,18 +38,18 @@ async fn check_clusters_stay_apart(
     let [first, second] = [(1, "a"), (2, "b")].map(|(n, name)| start(&network, n, name, &blue));
     let other = start(&network, 3, "c", &green);
     assert!(second.join([memory_address(1)]).await.succeeded());
-    eventually("a sees b", 10, || states(&first).len() == 2).await;
+    eventually("a sees b", || states(&first).len() == 2).await;
     second.stop().await;
     let successor = start(&network, 2, "d", &green);
     assert!(successor.join([memory_address(3)]).await.succeeded());
     let green_members = [("c".to_owned(), State::Alive), ("d".to_owned(), State::Alive)];
     let is_dead = || first.member("b").is_some_and(|member| member.state == State::Dead);
-    eventually("a sees that b is dead", 20, is_dead).await;
-    eventually("a tries to reach b again", 20, || {
+    eventually("a sees that b is dead", is_dead).await;
+    eventually("a tries to reach b again", || {
         attempts(&first, "b").iter().any(|text| text.contains(hint))
     })
     .await;
-    eventually_stats("d refuses the packets of a", 10, &successor, |stats| {
+    eventually_stats("d refuses the packets of a", &successor, |stats| {
         stats.get_reason("envelopes_refused", reason) > Some(3)
     })
     .await;

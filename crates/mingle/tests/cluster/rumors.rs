@@ -32,7 +32,7 @@ async fn a_late_peer_gets_ten_thousand_messages_in_order_with_one_pull() {
         early.publish(number.to_string()).await.unwrap();
     }
     late.set_peers([format!("localhost:{}", early.local_addr().port())]).unwrap();
-    eventually("all have arrived", 30, || late.pending() == 10_000).await;
+    eventually("all have arrived", || late.pending() == 10_000).await;
     assert_eq!(late.status().counters.deltas, 1);
     let mut messages = late.subscribe();
     for number in 0..10_000 {
@@ -79,12 +79,12 @@ async fn plaintext_wrong_keys_and_garbage_move_a_counter_and_nothing_else() {
         stream.shutdown().await.unwrap();
         assert_eq!(stream.read(&mut [0; 9]).await.unwrap(), 0);
     }
-    eventually("all are counted", 10, || good.status().refused >= 10).await;
+    eventually("all are counted", || good.status().refused >= 10).await;
     for stranger in [keyless().unencrypted(), keyless().key(Key::from_bytes(&[8; 32]).unwrap())] {
         let before = good.status().refused;
         let stranger = stranger.peers([to]).start().await.unwrap();
         stranger.publish("forged").await.unwrap();
-        eventually("it is refused", 10, || good.status().refused > before + 2).await;
+        eventually("it is refused", || good.status().refused > before + 2).await;
         stranger.stop().await;
     }
     assert_eq!((good.pending(), good.status().counters.bytes_sent), (1, 0));

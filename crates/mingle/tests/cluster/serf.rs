@@ -19,7 +19,7 @@ async fn with_agent(network: &MemoryNetwork) -> [Cluster; 3] {
     for node in &nodes[1..] {
         assert!(node.join([memory_address(1)]).await.succeeded());
     }
-    eventually("all see each other", 10, || all_see_alive(&nodes, 3)).await;
+    eventually("all see each other", || all_see_alive(&nodes, 3)).await;
     nodes
 }
 
@@ -48,7 +48,7 @@ async fn a_leaving_node_sends_its_intent_to_serf_agents_twice() {
     assert!(intent.ends_with(b"\xa4Node\xa6node-2\xa5Prune\xc2"), "{intent:?}");
     assert_eq!(next(&mut messages, b"\0").await, intent);
     let left = |node: &Cluster| states(node).get("node-2") == Some(&State::Left);
-    eventually("all see that it has left", 5, || nodes.iter().all(left)).await;
+    eventually("all see that it has left", || nodes.iter().all(left)).await;
     stop_all(&nodes).await;
 }
 
@@ -93,9 +93,9 @@ async fn serf_agents_and_mingle_nodes_prune_for_each_other() {
     for n in [4, 5] {
         let gone = in_memory(&network, n);
         assert!(gone.join([memory_address(1)]).await.succeeded());
-        eventually("all see it", 10, || all_see_alive(&nodes, 4)).await;
+        eventually("all see it", || all_see_alive(&nodes, 4)).await;
         gone.leave().await.unwrap();
-        eventually("all see it leave", 10, || all_see_alive(&nodes, 3)).await;
+        eventually("all see it leave", || all_see_alive(&nodes, 3)).await;
     }
     let mut messages = agent.messages();
     node.forget("node-4").await.unwrap();
@@ -105,6 +105,6 @@ async fn serf_agents_and_mingle_nodes_prune_for_each_other() {
     let prune = b"\0\x83\xa5LTime\xce\xff\xff\xff\xff\xa4Node\xa6node-5\xa5Prune\xc3";
     agent.send("node-1", prune.to_vec()).await.unwrap();
     let has_forgotten = |node: &Cluster| node.member("node-5").is_none();
-    eventually("both forget it", 10, || has_forgotten(node) && has_forgotten(other)).await;
+    eventually("both forget it", || has_forgotten(node) && has_forgotten(other)).await;
     stop_all(&nodes).await;
 }

@@ -68,7 +68,7 @@ async fn members_behind_sidecars_are_told_apart() {
         }
         nodes.push(node);
     }
-    eventually("all see each other", 30, || all_see_alive(&nodes, 4)).await;
+    eventually("all see each other", || all_see_alive(&nodes, 4)).await;
     let mut messages = nodes[0].messages();
     for node in nodes[1..].iter().cycle().take(30) {
         node.send("node-1", "packet").await.unwrap();
@@ -104,7 +104,7 @@ async fn the_real_source_shows_if_the_named_address_can_not_be_dialled() {
     receive(&node).await;
     let is_refused = |error: std::io::Error| error.kind() == std::io::ErrorKind::ConnectionRefused;
     let fails = || node.try_send_to(b"ack", named.into()).is_err_and(is_refused);
-    crate::common::eventually("dialling fails", 30, fails).await;
+    crate::common::eventually("dialling fails", fails).await;
     behind_nat.write_all(b"\0\x04ping").await.unwrap();
     assert_eq!(receive(&node).await.1, SocketAddr::from(([127, 0, 0, 1], port)));
 }

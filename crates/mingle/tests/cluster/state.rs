@@ -79,7 +79,7 @@ async fn a_raised_incarnation_is_written_while_the_node_runs() {
     node.set_tags([("role", "web")]).await.unwrap();
     let raised = node.local().incarnation;
     assert!(raised > high());
-    eventually_stats("the new incarnation is written", 10, &node, |stats| {
+    eventually_stats("the new incarnation is written", &node, |stats| {
         stats.get("state_file_writes") >= Some(2)
     })
     .await;
@@ -113,11 +113,11 @@ async fn nodes_that_were_stopped_together_find_each_other_without_seeds() {
     for node in &nodes[1..] {
         assert!(node.join([memory_address(1)]).await.succeeded());
     }
-    eventually("all see each other", 20, || all_see_alive(&nodes, 5)).await;
+    eventually("all see each other", || all_see_alive(&nodes, 5)).await;
     stop_all(&nodes).await;
 
     let nodes = five_with_state(&network, parent.path());
-    eventually("all see each other after a crash", 40, || all_see_alive(&nodes, 5)).await;
+    eventually("all see each other after a crash", || all_see_alive(&nodes, 5)).await;
     assert!(nodes[0].joined().await);
     for node in &nodes {
         node.leave().await.unwrap();
@@ -125,7 +125,7 @@ async fn nodes_that_were_stopped_together_find_each_other_without_seeds() {
     stop_all(&nodes).await;
 
     let nodes = five_with_state(&network, parent.path());
-    eventually("all see each other after they had left", 40, || all_see_alive(&nodes, 5)).await;
+    eventually("all see each other after they had left", || all_see_alive(&nodes, 5)).await;
     stop_all(&nodes).await;
 }
 
@@ -135,16 +135,16 @@ async fn a_member_that_cannot_be_reached_is_remembered() {
     let network = MemoryNetwork::new();
     let nodes = [with_state(&network, 1, parent.path()), with_state(&network, 2, parent.path())];
     assert!(nodes[1].join([memory_address(1)]).await.succeeded());
-    eventually("both see each other", 20, || all_see_alive(&nodes, 2)).await;
+    eventually("both see each other", || all_see_alive(&nodes, 2)).await;
     stop_all(&nodes).await;
 
     let alone = with_state(&network, 1, parent.path());
-    eventually_stats("attempts to reach node-2 fail", 20, &alone, |stats| {
+    eventually_stats("attempts to reach node-2 fail", &alone, |stats| {
         stats.get("dials_failed") >= Some(2)
     })
     .await;
     alone.set_tags([("role", "web")]).await.unwrap();
-    eventually_stats("the state is written again", 10, &alone, |stats| {
+    eventually_stats("the state is written again", &alone, |stats| {
         stats.get("state_file_writes") >= Some(2)
     })
     .await;
@@ -153,7 +153,7 @@ async fn a_member_that_cannot_be_reached_is_remembered() {
     let mut nodes = vec![with_state(&network, 1, parent.path())];
     // This one has no state, so only node-1 can find the other.
     nodes.push(in_memory(&network, 2));
-    eventually("both see each other again", 20, || all_see_alive(&nodes, 2)).await;
+    eventually("both see each other again", || all_see_alive(&nodes, 2)).await;
     stop_all(&nodes).await;
 }
 
@@ -163,11 +163,10 @@ async fn a_member_that_has_left_is_not_remembered() {
     let network = MemoryNetwork::new();
     let nodes = [with_state(&network, 1, parent.path()), with_state(&network, 2, parent.path())];
     assert!(nodes[1].join([memory_address(1)]).await.succeeded());
-    eventually("both see each other", 20, || all_see_alive(&nodes, 2)).await;
+    eventually("both see each other", || all_see_alive(&nodes, 2)).await;
     let file = nodes[0].state_file().unwrap().path;
     nodes[1].leave().await.unwrap();
-    eventually("node-2 has left", 20, || states(&nodes[0]).get("node-2") == Some(&State::Left))
-        .await;
+    eventually("node-2 has left", || states(&nodes[0]).get("node-2") == Some(&State::Left)).await;
     stop_all(&nodes).await;
     let content = fs::read(&file).unwrap();
     assert!(!content.windows(6).any(|part| part == b"node-2"), "{content:?}");
@@ -261,15 +260,14 @@ async fn a_node_keeps_running_when_its_folder_disappears() {
     assert_eq!(node.state_file().unwrap().error, None);
     fs::remove_dir_all(&folder).unwrap();
     node.set_tags([("role", "web")]).await.unwrap();
-    eventually_stats("the error is counted", 10, &node, |stats| {
+    eventually_stats("the error is counted", &node, |stats| {
         stats.get("state_file_errors") >= Some(1)
     })
     .await;
     assert_eq!(node.state_file().unwrap().error, Some(std::io::ErrorKind::NotFound));
     assert_eq!(node.stats().await.get("state_file_failing"), Some(1));
     fs::create_dir(&folder).unwrap();
-    eventually("the file is written again", 20, || node.state_file().unwrap().error.is_none())
-        .await;
+    eventually("the file is written again", || node.state_file().unwrap().error.is_none()).await;
     assert_eq!(node.stats().await.get("state_file_failing"), Some(0));
     let refused = alone(builder("a", &folder)).unwrap_err();
     assert_eq!(
@@ -293,7 +291,7 @@ async fn a_file_that_cannot_be_replaced_is_not_damaged() {
     let draft = folder.path().join("draft.tmp");
     fs::create_dir_all(draft.join("in")).unwrap();
     node.set_tags([("role", "web")]).await.unwrap();
-    eventually_stats("the error is counted", 10, &node, |stats| {
+    eventually_stats("the error is counted", &node, |stats| {
         stats.get("state_file_errors") >= Some(1)
     })
     .await;
@@ -326,16 +324,16 @@ async fn a_forgotten_member_is_removed_from_state_files_even_those_from_before_a
     for node in &nodes[1..] {
         assert!(node.join([memory_address(1)]).await.succeeded());
     }
-    eventually("all see each other", 10, || all_see_alive(&nodes, 3)).await;
+    eventually("all see each other", || all_see_alive(&nodes, 3)).await;
     let remembers = |node: &Cluster| {
         let bytes = fs::read(node.state_file().unwrap().path).unwrap();
         bytes.windows(6).any(|part| part == b"node-3")
     };
     stop_all(&nodes[1..]).await;
     assert!(remembers(&nodes[1]));
-    eventually("the first is alone", 20, || states(&nodes[0])["node-3"] == State::Dead).await;
+    eventually("the first is alone", || states(&nodes[0])["node-3"] == State::Dead).await;
     nodes[1] = with_state(&network, 2, folder.path());
-    eventually("the second is back", 20, || all_see_alive(&nodes[..2], 2)).await;
+    eventually("the second is back", || all_see_alive(&nodes[..2], 2)).await;
     assert_eq!(nodes[0].forget("node-3").await.unwrap().reached, 1);
     stop_all(&nodes).await;
     assert!(!nodes[..2].iter().any(remembers));

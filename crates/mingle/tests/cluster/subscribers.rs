@@ -132,7 +132,7 @@ async fn a_gap_keeps_the_waiting_events_that_no_snapshot_contains() {
     let same_name = Cluster::builder("node-2").config(quick()).start_on(transport).unwrap();
     let _ = same_name.join([memory_address(1)]).await;
     let is_conflict = |event: &Event| matches!(event.kind, EventKind::Conflict(_));
-    eventually("a conflict", 10, || nodes[0].history().events.iter().any(is_conflict)).await;
+    eventually("a conflict", || nodes[0].history().events.iter().any(is_conflict)).await;
     same_name.stop().await;
     change_tags().await;
 

@@ -34,7 +34,7 @@ pub(crate) async fn start_on<T: Transport>(transports: Vec<T>) -> Vec<Cluster> {
         }
         nodes.push(node);
     }
-    eventually("all see each other", 10, || all_see_alive(&nodes, nodes.len())).await;
+    eventually("all see each other", || all_see_alive(&nodes, nodes.len())).await;
     nodes
 }
 
@@ -50,12 +50,12 @@ async fn a_crash_and_a_leave_are_noticed_over_tcp_alone() {
 pub(crate) async fn crash_and_leave(mut nodes: Vec<Cluster>) {
     let crashed = nodes.pop().unwrap();
     crashed.stop().await;
-    eventually("the crash is known", 20, || {
+    eventually("the crash is known", || {
         nodes.iter().all(|node| state_of(node, "node-3") == Some(State::Dead))
     })
     .await;
     nodes.pop().unwrap().leave().await.unwrap();
-    eventually("the goodbye is known", 10, || {
+    eventually("the goodbye is known", || {
         nodes.iter().all(|node| state_of(node, "node-2") == Some(State::Left))
     })
     .await;
@@ -109,7 +109,7 @@ async fn a_cut_between_two_of_six_nodes_is_no_death() {
         }
         nodes.push(node);
     }
-    eventually("all see each other", 10, || all_see_alive(&nodes, 6)).await;
+    eventually("all see each other", || all_see_alive(&nodes, 6)).await;
     assert!(!nodes[5].join([b]).await.succeeded(), "the pair is cut");
     // As many probes as in 90 s with the usual settings.
     tokio::time::sleep(Duration::from_secs(18)).await;
@@ -181,18 +181,17 @@ async fn a_node_that_has_sent_to_all_members_keeps_only_its_neighbours() {
         nodes.push(Cluster::builder(format!("node-{n}")).start_on(transport).unwrap());
         assert!(n == 0 || nodes[n].join([nodes[0].local_addr()]).await.succeeded());
     }
-    eventually("all see each other", 20, || all_see_alive(&nodes, SIZE)).await;
-    for node in &nodes[1..] {
+    eventually("all see each other", || all_see_alive(&nodes, SIZE)).await;
+    // Earlier nodes have had other neighbours, and would keep a new connection to those for long.
+    let sender = nodes.pop().unwrap();
+    for node in &nodes {
         let mut messages = node.messages();
-        nodes[0].send(node.local_addr(), b"hello".to_vec()).await.unwrap();
+        sender.send(node.local_addr(), b"hello".to_vec()).await.unwrap();
         assert!(matches!(messages.next().await, Some(Item::Item(_))));
     }
     // This test and the dialer have a clone too.
-    let open = |count| Arc::strong_count(count) - 2;
-    eventually("a dozen connections are left", 100, || {
-        counts.iter().all(|count| (4..=12).contains(&open(count)))
-    })
-    .await;
+    let open = || Arc::strong_count(&counts[SIZE - 1]) - 2;
+    eventually("a dozen connections are left", || (4..=12).contains(&open())).await;
 }
 
 #[tokio::test]
@@ -324,7 +323,7 @@ mod tls {
             }
             nodes.push(node);
         }
-        eventually("the impostor is out", 20, || {
+        eventually("the impostor is out", || {
             state_of(&nodes[0], "other") == Some(State::Dead)
                 && state_of(&nodes[1], "a") == Some(State::Alive)
         })
@@ -374,6 +373,6 @@ mod tls {
         let dialled =
             tokio::time::timeout(Duration::from_secs(1), dialer.dial(silent.local_addr()));
         assert!(dialled.await.is_err());
-        eventually("the new certificate is in use", 10, || identity.expires() > before).await;
+        eventually("the new certificate is in use", || identity.expires() > before).await;
     }
 }

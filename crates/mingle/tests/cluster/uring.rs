@@ -62,7 +62,7 @@ async fn it_forms_a_cluster_with_the_ordinary_transport() {
         let nodes = [start(loopback("a")).await.unwrap(), loopback("b").start().await.unwrap()];
         assert!(nodes[0].join([nodes[1].local_addr()]).await.succeeded());
         let is_measured = || nodes[0].rtt("b").is_some() && nodes[1].rtt("a").is_some();
-        eventually("both answer pings", 10, is_measured).await;
+        eventually("both answer pings", is_measured).await;
         stop_all(&nodes).await;
     }
 }
@@ -108,7 +108,7 @@ async fn a_failed_send_is_reported_once() {
         let transport = bind().await.unwrap();
         transport.try_send_to(&vec![0; 70_000], transport.local_addr()).unwrap();
         let error = || transport.try_recv_from(&mut [0; 16]).unwrap_err().kind();
-        eventually("the error is reported", 10, || error() == ErrorKind::Other).await;
+        eventually("the error is reported", || error() == ErrorKind::Other).await;
         assert_eq!(error(), ErrorKind::WouldBlock);
     }
 }

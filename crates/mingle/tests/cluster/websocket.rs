@@ -45,15 +45,15 @@ async fn members_know_each_other_by_url_and_notice_a_crash() {
         assert!(report.succeeded(), "{report}");
         nodes.push(node);
     }
-    eventually("all see each other", 10, || all_see_alive(&nodes, 4)).await;
+    eventually("all see each other", || all_see_alive(&nodes, 4)).await;
     nodes[2].set_tags([("role", "db")]).await.unwrap();
-    eventually("the tag is known", 10, || {
+    eventually("the tag is known", || {
         nodes[0].member("c").is_some_and(|c| c.tags().contains_key("role"))
     })
     .await;
     assert_eq!(nodes[3].member("a").unwrap().tags()["mingle.url"], a.url);
     nodes.pop().unwrap().stop().await;
-    eventually("the crash is known", 20, || {
+    eventually("the crash is known", || {
         nodes.iter().all(|node| node.member("d").is_some_and(|d| d.state == State::Dead))
     })
     .await;
@@ -65,7 +65,7 @@ async fn members_without_tags_are_reached_by_url_too() {
     let plain = |name| start_from(Cluster::builder(name).delegate(Delegate::NONE), &tokens);
     let (a, b) = (plain("a").await, plain("b").await);
     assert!(b.node.join([&a.url]).await.succeeded());
-    eventually("a knows b", 10, || a.node.member("b").is_some()).await;
+    eventually("a knows b", || a.node.member("b").is_some()).await;
     assert_eq!(b.node.set_meta("opaque").await, Err(MetaError::HasUrl));
     a.node.send_reliable("b", "hello").await.unwrap();
 }
@@ -89,7 +89,7 @@ async fn a_restarted_member_finds_the_others_without_seeds() {
     let b = begin(Tcp::bind(at.into()).await.unwrap());
     let joined = timeout(Duration::from_secs(10), b.joined()).await;
     assert_eq!(joined, Ok(true), "it has forgotten the URL of a: {:?}", b.history());
-    eventually("both see each other", 10, || all_see_alive(&[a.node.clone(), b.clone()], 2)).await;
+    eventually("both see each other", || all_see_alive(&[a.node.clone(), b.clone()], 2)).await;
 }
 
 #[tokio::test]

@@ -27,7 +27,7 @@ async fn a_failed_member_has_its_accusers_the_probe_and_the_verdict() {
     let nodes = cluster(&network, 3).await;
     nodes[2].stop().await;
     let is_dead = |node: &Cluster| node.member("node-3").unwrap().state == State::Dead;
-    eventually("both others see that it is dead", 20, || nodes[..2].iter().all(is_dead)).await;
+    eventually("both others see that it is dead", || nodes[..2].iter().all(is_dead)).await;
 
     let mut probed = 0;
     for node in &nodes[..2] {
@@ -67,7 +67,7 @@ async fn a_member_that_left_has_its_goodbye() {
     nodes[1].leave().await.unwrap();
     nodes[1].stop().await;
     let has_left = || nodes[0].member("node-2").unwrap().state == State::Left;
-    eventually("node-2 has left", 5, has_left).await;
+    eventually("node-2 has left", has_left).await;
     let why = nodes[0].why("node-2").unwrap();
     let last = *changes(&why.events).last().unwrap();
     assert_eq!((last.change, &last.evidence.cause), (Change::Left, &Cause::Goodbye));
@@ -88,7 +88,7 @@ async fn an_unknown_name_has_no_answer_and_the_local_node_has_its_own_events() {
     // Both nodes run on this thread. The pause is longer than a probe interval.
     std::thread::sleep(Duration::from_millis(600));
     let was_late = || of_kind(&node, "node-1", "late").len() == 1;
-    eventually("the node reports that it was late", 5, was_late).await;
+    eventually("the node reports that it was late", was_late).await;
     stop_all(&[node, other]).await;
 }
 
@@ -128,7 +128,7 @@ async fn failed_attempts_to_reach_a_member_are_one_event_with_a_count() {
     nodes[1].stop().await;
     let attempts = || of_kind(&nodes[0], "node-2", "reconnect");
     let has_tried = || attempts().first().is_some_and(|attempt| attempt.times >= 3);
-    eventually("three attempts have failed", 20, has_tried).await;
+    eventually("three attempts have failed", has_tried).await;
     let attempts = attempts();
     let [attempt] = &attempts[..] else { panic!("{attempts:?}") };
     assert!(attempt.first < attempt.at);
@@ -147,7 +147,7 @@ async fn a_name_conflict_is_an_event_of_the_member() {
     // The exchange itself shows the conflict to node-1, whether or not the join succeeds.
     let _ = twin.join([memory_address(1)]).await;
     let conflicts = || of_kind(&nodes[0], "node-2", "conflict");
-    eventually("node-1 has seen the conflict", 10, || !conflicts().is_empty()).await;
+    eventually("node-1 has seen the conflict", || !conflicts().is_empty()).await;
     twin.stop().await;
     stop_all(&nodes).await;
 }
