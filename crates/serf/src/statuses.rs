@@ -19,7 +19,11 @@ impl Statuses {
 
     /// Notes an intent, and returns `true` if it is the latest.
     pub(crate) fn note(&mut self, intent: Intent<'_>) -> bool {
-        let is_latest = intent.time > self.time(intent.node);
+        // The state of a leaving agent lists the time of its leave intent as that of a join, and a
+        // push/pull can bring that state first.
+        let was_overtaken = intent.kind == IntentKind::Leave
+            && self.0.get(intent.node) == Some(&(intent.time, IntentKind::Join));
+        let is_latest = intent.time > self.time(intent.node) || was_overtaken;
         if is_latest {
             self.0.insert(intent.node.into(), (intent.time, intent.kind));
         }

@@ -277,6 +277,17 @@ fn an_agent_is_leaving_from_its_leave_intent_until_a_later_join_intent() {
 }
 
 #[test]
+fn a_leave_intent_counts_although_the_state_of_its_agent_has_overtaken_it() {
+    let (node, mut serf, _) = cluster_of(&[member("s", Mark::Plain)]);
+    serf.merge(&state_with(IntentKind::Join, 9, "s"));
+    serf.advance(NOW, &node);
+    serf.receive(NOW, &node, &Intent { kind: IntentKind::Leave, time: 9, node: "s" }.encode());
+    serf.merge(&state_with(IntentKind::Join, 9, "s"));
+    serf.advance(NOW, &node);
+    assert!(serf.is_leaving("s"));
+}
+
+#[test]
 fn a_leave_intent_ends_with_the_agent_or_expires() {
     let agent = member("s", Mark::Plain);
     let (node, mut serf, _) = cluster_of(std::slice::from_ref(&agent));
