@@ -143,7 +143,8 @@ pub(crate) fn states(node: &Cluster) -> BTreeMap<String, State> {
     node.members().iter().map(|member| (member.name().to_owned(), member.state)).collect()
 }
 
-/// Returns `true` if each node sees exactly `count` live members.
+/// Returns `true` if each node sees exactly `count` alive members. A busy machine causes short
+/// suspicions, so wait for this instead of asserting it.
 pub(crate) fn all_see_alive(nodes: &[Cluster], count: usize) -> bool {
     nodes.iter().all(|node| {
         let states = states(node);

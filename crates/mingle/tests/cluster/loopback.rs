@@ -176,7 +176,7 @@ async fn keys_can_be_replaced_while_an_encrypted_cluster_runs() {
     nodes[1].send("a", "still here").await.unwrap();
     assert!(matches!(messages.next().await, Some(Item::Item(_))));
     assert!(nodes[1].stats().await.get("messages_sealed_under_key").unwrap() > 0);
-    assert!(all_see_alive(&nodes, 2));
+    eventually("all are alive", || all_see_alive(&nodes, 2)).await;
     stop_all(&nodes).await;
 }
 

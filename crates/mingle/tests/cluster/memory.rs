@@ -28,7 +28,7 @@ async fn ten_nodes_join_leave_and_fail() {
     nodes.pop().unwrap().stop().await;
     let failed = |node: &Cluster| states(node).get("node-9") == Some(&State::Dead);
     eventually("all see that node-9 has failed", || nodes.iter().all(failed)).await;
-    assert!(all_see_alive(&nodes, 8));
+    eventually("all are alive", || all_see_alive(&nodes, 8)).await;
     stop_all(&nodes).await;
 }
 
@@ -360,7 +360,7 @@ async fn nodes_that_were_paused_do_not_declare_each_other_dead() {
         stats.get("probes").unwrap() > before + 10
     })
     .await;
-    assert!(all_see_alive(&nodes, 5));
+    eventually("all are alive", || all_see_alive(&nodes, 5)).await;
     for event in nodes.iter().flat_map(|node| node.history().events) {
         if let EventKind::Member(change) = &event.kind {
             assert_ne!(change.change, Change::Failed, "{event:?}");

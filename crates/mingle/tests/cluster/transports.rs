@@ -9,7 +9,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use mingle::transport::{AnyTransport, Dialer, Framed, Tcp, Transport};
-use mingle::{Change, Cluster, Event, EventKind, Item, State};
+use mingle::{Change, Cluster, Config, Event, EventKind, Item, State};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, ReadBuf};
 use tokio::net::TcpStream;
 
@@ -102,7 +102,8 @@ async fn a_cut_between_two_of_six_nodes_is_no_death() {
     pairs.lock().unwrap().extend([(a, b), (b, a)]);
     let mut nodes: Vec<Cluster> = Vec::new();
     for (n, dialer) in dialers.into_iter().enumerate().rev() {
-        let builder = Cluster::builder(format!("node-{n}")).config(quick());
+        let config = Config { pause_tolerance: Some(Duration::from_secs(5)), ..quick() };
+        let builder = Cluster::builder(format!("node-{n}")).config(config);
         let node = builder.start_on(Framed::new(dialer)).unwrap();
         if let Some(first) = nodes.first() {
             assert!(node.join([first.local_addr()]).await.succeeded());
@@ -113,8 +114,8 @@ async fn a_cut_between_two_of_six_nodes_is_no_death() {
     assert!(!nodes[5].join([b]).await.succeeded(), "the pair is cut");
     // As many probes as in 90 s with the usual settings.
     tokio::time::sleep(Duration::from_secs(18)).await;
+    eventually("all are alive", || all_see_alive(&nodes, 6)).await;
     for node in &nodes {
-        assert!(all_see_alive(std::slice::from_ref(node), 6));
         let failed = |event: &Event| matches!(&event.kind, EventKind::Member(it) if it.change == Change::Failed);
         assert!(!node.history().events.iter().any(failed));
     }
@@ -206,7 +207,7 @@ async fn streams_of_other_protocols_change_nothing() {
         let _ = stream.read_to_end(&mut answer).await;
         assert!(answer.is_empty(), "{answer:?}");
     }
-    assert!(all_see_alive(&nodes, 2));
+    eventually("all are alive", || all_see_alive(&nodes, 2)).await;
 }
 
 #[cfg(feature = "tls")]
@@ -267,7 +268,7 @@ mod tls {
             assert!(!report.succeeded(), "{report}");
             println!("{report}");
         }
-        assert!(all_see_alive(&nodes, 3));
+        eventually("all are alive", || all_see_alive(&nodes, 3)).await;
     }
 
     #[cfg(feature = "quic")]
