@@ -40,8 +40,10 @@ pub(super) const FIRST: &[Step] = &[
 ];
 
 /// The lists of steps that run at the same time, each with its niceness. Most steps wait for other
-/// processes, so a single list would leave the machine idle.
-pub(super) const LANES: [(u8, &[Step]); 4] = [(0, LIVE), (5, TESTS), (5, SOAK), (19, BACKGROUND)];
+/// processes, so a single list would leave the machine idle. But more than two lists with real nodes
+/// starve those, and so the other two only compute. They compile outside of `target/debug`,
+/// because Cargo locks that folder during a build.
+pub(super) const LANES: [(u8, &[Step]); 4] = [(0, LIVE), (3, TESTS), (19, LINTS), (19, BUILDS)];
 
 /// The steps with the programs of others, and with deadlines in real time.
 const LIVE: &[Step] = &[
@@ -68,6 +70,8 @@ const LIVE: &[Step] = &[
 ];
 
 const TESTS: &[Step] = &[
+    // It comes first because it suffers least from `interop`.
+    step("soak", "cargo xtask soak --count --operations 3000", INTEROP),
     Step {
         includes: Some(&AGENT),
         ..step("test", "cargo test --workspace --no-fail-fast", &[CODE, NO_AGENT])
@@ -82,16 +86,7 @@ const TESTS: &[Step] = &[
 const AGENT: Step =
     step("agent", "cargo test --workspace --no-fail-fast --bin mingle --test cli", &[CODE]);
 
-const SOAK: &[Step] = &[step("soak", "cargo xtask soak --count --operations 3000", INTEROP)];
-
-/// The steps that only compute. They compile outside of `target/debug`, because Cargo locks that
-/// folder during a build.
-const BACKGROUND: &[Step] = &[
-    step(
-        "worlds",
-        "MINGLE_TESTS=long cargo test --workspace --test worlds",
-        &[CRATES, NO_AGENT, NO_LIBRARY],
-    ),
+const LINTS: &[Step] = &[
     step(
         "clippy",
         "cargo clippy --target-dir target/lint --workspace --all-targets --all-features \
@@ -105,6 +100,15 @@ const BACKGROUND: &[Step] = &[
         &[CODE],
     ),
     step("features", "cargo xtask features", &[CRATES, NO_TESTS]),
+    step("deny", "cargo xtask deny", &[]),
+];
+
+const BUILDS: &[Step] = &[
+    step(
+        "worlds",
+        "MINGLE_TESTS=long cargo test --workspace --test worlds",
+        &[CRATES, NO_AGENT, NO_LIBRARY],
+    ),
     step(
         "guard",
         "cargo xtask bench guard",
@@ -121,7 +125,6 @@ const BACKGROUND: &[Step] = &[
             &["docs/start/library.md", "docs/guides/library/embedding.md"],
         ],
     ),
-    step("deny", "cargo xtask deny", &[]),
 ];
 
 /// The steps that only `cargo xtask release-check` runs.
