@@ -9,7 +9,7 @@ import { InventedCluster } from './invented.js';
 import { Line } from './line.js';
 
 /** Errors that the browser logs when the agent is gone. */
-const LOST = /net::ERR_(CONNECTION_REFUSED|CONNECTION_RESET|INCOMPLETE_CHUNKED_ENCODING|EMPTY_RESPONSE)/;
+const LOST = /net::ERR_(CONNECTION_REFUSED|CONNECTION_RESET|INCOMPLETE_CHUNKED_ENCODING|EMPTY_RESPONSE|SOCKET_NOT_CONNECTED)/;
 
 /** The folder with the page's files during development. */
 const PAGE_FILES = process.env.MINGLE_PAGE_FILES;

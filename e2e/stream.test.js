@@ -48,6 +48,8 @@ test.describe('from a simulated cluster', () => {
 
   test('a gap is shown in the timeline, and later events are correct', async ({ page, invent }) => {
     const invented = await invent(20);
+    // The page then takes the agent's clock to be behind, as after a slow snapshot.
+    await page.clock.setFixedTime(Date.now());
     await page.goto(invented.page);
     await expect(page.locator('#members-shown')).toHaveText('20 shown');
     invented.setState(1, 'suspect');

@@ -67,7 +67,8 @@ export class Model {
   /** Adds an entry about the page itself, such as a lost connection. */
   mark(kind, text) {
     this.#marks += 1;
-    const at = new Date(this.now()).toISOString();
+    // The estimate of the agent's clock is behind by the time that its last report was under way.
+    const at = new Date(Math.max(this.now(), Date.parse(this.entries.at(-1)?.at) || 0)).toISOString();
     this.#insert({ key: `mark ${this.#marks}`, at, kind, name: null, change: null, decision: { at, first: at, times: 1, kind, text } });
   }
 
