@@ -110,9 +110,12 @@ async fn the_reason_says_whether_the_request_was_carried_out() {
     assert!(matches!(why, NotSent::TooLong { .. }), "{why}");
 
     // Nobody takes it in time.
-    let request = nodes[0].request("b", &double()).within(Duration::from_millis(100));
-    let error = request.await.unwrap_err();
+    let time = Duration::from_millis(500);
+    let error = nodes[0].request("b", &double()).within(time).await.unwrap_err();
     assert!(error.may_have_run(), "{error}");
+    // The receiver counts that time from the arrival, which the refusal of a later request proves.
+    not_sent(nodes[0].request("b", &Other).await.map(|()| Vec::new()));
+    tokio::time::sleep(time).await;
     let late = tokio::time::timeout(Duration::from_millis(50), requests.next()).await;
     assert!(late.is_err(), "nobody receives a request after its time");
 }
