@@ -150,7 +150,8 @@ impl Machine {
             timeouts::JOIN,
             || {
                 let text = self.serf("members", &["-status", status])?;
-                Ok(if text.lines().count() == count {
+                // Without members, it prints an empty line.
+                Ok(if text.trim().lines().count() == count {
                     Attempt::Done(())
                 } else {
                     Attempt::NotYet(text)
