@@ -10,6 +10,7 @@ use super::Serf;
 use crate::heard::Packets;
 use crate::message::{Intent, IntentKind};
 use crate::peers::is_agent;
+use crate::statuses::Source;
 
 /// Maximum number of Serf agents that an intent is sent to. They forward it to the others.
 const MAX_RECIPIENTS: usize = 256;
@@ -83,7 +84,7 @@ impl Serf {
                 self.own.join_soon(now);
             }
         } else if let Some(member) = node.member(intent.node)
-            && self.apply(now, &member, intent)
+            && self.apply(now, &member, intent, Source::Message)
             // A mingle node sends its join intents to the agents itself.
             && !(is_join && Capabilities::of(member.versions()).mingle)
         {
@@ -104,13 +105,13 @@ impl Serf {
             // The peer may not know yet that the member is back.
             && !(has_left && member.state.is_live())
         {
-            self.apply(now, &member, intent);
+            self.apply(now, &member, intent, Source::PushPull);
         }
     }
 
     /// Applies an intent about another member. Returns `false` if it is not the latest.
-    fn apply(&mut self, now: Instant, member: &Member, intent: Intent<'_>) -> bool {
-        if !self.statuses.note(intent) {
+    fn apply(&mut self, now: Instant, member: &Member, intent: Intent<'_>, source: Source) -> bool {
+        if !self.statuses.note(intent, source) {
             return false;
         }
         match (intent.kind, member.state) {
@@ -250,7 +251,7 @@ impl Serf {
 
     fn send(&mut self, node: &Node, intent: Intent<'_>) {
         if node.member(intent.node).is_some() {
-            self.statuses.note(intent);
+            self.statuses.note(intent, Source::Message);
         }
         let to = Vec::from_iter(self.peers(node).agents().take(MAX_RECIPIENTS));
         if !to.is_empty() {

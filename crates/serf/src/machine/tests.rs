@@ -264,6 +264,7 @@ fn an_agent_is_leaving_from_its_leave_intent_until_a_later_join_intent() {
         (Join, 4, "s", true, 0),
         (Join, 6, "s", false, 1),
         (Leave, 5, "s", false, 0),
+        (Leave, 6, "s", false, 0),
         (Leave, 7, "s", true, 1),
         (Leave, 8, "o", false, 0),
         (Leave, 9, "unknown", false, 0),
