@@ -14,7 +14,7 @@ import { timeOf } from './timeline.js';
  */
 
 /** @type {Record<string, string>} */
-const PROBLEMS = { event_dropped: 'dropped', events_missed: 'dropped', handler_failed: 'handler failed', gap: 'gap' };
+const PROBLEMS = { event_dropped: 'dropped', events_missed: 'dropped', handler_failed: 'handler failed', not_shown: 'gap', gap: 'gap' };
 
 /** The start of the agent's sentence, which repeats the columns before it. */
 const REPEATED = /^(?:sent|received from Serf) the (?:event|query) "(?:[^"\\]|\\.)*"(?: with |, which was dropped: |$)/;

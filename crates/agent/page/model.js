@@ -6,7 +6,7 @@ import { counted } from './text.js';
 
 export const STATES = ['alive', 'suspect', 'dead', 'left'];
 /** The kinds of entries that the view of events shows. */
-const MESSAGE_KINDS = ['user_event', 'query', 'event_dropped', 'events_missed', 'handler_failed', 'gap'];
+const MESSAGE_KINDS = ['user_event', 'query', 'event_dropped', 'events_missed', 'handler_failed', 'not_shown', 'gap'];
 /** The most entries that the timeline keeps, and the most messages. */
 const MAX_ENTRIES = 1000;
 /** The time span of the charts. */

@@ -14,6 +14,7 @@ mod stores;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::time::SystemTime;
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -29,7 +30,7 @@ pub(crate) use self::problem::Problem;
 pub(crate) use self::stores::{
     BatchAnswer, BatchRequest, EntryEvent, EntryView, MAX_BATCH, NewEntry, StoreView, WriteAnswer,
 };
-use crate::output::{escape, printable};
+use crate::output::{escape, printable, timestamp_millis};
 
 /// The most addresses in one request to join.
 pub(crate) const MAX_JOIN: usize = 64;
@@ -502,7 +503,7 @@ pub(crate) struct DecisionView {
     pub(crate) times: u64,
     /// `member`, `conflict`, `refuted`, `health`, `late`, `reconnect`, `link_degraded`,
     /// `link_restored`, `rest_began`, `rest_ended`, `user_event`, `query`, `event_dropped`,
-    /// `events_missed` or `handler_failed`.
+    /// `events_missed`, `handler_failed` or `not_shown`.
     pub(crate) kind: String,
     /// One sentence for people, without the member's name. Names in it are quoted and escaped. The
     /// text may change.
@@ -542,13 +543,21 @@ pub(crate) enum Details {
     Query(ReceivedView),
     /// The agent dropped a user event, for example because a later one had arrived before it.
     EventDropped(ReceivedView),
-    /// User events arrived faster than the agent could read them.
+    /// User events arrived faster than the agent or a handler could take them.
     EventsMissed(GapEvent),
     /// A handler of the agent has failed.
     HandlerFailed(HandlerFailedView),
+    /// The stream has left out entries of a flood. This is not in the history.
+    NotShown(GapEvent),
 }
 
 impl DecisionView {
+    /// Creates an event that happens now, and once.
+    pub(crate) fn now(kind: &str, text: String, details: Option<Details>) -> Self {
+        let at = timestamp_millis(SystemTime::now());
+        Self { first: at.clone(), at, times: 1, kind: kind.to_owned(), text, details }
+    }
+
     /// Returns the change of a member, if the event is one.
     pub(crate) fn change(&self) -> Option<&ChangeView> {
         match &self.details {

@@ -14,8 +14,8 @@ use crate::error::Error;
 ///   Replace everything you know with it.
 /// - `change`: a member has changed (`ChangeEvent`).
 /// - `decision`: any other event (`DecisionView`). A repeated event arrives each time with a higher
-///   `times`. User events and queries are among them, but at most 50 a second, and only with the
-///   beginning of their content.
+///   `times`. User events and queries are among them, with the beginning of their content. Of these
+///   and their failures, at most 50 of a kind arrive in a second, and `not_shown` counts the others.
 /// - `gap`: the client read too slowly, and `missed` events were dropped.
 /// - `status`: the condition of the agent (`StatusEvent`), every second.
 /// - `rtts`: an object with the round-trip times in milliseconds by member name, every five

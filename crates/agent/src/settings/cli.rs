@@ -100,8 +100,8 @@ pub(crate) enum Command {
     /// Follow the events of the agent: which members come and go, and why
     ///
     /// It prints a line for each event as it happens: changes of members, refuted suspicions, name
-    /// conflicts, links that lose packets, attempts to reach missing members, and the agent's own
-    /// health. It ends when the agent stops.
+    /// conflicts, links that lose packets, attempts to reach missing members, the agent's own
+    /// health, user events, queries and failed handlers. It ends when the agent stops.
     Monitor(MonitorArgs),
     /// Send an event to all members, or to some
     ///

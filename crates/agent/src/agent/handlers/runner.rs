@@ -51,6 +51,8 @@ impl Runner {
             target: TARGET,
             handler = %self.handler, events, "events were dropped because the handler is too slow"
         );
+        let why = format!("the handler for {} is too slow", self.handler);
+        self.handlers.messages.journal.missed(events, &why);
     }
 
     /// Empties a closed queue, and logs what it had.

@@ -2,17 +2,16 @@
 //! who watch the agent.
 
 use std::sync::{Arc, Mutex};
-use std::time::{Instant, SystemTime};
 
 use mingle::ring::{Kept, Ring};
-use mingle::serf::{Budget, MAX_NAME, Query, UserEvent};
+use mingle::serf::{MAX_NAME, Query, UserEvent};
 use mingle::sync::lock;
 use tracing::{debug, info, warn};
 
 use super::notice::sender;
+use super::showing::Showing;
 use crate::agent::feed::Feed;
 use crate::api::{DecisionView, Details, DroppedView, GapEvent, HandlerFailedView, ReceivedView};
-use crate::output;
 use crate::settings::handlers::USER;
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.
@@ -21,12 +20,12 @@ const TARGET: &str = "mingle::messages";
 /// The history of user events, queries and failed handlers.
 pub(crate) struct Journal {
     entries: Mutex<Entries>,
-    feed: Arc<Feed>,
+    showing: Arc<Showing>,
 }
 
 impl Journal {
     pub(super) fn new(feed: Arc<Feed>) -> Self {
-        Self { entries: Mutex::default(), feed }
+        Self { entries: Mutex::default(), showing: Showing::new(feed) }
     }
 
     /// Returns the recent entries, the oldest first, and those that are no longer stored.
@@ -73,24 +72,24 @@ impl Journal {
         self.add("event_dropped", text, Details::EventDropped(received(name, from, ltime)));
     }
 
-    /// Records messages with events that were lost before the agent read them.
-    pub(super) fn missed(&self, missed: u64) {
-        warn!(target: TARGET, missed, "events were dropped because they arrived too fast, or while this agent was away");
-        let text = format!(
-            "at least {missed} events were dropped because they arrived too fast, or while this agent was away"
-        );
+    /// Records that events were lost before the agent or a handler read them. The caller logs it.
+    pub(crate) fn missed(&self, missed: u64, why: &str) {
+        let text = format!("at least {missed} events were dropped because {why}");
         self.add("events_missed", text, Details::EventsMissed(GapEvent { missed }));
     }
 
+    /// Records events that were lost on their way to the agent.
+    pub(super) fn not_received(&self, missed: u64) {
+        let why = "they arrived too fast, or while this agent was away";
+        warn!(target: TARGET, missed, "events were dropped because {why}");
+        self.missed(missed, why);
+    }
+
     fn add(&self, kind: &'static str, text: String, details: Details) {
-        let at = output::timestamp_millis(SystemTime::now());
-        let (first, details) = (at.clone(), Some(details));
-        let entry = DecisionView { at, first, times: 1, kind: kind.to_owned(), text, details };
+        let entry = DecisionView::now(kind, text, Some(details));
         let mut entries = lock(&self.entries);
         entries.push(Entry(kind, entry.clone()));
-        if entries.shown.spend(Instant::now(), 1) {
-            self.feed.show(entry);
-        }
+        self.showing.show(kind, entry);
     }
 }
 
@@ -128,7 +127,6 @@ fn preview(payload: &[u8]) -> String {
 struct Entries {
     recent: Ring<Entry>,
     dropped: Option<DroppedView>,
-    shown: Budget<Instant, MAX_SHOWN>,
 }
 
 impl Entries {
@@ -156,24 +154,9 @@ impl Kept for Entry {
     }
 }
 
-/// The most entries that are shown in a second. Each one costs every watcher time.
-const MAX_SHOWN: usize = 50;
-
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
-
-    #[test]
-    fn only_some_events_of_a_second_are_shown() {
-        let (mut shown, start) = (Entries::default().shown, Instant::now());
-        let mut count = |milliseconds| {
-            let now = start + Duration::from_millis(milliseconds);
-            (0..80).filter(|_| shown.spend(now, 1)).count()
-        };
-        assert_eq!([0, 999, 1000, 5000].map(&mut count), [50, 0, 50, 50]);
-    }
 
     #[test]
     fn many_events_do_not_push_out_a_failure() {

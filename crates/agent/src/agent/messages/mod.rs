@@ -9,6 +9,7 @@ pub(crate) mod notice;
 mod queries;
 mod queue;
 mod receiving;
+mod showing;
 mod targets;
 
 use std::collections::BTreeMap;

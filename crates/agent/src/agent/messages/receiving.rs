@@ -38,7 +38,7 @@ impl Messages {
                 item = incoming.next() => match item {
                     Some(Item::Item(item)) => self.take(item),
                     Some(Item::Gap { missed }) => {
-                        self.journal.missed(missed);
+                        self.journal.not_received(missed);
                         lock(&self.clients).iter().for_each(|it| it.queue.miss(missed));
                     }
                     None => return,

@@ -2,14 +2,13 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
-use std::time::SystemTime;
 
 use crate::api::{
-    DecisionView, Details, GapEvent, MemberView, RecorderView, SelfView, StatusEvent, StreamEvent,
+    DecisionView, Details, MemberView, RecorderView, SelfView, StatusEvent, StreamEvent,
     TrafficView,
 };
 use crate::commands::members;
-use crate::output::{cell, escape, shorten, timestamp_millis};
+use crate::output::{cell, escape, shorten};
 use crate::settings::cli::SortBy;
 
 /// Everything that the agent has sent so far.
@@ -60,12 +59,6 @@ impl Entry {
         };
         decision.times > 1 && known.first == decision.first && is_same
     }
-}
-
-/// Returns the entry that marks a gap among the events.
-fn gap_entry(gap: GapEvent) -> DecisionView {
-    let (at, kind) = (timestamp_millis(SystemTime::now()), "gap".to_owned());
-    DecisionView { first: at.clone(), at, times: 1, kind, text: gap.to_string(), details: None }
 }
 
 /// The traffic in one second.
@@ -130,7 +123,7 @@ impl State {
                     }
                 }
             }
-            StreamEvent::Gap(gap) => self.note(gap_entry(gap)),
+            StreamEvent::Gap(gap) => self.note(DecisionView::now("gap", gap.to_string(), None)),
             StreamEvent::Log(_)
             | StreamEvent::UserEvent(_)
             | StreamEvent::Query(_)
@@ -257,7 +250,7 @@ mod tests {
         let texts: Vec<_> =
             state.entries.iter().map(|entry| entry.decision.text.as_str()).collect();
         assert_eq!(texts, ["", "reaped", "suspected"]);
-        state.take(StreamEvent::Gap(GapEvent::RECONNECTED));
+        state.take(StreamEvent::Gap(crate::api::GapEvent::RECONNECTED));
         assert_eq!(state.entries[0].sentence(), "gap: reconnected, so events may be missing");
     }
 
