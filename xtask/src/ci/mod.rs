@@ -82,6 +82,8 @@ fn in_lanes() -> impl Iterator<Item = &'static Step> {
 }
 
 fn report(rows: &[Row]) -> Result<()> {
+    // The output of a long run is often cut, or too long to search.
+    rows.iter().filter_map(|row| row.failure.as_ref()).for_each(|end| println!("\n{end}"));
     println!("\nstep         result  seconds  core s  why");
     rows.iter().for_each(|row| println!("{}", row.text));
     let count = |verdict| rows.iter().filter(|row| row.verdict == verdict).count();
@@ -115,7 +117,12 @@ enum Lane {
 struct Row {
     verdict: Verdict,
     text: String,
+    /// The end of the output, if the step has failed beside others.
+    failure: Option<String>,
 }
+
+/// The number of lines of a failed step that the report repeats.
+const REPEATED_LINES: usize = 30;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Verdict {
@@ -150,7 +157,7 @@ impl Run<'_> {
             Plan::Run(why) => self.perform(step, lane, why),
             Plan::Skip(why) => {
                 let text = format!("{:12} {:24} {why}", step.name, "skipped");
-                Ok(Row { verdict: Verdict::Skipped, text })
+                Ok(Row { verdict: Verdict::Skipped, text, failure: None })
             }
         };
         steps.iter().map(row).collect()
@@ -168,7 +175,7 @@ impl Run<'_> {
             records.push((record, step, list(step)));
         }
         let began = Instant::now();
-        let (verdict, core) = self.execute(step.command, lane)?;
+        let (verdict, core, output) = self.execute(step.command, lane)?;
         let (result, why) = if verdict == Verdict::Passed {
             for (record, step, before) in records {
                 // After an edit during the step, it is unknown which version has passed.
@@ -183,11 +190,17 @@ impl Run<'_> {
         let seconds = began.elapsed().as_secs();
         let text = format!("{:12} {result}  {seconds:7} {core:7.0}  {why}", step.name);
         println!("== {text}");
-        Ok(Row { verdict, text })
+        let failure = (verdict == Verdict::Failed && !output.is_empty()).then(|| {
+            let lines = Vec::from_iter(output.lines().filter(|line| !line.is_empty()));
+            let end = lines[lines.len().saturating_sub(REPEATED_LINES)..].join("\n");
+            format!("== the end of {}:\n{end}", step.name)
+        });
+        Ok(Row { verdict, text, failure })
     }
 
-    /// Returns the verdict of a command, and the core seconds of its processes.
-    fn execute(&self, line: &str, lane: Lane) -> Result<(Verdict, f64)> {
+    /// Returns the verdict of a command, the core seconds of its processes, and the output that it
+    /// has held back.
+    fn execute(&self, line: &str, lane: Lane) -> Result<(Verdict, f64, String)> {
         let times = tempfile::NamedTempFile::new()?;
         // `cargo xtask` would wait for the build of another lane.
         let line = line.replace("cargo xtask", "\"$0\"");
@@ -202,9 +215,10 @@ impl Run<'_> {
             .stdout(output);
         bash.arg(target_folder().join("debug/xtask")).arg(times.path());
         let ended = bash.output().context("can't start nice and bash")?;
-        print!("{}", String::from_utf8_lossy(&ended.stdout));
+        let output = String::from_utf8_lossy(&ended.stdout).into_owned();
+        print!("{output}");
         let core = fs::read_to_string(times)?.split_whitespace().flat_map(str::parse::<f64>).sum();
-        Ok((if ended.status.success() { Verdict::Passed } else { Verdict::Failed }, core))
+        Ok((if ended.status.success() { Verdict::Passed } else { Verdict::Failed }, core, output))
     }
 }
 
@@ -250,6 +264,17 @@ mod tests {
             }
             run.scope = Scope::Release;
             assert_eq!(run.each(&steps, Lane::Alone).unwrap()[0].verdict, Passed);
+        });
+    }
+
+    #[test]
+    fn the_report_repeats_the_end_of_a_failed_step() {
+        in_repository(|run, _| {
+            let steps = [step("good", "echo 1", &[]), step("bad", "seq 99 >&2; false", &[])];
+            let rows = run.each(&steps, Lane::Shared(0)).unwrap();
+            let end = rows[1].failure.as_ref().unwrap();
+            assert!(end.starts_with("== the end of bad:\n70\n") && end.ends_with("99"), "{end}");
+            assert_eq!(rows[0].failure, None);
         });
     }
 

@@ -26,7 +26,8 @@ pub(super) const TOOLING: &[&str] = &["Cargo.toml", "Cargo.lock", ".cargo", ".ci
 const CODE: &[&str] = &[".", ":!docs", ":!*.md"];
 const CRATES: &[&str] = &["crates", ":!crates/*/README.md"];
 const NO_TESTS: &[&str] = &[":!crates/*/tests/*"];
-const NO_AGENT: &[&str] = &[":!crates/agent/src", ":!crates/agent/page", ":!crates/agent/tests"];
+const NO_AGENT: &[&str] =
+    &[":!crates/agent/src", ":!crates/agent/page", ":!crates/agent/tests", ":!e2e"];
 const NO_SIMULATOR: &[&str] = &[":!crates/sim/src", ":!crates/sim/scenarios"];
 const NO_LIBRARY: &[&str] =
     &[":!crates/mingle", ":!crates/store", ":!crates/council", ":!crates/services"];
