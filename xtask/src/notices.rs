@@ -113,10 +113,13 @@ fn of_crates(found: &Value) -> Result<String> {
     Ok(text)
 }
 
-/// Returns the name and version of a crate, or `None` if it is one of ours.
+/// Only debug builds and the feature `count-allocations` link this crate, which Cargo cannot express.
+const NOT_LINKED: &str = "stats_alloc";
+
+/// Returns the name and version of a crate, or `None` if it is one of ours or not in the program.
 fn foreign(package: &Value) -> Option<String> {
     let name = format!("{} {}", string(&package["name"]), string(&package["version"]));
-    package["source"].is_string().then_some(name)
+    (package["source"].is_string() && package["name"] != NOT_LINKED).then_some(name)
 }
 
 /// Returns the `NOTICE` file of a crate, which must be distributed with its licence.
