@@ -198,6 +198,7 @@ impl Agent {
 
     /// Ends the streams of all clients.
     pub(crate) fn end_streams(&self) {
+        self.messages.journal.flush();
         self.feed.end();
         self.logs.end();
         self.followers.end();

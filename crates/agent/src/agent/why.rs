@@ -20,15 +20,17 @@ pub(crate) fn explain(cluster: &Cluster, journal: &Journal, name: &str) -> Resul
         Some(Details::UserEvent(_) | Details::Query(_)) => false,
         _ => why.itself,
     };
-    let (messages, _) = journal.history();
-    let mut messages: Vec<_> =
-        messages.into_iter().rev().filter(is_about).take(MAX_MESSAGES).collect();
-    messages.reverse();
-    why.timeline = merge(why.timeline, messages);
+    let is_event = |entry: &DecisionView| matches!(entry.details, Some(Details::UserEvent(_)));
+    let (events, failures): (Vec<_>, _) =
+        journal.history().0.into_iter().filter(is_about).partition(is_event);
+    for mut entries in [events, failures] {
+        let latest = entries.split_off(entries.len().saturating_sub(MAX_MESSAGES));
+        why.timeline = merge(why.timeline, latest);
+    }
     Ok(why)
 }
 
-/// The most user events and failed handlers in an explanation, so that they do not hide the rest.
+/// The most user events in an explanation, and the most failures, so that neither hides the rest.
 const MAX_MESSAGES: usize = 10;
 
 /// Merges two lists by time. Each keeps its own order, even if the clock was set back.

@@ -225,7 +225,12 @@ fn events_that_a_slow_handler_misses_are_counted() {
     let line = agent.wait_for_log("events were dropped because the handler is too slow");
     assert!(line.contains("handler=user events="), "{line}");
     assert!(metric(&agent, "mingle_handler_events_dropped_total") > 0);
-    wait("the loss is recorded", || agent.ask(&["why"]).contains("handler for user is too slow"));
+    let is_recorded = || agent.ask(&["why"]).contains("handler for user is too slow");
+    wait("the loss is recorded", is_recorded);
+    for _ in 0..10 {
+        agent.ask(&["event", "later"]);
+    }
+    assert!(is_recorded());
     end(&mut agent);
 }
 

@@ -79,6 +79,8 @@ impl Runner {
                 handler = %self.handler, events, first = first.join(", "),
                 "events were dropped because the agent stops before the handler is done"
             );
+            let why = format!("the agent stops before the handler for {} is done", self.handler);
+            self.handlers.messages.journal.missed(events, &why);
         }
     }
 

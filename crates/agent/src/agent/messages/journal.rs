@@ -33,6 +33,11 @@ impl Journal {
         lock(&self.entries).read()
     }
 
+    /// Tells the watchers at once how many entries they have not got, before their streams end.
+    pub(crate) fn flush(&self) {
+        self.showing.report();
+    }
+
     /// Records that a handler has failed, was killed, or could not be started. The caller logs it.
     pub(crate) fn handler_failed(
         &self,

@@ -43,18 +43,24 @@ impl Showing {
         }
         kind.left_out += 1;
         if kind.left_out == 1 {
-            spawn(Arc::clone(self).report(name));
+            let showing = Arc::clone(self);
+            spawn(async move {
+                sleep(REPORT_AFTER).await;
+                showing.report();
+            });
         }
     }
 
-    async fn report(self: Arc<Self>, name: &'static str) {
-        sleep(REPORT_AFTER).await;
-        let missed = mem::take(&mut lock(&self.kinds).entry(name).or_default().left_out);
-        let text = format!(
-            "{missed} more of the kind {name} are not shown; the limit is {MAX_SHOWN} a second"
-        );
-        let details = Details::NotShown(GapEvent { missed });
-        self.feed.show(DecisionView::now("not_shown", text, Some(details)));
+    /// Tells the watchers how many entries were left out since the last report.
+    pub(super) fn report(&self) {
+        for (name, kind) in lock(&self.kinds).iter_mut().filter(|(_, kind)| kind.left_out > 0) {
+            let missed = mem::take(&mut kind.left_out);
+            let text = format!(
+                "{missed} more of the kind {name} are not shown here, because over {MAX_SHOWN} came in a second"
+            );
+            let details = Details::NotShown(GapEvent { missed });
+            self.feed.show(DecisionView::now("not_shown", text, Some(details)));
+        }
     }
 }
 
@@ -70,11 +76,12 @@ mod tests {
         let mut watcher = feed.watch(None).await.unwrap();
         let showing = Showing::new(Arc::clone(&feed));
         for flood in [80, 57] {
+            sleep(2 * REPORT_AFTER).await;
             for kind in vec!["user_event"; flood].into_iter().chain(["handler_failed"]) {
                 showing.show(kind, DecisionView::now(kind, String::new(), None));
             }
-            sleep(2 * REPORT_AFTER).await;
         }
+        showing.report();
         feed.end();
         let mut stream = String::new();
         while let Some(bytes) = watcher.next().await {
