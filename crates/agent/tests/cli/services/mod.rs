@@ -71,7 +71,8 @@ fn services_from_requests_and_draining_survive_a_restart_and_a_reload() {
     );
     assert_eq!(names, ["cache", "mail", "web"]);
 
-    fs::remove_dir_all(&state).unwrap();
+    // A removal would fail if the agent saved a file meanwhile.
+    fs::rename(&state, folder.path().join("removed")).unwrap();
     fs::write(&state, "").unwrap();
     assert!(
         refused(&agent, &["services", "drain", "web"], 1).contains("a restart would undo them")
