@@ -73,7 +73,7 @@ fn a_missing_state_folder_is_a_warning() {
     let place = tempfile::tempdir().unwrap();
     let folder = place.path().join("state");
     let a = start("a", &folder, &[]);
-    std::fs::remove_dir_all(&folder).unwrap();
+    std::fs::rename(&folder, place.path().join("removed")).unwrap();
     let b = Agent::start("b", &["--join", &a.gossip()]);
     let line = a.wait_for_log("the state file can't be written");
     assert!(line.contains("the node goes on and tries again"), "{line}");

@@ -116,7 +116,7 @@ async fn a_node_keeps_running_when_its_recordings_are_deleted() {
     let folder = parent.path().join("recordings");
     let network = MemoryNetwork::new();
     let nodes = pair(&network, &folder).await;
-    fs::remove_dir_all(&folder).unwrap();
+    fs::rename(&folder, parent.path().join("removed")).unwrap();
     for _ in 0..300 {
         nodes[1].send("node-1", vec![7; 1000]).await.unwrap();
     }

@@ -258,7 +258,7 @@ async fn a_node_keeps_running_when_its_folder_disappears() {
     let folder = parent.path().join("state");
     let node = alone(builder("a", &folder).incarnation(high())).unwrap();
     assert_eq!(node.state_file().unwrap().error, None);
-    fs::remove_dir_all(&folder).unwrap();
+    fs::rename(&folder, parent.path().join("removed")).unwrap();
     node.set_tags([("role", "web")]).await.unwrap();
     eventually_stats("the error is counted", &node, |stats| {
         stats.get("state_file_errors") >= Some(1)

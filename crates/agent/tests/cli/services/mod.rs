@@ -90,7 +90,7 @@ fn services_from_requests_and_draining_survive_a_restart_and_a_reload() {
     wait("the change is saved", || unsaved(&agent).is_empty());
     assert!(state.join("a.services").exists());
 
-    fs::remove_dir_all(&state).unwrap();
+    fs::rename(&state, folder.path().join("removed again")).unwrap();
     refused(&agent, &["services", "remove", "web"], 1);
     refused(&agent, &["services", "drain", "mail"], 1);
     agent.signal("-TERM");
