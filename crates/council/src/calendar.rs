@@ -53,8 +53,8 @@ impl Calendar {
             (Err(_), Ok(name)) if !name.contains(LOCAL) => return Err(ZoneError::Unknown(name)),
             (zone, _) => zone.unwrap_or(TimeZone::UTC),
         };
-        let is_utc =
-            zone.iana_name().is_none() && have_same_rules(&zone, &TimeZone::UTC, Timestamp::now());
+        let now = Timestamp::try_from(mingle::host::wall_clock()).unwrap_or_default();
+        let is_utc = zone.iana_name().is_none() && have_same_rules(&zone, &TimeZone::UTC, now);
         Self::named(unit, if is_utc { TimeZone::UTC } else { zone }).ok_or(ZoneError::Unnamed)
     }
 

@@ -1,10 +1,11 @@
 //! The time of day for jobs, which no single clock decides.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, SystemTime};
 
-use mingle::Target;
+use mingle::{Target, host};
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 
 use crate::error::Error;
 use crate::messages::{Request, Response};
@@ -17,7 +18,7 @@ const WITNESSES: usize = 3;
 
 /// Returns the time of day on this machine.
 pub(crate) fn local() -> Duration {
-    SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default()
+    host::wall_clock().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default()
 }
 
 /// The time of a member's clock at the beginning of a poll, and its name.

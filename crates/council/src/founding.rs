@@ -3,6 +3,7 @@
 use std::sync::{Arc, Mutex};
 
 use mingle::Target;
+use mingle::host::random;
 use mingle::join::Census;
 use mingle::sync::lock;
 use mingle_leases::Table;
@@ -14,7 +15,6 @@ use crate::error::{Error, Problem};
 use crate::messages::{Header, Request};
 use crate::node::calls::{DECISION, find_leader};
 use crate::node::{HELLO, Node};
-use crate::random::random;
 use crate::roster::{Roster, Voters, names};
 use crate::voter::{Seat, with_new_fences};
 

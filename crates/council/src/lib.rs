@@ -43,7 +43,6 @@ mod error;
 mod founding;
 mod messages;
 mod node;
-mod random;
 mod roster;
 mod server;
 mod status;

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use mingle::host::random;
 use mingle::messaging::{CodecRequest, OnlyPostcard};
 use mingle_leases::{Command, JobStatus, Name, Reply, Run, Table, Ticket};
 use openraft::LogId;
 use serde::{Deserialize, Serialize};
 
 use crate::error::{Error, Problem};
-use crate::random::random;
 use crate::roster::Voters;
 use crate::status::Held;
 

@@ -3,18 +3,15 @@
 //! The council and the agent use it too. It may change with any version.
 
 use std::collections::BTreeSet;
-use std::fs::{self, File, Metadata};
 use std::io::{self, Write as _};
-#[cfg(unix)]
-use std::os::unix::fs::{
-    DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, fchown,
-};
 use std::path::{Path, PathBuf};
 
 use tracing::warn;
 
-/// The mode of a new file that only its owner may read.
-pub const PRIVATE: u32 = 0o600;
+pub use crate::host::files::PRIVATE;
+use crate::host::files::{self, File, Open};
+use crate::host::try_fill_random;
+
 /// The mode of a new file that the umask decides.
 pub const SHARED: u32 = 0o666;
 /// The beginning of the names of [`Draft::beside`].
@@ -32,9 +29,9 @@ pub fn create(target: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
     let draft = Draft::beside(target, mode)?;
     draft.file().write_all(bytes)?;
     draft.file.sync_all()?;
-    match fs::hard_link(&draft.path, target) {
+    match files::hard_link(&draft.path, target) {
         // Some file systems have no links.
-        Err(_) if target.symlink_metadata().is_err() => return draft.commit(),
+        Err(_) if files::link_metadata(target).is_err() => return draft.commit(),
         linked => linked?,
     }
     drop(draft);
@@ -57,14 +54,13 @@ impl Draft {
         let folder = folder_of(target);
         sweep(folder);
         loop {
-            let name = format!(
-                "{PREFIX}{:016x}",
-                getrandom::u64().map_err(|error| io::Error::other(error.to_string()))?
-            );
+            let mut random = [0; 8];
+            try_fill_random(&mut random)?;
+            let name = format!("{PREFIX}{:016x}", u64::from_le_bytes(random));
             let draft = Self::at(&folder.join(name), target, mode)?;
             // The lock shows that it is in use. Without locks, no process can sweep either.
             let _ = draft.file.lock();
-            if draft.path.try_exists()? {
+            if files::exists(&draft.path)? {
                 return Ok(draft);
             }
         }
@@ -72,16 +68,16 @@ impl Draft {
 
     /// Begins a draft at a path that only this process uses, instead of one that a crash has left there.
     pub fn at(path: &Path, target: &Path, mode: u32) -> io::Result<Self> {
-        match fs::remove_file(path) {
+        match files::remove(path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             Ok(()) | Err(_) => {}
         }
-        let old = target.symlink_metadata().ok().filter(Metadata::is_file);
-        let file = create_new(path, if old.is_some() { PRIVATE } else { mode })?;
+        let replaces = is_file(target);
+        let file = File::open(path, Open::Create(if replaces { PRIVATE } else { mode }))?;
         let mut draft =
             Self { file, path: path.to_owned(), target: target.to_owned(), keeps_owner: true };
-        if let Some(old) = old {
-            draft.keeps_owner = copy_rights(&old, &draft.file)?;
+        if replaces {
+            draft.keeps_owner = draft.file.copy_rights(target)?;
         }
         if let Some(warning) = draft.warning() {
             warn!("{warning}");
@@ -121,47 +117,25 @@ impl Draft {
 impl Drop for Draft {
     fn drop(&mut self) {
         // It is gone if it was committed.
-        let _ = fs::remove_file(&self.path);
+        let _ = files::remove(&self.path);
     }
-}
-
-#[cfg_attr(not(unix), expect(unused_variables, reason = "only Unix has modes"))]
-fn create_new(path: &Path, mode: u32) -> io::Result<File> {
-    let mut options = File::options();
-    #[cfg(unix)]
-    options.mode(mode);
-    options.read(true).write(true).create_new(true).open(path)
-}
-
-/// Returns `false` if this process may not set the owner or the group.
-#[cfg(unix)]
-fn copy_rights(old: &Metadata, file: &File) -> io::Result<bool> {
-    let new = file.metadata()?;
-    let has_group = new.gid() == old.gid() || fchown(file, None, Some(old.gid())).is_ok();
-    // Another group must not get more than everybody has.
-    let mode = if has_group { old.mode() } else { old.mode() & !0o070 | (old.mode() & 0o007) << 3 };
-    if mode != new.mode() {
-        file.set_permissions(fs::Permissions::from_mode(mode & 0o777))?;
-    }
-    Ok((new.uid() == old.uid() || fchown(file, Some(old.uid()), None).is_ok()) && has_group)
-}
-
-#[cfg(not(unix))]
-fn copy_rights(old: &Metadata, file: &File) -> io::Result<bool> {
-    file.set_permissions(old.permissions()).map(|()| true)
 }
 
 /// Removes the drafts whose process has ended. One that stays only takes up room, so errors do not matter.
 fn sweep(folder: &Path) {
-    for entry in folder.read_dir().into_iter().flatten().flatten() {
-        if entry.file_name().as_encoded_bytes().starts_with(PREFIX.as_bytes())
-            && entry.file_type().is_ok_and(|kind| kind.is_file())
-            && let Ok(file) = File::open(entry.path())
+    for path in files::list(folder).unwrap_or_default() {
+        if path.file_name().unwrap_or_default().as_encoded_bytes().starts_with(PREFIX.as_bytes())
+            && is_file(&path)
+            && let Ok(file) = File::open(&path, Open::Read)
             && file.try_lock_shared().is_ok()
         {
-            let _ = fs::remove_file(entry.path());
+            let _ = files::remove(&path);
         }
     }
+}
+
+fn is_file(path: &Path) -> bool {
+    files::link_metadata(path).is_ok_and(|found| found.is_file)
 }
 
 /// Renames files or folders, and waits until the new names are on the disk.
@@ -169,27 +143,23 @@ pub fn rename_all(moves: impl IntoIterator<Item = (PathBuf, PathBuf)>) -> io::Re
     let mut folders = BTreeSet::new();
     let renamed = moves.into_iter().try_for_each(|(from, to)| {
         folders.insert(folder_of(&to).to_owned());
-        fs::rename(from, to)
+        files::rename(&from, &to)
     });
     renamed.and(folders.iter().try_for_each(|folder| sync_folder(folder)))
 }
 
 /// Creates a folder and its parents unless they exist, and waits until they are on the disk.
-#[cfg_attr(not(unix), expect(unused_variables, reason = "only Unix has modes"))]
 pub fn create_folder(path: &Path, mode: u32) -> io::Result<()> {
-    let missing: Vec<_> =
-        path.ancestors().take_while(|it| !it.as_os_str().is_empty() && !it.exists()).collect();
-    let mut builder = fs::DirBuilder::new();
-    #[cfg(unix)]
-    builder.mode(mode);
-    builder.recursive(true).create(path)?;
+    let is_missing = |it: &&Path| !it.as_os_str().is_empty() && files::metadata(it).is_err();
+    let missing: Vec<_> = path.ancestors().take_while(is_missing).collect();
+    files::create_folder(path, mode)?;
     missing.into_iter().try_for_each(|folder| sync_folder(folder_of(folder)))
 }
 
 /// Waits until the names in a folder are on the disk.
 pub fn sync_folder(folder: &Path) -> io::Result<()> {
     use io::ErrorKind::{InvalidInput, PermissionDenied, Unsupported};
-    match File::open(folder).and_then(|folder| folder.sync_all()) {
+    match files::sync_folder(folder) {
         // Windows, some network file systems, and a folder that may only be written to have no way to do that.
         Err(error) if [InvalidInput, PermissionDenied, Unsupported].contains(&error.kind()) => {
             Ok(())
@@ -202,7 +172,7 @@ pub fn sync_folder(folder: &Path) -> io::Result<()> {
 pub fn behind_links(path: &Path) -> PathBuf {
     /// The limit of Linux.
     const MAX_LINKS: usize = 40;
-    let next = |link: &PathBuf| Some(folder_of(link).join(link.read_link().ok()?));
+    let next = |link: &PathBuf| Some(folder_of(link).join(files::read_link(link)?));
     std::iter::successors(Some(path.to_owned()), next).take(MAX_LINKS).last().unwrap_or_default()
 }
 
@@ -211,8 +181,12 @@ pub fn folder_of(path: &Path) -> &Path {
     path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
-#[cfg(all(test, unix))]
+#[cfg(unix)]
+#[cfg(test)]
 mod tests {
+    use std::fs;
+    use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
+
     use super::*;
 
     #[test]

@@ -67,7 +67,9 @@
 //! * [`Cluster::stop`], or dropping the last handle, ends all tasks and closes all sockets.
 //! * Everything that peers can make a node store has a limit. [`Cluster::stats`] counts refusals.
 //!
-//! All futures must run in a tokio runtime with time and I/O enabled.
+//! All futures must run in a tokio runtime with time and I/O enabled. A node follows tokio's paused
+//! clock if that was paused before its start. The crate `mingle-test` runs whole programs in
+//! simulated time, with partitions and power cuts.
 //!
 //! # Features
 //!
@@ -89,6 +91,8 @@ pub mod durable;
 pub mod encryption;
 pub mod error;
 pub mod events;
+#[doc(hidden)]
+pub mod host;
 pub mod join;
 pub mod messaging;
 pub mod monitoring;
@@ -104,7 +108,6 @@ pub mod tags;
 pub mod transport;
 
 mod addresses;
-mod clock;
 mod cluster;
 mod disk;
 mod driver;

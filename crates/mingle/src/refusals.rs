@@ -1,9 +1,10 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Mutex;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use mingle_wire::{Envelope, OTHER_CIPHER, OpenError, StreamError};
+use tokio::time::Instant;
 use tracing::{debug, warn};
 
 use crate::sync::lock;

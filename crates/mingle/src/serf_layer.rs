@@ -105,7 +105,7 @@ impl SerfLayer {
         agents: BTreeSet<Arc<str>>,
     ) -> Result<mpsc::UnboundedReceiver<Reply>, TooLong> {
         // A random id keeps strangers from forging a response. Go's has 31 bits.
-        let id = u32::try_from(crate::random::number() >> 33).unwrap_or_default();
+        let id = u32::try_from(crate::host::random() >> 33).unwrap_or_default();
         let (mut machine, now) = self.lock();
         machine.serf.ask(now, node, Question { id, ..question }, agents)?;
         let (sender, replies) = mpsc::unbounded_channel();

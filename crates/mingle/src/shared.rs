@@ -7,13 +7,13 @@ use std::time::Duration;
 use mingle_proto::{RequestError, Via};
 use mingle_wire::{OpenError, StreamError};
 
-use crate::clock::Clock;
 use crate::error::SendError;
 use crate::history::conflicts::Conflicts;
 use crate::history::member::Member;
 use crate::history::repetitions::Repetitions;
 use crate::history::rest::Rests;
 use crate::history::timeline::Timeline;
+use crate::host::Clock;
 use crate::join::admission::Admission;
 use crate::packets::bundles::{BUNDLE_SIZE, Bundle, Bundler, Destination};
 use crate::packets::sealer::Sealer;

@@ -21,7 +21,6 @@ pub(crate) struct Shared {
     pub(crate) wake: Notify,
     /// Changes each time the task has done all its work.
     pub(crate) turns: watch::Sender<()>,
-    origin: Instant,
     state: Mutex<State>,
 }
 
@@ -47,7 +46,10 @@ pub(crate) struct Guard<'a>(MutexGuard<'a, State>);
 impl Shared {
     pub(crate) fn new(cluster: &Cluster) -> Self {
         // Microseconds stay below 2^53, so that versions fit into the numbers of JavaScript.
-        let micros = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_micros();
+        let micros = mingle::host::wall_clock()
+            .duration_since(SystemTime::UNIX_EPOCH)
+            .unwrap_or_default()
+            .as_micros();
         let version = u64::try_from(micros).unwrap_or_default().max(1);
         let state = State {
             catalogue: Catalogue::new(cluster.name(), cluster.local().address().ip(), version),
@@ -62,7 +64,6 @@ impl Shared {
             tag: HiddenTag::new("svc"),
             wake: Notify::new(),
             turns: watch::Sender::new(()),
-            origin: Instant::now(),
             state: Mutex::new(state),
         }
     }
@@ -72,11 +73,11 @@ impl Shared {
     }
 
     pub(crate) fn now(&self) -> Duration {
-        self.origin.elapsed()
+        self.cluster.uptime()
     }
 
     pub(crate) fn instant(&self, time: Duration) -> Instant {
-        self.origin + time
+        Instant::now() + time.saturating_sub(self.now())
     }
 
     /// Passes on the present state of a member. Events only say where to look, so their order and

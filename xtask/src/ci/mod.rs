@@ -29,7 +29,7 @@ pub(crate) struct Options {
     list: bool,
 }
 
-/// What is checked.
+/// The extent of a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Scope {
     /// Only the steps run whose inputs have changed since they passed.

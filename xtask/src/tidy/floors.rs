@@ -40,7 +40,7 @@ const LIBRARY: Floors = Floors {
     src: "crates/mingle/src/",
     order: "serf rumors cluster serf_layer messaging replication \
             events tags driver disk streams shared packets user_messages history join registry transport \
-            refusals random error encryption addresses queues stats meta histogram clock durable ring sync",
+            refusals random error encryption addresses queues stats meta histogram durable host ring sync",
     // The state that all tasks share contains the limits and lanes of streams.
     upward: &[("shared", "streams")],
     apart: &[],
@@ -58,7 +58,7 @@ const SIMULATOR: Floors = Floors {
 
 const COUNCIL: Floors = Floors {
     src: "crates/council/src/",
-    order: "client server founding voter clock node messages roster calendar status error random",
+    order: "client server founding voter clock node messages roster calendar status error",
     upward: &[],
     apart: &[],
 };

@@ -20,7 +20,7 @@ pub(super) fn lines_before_tests(text: &str) -> usize {
 }
 
 fn is_inline_module(line: &str) -> bool {
-    line.starts_with("mod ") && line.ends_with('{')
+    line.trim_start_matches("pub(crate) ").starts_with("mod ") && line.ends_with('{')
 }
 
 /// Returns the modules that a file declares for tests only.

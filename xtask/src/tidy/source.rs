@@ -70,8 +70,13 @@ const PURE: [&str; 8] = [
 
 /// Returns the numbered lines of the pure crates outside of tests.
 fn pure_code(tree: &Tree) -> Vec<(&File, usize, &str)> {
+    code_in(tree, &PURE)
+}
+
+/// Returns the numbered lines in these folders outside of tests.
+fn code_in<'a>(tree: &'a Tree, folders: &[&'a str]) -> Vec<(&'a File, usize, &'a str)> {
     let mut lines = Vec::new();
-    for folder in PURE {
+    for folder in folders {
         let for_tests: Vec<_> =
             tree.find(folder, ".rs").flat_map(|file| test_modules(file.text())).collect();
         for file in tree.find(folder, ".rs").filter(|file| !is_of(file, folder, &for_tests)) {
@@ -113,6 +118,61 @@ const MACHINE: [&str; 12] = [
     "async ",
     "print!(",
     "println!(",
+];
+
+/// Checks that the library reaches clocks, entropy, threads and files only through its module `host`,
+/// so that `mingle-test` can replace them. It replaces the real transports as a whole.
+pub(super) fn only_the_host_touches_the_machine(tree: &Tree) -> Vec<Finding> {
+    let crates =
+        ["crates/mingle/src/", "crates/store/src/", "crates/council/src/", "crates/services/src/"];
+    let replaced = ["crates/mingle/src/host/", "crates/mingle/src/transport/"];
+    let mut findings = Vec::new();
+    for (file, number, line) in code_in(tree, &crates) {
+        let imports_instant = line.starts_with("use std::time::") && line.contains("Instant");
+        let word = OUTSIDE.into_iter().find(|word| line.contains(word));
+        if let Some(word) = word.or(imports_instant.then_some("the Instant of std"))
+            && !replaced.iter().any(|folder| file.path.starts_with(folder))
+        {
+            let remedy = "use mingle::host, or the Instant of tokio";
+            findings.push(Finding::new(
+                &file.path,
+                number,
+                format!("{word} bypasses the host"),
+                remedy,
+            ));
+        }
+    }
+    findings
+}
+
+const OUTSIDE: [&str; 26] = [
+    "SystemTime::now",
+    "Timestamp::now",
+    "Zoned::now",
+    "std::time::Instant::now",
+    // Only the `elapsed` of a `SystemTime` returns a result.
+    ".elapsed().ok",
+    ".elapsed().is_ok",
+    ".elapsed().unwrap",
+    ".elapsed().map",
+    ".elapsed()?",
+    "getrandom",
+    "HashMap",
+    "HashSet",
+    "spawn_blocking",
+    "thread::spawn",
+    "thread::Builder",
+    "available_parallelism",
+    "rustix::",
+    "std::fs",
+    "fs::",
+    ".exists()",
+    ".try_exists()",
+    ".metadata()",
+    ".symlink_metadata()",
+    ".read_dir()",
+    ".is_file()",
+    ".is_dir()",
 ];
 
 /// Checks that a node's beliefs about members only change in `claims.rs`, and in `leaving.rs` when
@@ -186,6 +246,16 @@ mod tests {
             ("crates/sim/src/lib.rs", assertion),
         ]);
         assert_eq!(places(&debug_assertions_run(&tree)), ["crates/sim/src/lib.rs:1"]);
+    }
+
+    #[test]
+    fn a_way_around_the_host_is_found() {
+        let text =
+            "use std::time::{Duration, Instant};\nuse tokio::time::Instant;\nfs::read(path);\n";
+        let tree =
+            Tree::of(&[("crates/store/src/a.rs", text), ("crates/mingle/src/host/a.rs", text)]);
+        let expected = ["crates/store/src/a.rs:1", "crates/store/src/a.rs:3"];
+        assert_eq!(places(&only_the_host_touches_the_machine(&tree)), expected);
     }
 
     #[test]

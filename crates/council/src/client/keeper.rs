@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use mingle::host::random;
 use mingle_leases::{Claim, Name, Reply, Ticket};
 use tokio::sync::watch;
 use tokio::time::sleep;
@@ -12,7 +13,6 @@ use crate::messages::Order;
 use crate::node::Node;
 use crate::node::calls::{apply, poll};
 use crate::node::releases::{self, Lease};
-use crate::random::random;
 
 /// A lease, shared by its handle and its task.
 #[derive(Clone)]
@@ -184,8 +184,8 @@ impl Keeper {
     }
 
     async fn sleep_until(&self, time: Duration) {
-        while let Some(left) = time.checked_sub(self.now()) {
-            sleep(left.min(LONGEST_SLEEP)).await;
+        while self.now() < time {
+            sleep(time.saturating_sub(self.now()).min(LONGEST_SLEEP)).await;
         }
     }
 

@@ -2,19 +2,20 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
-use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::SystemTime;
 
 use mingle::durable::{Draft, PRIVATE};
+use mingle::host::{self, files};
 use mingle::sync::lock;
 use mingle_leases::{Command, Table};
 use openraft::{Entry, EntryPayload, LogId, StorageError, StorageIOError, Vote};
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
 use serde::de::DeserializeOwned;
 
+use super::backend;
 use super::format::{Applied, Types, decode, encode};
 use super::mark::{Mark, Promise};
 use crate::error::Problem;
@@ -158,7 +159,7 @@ impl Place {
             Some((_, Retry::IfChanged(_))) | None => None,
         };
         let path = self.path.clone();
-        let opened = blocking(move || path.try_exists()?.then(|| open(&path, room)).transpose());
+        let opened = blocking(move || files::exists(&path)?.then(|| open(&path, room)).transpose());
         let opened = opened.await.map_err(|error| self.fail(&error, room.unwrap_or(0)))?;
         *lock(&self.fault) = None;
         let disk = |open| Disk { place: self.clone(), open: Arc::new(Mutex::new(Some(open))) };
@@ -170,7 +171,7 @@ impl Place {
         let (file, draft) = (self.path.clone(), self.path.with_extension("tmp"));
         let created = blocking(move || {
             let draft = Draft::at(&draft, &file, PRIVATE)?;
-            commit(&Database::create(draft.path())?, Write::Header(header))?;
+            commit(&backend::create(&draft)?, Write::Header(header))?;
             Ok(draft.commit()?)
         });
         created.await.map_err(|error| self.problem(&error))?;
@@ -187,8 +188,8 @@ impl Place {
     }
 
     fn stamp(&self) -> Option<Stamp> {
-        let file = fs::metadata(&self.path).ok()?;
-        Some((file.len(), file.modified().ok()?))
+        let file = files::metadata(&self.path).ok()?;
+        Some((file.bytes, file.modified?))
     }
 
     /// Records a fault, and describes it.
@@ -268,7 +269,7 @@ impl Disk {
     ) -> Result<(), Problem> {
         let disk = self.clone();
         // The thread records the fault itself, because the caller may be cancelled.
-        let changed = tokio::task::spawn_blocking(move || {
+        let changed = host::blocking(move || {
             let mut open = lock(&disk.open);
             let open = open.as_mut().ok_or_else(|| disk.place.problem(&"it is closed"))?;
             disk.failure().map_or(Ok(()), Err)?;
@@ -285,14 +286,14 @@ impl Disk {
     pub(super) async fn close(&self) {
         let open = Arc::clone(&self.open);
         // Every change is synced already, so an error loses nothing.
-        let _ = tokio::task::spawn_blocking(move || drop(lock(&open).take())).await;
+        let _ = host::blocking(move || drop(lock(&open).take())).await;
     }
 }
 
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, redb::Error> + Send + 'static,
 ) -> Result<T, redb::Error> {
-    match tokio::task::spawn_blocking(work).await {
+    match host::blocking(work).await {
         Err(error) if error.is_panic() => Err(redb::Error::Corrupted(error.to_string())),
         result => result.map_err(io::Error::from)?,
     }
@@ -302,7 +303,8 @@ async fn blocking<T: Send + 'static>(
 const ROLLING_BACK: std::ops::Range<f64> = 0.1..0.5;
 
 fn open(path: &Path, room: Option<usize>) -> Result<(Open, Contents), redb::Error> {
-    let database = Database::builder()
+    let mut builder = Database::builder();
+    builder
         .set_cache_size(CACHE)
         // Otherwise redb reads pages before it has verified them, and panics at a damaged one.
         .set_check_integrity_on_open(true)
@@ -311,8 +313,8 @@ fn open(path: &Path, room: Option<usize>) -> Result<(Open, Contents), redb::Erro
             if ROLLING_BACK.contains(&repair.progress()) {
                 repair.abort();
             }
-        })
-        .open(path)?;
+        });
+    let database = backend::open(&builder, path)?;
     let contents = read(&database)?;
     let mut mark = Mark::open(path, contents.header.id)?;
     if contents.log.promise() < mark.promise() {

@@ -7,13 +7,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use mingle::host::random;
 use mingle::sync::lock;
 use tokio::time::{sleep, timeout};
 use tracing::info;
 
 use super::{LOYALTY, Voter, voters_of};
 use crate::node::Node;
-use crate::random::random;
 
 impl Voter {
     pub(super) async fn keep_a_leader(&self, node: &Arc<Node>) {

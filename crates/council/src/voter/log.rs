@@ -2,11 +2,12 @@
 
 use std::ops::RangeBounds;
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use mingle::sync::lock;
 use openraft::storage::{LogFlushed, RaftLogStorage};
 use openraft::{Entry, LogId, LogState, RaftLogReader, Vote};
+use tokio::time::Instant;
 
 use super::ahead::Ahead;
 use super::disk::{Disk, Entries, Write};

@@ -3,10 +3,10 @@
 //! The note is written after each commit and is not synced, so it costs almost nothing. A loss of
 //! power can leave it behind the file, but never ahead.
 
-use std::fs::{File, OpenOptions};
-use std::io::{self, Read, Seek, Write};
+use std::io::{self, Read, Write};
 use std::path::Path;
 
+use mingle::host::files::{File, Open};
 use openraft::{LeaderId, LogId, Vote};
 
 use super::format::{decode, encode};
@@ -49,9 +49,9 @@ pub(super) struct Mark {
 impl Mark {
     /// Opens the mark of the voter with this id. One of another voter, or a damaged one, is empty.
     pub(super) fn open(beside: &Path, voter: u64) -> io::Result<Self> {
-        let mut file = private().read(true).open(beside.with_extension("mark"))?;
+        let file = File::open(&beside.with_extension("mark"), Open::Update)?;
         let mut bytes = Vec::new();
-        file.read_to_end(&mut bytes)?;
+        (&file).read_to_end(&mut bytes)?;
         let promise = match decode::<[(u64, Promise); 2]>(&bytes) {
             Ok([first, copy]) if first == copy && first.0 == voter => first.1,
             Ok(_) | Err(_) => Promise::default(),
@@ -66,7 +66,7 @@ impl Mark {
     pub(super) fn raise(&mut self, promise: Promise) -> io::Result<()> {
         self.promise = self.promise.max(promise);
         self.file.rewind()?;
-        self.file.write_all(&encode(&[(self.voter, self.promise); 2]))
+        (&self.file).write_all(&encode(&[(self.voter, self.promise); 2]))
     }
 
     /// Records that the voter's file must never be used again.
@@ -74,13 +74,4 @@ impl Mark {
         self.raise(Promise::BROKEN)?;
         self.file.sync_all()
     }
-}
-
-/// Returns the options for writing to a file that only its owner can read.
-fn private() -> OpenOptions {
-    let mut options = File::options();
-    #[cfg(unix)]
-    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-    options.write(true).create(true).truncate(false);
-    options
 }

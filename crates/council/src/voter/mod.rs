@@ -1,6 +1,7 @@
 //! The side of a member that votes: openraft with a file, a table of leases, and mingle's requests.
 
 mod ahead;
+mod backend;
 mod changes;
 mod disk;
 mod elections;

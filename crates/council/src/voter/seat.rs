@@ -4,6 +4,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use mingle::Cluster;
+use mingle::host::random;
 use mingle::sync::lock;
 use mingle_leases::Table;
 use tokio::time::timeout;
@@ -15,7 +16,6 @@ use crate::clock;
 use crate::error::Problem;
 use crate::messages::Header;
 use crate::node::Node;
-use crate::random::random;
 
 pub(crate) struct Seat {
     /// `None` without a state folder.

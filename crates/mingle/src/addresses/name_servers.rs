@@ -1,13 +1,16 @@
 //! Asks DNS servers for what the system's resolver cannot look up.
 
+use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::{fs, io};
+use std::path::Path;
 
 use domain::base::iana::Rtype;
 use domain::base::{Name, ParsedName};
 use domain::rdata::{A, Aaaa, Srv};
 use domain::resolv::stub::conf::{ResolvConf, ServerConf, Transport};
 use domain::resolv::stub::{Answer, StubResolver};
+
+use crate::host::files;
 
 /// DNS servers, and the domains in which to search for incomplete names.
 pub(super) struct NameServers(ResolvConf);
@@ -21,7 +24,7 @@ impl NameServers {
     pub(super) fn of_system() -> io::Result<Self> {
         const PATH: &str = "/etc/resolv.conf";
         let named = |error| io::Error::other(format!("can't read {PATH}: {error}"));
-        Ok(Self::parse(&String::from_utf8_lossy(&fs::read(PATH).map_err(named)?)))
+        Ok(Self::parse(&read_text(PATH).map_err(named)?))
     }
 
     fn parse(resolv_conf: &str) -> Self {
@@ -36,7 +39,7 @@ impl NameServers {
 
     /// Returns the addresses of a host with a complete name. `/etc/hosts` takes precedence.
     pub(super) async fn host(&self, name: &str) -> io::Result<Vec<IpAddr>> {
-        let mut found = listed(&fs::read_to_string("/etc/hosts").unwrap_or_default(), name);
+        let mut found = listed(&read_text("/etc/hosts").unwrap_or_default(), name);
         if !found.is_empty() {
             return Ok(found);
         }
@@ -121,6 +124,10 @@ fn listed(hosts: &str, name: &str) -> Vec<IpAddr> {
 
 fn without_comments(text: &str) -> impl Iterator<Item = &str> {
     text.lines().filter_map(|line| line.split(['#', ';']).next())
+}
+
+fn read_text(path: &str) -> io::Result<String> {
+    Ok(String::from_utf8_lossy(&files::read(Path::new(path), u64::MAX)?).into_owned())
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@ use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, UNIX_EPOCH};
 
 use mingle_proto::{Config, ConfigError, Local, Node, Room, Rules, check_name};
 use mingle_serf::{Serf, Snapshot};
@@ -18,7 +18,6 @@ use tracing::warn;
 use super::layers::Layers;
 use crate::addresses::bind::{BindAddress, DEFAULT_PORT};
 use crate::addresses::resolver::Resolver;
-use crate::clock::Clock;
 use crate::cluster::Cluster;
 use crate::disk::clocks::{self, ClockFile};
 use crate::disk::recorder::{self, Folder};
@@ -28,6 +27,7 @@ use crate::driver::{self, Launch};
 use crate::encryption::{EmptyPassphrase, Passphrase};
 use crate::error::{MetadataError, StartError};
 use crate::history::roll::Entry;
+use crate::host::{self, Clock};
 use crate::join::admission::{self, AppVersion};
 use crate::join::advertise::{self, Advertise};
 use crate::join::hold::Hold;
@@ -42,7 +42,7 @@ use crate::registry::peers::Peers;
 use crate::replication;
 use crate::serf_layer::SerfLayer;
 use crate::tags::{self, Fields, TagValue};
-use crate::transport::{AnyTransport, NetTransport, Transport, directory};
+use crate::transport::{AnyTransport, NetTransport, SimulatedNetwork, Transport, directory};
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.
 const TARGET: &str = "mingle::builder";
@@ -82,6 +82,7 @@ pub struct Builder {
     state: Option<PathBuf>,
     resolver: Resolver,
     hold: Option<tokio::sync::watch::Receiver<()>>,
+    network: Option<Arc<dyn SimulatedNetwork>>,
 }
 
 /// The folder for recordings, and their limit in bytes.
@@ -128,6 +129,7 @@ impl Builder {
             state: None,
             resolver: Resolver::default(),
             hold: None,
+            network: None,
         }
     }
 
@@ -393,7 +395,19 @@ impl Builder {
     ///
     /// Fails if a setting is invalid, or if a socket or folder can't be used.
     pub async fn start(self) -> Result<Cluster, StartError> {
-        self.start_with(NetTransport::bind).await
+        let network = self.network.clone();
+        self.start_with(async move |address| match network {
+            Some(network) => network.bind(address),
+            None => NetTransport::bind(address).await.map(AnyTransport::new),
+        })
+        .await
+    }
+
+    /// Makes [`Builder::start`] use the network of `mingle-test`. It may change with any version.
+    #[doc(hidden)]
+    pub fn simulated_network(mut self, network: Arc<dyn SimulatedNetwork>) -> Self {
+        self.network = Some(network);
+        self
     }
 
     /// Starts the node on the transport that `bind` creates at the address of [`Builder::bind`]. It
@@ -668,26 +682,15 @@ fn first_incarnation(rules: Rules, last: Option<Incarnation>) -> Incarnation {
 }
 
 fn seconds_since_2020() -> Incarnation {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let now = host::wall_clock().duration_since(UNIX_EPOCH).unwrap_or_default();
     let seconds = now.as_secs().saturating_sub(YEAR_2020).clamp(1, 1 << 31);
     u32::try_from(seconds).ok().and_then(Incarnation::new).unwrap_or(Incarnation::FIRST)
 }
 
 fn generated_name(suffix: u32) -> String {
-    let host = host_name();
-    let host: String = host.chars().filter(|c| !c.is_control()).take(64).collect();
+    let host: String = host::name().chars().filter(|c| !c.is_control()).take(64).collect();
     let host = if host.is_empty() { "node" } else { &host };
     format!("{host}-{suffix:08x}")
-}
-
-#[cfg(unix)]
-pub(crate) fn host_name() -> String {
-    rustix::system::uname().nodename().to_string_lossy().into_owned()
-}
-
-#[cfg(not(unix))]
-pub(crate) fn host_name() -> String {
-    std::env::var("COMPUTERNAME").unwrap_or_default()
 }
 
 #[cfg(test)]

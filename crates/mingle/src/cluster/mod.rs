@@ -14,7 +14,6 @@ mod status;
 use std::fmt;
 use std::sync::Arc;
 
-pub(crate) use builder::host_name;
 pub use membership::LeaveReceipt;
 use mingle_proto::RequestError;
 use tokio::sync::Mutex;

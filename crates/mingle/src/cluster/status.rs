@@ -1,7 +1,7 @@
 use std::net::SocketAddr;
-use std::time::Instant;
 
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 
 use super::Cluster;
 use crate::disk::state::StateFile;

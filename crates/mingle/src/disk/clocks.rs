@@ -1,7 +1,6 @@
 //! The file with the times of the last event and query in Serf's gossip that the node has run.
 
-use std::fs::{self, File};
-use std::io::{self, Read};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -10,6 +9,7 @@ use tracing::warn;
 
 use super::files::{check_file, create_file, refused, replace};
 use crate::error::StartError;
+use crate::host::{self, files};
 use crate::stats::{Tallies, Tally};
 
 const TARGET: &str = "mingle::state";
@@ -32,16 +32,14 @@ impl ClockFile {
         folder: &Path,
         inherited: &Snapshot,
     ) -> Result<(Self, Option<Clocks>), StartError> {
-        let (file, mut bytes) =
-            (Self { path: folder.join(NAME), is_failing: false.into() }, vec![]);
+        let file = Self { path: folder.join(NAME), is_failing: false.into() };
         check_file(&file.path)?;
-        match File::open(&file.path).and_then(|it| it.take(MAX_BYTES).read_to_end(&mut bytes)) {
+        let bytes = match files::read(&file.path, MAX_BYTES) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 return Ok((file, resume(None, inherited)));
             }
-            Err(error) => return Err(refused(folder, &error)),
-            Ok(_) => {}
-        }
+            read => read.map_err(|error| refused(folder, &error))?,
+        };
         let Snapshot { clocks, damaged_lines, .. } = Snapshot::parse(&bytes);
         let Some(stored) = clocks.filter(|_| damaged_lines == 0) else {
             warn!(target: TARGET, file = ?file.path, "the file is empty or damaged, so the node skips Serf's events from before its join");
@@ -61,11 +59,11 @@ impl ClockFile {
             );
             // Old times would make the next run repeat events. With an empty file, it skips them.
             written.inspect_err(|_| {
-                let _ = fs::remove_file(&path);
+                let _ = files::remove(&path);
                 let _ = create_file(&path);
             })
         };
-        let Ok(written) = tokio::task::spawn_blocking(write).await else { return };
+        let Ok(written) = host::blocking(write).await else { return };
         let was_failing = self.is_failing.swap(written.is_err(), Ordering::Relaxed);
         if let Err(error) = written {
             tallies.count(Tally::StateFileErrors);
@@ -91,6 +89,8 @@ pub(crate) fn resume(stored: Option<Clocks>, inherited: &Snapshot) -> Option<Clo
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     fn snapshot(time: u64, end: &str) -> Snapshot {

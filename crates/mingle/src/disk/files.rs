@@ -1,11 +1,11 @@
 //! Creates, replaces and locks files that only the user of this process may read.
 
-use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use crate::durable::{self, Draft, PRIVATE, folder_of};
 use crate::error::StartError;
+use crate::host::files::{self, File, Open};
 
 /// The most characters to use from a node's name, which may be too long for a file system.
 const LONGEST_STEM: usize = 64;
@@ -22,13 +22,9 @@ pub(crate) fn create_folder(path: &Path) -> io::Result<()> {
     durable::create_folder(path, 0o700)
 }
 
-/// Creates a file, and opens it for appending. Fails if it exists.
+/// Creates a file. Fails if it exists.
 pub(crate) fn create_file(path: &Path) -> io::Result<File> {
-    let mut options = OpenOptions::new();
-    options.append(true).create_new(true);
-    #[cfg(unix)]
-    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-    options.open(path)
+    File::open(path, Open::Create(PRIVATE))
 }
 
 /// Replaces a file in a locked folder, by way of a draft with a fixed name.
@@ -51,7 +47,7 @@ pub(super) fn with_suffix(file: &Path, suffix: &str) -> PathBuf {
 pub(crate) fn set_aside(file: &Path) -> Result<PathBuf, StartError> {
     let mut names = (1..=MAX_DAMAGED).map(|n| with_suffix(file, &format!(".damaged-{n}")));
     // The caller has a lock, so no other node creates this file in the meantime.
-    let free = names.find(|name| name.symlink_metadata().is_err());
+    let free = names.find(|name| files::link_metadata(name).is_err());
     let too_many = || StartError::StateDamaged { file: file.to_owned(), aside: MAX_DAMAGED };
     let (aside, folder) = (free.ok_or_else(too_many)?, folder_of(file));
     let renamed = durable::rename_all([(file.to_owned(), aside.clone())]);
@@ -60,7 +56,7 @@ pub(crate) fn set_aside(file: &Path) -> Result<PathBuf, StartError> {
 
 /// Refuses everything but regular files. Reading a named pipe would block until there is a writer.
 pub(crate) fn check_file(file: &Path) -> Result<(), StartError> {
-    if file.metadata().is_ok_and(|found| !found.is_file()) {
+    if files::metadata(file).is_ok_and(|found| !found.is_file) {
         return Err(StartError::StateNoFile { file: file.to_owned() });
     }
     Ok(())
@@ -80,19 +76,14 @@ pub(crate) struct FileLock(File);
 
 impl Drop for FileLock {
     fn drop(&mut self) {
-        // Closing is not enough: a child that another thread is starting has a copy of the descriptor.
-        let _ = self.0.unlock();
+        self.0.unlock();
     }
 }
 
 /// Locks a file. Fails with [`io::ErrorKind::WouldBlock`] if another node has locked it, in
 /// this process or another one.
 pub(crate) fn lock_file(path: &Path) -> io::Result<FileLock> {
-    let mut options = OpenOptions::new();
-    options.write(true).create(true).truncate(false);
-    #[cfg(unix)]
-    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-    let file = options.open(path)?;
+    let file = File::open(path, Open::Update)?;
     file.try_lock()?;
     Ok(FileLock(file))
 }
@@ -105,7 +96,8 @@ mod tests {
     fn a_lock_ends_although_a_copy_of_its_descriptor_is_open() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let lock = lock_file(file.path()).unwrap();
-        let _inherited = lock.0.try_clone().unwrap();
+        let File::Real(real) = &lock.0 else { panic!("{lock:?}") };
+        let _inherited = real.try_clone().unwrap();
         assert_eq!(lock_file(file.path()).unwrap_err().kind(), io::ErrorKind::WouldBlock);
         drop(lock);
         lock_file(file.path()).unwrap();

@@ -8,10 +8,10 @@ use tokio::task::JoinSet;
 
 use super::seeds::{LocalAddresses, Seeds};
 use super::{Driver, Handle, Hooks, Reported};
-use crate::clock::Clock;
 use crate::disk::recorder::{self, Recorder};
 use crate::disk::state::{self, StateSaver};
 use crate::history::roll::Entry;
+use crate::host::Clock;
 use crate::join::admission::{Admission, AppVersion};
 use crate::packets::nonces::Nonces;
 use crate::packets::sealer::Sealer;

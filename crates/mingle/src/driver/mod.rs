@@ -32,11 +32,11 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc, watch};
 use tokio::task::{self, AbortHandle, JoinSet};
 use tracing::{debug, error, info, trace, warn};
 
-use crate::clock::Clock;
 use crate::disk::recorder::Recorder;
 use crate::disk::state::{self, StateSaver};
 use crate::history::conflicts::NatMember;
 use crate::history::event::{Attempt, EventKind};
+use crate::host::Clock;
 use crate::join::report::JoinError;
 use crate::packets::buffers::{Inbox, Outbox};
 use crate::packets::nonces::Nonces;
@@ -108,6 +108,8 @@ struct Reported {
     rest: Option<mingle_proto::Rest>,
     /// `true` if the node has been told that it must not rest.
     is_rest_prevented: bool,
+    /// `true` if the log has the warning about tokio's clock.
+    is_clock_paused: bool,
 }
 
 /// The stream of an exchange.

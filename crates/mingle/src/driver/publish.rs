@@ -2,19 +2,21 @@
 
 use std::fmt::Display;
 use std::sync::Arc;
-use std::time::{Instant, SystemTime};
+use std::time::SystemTime;
 
 use mingle_proto::{Change, Event as NodeEvent, Evidence, Node};
 use mingle_wire::messaging::Publication;
 use mingle_wire::{Incarnation, State};
+use tokio::time::Instant;
 use tracing::{debug, field, info, warn};
 
 use super::Hooks;
 use super::extension::Extension;
-use crate::clock::Clock;
 use crate::history::event::{Conflict, EventKind, LinkChange, MemberChange, reason};
 use crate::history::log_limit::{LogLimit, Verdict};
 use crate::history::member::{DegradedLink, Intent, Member};
+use crate::host;
+use crate::host::Clock;
 use crate::shared::Shared;
 use crate::stats::Tally;
 use crate::sync::lock;
@@ -32,7 +34,7 @@ pub(super) fn publish(
     clock: &Clock,
 ) {
     // The most frequent events need no time.
-    let at = SystemTime::now;
+    let at = host::wall_clock;
     let (published, tallies) = (&shared.published, &shared.traffic.tallies);
     match event {
         NodeEvent::Member { change, member, evidence } => {

@@ -12,7 +12,7 @@ use mingle_proto::Instant;
 use tokio::sync::watch;
 use tokio::task::{self, JoinError};
 use tokio::time::{Sleep, sleep};
-use tracing::debug;
+use tracing::{debug, warn};
 
 use super::gate::Gate;
 use super::{Command, Driver};
@@ -102,9 +102,21 @@ impl Driver {
                 }
                 Wake::Step(Some(finished)) => self.on_step(finished),
                 Wake::Step(None) => {}
-                Wake::Time => armed = None,
+                Wake::Time => self.on_timer(armed.take()),
             }
             self.catch_up().await;
+        }
+    }
+
+    /// Warns once if the timer is early because a test has paused tokio's clock.
+    fn on_timer(&mut self, due: Option<Instant>) {
+        let is_early = due.is_some_and(|due| due > self.clock.now());
+        if is_early && !self.reported.is_clock_paused && self.clock.ignores_pause() {
+            self.reported.is_clock_paused = true;
+            warn!(
+                "tokio's clock was paused after this node had started, so the node goes on in real \
+                 time; pause the clock first, or use the crate mingle-test"
+            );
         }
     }
 

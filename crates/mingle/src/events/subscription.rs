@@ -2,12 +2,12 @@ use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
-use std::time::SystemTime;
 
 use futures_core::Stream;
 
 use crate::history::event::{Event, EventKind};
 use crate::history::timeline::Snapshot;
+use crate::host;
 use crate::queues::fanout::{Covered, Item, Queue, Queued, Select};
 use crate::shared::Shared;
 use crate::stats::Tally;
@@ -38,7 +38,7 @@ impl Events {
 
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<Option<Event>> {
         let step = ready!(self.0.poll(context));
-        let now = SystemTime::now();
+        let now = host::wall_clock();
         Poll::Ready(step.map(|step| match step {
             Step::Snapshot(Snapshot { version, members }) => {
                 Event::once(EventKind::Snapshot(members), now, version)

@@ -7,6 +7,7 @@ use super::released::Decision;
 use crate::history::event::{Event, EventKind};
 use crate::history::member::Member;
 use crate::history::recent::{Dropped, History};
+use crate::host;
 use crate::shared::Shared;
 
 /// The events that explain this node's view of a member. Returned by [`crate::Cluster::why`].
@@ -64,7 +65,7 @@ impl Why {
         let (timeline, ourselves) = (decisions(&events), decisions(&local_events));
         #[expect(deprecated, reason = "programs written for mingle 0.1 read these fields")]
         let why = Self {
-            now: SystemTime::now(),
+            now: host::wall_clock(),
             member,
             events,
             local_events,

@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use mingle_proto::RestReason;
 
-use crate::clock::Clock;
+use crate::host::Clock;
 use crate::sync::lock;
 
 /// The time in which this node stays out of the cluster, because it kept failing and returning.

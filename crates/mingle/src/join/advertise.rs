@@ -10,6 +10,7 @@ use crate::addresses::host_port::{AddressError, AddressFault, Host, HostPort};
 use crate::addresses::join_address::JoinAddress;
 use crate::addresses::resolver::IpVersion;
 use crate::error::StartError;
+use crate::host::files;
 
 /// The address that other members use to reach a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -181,14 +182,12 @@ fn is_inner_bridge(interface: &str) -> bool {
     // A port leads out of the machine if it is a device, or has one below it like the ports of a
     // bond or a VLAN.
     let leads_out = |port: &OsStr| {
-        let below = interfaces.join(port).read_dir().into_iter().flatten().flatten();
-        let names = below.map(|entry| entry.file_name());
-        names
-            .into_iter()
-            .any(|name| name == "device" || name.as_encoded_bytes().starts_with(b"lower_"))
+        let below = files::list(&interfaces.join(port)).unwrap_or_default();
+        let mut names = below.iter().filter_map(|path| path.file_name());
+        names.any(|name| name == "device" || name.as_encoded_bytes().starts_with(b"lower_"))
     };
-    let ports = interfaces.join(interface).join("brif").read_dir();
-    ports.is_ok_and(|ports| !ports.flatten().any(|port| leads_out(&port.file_name())))
+    let ports = files::list(&interfaces.join(interface).join("brif"));
+    ports.is_ok_and(|ports| !ports.iter().filter_map(|port| port.file_name()).any(leads_out))
 }
 
 /// Returns the source address that the system would use towards the internet, if it is private.

@@ -1,4 +1,4 @@
-use crate::random::fill_nonce;
+use crate::host::fill_random;
 
 /// Random nonces for packets, drawn from the operating system in batches to save system calls.
 #[derive(Debug, Default)]
@@ -14,7 +14,7 @@ impl Nonces {
     pub(crate) fn fill(&mut self, nonce: &mut [u8]) {
         if self.batch.len() < nonce.len() {
             self.batch.resize(BATCH, 0);
-            fill_nonce(&mut self.batch);
+            fill_random(&mut self.batch);
         }
         let rest = self.batch.len() - nonce.len();
         nonce.copy_from_slice(&self.batch[rest..]);

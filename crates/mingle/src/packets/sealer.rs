@@ -1,9 +1,9 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, PoisonError, RwLock};
-use std::time::Instant;
 
 use mingle_wire::{Ciphers, Envelope, Key, KeyError, Keyring, Nonce};
 use tokio::sync::broadcast;
+use tokio::time::Instant;
 use tracing::warn;
 
 use crate::error::StartError;
@@ -152,7 +152,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::random::fill_nonce;
+    use crate::host::fill_random;
 
     fn key(byte: u8) -> Key {
         Key::from_bytes(&[byte; 16]).unwrap()
@@ -183,7 +183,7 @@ mod tests {
     fn the_count_of_sealed_messages_belongs_to_the_primary_key() {
         let keyring = Keyring::new(vec![key(1)]);
         let sealer = Sealer::new(Envelope { keyring, ..Envelope::default() }, None).unwrap();
-        let seal = || sealer.current().nonce(fill_nonce);
+        let seal = || sealer.current().nonce(fill_random);
         assert_ne!(seal(), seal());
         sealer.change_keys(|keys| keys.add(key(2))).unwrap();
         assert_eq!(stat(&sealer, "messages_sealed"), Some(2));

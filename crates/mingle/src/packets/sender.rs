@@ -5,10 +5,11 @@ use std::fmt;
 use std::sync::{Arc, Weak};
 
 use crate::error::SendError;
+use crate::host;
+use crate::host::fill_random;
 use crate::packets::buffers::Outbox;
 use crate::packets::bundles::Destination;
 use crate::packets::sealer::Sealer;
-use crate::random::fill_nonce;
 use crate::refusals::Refused;
 use crate::stats::{Tallies, Tally};
 use crate::transport::{AnyTransport, Transport as _};
@@ -30,8 +31,7 @@ impl PacketSender {
     pub(crate) async fn count_dropped(&self, tallies: &Tallies) {
         let transport = Weak::clone(&self.transport);
         // That thread may start late, and must not keep the sockets open until then.
-        let dropped =
-            tokio::task::spawn_blocking(move || transport.upgrade()?.packets_dropped()).await;
+        let dropped = host::blocking(move || transport.upgrade()?.packets_dropped()).await;
         if let Ok(Some(dropped)) = dropped {
             tallies.set(Tally::DatagramsDropped, dropped);
         }
@@ -60,7 +60,7 @@ impl PacketSender {
         Outbox::with(|outbox| {
             outbox.body.clear();
             write(&mut outbox.body);
-            let packet = outbox.seal(&sealing.envelope, checksum, &sealing.nonce(fill_nonce));
+            let packet = outbox.seal(&sealing.envelope, checksum, &sealing.nonce(fill_random));
             // `sent` counts a failure, and a lost packet is no error.
             let _ = tallies.sent(transport.try_send_to(packet, to), packet.len(), to);
         });

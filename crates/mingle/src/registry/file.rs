@@ -1,5 +1,4 @@
-use std::fs::{self, File};
-use std::io::{self, Read as _};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,6 +8,7 @@ use tokio::sync::Mutex;
 use tokio::time::sleep;
 
 use super::Registry;
+use crate::host::{self, files};
 
 /// A text file with one address on each line. The [module](crate::registry) has an example.
 ///
@@ -49,7 +49,7 @@ impl PeerFile {
 
     async fn read(&self) -> io::Result<Vec<u8>> {
         let (path, reading) = (self.path.clone(), Arc::clone(&self.reading).lock_owned().await);
-        let read = tokio::task::spawn_blocking(move || {
+        let read = host::blocking(move || {
             let _reading = reading;
             read_limited(&path)
         });
@@ -82,12 +82,11 @@ impl Registry for PeerFile {
 
 fn read_limited(path: &Path) -> io::Result<Vec<u8>> {
     // Opening a named pipe would block the thread until a writer appears.
-    if !fs::metadata(path)?.is_file() {
+    if !files::metadata(path)?.is_file {
         return Err(io::Error::other("it is a folder, a pipe or a device; give a regular file"));
     }
-    let (mut file, mut bytes) = (File::open(path)?.take(MAX_BYTES + 1), Vec::new());
-    file.read_to_end(&mut bytes)?;
-    if file.limit() == 0 {
+    let bytes = files::read(path, MAX_BYTES + 1)?;
+    if bytes.len() as u64 > MAX_BYTES {
         return Err(io::Error::other("it has more than 1 MiB; list fewer peers"));
     }
     Ok(bytes)

@@ -18,8 +18,8 @@ use tracing::warn;
 
 use super::watchers::Watchers;
 use super::{HoldError, file, writers};
-use crate::clock::Clock;
 use crate::error::StartError;
+use crate::host::Clock;
 use crate::queues::fanout::Item;
 use crate::random::entropy;
 use crate::sync::{Flag, lock};
@@ -211,7 +211,7 @@ impl Core {
 }
 
 fn now(clock: &Clock) -> Now {
-    let wall = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+    let wall = clock.wall_clock().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     Now::new(clock.now(), u64::try_from(wall.as_millis()).unwrap_or(u64::MAX))
 }
 

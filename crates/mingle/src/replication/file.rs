@@ -1,6 +1,5 @@
 //! Reads and writes the file of a replica. `mingle-rumor` defines its content.
 
-use std::fs::{File, OpenOptions};
 use std::io::{self, BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
 
@@ -12,6 +11,7 @@ use super::task::BUFFER;
 use crate::disk::files::{check_file, refused, set_aside};
 use crate::durable::{Draft, PRIVATE, folder_of};
 use crate::error::StartError;
+use crate::host::files::{File, Open};
 
 /// Restores a machine from its file. Returns the new path of the file if it was damaged.
 pub(super) fn load(file: &Path, machine: &mut Machine) -> Result<Option<PathBuf>, StartError> {
@@ -61,10 +61,10 @@ pub(super) fn load(file: &Path, machine: &mut Machine) -> Result<Option<PathBuf>
 }
 
 fn read(file: &Path) -> io::Result<Pieces> {
-    let (mut file, mut pieces) = (File::open(file)?, Pieces::default());
+    let (file, mut pieces) = (File::open(file, Open::Read)?, Pieces::default());
     loop {
         let mut piece = Vec::with_capacity(pieces.next_size());
-        if (&mut file).take(pieces.next_size() as u64).read_to_end(&mut piece)? == 0 {
+        if (&file).take(pieces.next_size() as u64).read_to_end(&mut piece)? == 0 {
             return Ok(pieces);
         }
         pieces.push(piece);
@@ -84,7 +84,7 @@ pub(super) fn save(file: &Path, save: &SharedSave) -> io::Result<()> {
 
 /// Opens the file each time, so that it fails if the file was deleted.
 fn append(file: &Path, bytes: &Encoded) -> io::Result<()> {
-    let file = OpenOptions::new().append(true).open(file)?;
+    let file = File::open(file, Open::Append)?;
     write(&file, bytes)?;
     file.sync_data()
 }

@@ -15,6 +15,7 @@ use tokio::time::Instant;
 use super::core::HANDOVER;
 use super::{Core, DEFAULT_LIMIT, OpenError, Settings, Status};
 use crate::error::StartError;
+use crate::host;
 use crate::sync::lock;
 
 /// The name of the replica with the kept messages of a cluster.
@@ -96,7 +97,7 @@ impl ReplicaSet {
             old.stopped.wait().await;
         }
         let (node, room, folder) = (self.node.clone(), self.room, self.folder.clone());
-        let reading = tokio::task::spawn_blocking(move || {
+        let reading = host::blocking(move || {
             let folder = folder.as_deref();
             Core::open(&Settings { name: &name, node: &node, limit, room, folder })
         });

@@ -15,6 +15,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, warn};
 
 use super::{Core, Status, file, writers};
+use crate::host;
 use crate::packets::PACKET_SIZE;
 
 /// The connection of a replica to its peers.
@@ -151,7 +152,7 @@ async fn save_changes(core: &Arc<Core>) {
 
 async fn save(core: &Core, save: SharedSave) -> io::Result<()> {
     let path = core.file.clone().expect("only a machine with a file saves");
-    let written = tokio::task::spawn_blocking(move || file::save(&path, &save)).await;
+    let written = host::blocking(move || file::save(&path, &save)).await;
     let result = written.unwrap_or_else(|error| Err(error.into()));
     let mut state = core.input();
     state.machine.handle_saved(&result);

@@ -4,7 +4,6 @@
 //! the writers therefore counts only once, and only for the very file and boot for which it was made.
 //! A note that is missing or does not match costs new ids, and nothing else.
 
-use std::fs;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
@@ -14,6 +13,7 @@ use tracing::debug;
 
 use super::Core;
 use crate::disk::files::{check_file, create_file};
+use crate::host::{self, files};
 
 /// Writes the note. The replica must have stopped sharing its writes.
 pub(super) async fn leave(core: &Core) {
@@ -29,10 +29,10 @@ pub(super) async fn leave(core: &Core) {
     }
     // The note needs no sync, because it does not count after a reboot.
     let write = move || {
-        let Some(identity) = identity(&file) else { return Ok(()) };
-        create_file(&note_of(&file))?.write_all(&[identity.as_bytes(), &writers].concat())
+        let Some(identity) = files::identity(&file) else { return Ok(()) };
+        (&create_file(&note_of(&file))?).write_all(&[identity.as_bytes(), &writers].concat())
     };
-    if let Ok(Err(error)) = tokio::task::spawn_blocking(write).await {
+    if let Ok(Err(error)) = host::blocking(write).await {
         debug!(replica = core.name, %error, "the next run will need new ids for its writes");
     }
 }
@@ -41,9 +41,9 @@ pub(super) async fn leave(core: &Core) {
 pub(super) fn take_over(file: &Path, replica: &mut Replica) -> Option<()> {
     let note = note_of(file);
     check_file(&note).ok()?;
-    let content = fs::read(&note).ok()?;
-    fs::remove_file(&note).ok()?;
-    let reader = &mut Reader::new(content.strip_prefix(identity(file)?.as_bytes())?);
+    let content = files::read(&note, u64::MAX).ok()?;
+    files::remove(&note).ok()?;
+    let reader = &mut Reader::new(content.strip_prefix(files::identity(file)?.as_bytes())?);
     while let Ok(last) = Id::decode(reader) {
         replica.continue_writer(last);
     }
@@ -52,20 +52,4 @@ pub(super) fn take_over(file: &Path, replica: &mut Replica) -> Option<()> {
 
 fn note_of(file: &Path) -> PathBuf {
     file.with_extension("writers")
-}
-
-/// Returns a line that differs for a copy of the file, and for a snapshot of its machine or disk.
-#[cfg(target_os = "linux")]
-fn identity(file: &Path) -> Option<String> {
-    use std::os::unix::fs::MetadataExt;
-    let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
-    // Unlike the time of modification, no program can restore the time of the last change.
-    let file = file.metadata().ok()?;
-    let changed = (file.ctime(), file.ctime_nsec());
-    Some(format!("{} {} {} {} {changed:?}\n", boot.trim(), file.dev(), file.ino(), file.size()))
-}
-
-#[cfg(not(target_os = "linux"))]
-const fn identity(_: &Path) -> Option<String> {
-    None
 }

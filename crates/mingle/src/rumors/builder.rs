@@ -7,9 +7,10 @@ use mingle_wire::{Ciphers, Envelope, Key, Keyring};
 use super::Rumors;
 use super::sockets::Sockets;
 use crate::addresses::resolver::Resolver;
-use crate::cluster::{Cluster, host_name};
+use crate::cluster::Cluster;
 use crate::disk::files::{FileLock, create_folder, lock_file, refused};
 use crate::error::StartError;
+use crate::host;
 use crate::packets::PACKET_SIZE;
 use crate::packets::sealer::Sealer;
 use crate::registry::Registry;
@@ -165,13 +166,13 @@ impl RumorsBuilder {
         let peers = Arc::new(Peers::new(lookup, Vec::new(), self.registries));
         peers.set(self.peers)?;
         let node = if local_addr.ip().is_unspecified() {
-            format!("{:.60}:{default_port}", host_name())
+            format!("{:.60}:{default_port}", host::name())
         } else {
             local_addr.to_string()
         };
         let (name, room) =
             (format!("{KIND}.{}", self.name), PACKET_SIZE - sealing.envelope.overhead());
-        let reading = tokio::task::spawn_blocking(move || {
+        let reading = host::blocking(move || {
             let folder = self.state.as_deref();
             open(&Settings { name: &name, node: &node, limit: self.limit, room, folder })
         });

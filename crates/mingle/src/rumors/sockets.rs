@@ -14,9 +14,9 @@ use tokio::sync::Semaphore;
 
 use super::peers;
 use crate::disk::files::FileLock;
+use crate::host::fill_random;
 use crate::packets::buffers::Inbox;
 use crate::packets::sealer::Sealing;
-use crate::random::fill_nonce;
 use crate::refusals::Refusals;
 use crate::registry::peers::Peers;
 use crate::replication::{Core, Link, Server, read_all, read_request, write_all};
@@ -53,7 +53,7 @@ impl Sockets {
         let (mut plain, mut sealed) = (Vec::new(), Vec::new());
         let port = self.transport.local_addr().port().to_string();
         Replicated::new(&self.name, &port, body).encode(&mut plain);
-        let (nonce, scratch) = (self.sealing.nonce(fill_nonce), &mut Scratch::default());
+        let (nonce, scratch) = (self.sealing.nonce(fill_random), &mut Scratch::default());
         self.sealing.envelope.seal_packet_with(&plain, Checksum::Add, &nonce, scratch, &mut sealed);
         sealed
     }

@@ -15,6 +15,7 @@ use super::Serf;
 use super::wire::Measured;
 use crate::cluster::Cluster;
 use crate::history::member::Member;
+use crate::host;
 use crate::messaging::{Answer, Requests, Target};
 
 /// The most other members that are asked, and the most times that each of them reports.
@@ -92,7 +93,7 @@ async fn survey(cluster: &Cluster) -> BTreeMap<String, Coordinate> {
     // With the same order, successive surveys give similar coordinates.
     measured.sort_unstable_by_key(|&(from, to, _)| (to, from));
     let count = members.len();
-    let fitted = tokio::task::spawn_blocking(move || Coordinate::fit(count, &measured)).await;
+    let fitted = host::blocking(move || Coordinate::fit(count, &measured)).await;
     let named = members.iter().zip(fitted.unwrap_or_default());
     named.filter_map(|(member, it)| Some((member.name().to_owned(), it?))).collect()
 }

@@ -5,10 +5,10 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use mingle_wire::State;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::wire::{Age, Stamp};
 use crate::cluster::Cluster;

@@ -5,11 +5,12 @@
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use mingle_serf::{TooLong, is_agent};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::coop::consume_budget;
+use tokio::time::Instant;
 
 use super::wire::{Age, Batch, Stamp, Unstamped};
 use super::{EventReceipt, UserEvent};
@@ -41,7 +42,7 @@ pub(super) struct Queued {
 impl Outbox {
     pub(super) fn new() -> (Self, mpsc::Receiver<Queued>) {
         let (queue, queued) = mpsc::channel(MAX_BATCH);
-        (Self { run: crate::random::number(), queue, ends: Mutex::default() }, queued)
+        (Self { run: crate::host::random(), queue, ends: Mutex::default() }, queued)
     }
 
     /// Returns `None` if the node has stopped. Once the event is queued, dropping the future does not cancel it.

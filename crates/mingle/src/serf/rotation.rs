@@ -11,6 +11,7 @@ use tokio::time::{sleep, timeout};
 use super::keys::TOO_MANY;
 use super::{KeyReport, Serf};
 use crate::cluster::census::{Census, NotJoined};
+use crate::host;
 
 /// The time in which a member that has left for a restart usually comes back.
 const RESTART: Duration = Duration::from_secs(5);
@@ -131,7 +132,8 @@ impl Rotation {
         let may_return = || {
             let members = self.serf.0.core.cluster.members();
             members.iter().any(|it| {
-                it.state == State::Left && it.since.elapsed().is_ok_and(|age| age < RESTART)
+                let age = host::wall_clock().duration_since(it.since);
+                it.state == State::Left && age.is_ok_and(|age| age < RESTART)
             })
         };
         let waiting = async {

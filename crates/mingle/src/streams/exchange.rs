@@ -4,11 +4,9 @@ use std::borrow::Cow;
 use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
-use std::num::NonZero;
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
-use std::thread::available_parallelism;
 use std::time::Duration;
 
 use mingle_proto::{Answer, Content, ExchangeEnd, ExchangeId};
@@ -20,10 +18,10 @@ use tokio::time::timeout;
 use tracing::field::{self, Empty};
 use tracing::{Instrument, Span, debug, info_span};
 
+use crate::host::{self, fill_random};
 use crate::join::admission;
 use crate::packets::buffers::Inbox;
 use crate::packets::sealer::Sealing;
-use crate::random::fill_nonce;
 use crate::shared::Shared;
 use crate::stats::Tally;
 use crate::streams::inbound::{Entry, Inbound};
@@ -76,7 +74,7 @@ impl Limits {
             theirs: Arc::default(),
             bytes: Arc::new(Semaphore::new(MAX_BYTES)),
             opens: Arc::new(Semaphore::new(MAX_OPENS)),
-            seals: Arc::new(Semaphore::new(available_parallelism().map_or(1, NonZero::get))),
+            seals: Arc::new(Semaphore::new(host::cores())),
             calls: Arc::new(Semaphore::new(MAX_CALLS)),
             our_lanes: Arc::new(Semaphore::new(MAX_OUR_LANES)),
             their_lanes: Arc::new(Semaphore::new(MAX_THEIR_LANES)),
@@ -393,7 +391,7 @@ impl Open {
 
     /// Returns a function that seals the next message, on any thread.
     fn next_seal(&mut self) -> impl FnOnce(&[u8], &mut Vec<u8>) + Send + use<> {
-        let nonce = self.sealing.nonce(fill_nonce);
+        let nonce = self.sealing.nonce(fill_random);
         let side = if self.has_sent { Side::Listener } else { self.side };
         self.has_sent = true;
         let sealing = Arc::clone(&self.sealing);
@@ -634,7 +632,7 @@ async fn on_thread<R: Send + 'static>(
     work: impl FnOnce() -> R + Send + 'static,
 ) -> (R, OwnedSemaphorePermit) {
     let turn = turns.acquire_owned().await.expect("this semaphore is never closed");
-    match tokio::task::spawn_blocking(move || (work(), turn)).await {
+    match host::blocking(move || (work(), turn)).await {
         Ok(done) => done,
         Err(failed) if failed.is_panic() => std::panic::resume_unwind(failed.into_panic()),
         // The runtime is shutting down, and drops this task too.

@@ -85,6 +85,7 @@ pub(crate) use self::write::Fields;
 #[doc(no_inline)]
 pub use crate::error::MetadataError;
 use crate::history::member::{Member, uses_tags};
+use crate::host;
 
 /// The prefix of the tags that mingle sets itself.
 const RESERVED: &str = "mingle.";
@@ -249,26 +250,14 @@ pub(crate) fn require(versions: Versions) -> Result<(), MetadataError> {
 /// Returns tags that describe this machine: `os`, `arch`, `cpus`, and on Linux `memory`, in MiB.
 #[must_use]
 pub fn of_host() -> Vec<(String, String)> {
-    let cpus = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     let tag = |name: &str, value: String| (name.to_owned(), value);
     let mut tags = vec![
         tag("os", std::env::consts::OS.to_owned()),
         tag("arch", std::env::consts::ARCH.to_owned()),
-        tag("cpus", cpus.to_string()),
+        tag("cpus", host::cores().to_string()),
     ];
-    tags.extend(memory().map(|mebibytes| tag("memory", mebibytes.to_string())));
+    tags.extend(host::memory_bytes().map(|bytes| tag("memory", (bytes >> 20).to_string())));
     tags
-}
-
-#[cfg(target_os = "linux")]
-fn memory() -> Option<u64> {
-    let info = rustix::system::sysinfo();
-    Some((info.totalram as u64 * u64::from(info.mem_unit)) >> 20)
-}
-
-#[cfg(not(target_os = "linux"))]
-const fn memory() -> Option<u64> {
-    None
 }
 
 #[cfg(test)]

@@ -11,6 +11,9 @@ use crate::sync::lock;
 
 /// A network inside one process, for tests. Cheap to clone.
 ///
+/// It has no partitions, because a [cut](MemoryNetwork::cut) looks like a closed port. To test a
+/// program under faults of networks, processes and disks, use the crate `mingle-test`.
+///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {

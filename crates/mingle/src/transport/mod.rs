@@ -11,7 +11,7 @@
 //! | passes UDP, and members have certificates | `Quic` | `quic` |
 //! | passes only HTTP, through proxies | [`Framed`] over `WebSocket` | `websocket` |
 //! | is an overlay of your own | [`Framed`] over your [`Dialer`], or your [`Transport`] | |
-//! | is a test, with links that you can cut | [`MemoryNetwork`] | |
+//! | is a test in real time; for one with faults, use the crate `mingle-test` | [`MemoryNetwork`] | |
 //!
 //! [`Builder::start_with`] creates a transport at the address of [`Builder::bind`], and
 //! [`Builder::start_on`] takes one that exists already:
@@ -66,6 +66,7 @@ mod uring;
 #[cfg(feature = "websocket")]
 mod websocket;
 
+use std::fmt::Debug;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -73,6 +74,8 @@ use std::sync::Arc;
 use mingle_proto::SendFailure;
 use tokio::io::{AsyncRead, AsyncWrite};
 
+use crate::addresses::bind::BindAddress;
+use crate::error::StartError;
 use crate::refusals::Refused;
 
 pub(crate) use any::AnyStream;
@@ -196,6 +199,13 @@ pub trait Transport: Send + Sync + 'static {
     fn refused(&self) -> Vec<Refused> {
         Vec::new()
     }
+}
+
+/// The network of a host in `mingle-test`. It may change with any version.
+#[doc(hidden)]
+pub trait SimulatedNetwork: Debug + Send + Sync {
+    /// Does the same as [`NetTransport::bind`].
+    fn bind(&self, address: BindAddress) -> Result<AnyTransport, StartError>;
 }
 
 /// The size of the receive buffer for packets, in bytes.

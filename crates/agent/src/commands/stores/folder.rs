@@ -6,6 +6,7 @@ use std::io::{self, Write as _};
 use std::path::{Component, Path, PathBuf};
 
 use mingle::durable::{self, Draft};
+use mingle::host::files;
 use serde::{Deserialize, Serialize};
 
 use crate::output::{self, escape};
@@ -176,7 +177,9 @@ impl Folder {
         fs::create_dir_all(durable::folder_of(at))?;
         let draft = Draft::at(at, &self.root.join(path), self.rights.first_mode())?;
         draft.warning().inspect(|warning| output::warn(warning));
-        self.rights.give_to(draft.file())?;
+        if let files::File::Real(file) = draft.file() {
+            self.rights.give_to(file)?;
+        }
         draft.file().write_all(content)?;
         draft.keep()
     }

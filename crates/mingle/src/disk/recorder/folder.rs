@@ -1,9 +1,9 @@
 use std::collections::VecDeque;
-use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use crate::disk::files::{create_file, create_folder, stem};
+use crate::host::files::{self, File};
 
 /// The recordings of one node. The oldest files are deleted to keep all of them within a limit.
 ///
@@ -36,10 +36,11 @@ impl Folder {
         create_folder(path)?;
         let stem = stem(name);
         let mut files = Vec::new();
-        for entry in fs::read_dir(path)? {
-            let entry = entry?;
-            if let Some(number) = number(&stem, &entry.file_name().to_string_lossy()) {
-                files.push(Stored { number, bytes: entry.metadata()?.len() });
+        for file in files::list(path)? {
+            if let Some(number) =
+                number(&stem, &file.file_name().unwrap_or_default().to_string_lossy())
+            {
+                files.push(Stored { number, bytes: files::link_metadata(&file)?.bytes });
             }
         }
         files.sort_by_key(|file| file.number);
@@ -70,7 +71,7 @@ impl Folder {
     pub(super) fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
         let more = u64::try_from(bytes.len()).unwrap_or(u64::MAX);
         self.make_room(more)?;
-        self.open.write_all(bytes)?;
+        (&self.open).write_all(bytes)?;
         self.last().bytes += more;
         Ok(())
     }
@@ -88,7 +89,7 @@ impl Folder {
                 ));
             }
             let Some(oldest) = self.files.pop_front() else { break };
-            match fs::remove_file(self.path.join(file_name(&self.stem, oldest.number))) {
+            match files::remove(&self.path.join(file_name(&self.stem, oldest.number))) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
                 Ok(()) | Err(_) => all -= oldest.bytes,
             }
@@ -109,6 +110,8 @@ fn number(stem: &str, file_name: &str) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     fn names(path: &Path) -> Vec<String> {

@@ -4,15 +4,15 @@
 mod folder;
 
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use mingle_proto::{Begin, End, Input, Instant, Journal, Node, Origin, Output, Room};
-use tokio::sync::oneshot;
+use tokio::sync::{mpsc, oneshot};
 use tracing::{debug, warn};
 
-use crate::clock::Clock;
+use crate::host::{self, Clock};
 use crate::shared::Shared;
 use crate::stats::Tally;
 
@@ -51,7 +51,7 @@ pub(crate) struct Recorder {
 /// The connection to the thread.
 #[derive(Debug)]
 struct Writer {
-    jobs: mpsc::Sender<Job>,
+    jobs: mpsc::UnboundedSender<Job>,
     /// The number of bytes that are not written yet.
     waiting: Arc<AtomicUsize>,
     /// Completes when the thread has ended.
@@ -242,17 +242,17 @@ impl Drop for Recorder {
 impl Writer {
     /// Returns `None` if the system can't start a thread, which is logged and counted.
     fn start(folder: Folder, shared: Arc<Shared>) -> Option<Self> {
-        let (jobs, received) = mpsc::channel();
+        let (jobs, received) = mpsc::unbounded_channel();
         let (end, ended) = oneshot::channel();
         let waiting = Arc::<AtomicUsize>::default();
         let (left, tallies) = (Arc::clone(&waiting), Arc::clone(&shared));
-        let write = move || {
-            write(folder, &received, &left, &tallies);
+        let write = async move {
+            write(folder, received, &left, &tallies).await;
             // The receiver is gone if the driver panicked.
             let _ = end.send(());
         };
-        match std::thread::Builder::new().name("mingle recorder".to_owned()).spawn(write) {
-            Ok(_) => Some(Self { jobs, waiting, ended, shared }),
+        match host::spawn_thread("mingle recorder", write) {
+            Ok(()) => Some(Self { jobs, waiting, ended, shared }),
             Err(error) => {
                 give_up(&shared, &error);
                 None
@@ -264,7 +264,7 @@ impl Writer {
         self.waiting.load(Ordering::Relaxed) > MAX_WAITING
     }
 
-    fn send(&self, job: Job) -> Result<(), mpsc::SendError<Job>> {
+    fn send(&self, job: Job) -> Result<(), mpsc::error::SendError<Job>> {
         let (Job::Begin(bytes) | Job::Append(bytes)) = &job;
         self.waiting.fetch_add(bytes.len(), Ordering::Relaxed);
         self.jobs.send(job)
@@ -272,12 +272,18 @@ impl Writer {
 }
 
 /// Writes until the recorder closes the channel or writing fails.
-fn write(mut folder: Folder, jobs: &mpsc::Receiver<Job>, waiting: &AtomicUsize, shared: &Shared) {
-    for job in jobs {
-        let (written, bytes) = match job {
+async fn write(
+    mut folder: Folder,
+    mut jobs: mpsc::UnboundedReceiver<Job>,
+    waiting: &AtomicUsize,
+    shared: &Shared,
+) {
+    while let Some(job) = jobs.recv().await {
+        let work = || match job {
             Job::Begin(bytes) => (folder.begin().and_then(|()| folder.append(&bytes)), bytes),
             Job::Append(bytes) => (folder.append(&bytes), bytes),
         };
+        let (written, bytes) = host::blocking_here(work).await;
         waiting.fetch_sub(bytes.len(), Ordering::Relaxed);
         match written {
             Ok(()) => shared.traffic.tallies.add(Tally::RecordedBytes, bytes.len()),

@@ -1,5 +1,4 @@
-use std::fs::{self, File};
-use std::io::{self, Read};
+use std::io;
 use std::path::{Path, PathBuf};
 
 use tracing::warn;
@@ -9,6 +8,7 @@ use crate::disk::files::{
     FileLock, check_file, create_folder, lock_file, refused, replace, set_aside, stem,
 };
 use crate::error::StartError;
+use crate::host::files;
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.
 const TARGET: &str = "mingle::state::folder";
@@ -70,20 +70,15 @@ impl Folder {
 
     /// Returns the paths of all state files, sorted by name.
     fn files(&self) -> io::Result<Vec<PathBuf>> {
-        let mut files = Vec::new();
-        for entry in fs::read_dir(&self.path)? {
-            let path = entry?.path();
-            if path.to_string_lossy().ends_with(SUFFIX) {
-                files.push(path);
-            }
-        }
+        let mut files = files::list(&self.path)?;
+        files.retain(|path| path.to_string_lossy().ends_with(SUFFIX));
         files.sort();
         Ok(files)
     }
 
     /// Reads a state file. Returns `None` if it was damaged and renamed.
     fn load(&self, file: &Path) -> Result<Option<Saved>, StartError> {
-        let bytes = read(file).map_err(|error| refused(&self.path, &error))?;
+        let bytes = files::read(file, MAX_BYTES).map_err(|error| refused(&self.path, &error))?;
         match Saved::decode(&bytes) {
             Ok(saved) => Ok(Some(saved)),
             Err(Unreadable::Newer { version }) => {
@@ -137,10 +132,4 @@ fn check(file: &Path, saved: &Saved, name: &str, label: &str) -> Result<(), Star
         });
     }
     Ok(())
-}
-
-fn read(file: &Path) -> io::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
-    File::open(file)?.take(MAX_BYTES).read_to_end(&mut bytes)?;
-    Ok(bytes)
 }

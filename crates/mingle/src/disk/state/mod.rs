@@ -8,11 +8,12 @@ mod writer;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::{self, Duration};
 
 use mingle_proto::Node;
 use mingle_wire::Incarnation;
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 use tracing::{debug, warn};
 
 use self::folder::Folder;
@@ -20,6 +21,7 @@ use self::saved::Saved;
 use self::writer::{Changes, Members, Retry, Writer};
 use crate::error::StartError;
 use crate::history::roll::Entry;
+use crate::host::{self, files};
 use crate::shared::Shared;
 use crate::stats::{Stats, Tally};
 use crate::sync::lock;
@@ -66,9 +68,13 @@ impl Opened {
         let saved = Saved { name, label, incarnation, members, urls };
         let (path, remembered) = (folder.file(&saved.name), saved.members.len());
         let file = match folder.write(&saved) {
-            Ok(bytes) => {
-                StateFile { path, bytes, written: Instant::now(), error: None, remembered }
-            }
+            Ok(bytes) => StateFile {
+                path,
+                bytes,
+                written: Instant::now().into_std(),
+                error: None,
+                remembered,
+            },
             // A full disk does not end a running node, so it does not prevent a start either.
             Err(error) if is_full(&error) => {
                 warn!(
@@ -132,7 +138,7 @@ pub struct StateFile {
     /// The size in bytes.
     pub bytes: u64,
     /// The time when it was last written.
-    pub written: Instant,
+    pub written: time::Instant,
     /// The error of the last attempt to write it; `None` if that succeeded.
     pub error: Option<io::ErrorKind>,
     /// The number of other members in it when the node started, which the node tries to join.
@@ -142,12 +148,12 @@ pub struct StateFile {
 impl StateFile {
     /// Describes the file from an earlier run, after an attempt to replace it failed.
     fn left_over(path: PathBuf, error: io::ErrorKind, remembered: usize) -> Self {
-        let (old, now) = (std::fs::metadata(&path).ok(), Instant::now());
-        let age = old.as_ref().and_then(|old| old.modified().ok()?.elapsed().ok());
-        let written = age.and_then(|age| now.checked_sub(age)).unwrap_or(now);
+        let (old, now) = (files::metadata(&path).ok(), Instant::now());
+        let age = old.and_then(|old| host::wall_clock().duration_since(old.modified?).ok());
+        let written = age.and_then(|age| now.checked_sub(age)).unwrap_or(now).into_std();
         Self {
             path,
-            bytes: old.map_or(0, |old| old.len()),
+            bytes: old.map_or(0, |old| old.bytes),
             written,
             error: Some(error),
             remembered,
@@ -166,7 +172,7 @@ impl Status {
 
     fn written(&self, bytes: u64) {
         let mut file = lock(&self.0);
-        (file.bytes, file.written, file.error) = (bytes, Instant::now(), None);
+        (file.bytes, file.written, file.error) = (bytes, Instant::now().into_std(), None);
     }
 
     fn failed(&self, kind: io::ErrorKind) {
@@ -177,7 +183,8 @@ impl Status {
         let file = self.get();
         stats.gauge("state_file_bytes", "Size of the state file.", file.bytes);
         let help = "Time since the state file was last written, which happens only after changes.";
-        stats.gauge("state_file_age_seconds", help, file.written.elapsed().as_secs());
+        let age = Instant::from_std(file.written).elapsed();
+        stats.gauge("state_file_age_seconds", help, age.as_secs());
         let help = "1 while the state file can't be written.";
         stats.gauge("state_file_failing", help, u64::from(file.error.is_some()));
     }
@@ -216,13 +223,12 @@ impl StateSaver {
             members_written: None,
             retry: error.map(|_| Retry::new()),
         };
-        let write = move || {
-            writer.run();
+        let write = async move {
+            writer.run().await;
             // The receiver is gone if the driver panicked.
             let _ = end.send(());
         };
-        if let Err(error) = std::thread::Builder::new().name("mingle state".to_owned()).spawn(write)
-        {
+        if let Err(error) = host::spawn_thread("mingle state", write) {
             shared.traffic.tallies.count(Tally::StateFileErrors);
             status.failed(error.kind());
             warn!(

@@ -1,13 +1,16 @@
 use std::io;
-use std::sync::{Arc, Condvar, Mutex, PoisonError};
-use std::time::{Duration, Instant, SystemTime};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use mingle_wire::Incarnation;
+use tokio::sync::Notify;
+use tokio::time::{Instant, timeout_at};
 use tracing::{info, warn};
 
 use super::Status;
 use super::folder::Folder;
 use super::saved::{Saved, unix_seconds};
+use crate::host;
 use crate::shared::Shared;
 use crate::stats::Tally;
 use crate::sync::lock;
@@ -19,7 +22,7 @@ const TARGET: &str = "mingle::state::writer";
 #[derive(Debug)]
 pub(super) struct Changes {
     pending: Mutex<Pending>,
-    changed: Condvar,
+    changed: Notify,
 }
 
 /// The changes that are not written yet.
@@ -48,7 +51,7 @@ enum Next {
 impl Changes {
     pub(super) fn new(incarnation: Incarnation) -> Self {
         let pending = Pending { incarnation, members: Members::Written, next: Next::Continue };
-        Self { pending: Mutex::new(pending), changed: Condvar::new() }
+        Self { pending: Mutex::new(pending), changed: Notify::new() }
     }
 
     pub(super) fn raise(&self, incarnation: Incarnation) {
@@ -70,22 +73,22 @@ impl Changes {
     }
 
     /// Waits until something is due or the node stops. The caller must write the changes it gets.
-    fn take(&self, due: impl Fn(&Pending) -> Option<Instant>) -> Pending {
-        let mut pending = lock(&self.pending);
+    async fn take(&self, due: impl Fn(&Pending) -> Option<Instant>) -> Pending {
         loop {
-            let left = due(&pending).map(|due| due.saturating_duration_since(Instant::now()));
-            if pending.next == Next::Stop || left == Some(Duration::ZERO) {
-                let taken = *pending;
-                pending.members = Members::Written;
-                return taken;
-            }
-            pending = match left {
-                Some(left) => {
-                    let waited = self.changed.wait_timeout(pending, left);
-                    waited.unwrap_or_else(PoisonError::into_inner).0
+            let due = {
+                let mut pending = lock(&self.pending);
+                let due = due(&pending);
+                if pending.next == Next::Stop || due.is_some_and(|due| due <= Instant::now()) {
+                    let taken = *pending;
+                    pending.members = Members::Written;
+                    return taken;
                 }
-                None => self.changed.wait(pending).unwrap_or_else(PoisonError::into_inner),
+                due
             };
+            match due {
+                Some(due) => _ = timeout_at(due, self.changed.notified()).await,
+                None => self.changed.notified().await,
+            }
         }
     }
 }
@@ -130,11 +133,11 @@ const MAX_PAUSE: Duration = Duration::from_secs(60);
 
 impl Writer {
     /// Writes changes until the node stops, and then the last ones.
-    pub(super) fn run(mut self) {
+    pub(super) async fn run(mut self) {
         loop {
-            let pending = self.changes.take(|pending| self.due(pending));
+            let pending = self.changes.take(|pending| self.due(pending)).await;
             if self.due(&pending).is_some() {
-                self.write(pending);
+                self.write(pending).await;
             }
             match pending.next {
                 Next::Continue => {}
@@ -163,17 +166,19 @@ impl Writer {
         Some(self.members_written.map_or(self.tried + MIN_INTERVAL, |written| written + interval))
     }
 
-    fn write(&mut self, pending: Pending) {
+    async fn write(&mut self, pending: Pending) {
         self.saved.incarnation = pending.incarnation;
         let (view, roll) = self.shared.published.timeline.everybody();
-        let now = unix_seconds(SystemTime::now());
+        let now = unix_seconds(host::wall_clock());
         self.saved.enrol(&roll, now);
         self.saved.update(&view, now);
-        let ready = match self.retry {
-            Some(_) => self.folder.relock(),
-            None => Ok(()),
-        };
-        let written = ready.and_then(|()| self.folder.write(&self.saved));
+        let written = host::blocking_here(|| {
+            if self.retry.is_some() {
+                self.folder.relock()?;
+            }
+            self.folder.write(&self.saved)
+        })
+        .await;
         self.tried = Instant::now();
         match written {
             Ok(bytes) => self.on_written(bytes),

@@ -5,7 +5,6 @@ use std::ops::Deref;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
-use std::time::SystemTime;
 
 use futures_core::Stream;
 use tracing::warn;
@@ -13,6 +12,7 @@ use tracing::warn;
 use super::kept;
 use super::topics::TopicMessage;
 use crate::history::log_limit::{LogLimit, Verdict};
+use crate::host;
 use crate::messaging::error::shortened;
 use crate::messaging::{Compression, Content, DecodeError, Messaging};
 use crate::queues::fanout::{Item, Subscription};
@@ -129,7 +129,7 @@ impl<M: Content> Subscriber<M> {
             match ready!(self.poll_checked(context)).transpose() {
                 Ok(item) => return Poll::Ready(item),
                 Err(error) => {
-                    if self.log_limit.next(SystemTime::now()) != Verdict::LeaveOut {
+                    if self.log_limit.next(host::wall_clock()) != Verdict::LeaveOut {
                         warn!(target: TARGET, name = &*self.name, "{error}");
                     }
                 }
