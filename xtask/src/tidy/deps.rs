@@ -19,7 +19,7 @@ pub(super) const PURE: [&str; 8] = [
 ];
 
 /// The packages of the workspace, each with those that it may depend on.
-const ALLOWED: [(&str, &[&str]); 18] = [
+const ALLOWED: [(&str, &[&str]); 19] = [
     ("mingle-wire", &[]),
     ("mingle-proto", &["mingle-wire"]),
     ("mingle-serf", &["mingle-wire", "mingle-proto"]),
@@ -28,9 +28,11 @@ const ALLOWED: [(&str, &[&str]); 18] = [
     ("mingle-rumor", &["mingle-proto", "mingle-reconcile"]),
     ("mingle-leases", &[]),
     ("mingle-council", &["mingle", "mingle-leases"]),
-    ("mingle-store", &["mingle"]),
+    ("mingle-store", &["mingle", "mingle-test"]),
     ("mingle-catalogue", &[]),
-    ("mingle-services", &["mingle", "mingle-catalogue"]),
+    ("mingle-services", &["mingle", "mingle-catalogue", "mingle-test"]),
+    // Its swarm tests the crates on top of the library, and their tests use it in turn.
+    ("mingle-test", &["mingle", "mingle-store", "mingle-council", "mingle-services"]),
     (
         "mingle",
         &[
@@ -40,6 +42,7 @@ const ALLOWED: [(&str, &[&str]); 18] = [
             "mingle-messaging",
             "mingle-reconcile",
             "mingle-rumor",
+            "mingle-test",
         ],
     ),
     // The simulator is only for tests, which replay an agent's recordings.

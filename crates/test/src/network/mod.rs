@@ -1,0 +1,184 @@
+//! Packets and streams between hosts.
+
+mod links;
+mod socket;
+mod streams;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+
+use fastrand::Rng;
+use tokio::sync::Notify;
+
+use self::links::Links;
+pub(crate) use self::links::{Cut, DELAY};
+pub(crate) use self::socket::Socket;
+use self::streams::{End, EndId};
+use crate::shared::Millis;
+
+#[derive(Debug)]
+pub(crate) struct Network {
+    pub(crate) links: Links,
+    now: Millis,
+    random: Rng,
+    /// All hosts, even those without power.
+    hosts: BTreeSet<IpAddr>,
+    ports: BTreeMap<SocketAddr, Port>,
+    ends: BTreeMap<EndId, End>,
+    /// The things in transit, by their time and a number, each with the host that it goes to.
+    agenda: BTreeMap<(Millis, u64), (IpAddr, Arrival)>,
+    last_number: u64,
+    checksum: crc32fast::Hasher,
+}
+
+#[derive(Debug)]
+enum Arrival {
+    Packet {
+        from: SocketAddr,
+        port: u16,
+        bytes: Vec<u8>,
+    },
+    /// The next segments from this end of a stream.
+    Segments(EndId),
+}
+
+/// A port that a process has bound, for packets and streams.
+#[derive(Debug, Default)]
+struct Port {
+    packets: VecDeque<(SocketAddr, Vec<u8>)>,
+    has_packets: Arc<Notify>,
+    /// The streams that wait to be accepted.
+    backlog: VecDeque<(EndId, SocketAddr)>,
+    has_backlog: Arc<Notify>,
+}
+
+/// The most packets that wait at a port, and the most streams. Further ones are lost.
+const MAX_WAITING: usize = 1024;
+/// The first port that a host chooses itself.
+const FIRST_FREE_PORT: u16 = 32_768;
+
+impl Network {
+    pub(crate) fn new(random: Rng) -> Self {
+        Self {
+            links: Links::default(),
+            now: 0,
+            random,
+            hosts: BTreeSet::new(),
+            ports: BTreeMap::new(),
+            ends: BTreeMap::new(),
+            agenda: BTreeMap::new(),
+            last_number: 0,
+            checksum: crc32fast::Hasher::new(),
+        }
+    }
+
+    pub(crate) fn hosts(&self) -> Vec<IpAddr> {
+        self.hosts.iter().copied().collect()
+    }
+
+    pub(crate) fn checksum(&self) -> u32 {
+        self.checksum.clone().finalize()
+    }
+
+    pub(crate) fn power_on(&mut self, host: IpAddr) {
+        self.hosts.insert(host);
+        self.links.powered.insert(host);
+    }
+
+    /// Forgets the streams of a host, without a word to their peers.
+    pub(crate) fn power_off(&mut self, host: IpAddr) {
+        self.links.powered.remove(&host);
+        self.ends.retain(|_, end| end.host != host);
+    }
+
+    /// Does what the system does when the process of a host ends.
+    pub(crate) fn close_sockets(&mut self, host: IpAddr) {
+        self.ports.retain(|address, _| address.ip() != host);
+        let ends = self.ends.iter().filter(|(_, end)| end.host == host).map(|(&id, _)| id);
+        ends.collect::<Vec<_>>().into_iter().for_each(|id| self.close(id));
+    }
+
+    pub(crate) fn next_arrival(&self) -> Option<Millis> {
+        self.agenda.first_key_value().map(|(&(time, _), _)| time)
+    }
+
+    /// Returns the latest time for the next step of a host, or of the test.
+    ///
+    /// The clock of a process cannot go back, so a packet that is sent after its step waits for the
+    /// next one. That is within the delay which the packet may have anyway.
+    pub(crate) fn next_look(&self, host: Option<IpAddr>) -> Millis {
+        let latest = self.now + self.links.delay.end().min(DELAY.end());
+        let mut earlier = self.agenda.range(..(latest, 0));
+        earlier.find(|(_, (to, _))| Some(*to) == host).map_or(latest, |(&(time, _), _)| time)
+    }
+
+    /// Delivers everything that arrives until this time.
+    pub(crate) fn advance_to(&mut self, now: Millis) {
+        self.now = now;
+        while let Some(first) = self.agenda.first_entry().filter(|first| first.key().0 <= now) {
+            match first.remove() {
+                (to, Arrival::Packet { from, port, bytes }) => {
+                    self.deliver(from, (to, port).into(), bytes);
+                }
+                (_, Arrival::Segments(id)) => self.transmit(id),
+            }
+        }
+    }
+
+    fn schedule(&mut self, time: Millis, to: IpAddr, arrival: Arrival) {
+        let number = self.next_number();
+        self.agenda.insert((time, number), (to, arrival));
+    }
+
+    fn next_number(&mut self) -> u64 {
+        self.last_number += 1;
+        self.last_number
+    }
+
+    fn draw_delay(&mut self) -> Millis {
+        self.random.u64(self.links.delay.clone())
+    }
+
+    fn draw_loss(&mut self) -> bool {
+        self.links.loss > 0.0 && self.random.f64() < self.links.loss
+    }
+
+    fn add_to_checksum(&mut self, bytes: &[u8]) {
+        self.checksum.update(&self.now.to_le_bytes());
+        self.checksum.update(bytes);
+    }
+
+    fn bind(&mut self, host: IpAddr, port: u16) -> io::Result<SocketAddr> {
+        let ports = if port == 0 { FIRST_FREE_PORT..=u16::MAX } else { port..=port };
+        let mut addresses = ports.map(|port| SocketAddr::new(host, port));
+        let free = addresses.find(|address| !self.ports.contains_key(address));
+        let address = free.ok_or(io::ErrorKind::AddrInUse)?;
+        self.ports.insert(address, Port::default());
+        Ok(address)
+    }
+
+    fn unbind(&mut self, address: SocketAddr) {
+        let backlog = self.ports.remove(&address).into_iter().flat_map(|port| port.backlog);
+        backlog.for_each(|(id, _)| self.close(id));
+    }
+
+    fn send(&mut self, from: SocketAddr, to: SocketAddr, bytes: &[u8]) -> io::Result<()> {
+        self.links.check_interface(from.ip(), to.ip())?;
+        self.add_to_checksum(bytes);
+        if self.links.passes_packets(from.ip(), to.ip()) && !self.draw_loss() {
+            let (time, bytes) = (self.now + self.draw_delay(), bytes.to_vec());
+            self.schedule(time, to.ip(), Arrival::Packet { from, port: to.port(), bytes });
+        }
+        Ok(())
+    }
+
+    fn deliver(&mut self, from: SocketAddr, to: SocketAddr, bytes: Vec<u8>) {
+        if let Some(port) = self.ports.get_mut(&to).filter(|port| port.packets.len() < MAX_WAITING)
+        {
+            port.packets.push_back((from, bytes));
+            port.has_packets.notify_one();
+        }
+    }
+}

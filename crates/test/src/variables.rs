@@ -1,0 +1,60 @@
+//! The variables of the environment.
+
+use std::env;
+use std::ops::Range;
+
+use tracing::Level;
+
+/// Returns the seeds that replace those of a test.
+pub(crate) fn seeds() -> Option<Range<u64>> {
+    read("MINGLE_SEED", "a number, or a range like 0..1000", parse_seeds)
+}
+
+/// Returns the level of log lines, if the user has set one.
+pub(crate) fn log_level() -> Option<Level> {
+    read("MINGLE_LOG", "error, warn, info, debug or trace", |text| text.parse().ok())
+}
+
+/// Returns the patience of the watchdog in seconds; 0 if it is off.
+pub(crate) fn watchdog_seconds() -> u64 {
+    read("MINGLE_WATCHDOG", "a number of seconds", |text| text.parse().ok()).unwrap_or(60)
+}
+
+fn read<T>(name: &str, expected: &str, parse: impl Fn(&str) -> Option<T>) -> Option<T> {
+    let value = env::var_os(name)?;
+    let text = value.to_string_lossy();
+    let text = text.trim_matches(|it: char| it.is_whitespace() || it == '"' || it == '\'');
+    let invalid = || panic!("{name} is {text:?}; set it to {expected}");
+    (!text.is_empty()).then(|| parse(text).unwrap_or_else(invalid))
+}
+
+fn parse_seeds(text: &str) -> Option<Range<u64>> {
+    let number = |text: &str| text.trim().replace('_', "").parse::<u64>().ok();
+    let (first, end) =
+        text.split_once("..").map_or((text, None), |(first, end)| (first, Some(end)));
+    let end = match end.map(|end| end.strip_prefix('=').ok_or(end)) {
+        None => number(first)?.checked_add(1)?,
+        Some(Ok(last)) => number(last)?.checked_add(1)?,
+        Some(Err(end)) => number(end)?,
+    };
+    Some(number(first)?..end).filter(|seeds| !seeds.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn seeds_are_a_number_or_a_range_that_is_not_empty() {
+        for (text, expected) in [
+            ("7", Some(7..8)),
+            ("0..10_000", Some(0..10_000)),
+            ("1 ..= 3", Some(1..4)),
+            ("5..5", None),
+            ("5..", None),
+            ("-1", None),
+        ] {
+            assert_eq!(parse_seeds(text), expected, "{text}");
+        }
+    }
+}
