@@ -12,6 +12,7 @@ use tokio::time::{Instant, sleep};
 
 use super::wire::{Age, Stamp};
 use crate::cluster::Cluster;
+use crate::disk::batches::BatchFile;
 use crate::messaging::CallError;
 
 /// The time after which no member or network still tries to deliver an event.
@@ -23,14 +24,35 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// The most senders to remember. The one that was silent for the longest time is forgotten.
 const MAX_SENDERS: usize = 16_384;
 
-/// The stamp of the latest batch of each sender, and the time at which it arrived.
-#[derive(Default)]
-pub(super) struct Order(BTreeMap<Arc<str>, (Stamp, Instant)>);
+pub(super) struct Order {
+    /// The stamp of the latest batch of each sender, and the time at which it arrived.
+    senders: BTreeMap<Arc<str>, (Stamp, Instant)>,
+    /// The batches of earlier runs too; `None` without a state folder.
+    file: Option<BatchFile>,
+}
 
 impl Order {
-    /// Notes a batch. Returns `false` if this node may have run a later one of the same sender.
+    pub(super) async fn open(cluster: &Cluster) -> Self {
+        let file = match cluster.state_file() {
+            Some(state) => Some(BatchFile::open(&state.path).await),
+            None => None,
+        };
+        Self { senders: BTreeMap::new(), file }
+    }
+
+    /// Stores the admitted batches. Call it before their events run.
+    pub(super) async fn save(&mut self, cluster: &Cluster) {
+        if let Some(file) = &mut self.file {
+            file.save(&cluster.node.shared.traffic.tallies).await;
+        }
+    }
+
+    /// Notes a batch. Returns `false` if this node may have run it, or a later one of the same sender.
     pub(super) async fn admit(&mut self, cluster: &Cluster, from: &Arc<str>, stamp: Stamp) -> bool {
-        let is_next = match self.0.get(from) {
+        if self.file.as_ref().is_some_and(|file| file.has(stamp.run, stamp.number)) {
+            return false;
+        }
+        let is_next = match self.senders.get(from) {
             Some((last, _)) if last.run == stamp.run => stamp.number > last.number,
             // A sender with a wrong clock and no state may begin with a low incarnation, so that
             // decides only without an answer.
@@ -42,8 +64,12 @@ impl Order {
             // An earlier run of this node may have had later events.
             None => is_current(cluster, from, stamp).await.unwrap_or(true),
         };
-        if is_next && self.0.insert(Arc::clone(from), (stamp, Instant::now())).is_none() {
+        if is_next && self.senders.insert(Arc::clone(from), (stamp, Instant::now())).is_none() {
             self.forget_some(cluster);
+        }
+        // The batches of this node itself end with its run.
+        if let Some(file) = self.file.as_mut().filter(|_| is_next && **from != *cluster.name()) {
+            file.add(stamp.run, stamp.number);
         }
         is_next
     }
@@ -52,14 +78,15 @@ impl Order {
     /// batches. Agents of mingle 0.2 send nothing else.
     pub(super) fn admits_unstamped(&self, cluster: &Cluster, from: &str) -> bool {
         let has_batches = cluster.member(from).is_some_and(|it| it.versions().dialect() > Some(1));
-        !(has_batches && self.0.contains_key(from))
+        !(has_batches && self.senders.contains_key(from))
     }
 
     fn forget_some(&mut self, cluster: &Cluster) {
-        self.0.retain(|name, (_, at)| at.elapsed() < LIFETIME || cluster.member(name).is_some());
-        if self.0.len() > MAX_SENDERS {
-            let oldest = self.0.values().map(|(_, at)| *at).min();
-            self.0.retain(|_, (_, at)| Some(*at) != oldest);
+        self.senders
+            .retain(|name, (_, at)| at.elapsed() < LIFETIME || cluster.member(name).is_some());
+        if self.senders.len() > MAX_SENDERS {
+            let oldest = self.senders.values().map(|(_, at)| *at).min();
+            self.senders.retain(|_, (_, at)| Some(*at) != oldest);
         }
     }
 }

@@ -42,6 +42,18 @@ impl Queued for Incoming {
     const MISSED: Tally = Tally::SerfMessagesMissed;
 }
 
+/// The number of events after which no further batch shares their write. All of them must fit into
+/// the queue behind the state machine.
+const EVENTS_AT_ONCE: usize = 256;
+
+/// Returns the next item if it has arrived already.
+async fn ready_item<S: Stream + Unpin>(items: &mut S) -> Option<S::Item> {
+    match poll_fn(|context| Poll::Ready(Pin::new(&mut *items).poll_next(context))).await {
+        Poll::Ready(item) => item,
+        Poll::Pending => None,
+    }
+}
+
 type Flushes = mpsc::UnboundedReceiver<oneshot::Sender<()>>;
 
 /// Subscribes before the task runs, so that no message arrives without a subscriber.
@@ -66,7 +78,7 @@ impl Core {
         mut unstamped: Subscriber<Unstamped>,
         mut flushes: Flushes,
     ) {
-        let (cluster, mut order) = (&self.cluster, Order::default());
+        let (cluster, mut order) = (&self.cluster, Order::open(&self.cluster).await);
         loop {
             // Other tasks of this thread get their turn, even during a flood of events.
             consume_budget().await;
@@ -80,8 +92,7 @@ impl Core {
                 }
                 item = batches.next() => {
                     let Some(item) = item else { return };
-                    let Some(Received { message, from }) = self.unless_gap(item) else { continue };
-                    self.take(message.events, &from, order.admit(cluster, &from, message.stamp).await).await;
+                    self.take_batches(item, &mut batches, &mut order).await;
                 }
                 Some(done) = flushes.recv() => {
                     cluster.serf().call(&cluster.node, |serf, _| serf.release_events()).await;
@@ -99,6 +110,30 @@ impl Core {
                 self.incoming.miss(missed);
                 None
             }
+        }
+    }
+
+    /// Takes the batches that are ready. They share one write to the disk.
+    async fn take_batches(
+        &self,
+        first: Item<Received<Batch>>,
+        batches: &mut Subscriber<Batch>,
+        order: &mut Order,
+    ) {
+        let (mut next, mut taken, mut events) = (Some(first), Vec::new(), 0);
+        while let Some(item) = next.take() {
+            if let Some(Received { message, from }) = self.unless_gap(item) {
+                let is_next = order.admit(&self.cluster, &from, message.stamp).await;
+                events += message.events.len().max(1);
+                taken.push((message.events, from, is_next));
+            }
+            if events < EVENTS_AT_ONCE {
+                next = ready_item(batches).await;
+            }
+        }
+        order.save(&self.cluster).await;
+        for (events, from, is_next) in taken {
+            self.take(events, &from, is_next).await;
         }
     }
 
@@ -121,13 +156,9 @@ impl Core {
     /// Passes on all items that are ready. They share one write of the clocks.
     async fn pass_on(&self, first: Option<Item<Heard>>, heard: &mut Subscription<Heard>) {
         let mut items = Vec::from_iter(first);
-        poll_fn(|context| {
-            while let Poll::Ready(Some(item)) = Pin::new(&mut *heard).poll_next(context) {
-                items.push(item);
-            }
-            Poll::Ready(())
-        })
-        .await;
+        while let Some(item) = ready_item(heard).await {
+            items.push(item);
+        }
         let clocks = items.iter().rev().find_map(|item| match item {
             Item::Item(Heard::Clocks(clocks)) => Some(*clocks),
             _ => None,

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use mingle::transport::{MemoryNetwork, Transport};
 use mingle::{Builder, Cluster, Config, Event, EventKind, Events, State, Stats};
+use mingle_test::{Host, World};
 use mingle_wire::memberlist::PushPullWriter;
 use mingle_wire::{Alive, Incarnation, NodeState, Versions};
 use tokio::io::AsyncWriteExt;
@@ -59,6 +60,23 @@ pub(crate) async fn cluster(network: &MemoryNetwork, count: u8) -> Vec<Cluster> 
     }
     eventually("all see each other", || all_see_alive(&nodes, count.into())).await;
     nodes
+}
+
+/// Starts simulated hosts, and waits until all see each other.
+pub(crate) async fn simulated(world: &World, count: usize, config: Config) -> Vec<Host<Cluster>> {
+    let hosts = world.hosts(count, move |host| host.builder().config(config.clone()).start());
+    world.until("all see each other", || hosts_see_alive(&hosts, count)).await;
+    hosts
+}
+
+/// Does the same as [`all_see_alive`] for simulated hosts.
+pub(crate) fn hosts_see_alive(hosts: &[Host<Cluster>], count: usize) -> bool {
+    hosts.iter().all(|host| host.is(|node| all_see_alive(std::slice::from_ref(node), count)))
+}
+
+/// Returns a statistic of the node on a simulated host.
+pub(crate) async fn stat(host: &Host<Cluster>, name: &'static str) -> u64 {
+    host.run(async move |node| node.stats().await.get(name)).await.unwrap()
 }
 
 /// Makes a node believe in a member `old` that runs mingle 0.2. Nothing listens at its address,

@@ -1,14 +1,15 @@
-//! Streams that stay silent after the network is back, as they do during TCP's backoff.
+//! Requests and events during outages of the network.
 
+use std::cell::Cell;
+use std::rc::Rc;
 use std::time::Duration;
 
-use mingle::{CallError, NotSent, Request};
+use mingle::serf::{Incoming, Serf};
+use mingle::{CallError, Item, NotSent, Request, StartError};
+use mingle_test::for_seeds_exactly;
 use serde::{Deserialize, Serialize};
-use tokio::io::copy_bidirectional;
-use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::watch;
 
-use crate::common::{loopback, patient, soon};
+use crate::common::{patient, simulated};
 
 #[derive(Serialize, Deserialize)]
 struct Hello;
@@ -18,46 +19,63 @@ impl Request for Hello {
     type Response = ();
 }
 
-#[tokio::test]
-async fn new_requests_pass_a_stalled_session_whose_own_requests_still_end() {
-    let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let a = loopback("a").config(patient()).start().await.unwrap();
-    let b = loopback("b")
-        .config(patient())
-        .advertise(proxy.local_addr().unwrap())
-        .start()
-        .await
-        .unwrap();
-    // Each change stalls the streams that are open, or lets them go on.
-    let (switch, to) = (watch::Sender::new(()), b.local_addr());
-    let switches = switch.clone();
-    tokio::spawn(async move {
-        while let Ok((mut near, _)) = proxy.accept().await {
-            let mut switch = switches.subscribe();
-            tokio::spawn(async move {
-                let mut far = TcpStream::connect(to).await?;
-                loop {
-                    tokio::select! {
-                        biased;
-                        _ = switch.changed() => drop(switch.changed().await),
-                        ended = copy_bidirectional(&mut near, &mut far) => return ended,
-                    }
-                }
-            });
-        }
+#[test]
+fn new_requests_pass_a_stalled_session_whose_own_requests_still_end() {
+    for_seeds_exactly(0..3, |world| async move {
+        let hosts = simulated(&world, 2, patient()).await;
+        let arrives = |seconds| {
+            hosts[0].run(async move |node| {
+                let call = node.request("host-1", &Hello).within(Duration::from_secs(seconds));
+                matches!(
+                    call.await,
+                    Err(CallError::NotSent { why: NotSent::NoSubscriber { .. }, .. })
+                )
+            })
+        };
+        assert!(arrives(1).await);
+        world.partition(&hosts[..1]).await;
+        let (stuck, began) = (arrives(600), world.elapsed());
+        // TCP retries after 25.4 s, and then after 51 s.
+        world.sleep(Duration::from_secs(26)).await;
+        world.heal().await;
+        while !arrives(1).await {}
+        assert!(world.elapsed() - began < Duration::from_secs(30), "{:?}", world.elapsed() - began);
+        assert!(stuck.await);
+        assert!(world.elapsed() - began > Duration::from_secs(50));
     });
-    assert!(a.join([to]).await.succeeded());
-    let arrives = |seconds| {
-        let call = a.request("b", &Hello).within(Duration::from_secs(seconds));
-        async {
-            matches!(call.await, Err(CallError::NotSent { why: NotSent::NoSubscriber { .. }, .. }))
-        }
-    };
-    assert!(arrives(60).await);
-    switch.send_replace(());
-    let stuck = tokio::spawn(arrives(600));
-    soon(async { while !arrives(1).await {} }).await;
-    assert!(!stuck.is_finished());
-    switch.send_replace(());
-    assert!(soon(stuck).await.unwrap());
+}
+
+#[test]
+fn an_event_whose_confirmation_is_lost_does_not_run_again_after_a_power_cut() {
+    for_seeds_exactly(0..10, |world| async move {
+        let runs = Rc::new(Cell::new(0));
+        let counter = Rc::clone(&runs);
+        let hosts = world.hosts(2, move |host| {
+            let counter = Rc::clone(&counter);
+            async move {
+                let serf = Serf::open(&host.builder().state("/state").start().await?);
+                let mut events = serf.listen();
+                tokio::task::spawn_local(async move {
+                    while let Some(item) = events.next().await {
+                        counter.update(|runs| {
+                            runs + u8::from(matches!(item, Item::Item(Incoming::Event(_))))
+                        });
+                    }
+                });
+                Ok::<_, StartError>(serf)
+            }
+        });
+        world.sleep(Duration::from_secs(2)).await;
+        let _ = hosts[0].run(async |serf| serf.event("first", "").await).await.unwrap();
+        world.until("both have run the first event", || runs.get() == 2).await;
+        world.cut(&hosts[1], &hosts[0]).await;
+        let sending = hosts[0].run(async |serf| serf.event("second", "").await);
+        world.until("both have run the second event", || runs.get() == 4).await;
+        hosts[1].power_cut().await;
+        world.heal().await;
+        hosts[1].restart().await;
+        assert_eq!(sending.await.unwrap().reached.len(), 2);
+        world.sleep(Duration::from_secs(5)).await;
+        assert_eq!(runs.get(), 4);
+    });
 }
