@@ -13,7 +13,7 @@ use mingle::error::MetaError;
 use mingle::transport::MemoryNetwork;
 use mingle::{Change, Cluster, Config, EventKind, Member, State};
 use mingle_services::{Error, Service, Services, Status};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 fn address(number: u8) -> SocketAddr {
     ([10, 0, 0, number + 1], 7946).into()
@@ -109,22 +109,30 @@ async fn picks_follow_the_weights_and_the_nearest_is_the_own() {
     assert_eq!((services.pick("db"), services.nearest("db")), (None, None));
 }
 
-#[tokio::test]
-async fn a_node_that_is_cut_off_keeps_all_instances_and_the_others_drop_its_own() {
-    let network = MemoryNetwork::new();
-    let nodes = start(&network, 20).await;
-    for other in (1..20).map(address) {
-        network.cut(address(0), other);
-        network.cut(other, address(0));
-    }
-    let alone = &nodes[0].1;
-    until(&nodes[1].1, &format!("c{}", "p".repeat(19))).await;
-    let is_dead = |member: &Arc<Member>| member.state == State::Dead;
-    while alone.cut_off().is_none() || !nodes[0].0.members().iter().any(is_dead) {
-        sleep(Duration::from_millis(50)).await;
-    }
-    assert_eq!(alone.instances("web").healthy().count(), 20);
-    assert!(alone.cut_off().unwrap().silent < 19 && nodes[1].1.cut_off().is_none());
+#[test]
+fn a_node_that_is_cut_off_keeps_all_instances_and_the_others_drop_its_own() {
+    mingle_test::for_seeds_exactly(0..1, |world| async move {
+        let hosts = world.hosts(20, async |host| {
+            let cluster = host.builder().start().await?;
+            let services = Services::open(&cluster);
+            services.offer(Service::new("web", 80), Status::Passing)?;
+            Ok::<_, Box<dyn std::error::Error>>((cluster, services))
+        });
+        let healthy =
+            |(_, services): &(Cluster, Services)| services.instances("web").healthy().count();
+        world
+            .until("all list all", || hosts.iter().all(|host| host.is(|it| healthy(it) == 20)))
+            .await;
+        world.partition(&hosts[..1]).await;
+        let (alone, other) = (hosts[0].output(), hosts[1].output());
+        world.until("the others drop its instance", || healthy(&other) == 19).await;
+        let is_dead = |member: &Arc<Member>| member.state == State::Dead;
+        let has_noticed = || alone.1.cut_off().is_some() && alone.0.members().iter().any(is_dead);
+        world.until("it takes others for dead", has_noticed).await;
+        assert_eq!(healthy(&alone), 20);
+        assert!(alone.1.cut_off().unwrap().silent < 19);
+        assert!(other.1.cut_off().is_none());
+    });
 }
 
 #[tokio::test]

@@ -1,9 +1,9 @@
 //! A live member whose packets get lost is reported as a degraded link, not as a failure.
 
-use mingle::transport::MemoryNetwork;
-use mingle::{Cluster, DegradedLink, Event, EventKind, Events, LinkKind, State};
+use mingle::{Cluster, Config, DegradedLink, Event, EventKind, Events, LinkKind, State};
+use mingle_test::for_seeds_exactly;
 
-use crate::common::{cluster, eventually, follow, memory_address, next_event, stop_all};
+use crate::common::{follow, next_event, simulated, stat};
 
 #[derive(Debug, PartialEq)]
 enum Link {
@@ -46,73 +46,71 @@ fn degraded(node: &Cluster, name: &str) -> Option<DegradedLink> {
     node.member(name).unwrap().degraded()
 }
 
-async fn degraded_in_stats(node: &Cluster) -> Option<u64> {
-    node.stats().await.get("members_degraded")
+#[test]
+fn a_link_that_loses_packets_one_way_is_degraded_until_they_arrive_again() {
+    for_seeds_exactly(0..1, |world| async move {
+        let hosts = simulated(&world, 2, Config::lan()).await;
+        let node = hosts[0].output();
+        let mut events = follow(&node).await;
+        assert_eq!(degraded(&node, "host-1"), None);
+        let member = node.member("host-1").unwrap();
+
+        world.cut_packets(&hosts[0], &hosts[1]).await;
+        let streams_only = || Link::Degraded(LinkKind::StreamsOnly);
+        assert_eq!(next_link(&mut events).await, ("host-1".to_owned(), streams_only()));
+        assert_eq!(explained(&node, "host-1"), [streams_only()]);
+        let link = degraded(&node, "host-1").unwrap();
+        assert_eq!(link.kind, LinkKind::StreamsOnly);
+        assert!(link.since >= member.since);
+        assert_eq!(member.degraded(), Some(link), "a `Member` from before the event shows it too");
+        assert_eq!(stat(&hosts[0], "members_degraded").await, 1);
+        assert_eq!(node.member("host-1").unwrap().state, State::Alive);
+
+        // The link stays degraded when the member is updated.
+        hosts[1].run(async |node| node.set_tags([("role", "db")]).await).await.unwrap();
+        let has_tags = || !node.member("host-1").unwrap().tags().is_empty();
+        world.until("the new tags arrive", has_tags).await;
+        let member = node.member("host-1").unwrap();
+        assert_eq!(member.degraded().unwrap().kind, LinkKind::StreamsOnly);
+
+        world.heal().await;
+        let restored = || Link::Restored(LinkKind::StreamsOnly);
+        assert_eq!(next_link(&mut events).await, ("host-1".to_owned(), restored()));
+        assert_eq!(explained(&node, "host-1"), [streams_only(), restored()]);
+        assert_eq!((degraded(&node, "host-1"), member.degraded()), (None, None));
+        assert_eq!(stat(&hosts[0], "members_degraded").await, 0);
+    });
 }
 
-#[tokio::test]
-async fn a_link_that_loses_packets_one_way_is_degraded_until_they_arrive_again() {
-    let network = MemoryNetwork::new();
-    let nodes = cluster(&network, 2).await;
-    let (here, there) = (memory_address(1), memory_address(2));
-    let mut events = follow(&nodes[0]).await;
-    assert_eq!(degraded(&nodes[0], "node-2"), None);
-    let member = nodes[0].member("node-2").unwrap();
-
-    network.cut_packets(here, there);
-    let streams_only = || Link::Degraded(LinkKind::StreamsOnly);
-    assert_eq!(next_link(&mut events).await, ("node-2".to_owned(), streams_only()));
-    assert_eq!(explained(&nodes[0], "node-2"), [streams_only()]);
-    let link = degraded(&nodes[0], "node-2").unwrap();
-    assert_eq!(link.kind, LinkKind::StreamsOnly);
-    assert!(link.since >= member.since);
-    assert_eq!(member.degraded(), Some(link), "a `Member` from before the event shows it too");
-    assert_eq!(degraded_in_stats(&nodes[0]).await, Some(1));
-    assert_eq!(nodes[0].member("node-2").unwrap().state, State::Alive);
-
-    // The link stays degraded when the member is updated.
-    nodes[1].set_tags([("role", "db")]).await.unwrap();
-    let has_tags = || !nodes[0].member("node-2").unwrap().tags().is_empty();
-    eventually("the new tags arrive", has_tags).await;
-    let member = nodes[0].member("node-2").unwrap();
-    assert_eq!(member.degraded().unwrap().kind, LinkKind::StreamsOnly);
-
-    network.mend(here, there);
-    let restored = || Link::Restored(LinkKind::StreamsOnly);
-    assert_eq!(next_link(&mut events).await, ("node-2".to_owned(), restored()));
-    assert_eq!(explained(&nodes[0], "node-2"), [streams_only(), restored()]);
-    assert_eq!((degraded(&nodes[0], "node-2"), member.degraded()), (None, None));
-    assert_eq!(degraded_in_stats(&nodes[0]).await, Some(0));
-    stop_all(&nodes).await;
+#[test]
+fn a_link_on_which_only_helpers_get_answers_is_reported_as_such() {
+    for_seeds_exactly(0..1, |world| async move {
+        let hosts = simulated(&world, 3, Config::lan()).await;
+        let node = hosts[0].output();
+        let mut events = follow(&node).await;
+        world.cut_packets(&hosts[0], &hosts[1]).await;
+        let helpers_only = Link::Degraded(LinkKind::HelpersOnly);
+        assert_eq!(next_link(&mut events).await, ("host-1".to_owned(), helpers_only));
+        assert_eq!(degraded(&node, "host-1").unwrap().kind, LinkKind::HelpersOnly);
+        assert_eq!(degraded(&node, "host-2"), None);
+        assert!(explained(&node, "host-2").is_empty());
+    });
 }
 
-#[tokio::test]
-async fn a_link_on_which_only_helpers_get_answers_is_reported_as_such() {
-    let network = MemoryNetwork::new();
-    let nodes = cluster(&network, 3).await;
-    let mut events = follow(&nodes[0]).await;
-    network.cut_packets(memory_address(1), memory_address(2));
-    let helpers_only = Link::Degraded(LinkKind::HelpersOnly);
-    assert_eq!(next_link(&mut events).await, ("node-2".to_owned(), helpers_only));
-    assert_eq!(degraded(&nodes[0], "node-2").unwrap().kind, LinkKind::HelpersOnly);
-    assert_eq!(degraded(&nodes[0], "node-3"), None);
-    assert!(explained(&nodes[0], "node-3").is_empty());
-    stop_all(&nodes).await;
-}
+#[test]
+fn a_dead_member_has_no_degraded_link() {
+    for_seeds_exactly(0..1, |world| async move {
+        let hosts = simulated(&world, 2, Config::lan()).await;
+        let node = hosts[0].output();
+        let mut events = follow(&node).await;
+        world.cut_packets(&hosts[0], &hosts[1]).await;
+        next_link(&mut events).await;
+        assert!(degraded(&node, "host-1").is_some());
 
-#[tokio::test]
-async fn a_dead_member_has_no_degraded_link() {
-    let network = MemoryNetwork::new();
-    let nodes = cluster(&network, 2).await;
-    let mut events = follow(&nodes[0]).await;
-    network.cut_packets(memory_address(1), memory_address(2));
-    next_link(&mut events).await;
-    assert!(degraded(&nodes[0], "node-2").is_some());
-
-    nodes[1].stop().await;
-    let is_dead = || nodes[0].member("node-2").unwrap().state == State::Dead;
-    eventually("node-2 is dead", is_dead).await;
-    assert_eq!(degraded(&nodes[0], "node-2"), None);
-    assert_eq!(degraded_in_stats(&nodes[0]).await, Some(0));
-    stop_all(&nodes).await;
+        hosts[1].kill().await;
+        let is_dead = || node.member("host-1").unwrap().state == State::Dead;
+        world.until("host-1 is dead", is_dead).await;
+        assert_eq!(degraded(&node, "host-1"), None);
+        assert_eq!(stat(&hosts[0], "members_degraded").await, 0);
+    });
 }

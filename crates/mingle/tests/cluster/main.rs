@@ -1,4 +1,4 @@
-//! Tests of real nodes, in memory and on the loopback interface.
+//! Tests of real nodes: in memory, on the loopback interface, and in a simulated world.
 //!
 //! All of them are one program, because linking takes longer than most of the tests. Tests that
 //! need the process for themselves are in `hostile.rs` and `many.rs`, next to this folder.
@@ -19,6 +19,7 @@ mod deprecated;
 #[cfg(all(feature = "passphrase", feature = "xchacha"))]
 mod encryption;
 mod examples;
+mod failures;
 mod identity;
 mod kept;
 mod links;

@@ -15,24 +15,6 @@ use crate::common::{
 };
 
 #[tokio::test]
-async fn ten_nodes_join_leave_and_fail() {
-    let network = MemoryNetwork::new();
-    let mut nodes = cluster(&network, 10).await;
-
-    let receipt = nodes[9].leave().await.unwrap();
-    assert_eq!(receipt.confirmed.len(), 3);
-    let left = |node: &Cluster| states(node).get("node-10") == Some(&State::Left);
-    eventually("all see that node-10 has left", || nodes.iter().all(left)).await;
-    nodes.pop().unwrap().stop().await;
-
-    nodes.pop().unwrap().stop().await;
-    let failed = |node: &Cluster| states(node).get("node-9") == Some(&State::Dead);
-    eventually("all see that node-9 has failed", || nodes.iter().all(failed)).await;
-    eventually("all are alive", || all_see_alive(&nodes, 8)).await;
-    stop_all(&nodes).await;
-}
-
-#[tokio::test]
 async fn a_node_that_has_left_can_join_again() {
     let network = MemoryNetwork::new();
     let mut nodes = cluster(&network, 3).await;
@@ -325,47 +307,6 @@ async fn two_nodes_with_the_same_name_are_reported_as_a_conflict() {
     assert_eq!(&*conflict.name, "node-2");
     assert_eq!((conflict.held, conflict.claimed), (memory_address(2), memory_address(9)));
     twin.stop().await;
-    stop_all(&nodes).await;
-}
-
-#[tokio::test]
-async fn helpers_prevent_an_accusation_if_only_one_link_is_broken() {
-    let network = MemoryNetwork::new();
-    let nodes = cluster(&network, 4).await;
-    network.cut(memory_address(1), memory_address(2));
-    let before = nodes[0].stats().await.get("probes").unwrap();
-    eventually_stats("enough probes", &nodes[0], |stats| stats.get("probes").unwrap() > before + 9)
-        .await;
-    assert!(all_see_alive(&nodes, 4));
-    network.mend(memory_address(1), memory_address(2));
-    stop_all(&nodes).await;
-}
-
-#[tokio::test]
-async fn nodes_that_were_paused_do_not_declare_each_other_dead() {
-    let network = MemoryNetwork::new();
-    let nodes = cluster(&network, 5).await;
-    // All nodes run on this thread. The pause is ten probe intervals, and longer than any
-    // suspicion.
-    std::thread::sleep(Duration::from_secs(2));
-    for node in &nodes {
-        eventually_stats("it notices the pause", node, |stats| {
-            stats.get("late_wakeups") >= Some(1)
-                && stats.get("loop_lag_max_microseconds") > Some(1_000_000)
-        })
-        .await;
-    }
-    let before = nodes[0].stats().await.get("probes").unwrap();
-    eventually_stats("the nodes probe again", &nodes[0], |stats| {
-        stats.get("probes").unwrap() > before + 10
-    })
-    .await;
-    eventually("all are alive", || all_see_alive(&nodes, 5)).await;
-    for event in nodes.iter().flat_map(|node| node.history().events) {
-        if let EventKind::Member(change) = &event.kind {
-            assert_ne!(change.change, Change::Failed, "{event:?}");
-        }
-    }
     stop_all(&nodes).await;
 }
 

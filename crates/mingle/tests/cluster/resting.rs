@@ -1,56 +1,57 @@
 //! A node that keeps failing stays out of the cluster, and says so.
 
 use mingle::monitoring::RestReason;
-use mingle::transport::MemoryNetwork;
-use mingle::{Cluster, EventKind, State};
+use mingle::{Cluster, Config, EventKind, State};
+use mingle_test::{Host, World, for_seeds_exactly};
 
-use crate::common::{
-    all_see_alive, cluster, eventually, follow, memory_address, next_event, stop_all,
-};
+use crate::common::{follow, hosts_see_alive, next_event, simulated, stat};
 
 /// Cuts off the last node until the others have declared it dead, again and again until it rests.
-async fn flap_until_it_rests(network: &MemoryNetwork, nodes: &[Cluster]) {
-    let (sick, others) = nodes.split_last().unwrap();
-    let is_dead = |node: &Cluster| node.member(sick.name()).unwrap().state == State::Dead;
+async fn flap_until_it_rests(world: &World, hosts: &[Host<Cluster>]) {
+    let (sick, others) = hosts.split_last().unwrap();
+    let is_dead = |node: &Cluster| node.member(&sick.name()).unwrap().state == State::Dead;
+    let rests = || sick.output().resting().is_some();
     for deaths in 1..=10 {
-        others.iter().for_each(|other| network.cut(other.local_addr(), sick.local_addr()));
-        eventually("all see it dead", || others.iter().all(is_dead)).await;
-        others.iter().for_each(|other| network.mend(other.local_addr(), sick.local_addr()));
-        let is_decided = || sick.resting().is_some() || all_see_alive(nodes, nodes.len());
-        eventually("it returns or rests", is_decided).await;
-        if sick.resting().is_some() {
+        for other in others {
+            world.cut(other, sick).await;
+        }
+        world.until("all see it dead", || others.iter().all(|other| other.is(is_dead))).await;
+        world.heal().await;
+        world.until("it returns or rests", || rests() || hosts_see_alive(hosts, hosts.len())).await;
+        if rests() {
             return assert!(deaths > 1, "the first death is forgiven");
         }
     }
     panic!("it never rested");
 }
 
-#[tokio::test]
-async fn a_flapping_node_rests_until_it_joins_or_is_needed() {
-    let network = MemoryNetwork::new();
-    let nodes = cluster(&network, 6).await;
-    let sick = &nodes[5];
-    flap_until_it_rests(&network, &nodes).await;
-    let rest = sick.resting().unwrap();
-    assert_eq!((rest.reason, rest.needs.as_secs()), (RestReason::Deaths, 60));
-    assert_eq!(sick.stats().await.get("resting"), Some(1));
-    let why = sick.why(sick.name()).unwrap();
-    assert!(
-        why.events.iter().any(|event| matches!(event.kind, EventKind::RestBegan(_))),
-        "{why:?}"
-    );
+#[test]
+fn a_flapping_node_rests_until_it_joins_or_is_needed() {
+    for_seeds_exactly(0..1, |world| async move {
+        let hosts = simulated(&world, 6, Config::lan()).await;
+        flap_until_it_rests(&world, &hosts).await;
+        let sick = hosts[5].output();
+        let rest = sick.resting().unwrap();
+        assert_eq!((rest.reason, rest.needs.as_secs()), (RestReason::Deaths, 60));
+        assert_eq!(stat(&hosts[5], "resting").await, 1);
+        let why = sick.why(sick.name()).unwrap();
+        assert!(
+            why.events.iter().any(|event| matches!(event.kind, EventKind::RestBegan(_))),
+            "{why:?}"
+        );
 
-    let mut events = follow(sick).await;
-    assert!(sick.join([memory_address(1)]).await.succeeded());
-    let has_ended = |event: &mingle::Event| matches!(event.kind, EventKind::RestEnded { .. });
-    next_event(&mut events, "the rest ends", |event| has_ended(event).then_some(())).await;
-    eventually("all see it again", || all_see_alive(&nodes, 6)).await;
-    assert_eq!(sick.stats().await.get("resting"), Some(0));
+        let mut events = follow(&sick).await;
+        assert!(hosts[5].run(async |node| node.join(["host-0"]).await.succeeded()).await);
+        let has_ended = |event: &mingle::Event| matches!(event.kind, EventKind::RestEnded { .. });
+        next_event(&mut events, "the rest ends", |event| has_ended(event).then_some(())).await;
+        world.until("all see it again", || hosts_see_alive(&hosts, 6)).await;
+        assert_eq!(stat(&hosts[5], "resting").await, 0);
 
-    // A guard that is dropped has no lasting effect.
-    drop(sick.prevent_rest());
-    flap_until_it_rests(&network, &nodes).await;
-    let _needed = sick.prevent_rest();
-    eventually("it returns", || sick.resting().is_none() && all_see_alive(&nodes, 6)).await;
-    stop_all(&nodes).await;
+        // A guard that is dropped has no lasting effect.
+        drop(sick.prevent_rest());
+        flap_until_it_rests(&world, &hosts).await;
+        let (_needed, began) = (sick.prevent_rest(), world.elapsed());
+        world.until("it returns", || sick.resting().is_none() && hosts_see_alive(&hosts, 6)).await;
+        assert!(world.elapsed() - began < rest.needs / 2);
+    });
 }

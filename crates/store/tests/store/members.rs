@@ -2,35 +2,51 @@
 
 use std::time::Duration;
 
-use mingle::transport::MemoryNetwork;
 use mingle_store::{Change, HoldError, MAX_VALUE, OpenError, Store, WriteError};
+use mingle_test::{Host, World, for_seeds_exactly};
 
 use crate::{entries, eventually, node, open, soon};
 
-#[tokio::test]
-async fn both_sides_of_a_partition_write_and_then_agree() {
-    let (network, [one, two]) = (MemoryNetwork::new(), [1, 2].map(|n| ([10, 0, 0, n], 1).into()));
-    let a = node("a").start_on(network.transport(one).unwrap()).unwrap();
-    let b = node("b").seeds([one]).start_on(network.transport(two).unwrap()).unwrap();
-    let (a, b) = (Store::open(&a, "s").await.unwrap(), Store::open(&b, "s").await.unwrap());
-    a.put("old/removed", "0").await.unwrap();
-    a.put("old/rewritten", "0").held_by(2).await.unwrap();
-    network.cut(one, two);
-    network.cut(two, one);
-    assert_eq!(a.remove_prefix("old/").await.unwrap().removed, 2);
-    let late = a.put("both", "a").held_by(2).within(Duration::from_millis(20)).await;
-    assert_eq!(late, Err(HoldError::TooFew { holders: vec!["a".into()], wanted: 2 }.into()));
-    b.put("both", "b").await.unwrap();
-    b.put("old/rewritten", "b").await.unwrap();
-    let mut changes = a.watch("both");
-    network.mend(one, two);
-    network.mend(two, one);
-    eventually(|| entries(&a) == ["both=b", "old/rewritten=b"] && entries(&b) == entries(&a)).await;
-    let Some(Change::Snapshot(before)) = changes.next().await else { panic!("no snapshot") };
-    let (ours, winner) = (before[0].clone(), b.get("both").unwrap());
-    assert_eq!(soon(changes.next()).await, Some(Change::Put(winner.clone())));
-    assert_eq!(soon(changes.next()).await, Some(Change::Lost { ours, winner }));
-    assert_eq!((a.status().lost, b.status().lost), (1, 0));
+/// Starts two simulated hosts with a store.
+async fn pair(world: &World) -> [Host<Store>; 2] {
+    let hosts = world
+        .hosts(2, async |host| anyhow::Ok(Store::open(&host.builder().start().await?, "s").await?));
+    world.until("the stores are open", || hosts.iter().all(|host| host.is(|_| true))).await;
+    hosts.try_into().unwrap()
+}
+
+#[test]
+fn both_sides_of_a_partition_write_and_then_agree() {
+    for_seeds_exactly(0..3, |world| async move {
+        let [one, two] = pair(&world).await;
+        one.run(async |a| {
+            a.put("old/removed", "0").await.unwrap();
+            a.put("old/rewritten", "0").held_by(2).await.unwrap();
+        })
+        .await;
+        world.partition([&one]).await;
+        one.run(async |a| {
+            assert_eq!(a.remove_prefix("old/").await.unwrap().removed, 2);
+            let too_few = HoldError::TooFew { holders: vec!["host-0".into()], wanted: 2 };
+            assert_eq!(a.put("both", "a").held_by(2).await, Err(too_few.into()));
+        })
+        .await;
+        two.run(async |b| {
+            b.put("both", "b").await.unwrap();
+            b.put("old/rewritten", "b").await.unwrap();
+        })
+        .await;
+        let (a, b) = (one.output(), two.output());
+        let mut changes = a.watch("both");
+        world.heal().await;
+        let agree = || entries(&a) == ["both=b", "old/rewritten=b"] && entries(&b) == entries(&a);
+        world.until("both agree", agree).await;
+        let Some(Change::Snapshot(before)) = changes.next().await else { panic!("no snapshot") };
+        let (ours, winner) = (before[0].clone(), b.get("both").unwrap());
+        assert_eq!(changes.next().await, Some(Change::Put(winner.clone())));
+        assert_eq!(changes.next().await, Some(Change::Lost { ours, winner }));
+        assert_eq!((a.status().lost, b.status().lost), (1, 0));
+    });
 }
 
 #[tokio::test]
@@ -49,16 +65,15 @@ async fn two_holders_find_each_other_among_many_members() {
     assert_eq!((holders, store.get("large")), (vec!["first".into(), "n39".into()], None));
 }
 
-#[tokio::test]
-async fn members_without_packets_between_them_agree_over_streams() {
-    let (network, [one, two]) = (MemoryNetwork::new(), [1, 2].map(|n| ([10, 0, 0, n], 1).into()));
-    network.cut_packets(one, two);
-    network.cut_packets(two, one);
-    let a = node("a").start_on(network.transport(one).unwrap()).unwrap();
-    let b = node("b").seeds([one]).start_on(network.transport(two).unwrap()).unwrap();
-    let (a, b) = (Store::open(&a, "s").await.unwrap(), Store::open(&b, "s").await.unwrap());
-    a.put("a", "1").await.unwrap();
-    eventually(|| entries(&b) == ["a=1"]).await;
+#[test]
+fn members_without_packets_between_them_agree_over_streams() {
+    for_seeds_exactly(0..3, |world| async move {
+        let [a, b] = pair(&world).await;
+        world.cut_packets(&a, &b).await;
+        world.cut_packets(&b, &a).await;
+        a.run(async |store| store.put("a", "1").await).await.unwrap();
+        world.until("the write arrives", || entries(&b.output()) == ["a=1"]).await;
+    });
 }
 
 #[tokio::test]
