@@ -90,3 +90,19 @@ pub(super) async fn check(world: &World, hosts: &Hosts, ledger: &super::Ledger) 
         world.sleep(SECOND).await;
     }
 }
+
+/// Checks that a lock outlasts an outage of less than half its time to live, whenever that begins.
+pub(super) async fn check_short_outage(world: &World, hosts: &Hosts) {
+    let time = |millis| Duration::from_millis(world.random(millis));
+    let holder = &hosts[usize::try_from(world.random(..)).unwrap() % hosts.len()];
+    let lock = holder
+        .run(async |member| member.council.lock("last").ttl(10 * SECOND).await)
+        .await
+        .unwrap();
+    world.sleep(time(0..4000)).await;
+    world.partition([holder]).await;
+    world.sleep(time(2000..4500)).await;
+    world.heal().await;
+    world.sleep(10 * SECOND).await;
+    assert!(lock.is_held(), "{} has lost its lock after a short outage", holder.name());
+}

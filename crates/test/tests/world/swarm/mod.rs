@@ -149,6 +149,7 @@ async fn swarm(world: World) -> [Counts; 2] {
     services::check(&world, &hosts).await;
     locks::check(&world, &hosts, &ledger).await;
     events::check(&world, &hosts, &ledger).await;
+    locks::check_short_outage(&world, &hosts).await;
     let is_small = |host: &Host<_>| host.tasks() <= MAX_IDLE_TASKS;
     world.until("the tasks of all operations have ended", || hosts.iter().all(is_small)).await;
     [world.faults(), ledger.successes.take()]
