@@ -91,7 +91,7 @@ pub(super) async fn check(world: &World, hosts: &Hosts, ledger: &super::Ledger) 
     }
 }
 
-/// Checks that a lock outlasts an outage of less than half its time to live, whenever that begins.
+/// Checks that a lock with the default time to live outlasts an outage of up to 4 s, as the manual says.
 pub(super) async fn check_short_outage(world: &World, hosts: &Hosts) {
     let time = |millis| Duration::from_millis(world.random(millis));
     let holder = &hosts[usize::try_from(world.random(..)).unwrap() % hosts.len()];
@@ -101,7 +101,7 @@ pub(super) async fn check_short_outage(world: &World, hosts: &Hosts) {
         .unwrap();
     world.sleep(time(0..4000)).await;
     world.partition([holder]).await;
-    world.sleep(time(2000..4500)).await;
+    world.sleep(time(2000..4000)).await;
     world.heal().await;
     world.sleep(10 * SECOND).await;
     assert!(lock.is_held(), "{} has lost its lock after a short outage", holder.name());
