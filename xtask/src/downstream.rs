@@ -16,7 +16,8 @@ use crate::shell::{cargo, oldest_rust, packages, root, run as shell, target_fold
 use crate::tools;
 
 /// Builds and runs each program with the newest versions of its dependencies, and again with the
-/// oldest versions and the oldest Rust that the library allows.
+/// oldest versions and the oldest Rust that the library allows. Then runs the tests of the guide to
+/// `mingle-test`.
 ///
 /// # Errors
 ///
@@ -31,11 +32,13 @@ pub(crate) fn run() -> Result<()> {
         for program in &programs {
             println!("{} with the {which} versions of its dependencies", program.page);
             program
-                .run(versions, rustc)
+                .run("run", versions, rustc)
                 .with_context(|| format!("{} with the {which} versions", program.page))?;
         }
     }
-    Ok(())
+    let guide = testing()?;
+    println!("{} without exact replay", guide.page);
+    guide.run("test", "", Path::new("rustc")).context(guide.page)
 }
 
 struct Program {
@@ -66,6 +69,14 @@ fn embedding() -> Result<Program> {
     Ok(Program { page, dependencies: dependencies(page, &text)?, source })
 }
 
+/// Returns the tests that `docs/guides/library/testing.md` explains.
+fn testing() -> Result<Program> {
+    let page = "docs/guides/library/testing.md";
+    let text = fs::read_to_string(root().join(page))?;
+    let source = fs::read_to_string(root().join("crates/test/tests/world/fence.rs"))?;
+    Ok(Program { page, dependencies: dependencies(page, &text)?, source })
+}
+
 /// Returns the dependencies that a page lists. Their paths lead to this repository instead of the
 /// reader's clone.
 fn dependencies(page: &str, text: &str) -> Result<String> {
@@ -87,10 +98,10 @@ fn block<'a>(page: &'a str, language: &str, mark: &str) -> Option<&'a str> {
 }
 
 impl Program {
-    fn run(&self, versions: &str, rustc: &Path) -> Result<()> {
+    fn run(&self, command: &str, versions: &str, rustc: &Path) -> Result<()> {
         let folder = tempfile::tempdir()?;
         write_crate(folder.path(), self, versions)?;
-        let mut run = cargo(["run", "--quiet"]);
+        let mut run = cargo([command, "--quiet"]);
         run.current_dir(folder.path()).env("CARGO_TARGET_DIR", target_folder().join("downstream"));
         run.env("RUSTC", rustc);
         shell(run.env("CARGO_PROFILE_DEV_DEBUG", "0").env("CARGO_INCREMENTAL", "0"))
@@ -102,7 +113,8 @@ impl Program {
 fn write_crate(folder: &Path, program: &Program, versions: &str) -> Result<()> {
     let Program { dependencies, source, .. } = program;
     let package = "[package]\nname = \"downstream\"\nedition = \"2024\"";
-    let manifest = format!("{package}\n\n{dependencies}\n\n[dev-dependencies]\n{versions}");
+    let heading = if versions.is_empty() { "" } else { "[dev-dependencies]" };
+    let manifest = format!("{package}\n\n{dependencies}\n\n{heading}\n{versions}");
     fs::write(folder.join("Cargo.toml"), manifest)?;
     fs::create_dir(folder.join("src"))?;
     fs::write(folder.join("src/main.rs"), source)?;

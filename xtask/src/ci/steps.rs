@@ -29,8 +29,13 @@ const NO_TESTS: &[&str] = &[":!crates/*/tests/*"];
 const NO_AGENT: &[&str] =
     &[":!crates/agent/src", ":!crates/agent/page", ":!crates/agent/tests", ":!e2e"];
 const NO_SIMULATOR: &[&str] = &[":!crates/sim/src", ":!crates/sim/scenarios"];
-const NO_LIBRARY: &[&str] =
-    &[":!crates/mingle", ":!crates/store", ":!crates/council", ":!crates/services"];
+const NO_LIBRARY: &[&str] = &[
+    ":!crates/mingle",
+    ":!crates/store",
+    ":!crates/council",
+    ":!crates/services",
+    ":!crates/test",
+];
 const INTEROP: &[&[&str]] = &[CRATES, NO_TESTS, &["interop", "bench/peers/go", ":!*.md"]];
 
 /// The steps that all others wait for.
@@ -111,6 +116,11 @@ const BUILDS: &[Step] = &[
         &[CRATES, NO_AGENT, NO_LIBRARY],
     ),
     step(
+        "swarm",
+        "MINGLE_SEED=2..20 cargo test --workspace --test world swarm::no_seed -- --nocapture",
+        &[CRATES, NO_AGENT, NO_SIMULATOR],
+    ),
+    step(
         "guard",
         "cargo xtask bench guard",
         &[CRATES, NO_TESTS, NO_AGENT, NO_LIBRARY, &["bench", ":!*.md"]],
@@ -120,10 +130,13 @@ const BUILDS: &[Step] = &[
         "cargo xtask downstream",
         &[
             CRATES,
-            NO_TESTS,
             NO_AGENT,
             NO_SIMULATOR,
-            &["docs/start/library.md", "docs/guides/library/embedding.md"],
+            &[
+                "docs/start/library.md",
+                "docs/guides/library/embedding.md",
+                "docs/guides/library/testing.md",
+            ],
         ],
     ),
 ];
@@ -142,6 +155,11 @@ pub(super) const RELEASE: &[Step] = &[
     step("replicas", "cargo run --release -p mingle-sim -- replicas --seeds 1000000", &[]),
     step("services", "cargo run --release -p mingle-sim -- services --seeds 10000", &[]),
     step("leases", "cargo run --release -p mingle-sim -- leases --seeds 100000", &[]),
+    step(
+        "long-swarm",
+        "MINGLE_SEED=0..10000 cargo test --release -p mingle-test swarm::no_seed -- --nocapture",
+        &[],
+    ),
     step("kills", "KILLS=1000 cargo test --workspace --test store kills", &[]),
     step(
         "long-tests",
