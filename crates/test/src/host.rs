@@ -49,7 +49,7 @@ impl<T: 'static> Host<T> {
                     Ok(output) => {
                         let output = Rc::new(output);
                         sender.send_replace(Rc::downgrade(&output));
-                        future::pending().await
+                        future::pending::<()>().await;
                     }
                     Err(error) => fail(&machine, &*error.into()),
                 }

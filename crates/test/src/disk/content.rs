@@ -49,9 +49,10 @@ const SECTOR: usize = 512;
 /// instead of the others, as on XFS.
 pub(super) fn tear(content: &mut Vec<u8>, edit: &Edit, mut survives: impl FnMut() -> bool) {
     let Edit::Write { offset, bytes } = edit else {
-        return if survives() {
-            content.apply(edit)
-        };
+        if survives() {
+            content.apply(edit);
+        }
+        return;
     };
     if survives() {
         resize(content, content.len().max(offset + bytes.len()));

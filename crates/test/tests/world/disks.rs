@@ -34,9 +34,9 @@ fn outcomes(work: fn() -> io::Result<()>, has_power: bool) -> BTreeSet<[u8; 2]> 
             let _work = host.run(async move |()| blocking(work).await);
             world.sleep(Duration::from_millis(world.random(0..20))).await;
             if has_power {
-                host.kill().await
+                host.kill().await;
             } else {
-                host.power_cut().await
+                host.power_cut().await;
             }
             let bytes = host.disk().read(FILE).unwrap();
             outcomes.borrow_mut().insert([0, 512].map(|at| bytes.get(at).copied().unwrap_or(0)));

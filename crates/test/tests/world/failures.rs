@@ -31,7 +31,7 @@ fn a_panic_in_any_task_names_the_host_the_seed_and_the_faults_before_it() {
             panic!("late");
         };
         hosts[2].run(async |_| drop(tokio::spawn(task))).await;
-        future::pending().await
+        future::pending::<()>().await;
     });
     let command = "MINGLE_SEED=7 cargo test -p mingle-test failures::a_panic_in_any_task";
     check(
