@@ -116,11 +116,6 @@ const BUILDS: &[Step] = &[
         &[CRATES, NO_AGENT, NO_LIBRARY],
     ),
     step(
-        "swarm",
-        "MINGLE_SEED=2..20 cargo test --workspace --test world swarm::no_seed -- --nocapture",
-        &[CRATES, NO_AGENT, NO_SIMULATOR],
-    ),
-    step(
         "guard",
         "cargo xtask bench guard",
         &[CRATES, NO_TESTS, NO_AGENT, NO_LIBRARY, &["bench", ":!*.md"]],

@@ -39,7 +39,7 @@ pub trait SimulatedDisk {
     /// Describes a file or a folder.
     fn metadata(&self, path: &Path) -> io::Result<Metadata>;
 
-    /// Does the same as [`files::identity`](super::files::identity).
+    /// Returns a line that differs for a copy of the file, and after a reboot.
     fn identity(&self, file: &Path) -> Option<String>;
 
     /// Returns the paths in a folder.
