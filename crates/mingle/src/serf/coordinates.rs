@@ -1,7 +1,7 @@
 //! Round-trip times between any two members.
 //!
-//! Coordinates travel in acks only while Serf agents are members. Otherwise a node asks some members what they
-//! have measured, and computes coordinates from that, so they cost nothing until somebody wants them.
+//! Coordinates travel in acks only while Serf agents are members. Otherwise a node computes them on demand from
+//! the measurements of some members, so they cost nothing until a caller needs them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

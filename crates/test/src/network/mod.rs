@@ -107,7 +107,7 @@ impl Network {
     /// Returns the latest time for the next step of a host, or of the test.
     ///
     /// The clock of a process cannot go back, so a packet that is sent after its step waits for the
-    /// next one. That is within the delay which the packet may have anyway.
+    /// next one. The wait never exceeds the longest delay of the network.
     pub(crate) fn next_look(&self, host: Option<IpAddr>) -> Millis {
         let latest = self.now + self.links.delay.end().min(DELAY.end());
         let mut earlier = self.agenda.range(..(latest, 0));
