@@ -39,7 +39,8 @@ struct Record {
 }
 
 impl BatchFile {
-    /// Reads the file beside a state file. Damage needs no check, because it matches no sender's run.
+    /// Reads the file beside a state file. It has no checksum. A damaged run matches no sender, but a
+    /// number that damage has raised makes the events of its sender late until that restarts.
     pub(crate) async fn open(state_file: &Path) -> Self {
         let path = state_file.with_file_name(NAME);
         let file = path.clone();

@@ -155,7 +155,7 @@ async fn swarm(world: World) -> [Counts; 2] {
     [world.faults(), ledger.successes.take()]
 }
 
-/// An idle member has about 25 tasks, and up to 6 more for the streams of each peer.
+/// A loose bound, which only notices tasks that leak with many operations.
 const MAX_IDLE_TASKS: usize = 50;
 
 #[test]
