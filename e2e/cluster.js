@@ -72,6 +72,10 @@ export class Cluster {
   async foundCouncil(folder) {
     await this.start('voter', { more: ['--join', this.first.gossip, '--state', folder] });
     await this.run('voter', 'council', 'init', 'voter');
+    // A member can learn of the council before it learns of its voter, and then refuses locks.
+    for (const name of this.agents.keys()) {
+      while ((await this.ask(name, '/v1/council')).leader !== 'voter') await setTimeout(50);
+    }
   }
 
   /**
@@ -80,7 +84,6 @@ export class Cluster {
    */
   async acquire(name, lock, { kind = 'locks', ...query } = {}) {
     const { http } = this.agents.get(name);
-    while ((await this.ask(name, '/v1/self')).voters.length === 0) await setTimeout(50);
     const url = `http://${http}/v1/council/${kind}/${encodeURIComponent(lock)}?${new URLSearchParams({ ttl: '1h', ...query })}`;
     return succeed(url, { method: 'POST', headers: { 'content-type': 'application/json' } });
   }

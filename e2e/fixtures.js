@@ -1,7 +1,7 @@
 // Test fixtures: a page whose errors fail the test, and a cluster that stops with the test.
 
 import { mkdirSync } from 'node:fs';
-import { readFile } from 'node:fs/promises';
+import { readFile, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 import { test as base, expect } from '@playwright/test';
 import { Cluster } from './cluster.js';
@@ -87,14 +87,17 @@ async function servePageFile(route) {
   await route.fulfill({ response: await route.fetch(), body });
 }
 
-/** Attaches the decisions of all agents to the report of a failed test. */
+/** Attaches the decisions of all agents to a failed test, in a file, so that its report ends with the error. */
 async function attachDecisions(cluster, testInfo) {
+  const lines = [];
   for (const { name, child } of cluster.agents.values()) {
     if (child.exitCode !== null || child.signalCode !== null) continue;
     const { decisions } = await cluster.ask(name, '/v1/recorder');
-    const lines = decisions.map(({ at, member, text }) => `${at} ${member?.name ?? ''} ${text}`);
-    await testInfo.attach(`decisions of ${name}`, { body: lines.join('\n'), contentType: 'text/plain' });
+    lines.push(...decisions.map(({ at, member, text }) => `${at} ${name}: ${member?.name ?? ''} ${text}`));
   }
+  const file = testInfo.outputPath('decisions.txt');
+  await writeFile(file, lines.sort().join('\n'));
+  await testInfo.attach('decisions', { path: file });
 }
 
 /** Locates the table row of a member. */
