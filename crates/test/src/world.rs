@@ -155,7 +155,7 @@ impl World {
 /// Faults of the network.
 ///
 /// Streams behave as TCP does. While they cannot pass, they stall, and retry after 0.2 s, 0.4 s and so on,
-/// up to 2 minutes. They break after about 15 minutes. A dial retries after 1 s, 2 s and so on.
+/// up to 2 minutes. They break after about 15 minutes. A dial tries again every 0.3 s, as with the real transports.
 impl World {
     /// Separates these hosts from all others, in both directions. Nothing is refused; it just gets lost.
     pub async fn partition<'a, T: 'a>(&self, side: impl IntoIterator<Item = &'a Host<T>>) {

@@ -87,6 +87,8 @@ pub use memory::{MemoryNetwork, MemoryTransport};
 pub use net::NetTransport;
 #[cfg(feature = "quic")]
 pub use quic::Quic;
+#[doc(hidden)] // for the network of `mingle-test`
+pub use redial::redial;
 pub use tcp::Tcp;
 #[cfg(feature = "tls")]
 pub use tls::{Identity, IdentityError, Tls};

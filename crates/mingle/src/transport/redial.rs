@@ -9,7 +9,7 @@ pub(super) const PAUSE: Duration = Duration::from_millis(300);
 
 /// Returns the first result of several attempts. The first one keeps running, because a round trip may be
 /// longer than the pause. Each later one replaces the one before it.
-pub(super) async fn redial<F: Future>(attempt: impl Fn() -> F) -> F::Output {
+pub async fn redial<F: Future>(attempt: impl Fn() -> F) -> F::Output {
     let again = async {
         sleep(PAUSE).await;
         loop {

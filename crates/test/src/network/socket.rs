@@ -7,7 +7,7 @@ use std::sync::{Arc, MutexGuard};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use mingle::transport::Transport;
+use mingle::transport::{Transport, redial};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::Notify;
 use tokio::task::coop;
@@ -53,6 +53,22 @@ impl Socket {
 
     fn stream(&self, id: EndId) -> Stream {
         Stream { world: Arc::clone(&self.kernel.hardware.world), id }
+    }
+
+    async fn connect(&self, to: SocketAddr) -> io::Result<Stream> {
+        self.network()?.links.check_interface(self.address.ip(), to.ip())?;
+        for seconds in DIAL_PAUSES {
+            let retry = sleep(Duration::from_secs(seconds));
+            self.travel().await?;
+            let answer = self.network()?.connect(self.address.ip(), to);
+            // The stream exists before the answer travels back, so that a cancelled dial closes it.
+            if let Some(answer) = answer.map(|answer| answer.map(|id| self.stream(id))) {
+                self.travel().await?;
+                return answer;
+            }
+            retry.await;
+        }
+        Err(io::ErrorKind::TimedOut.into())
     }
 
     async fn travel(&self) -> io::Result<()> {
@@ -113,20 +129,9 @@ impl Transport for Socket {
         }
     }
 
+    /// Dials again and again, as the real transports do.
     async fn dial(&self, to: SocketAddr) -> io::Result<Stream> {
-        self.network()?.links.check_interface(self.address.ip(), to.ip())?;
-        for seconds in DIAL_PAUSES {
-            let retry = sleep(Duration::from_secs(seconds));
-            self.travel().await?;
-            let answer = self.network()?.connect(self.address.ip(), to);
-            // The stream exists before the answer travels back, so that a cancelled dial closes it.
-            if let Some(answer) = answer.map(|answer| answer.map(|id| self.stream(id))) {
-                self.travel().await?;
-                return answer;
-            }
-            retry.await;
-        }
-        Err(io::ErrorKind::TimedOut.into())
+        redial(|| self.connect(to)).await
     }
 }
 

@@ -51,7 +51,7 @@ fn a_dial_tells_dead_processes_from_paused_ones_and_from_dead_machines() {
         a.plug_in().await;
         world.cut(&b, &a).await;
         let heal = async { (world.sleep(4 * SECOND).await, world.heal().await) };
-        assert_eq!(tokio::join!(dial(&a, &b), heal).0, (None, 7));
+        assert_eq!(tokio::join!(dial(&a, &b), heal).0, (None, 4));
     });
 }
 
