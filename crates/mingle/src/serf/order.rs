@@ -47,8 +47,15 @@ impl Order {
         }
     }
 
-    /// Notes a batch. Returns `false` if this node may have run it, or a later one of the same sender.
-    pub(super) async fn admit(&mut self, cluster: &Cluster, from: &Arc<str>, stamp: Stamp) -> bool {
+    /// Notes a batch that has arrived at `since` or later. Returns `false` if this node may have run
+    /// it, or a later one of the same sender.
+    pub(super) async fn admit(
+        &mut self,
+        cluster: &Cluster,
+        from: &Arc<str>,
+        stamp: Stamp,
+        since: Instant,
+    ) -> bool {
         if self.file.as_ref().is_some_and(|file| file.has(stamp.run, stamp.number)) {
             return false;
         }
@@ -57,12 +64,12 @@ impl Order {
             // A sender with a wrong clock and no state may begin with a low incarnation, so that
             // decides only without an answer.
             Some((last, _)) => {
-                let is_current = is_current(cluster, from, stamp).await;
+                let is_current = is_current(cluster, from, stamp, since).await;
                 is_current.unwrap_or(stamp.incarnation >= last.incarnation)
             }
             None if **from == *cluster.name() || cluster.uptime() > LIFETIME => true,
             // An earlier run of this node may have had later events.
-            None => is_current(cluster, from, stamp).await.unwrap_or(true),
+            None => is_current(cluster, from, stamp, since).await.unwrap_or(true),
         };
         if is_next && self.senders.insert(Arc::clone(from), (stamp, Instant::now())).is_none() {
             self.forget_some(cluster);
@@ -93,7 +100,7 @@ impl Order {
 
 /// Asks the sender whether a batch is of its present run, and was still being sent when this node
 /// started. Returns `None` if the sender does not answer, or no longer knows.
-async fn is_current(cluster: &Cluster, from: &str, stamp: Stamp) -> Option<bool> {
+async fn is_current(cluster: &Cluster, from: &str, stamp: Stamp, since: Instant) -> Option<bool> {
     let start = Instant::now();
     let stays_out =
         || cluster.member(from).is_some_and(|it| it.state == State::Left || it.has_withdrawn());
@@ -103,7 +110,7 @@ async fn is_current(cluster: &Cluster, from: &str, stamp: Stamp) -> Option<bool>
             // The uptime is read after the age, so a slow answer cannot make a batch look late.
             Ok(Age::Ended(age)) => return Some(age <= cluster.uptime()),
             // A restart after the arrival says nothing about the batch.
-            Ok(Age::Restarted(age)) => return (age > start.elapsed()).then_some(false),
+            Ok(Age::Restarted(age)) => return (age > since.elapsed()).then_some(false),
             // After a start or a partition, an event can arrive before its sender counts as alive.
             Err(CallError::NotSent { .. }) if !stays_out() => sleep(PAUSE).await,
             Err(_) => return None,

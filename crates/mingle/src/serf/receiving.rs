@@ -54,13 +54,32 @@ async fn ready_item<S: Stream + Unpin>(items: &mut S) -> Option<S::Item> {
     }
 }
 
+/// The queue of batches. They can wait there for a slow disk, or for the answer of another sender.
+struct Batches {
+    queue: Subscriber<Batch>,
+    /// The last time at which the queue was empty, so none of its batches has arrived earlier.
+    since: Instant,
+}
+
+impl Batches {
+    async fn next(&mut self) -> Option<Item<Received<Batch>>> {
+        if let Some(item) = ready_item(&mut self.queue).await {
+            return Some(item);
+        }
+        self.since = Instant::now();
+        let item = self.queue.next().await;
+        self.since = Instant::now();
+        item
+    }
+}
+
 type Flushes = mpsc::UnboundedReceiver<oneshot::Sender<()>>;
 
 /// Subscribes before the task runs, so that no message arrives without a subscriber.
 pub(super) fn start(core: Arc<Core>, flushes: Flushes) -> impl Future<Output = ()> {
     let (cluster, heard) = (&core.cluster, core.cluster.serf().subscribe());
-    let (batches, unstamped, queries) =
-        (cluster.subscribe(), cluster.subscribe(), cluster.requests());
+    let batches = Batches { queue: cluster.subscribe(), since: Instant::now() };
+    let (unstamped, queries) = (cluster.subscribe(), cluster.requests());
     async move {
         // Each subscription is read to its own end, because that of requests comes first.
         tokio::join!(core.events(heard, batches, unstamped, flushes), core.queries(queries));
@@ -74,7 +93,7 @@ impl Core {
     async fn events(
         &self,
         mut heard: Subscription<Heard>,
-        mut batches: Subscriber<Batch>,
+        mut batches: Batches,
         mut unstamped: Subscriber<Unstamped>,
         mut flushes: Flushes,
     ) {
@@ -117,18 +136,18 @@ impl Core {
     async fn take_batches(
         &self,
         first: Item<Received<Batch>>,
-        batches: &mut Subscriber<Batch>,
+        batches: &mut Batches,
         order: &mut Order,
     ) {
         let (mut next, mut taken, mut events) = (Some(first), Vec::new(), 0);
         while let Some(item) = next.take() {
             if let Some(Received { message, from }) = self.unless_gap(item) {
-                let is_next = order.admit(&self.cluster, &from, message.stamp).await;
+                let is_next = order.admit(&self.cluster, &from, message.stamp, batches.since).await;
                 events += message.events.len().max(1);
                 taken.push((message.events, from, is_next));
             }
             if events < EVENTS_AT_ONCE {
-                next = ready_item(batches).await;
+                next = ready_item(&mut batches.queue).await;
             }
         }
         order.save(&self.cluster).await;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use mingle::serf::{Incoming, Serf};
 use mingle::{CallError, Item, NotSent, Request, StartError};
-use mingle_test::for_seeds_exactly;
+use mingle_test::{Host, World, for_seeds_exactly};
 use serde::{Deserialize, Serialize};
 
 use crate::common::{patient, simulated};
@@ -45,27 +45,48 @@ fn new_requests_pass_a_stalled_session_whose_own_requests_still_end() {
     });
 }
 
+/// Starts hosts with state folders. Returns them with the number of events that all of them have run.
+async fn listeners(world: &World, count: usize) -> (Vec<Host<Serf>>, Rc<Cell<u8>>) {
+    let runs = Rc::new(Cell::new(0));
+    let counter = Rc::clone(&runs);
+    let hosts = world.hosts(count, move |host| {
+        let counter = Rc::clone(&counter);
+        async move {
+            let serf = Serf::open(&host.builder().state("/state").start().await?);
+            let mut events = serf.listen();
+            tokio::task::spawn_local(async move {
+                while let Some(item) = events.next().await {
+                    let is_run = matches!(item, Item::Item(Incoming::Event(_)));
+                    counter.update(|runs| runs + u8::from(is_run));
+                }
+            });
+            Ok::<_, StartError>(serf)
+        }
+    });
+    world.sleep(Duration::from_secs(2)).await;
+    (hosts, runs)
+}
+
+#[test]
+fn a_confirmed_event_runs_although_its_sender_restarts_while_it_waits_for_a_slow_disk() {
+    for_seeds_exactly(0..3, |world| async move {
+        let (hosts, runs) = listeners(&world, 3).await;
+        hosts[2].disk().slow_down(Duration::from_secs(3)).await;
+        for sender in &hosts[..2] {
+            let receipt = sender.run(async |serf| serf.event("x", "").await).await.unwrap();
+            assert_eq!(receipt.reached.len(), 3);
+            world.sleep(Duration::from_millis(200)).await;
+        }
+        assert_eq!(runs.get(), 4);
+        hosts[1].restart().await;
+        world.until("the slow host has run both events", || runs.get() == 6).await;
+    });
+}
+
 #[test]
 fn an_event_whose_confirmation_is_lost_does_not_run_again_after_a_power_cut() {
     for_seeds_exactly(0..10, |world| async move {
-        let runs = Rc::new(Cell::new(0));
-        let counter = Rc::clone(&runs);
-        let hosts = world.hosts(2, move |host| {
-            let counter = Rc::clone(&counter);
-            async move {
-                let serf = Serf::open(&host.builder().state("/state").start().await?);
-                let mut events = serf.listen();
-                tokio::task::spawn_local(async move {
-                    while let Some(item) = events.next().await {
-                        counter.update(|runs| {
-                            runs + u8::from(matches!(item, Item::Item(Incoming::Event(_))))
-                        });
-                    }
-                });
-                Ok::<_, StartError>(serf)
-            }
-        });
-        world.sleep(Duration::from_secs(2)).await;
+        let (hosts, runs) = listeners(&world, 2).await;
         let _ = hosts[0].run(async |serf| serf.event("first", "").await).await.unwrap();
         world.until("both have run the first event", || runs.get() == 2).await;
         world.cut(&hosts[1], &hosts[0]).await;
