@@ -1,22 +1,24 @@
 //! The file with the last batch of events that the node has run, for each sender.
 //!
 //! A sender repeats a batch until a member confirms it, and cannot know that the member has restarted
-//! in between. Each record has the random number of a sender's run and the number of its batch. It
-//! never moves, and lies within one sector, so a power cut leaves the old or the new one.
+//! in between. Each record has the random number of a sender's run, the number of its batch, and a
+//! checksum. It never moves, and lies within one sector, so a power cut leaves the old or the new one.
 
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
 use tracing::warn;
 
+use super::files::{Writes, check_file};
 use crate::durable::{folder_of, sync_folder};
 use crate::host::files::{File, Open};
 use crate::host::{self, files};
-use crate::stats::{Tallies, Tally};
+use crate::stats::Tallies;
 
 const TARGET: &str = "mingle::state";
 const NAME: &str = "events.seen";
-const RECORD: usize = 16;
+/// The length of a record, which divides that of a sector.
+const RECORD: usize = 32;
 /// The most senders. A further one replaces the one that was silent for the longest time.
 const MAX_RECORDS: usize = 1024;
 
@@ -27,7 +29,7 @@ pub(crate) struct BatchFile {
     /// The number of batches in this run.
     count: u64,
     is_saved: bool,
-    is_failing: bool,
+    writes: Writes,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -38,14 +40,33 @@ struct Record {
     changed: u64,
 }
 
+impl Record {
+    fn encode(&self) -> [u8; RECORD] {
+        let mut bytes = [0; RECORD];
+        bytes[..8].copy_from_slice(&self.run.to_le_bytes());
+        bytes[8..16].copy_from_slice(&self.number.to_le_bytes());
+        let checksum = crc32fast::hash(&bytes[..16]);
+        bytes[16..20].copy_from_slice(&checksum.to_le_bytes());
+        bytes
+    }
+
+    /// A damaged record matches no batch, because a number that is too high would drop events.
+    fn decode(bytes: &[u8; RECORD]) -> Self {
+        let (numbers, _) = bytes.as_chunks();
+        let [run, number] = [numbers[0], numbers[1]].map(u64::from_le_bytes);
+        let record = Self { run, number, changed: 0 };
+        if record.encode() == *bytes { record } else { Self { number: 0, ..record } }
+    }
+}
+
 impl BatchFile {
-    /// Reads the file beside a state file. It has no checksum. A damaged run matches no sender, but a
-    /// number that damage has raised makes the events of its sender late until that restarts.
+    /// Reads the file beside a state file.
     pub(crate) async fn open(state_file: &Path) -> Self {
         let path = state_file.with_file_name(NAME);
         let file = path.clone();
         let read = move || {
-            check_file(&file).and_then(|()| files::read(&file, (RECORD * MAX_RECORDS) as u64))
+            check_file(&file).map_err(io::Error::other)?;
+            files::read(&file, (RECORD * MAX_RECORDS) as u64)
         };
         let bytes = match host::blocking(read).await.unwrap_or_else(|error| Err(error.into())) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
@@ -54,11 +75,8 @@ impl BatchFile {
             }
             read => read.unwrap_or_default(),
         };
-        let (numbers, _) = bytes.as_chunks();
-        let (pairs, _) = numbers.as_chunks();
-        let records = pairs.iter().map(|pair| pair.map(u64::from_le_bytes));
-        let records = records.map(|[run, number]| Record { run, number, changed: 0 }).collect();
-        Self { path, records, count: 0, is_saved: true, is_failing: false }
+        let records = bytes.as_chunks().0.iter().map(Record::decode).collect();
+        Self { path, records, count: 0, is_saved: true, writes: Writes::default() }
     }
 
     /// Returns `true` if the node has run this batch or a later one, perhaps before a restart.
@@ -82,39 +100,21 @@ impl BatchFile {
         if self.is_saved {
             return;
         }
-        let numbers = self.records.iter().flat_map(|record| [record.run, record.number]);
-        let (path, bytes): (_, Vec<_>) =
-            (self.path.clone(), numbers.flat_map(u64::to_le_bytes).collect());
+        let bytes: Vec<_> = self.records.iter().flat_map(Record::encode).collect();
+        let path = self.path.clone();
         let written = host::blocking(move || write(&path, &bytes)).await;
         let written = written.unwrap_or_else(|error| Err(error.into()));
         self.is_saved = written.is_ok();
-        let was_failing = std::mem::replace(&mut self.is_failing, written.is_err());
-        if let Err(error) = written {
-            tallies.count(Tally::StateFileErrors);
-            if !was_failing {
-                warn!(
-                    target: TARGET, file = ?self.path, %error,
-                    "the file can't be written, so an event may run again after a restart; free some disk space"
-                );
-            }
-        }
-    }
-}
-
-/// Refuses a named pipe, which would block the thread that opens it.
-fn check_file(path: &Path) -> io::Result<()> {
-    if files::metadata(path)?.is_file {
-        Ok(())
-    } else {
-        Err(io::Error::other("it is no regular file"))
+        let risk = "an event may run again after a restart";
+        self.writes.note(&self.path, written, risk, tallies);
     }
 }
 
 /// Overwrites the file in place, which needs one sync instead of two, and no room on a full disk.
 fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let is_new = files::metadata(path).ok().is_none_or(|found| found.bytes == 0);
+    check_file(path).map_err(io::Error::other)?;
     let file = File::open(path, Open::Update)?;
-    check_file(path)?;
     // The name comes first, so that a file with content always has a durable one.
     if is_new {
         sync_folder(folder_of(path))?;
@@ -140,5 +140,14 @@ mod tests {
         let known =
             [(0, 6), (0, 7), (1, 5), (2, 4), (5000, 1)].map(|(run, number)| file.has(run, number));
         assert_eq!(known, [true, false, false, true, true]);
+    }
+
+    #[test]
+    fn no_damage_of_a_record_drops_a_later_batch() {
+        for bit in 0..8 * RECORD {
+            let mut bytes = Record { run: 7, number: 5, changed: 0 }.encode();
+            bytes[bit / 8] ^= 1 << (bit % 8);
+            assert_eq!(Record::decode(&bytes).number, 0, "bit {bit}");
+        }
     }
 }

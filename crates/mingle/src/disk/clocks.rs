@@ -2,15 +2,14 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use mingle_serf::{Clocks, Snapshot};
 use tracing::warn;
 
-use super::files::{check_file, create_file, refused, replace};
+use super::files::{Writes, check_file, create_file, refused, replace};
 use crate::error::StartError;
 use crate::host::{self, files};
-use crate::stats::{Tallies, Tally};
+use crate::stats::Tallies;
 
 const TARGET: &str = "mingle::state";
 /// It has the format of Serf's snapshot, so an operator who goes back to Serf can append it to that.
@@ -20,7 +19,7 @@ const MAX_BYTES: u64 = 4096;
 #[derive(Debug)]
 pub(crate) struct ClockFile {
     path: PathBuf,
-    is_failing: AtomicBool,
+    writes: Writes,
 }
 
 impl ClockFile {
@@ -32,7 +31,7 @@ impl ClockFile {
         folder: &Path,
         inherited: &Snapshot,
     ) -> Result<(Self, Option<Clocks>), StartError> {
-        let file = Self { path: folder.join(NAME), is_failing: false.into() };
+        let file = Self { path: folder.join(NAME), writes: Writes::default() };
         check_file(&file.path)?;
         let bytes = match files::read(&file.path, MAX_BYTES) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -64,16 +63,8 @@ impl ClockFile {
             })
         };
         let Ok(written) = host::blocking(write).await else { return };
-        let was_failing = self.is_failing.swap(written.is_err(), Ordering::Relaxed);
-        if let Err(error) = written {
-            tallies.count(Tally::StateFileErrors);
-            if !was_failing {
-                warn!(
-                    target: TARGET, file = ?self.path, %error,
-                    "the file can't be written, so Serf's events during a restart will be skipped; free some disk space"
-                );
-            }
-        }
+        let risk = "Serf's events during a restart will be skipped";
+        self.writes.note(&self.path, written, risk, tallies);
     }
 }
 

@@ -2,10 +2,14 @@
 
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use tracing::warn;
 
 use crate::durable::{self, Draft, PRIVATE, folder_of};
 use crate::error::StartError;
 use crate::host::files::{self, File, Open};
+use crate::stats::{Tallies, Tally};
 
 /// The most characters to use from a node's name, which may be too long for a file system.
 const LONGEST_STEM: usize = 64;
@@ -32,6 +36,24 @@ pub(crate) fn replace(file: &Path, draft: &Path, bytes: &[u8]) -> io::Result<()>
     let draft = Draft::at(draft, file, PRIVATE)?;
     draft.file().write_all(bytes)?;
     draft.commit()
+}
+
+/// Reports the failed writes of a file without which the node can go on.
+#[derive(Debug, Default)]
+pub(super) struct Writes {
+    is_failing: AtomicBool,
+}
+
+impl Writes {
+    /// Counts each failure, and warns of the first one in a row.
+    pub(super) fn note(&self, file: &Path, written: io::Result<()>, risk: &str, tallies: &Tallies) {
+        let was_failing = self.is_failing.swap(written.is_err(), Ordering::Relaxed);
+        let Err(error) = written else { return };
+        tallies.count(Tally::StateFileErrors);
+        if !was_failing {
+            warn!(target: "mingle::state", ?file, %error, "the file can't be written, so {risk}; free some disk space");
+        }
+    }
 }
 
 /// The most damaged files to keep. With one more, the node does not start.
