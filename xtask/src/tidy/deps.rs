@@ -27,7 +27,7 @@ const ALLOWED: [(&str, &[&str]); 19] = [
     ("mingle-reconcile", &["mingle-proto"]),
     ("mingle-rumor", &["mingle-proto", "mingle-reconcile"]),
     ("mingle-leases", &[]),
-    ("mingle-council", &["mingle", "mingle-leases"]),
+    ("mingle-council", &["mingle", "mingle-leases", "mingle-test"]),
     ("mingle-store", &["mingle", "mingle-test"]),
     ("mingle-catalogue", &[]),
     ("mingle-services", &["mingle", "mingle-catalogue", "mingle-test"]),

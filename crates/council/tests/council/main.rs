@@ -1,4 +1,4 @@
-//! Tests of councils with real nodes and files. `cargo xtask council` kills and partitions processes.
+//! Tests of councils in a simulated world. `cargo xtask council` kills and partitions processes.
 
 #![expect(clippy::unwrap_used, reason = "a test that panics has failed, as it should")]
 
@@ -7,36 +7,56 @@ mod jobs;
 mod locks;
 mod voters;
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
+use std::io;
 use std::net::SocketAddr;
 use std::ops::Index;
 use std::path::PathBuf;
+use std::rc::Rc;
 use std::time::Duration;
 
-use mingle::transport::MemoryNetwork;
+use mingle::transport::AnyTransport;
 use mingle::{Cluster, Config, Target};
 use mingle_council::{Council, Problem};
-use tempfile::TempDir;
+use mingle_test::{Disk, Machine, for_seeds_exactly};
 
 const HOUR: Duration = Duration::from_secs(3600);
 const VOTERS: [&str; 3] = ["a", "b", "c"];
 
+/// The host on which a test and all its members run, so that it can call them directly.
+struct Site {
+    machine: Machine,
+    address: SocketAddr,
+    disk: Disk,
+    clusters: Cell<u16>,
+}
+
+fn check(test: impl AsyncFn(&Rc<Site>) + Copy + 'static) {
+    for_seeds_exactly(0..1, |world| async move {
+        let host = world.hosts(1, async |machine| io::Result::Ok(machine)).remove(0);
+        let (address, disk, clusters) = (host.address(), host.disk(), Cell::new(0));
+        host.run(async move |machine| {
+            test(&Rc::new(Site { machine: machine.clone(), address, disk, clusters })).await;
+        })
+        .await;
+    });
+}
+
 /// Members whose names are single letters.
 struct Members {
     running: BTreeMap<String, (Cluster, Council)>,
-    network: MemoryNetwork,
-    folder: TempDir,
-}
-
-fn address(name: &str) -> SocketAddr {
-    ([10, 0, 0, name.as_bytes()[0]], 1).into()
+    site: Rc<Site>,
+    /// The number of this cluster on the site.
+    cluster: u16,
 }
 
 impl Members {
     /// Starts `a` to `d`, without a council.
-    async fn new() -> Self {
-        let (network, folder) = (MemoryNetwork::new(), tempfile::tempdir().unwrap());
-        let mut members = Self { running: BTreeMap::new(), network, folder };
+    async fn new(site: &Rc<Site>) -> Self {
+        site.clusters.set(site.clusters.get() + 1);
+        let mut members =
+            Self { running: BTreeMap::new(), site: Rc::clone(site), cluster: site.clusters.get() };
         for name in ["a", "b", "c", "d"] {
             members.start(name).await;
         }
@@ -44,18 +64,17 @@ impl Members {
     }
 
     /// Starts the [`VOTERS`], and the client `d`.
-    async fn founded() -> Self {
-        let members = Self::new().await;
+    async fn founded(site: &Rc<Site>) -> Self {
+        let members = Self::new(site).await;
         members["d"].create(VOTERS).await.unwrap();
         members.settle().await;
         members
     }
 
     async fn start(&mut self, name: &str) {
-        let node =
-            Cluster::builder(name).config(Config::local()).state(self.folder.path().join(name));
-        let node = node.start_on(self.network.transport(address(name)).unwrap()).unwrap();
-        let report = node.join(self.running.keys().map(|name| address(name))).await;
+        let node = Cluster::builder(name).config(Config::local()).state(self.folder(name));
+        let node = node.start_on(self.transport(name)).unwrap();
+        let report = node.join(self.running.keys().map(|name| self.address(name))).await;
         assert!(report.succeeded() || self.running.is_empty(), "{report}");
         let council = Council::join(&node).await.unwrap();
         self.running.insert(name.to_owned(), (node, council));
@@ -91,8 +110,20 @@ impl Members {
         .await;
     }
 
+    fn address(&self, name: &str) -> SocketAddr {
+        (self.site.address.ip(), 1000 * self.cluster + u16::from(name.as_bytes()[0])).into()
+    }
+
+    fn transport(&self, name: &str) -> AnyTransport {
+        self.site.machine.transport(self.address(name).port()).unwrap()
+    }
+
+    fn folder(&self, name: &str) -> PathBuf {
+        format!("/{}/{name}", self.cluster).into()
+    }
+
     fn file(&self, name: &str) -> PathBuf {
-        self.folder.path().join(name).join("council.redb")
+        self.folder(name).join("council.redb")
     }
 }
 
