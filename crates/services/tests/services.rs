@@ -57,7 +57,7 @@ async fn until(services: &Services, expected: &str) {
     assert!(result.is_ok(), "{expected}: {:?}", services.instances("web"));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn instances_end_with_their_offer_their_handle_and_their_member() {
     let mut nodes = start(&MemoryNetwork::new(), 5).await;
     let here = nodes[0].1.clone();
@@ -76,7 +76,7 @@ async fn instances_end_with_their_offer_their_handle_and_their_member() {
     assert!(watch.next().await.is_none() || watch.next().await.is_none());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_change_is_no_update_of_the_member_and_survives_new_tags() {
     let nodes = start(&MemoryNetwork::new(), 2).await;
     let ((a, here), (b, there)) = (&nodes[0], &nodes[1]);
@@ -96,7 +96,7 @@ async fn a_change_is_no_update_of_the_member_and_survives_new_tags() {
     assert_eq!(b.set_meta(*b"x").await, Err(MetaError::HasHiddenTags));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn picks_follow_the_weights_and_the_nearest_is_the_own() {
     let nodes = start(&MemoryNetwork::new(), 3).await;
     let services = &nodes[1].1;
@@ -135,7 +135,7 @@ fn a_node_that_is_cut_off_keeps_all_instances_and_the_others_drop_its_own() {
     });
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_tag_that_does_not_fit_is_an_error() {
     let network = MemoryNetwork::new();
     let full = Cluster::builder("a").tag("long", "x".repeat(490));
@@ -154,7 +154,7 @@ async fn next_of_stream<S: Stream + Unpin>(stream: &mut S) -> Option<S::Item> {
     timeout(Duration::from_secs(120), next).await.unwrap()
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn watches_are_streams_that_end_with_the_node() {
     let (cluster, services) = start(&MemoryNetwork::new(), 1).await.remove(0);
     let (mut changes, mut watch) = (services.changes(), services.watch("db"));

@@ -70,7 +70,7 @@ async fn concurrent_tasks_share_short_packets_and_a_single_task_does_not() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn each_message_goes_to_its_own_address() {
     let network = MemoryNetwork::new();
     let node = in_memory(&network, 1);

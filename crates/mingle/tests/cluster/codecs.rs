@@ -111,7 +111,7 @@ fn refusal<T>(result: Result<T, CallError>) -> String {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_type_without_serde_takes_every_way() {
     let network = MemoryNetwork::new();
     let nodes = cluster(&network, 2).await;
@@ -137,7 +137,7 @@ async fn a_type_without_serde_takes_every_way() {
     assert_eq!(next(&mut late.subscribe::<Text<Utf8>>()).await.unwrap().0, "kept");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_request_in_another_codec_is_refused_with_both_names() {
     let nodes = cluster(&MemoryNetwork::new(), 2).await;
     shout(&nodes[1]);
@@ -150,7 +150,7 @@ async fn a_request_in_another_codec_is_refused_with_both_names() {
     assert_eq!(ask(&nodes[0], "a").await.unwrap(), "A");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_subscriber_with_another_codec_gets_an_error_with_both_names() {
     let nodes = cluster(&MemoryNetwork::new(), 2).await;
     let mut latin = nodes[1].subscribe::<Text<Latin1>>();
@@ -167,7 +167,7 @@ async fn a_subscriber_with_another_codec_gets_an_error_with_both_names() {
     assert_eq!(raw.0, "\x01ä", "a raw subscriber gets the value alone");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_member_of_version_0_2_is_not_sent_a_custom_codec() {
     let network = MemoryNetwork::new();
     let nodes = [1, 2].map(|n| {
@@ -187,7 +187,7 @@ async fn a_member_of_version_0_2_is_not_sent_a_custom_codec() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_codec_that_fails_or_panics_costs_one_message() {
     let nodes = cluster(&MemoryNetwork::new(), 2).await;
     shout(&nodes[1]);
@@ -217,7 +217,7 @@ async fn a_codec_that_fails_or_panics_costs_one_message() {
 }
 
 /// These functions name only the traits of mingle 0.2.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn generic_callers_of_the_serde_traits_still_work() {
     async fn call<R: Request>(node: &Cluster, request: &R, answer: &R::Response) -> R::Response {
         let mut requests: mingle::Requests<R> = node.requests::<R>();

@@ -1,6 +1,7 @@
 //! Helpers for tests of real nodes.
 
 use std::collections::BTreeMap;
+use std::io::Read as _;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
@@ -179,4 +180,29 @@ pub(crate) async fn stop_all(nodes: &[Cluster]) {
 /// Waits for a future until the [`DEADLINE`].
 pub(crate) async fn soon<T>(future: impl Future<Output = T>) -> T {
     tokio::time::timeout(DEADLINE, future).await.expect("not in time")
+}
+
+/// Collects the log lines of this thread.
+pub(crate) struct Log {
+    file: tempfile::NamedTempFile,
+    _default: tracing::subscriber::DefaultGuard,
+    /// With a single subscriber, tracing lets a thread without one disable a line for all threads.
+    _second: tracing::Dispatch,
+}
+
+impl Log {
+    pub(crate) fn start(filter: &str) -> Self {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let lines = tracing_subscriber::fmt().with_env_filter(filter);
+        let lines = lines.with_ansi(false).with_writer(file.reopen().unwrap()).finish();
+        let second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::new());
+        Self { file, _default: tracing::subscriber::set_default(lines), _second: second }
+    }
+
+    /// Returns the lines since the last call.
+    pub(crate) fn take(&mut self) -> Vec<String> {
+        let mut text = String::new();
+        self.file.read_to_string(&mut text).unwrap();
+        text.lines().map(str::to_owned).collect()
+    }
 }

@@ -124,7 +124,7 @@ async fn send_in_every_way(nodes: &[Cluster]) {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn members_with_the_same_compressor_use_it_in_every_way() {
     let [sender, receiver] = ["zip"; 2].map(Probe::new);
     let nodes = cluster(&MemoryNetwork::new(), [sender.setting(), receiver.setting()]).await;
@@ -132,7 +132,7 @@ async fn members_with_the_same_compressor_use_it_in_every_way() {
     assert_eq!((sender.take(), receiver.take()), (6, 2));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_member_that_lacks_the_compressor_gets_everything_uncompressed() {
     for lacking in [Compression::off(), Compression::default(), Probe::new("other").setting()] {
         let zip = Probe::new("zip");
@@ -144,7 +144,7 @@ async fn a_member_that_lacks_the_compressor_gets_everything_uncompressed() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_kept_message_is_readable_for_a_late_member_without_the_compressor() {
     for (name, size, compressed) in [("zip", 5000, 0), ("lz4", 4095, 0), ("lz4", 4096, 1)] {
         let (network, probe) = (MemoryNetwork::new(), Probe::new(name));
@@ -160,7 +160,7 @@ async fn a_kept_message_is_readable_for_a_late_member_without_the_compressor() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn short_messages_are_compressed_from_the_smallest_size_on_but_not_for_version_0_2() {
     let (network, lz4) = (MemoryNetwork::new(), Probe::new("lz4"));
     let nodes = cluster(&network, [lz4.setting().min_size(100), Compression::off()]).await;
@@ -176,7 +176,7 @@ async fn short_messages_are_compressed_from_the_smallest_size_on_but_not_for_ver
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_setting_decides_how_many_bytes_travel() {
     for (setting, is_compressed) in [
         (Compression::off(), false),
@@ -194,7 +194,7 @@ async fn the_setting_decides_how_many_bytes_travel() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_compressor_that_lies_or_panics_costs_one_message() {
     let zip = Probe::new("zip");
     let nodes = cluster(&MemoryNetwork::new(), [zip.setting(), zip.setting()]).await;
@@ -218,7 +218,7 @@ async fn a_compressor_that_lies_or_panics_costs_one_message() {
     send_in_every_way(&nodes).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn only_another_compressor_is_announced_and_new_tags_keep_it() {
     let network = MemoryNetwork::new();
     for (n, name, tag) in [(1, "zip", Some("zip")), (2, "lz4", None)] {

@@ -28,7 +28,7 @@ pub(crate) async fn next_change(events: &mut Events, name: &str) -> (String, boo
     .await
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_member_is_leaving_until_it_has_left_and_not_after_a_restart() {
     let network = MemoryNetwork::new();
     let nodes = cluster(&network, 3).await;
@@ -97,7 +97,7 @@ impl Request for Who {
     type Response = String;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn any_one_member_is_one_that_is_leaving_only_if_there_is_no_other() {
     let network = MemoryNetwork::new();
     let nodes = cluster(&network, 3).await;
@@ -129,7 +129,7 @@ async fn any_one_member_is_one_that_is_leaving_only_if_there_is_no_other() {
     stop_all(&nodes).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_member_that_is_gone_is_forgotten_by_all_until_it_restarts() {
     let network = MemoryNetwork::new();
     let nodes = cluster(&network, 3).await;

@@ -9,7 +9,7 @@ use mingle::{Change, Cluster, Decided, Decision, Event, Item, Notice, Update};
 
 use crate::common::{cluster, eventually, in_memory, memory_address, quick, stop_all};
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn watch_has_every_change_or_the_number_of_missed_ones_and_a_new_snapshot() {
     let network = MemoryNetwork::new();
     let node = in_memory(&network, 1);
@@ -74,7 +74,7 @@ async fn decisions_recorder_and_why_have_the_events_of_the_history() {
     assert_eq!(ends, (Some(&Change::Joined), Some(&Change::Left)));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn dropped_decisions_is_the_gap_of_the_history() {
     let node = in_memory(&MemoryNetwork::new(), 1);
     assert_eq!(node.dropped_decisions(), None);

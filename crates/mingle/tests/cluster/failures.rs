@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use mingle::transport::MemoryNetwork;
 use mingle::{Change, Cluster, Config, EventKind, State};
 use mingle_test::{Host, for_seeds_exactly};
 
-use crate::common::{hosts_see_alive, simulated, stat, states};
+use crate::common::{Log, cluster, hosts_see_alive, simulated, stat, states};
 
 const MINUTE: Duration = Duration::from_secs(60);
 
@@ -66,9 +67,20 @@ fn nodes_that_were_paused_do_not_declare_each_other_dead() {
 
 #[tokio::test(start_paused = true)]
 async fn a_node_outside_of_a_world_follows_the_paused_clock_of_tokio() {
-    let nodes = crate::common::cluster(&mingle::transport::MemoryNetwork::new(), 2).await;
+    let nodes = cluster(&MemoryNetwork::new(), 2).await;
     nodes[1].stop().await;
     tokio::time::sleep(MINUTE).await;
     assert!(nodes[0].uptime() >= MINUTE);
     assert_eq!(states(&nodes[0])["node-2"], State::Dead);
+}
+
+#[tokio::test]
+async fn a_node_warns_once_if_the_clock_of_tokio_is_paused_after_its_start() {
+    let mut log = Log::start("mingle=warn");
+    let nodes = cluster(&MemoryNetwork::new(), 2).await;
+    tokio::time::pause();
+    tokio::time::sleep(MINUTE).await;
+    assert!(nodes[0].uptime() < MINUTE);
+    let warnings = log.take().into_iter().filter(|line| line.contains("clock was paused"));
+    assert_eq!(warnings.count(), nodes.len());
 }

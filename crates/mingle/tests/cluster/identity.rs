@@ -126,7 +126,7 @@ async fn an_open_stream_is_not_reused_for_another_node_at_the_same_address() {
 
 /// A refusal carries the name of the refusing node. Here it is not UTF-8, or longer than a name may
 /// be.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_refusal_with_an_invalid_name_is_still_a_refusal() {
     for answer in [&b"\xff"[..], &[b'x'; 256]] {
         let network = MemoryNetwork::new();
@@ -179,7 +179,7 @@ async fn a_memberlist_node_is_pinged_by_name_before_a_message() {
 
 /// The cached stream belongs to a mingle node, which would refuse a message for another member. The
 /// node that now has the address would not.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn after_a_downgrade_to_memberlist_a_member_is_pinged_by_name() {
     let network = MemoryNetwork::new();
     let mut setup = Setup { memory: Some(network.clone()), key: None, mark: Mark::Mingle };
@@ -211,7 +211,7 @@ async fn after_a_downgrade_to_memberlist_a_member_is_pinged_by_name() {
     a.stop().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_member_that_has_just_answered_a_probe_is_not_pinged_again() {
     let network = MemoryNetwork::new();
     let start = |name: &str, number| {

@@ -32,7 +32,7 @@ async fn next(subscriber: &mut Subscriber<Number>) -> Result<u32, u64> {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_member_that_was_cut_off_gets_the_message_from_others() {
     let network = MemoryNetwork::new();
     let nodes = cluster(&network, 12).await;

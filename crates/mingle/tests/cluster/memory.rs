@@ -14,7 +14,7 @@ use crate::common::{
     next_event, quick, states, stop_all,
 };
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_node_that_has_left_can_join_again() {
     let network = MemoryNetwork::new();
     let mut nodes = cluster(&network, 3).await;
@@ -31,7 +31,7 @@ async fn a_node_that_has_left_can_join_again() {
     stop_all(&nodes).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn new_tags_reach_all_members() {
     let network = MemoryNetwork::new();
     let nodes = cluster(&network, 5).await;
@@ -50,7 +50,7 @@ async fn new_tags_reach_all_members() {
     stop_all(&nodes).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn messages_arrive_in_packets_and_on_streams() {
     let network = MemoryNetwork::new();
     let nodes = cluster(&network, 2).await;
@@ -79,7 +79,7 @@ async fn messages_arrive_in_packets_and_on_streams() {
     assert_eq!(error, SendError::Stopped);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn push_pulls_carry_user_state_and_acks_carry_a_payload() {
     let network = MemoryNetwork::new();
     let nodes: Vec<_> = (1..=2).map(|n| in_memory(&network, n)).collect();
@@ -100,7 +100,7 @@ async fn push_pulls_carry_user_state_and_acks_carry_a_payload() {
 }
 
 /// Ten members are enough to exchange differences instead of whole views.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn user_state_travels_between_members_with_equal_views() {
     let network = MemoryNetwork::new();
     let nodes = cluster(&network, 10).await;
@@ -113,7 +113,7 @@ async fn user_state_travels_between_members_with_equal_views() {
     stop_all(&nodes).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn events_begin_with_a_snapshot_and_each_change_has_its_evidence() {
     let network = MemoryNetwork::new();
     let nodes = cluster(&network, 3).await;
@@ -172,7 +172,7 @@ async fn a_slow_subscriber_gets_the_number_of_missed_events_and_a_new_snapshot()
     node.stop().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_node_can_be_stopped_twice_and_leaves_no_task() {
     let network = MemoryNetwork::new();
     let nodes = cluster(&network, 3).await;
@@ -202,7 +202,7 @@ async fn a_stopped_node_refuses_commands_at_once() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn dropping_the_last_handle_stops_the_node() {
     let network = MemoryNetwork::new();
     let node = in_memory(&network, 1);
@@ -240,7 +240,7 @@ async fn seeds_are_tried_until_one_answers() {
     assert!(!joined.await.unwrap());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_node_has_joined_if_its_seed_makes_contact_first() {
     for is_seed_before in [true, false] {
         let network = MemoryNetwork::new();
@@ -310,7 +310,7 @@ async fn two_nodes_with_the_same_name_are_reported_as_a_conflict() {
     stop_all(&nodes).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_snapshot_has_the_version_from_the_statistics() {
     let network = MemoryNetwork::new();
     let nodes = cluster(&network, 3).await;

@@ -148,7 +148,7 @@ async fn messages_to_or_from_a_memberlist_node_have_a_stream_each() {
     stop_all(&[a, b]).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_restarted_node_is_dialled_again() {
     let network = MemoryNetwork::new();
     let mut nodes = cluster(&network, 2).await;

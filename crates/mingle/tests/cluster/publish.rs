@@ -36,7 +36,7 @@ async fn next(subscriber: &mut Subscriber<News>) -> News {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn everybody_gets_each_message_once_and_in_order() {
     let network = MemoryNetwork::new();
     let nodes = cluster(&network, 20).await;
@@ -53,7 +53,7 @@ async fn everybody_gets_each_message_once_and_in_order() {
 }
 
 /// Around the limit of a packet, the message takes another way.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_short_message_of_every_length_arrives() {
     let network = MemoryNetwork::new();
     let nodes = cluster(&network, 2).await;
@@ -67,7 +67,7 @@ async fn a_short_message_of_every_length_arrives() {
     assert!(too_long.unwrap_err().to_string().contains("at most 67108864 are allowed"));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn no_member_is_missed_while_others_die() {
     let network = MemoryNetwork::new();
     let mut nodes = cluster(&network, 24).await;
@@ -98,7 +98,7 @@ async fn no_member_is_missed_while_others_die() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_target_selects_the_receivers() {
     let network = MemoryNetwork::new();
     let nodes = cluster(&network, 5).await;
@@ -144,7 +144,7 @@ async fn a_slow_subscriber_gets_a_gap_and_stops_nobody() {
     assert_eq!(stats.get("published_missed"), Some(missed));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_member_that_joins_later_gets_only_later_messages() {
     let network = MemoryNetwork::new();
     let nodes = cluster(&network, 2).await;

@@ -1,6 +1,6 @@
 //! Registries that supply the seeds of a cluster and the peers of rumors.
 
-use std::io::{self, Read as _};
+use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -18,7 +18,7 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 use crate::common::{
-    NEVER, eventually, eventually_stats, in_memory, loopback, memory_address, quick, soon,
+    Log, NEVER, eventually, eventually_stats, in_memory, loopback, memory_address, quick, soon,
 };
 
 /// Starts a node in memory, where no packet reaches the addresses that the tests list.
@@ -59,31 +59,6 @@ fn addresses(count: u32) -> Vec<String> {
     (1..=count).map(|n| std::net::Ipv4Addr::from(0x0a01_0000 + n).to_string()).collect()
 }
 
-/// Collects the lines that registries cause on this thread.
-struct Log {
-    file: tempfile::NamedTempFile,
-    _default: tracing::subscriber::DefaultGuard,
-    /// With a single subscriber, tracing lets a thread without one disable a line for all threads.
-    _second: tracing::Dispatch,
-}
-
-impl Log {
-    fn start() -> Self {
-        let file = tempfile::NamedTempFile::new().unwrap();
-        let lines = tracing_subscriber::fmt().with_env_filter("mingle::registry=info");
-        let lines = lines.with_ansi(false).with_writer(file.reopen().unwrap()).finish();
-        let second = tracing::Dispatch::new(tracing::subscriber::NoSubscriber::new());
-        Self { file, _default: tracing::subscriber::set_default(lines), _second: second }
-    }
-
-    /// Returns the lines since the last call.
-    fn take(&mut self) -> Vec<String> {
-        let mut text = String::new();
-        self.file.read_to_string(&mut text).unwrap();
-        text.lines().map(str::to_owned).collect()
-    }
-}
-
 #[tokio::test(start_paused = true)]
 async fn a_bad_registry_causes_one_warning_and_its_last_list_stays() {
     let table: [(Answer, &str); 8] = [
@@ -96,7 +71,7 @@ async fn a_bad_registry_causes_one_warning_and_its_last_list_stays() {
         (|| Some(Ok(vec!["10.1.0.1".into(), "10.0.0.0/8".into()])), "\"10.0.0.0/8\" is a network"),
         (|| Some(Ok(vec![String::new()])), "is empty"),
     ];
-    let (mut log, network) = (Log::start(), MemoryNetwork::new());
+    let (mut log, network) = (Log::start("mingle::registry=info"), MemoryNetwork::new());
     let (script, answers) = watch::channel::<Answer>(|| Some(Ok(addresses(2))));
     let node = start(&network, |builder| builder.registry(Scripted(answers)));
     for (answer, reason) in table {

@@ -41,7 +41,7 @@ async fn replay(old: &MemoryTransport, file: &str) -> <MemoryTransport as Transp
     stream
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_node_of_version_0_1_can_join_and_send_messages() {
     let key = Key::from_bytes(&(0..16).collect::<Vec<u8>>()).unwrap();
     for (ending, key) in [(".bin", None), ("-label-enc16.bin", Some(&key))] {
@@ -67,7 +67,7 @@ async fn a_node_of_version_0_1_can_join_and_send_messages() {
 }
 
 /// The old node accepted exactly the captured request, and sent the captured answer.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_node_of_version_0_1_accepts_a_message() {
     let (new, old) = start(None);
     replay(&old, "join-request.bin").await.read_exact(&mut [0; 1]).await.unwrap();

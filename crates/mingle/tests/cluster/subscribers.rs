@@ -65,7 +65,7 @@ async fn without_deadlock<T>(work: impl Future<Output = T>) -> T {
 
 /// A subscriber does not read while more events happen than its queue has room for: joins, a leave,
 /// a failure and many new tags.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_subscriber_that_paused_ends_up_with_the_view_of_the_node() {
     let network = MemoryNetwork::new();
     let first = in_memory(&network, 1);
@@ -102,7 +102,7 @@ async fn a_subscriber_that_paused_ends_up_with_the_view_of_the_node() {
 }
 
 /// The subscription begins with the call, not with the first event that is read.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_subscriber_receives_what_happens_before_it_reads() {
     let node = in_memory(&MemoryNetwork::new(), 1);
     let mut events = node.events();
@@ -146,7 +146,7 @@ async fn a_gap_keeps_the_waiting_events_that_no_snapshot_contains() {
     stop_all(&nodes).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_subscriber_can_call_the_node_for_each_event() {
     let network = MemoryNetwork::new();
     let nodes: Vec<_> = (1..=3).map(|n| in_memory(&network, n)).collect();
@@ -194,7 +194,7 @@ async fn next_of_stream<S: Stream + Unpin>(stream: &mut S) -> Option<S::Item> {
     without_deadlock(poll_fn(|context| Pin::new(&mut *stream).poll_next(context))).await
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_watch_the_joiners_and_the_subscriptions_of_serf_are_streams() {
     let network = MemoryNetwork::new();
     let (node, other) = (in_memory(&network, 1), in_memory(&network, 2));

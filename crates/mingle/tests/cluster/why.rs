@@ -21,7 +21,7 @@ fn of_kind(node: &Cluster, name: &str, kind: &str) -> Vec<Event> {
     events.into_iter().filter(|event| event.kind.as_str() == kind).collect()
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_failed_member_has_its_accusers_the_probe_and_the_verdict() {
     let network = MemoryNetwork::new();
     let nodes = cluster(&network, 3).await;
@@ -60,7 +60,7 @@ async fn a_failed_member_has_its_accusers_the_probe_and_the_verdict() {
     assert!(nodes[0].why("node-3").is_some(), "a stopped node has no answer");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_member_that_left_has_its_goodbye() {
     let network = MemoryNetwork::new();
     let nodes = cluster(&network, 2).await;
@@ -92,7 +92,7 @@ async fn an_unknown_name_has_no_answer_and_the_local_node_has_its_own_events() {
     stop_all(&[node, other]).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn after_ten_thousand_changes_the_last_reason_of_each_member_is_still_there() {
     let network = MemoryNetwork::new();
     let nodes = cluster(&network, 2).await;
