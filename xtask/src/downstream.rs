@@ -117,7 +117,13 @@ fn write_crate(folder: &Path, program: &Program, versions: &str) -> Result<()> {
     let manifest = format!("{package}\n\n{dependencies}\n\n{heading}\n{versions}");
     fs::write(folder.join("Cargo.toml"), manifest)?;
     fs::create_dir(folder.join("src"))?;
-    fs::write(folder.join("src/main.rs"), source)?;
+    if source.contains("#[test]") {
+        fs::write(folder.join("src/lib.rs"), "")?;
+        fs::create_dir(folder.join("tests"))?;
+        fs::write(folder.join("tests/guide.rs"), source)?;
+    } else {
+        fs::write(folder.join("src/main.rs"), source)?;
+    }
     Ok(())
 }
 

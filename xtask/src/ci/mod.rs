@@ -302,8 +302,8 @@ mod tests {
             ("crates/proto/src/law.rs", "types"),
             ("crates/new/src/lib.rs", "types"),
             ("crates/mingle/src/lib.rs", "types worlds guard"),
-            ("crates/agent/page/dom.js", "test worlds guard downstream"),
-            ("crates/sim/src/lib.rs", "types python clients api e2e downstream"),
+            ("crates/agent/page/dom.js", "test worlds swarm guard downstream"),
+            ("crates/sim/src/lib.rs", "types python clients api e2e swarm downstream"),
         ];
         in_repository(|run, shell| {
             for (file, _) in files {

@@ -116,6 +116,11 @@ const BUILDS: &[Step] = &[
         &[CRATES, NO_AGENT, NO_LIBRARY],
     ),
     step(
+        "swarm",
+        "MINGLE_SEED=1..12 cargo test --workspace --test swarm -- --nocapture",
+        &[CRATES, NO_AGENT, NO_SIMULATOR],
+    ),
+    step(
         "guard",
         "cargo xtask bench guard",
         &[CRATES, NO_TESTS, NO_AGENT, NO_LIBRARY, &["bench", ":!*.md"]],
@@ -152,7 +157,7 @@ pub(super) const RELEASE: &[Step] = &[
     step("leases", "cargo run --release -p mingle-sim -- leases --seeds 100000", &[]),
     step(
         "long-swarm",
-        "MINGLE_SEED=0..10000 cargo test --release -p mingle-test swarm::no_seed -- --nocapture",
+        "MINGLE_SEED=0..10000 cargo test --release -p mingle-test --test swarm -- --nocapture",
         &[],
     ),
     step("kills", "KILLS=1000 cargo test --workspace --test store kills", &[]),

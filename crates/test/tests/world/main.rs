@@ -7,7 +7,6 @@ mod failures;
 mod fence;
 mod hosts;
 mod network;
-mod swarm;
 
 use std::time::Duration;
 

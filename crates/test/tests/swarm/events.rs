@@ -1,4 +1,4 @@
-//! An event runs at most once. A member that has confirmed it runs it, or reports it as late.
+//! An event runs at most once. A member that has confirmed it runs it.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,8 +16,6 @@ pub(super) struct Ledger {
     runs: RefCell<BTreeMap<String, Weak<Member>>>,
     /// Pairs of a member and an event.
     arrived: RefCell<BTreeSet<(String, u64)>>,
-    /// The same for events that a listener was told not to run.
-    late: RefCell<BTreeSet<(String, u64)>>,
     /// The events that a run has confirmed.
     confirmed: RefCell<Vec<(Weak<Member>, u64)>>,
 }
@@ -26,9 +24,6 @@ pub(super) async fn listen(member: Rc<Member>, mut events: Listener<Incoming>) {
     let (name, ledger, mut last) = (member.node.name(), &member.ledger.events, BTreeMap::new());
     ledger.runs.borrow_mut().insert(name.to_owned(), Rc::downgrade(&member));
     while let Some(item) = events.next().await {
-        if let Item::Item(Incoming::Late(event)) = &item {
-            ledger.late.borrow_mut().insert((name.to_owned(), event.name.parse().unwrap()));
-        }
         let Item::Item(Incoming::Event(event)) = item else { continue };
         let number: u64 = event.name.parse().unwrap();
         assert!(
@@ -71,9 +66,7 @@ pub(super) async fn check(world: &World, hosts: &Hosts, ledger: &super::Ledger) 
     let has_arrived = |(run, number): &(Weak<Member>, u64)| {
         let Some(run) = run.upgrade() else { return true };
         let pair = (run.node.name().to_owned(), *number);
-        [&ledger.events.arrived, &ledger.events.late]
-            .iter()
-            .any(|events| events.borrow().contains(&pair))
+        ledger.events.arrived.borrow().contains(&pair)
     };
     let confirmed = ledger.events.confirmed.take();
     world.until("all confirmed events have arrived", || confirmed.iter().all(has_arrived)).await;

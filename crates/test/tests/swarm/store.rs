@@ -59,6 +59,10 @@ pub(super) async fn check(world: &World, hosts: &Hosts, ledger: &super::Ledger) 
             hosts.iter().all(|host| versions(host) == versions(&hosts[0]))
         })
         .await;
+    // No fault of a world changes data that was synced.
+    for file in hosts.iter().flat_map(|host| host.disk().files()) {
+        assert!(!file.to_str().unwrap().contains("damaged"), "{file:?} was taken for damaged");
+    }
     for (key, write) in ledger.store.0.borrow().iter() {
         assert_eq!(
             hosts[0].output().store.get(key).is_some(),

@@ -5,14 +5,15 @@ use std::collections::BTreeMap;
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
-use mingle_council::{Lock, Name};
-use mingle_test::World;
+use mingle_council::{Lock, Name, Status};
+use mingle_test::{Host, World};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{Hosts, Member};
 use crate::SECOND;
 
 const NAMES: [&str; 2] = ["first", "second"];
+const KEPT: &str = "kept";
 /// The time for a council to work again after all faults have ended.
 const RECOVERY: Duration = Duration::from_secs(60);
 
@@ -22,6 +23,23 @@ pub(super) struct Ledger {
     holders: RefCell<BTreeMap<&'static str, (Weak<Lock>, u64)>>,
     /// The locks for an hour, each with the run that has asked for it.
     long: RefCell<Vec<(String, Weak<Member>)>>,
+}
+
+/// Takes a lock that stays held until the end.
+pub(super) async fn keep_one(host: &Host<Rc<Member>>) {
+    let take = async |member: &Rc<Member>| member.council.lock(KEPT).ttl(3600 * SECOND).await;
+    let _ticket = host.run(take).await.unwrap().detach();
+}
+
+pub(super) async fn list(member: &Rc<Member>) {
+    let Ok(Status { leader: Some(leader), held, .. }) = member.council.status().await else {
+        return;
+    };
+    member.count("list");
+    assert!(
+        held.iter().any(|held| held.name == Name::lock(KEPT)),
+        "{leader} shows a held lock as free"
+    );
 }
 
 pub(super) async fn contend(member: &Rc<Member>) {

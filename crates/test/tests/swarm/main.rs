@@ -1,12 +1,15 @@
 //! Five members use every part of the library during random faults, and check its promises.
 //!
-//! `MINGLE_SEED=0..1000 cargo test -p mingle-test swarm::no_seed -- --nocapture` runs more seeds, and
+//! `MINGLE_SEED=0..1000 cargo test --workspace --test swarm -- --nocapture` runs more seeds, and
 //! prints the number of faults and of operations that succeeded.
+
+#![expect(clippy::unwrap_used, reason = "a test that panics has failed, as it should")]
 
 mod events;
 mod jobs;
 mod keys;
 mod locks;
+mod memory;
 mod services;
 mod store;
 
@@ -21,12 +24,11 @@ use mingle::{Cluster, State};
 use mingle_council::Council;
 use mingle_services::Services;
 use mingle_store::Store;
-use mingle_test::{Host, Machine, World, for_seeds, for_seeds_exactly};
+use mingle_test::{Host, Machine, World, for_seeds_exactly};
 use tokio::task::spawn_local;
 use tokio::time::sleep;
 
-use crate::SECOND;
-
+const SECOND: Duration = Duration::from_secs(1);
 const HOSTS: usize = 5;
 const CHAOS: Duration = Duration::from_secs(120);
 
@@ -59,6 +61,7 @@ struct Member {
 }
 
 async fn program(host: Machine, ledger: Rc<Ledger>) -> anyhow::Result<Rc<Member>> {
+    ledger.jobs.add_clock(&host);
     let builder = host.builder().state("/state").keyring(ledger.keys.of(host.index()));
     let (builder, hold) = builder.held();
     let node = builder.start().await?;
@@ -75,6 +78,7 @@ async fn program(host: Machine, ledger: Rc<Ledger>) -> anyhow::Result<Rc<Member>
     member.repeat(200..=4000, store::write);
     member.repeat(200..=6000, locks::contend);
     member.repeat(1000..=10_000, locks::take_for_an_hour);
+    member.repeat(100..=5000, locks::list);
     member.repeat(1000..=15_000, jobs::run);
     member.repeat(500..=8000, events::send);
     member.repeat(10_000..=120_000, keys::rotate);
@@ -134,13 +138,14 @@ async fn swarm(world: World) -> [Counts; 2] {
         .collect();
     hosts[0].run(async |member| member.council.create(voters).await).await.unwrap();
 
+    locks::keep_one(&hosts[0]).await;
     ledger.is_working.set(true);
     world.chaos(CHAOS).await;
     ledger.is_working.set(false);
 
     world.until("all operations have ended", || Rc::strong_count(&ledger.busy) == 1).await;
     // A member that has flapped stays out for up to some minutes, unless it is needed.
-    let _needed: Vec<_> = {
+    let needed: Vec<_> = {
         world.until("all programs run", || hosts.iter().all(|host| host.is(|_| true))).await;
         hosts.iter().map(|host| host.output().node.prevent_rest()).collect()
     };
@@ -150,38 +155,30 @@ async fn swarm(world: World) -> [Counts; 2] {
     locks::check(&world, &hosts, &ledger).await;
     events::check(&world, &hosts, &ledger).await;
     locks::check_short_outage(&world, &hosts).await;
-    let is_small = |host: &Host<_>| host.tasks() <= MAX_IDLE_TASKS;
-    world.until("the tasks of all operations have ended", || hosts.iter().all(is_small)).await;
-    [world.faults(), ledger.successes.take()]
+    let faults = world.faults();
+    drop(needed);
+    memory::check(&world, &hosts).await;
+    [faults, ledger.successes.take()]
 }
 
-/// A loose bound, which only notices tasks that leak with many operations.
-const MAX_IDLE_TASKS: usize = 50;
-
+/// It is the only test of this program, because it measures the heap of all threads.
 #[test]
 fn no_seed_breaks_a_promise() {
-    let totals = Rc::new(RefCell::new([Counts::new(), Counts::new()]));
-    for_seeds(1..2, |world| {
-        let totals = Rc::clone(&totals);
+    let seeds = Rc::new(RefCell::new(BTreeMap::new()));
+    for_seeds_exactly(0..1, |world| {
+        let seeds = Rc::clone(&seeds);
         async move {
             let mut counts = swarm(world.clone()).await;
             counts[1].insert("simulated seconds", world.elapsed().as_secs());
-            for (total, counts) in totals.borrow_mut().iter_mut().zip(counts) {
-                counts
-                    .into_iter()
-                    .for_each(|(name, count)| *total.entry(name).or_default() += count);
-            }
+            seeds.borrow_mut().insert(world.seed(), counts);
         }
     });
-    let [faults, successes] = totals.take();
-    println!("faults: {faults:?}\nsuccesses: {successes:?}");
-}
-
-#[test]
-fn a_seed_repeats_its_run() {
-    for_seeds_exactly(0..1, |world| async move {
-        let [faults, successes] = swarm(world).await;
-        assert!(faults.len() > 1, "{faults:?}");
-        assert!(successes.len() > 5, "{successes:?}");
-    });
+    for (kind, name) in ["faults", "successes"].into_iter().enumerate() {
+        let mut totals = Counts::new();
+        for (name, count) in seeds.borrow().values().flat_map(|counts| &counts[kind]) {
+            *totals.entry(name).or_default() += count;
+        }
+        println!("{name}: {totals:?}");
+        assert!(totals.len() > 1, "too few {name}, so the swarm has tested nothing");
+    }
 }
