@@ -98,8 +98,9 @@ impl<T: 'static> Host<T> {
     pub fn output(&self) -> Rc<T> {
         let Some(output) = self.try_output() else {
             let name = self.name();
+            assert!(self.computer.process().is_some(), "{name} does not run; restart it first");
             panic!(
-                "{name} is dead, or its program has not returned yet; wait with `Host::is` or `Host::run`"
+                "the program of {name} has not returned yet; wait with `Host::is` or `Host::run`"
             );
         };
         output
@@ -135,7 +136,8 @@ impl<T> Host<T> {
         self.computer.hardware.address()
     }
 
-    /// Returns the number of tasks from `tokio::spawn` that have not ended, to find leaks.
+    /// Returns the number of tasks from `tokio::spawn` that have not ended, to find leaks. Those
+    /// from `spawn_local` do not count.
     #[must_use]
     pub fn tasks(&self) -> usize {
         self.computer.process().map_or(0, |process| process.tasks())
@@ -269,7 +271,7 @@ impl Disk {
         self.set(Condition::Slow(time)).await;
     }
 
-    /// Ends the last of these faults.
+    /// Ends the last of these faults. A store notices that at its next attempt, within some seconds.
     pub async fn mend(&self) {
         self.set(Condition::Healthy).await;
     }

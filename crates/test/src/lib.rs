@@ -40,7 +40,9 @@
 //!   is on the simulated disk.
 //! * Call the `async` functions of mingle in a program, or in [`Host::run`]. The others work anywhere.
 //! * Use tokio's timers, [`Machine::wall_clock`] and [`Machine::random`]. The clocks of `std` stay real.
-//! * Other sockets are an error. Other files and threads are real, and no fault affects them.
+//! * `tokio::task::spawn_local` works, for tasks that share an `Rc` with the test.
+//! * Other sockets are an error, but only after a real connection has begun. Other files are real.
+//! * Simulated time stands still during `spawn_blocking` and `tokio::fs`. It does not wait for other threads.
 //! * A killed program runs its destructors, but they reach neither the network nor the disk.
 //!
 //! All hosts share one thread, so a world finds no races between threads.
@@ -62,7 +64,7 @@
 //! |---|---|
 //! | `MINGLE_SEED` | runs this seed, or a range like `0..1000`, instead of those of the test |
 //! | `MINGLE_LOG` | the level of log lines in the timeline, such as `debug`; a failure then prints all of them |
-//! | `MINGLE_WATCHDOG` | the real seconds after which a task that never waits ends the process; default 60, and 0 for a debugger |
+//! | `MINGLE_WATCHDOG` | the real seconds after which a task that never waits ends the process, and a slow seed reports its time; default 60, and 0 for a debugger |
 
 mod chaos;
 mod computer;

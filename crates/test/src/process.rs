@@ -18,7 +18,7 @@ use tokio::runtime::{self, Runtime};
 use tokio::task::{JoinHandle, LocalSet};
 use tokio::time::{Instant, advance, sleep};
 
-use crate::shared::{Millis, Shared, millis};
+use crate::shared::{CURRENT, Millis, Shared, millis};
 
 /// `true` if a seed repeats its run exactly, which needs [a flag](crate#exact-replay).
 pub const IS_EXACT: bool = cfg!(tokio_unstable);
@@ -46,6 +46,9 @@ impl Process {
                 waker.wake();
             }
         });
+        // The threads of `spawn_blocking` report their panics too. The step waits for them.
+        let of_thread = Arc::clone(world);
+        builder.on_thread_start(move || CURRENT.set(Some(Arc::clone(&of_thread))));
         #[cfg(tokio_unstable)]
         builder.rng_seed(runtime::RngSeed::from_bytes(&world.fork_random().u64(..).to_le_bytes()));
         #[cfg(not(tokio_unstable))]

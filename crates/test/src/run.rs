@@ -31,7 +31,7 @@ pub struct Failure {
 }
 
 /// Runs a test with one seed. Unlike [`for_seeds`](crate::for_seeds), it returns the result, for
-/// example to check that a test finds a known bug.
+/// example to check that a test finds a known bug, and `MINGLE_SEED` does not affect it.
 ///
 /// # Errors
 ///
@@ -46,11 +46,21 @@ pub fn run<F>(seed: u64, test: impl FnOnce(World) -> F) -> Result<Trace, Failure
 where
     F: Future<Output = ()> + 'static,
 {
+    run_with_command(seed, command(), test)
+}
+
+/// `command` repeats the run.
+#[track_caller]
+pub(crate) fn run_with_command<F: Future<Output = ()> + 'static>(
+    seed: u64,
+    command: String,
+    test: impl FnOnce(World) -> F,
+) -> Result<Trace, Failure> {
     assert!(
         tokio::runtime::Handle::try_current().is_err(),
         "a world has runtimes of its own; use #[test] instead of #[tokio::test]"
     );
-    let (shared, command) = (Arc::new(Shared::new(seed)), command(seed));
+    let shared = Arc::new(Shared::new(seed));
     let _watchdog = watchdog::start(Arc::clone(&shared), command.clone());
     let _log = log::capture();
     let stage = Stage::new(&shared);
@@ -67,7 +77,9 @@ where
     let trace = shared.timeline().trace(shared.now(), checksum);
     // The world does not see the panic if the test has replaced the panic hook.
     let unseen = || (!has_passed.get()).then(|| "the test panicked".to_owned());
-    let Some(why) = shared.failure().or_else(unseen) else { return Ok(trace) };
+    let Some(why) = shared.failure().or_else(unseen).or_else(|| stage.describe_unstarted()) else {
+        return Ok(trace);
+    };
     let summary = match variables::log_level() {
         Some(_) => trace.timeline.clone(),
         None => shared.timeline().summary(),
@@ -75,17 +87,13 @@ where
     Err(Failure { seed, why, trace: Box::new(trace), summary, command })
 }
 
-/// Returns the command that runs this test with one seed.
-pub(crate) fn command(seed: u64) -> String {
+/// Returns the command that runs this test.
+pub(crate) fn command() -> String {
     // Cargo's test harness gives the thread the name of the test.
     let thread = thread::current();
     let test = thread.name().filter(|name| *name != "main").map(|name| format!(" {name}"));
     let package = std::env::var("CARGO_PKG_NAME").map(|name| format!(" -p {name}"));
-    format!(
-        "MINGLE_SEED={seed} cargo test{}{}",
-        package.unwrap_or_default(),
-        test.unwrap_or_default()
-    )
+    format!("cargo test{}{}", package.unwrap_or_default(), test.unwrap_or_default())
 }
 
 /// A world with the process of its test. Dropping it ends all processes.
@@ -120,6 +128,13 @@ impl Stage {
             let latest = shared.network().next_look(None);
             self.test.step(latest);
         }
+    }
+
+    /// A test that ends before a program has begun would pass whatever that does.
+    fn describe_unstarted(&self) -> Option<String> {
+        let computers = self.world.computers().borrow();
+        let name = computers.iter().find(|computer| computer.due() == Some(0))?.hardware.name();
+        Some(format!("the test has ended before {name} could run; wait with `World::until`"))
     }
 
     fn describe_wait(&self) -> String {

@@ -1,7 +1,7 @@
 //! Runs a test with many seeds.
 
 use crate::process::IS_EXACT;
-use crate::run::{command, run};
+use crate::run::{self, run_with_command};
 use crate::timeline::Trace;
 use crate::variables;
 use crate::world::World;
@@ -52,9 +52,13 @@ fn chosen<S: IntoIterator<Item = u64>>(own: S) -> impl Iterator<Item = u64> {
     seeds
 }
 
+fn command(seed: u64) -> String {
+    format!("MINGLE_SEED={seed} {}", run::command())
+}
+
 #[track_caller]
 fn pass<F: Future<Output = ()> + 'static>(seed: u64, test: &impl Fn(World) -> F) -> Trace {
-    match run(seed, test) {
+    match run_with_command(seed, command(seed), test) {
         Ok(trace) => trace,
         Err(failure) => panic!("{failure}"),
     }

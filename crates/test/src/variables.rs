@@ -1,13 +1,13 @@
 //! The variables of the environment.
 
 use std::env;
-use std::ops::Range;
+use std::ops::RangeInclusive;
 
 use tracing::Level;
 
 /// Returns the seeds that replace those of a test.
-pub(crate) fn seeds() -> Option<Range<u64>> {
-    read("MINGLE_SEED", "a number, or a range like 0..1000", parse_seeds)
+pub(crate) fn seeds() -> Option<RangeInclusive<u64>> {
+    read("MINGLE_SEED", "a number, or a range that is not empty, like 0..1000", parse_seeds)
 }
 
 /// Returns the level of log lines, if the user has set one.
@@ -28,16 +28,16 @@ fn read<T>(name: &str, expected: &str, parse: impl Fn(&str) -> Option<T>) -> Opt
     (!text.is_empty()).then(|| parse(text).unwrap_or_else(invalid))
 }
 
-fn parse_seeds(text: &str) -> Option<Range<u64>> {
+fn parse_seeds(text: &str) -> Option<RangeInclusive<u64>> {
     let number = |text: &str| text.trim().replace('_', "").parse::<u64>().ok();
     let (first, end) =
         text.split_once("..").map_or((text, None), |(first, end)| (first, Some(end)));
-    let end = match end.map(|end| end.strip_prefix('=').ok_or(end)) {
-        None => number(first)?.checked_add(1)?,
-        Some(Ok(last)) => number(last)?.checked_add(1)?,
-        Some(Err(end)) => number(end)?,
+    let last = match end.map(|end| end.strip_prefix('=').ok_or(end)) {
+        None => number(first)?,
+        Some(Ok(last)) => number(last)?,
+        Some(Err(end)) => number(end)?.checked_sub(1)?,
     };
-    Some(number(first)?..end).filter(|seeds| !seeds.is_empty())
+    Some(number(first)?..=last).filter(|seeds| !seeds.is_empty())
 }
 
 #[cfg(test)]
@@ -47,9 +47,10 @@ mod tests {
     #[test]
     fn seeds_are_a_number_or_a_range_that_is_not_empty() {
         for (text, expected) in [
-            ("7", Some(7..8)),
-            ("0..10_000", Some(0..10_000)),
-            ("1 ..= 3", Some(1..4)),
+            ("7", Some(7..=7)),
+            ("0..10_000", Some(0..=9_999)),
+            ("1 ..= 3", Some(1..=3)),
+            ("18446744073709551615", Some(u64::MAX..=u64::MAX)),
             ("5..5", None),
             ("5..", None),
             ("-1", None),

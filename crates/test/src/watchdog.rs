@@ -18,12 +18,17 @@ pub(crate) fn start(world: Arc<Shared>, command: String) -> Sender<()> {
     let patience = variables::watchdog_seconds();
     let watch = move || {
         // It counts its own ticks instead of reading a clock, so a stopped process is no hang.
-        let (mut last, mut ticks) = (world.now(), 0);
+        let (mut last, mut ticks, mut total) = (world.now(), 0, 0);
         while ended.recv_timeout(Duration::from_secs(1)) == Err(RecvTimeoutError::Timeout) {
             ticks = if world.now() == last { ticks + 1 } else { 0 };
-            last = world.now();
+            (last, total) = (world.now(), total + 1);
             if ticks == patience {
                 give_up(&world, patience, &command);
+            } else if total % patience == 0 && ticks == 0 {
+                let (seed, time) = (world.seed, Duration::from_millis(last));
+                say(&format!(
+                    "seed {seed} is slow: it is at {time:?} after {total} s of real time"
+                ));
             }
         }
     };
@@ -36,11 +41,15 @@ pub(crate) fn start(world: Arc<Shared>, command: String) -> Sender<()> {
 fn give_up(world: &Shared, seconds: u64, command: &str) -> ! {
     let actor = world.actor().unwrap_or_else(|| "a destructor".into());
     let (seed, time) = (world.seed, Duration::from_millis(world.now()));
-    // The test harness would capture `eprintln!`, and never get to show it.
-    let _ = writeln!(
-        io::stderr(),
-        "\nseed {seed} hangs at {time:?}: {actor} has not waited for {seconds} s of real time. A task \
-         blocks, or loops without a sleep, so simulated time cannot pass.\nrepeat it with: {command}"
-    );
+    say(&format!(
+        "seed {seed} hangs at {time:?}: {actor} has not waited for {seconds} s of real time. A task \
+         blocks, loops without a sleep, or is in `spawn_blocking`, so simulated time cannot \
+         pass.\nrepeat it with: {command}"
+    ));
     process::exit(TEST_FAILED)
+}
+
+/// The test harness would capture `eprintln!`, and show it too late or never.
+fn say(text: &str) {
+    let _ = writeln!(io::stderr(), "\n{text}");
 }

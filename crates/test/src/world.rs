@@ -100,9 +100,7 @@ impl World {
 
     /// Lets time pass until the condition holds. `what` describes it for the error.
     ///
-    /// # Panics
-    ///
-    /// Panics after two simulated minutes.
+    /// The test fails after two simulated minutes. For a longer wait, [sleep](World::sleep) first.
     #[track_caller]
     pub fn until(
         &self,
@@ -113,7 +111,10 @@ impl World {
         async move {
             let end = self.elapsed() + PATIENCE;
             while !condition() {
-                assert!(self.elapsed() < end, "{caller} has waited for two minutes until {what}");
+                if self.elapsed() >= end {
+                    self.shared()
+                        .fail(format!("{what:?} is still not true after two minutes, at {caller}"));
+                }
                 sleep(POLL).await;
             }
         }

@@ -109,18 +109,24 @@ pub(super) async fn check(world: &World, hosts: &Hosts, ledger: &super::Ledger) 
     }
 }
 
-/// Checks that a lock with the default time to live outlasts an outage of up to 4 s, as the manual says.
+/// Checks that locks with the default time to live outlast an outage of up to 4 s, as the manual says.
 pub(super) async fn check_short_outage(world: &World, hosts: &Hosts) {
     let time = |millis| Duration::from_millis(world.random(millis));
-    let holder = &hosts[usize::try_from(world.random(..)).unwrap() % hosts.len()];
-    let lock = holder
-        .run(async |member| member.council.lock("last").ttl(10 * SECOND).await)
-        .await
-        .unwrap();
-    world.sleep(time(0..4000)).await;
-    world.partition([holder]).await;
-    world.sleep(time(2000..4000)).await;
+    let mut locks = Vec::new();
+    // The pauses spread the renewals, so that one of them begins just after the outage.
+    for host in hosts.iter().chain(hosts) {
+        let take = async |member: &Rc<Member>| {
+            member.council.lock(format!("short {}", member.unique())).ttl(10 * SECOND).await
+        };
+        locks.push((host.name(), host.run(take).await.unwrap()));
+        world.sleep(time(0..500)).await;
+    }
+    let first = usize::try_from(world.random(..)).unwrap() % hosts.len();
+    world.partition(hosts.iter().skip(first).take(2)).await;
+    world.sleep(time(3000..4000)).await;
     world.heal().await;
     world.sleep(10 * SECOND).await;
-    assert!(lock.is_held(), "{} has lost its lock after a short outage", holder.name());
+    for (holder, lock) in locks {
+        assert!(lock.is_held(), "{holder} has lost its lock after a short outage");
+    }
 }

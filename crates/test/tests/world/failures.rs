@@ -33,12 +33,35 @@ fn a_panic_in_any_task_names_the_host_the_seed_and_the_faults_before_it() {
         hosts[2].run(async |_| drop(tokio::spawn(task))).await;
         future::pending::<()>().await;
     });
-    let command = "MINGLE_SEED=7 cargo test -p mingle-test failures::a_panic_in_any_task";
+    let command = "with: cargo test -p mingle-test failures::a_panic_in_any_task";
     check(
         &failure,
         &["seed 7 failed at 61", "host-2 panicked at", "failures.rs", ": late", command],
     );
     check(&failure, &["1.000 -->      host-0 is killed", "host-1   INFO"]);
+}
+
+#[test]
+fn a_panic_in_blocking_work_fails_the_test() {
+    let failure = failure(|world| async move {
+        world.hosts(1, async |_| io::Result::Ok(tokio::task::spawn_blocking(|| panic!("boom"))));
+        world.sleep(SECOND).await;
+    });
+    check(&failure, &["host-0 panicked at", ": boom"]);
+}
+
+#[test]
+fn a_test_that_never_lets_a_program_run_fails() {
+    let failure = failure(|world| async move {
+        world.hosts(1, async |_| io::Result::Ok(()));
+    });
+    check(&failure, &["ended before host-0 could run"]);
+}
+
+#[test]
+fn a_condition_that_never_holds_fails_the_test() {
+    let failure = failure(|world| async move { world.until("it rains", || false).await });
+    check(&failure, &["failed at 120s: \"it rains\" is still not true", "failures.rs"]);
 }
 
 #[test]
@@ -105,6 +128,7 @@ fn the_watchdog_ends_a_task_that_never_waits() {
     let errors = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(101));
     assert!(errors.contains("seed 5 hangs at 0ns: host-1 has not waited"), "{errors}");
+    assert!(errors.contains("with: MINGLE_SEED=5 cargo test"), "{errors}");
 }
 
 #[test]

@@ -74,11 +74,9 @@ async fn numbers_are_unique(world: World, uses_fence: bool) {
 }
 
 #[test]
+#[should_panic(expected = "exists twice")]
 fn a_leader_without_its_fence_writes_an_invoice_twice() {
-    let fails = |seed| mingle_test::run(seed, |world| numbers_are_unique(world, false)).err();
-    let failure = (0..200).find_map(fails).expect("some seed pauses the leader");
-    println!("{failure}");
-    assert!(failure.why.contains("exists twice"));
+    mingle_test::for_seeds(0..200, |world| numbers_are_unique(world, false));
 }
 
 #[test]
