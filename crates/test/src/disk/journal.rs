@@ -67,7 +67,8 @@ impl<S: State> Journal<S> {
             pending.synced = Millis::MAX;
         }
         if self.pending.len() < before {
-            self.present = self.durable.clone();
+            // It keeps the capacity, so that a kill frees only the memory of the process.
+            self.present.clone_from(&self.durable);
             self.pending.iter().for_each(|pending| self.present.apply(&pending.change));
         }
     }
