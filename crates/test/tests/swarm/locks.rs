@@ -109,14 +109,17 @@ pub(super) async fn check(world: &World, hosts: &Hosts, ledger: &super::Ledger) 
     }
 }
 
-/// Checks that locks with the default time to live outlast an outage of up to 4 s, as the manual says.
+/// It leaves 5.5 s for a renewal. So does the default of `mingle lock`, which ends its command early.
+const SHORT_TTL: Duration = Duration::from_millis(7334);
+
+/// Checks that locks outlast an outage of up to 4 s, as the manual says.
 pub(super) async fn check_short_outage(world: &World, hosts: &Hosts) {
     let time = |millis| Duration::from_millis(world.random(millis));
     let mut locks = Vec::new();
     // The pauses spread the renewals, so that one of them begins just after the outage.
     for host in hosts.iter().chain(hosts) {
         let take = async |member: &Rc<Member>| {
-            member.council.lock(format!("short {}", member.unique())).ttl(10 * SECOND).await
+            member.council.lock(format!("short {}", member.unique())).ttl(SHORT_TTL).await
         };
         locks.push((host.name(), host.run(take).await.unwrap()));
         world.sleep(time(0..500)).await;
