@@ -9,8 +9,8 @@ use crate::{Reply, Request, Schedule, Slot, Ticket};
 
 /// The most jobs to remember. A new one replaces one whose slot is over.
 pub const MAX_JOBS: usize = 4096;
-/// The most successes of later slots that a job remembers. Each needs another clock that went back.
-const MAX_LATER: usize = 8;
+/// The most successes that a job remembers besides the last one, in case the clocks go back.
+const MAX_OTHERS: usize = 16;
 
 /// The state of a [`Run`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -117,8 +117,8 @@ struct Note {
     first_end: Option<Duration>,
     /// `true` if the run before the last one did not succeed.
     follows_failure: bool,
-    /// The starts of slots that were done before the clocks went back.
-    later: Vec<Duration>,
+    /// The highest starts of other slots that are done, in order.
+    others: Vec<Duration>,
 }
 
 /// A caller's place in time.
@@ -148,7 +148,7 @@ impl Job {
         let has_calendar = schedule.is_some() || self.note.schedule.is_some();
         let began = self.last_success().filter(|_| has_calendar);
         if self.done.is_some_and(|start| covering.contains(&start))
-            || self.note.later.iter().chain(&began).any(|time| waited.contains(time))
+            || self.note.others.iter().chain(&began).any(|time| waited.contains(time))
         {
             Demand::Done
         } else if self.last.outcome == Outcome::Running && covering.contains(&self.last.slot.start)
@@ -161,10 +161,10 @@ impl Job {
 
     fn succeed(&mut self) {
         let Run { slot, began, .. } = self.last;
-        let later = &mut self.note.later;
-        later.extend(self.done.replace(slot.start).filter(|&start| start > slot.start));
-        later.retain(|&start| start > slot.start);
-        later.drain(..later.len().saturating_sub(MAX_LATER));
+        let others = &mut self.note.others;
+        others.extend(self.done.replace(slot.start).filter(|&start| start != slot.start));
+        others.sort_unstable();
+        others.drain(..others.len().saturating_sub(MAX_OTHERS));
         (self.last.outcome, self.note.success) = (Outcome::Succeeded, Some((slot, began)));
     }
 
@@ -239,7 +239,7 @@ impl Jobs {
             success: old.and_then(Job::success),
             first_end: old.map(Job::first_end),
             follows_failure: old.is_some_and(|job| job.last.outcome != Outcome::Succeeded),
-            later: old.map(|job| job.note.later.clone()).unwrap_or_default(),
+            others: old.map(|job| job.note.others.clone()).unwrap_or_default(),
         };
         if old.is_none() && self.by_name.len() >= MAX_JOBS && self.forget_oldest(now).is_none() {
             return Reply::Full;
@@ -350,6 +350,17 @@ mod tests {
         }
         let is_done = |&hours: &u32| jobs.by_name["a"].demand(hourly(hours * HOUR)) == Demand::Done;
         assert_eq!((6..30).filter(is_done).collect::<Vec<_>>(), [6, 10, 20]);
+    }
+
+    #[test]
+    fn each_slot_that_ran_early_stays_done_when_the_clocks_return() {
+        let mut jobs = Jobs::default();
+        for hours in [20, 21, 22].into_iter().chain(0..19) {
+            assert_eq!(succeed(&mut jobs, "a", hours * HOUR), Some(Demand::Done));
+        }
+        let is_done = |&hours: &u32| jobs.by_name["a"].demand(hourly(hours * HOUR)) == Demand::Done;
+        assert_eq!((19..30).filter(is_done).collect::<Vec<_>>(), [20, 21, 22]);
+        assert_eq!(jobs.by_name["a"].note.others.len(), MAX_OTHERS);
     }
 
     #[test]
