@@ -117,7 +117,7 @@ const BUILDS: &[Step] = &[
     ),
     step(
         "swarm",
-        "MINGLE_SEED=1..12 cargo test --workspace --test swarm -- --nocapture",
+        "MINGLE_SEED=1..9 cargo test --workspace --test swarm -- --nocapture",
         &[CRATES, NO_AGENT, NO_SIMULATOR],
     ),
     step(

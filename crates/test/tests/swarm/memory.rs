@@ -1,6 +1,7 @@
 //! Tasks and memory return when the work has ended.
 
 use std::alloc::System;
+use std::time::Duration;
 
 use mingle_test::{Host, World};
 use stats_alloc::{INSTRUMENTED_SYSTEM, StatsAlloc};
@@ -17,12 +18,17 @@ fn heap() -> usize {
 
 /// A member has about 10 tasks, and up to 4 for each other member while it has sessions with that.
 const MAX_TASKS: usize = 30;
+/// The longest time for which a node keeps the session of a machine that has lost power.
+const DEAD_SESSION: Duration = Duration::from_secs(240);
 /// About twice the usual heap of a member, and of a voter, which also has the cache of its database.
 const MAX_HEAP: [usize; 2] = [600_000, 2_500_000];
 
 /// Kills all processes, because only that shows how much of the heap each one has.
 pub(super) async fn check(world: &World, hosts: &Hosts) {
     let is_idle = |host: &Host<_>| host.tasks() <= MAX_TASKS;
+    if !hosts.iter().all(is_idle) {
+        world.sleep(DEAD_SESSION).await;
+    }
     world.until("the tasks of all operations have ended", || hosts.iter().all(is_idle)).await;
     for host in hosts {
         let limit = MAX_HEAP[usize::from(host.output().council.local().votes)];
