@@ -20,12 +20,12 @@ pub(super) fn full(trial: &mut Trial) -> Result<()> {
     let state = disk.folder().join("state");
     fs::create_dir(&state)?;
     trial.cluster.add_agent_with(KEEPER, vec![format!("--state={}", state.display())])?;
-    trial.one_view("the agent with the small disk has joined", Instant::now(), LIMIT)?;
+    trial.one_view("the agent with the small disk has joined", Instant::now(), ONE_VIEW)?;
     let before = warnings(&trial.cluster)?.len();
     disk.fill()?;
     trial.note("the disk is full")?;
     trial.cluster.add_agent("a7", Memory::Nothing)?;
-    trial.one_view("one view while the disk is full", Instant::now(), LIMIT)?;
+    trial.one_view("one view while the disk is full", Instant::now(), ONE_VIEW)?;
     trial.hold("while the disk is full", Duration::from_secs(15))?;
     let warned = warnings(&trial.cluster)?.split_off(before);
     if warned.len() != 1 {
@@ -53,12 +53,14 @@ fn restart(trial: &mut Trial) -> Result<()> {
     trial.cluster.restart(KEEPER, Vec::new())?;
     trial.end_excuses();
     trial.note("it was killed and has restarted from its state")?;
-    trial.one_view("one view after the restart", Instant::now(), LIMIT)
+    trial.one_view("one view after the restart", Instant::now(), ONE_VIEW)
 }
 
 const KEEPER: &str = "a6";
 const DISK_BYTES: u64 = 1024 * 1024;
 const LIMIT: Duration = Duration::from_secs(30);
+/// Gossip may miss a node of memberlist, whose first push/pull comes up to a minute after its start.
+const ONE_VIEW: Duration = Duration::from_secs(70);
 
 /// Returns the warnings and errors that the agent has logged.
 fn warnings(cluster: &Cluster) -> Result<Vec<String>> {
