@@ -1,4 +1,4 @@
-//! A job succeeds once in each slot, and no single clock decides what the slot is.
+//! A job succeeds once in each slot, and no single clock moves the slot by minutes.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
