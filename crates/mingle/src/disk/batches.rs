@@ -95,18 +95,19 @@ impl BatchFile {
         }
     }
 
-    /// Waits until all batches are on the disk, or that has failed.
-    pub(crate) async fn save(&mut self, tallies: &Tallies) {
+    /// Waits until all batches are on the disk. Returns `false` if that has failed.
+    pub(crate) async fn save(&mut self, tallies: &Tallies) -> bool {
         if self.is_saved {
-            return;
+            return true;
         }
         let bytes: Vec<_> = self.records.iter().flat_map(Record::encode).collect();
         let path = self.path.clone();
         let written = host::blocking(move || write(&path, &bytes)).await;
         let written = written.unwrap_or_else(|error| Err(error.into()));
         self.is_saved = written.is_ok();
-        let risk = "an event may run again after a restart";
+        let risk = "events wait until their senders no longer repeat them";
         self.writes.note(&self.path, written, risk, tallies);
+        self.is_saved
     }
 }
 

@@ -20,7 +20,7 @@ use crate::driver::Handle;
 use crate::history::member::Member;
 
 /// The time that a request may take by default.
-const TIME_LIMIT: Duration = Duration::from_secs(10);
+pub(crate) const TIME_LIMIT: Duration = Duration::from_secs(10);
 
 /// Everything that is needed to send a request or to publish a message.
 #[derive(Clone, Debug)]

@@ -14,6 +14,7 @@ use super::wire::{Age, Stamp};
 use crate::cluster::Cluster;
 use crate::disk::batches::BatchFile;
 use crate::messaging::CallError;
+use crate::messaging::dispatch::TIME_LIMIT;
 
 /// The time after which no member or network still tries to deliver an event.
 const LIFETIME: Duration = Duration::from_secs(15 * 60);
@@ -29,6 +30,8 @@ pub(super) struct Order {
     senders: BTreeMap<Arc<str>, (Stamp, Instant)>,
     /// The batches of earlier runs too; `None` without a state folder.
     file: Option<BatchFile>,
+    /// The last batch of each sender that is admitted, and not in the file yet.
+    unsaved: BTreeMap<Arc<str>, Stamp>,
 }
 
 impl Order {
@@ -37,13 +40,25 @@ impl Order {
             Some(state) => Some(BatchFile::open(&state.path).await),
             None => None,
         };
-        Self { senders: BTreeMap::new(), file }
+        Self { senders: BTreeMap::new(), file, unsaved: BTreeMap::new() }
     }
 
-    /// Stores the admitted batches. Call it before their events run.
+    /// Waits until no later run of this node would admit the same batches. Call it before their events run.
     pub(super) async fn save(&mut self, cluster: &Cluster) {
-        if let Some(file) = &mut self.file {
-            file.save(&cluster.node.shared.traffic.tallies).await;
+        let Some(file) = &mut self.file else { return };
+        let (mut unsaved, end) = (std::mem::take(&mut self.unsaved), Instant::now() + TIME_LIMIT);
+        // Events must run despite a failing disk, because one of them may repair it. A later run
+        // also drops a batch that has ended before its start.
+        while !unsaved.is_empty()
+            && !file.save(&cluster.node.shared.traffic.tallies).await
+            && Instant::now() < end
+        {
+            sleep(PAUSE).await;
+            while let Some((from, stamp)) = unsaved.first_key_value()
+                && has_ended(cluster, from, *stamp).await
+            {
+                unsaved.pop_first();
+            }
         }
     }
 
@@ -77,6 +92,7 @@ impl Order {
         // The batches of this node itself end with its run.
         if let Some(file) = self.file.as_mut().filter(|_| is_next && **from != *cluster.name()) {
             file.add(stamp.run, stamp.number);
+            self.unsaved.insert(Arc::clone(from), stamp);
         }
         is_next
     }
@@ -95,6 +111,15 @@ impl Order {
             let oldest = self.senders.values().map(|(_, at)| *at).min();
             self.senders.retain(|_, (_, at)| Some(*at) != oldest);
         }
+    }
+}
+
+/// Returns `true` if the sender answers that it no longer repeats a batch.
+async fn has_ended(cluster: &Cluster, from: &str, stamp: Stamp) -> bool {
+    match cluster.request(from, &stamp).within(PATIENCE).await {
+        Ok(Age::Ended(age)) => !age.is_zero(),
+        Ok(Age::Restarted(_)) => true,
+        Err(_) => false,
     }
 }
 

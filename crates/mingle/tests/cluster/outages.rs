@@ -100,3 +100,24 @@ fn an_event_whose_confirmation_is_lost_does_not_run_again_after_a_power_cut() {
         assert_eq!(runs.get(), 4);
     });
 }
+
+#[test]
+fn a_member_with_a_failing_disk_runs_events_promptly_and_still_only_once() {
+    for_seeds_exactly(0..5, |world| async move {
+        let (hosts, runs) = listeners(&world, 2).await;
+        hosts[1].disk().fail().await;
+        let _ = hosts[0].run(async |serf| serf.event("first", "").await).await.unwrap();
+        world.sleep(Duration::from_secs(1)).await;
+        assert_eq!(runs.get(), 2);
+        world.cut(&hosts[1], &hosts[0]).await;
+        let sending = hosts[0].run(async |serf| serf.event("second", "").await);
+        world.sleep(Duration::from_secs(1)).await;
+        hosts[1].power_cut().await;
+        hosts[1].disk().mend().await;
+        world.heal().await;
+        hosts[1].restart().await;
+        assert_eq!(sending.await.unwrap().reached.len(), 2);
+        world.sleep(Duration::from_secs(5)).await;
+        assert_eq!(runs.get(), 4);
+    });
+}
