@@ -25,7 +25,8 @@ pub fn put_word(word: u64, out: &mut Vec<u8>) {
     out.extend_from_slice(&word.to_be_bytes());
 }
 
-pub(crate) fn put_bytes(bytes: &[u8], out: &mut Vec<u8>) {
+/// Appends bytes with their length in front.
+pub fn put_bytes(bytes: &[u8], out: &mut Vec<u8>) {
     put_number(bytes.len() as u64, out);
     out.extend_from_slice(bytes);
 }
@@ -55,6 +56,12 @@ impl<'a> Reader<'a> {
     /// Reads a word.
     pub fn word(&mut self) -> Result<u64, Malformed> {
         get_word(&mut self.0)
+    }
+
+    /// Reads bytes with their length in front.
+    pub fn bytes(&mut self) -> Result<&'a [u8], Malformed> {
+        let length = self.index()?;
+        self.0.split_off(..length).ok_or(Malformed)
     }
 
     pub(crate) fn index(&mut self) -> Result<usize, Malformed> {

@@ -94,8 +94,10 @@ impl Journal {
         &self.saved
     }
 
-    pub(crate) fn is_due(&self, replica: &Replica, filter: &Filter) -> bool {
-        let has_news = self.saved.count() < replica.seen().count()
+    /// Returns `true` if a record is due. Up to `deferred` writes need none before the end.
+    pub(crate) fn is_due(&self, replica: &Replica, filter: &Filter, deferred: u64) -> bool {
+        let deferred = if self.is_closed { 0 } else { deferred };
+        let has_news = self.saved.count() + deferred < replica.seen().count()
             || self.returns < replica.returns()
             || self.expiries < replica.expiries()
             || filter.has_unsaved();

@@ -4,6 +4,9 @@
 //! difference from one sender at a time, so it receives each payload about once. Periodic probes
 //! reach the peers that missed all announcements. Deltas that exceed a packet travel on a stream.
 //!
+//! Peers that all list each other can push their deltas along a tree instead: [`Machine::set_tree`].
+//! They then announce a change only if a part of the tree may have missed it.
+//!
 //! ```
 //! use std::time::Duration;
 //!
@@ -30,12 +33,14 @@
 
 mod delivery;
 mod journal;
+mod links;
 mod machine;
 mod message;
 mod peers;
 mod pieces;
 mod pulls;
 mod records;
+mod tree;
 
 pub use delivery::{Cursor, Delivery};
 pub use journal::{RestoreError, Save, SharedSave};

@@ -1,6 +1,6 @@
 //! The messages between peers, in packets and on streams.
 
-use mingle_reconcile::codec::{Malformed, Reader, put_number, put_word};
+use mingle_reconcile::codec::{Malformed, Reader, put_bytes, put_number, put_word};
 use mingle_reconcile::{Digest, Id};
 
 /// A message. The fields are encoded in this order.
@@ -50,10 +50,21 @@ pub(crate) enum Kind<'a> {
     Confirm(Id),
     /// Confirms that the sender has stored this write.
     Held(Id),
+    /// Passes on the deltas that lead to the sender's `count`, each with its length in front. They need
+    /// the push that led to `after`, unless that is 0.
+    Push { after: u64, count: u64, deltas: &'a [u8] },
+    /// Announces the digest to a neighbour in the tree, and requests a [`Kind::Ack`].
+    Offer,
+    /// Reports that the sender has all that the receiver had at this count; 0 if that is unknown.
+    Ack(u64),
+    /// Announces the digest, and asks the receiver to announce its writes up to this count too.
+    Alarm(u64),
 }
 
 /// The most bytes of a pull or a delta, without listed writers and the delta itself.
 pub(crate) const HEAD: usize = 48;
+/// The most bytes of a push, without its deltas.
+pub(crate) const PUSH_HEAD: usize = HEAD + 28;
 
 impl<'a> Message<'a> {
     /// Encodes the start of a message. Only a delta can continue in `more` bytes.
@@ -73,16 +84,26 @@ impl<'a> Message<'a> {
             Kind::Ambiguous => 6,
             Kind::Confirm(_) => 7,
             Kind::Held(_) => 8,
+            Kind::Push { .. } => 9,
+            Kind::Offer => 10,
+            Kind::Ack(_) => 11,
+            Kind::Alarm(_) => 12,
         });
         match self.kind {
             Kind::Probe(time) | Kind::Reply(time) => put_number(time, &mut out),
+            Kind::Ack(count) | Kind::Alarm(count) => put_number(count, &mut out),
             Kind::Confirm(id) | Kind::Held(id) => id.encode(&mut out),
+            Kind::Push { after, count, deltas } => {
+                put_number(after, &mut out);
+                put_number(count, &mut out);
+                put_bytes(deltas, &mut out);
+            }
             Kind::Delta(delta) => {
                 // A delta that is cut off between two writers would look complete.
                 put_number((delta.len() + more) as u64, &mut out);
                 out.extend_from_slice(delta);
             }
-            Kind::News | Kind::Pull | Kind::TooLong | Kind::Ambiguous => {}
+            Kind::News | Kind::Pull | Kind::TooLong | Kind::Ambiguous | Kind::Offer => {}
         }
         if let Some(Extension { size, times }) = self.extension {
             [VERSION, size, times.len() as u64].into_iter().for_each(|it| put_number(it, &mut out));
@@ -109,6 +130,14 @@ impl<'a> Message<'a> {
             6 => Kind::Ambiguous,
             7 => Kind::Confirm(Id::decode(reader)?),
             8 => Kind::Held(Id::decode(reader)?),
+            9 => Kind::Push {
+                after: reader.number()?,
+                count: reader.number()?,
+                deltas: reader.bytes()?,
+            },
+            10 => Kind::Offer,
+            11 => Kind::Ack(reader.number()?),
+            12 => Kind::Alarm(reader.number()?),
             _ => return Err(Malformed::default()),
         };
         let extension =

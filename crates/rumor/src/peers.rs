@@ -16,6 +16,8 @@ pub(crate) struct Peers {
     new: Vec<SocketAddr>,
     /// The peers that sent something, the latest first. They need not be listed.
     contacts: VecDeque<Contact>,
+    /// A bit for each of the last probes of contacts, which is set if it got no answer.
+    losses: u16,
     random: u64,
 }
 
@@ -39,19 +41,29 @@ const ENOUGH: usize = 16;
 const SILENT: u32 = 4;
 /// The most repeated probes for one silence of a contact.
 const MAX_RETRIES: u32 = 40;
+/// The number of unanswered probes among the last 16 at which the network counts as lossy.
+const LOSSY: u32 = 4;
 
 impl Peers {
     pub(crate) const fn new(seed: u64) -> Self {
-        Self { listed: Vec::new(), new: Vec::new(), contacts: VecDeque::new(), random: seed }
+        Self {
+            listed: Vec::new(),
+            new: Vec::new(),
+            contacts: VecDeque::new(),
+            losses: 0,
+            random: seed,
+        }
     }
 
-    pub(crate) fn add(&mut self, peer: SocketAddr) {
-        let Err(place) = self.listed.binary_search(&peer) else { return };
+    /// Returns `true` if the peer is new.
+    pub(crate) fn add(&mut self, peer: SocketAddr) -> bool {
+        let Err(place) = self.listed.binary_search(&peer) else { return false };
         self.listed.insert(place, peer);
         // All nodes learn of a new member at once, and only a few of them need to probe it.
         if self.answering().count() < ENOUGH || self.below(self.listed.len()) < FANOUT {
             self.new.push(peer);
         }
+        true
     }
 
     pub(crate) fn remove(&mut self, peer: SocketAddr) {
@@ -59,6 +71,10 @@ impl Peers {
         self.listed.remove(place);
         self.new.retain(|&other| other != peer);
         self.contacts.retain(|contact| contact.address != peer);
+    }
+
+    pub(crate) fn listed(&self) -> &[SocketAddr] {
+        &self.listed
     }
 
     pub(crate) fn is_listed(&self, peer: SocketAddr) -> bool {
@@ -126,8 +142,18 @@ impl Peers {
 
     pub(crate) fn note_retry(&mut self, peer: SocketAddr) {
         if let Some(contact) = self.contacts.iter_mut().find(|it| it.address == peer) {
+            self.losses |= u16::from(contact.retries == 0);
             contact.retries += 1;
         }
+    }
+
+    /// Notes a first probe of a contact.
+    pub(crate) const fn note_probe(&mut self) {
+        self.losses <<= 1;
+    }
+
+    pub(crate) const fn is_lossy(&self) -> bool {
+        self.losses.count_ones() >= LOSSY
     }
 
     /// Returns a contact to probe. Forgets it if it is silent and not listed.

@@ -44,6 +44,9 @@ impl Replicator {
     }
 }
 
+/// The first dialect in which replicas push along a tree.
+const PUSH_DIALECT: u8 = 3;
+
 /// The link of one replica, whose peers are the members.
 pub(super) struct ClusterLink {
     shared: Arc<Shared>,
@@ -84,6 +87,10 @@ impl ClusterLink {
         for name in names.into_iter().filter(|name| *name != self.shared.published.name) {
             self.update(name, addresses, machine);
         }
+        let is_older = |member: &Arc<Member>| member.versions().dialect() < Some(PUSH_DIALECT);
+        let all_push = !lock(&self.listed).values().any(is_older);
+        let local = self.shared.published.timeline.member(&self.shared.published.name);
+        machine.set_tree(local.filter(|_| all_push).map(|local| local.address()));
     }
 
     fn update(&self, name: String, addresses: &mut Addresses, machine: &mut Machine) {

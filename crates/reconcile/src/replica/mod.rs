@@ -52,6 +52,8 @@ pub struct Replica {
     restamped: Option<Id>,
     stamps_refused: u64,
     changes: Vec<Change>,
+    /// For each writer with news, the count at their start and its last write before them.
+    news: BTreeMap<Writer, (u64, Id)>,
 }
 
 /// A write was refused because the replica has no room for it.
@@ -98,6 +100,7 @@ impl Replica {
             restamped: None,
             stamps_refused: 0,
             changes: Vec::new(),
+            news: BTreeMap::new(),
         }
     }
 
@@ -181,6 +184,13 @@ impl Replica {
     pub fn take_changes(&mut self) -> Vec<Change> {
         std::mem::take(&mut self.changes)
     }
+
+    /// Returns what [`Seen::lacking`] would for a peer that has the writes up to the last call.
+    pub fn take_news(&mut self) -> Vec<Id> {
+        let mut news: Vec<_> = std::mem::take(&mut self.news).into_values().collect();
+        news.sort_unstable();
+        news.into_iter().map(|(_, before)| before).collect()
+    }
 }
 
 /// Writing.
@@ -244,8 +254,13 @@ impl Replica {
     fn next_id(&mut self, topic: &str) -> Id {
         let writer = self.own.get(topic).copied().unwrap_or_else(|| self.add_writer(topic.into()));
         let id = writer.at(self.seen.last(writer).number + 1);
-        self.seen.extend_to(id);
+        self.see(id);
         id
+    }
+
+    fn see(&mut self, id: Id) {
+        self.news.entry(id.writer).or_insert((self.seen.count(), self.seen.last(id.writer)));
+        self.seen.extend_to(id);
     }
 
     fn add_writer(&mut self, topic: Arc<str>) -> Writer {
@@ -416,7 +431,7 @@ impl Replica {
             self.own.retain(|_, writer| *writer != last.writer);
             self.spare.retain(|_, writer| *writer != last.writer);
             self.origins.entry(last.writer).or_insert(origin);
-            self.seen.extend_to(last);
+            self.see(last);
         }
         let time = self.clock.time(self.now);
         for item in items {

@@ -1,5 +1,6 @@
 //! The state machine, and the messages that it sends by itself.
 
+mod pushing;
 mod receiving;
 mod storing;
 #[cfg(test)]
@@ -17,6 +18,7 @@ use mingle_reconcile::{Digest, Id, MAX_WRITERS, Replica, Writer, mix};
 use self::times::Inquiry;
 use crate::delivery::Filter;
 use crate::journal::Journal;
+use crate::links::{Links, Sender};
 use crate::message::{Extension, HEAD, Kind, Message};
 use crate::peers::Peers;
 use crate::pulls::{Pulls, Source, Via};
@@ -37,6 +39,15 @@ pub struct Machine {
     /// The listed peers that get only messages of version 1.
     old_peers: BTreeSet<SocketAddr>,
     pulls: Pulls,
+    /// The address of this node, while it pushes along a tree.
+    own: Option<SocketAddr>,
+    links: Links,
+    /// `true` if the neighbours in the tree may have changed.
+    has_new_tree: bool,
+    /// The count up to which writes must be announced despite the tree.
+    alarm: Option<u64>,
+    /// The number of unsaved writes that were pushed, and the time until which they may wait.
+    deferred: Option<(u64, Instant)>,
     inquiry: Inquiry,
     /// The peers that were left to pull from others, each with the time of its first attempt.
     put_off: BTreeMap<SocketAddr, Instant>,
@@ -73,9 +84,6 @@ struct Due {
     /// A contact that has not answered its probe, and the time to repeat that.
     retry: Option<(SocketAddr, Instant)>,
 }
-
-/// A peer, with the token that an answer to it must repeat.
-type Sender = (SocketAddr, u64);
 
 /// A message that the driver must send.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -145,6 +153,11 @@ impl Machine {
             peers: Peers::new(mix(secret)),
             old_peers: BTreeSet::new(),
             pulls: Pulls::default(),
+            own: None,
+            links: Links::default(),
+            has_new_tree: false,
+            alarm: None,
+            deferred: None,
             inquiry: Inquiry::default(),
             put_off: BTreeMap::new(),
             secret,
@@ -194,19 +207,20 @@ impl Machine {
 
     /// Lists a peer that may have the same replica.
     pub fn add_peer(&mut self, peer: SocketAddr) {
-        self.peers.add(peer);
+        self.has_new_tree |= self.peers.add(peer);
         self.old_peers.remove(&peer);
     }
 
     /// Lists a peer that is known to run mingle 0.2, so that it receives nothing new.
     pub fn add_old_peer(&mut self, peer: SocketAddr) {
-        self.peers.add(peer);
+        self.has_new_tree |= self.peers.add(peer);
         self.old_peers.insert(peer);
     }
 
     /// Removes a peer from the list. It is still answered if it sends something.
     pub fn remove_peer(&mut self, peer: SocketAddr) {
         self.peers.remove(peer);
+        self.has_new_tree = true;
         self.old_peers.remove(&peer);
         for holders in self.confirmed.values_mut() {
             holders.remove(&peer);
@@ -235,6 +249,7 @@ impl Machine {
     /// Returns the next message to send.
     pub fn poll_output(&mut self) -> Option<Output> {
         if self.outputs.is_empty() {
+            self.push();
             self.ask();
             self.pull();
             self.announce();
@@ -245,12 +260,14 @@ impl Machine {
         self.outputs.pop_front()
     }
 
-    /// Returns the time at which there may be new outputs or expired items.
+    /// Returns the time at which there may be new outputs, saves or expired items.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Instant> {
         let waiting = self.outputs.len() + self.to_ask.len() + self.to_inform.len();
         let deadlines = [
-            (waiting > 0).then_some(Instant::ORIGIN),
+            (waiting > 0 || (self.has_new_tree && self.own.is_some())).then_some(Instant::ORIGIN),
+            self.links.deadline(self.replica.seen().count()),
+            self.deferred.map(|(_, until)| until).filter(|&until| until > self.now()),
             self.has_news().then_some(self.due.announcement),
             self.peers.has_new().then_some(self.due.search),
             self.must_probe().then_some(self.due.probe),
@@ -261,8 +278,12 @@ impl Machine {
         deadlines.into_iter().flatten().min()
     }
 
-    const fn has_news(&self) -> bool {
-        self.announced < self.replica.seen().count()
+    /// Returns `true` if there is something to announce.
+    fn has_news(&self) -> bool {
+        let count = self.replica.seen().count();
+        // An alarm of a peer waits for the pull that it has caused.
+        let is_due = |alarm| alarm <= count || self.pulls.is_idle();
+        self.announced < count && (self.own.is_none() || self.alarm.is_some_and(is_due))
     }
 
     /// Returns `false` if the replica is unused, and peers can announce the first write to it. It
@@ -297,8 +318,11 @@ impl Machine {
         self.announced = self.replica.seen().count();
         self.due.announcement = now + ANNOUNCEMENT_PAUSE;
         (self.probe_interval, self.due.probe) = (BUSY, self.due.probe.min(now + BUSY));
+        // An alarm keeps the count of its origin, so that later writes do not keep it alive.
+        let alarm = self.alarm.take().filter(|_| self.own.is_some());
+        let kind = alarm.map_or(Kind::News, |count| Kind::Alarm(count.min(self.announced)));
         for peer in self.peers.audience() {
-            self.send((peer, 0), LISTED, Kind::News);
+            self.send((peer, 0), LISTED, kind);
         }
     }
 
@@ -327,7 +351,9 @@ impl Machine {
         };
         for peer in targets.into_iter().flatten() {
             self.send_probe(peer);
-            self.expect_answer(peer);
+            if self.expect_answer(peer) {
+                self.peers.note_probe();
+            }
         }
         self.probe_interval = (self.probe_interval * 2).min(IDLE);
         self.due.probe = now + self.probe_interval;
@@ -338,10 +364,13 @@ impl Machine {
         }
     }
 
-    fn expect_answer(&mut self, peer: SocketAddr) {
-        if self.due.retry.is_none() && self.peers.may_retry(peer) {
+    /// Returns `true` if the probe is repeated unless it gets an answer.
+    fn expect_answer(&mut self, peer: SocketAddr) -> bool {
+        let is_expected = self.due.retry.is_none() && self.peers.may_retry(peer);
+        if is_expected {
             self.due.retry = Some((peer, self.now() + RETRY + self.pulls.timeout()));
         }
+        is_expected
     }
 
     /// Repeats a probe, so that the writes of a short outage spread as soon as it ends.

@@ -8,8 +8,9 @@ use mingle_proto::Instant;
 use mingle_reconcile::{Digest, Encoded, Format, MergeError};
 
 use super::times::STREAM_ROOM;
-use super::{LISTED, Machine, Output, SILENCE, Sender};
+use super::{LISTED, Machine, Output, SILENCE};
 use crate::Pieces;
+use crate::links::Sender;
 use crate::message::{HEAD, Kind, Message};
 use crate::pulls::{Source, Via};
 
@@ -23,9 +24,23 @@ impl Machine {
     pub fn handle_packet(&mut self, from: SocketAddr, bytes: &[u8]) {
         let Some(message) = self.decode(bytes, 0) else { return };
         if message.echo != self.token(from) {
-            if !matches!(message.kind, Kind::News | Kind::Probe(_) | Kind::Confirm(_)) {
-                self.counters.invalid += 1;
-                return;
+            match message.kind {
+                Kind::News | Kind::Probe(_) | Kind::Confirm(_) | Kind::Offer | Kind::Alarm(_) => {}
+                // The deltas were made for an earlier run of this node, which had other writes.
+                Kind::Push { .. } if self.peers.is_known(from) => {
+                    return self.send((from, message.token), 0, Kind::Ack(0));
+                }
+                Kind::Reply(_)
+                | Kind::Pull
+                | Kind::Delta(_)
+                | Kind::TooLong
+                | Kind::Ambiguous
+                | Kind::Held(_)
+                | Kind::Push { .. }
+                | Kind::Ack(_) => {
+                    self.counters.invalid += 1;
+                    return;
+                }
             }
             if !self.peers.is_known(from) {
                 return self.send((from, message.token), 0, self.new_probe());
@@ -103,6 +118,7 @@ impl Machine {
         self.replica.settle_downtime();
         if self.replica.seen().agrees_with(&digest) {
             self.pulls.caught_up(digest.count());
+            self.links.agree(sender, self.replica.seen().count());
         }
         match kind {
             Kind::Probe(time) => {
@@ -127,10 +143,17 @@ impl Machine {
             Kind::TooLong | Kind::Ambiguous => self.on_refusal(peer, via, kind),
             Kind::Confirm(id) => self.on_confirm(sender, id),
             Kind::Held(id) => self.on_held(peer, id),
+            Kind::Push { after, count, deltas } => self.on_push(sender, after, count, deltas),
+            Kind::Offer => self.on_offer(sender, &digest),
+            Kind::Ack(count) => self.on_ack(sender, count),
+            Kind::Alarm(count) => self.raise_alarm(count),
         }
         // Pulling after an answer could go on for ever. Pulling after a request for confirmation
         // would make all members pull from the publisher.
-        let is_offer = matches!(kind, Kind::News | Kind::Probe(_) | Kind::Reply(_));
+        let is_offer = matches!(
+            kind,
+            Kind::News | Kind::Probe(_) | Kind::Reply(_) | Kind::Offer | Kind::Alarm(_)
+        );
         if is_offer && self.replica.seen().is_behind(&digest) {
             let size = extension.map(|extension| extension.size);
             let source = Source { peer, token, digest, size, via, needs_whole: false, tries: 0 };
@@ -146,9 +169,7 @@ impl Machine {
         format: Format,
         theirs: &Digest,
     ) -> Option<Encoded> {
-        // After a crash, the disk would have the old copy of an entry and the peer the new one.
-        // Removing the old copy would then leave the new one.
-        if self.replica.restamped().is_some_and(|id| !self.is_stored(id)) {
+        if !self.may_share() {
             return None;
         }
         let digest = self.replica.seen().digest(0);
@@ -181,9 +202,14 @@ impl Machine {
     fn on_delta(&mut self, sender: Sender, via: Via, theirs: &Digest, delta: &mut dyn Buf) {
         let source = self.pulls.finish(sender.0, via);
         self.counters.deltas += u64::from(delta.has_remaining());
+        self.record(None);
         match self.replica.merge_pieces(delta) {
             Ok(()) => {
+                self.record(Some(sender));
                 self.pulls.caught_up(theirs.count());
+                if self.links.contains(sender.0) {
+                    self.acknowledge(sender, theirs.count());
+                }
                 if self.replica.seen().count() > theirs.count() {
                     self.send(sender, LISTED, Kind::News);
                 }

@@ -1,15 +1,19 @@
 //! The file, and the two things that wait for it: confirmations and deliveries.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use mingle_reconcile::Id;
 
-use super::{LISTED, Machine, Sender};
+use super::{LISTED, Machine};
+use crate::links::Sender;
 use crate::message::Kind;
 use crate::{Cursor, Delivery, Pieces, RestoreError, Save, SharedSave};
 
 /// The most requests for confirmation that wait. Peers repeat those that are dropped.
 const MAX_OWED: usize = 1024;
+/// The longest time for which pushed writes stay unsaved. A sync costs more than all else that a write needs.
+const DEFERRAL: Duration = Duration::from_secs(5);
 
 /// The file.
 impl Machine {
@@ -33,7 +37,22 @@ impl Machine {
     /// Returns `true` if [`Machine::poll_save`] has something to write.
     #[must_use]
     pub fn must_save(&self) -> bool {
-        self.journal.as_ref().is_some_and(|journal| journal.is_due(&self.replica, &self.filter))
+        let may_wait = |&(_, until): &_| self.owed.is_empty() && self.now() < until;
+        let deferred = self.deferred.filter(may_wait).map_or(0, |(writes, _)| writes);
+        self.journal.as_ref().is_some_and(|it| it.is_due(&self.replica, &self.filter, deferred))
+    }
+
+    /// Lets the last writes wait for a later save, unless a confirmation or a delivery needs one.
+    pub(super) fn defer_save(&mut self, writes: u64) {
+        if writes > 0 && self.journal.is_some() {
+            self.deferred.get_or_insert((0, self.now() + DEFERRAL)).0 += writes;
+        }
+    }
+
+    /// Returns `false` while an entry with a corrected stamp is not stored. After a crash, the disk would
+    /// have the old copy and a peer the new one. Removing the old copy would then leave the new one.
+    pub(super) fn may_share(&self) -> bool {
+        self.replica.restamped().is_none_or(|id| self.is_stored(id))
     }
 
     /// Returns the next bytes for the file. Pass the result to [`Machine::handle_saved`].
@@ -46,6 +65,7 @@ impl Machine {
     pub fn poll_save_shared(&mut self) -> Option<SharedSave> {
         let is_due = self.must_save();
         let journal = self.journal.as_mut().filter(|_| is_due)?;
+        self.deferred = None;
         Some(journal.begin(&self.replica, &mut self.filter))
     }
 

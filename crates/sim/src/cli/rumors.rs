@@ -22,6 +22,9 @@ pub(super) struct Options {
     /// Number of messages. The slowest one counts.
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = value_parser!(u32).range(1..=100_000))]
     messages: u32,
+    /// Push along a tree, as the stores and kept messages of a cluster do.
+    #[arg(long)]
+    tree: bool,
     /// The seed.
     #[arg(long, value_name = "S", default_value_t = 1)]
     seed: u64,
@@ -31,12 +34,13 @@ pub(super) struct Options {
 }
 
 pub(super) fn run(options: &Options) -> Result<(), Failure> {
-    let &Options { peers, loss, rtt, messages, seed, json } = options;
+    let &Options { peers, loss, rtt, messages, tree, seed, json } = options;
     if rtt.is_zero() || rtt > Duration::from_secs(10) {
         return Err(Failure::Input(format!("--rtt {rtt:?}: choose a time above 0, up to 10s")));
     }
     let (mut setup, bar) = (Setup::default(), ProgressBar::new(messages.into()));
     (setup.peers, setup.loss, setup.rtt, setup.messages) = (peers.into(), loss, rtt, messages);
+    setup.has_tree = tree;
     let costs = costs(setup, seed, || bar.inc(1));
     bar.finish_and_clear();
     if json {
@@ -48,6 +52,7 @@ pub(super) fn run(options: &Options) -> Result<(), Failure> {
     println!("99 % have it after     {:.1} round trips of {rtt:?}", costs.round_trips_99);
     println!("all have it after      {:.2} s", costs.seconds_all);
     println!("payload received       {:.2} times by each peer", costs.payloads);
+    println!("a message costs        {:.0} bytes from each peer", costs.bytes_per_message);
     println!("idle                   {:.0} bytes/s from each peer", costs.idle_bytes_per_second);
     println!("pulls after an hour    {} for 10,000 missed messages", costs.catch_up_pulls);
     println!("healing a store        {sent} bytes for a difference of {difference}");

@@ -21,11 +21,19 @@ pub struct Setup {
     pub rtt: Duration,
     /// The number of messages, each published into an idle network.
     pub messages: u32,
+    /// `true` if the peers push along a tree, as members of a cluster do. Rumors only pull.
+    pub has_tree: bool,
 }
 
 impl Default for Setup {
     fn default() -> Self {
-        Self { peers: 1000, loss: 0.2, rtt: Duration::from_millis(10), messages: 100 }
+        Self {
+            peers: 1000,
+            loss: 0.2,
+            rtt: Duration::from_millis(10),
+            messages: 100,
+            has_tree: false,
+        }
     }
 }
 
@@ -39,6 +47,8 @@ pub struct Costs {
     pub seconds_all: f64,
     /// The mean number of times that a peer receives a payload.
     pub payloads: f64,
+    /// The bytes that a peer sends in the five seconds after a message, without those of an idle one.
+    pub bytes_per_message: f64,
     /// The bytes that an idle peer sends in a second, with all headers.
     pub idle_bytes_per_second: f64,
     /// The pulls with which a peer fetches 10,000 messages after an hour away.
@@ -56,6 +66,8 @@ const PAYLOAD: [u8; 100] = [0; 100];
 /// Runs the experiments. Calls `progress` after each message.
 pub fn costs(setup: Setup, seed: u64, progress: impl Fn()) -> Costs {
     let (mut world, mut costs) = (started(setup, seed), Costs::default());
+    world.bytes = 0;
+    let began = world.now;
     for _ in 0..setup.messages {
         let times = spread(&mut world);
         let at = |rank: usize| times.get(rank - 1).map_or(f64::INFINITY, Duration::as_secs_f64);
@@ -67,9 +79,12 @@ pub fn costs(setup: Setup, seed: u64, progress: impl Fn()) -> Costs {
     }
     let deltas: u64 = world.machines().map(|machine| machine.counters().deltas).sum();
     costs.payloads = deltas as f64 / f64::from(setup.messages) / (setup.peers - 1) as f64;
-    world.bytes = 0;
+    let busy_bytes = std::mem::take(&mut world.bytes) as f64 / setup.peers as f64;
+    let busy_seconds = world.now.since(began).as_secs_f64();
     wait(&mut world, 20 * SECOND);
     costs.idle_bytes_per_second = world.bytes as f64 / 20.0 / setup.peers as f64;
+    costs.bytes_per_message =
+        (busy_bytes - busy_seconds * costs.idle_bytes_per_second) / f64::from(setup.messages);
     costs.catch_up_pulls = catch_up(&mut started(Setup { peers: 5, ..setup }, seed));
     let mut pair = started(Setup { peers: 2, ..setup }, seed);
     costs.healing_difference = diverge(&mut pair);
@@ -81,7 +96,7 @@ pub fn costs(setup: Setup, seed: u64, progress: impl Fn()) -> Costs {
 fn started(setup: Setup, seed: u64) -> ReplicaWorld {
     let latency = Latency::LogNormal { median: setup.rtt / 2, sigma: 0.2 };
     let mut world = ReplicaWorld::new(Rng::new(seed), setup.peers, latency);
-    world.loss = Chance::of(setup.loss);
+    (world.loss, world.has_tree) = (Chance::of(setup.loss), setup.has_tree);
     for host in 0..setup.peers {
         world.start(host).expect("there is no file");
         wait(&mut world, Duration::from_millis(2));

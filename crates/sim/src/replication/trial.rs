@@ -56,6 +56,7 @@ impl Trial {
         let mut world = ReplicaWorld::new(rng, hosts, Latency::Uniform { low: high / 10, high });
         world.loss = Chance::of([0.0, 0.1, 0.4][world.rng.index(3)]);
         world.duplication = Chance::of([0.0, 0.1][world.rng.index(2)]);
+        world.has_tree = !seed.is_multiple_of(3);
         world.room = [128, 1340][world.rng.index(2)];
         world.hosts.iter_mut().for_each(|host| host.has_disk = world.rng.below(4) > 0);
         let (ledger, cursors) = (Ledger::default(), (0..hosts).map(|_| None).collect());

@@ -18,6 +18,8 @@ pub(super) struct ReplicaWorld {
     pub(super) loss: Chance,
     /// The chance that a packet arrives again, up to two seconds later.
     pub(super) duplication: Chance,
+    /// `true` if the hosts push along a tree, as members of a cluster do.
+    pub(super) has_tree: bool,
     /// The longest packet, in bytes.
     pub(super) room: usize,
     /// The bytes that all hosts have sent, with [`OVERHEAD`] for each message.
@@ -70,6 +72,7 @@ impl ReplicaWorld {
             hosts: (0..hosts).map(|_| Host::default()).collect(),
             loss: Chance::default(),
             duplication: Chance::default(),
+            has_tree: false,
             room: 1340,
             bytes: 0,
             latency: Sampler::of(latency),
@@ -89,6 +92,7 @@ impl ReplicaWorld {
             machine.replica_mut().continue_writer(last);
         }
         (0..self.hosts.len()).filter(|&it| it != host).for_each(|it| machine.add_peer(address(it)));
+        machine.set_tree(self.has_tree.then(|| address(host)));
         self.hosts[host].machine = Some(machine);
         self.flush(host);
         Ok(())
@@ -250,7 +254,11 @@ impl ReplicaWorld {
 
 impl Host {
     pub(super) fn has_saved_all(&self) -> bool {
-        self.writing.is_none() && self.machine.as_ref().is_some_and(|it| !it.must_save())
+        let has_saved = |machine: &Machine| {
+            let mut writes = machine.replica().seen().since(0);
+            !machine.must_save() && writes.all(|(_, last)| machine.is_stored(last))
+        };
+        self.writing.is_none() && self.machine.as_ref().is_some_and(has_saved)
     }
 
     fn write(&mut self, save: Save) {

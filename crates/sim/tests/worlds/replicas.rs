@@ -28,3 +28,17 @@ fn a_thousand_peers_agree_soon_and_send_little() {
     let allowed = costs.healing_difference * 9 / 10..=costs.healing_difference * 12 / 10 + 2000;
     assert!(allowed.contains(&costs.healing_bytes), "{costs:?}");
 }
+
+#[test]
+fn pushes_along_a_tree_cost_a_fifth_of_pulls_and_arrive_no_later() {
+    let measure = |has_tree, loss| {
+        let mut setup = Setup::default();
+        (setup.peers, setup.messages, setup.has_tree, setup.loss) = (100, 10, has_tree, loss);
+        costs(setup, 1, || {})
+    };
+    let (pushed, pulled) = (measure(true, 0.0), measure(false, 0.0));
+    assert!(pushed.bytes_per_message <= pulled.bytes_per_message / 5.0, "{pushed:?} {pulled:?}");
+    assert!(pushed.seconds_all <= pulled.seconds_all, "{pushed:?} {pulled:?}");
+    let lossy = measure(true, 0.2);
+    assert!(lossy.round_trips_99 <= 15.0, "{lossy:?}");
+}

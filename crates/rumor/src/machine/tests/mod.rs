@@ -1,3 +1,5 @@
+mod pushing;
+
 use std::collections::BTreeSet;
 
 use mingle_reconcile::Now;
@@ -240,7 +242,7 @@ fn keys(machine: &Machine) -> Vec<&str> {
 }
 
 /// The result of [`file`] in mingle 0.2.
-const OLD_FILE: &[u8] = include_bytes!("version-1.replica");
+const OLD_FILE: &[u8] = include_bytes!("../version-1.replica");
 
 #[test]
 fn the_formats_of_files_and_packets_do_not_change() {

@@ -1,0 +1,157 @@
+//! Machines that push along a tree.
+
+use super::*;
+
+const STEP: Duration = Duration::from_millis(10);
+
+/// Machines that all list each other. Messages arrive at once.
+struct Cluster {
+    machines: Vec<Machine>,
+    /// A machine that neither sends nor receives.
+    cut_off: Option<usize>,
+    packets: usize,
+}
+
+impl Cluster {
+    fn new(size: usize) -> Self {
+        let machines = (0..size).map(|own| member(own, size, own as u64)).collect();
+        let mut cluster = Self { machines, cut_off: None, packets: 0 };
+        cluster.run(3 * IDLE);
+        cluster
+    }
+
+    fn run(&mut self, time: Duration) {
+        for _ in 0..time.as_millis() / STEP.as_millis() {
+            self.machines.iter_mut().for_each(|machine| wait(machine, STEP));
+            while (0..self.machines.len()).filter(|&from| self.deliver(from)).count() > 0 {}
+        }
+    }
+
+    /// Returns `true` if the machine had outputs.
+    fn deliver(&mut self, from: usize) -> bool {
+        let outputs = outputs(&mut self.machines[from]);
+        for output in &outputs {
+            let (Output::Packet { to, bytes } | Output::Request { to, bytes }) = output;
+            let peer = &mut self.machines[usize::from(to.port())];
+            if [from, to.port().into()].map(Some).contains(&self.cut_off) {
+                continue;
+            }
+            if matches!(output, Output::Packet { .. }) {
+                assert!(bytes.len() <= ROOM);
+                self.packets += 1;
+                peer.handle_packet(address(from), bytes);
+            } else {
+                let response = peer.handle_request(address(from), bytes);
+                self.machines[from].handle_response(*to, response.as_deref());
+            }
+        }
+        !outputs.is_empty()
+    }
+
+    fn put(&mut self, writer: usize, key: &str, length: usize) -> Id {
+        self.machines[writer].replica.put(key, vec![1; length].into(), None).unwrap()
+    }
+
+    fn holders(&self, id: Id) -> usize {
+        self.machines.iter().filter(|machine| machine.replica.seen().contains(id)).count()
+    }
+
+    fn pulls(&self) -> u64 {
+        self.machines.iter().map(|machine| machine.counters.pulls).sum()
+    }
+}
+
+fn member(own: usize, size: usize, seed: u64) -> Machine {
+    let mut machine = machine(seed);
+    machine.assume_listed();
+    (0..size).filter(|&peer| peer != own).for_each(|peer| machine.add_peer(address(peer)));
+    machine.set_tree(Some(address(own)));
+    machine
+}
+
+#[test]
+fn a_write_takes_one_push_and_one_acknowledgement_for_each_peer() {
+    let mut cluster = Cluster::new(60);
+    cluster.put(0, "first", 1);
+    cluster.run(3 * IDLE);
+    // Without probes, only the packets for the write count.
+    cluster.machines.iter_mut().for_each(|machine| machine.due.probe = machine.now() + HOUR);
+    cluster.packets = 0;
+    let id = cluster.put(7, "second", 1);
+    cluster.run(IDLE);
+    assert_eq!((cluster.holders(id), cluster.packets), (60, 2 * 59));
+}
+
+#[test]
+fn writes_of_all_at_once_travel_together_and_need_no_pulls() {
+    let mut cluster = Cluster::new(60);
+    cluster.machines.iter_mut().for_each(|machine| machine.due.probe = machine.now() + HOUR);
+    cluster.packets = 0;
+    let ids: Vec<_> = (0..60).map(|writer| cluster.put(writer, &format!("{writer}"), 1)).collect();
+    cluster.run(20 * STEP);
+    assert!(ids.iter().all(|&id| cluster.holders(id) == 60));
+    assert_eq!(cluster.pulls(), 0);
+    assert!(cluster.packets < 60 * 60 / 2, "{} packets", cluster.packets);
+}
+
+#[test]
+fn a_value_of_any_length_arrives_at_once() {
+    let mut cluster = Cluster::new(12);
+    for length in (1250..1450).chain([100_000]) {
+        let id = cluster.put(length % 12, "key", length);
+        cluster.run(2 * STEP);
+        assert_eq!(cluster.holders(id), 12, "{length} bytes");
+    }
+}
+
+#[test]
+fn a_silent_peer_delays_only_the_first_write_for_the_others() {
+    for silent in 1..30 {
+        let mut cluster = Cluster::new(30);
+        cluster.machines.iter_mut().for_each(|machine| machine.due.probe = machine.now() + HOUR);
+        cluster.cut_off = Some(silent);
+        let first = cluster.put(0, "first", 1);
+        cluster.run(35 * STEP);
+        assert_eq!(cluster.holders(first), 29, "without {silent}");
+        let second = cluster.put(0, "second", 1);
+        cluster.run(15 * STEP);
+        assert_eq!(cluster.holders(second), 29, "without {silent}");
+    }
+}
+
+#[test]
+fn a_restarted_peer_takes_no_push_that_was_made_for_its_last_run() {
+    let mut cluster = Cluster::new(2);
+    let first = cluster.put(1, "first", 1);
+    cluster.run(IDLE);
+    cluster.put(0, "second", 1);
+    let pushes = outputs(&mut cluster.machines[0]);
+    cluster.machines[1] = member(1, 2, 99);
+    for Output::Packet { bytes, .. } | Output::Request { bytes, .. } in pushes {
+        cluster.machines[1].handle_packet(address(0), &bytes);
+    }
+    assert_eq!(cluster.machines[1].replica.count(), 0, "it has a write without the one before");
+    cluster.run(2 * STEP);
+    assert_eq!((cluster.holders(first), cluster.machines[1].replica.count()), (2, 2));
+}
+
+#[test]
+fn a_pushed_write_is_saved_for_a_confirmation_or_a_stop_and_else_after_a_while() {
+    let reasons: [fn(&mut Cluster, Id); 3] = [
+        |cluster, id| cluster.machines[0].request_confirmation(address(1), id),
+        |cluster, _| cluster.machines[1].close(),
+        |cluster, _| cluster.run(Duration::from_secs(5)),
+    ];
+    for reason in reasons {
+        let mut cluster = Cluster::new(2);
+        cluster.machines.iter_mut().for_each(|machine| machine.open_file(None).unwrap());
+        let id = cluster.put(0, "key", 1);
+        cluster.run(STEP);
+        assert_eq!(cluster.holders(id), 2);
+        assert!(cluster.machines[0].must_save());
+        assert!(!cluster.machines[1].must_save());
+        reason(&mut cluster, id);
+        cluster.run(STEP);
+        assert!(cluster.machines[1].must_save());
+    }
+}
