@@ -96,6 +96,7 @@ pub mod host;
 pub mod join;
 pub mod messaging;
 pub mod monitoring;
+pub mod placement;
 pub mod registry;
 pub mod replication;
 #[doc(hidden)]

@@ -40,6 +40,7 @@ mod resting;
 mod reuse;
 mod rumors;
 mod serf;
+mod sharded_cache;
 mod sidecar;
 mod state;
 mod streams;

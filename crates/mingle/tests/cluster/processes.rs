@@ -66,6 +66,18 @@ impl Process {
         self.child.stdin.as_mut().unwrap().write_all(text.as_bytes()).unwrap();
     }
 
+    /// Types a command again and again, until its line of output is the expected one.
+    fn wait_for_answer(&mut self, command: &str, expected: &str) {
+        let deadline = Instant::now() + PATIENCE;
+        loop {
+            self.types(command);
+            if self.prints("") == expected {
+                return;
+            }
+            assert!(Instant::now() < deadline, "no {expected:?} in {:?}", self.seen.last());
+        }
+    }
+
     fn press_ctrl_c(mut self) {
         let kill = format!("kill -INT {}", self.child.id());
         assert!(Command::new("sh").args(["-c", &kill]).status().unwrap().success());
@@ -191,4 +203,15 @@ fn wrong_arguments_end_each_example_with_the_reason() {
             assert!(!output.status.success() && errors.contains(reason), "{example}: {errors}");
         }
     }
+}
+
+#[test]
+fn the_sharded_cache_hands_its_keys_over_before_it_leaves() {
+    let mut a = Process::start("sharded_cache", "a", None);
+    a.wait_for_answer("set colour blue\n", "colour is on a");
+    let mut b = Process::start("sharded_cache", "b", Some(&a));
+    b.wait_for_answer("get colour\n", "colour = blue");
+    a.press_ctrl_c();
+    b.types("get colour\n");
+    assert_eq!(b.prints("colour "), "colour = blue");
 }

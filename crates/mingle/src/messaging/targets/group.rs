@@ -1,7 +1,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::future::poll_fn;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
 
 use futures_core::Stream;
@@ -10,6 +10,7 @@ use crate::events::Events;
 use crate::history::event::{Event, EventKind};
 use crate::history::member::Member;
 use crate::messaging::Target;
+use crate::placement::{self, Placement};
 use crate::shared::Shared;
 
 /// The live members of a target, with a place for the program's own data about each:
@@ -25,6 +26,10 @@ pub struct Group<T = ()> {
     members: BTreeMap<Arc<str>, (Arc<Member>, T)>,
     /// Members that a snapshot added or changed, or left out.
     waiting: VecDeque<GroupChange>,
+    /// The placement on `members`, once it is needed.
+    placement: OnceLock<Placement>,
+    /// The last result of [`Group::next_placement`].
+    reported: Option<Placement>,
 }
 
 /// A change of a [`Group`].
@@ -42,7 +47,8 @@ pub enum GroupChange {
 impl<T: Default> Group<T> {
     pub(crate) fn new(shared: &Arc<Shared>, target: Target) -> Self {
         let (local, events) = (shared.published.name.clone(), Events::new(shared));
-        Self { target, local, events, members: BTreeMap::new(), waiting: VecDeque::new() }
+        let (members, waiting, placement, reported) = Default::default();
+        Self { target, local, events, members, waiting, placement, reported }
     }
 
     /// Waits for the next change. The first ones are the present members. Returns `None` when the
@@ -51,6 +57,28 @@ impl<T: Default> Group<T> {
     /// Dropping the future loses nothing.
     pub async fn next(&mut self) -> Option<GroupChange> {
         poll_fn(|context| self.poll(context)).await
+    }
+
+    /// Returns the present placement the first time, and then waits until the owners of keys have changed.
+    /// Returns `None` when the node has stopped.
+    ///
+    /// It takes the changes that [`Group::next`] would return, and several of them count as one. Dropping
+    /// the future loses nothing.
+    pub async fn next_placement(&mut self) -> Option<Placement> {
+        poll_fn(|context| {
+            while let Poll::Ready(change) = self.poll(context) {
+                if change.is_none() {
+                    return Poll::Ready(None);
+                }
+            }
+            let placement = Some(self.placement().clone());
+            if placement == self.reported {
+                return Poll::Pending;
+            }
+            self.reported.clone_from(&placement);
+            Poll::Ready(placement)
+        })
+        .await
     }
 
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<Option<GroupChange>> {
@@ -65,8 +93,9 @@ impl<T: Default> Group<T> {
             match kind {
                 EventKind::Snapshot(members) => self.replace(&members),
                 EventKind::Member(change) => self.update(&change.member),
-                _ => {}
+                _ => continue,
             }
+            self.placement.take();
         }
     }
 
@@ -135,12 +164,29 @@ impl<T> Group<T> {
     /// when a member joins or leaves, only its own keys move.
     ///
     /// This is a hint: for a moment, two nodes can see different members. A member that
-    /// [is leaving](Member::is_leaving) keeps its keys until it has left.
+    /// [is leaving](Member::is_leaving) keeps its keys until it has left. [`Group::owners`] has
+    /// copies, weights and zones.
     #[must_use]
     pub fn owner(&self, key: impl AsRef<[u8]>) -> Option<&Arc<Member>> {
         let key = crc32fast::hash(key.as_ref());
         let members = self.members.values().map(|(member, _)| member);
-        members.max_by_key(|member| (weight(member.name(), key), member.name()))
+        let hash =
+            |member: &Member| placement::hash(crc32fast::hash(member.name().as_bytes()), key);
+        members.max_by_key(|member| (hash(member), member.name()))
+    }
+
+    /// Returns `count` members for a key, by weight and in different zones: see [`placement`].
+    ///
+    /// The first one is the [`Group::owner`], if the weights are equal and no member is leaving.
+    #[must_use]
+    pub fn owners(&self, key: impl AsRef<[u8]>, count: usize) -> Vec<&Arc<Member>> {
+        self.placement().owners(key, count)
+    }
+
+    /// Returns the owners of all keys. A clone stays as it is when the group changes.
+    #[must_use]
+    pub fn placement(&self) -> &Placement {
+        self.placement.get_or_init(|| Placement::of(self.iter().map(|(member, _)| member)))
     }
 }
 
@@ -149,35 +195,5 @@ impl<T: Default + Unpin> Stream for Group<T> {
 
     fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<GroupChange>> {
         self.get_mut().poll(context)
-    }
-}
-
-/// Returns the weight of a member for a key: rendezvous hashing. Other versions and other programs
-/// must get the same numbers, so it never changes: SplitMix64 of both CRC-32.
-fn weight(name: &str, key: u32) -> u64 {
-    let name = crc32fast::hash(name.as_bytes());
-    mingle_reconcile::mix(u64::from(name) << 32 | u64::from(key))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn keys_are_spread_evenly_and_stay_where_they_are() {
-        let names: Vec<String> = (0..10).map(|n| format!("node-{n}")).collect();
-        let owner = |names: &[String], key: u32| {
-            let key = crc32fast::hash(&key.to_be_bytes());
-            names.iter().max_by_key(|name| weight(name, key)).cloned()
-        };
-        let owned =
-            |name| (0..10_000).filter(|&key| owner(&names, key).as_ref() == Some(name)).count();
-        for name in &names {
-            assert!((800..1200).contains(&owned(name)), "{name}");
-        }
-        // Without the last member, only its own keys move.
-        let moved = (0..10_000).filter(|&key| owner(&names, key) != owner(&names[..9], key));
-        assert_eq!(moved.count(), owned(&names[9]));
-        assert_eq!(weight("a", 1), 0x0e10_8936_cab6_b7ea, "every version gets the same number");
     }
 }
