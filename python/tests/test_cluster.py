@@ -54,8 +54,10 @@ def test_a_service_from_its_offer_to_its_removal(client):
         client.services.report("web")
         [instance] = next(lists)
         assert (instance.ip, instance.port, instance.tags, instance.meta) == ("127.0.0.1", 8080, ["canary"], {"v": "1"})
+        assert client.services.owners("web", "a&b=ü", 2) == [instance]
         client.services.drain("web")
         assert next(lists) == []
+        assert client.services.owners("web", "key") == []
         client.services.resume("web")
         assert (next(lists), client.services.names()) == ([instance], ["web"])
         client.services.remove("web")

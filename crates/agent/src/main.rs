@@ -57,6 +57,7 @@ fn run(Parsed { cli, settings }: Parsed, line: Vec<OsString>) -> Result<ExitCode
         Command::Demo(args) => return demo::run(&args),
         Command::Members(args) => return members::members(&args),
         Command::Services(args) => services::services(args)?,
+        Command::Owner(args) => services::owner(&args)?,
         Command::Top(args) => top::top(&args)?,
         Command::Monitor(args) => monitor::monitor(&args)?,
         Command::Event(args) => messages::event(args)?,

@@ -45,6 +45,7 @@ mod services;
 mod shared;
 mod task;
 mod watch;
+mod zones;
 
 pub use mingle_catalogue::{
     Counters, CutOff, Doubt, Instance, Instances, MAX_BYTES, MAX_CUT_OFF, MAX_SERVICES, OfferError,
@@ -52,3 +53,4 @@ pub use mingle_catalogue::{
 };
 pub use services::{Error, Services};
 pub use watch::{Changes, Watch};
+pub use zones::placement;

@@ -11,6 +11,7 @@ use tokio::sync::oneshot;
 
 use crate::shared::{Shared, State};
 use crate::task::Task;
+use crate::zones::Preference;
 use crate::{Changes, Counters, CutOff, Instance, Instances, OfferError, Service, Status, Watch};
 
 /// The handle of a node's catalogue. It is cheap to clone, and works from any thread.
@@ -163,7 +164,38 @@ impl Services {
         self.shared.lock().catalogue.tags_version()
     }
 
-    /// Returns a healthy instance. Many calls are spread over all of them, by their weights.
+    /// Keeps traffic in a zone, while at least this percentage of a service's instances there is healthy.
+    ///
+    /// The zone of an instance is the tag [`ZONE`](mingle::placement::ZONE) of its member. With 0, one
+    /// healthy instance suffices, and numbers above 100 count as 100.
+    pub fn prefer_zone(&self, zone: &str, percent: u8) {
+        let preference = Preference { zone: zone.trim().into(), percent: percent.min(100) };
+        self.shared.lock().preference = Some(preference);
+    }
+
+    /// Returns the instances that should get this node's traffic, among those that a condition selects.
+    /// They are the [healthy](Instances::healthy) ones, unless [`Services::prefer_zone`] narrows them.
+    pub fn preferred<'a>(
+        &self,
+        instances: &'a Instances,
+        selects: impl Fn(&Instance) -> bool,
+    ) -> Vec<&'a Instance> {
+        let mut healthy = instances.healthy_among(&selects).collect();
+        let preference = self.shared.lock().preference.clone();
+        if let Some(preference) = preference {
+            preference.apply(&mut healthy, instances.iter().filter(|it| selects(it)));
+        }
+        healthy
+    }
+
+    /// Returns `count` instances of a service for a key. For many keys, keep the [`placement`](crate::placement).
+    #[must_use]
+    pub fn owners(&self, name: &str, key: impl AsRef<[u8]>, count: usize) -> Vec<Instance> {
+        crate::placement(&self.instances(name)).owners(key, count).into_iter().cloned().collect()
+    }
+
+    /// Returns a [preferred](Services::preferred) instance. Many calls are spread over all of them, by
+    /// their weights.
     #[must_use]
     pub fn pick(&self, name: &str) -> Option<Instance> {
         // Multiples of the golden ratio are spread evenly, and so is every second or third of them.
@@ -174,9 +206,9 @@ impl Services {
         let point = u128::from(state.picks.wrapping_mul(GOLDEN));
         drop(state);
         let weight = |instance: &Instance| u128::from(instance.service.weight);
-        let (point, mut sum) = ((point * instances.healthy().map(weight).sum::<u128>()) >> 64, 0);
-        let mut healthy = instances.healthy();
-        let found = healthy.find(|instance| {
+        let mut preferred = self.preferred(&instances, |_| true).into_iter();
+        let (point, mut sum) = ((point * preferred.clone().map(weight).sum::<u128>()) >> 64, 0);
+        let found = preferred.find(|instance| {
             sum += weight(instance);
             point < sum
         });

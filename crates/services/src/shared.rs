@@ -13,6 +13,8 @@ use mingle_catalogue::{Catalogue, Presence, Service, Status};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
+use crate::zones::Preference;
+
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) cluster: Cluster,
@@ -35,6 +37,7 @@ pub(crate) struct State {
     pub(crate) wanted: Option<String>,
     /// The number of calls of `pick`, from a start that differs between nodes.
     pub(crate) picks: u64,
+    pub(crate) preference: Option<Preference>,
     /// The senders that wake the watchers of one service, and under `None` those of all. The map is
     /// `None` once the task has ended.
     watchers: Option<BTreeMap<Option<Arc<str>>, watch::Sender<()>>>,
@@ -57,6 +60,7 @@ impl Shared {
             announced: Ok(None),
             wanted: None,
             picks: version,
+            preference: None,
             watchers: Some(BTreeMap::new()),
         };
         Self {

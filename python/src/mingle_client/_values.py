@@ -130,6 +130,7 @@ class Instance:
     tags: list[str]
     meta: dict[str, str]
     weight: int
+    zone: str | None = None
 
 
 @dataclass(frozen=True)
@@ -177,7 +178,15 @@ def entry(it: Json) -> Entry:
 def instances(every: Json) -> list[Instance]:
     return [
         Instance(
-            it["service"], it["id"], it["member"], *_place(it["address"]), it["status"], it["tags"], it["meta"], it["weight"]
+            it["service"],
+            it["id"],
+            it["member"],
+            *_place(it["address"]),
+            it["status"],
+            it["tags"],
+            it["meta"],
+            it["weight"],
+            it.get("zone"),
         )
         for it in every
     ]

@@ -142,6 +142,8 @@ pub(crate) struct InstanceView {
     pub(crate) tags: Vec<String>,
     /// Its metadata.
     pub(crate) meta: BTreeMap<String, String>,
+    /// The zone of its member, if that has one.
+    pub(crate) zone: Option<String>,
 }
 
 /// The state of a check.

@@ -1,4 +1,4 @@
-//! `mingle services`, and `mingle why` for a service.
+//! `mingle services`, `mingle owner`, and `mingle why` for a service.
 
 use std::fmt::Write as _;
 
@@ -9,13 +9,13 @@ use crate::api::StreamEvent;
 use crate::api::services::{
     CheckView, CheckedView, InstanceView, OfferView, ReportRequest, ServiceView,
 };
-use crate::commands::TIMEOUT;
 use crate::commands::client::{Client, encode, gap_json, gap_line};
 use crate::commands::format::Template;
+use crate::commands::{TIMEOUT, too_old};
 use crate::exit::Failure;
 use crate::output::{self, cell, printable};
 use crate::settings::services::arguments::{
-    Health, IdArgs, OfferArgs, ServicesArgs, ServicesCommand,
+    Health, IdArgs, OfferArgs, OwnerArgs, ServicesArgs, ServicesCommand,
 };
 
 /// Runs `mingle services`.
@@ -59,6 +59,28 @@ pub(crate) fn services(args: ServicesArgs) -> Result<(), Failure> {
     let none =
         || Failure::Failed(format!("{name} has no {which}instance; see \"mingle services\""));
     all.first().map(drop).ok_or_else(none)
+}
+
+/// Runs `mingle owner`.
+pub(crate) fn owner(args: &OwnerArgs) -> Result<(), Failure> {
+    let OwnerArgs { service, key, count, format, of } = args;
+    let template = format.as_deref().map(Template::new).transpose()?;
+    let path = format!("/v1/services/{service}/owners?key={}&count={count}", encode(key));
+    let owners: Vec<_> = match Client::new(&of.agent, TIMEOUT)?.get(&path) {
+        Err(Failure::Refused { status: 404, .. }) => return Err(too_old("owners", "0.4")),
+        result => result?,
+    };
+    print(of, &owners, |all| {
+        template.as_ref().map_or_else(|| instances_text(all), |it| it.lines(all))
+    })?;
+    let remedy = format!("see \"mingle services {service}\"");
+    if owners.is_empty() {
+        return Err(Failure::Failed(format!("{service} has no healthy instance; {remedy}")));
+    }
+    if owners.len() < usize::from(*count) {
+        output::warn(&format!("the key has only {} of {count} owners; {remedy}", owners.len()));
+    }
+    Ok(())
 }
 
 fn own(command: ServicesCommand) -> Result<(), Failure> {

@@ -6,7 +6,7 @@ use hickory_proto::op::{Query, ResponseCode};
 use hickory_proto::rr::rdata::{SOA, SRV};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
 use mingle::{Cluster, State};
-use mingle_services::{Instance, Instances};
+use mingle_services::{Instance, Instances, Services};
 
 use super::names::{self, Meaning};
 use crate::agent::Agent;
@@ -54,15 +54,14 @@ impl Zone {
             Meaning::Address(ip) => vec![Found::Address(ip)],
             Meaning::Member(name) => services().await.and_then(|_| member(&agent.cluster, name))?,
             Meaning::Service { name, tag } => {
-                healthy(&services().await?.instances(name), tag, query)?
+                let services = services().await?;
+                healthy(services, &services.instances(name), tag, query)?
             }
             Meaning::Udp(name) => {
-                let all = services().await?.instances(name);
-                healthy(
-                    &all,
-                    Some("udp").filter(|tag| all.iter().any(|it| it.service.has_tag(tag))),
-                    query,
-                )?
+                let services = services().await?;
+                let all = services.instances(name);
+                let tag = Some("udp").filter(|tag| all.iter().any(|it| it.service.has_tag(tag)));
+                healthy(services, &all, tag, query)?
             }
             Meaning::Unknown => return Err(ResponseCode::NXDomain),
         };
@@ -122,12 +121,17 @@ impl Found {
     }
 }
 
-fn healthy(all: &Instances, tag: Option<&str>, query: &Query) -> Result<Vec<Found>, ResponseCode> {
+fn healthy(
+    services: &Services,
+    all: &Instances,
+    tag: Option<&str>,
+    query: &Query,
+) -> Result<Vec<Found>, ResponseCode> {
     if all.is_empty() {
         return Err(ResponseCode::NXDomain);
     }
-    let healthy = all.healthy_among(|it| tag.is_none_or(|tag| it.service.has_tag(tag)));
-    Ok(healthy.map(|instance| Found::of(instance, query.query_type)).collect())
+    let healthy = services.preferred(all, |it| tag.is_none_or(|tag| it.service.has_tag(tag)));
+    Ok(healthy.into_iter().map(|instance| Found::of(instance, query.query_type)).collect())
 }
 
 /// Finds a member that has not left. Its name may have capitals and dots.

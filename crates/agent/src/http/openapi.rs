@@ -43,6 +43,7 @@ use crate::settings::choices::LogLevel;
         messages::answer,
         services::list,
         services::instances,
+        services::owners,
         services::explain,
         services::watch_services,
         services::watch_instances,

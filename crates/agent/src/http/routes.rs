@@ -41,6 +41,7 @@ pub(super) fn router(agent: Arc<Agent>) -> Router {
         .route("/v1/answers", with_payload(post(messages::answer)))
         .route("/v1/services", get(services::list))
         .route("/v1/services/{name}", get(services::instances))
+        .route("/v1/services/{name}/owners", get(services::owners))
         .route("/v1/services/{name}/why", get(services::explain))
         .route("/v1/watch/services", get(services::watch_services))
         .route("/v1/watch/services/{name}", get(services::watch_instances))

@@ -24,6 +24,7 @@ pub(super) fn of(method: &Method, route: &str) -> Option<Scope> {
         | "/v1/kv"
         | "/v1/services"
         | "/v1/services/{name}"
+        | "/v1/services/{name}/owners"
         | "/v1/services/{name}/why"
         | "/v1/watch/services"
         | "/v1/watch/services/{name}"

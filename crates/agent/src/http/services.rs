@@ -2,6 +2,7 @@
 
 use std::future::ready;
 use std::iter;
+use std::num::NonZeroU32;
 
 use axum::extract::State;
 use axum::http::HeaderMap;
@@ -57,6 +58,35 @@ pub(super) async fn instances(
     let all = agent.catalogue.read().await?.instances(&name);
     let selected = Vec::from_iter(filter.select(&all).into_iter().cloned()).into_iter();
     Ok(pieces::json(pieces::list(selected, |it, list| {
+        iter::once(list.item(&views::instance(&it)))
+    })))
+}
+
+/// Lists the instances that own a key, the first owner first.
+///
+/// They are chosen by weight, and in different zones where possible. Draining and critical instances own
+/// nothing. The list is shorter than `count` if there are too few others.
+#[utoipa::path(
+    get,
+    path = "/v1/services/{name}/owners",
+    params(
+        ("name" = String, Path, description = "The name of the service, in any case"),
+        ("key" = String, Query, description = "The key"),
+        ("count" = Option<u32>, Query, description = "The number of owners, from 1, which is the default", minimum = 1),
+    ),
+    responses((status = 200, description = "The owners", body = [InstanceView]), Problems)
+)]
+pub(super) async fn owners(
+    State(agent): AgentState,
+    name: Name,
+    query: Pairs,
+) -> Result<Response, Error> {
+    let (name, [key, count]) = (service(name)?, parameters::read(query, ["key", "count"])?);
+    let key = key.ok_or_else(|| Error::invalid("the parameter key is missing; add ?key=KEY"))?;
+    let count = count.as_deref().unwrap_or("1").parse::<NonZeroU32>();
+    let count = count.map_err(|_| Error::invalid("count must be a whole number, from 1"))?;
+    let owners = agent.catalogue.read().await?.owners(&name, key, count.get() as usize);
+    Ok(pieces::json(pieces::list(owners.into_iter(), |it, list| {
         iter::once(list.item(&views::instance(&it)))
     })))
 }

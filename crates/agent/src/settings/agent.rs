@@ -48,6 +48,12 @@ pub(crate) struct AgentArgs {
     /// single tag. `mingle tags` changes the tags of a running agent.
     #[arg(long, value_name = "KEY=VALUE", env = "MINGLE_TAG", help_heading = heading::MEMBER)]
     pub(crate) tag: Vec<String>,
+    /// Zone of this member, such as its rack or availability zone
+    ///
+    /// It sets the tag zone. The owners of a key are in different zones, and --prefer-zone keeps
+    /// traffic in this one.
+    #[arg(long, value_name = "NAME", env = "MINGLE_ZONE", help_heading = heading::MEMBER)]
+    pub(crate) zone: Option<String>,
     /// Add tags that describe this machine: os, arch, cpus, and on Linux memory in MiB
     ///
     /// A --tag with the same key takes precedence.

@@ -10,7 +10,7 @@ pub(crate) use crate::settings::arguments::{
     VersionArgs, WhyArgs,
 };
 use crate::settings::council::{CouncilCommand, ElectArgs, LockArgs};
-use crate::settings::services::arguments::ServicesArgs;
+use crate::settings::services::arguments::{OwnerArgs, ServicesArgs};
 use crate::settings::stores::KvCommand;
 use crate::settings::topics::Topics as _;
 
@@ -92,6 +92,12 @@ pub(crate) enum Command {
     /// Each agent answers from its own memory. An instance is passing, has a warning, is draining or is
     /// critical. "mingle why NAME" shows the output of the checks of a service.
     Services(ServicesArgs),
+    /// Show which instances of a service own a key
+    ///
+    /// Agents that list the same instances give the same answer. Owners are chosen by weight, and in
+    /// different zones where possible. Draining and critical instances own nothing. The exit code is 1
+    /// if the key has no owner.
+    Owner(OwnerArgs),
     /// Show a live view of the agent and its members
     ///
     /// It shows members, round-trip times, agreement between members, health, message rates, delays

@@ -3,6 +3,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use mingle::encryption::Ciphers;
+use mingle::placement;
 use mingle::registry::PeerFile;
 use mingle::serf::Snapshot;
 use mingle::transport::Directory;
@@ -41,6 +42,8 @@ pub(crate) struct Plan {
     pub(crate) retry_join: Vec<String>,
     pub(crate) retry_join_file: Option<PathBuf>,
     pub(crate) advertised: Advertised,
+    /// The value of `--zone`. A reload leaves it alone, so it is not among the advertised tags.
+    zone: Option<String>,
     /// `true` to add the tags that describe this machine.
     pub(crate) host_tags: bool,
     pub(crate) keyring: Option<Keyring>,
@@ -140,6 +143,7 @@ impl Plan {
         args.serf.check_exposure(&access)?;
         warnings.extend(open_ports(args, &access));
         warnings.extend(args.serf.warning(bind.is_none_or(|it| it.ip.is_loopback())));
+        let advertised = advertised(args)?;
         Ok(Self {
             serf: args.serf.clone(),
             snapshot: args.serf.snapshot(args.state.is_some(), &mut warnings)?,
@@ -153,7 +157,8 @@ impl Plan {
             join: args.join.clone(),
             retry_join: args.retry_join.clone(),
             retry_join_file: args.retry_join_file.clone(),
-            advertised: advertised(args)?,
+            zone: zone(args, &advertised)?,
+            advertised,
             host_tags: args.host_tags,
             keyring,
             key_source,
@@ -208,6 +213,7 @@ impl Plan {
             Advertised::Serf(tags) => builder.delegate(Delegate::SERF).tags(tags),
             Advertised::Bare(meta) => builder.delegate(Delegate::NONE).meta(meta.as_slice()),
         };
+        let builder = builder.tags(self.zone.iter().map(|zone| (placement::ZONE, zone)));
         let builder = match &self.retry_join_file {
             Some(path) => builder.registry(PeerFile::new(path)),
             None => builder,
@@ -318,6 +324,26 @@ fn advertised(args: &AgentArgs) -> Result<Advertised, Failure> {
             Ok(Advertised::Bare(hex(meta.as_deref().unwrap_or_default())?))
         }
     }
+}
+
+fn zone(args: &AgentArgs, advertised: &Advertised) -> Result<Option<String>, Failure> {
+    let given = args.zone.as_deref().map(str::trim).filter(|zone| !zone.is_empty());
+    let tag = match advertised {
+        Advertised::Serf(tags) => placement::zone(tags),
+        Advertised::Bare(_) => None,
+    };
+    // A file of tags has the zone of the last run.
+    let differs = given.zip(tag).is_some_and(|(given, tag)| !given.eq_ignore_ascii_case(tag));
+    let problem = if given.is_some() && args.delegate == Application::None {
+        "--zone sets a tag, so it needs --delegate serf; remove --delegate none"
+    } else if differs && args.serf.tags_file.is_none() {
+        "--zone and the tag zone differ; remove one of them"
+    } else if given.or(tag).is_none() && args.services.prefer_zone.is_some() {
+        "--prefer-zone needs the zone of this agent; add --zone"
+    } else {
+        return Ok(given.map(str::to_owned));
+    };
+    Err(Failure::Invalid(problem.to_owned()))
 }
 
 fn offers(args: &AgentArgs) -> Result<Vec<Definition>, Failure> {

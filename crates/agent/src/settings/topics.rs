@@ -6,7 +6,10 @@ use clap::Command;
 
 const TOPICS: [(&str, &[&str]); 6] = [
     ("Run an agent", &["demo", "agent", "config", "reload"]),
-    ("Members and services", &["members", "services", "join", "leave", "force-leave", "tags"]),
+    (
+        "Members and services",
+        &["members", "services", "owner", "join", "leave", "force-leave", "tags"],
+    ),
     ("Events, data and locks", &["event", "query", "kv", "lock", "elect", "council"]),
     ("Find out what happens", &["info", "why", "monitor", "top", "rtt", "reachability"]),
     ("Encryption", &["keygen", "keys"]),

@@ -25,6 +25,11 @@ class AsyncServices:
         call = Call("GET", f"/v1/services/{segment(name)}", _selection(healthy, tag))
         return _values.instances(await self._connection.json(call))
 
+    async def owners(self, name: str, key: str, count: int = 1) -> list[Instance]:
+        """Returns `count` instances for a key, by weight and in different zones, or all healthy ones if there are fewer."""
+        call = Call("GET", f"/v1/services/{segment(name)}/owners", {"key": key, "count": count})
+        return _values.instances(await self._connection.json(call))
+
     def watch(self, name: str, *, healthy: bool = True, tag: str | None = None) -> AsyncWatch[list[Instance]]:
         """Yields the result of `instances` at once, and after each change."""
         call = Call("GET", f"/v1/watch/services/{segment(name)}", _selection(healthy, tag))

@@ -24,11 +24,9 @@ pub(super) async fn run(runner: Arc<Runner>, subject: Subject, generation: watch
             let read = || async {
                 loop {
                     if let Ok(services) = catalogue.read().await {
-                        return Occasion::of_service(
-                            name,
-                            &services.instances(name),
-                            &cluster.local(),
-                        );
+                        let all = services.instances(name);
+                        let preferred = services.preferred(&all, |_| true);
+                        return Occasion::of_service(name, &preferred, &cluster.local());
                     }
                     sleep(QUIET).await;
                 }

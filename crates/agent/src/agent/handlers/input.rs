@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use mingle::Member;
-use mingle_services::{Instance, Instances, Service};
+use mingle_services::{Instance, Service};
 use mingle_store::Entry;
 
 use crate::agent::messages::notice::{Notice, sender};
@@ -29,9 +29,9 @@ impl<'a> Occasion<'a> {
         Self { kind, name, description, variables: variables(notice, local), stdin: stdin(notice) }
     }
 
-    /// Has a line for each healthy instance: address, weight, member, id and tags, with tabs between them.
-    pub(super) fn of_service(name: &'a str, instances: &Instances, local: &Member) -> Self {
-        let line = |it: &Instance| {
+    /// Has a line for each instance: address, weight, member, id and tags, with tabs between them.
+    pub(super) fn of_service(name: &'a str, instances: &[&Instance], local: &Member) -> Self {
+        let line = |it: &&Instance| {
             let Service { weight, id, tags, .. } = &*it.service;
             // Only the member's name is unchecked.
             format!(
@@ -46,7 +46,7 @@ impl<'a> Occasion<'a> {
             name: Some(name),
             description: format!("{SERVICE}:{name}"),
             variables: with_local(SERVICE, vec![("SERVICE_NAME", name.to_owned())], local),
-            stdin: instances.healthy().map(line).collect::<String>().into_bytes().into(),
+            stdin: instances.iter().map(line).collect::<String>().into_bytes().into(),
         }
     }
 

@@ -42,6 +42,12 @@ impl Catalogue {
         Self { cluster, services, has_seeds, is_complete, dns }
     }
 
+    pub(crate) fn prefer_own_zone(&self, percent: u8) {
+        if let Some(zone) = mingle::placement::zone(&self.cluster.local().tags()) {
+            self.services.prefer_zone(zone, percent);
+        }
+    }
+
     /// Fails if the agent has seeds, and has not met any other member.
     pub(crate) fn check_joined(&self) -> Result<(), Error> {
         if self.has_seeds.load(Ordering::Relaxed) && !self.has_joined() {

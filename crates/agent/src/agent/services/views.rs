@@ -53,6 +53,7 @@ pub(crate) fn instance(instance: &Instance) -> InstanceView {
         weight: service.weight,
         tags: service.tags.clone(),
         meta: service.meta.iter().cloned().collect(),
+        zone: mingle::placement::zone(&instance.member_tags).map(str::to_owned),
     }
 }
 

@@ -127,7 +127,8 @@ impl Values {
     /// Reports settings inside `[tags]`. In TOML every line below that header is a tag, which users
     /// easily forget.
     fn look_for_settings(&mut self, place: &str, tags: &Table, known: &[Arg]) {
-        for key in tags.keys().map(String::as_str) {
+        // That tag and the setting mean the same.
+        for key in tags.keys().map(String::as_str).filter(|&key| key != mingle::placement::ZONE) {
             if SECRETS.contains(&key) {
                 self.wrong.push(format!(
                     "{place}: {key} is inside [tags], which all members see; move it above [tags]"

@@ -151,6 +151,8 @@ fn example(arg: &Arg, id: &str) -> String {
         ("on", _) => "[\"user:deploy=/usr/local/bin/deploy\"]".to_owned(),
         ("service", _) => "[\"web:8080,http=/healthz\"]".to_owned(),
         ("service_file", _) => "[\"/etc/consul.d\"]".to_owned(),
+        ("zone", _) => "\"eu-west-1a\"".to_owned(),
+        ("prefer_zone", _) => "\"50%\"".to_owned(),
         ("dns", _) => "\"127.0.0.1:8600\"".to_owned(),
         ("consul_api", _) => "\"127.0.0.1:8500\"".to_owned(),
         ("serf_rpc", _) => "\"127.0.0.1:7373\"".to_owned(),

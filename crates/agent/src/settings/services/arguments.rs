@@ -40,6 +40,29 @@ pub(crate) struct ServicesArgs {
     pub(crate) of: OfferArgs,
 }
 
+/// Arguments of `mingle owner`.
+#[derive(Args)]
+#[command(after_help = "\
+Examples:
+  mingle owner cache user:17
+  mingle owner cache user:17 --count 2 --format '{address} {zone}'")]
+pub(crate) struct OwnerArgs {
+    /// Name of the service
+    #[arg(value_parser = name)]
+    pub(crate) service: String,
+    /// Any text, such as the key of a cache or the name of a tenant
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
+    pub(crate) key: String,
+    /// Number of owners
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..))]
+    pub(crate) count: u16,
+    /// Print a line for each owner, with the fields of --json in braces, such as '{ip} {port}'
+    #[arg(long, value_name = "TEMPLATE", conflicts_with = "json")]
+    pub(crate) format: Option<String>,
+    #[command(flatten)]
+    pub(crate) of: OfferArgs,
+}
+
 /// The subcommands of `mingle services`, which concern the agent's own services.
 #[derive(Subcommand)]
 pub(crate) enum ServicesCommand {

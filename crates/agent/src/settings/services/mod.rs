@@ -39,6 +39,20 @@ pub(crate) struct ServiceArgs {
         help_heading = heading::SERVICES
     )]
     pub(crate) service_file: Vec<PathBuf>,
+    /// List only instances in this agent's zone while this share of them is healthy, such as 50%
+    ///
+    /// It applies to DNS and to handlers, and uses the zone that the agent has at its start. With a
+    /// smaller share, they list the healthy instances of all zones. With 0%, one healthy instance
+    /// suffices.
+    #[arg(
+        long,
+        value_name = "PERCENT",
+        env = "MINGLE_PREFER_ZONE",
+        value_parser = percent,
+        hide_short_help = true,
+        help_heading = heading::SERVICES
+    )]
+    pub(crate) prefer_zone: Option<u8>,
     /// Answer DNS on this address, such as 127.0.0.1:8600
     ///
     /// It has names for services and members. A port alone means the loopback address. DNS has no
@@ -109,6 +123,7 @@ impl ServiceArgs {
         Self {
             service: Vec::new(),
             service_file: Vec::new(),
+            prefer_zone: None,
             dns: Some(address),
             dns_domain: DOMAIN.to_owned(),
             dns_ttl: 0,
@@ -139,6 +154,13 @@ impl ServiceArgs {
 pub(crate) fn name(text: &str) -> Result<String, String> {
     let name = text.trim();
     Service::flaw_of_name(name).map_or_else(|| Ok(name.to_ascii_lowercase()), Err)
+}
+
+fn percent(text: &str) -> Result<u8, &'static str> {
+    let number = text.trim().trim_end_matches('%').trim_end().parse().ok();
+    number
+        .filter(|&percent| percent <= 100)
+        .ok_or("write a whole percentage up to 100, such as 50%")
 }
 
 fn domain(text: &str) -> Result<String, String> {

@@ -11,7 +11,7 @@ use hickory_proto::rr::{Name, RecordType};
 use super::get;
 use crate::process::{Agent, DEADLINE, free};
 
-fn question(name: &str, kind: RecordType, size: Option<u16>) -> Vec<u8> {
+pub(super) fn question(name: &str, kind: RecordType, size: Option<u16>) -> Vec<u8> {
     let mut message = Message::query();
     message.add_query(Query::query(Name::from_ascii(name).unwrap(), kind));
     message.edns = size.map(|size| Edns::new().set_max_payload(size).clone());
@@ -19,7 +19,7 @@ fn question(name: &str, kind: RecordType, size: Option<u16>) -> Vec<u8> {
 }
 
 /// Sends datagrams, and returns the first answer with its length.
-fn by_udp(agent: &Agent, datagrams: &[&[u8]]) -> (Message, usize) {
+pub(super) fn by_udp(agent: &Agent, datagrams: &[&[u8]]) -> (Message, usize) {
     let (socket, mut answer) = (UdpSocket::bind("127.0.0.1:0").unwrap(), vec![0; 1 << 16]);
     socket.set_read_timeout(Some(DEADLINE)).unwrap();
     for datagram in datagrams {

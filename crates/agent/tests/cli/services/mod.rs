@@ -3,6 +3,7 @@
 mod checks;
 mod consul;
 mod dns;
+mod zones;
 
 use std::fs;
 use std::process::Stdio;

@@ -1,0 +1,47 @@
+//! The uses of zones: traffic stays in its own, and the owners of a key spread over all.
+
+use std::sync::Arc;
+
+use mingle::placement::{Candidate, Placement, zone};
+
+use crate::{Instance, Instances, Status};
+
+/// Returns the owners of all keys among the instances of a service, by their weights and their members' zones.
+///
+/// An instance with a warning keeps its keys, and a draining or critical one has none. The instances of a
+/// member without a zone count as one zone, so that copies go to different machines.
+#[must_use]
+pub fn placement(instances: &Instances) -> Placement<Instance> {
+    Placement::new(instances.iter().filter(|it| it.status() <= Status::Warning).map(|instance| {
+        let Instance { member, member_tags, service, .. } = instance;
+        // No zone begins with a space.
+        let machine = format!(" {member}");
+        Candidate::new(&format!("{member}/{}", service.id), instance.clone())
+            .weight(service.weight.into())
+            .zone(zone(member_tags).or(Some(&machine)))
+    }))
+}
+
+/// A zone that gets all traffic while enough of its instances are healthy.
+#[derive(Clone, Debug)]
+pub(crate) struct Preference {
+    pub(crate) zone: Arc<str>,
+    pub(crate) percent: u8,
+}
+
+impl Preference {
+    /// Removes the healthy instances of other zones, if those of this one suffice among the `selected`.
+    pub(crate) fn apply<'a>(
+        &self,
+        healthy: &mut Vec<&Instance>,
+        selected: impl Iterator<Item = &'a Instance>,
+    ) {
+        let is_near = |instance: &&Instance| {
+            zone(&instance.member_tags).is_some_and(|zone| zone.eq_ignore_ascii_case(&self.zone))
+        };
+        let near = healthy.iter().copied().filter(is_near).count();
+        if near > 0 && 100 * near >= usize::from(self.percent) * selected.filter(is_near).count() {
+            healthy.retain(is_near);
+        }
+    }
+}
