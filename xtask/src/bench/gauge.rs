@@ -90,6 +90,33 @@ pub(super) fn memory_kib(process: u32) -> Result<u64> {
     number.with_context(|| format!("/proc/{process}/status has no RssAnon"))
 }
 
+/// Returns the processor time of a process, which includes its threads that have ended.
+pub(super) fn processor_time(process: u32) -> Result<Duration> {
+    let fields = stat(process)?;
+    let ticks = fields.split(' ').skip(11).take(2).map(str::parse::<u64>);
+    Ok(Duration::from_secs_f64(to_f64(ticks.sum::<Result<_, _>>()?) / TICKS))
+}
+
+/// Returns `true` if a process has ended, and its parent has not waited for it yet.
+pub(super) fn has_ended(process: u32) -> Result<bool> {
+    Ok(stat(process)?.starts_with('Z'))
+}
+
+/// Returns the fields of a process's statistics that follow its name.
+fn stat(process: u32) -> Result<String> {
+    let line = read(&format!("/proc/{process}/stat"))?;
+    Ok(line.rsplit_once(") ").context("the statistics of a process have no name")?.1.to_owned())
+}
+
+pub(super) fn descriptors(process: u32) -> Result<usize> {
+    Ok(fs::read_dir(format!("/proc/{process}/fd"))?.count())
+}
+
+/// Returns the bytes that the namespace of this process has sent, including IP headers.
+pub(super) fn own_octets() -> Result<u64> {
+    counter(&read("/proc/self/net/netstat")?, "IpExt", "OutOctets")
+}
+
 fn threads(process: u32) -> Result<BTreeMap<u32, u64>> {
     let mut threads = BTreeMap::new();
     let folder = format!("/proc/{process}/task");

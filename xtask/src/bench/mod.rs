@@ -1,5 +1,7 @@
 //! `cargo xtask bench`: benchmarks of the library and the agent.
 
+#[cfg(unix)]
+mod agents;
 mod crowd;
 mod gauge;
 pub(crate) mod guard;
@@ -20,6 +22,10 @@ pub(crate) struct Options {
 
 #[derive(Debug, Subcommand)]
 enum What {
+    /// Take hundreds of real agents through writes, restarts and failures, and print the cost of each
+    /// step; needs network namespaces and `ip`.
+    #[cfg(unix)]
+    Agents(agents::Options),
     /// Compare mingle with other membership libraries, with many nodes in one process; needs root,
     /// `ip` and `nft`.
     Peers(peers::Options),
@@ -36,6 +42,8 @@ enum What {
 /// Fails if a benchmark fails.
 pub(crate) fn run(options: &Options) -> Result<()> {
     match &options.what {
+        #[cfg(unix)]
+        What::Agents(options) => agents::run(options),
         What::Peers(options) => peers::run(options),
         What::Guard(options) => guard::run(options),
         What::Pressure(options) => pressure::run(options),

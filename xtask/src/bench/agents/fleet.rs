@@ -1,0 +1,165 @@
+//! The processes of all agents of one system.
+
+use std::fs::{self, File};
+use std::io::{BufRead as _, BufReader};
+use std::ops::Range;
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+use std::thread;
+use std::time::{Duration, Instant, SystemTime};
+
+use anyhow::{Context as _, Result, ensure};
+use serde_json::Value;
+
+use super::system::{SEEDS, Site, System};
+use crate::bench::crowd::address;
+use crate::bench::gauge;
+use crate::shell::output;
+
+pub(super) struct Fleet {
+    pub(super) system: System,
+    pub(super) agents: Vec<Agent>,
+    /// The time between the starts of two agents.
+    pace: Duration,
+    /// The processor time of the processes that have ended.
+    spent: Duration,
+}
+
+pub(super) struct Agent {
+    pub(super) site: Site,
+    process: Option<Child>,
+    log: BufReader<File>,
+    /// The times in which its process ran.
+    runs: Vec<Range<SystemTime>>,
+}
+
+/// The longest wait for a state of all agents.
+const PATIENCE: Duration = Duration::from_secs(600);
+/// The pause before an agent is asked again.
+const POLL: Duration = Duration::from_millis(50);
+/// The time for which a verdict may still be about the process before.
+const RESTART: Duration = Duration::from_secs(2);
+
+impl Fleet {
+    pub(super) fn new(system: System, folder: &Path, size: u16, pace: Duration) -> Result<Self> {
+        ensure!(
+            !fs::exists(folder)?,
+            "{} has the state of another day; remove it",
+            folder.display()
+        );
+        let agent = |number: u16| {
+            let name = format!("n{number}");
+            let (folder, ip) = (folder.join(&name), address(number.into()));
+            fs::create_dir_all(&folder)?;
+            File::create(folder.join("log"))?;
+            let log = BufReader::new(File::open(folder.join("log"))?);
+            let site = Site { name, ip, folder, is_seed: number < SEEDS };
+            Ok(Agent { site, process: None, log, runs: Vec::new() })
+        };
+        let agents = (0..size).map(agent).collect::<Result<_>>()?;
+        Ok(Self { system, agents, pace, spent: Duration::ZERO })
+    }
+
+    pub(super) fn start(&mut self, numbers: Range<usize>) -> Result<()> {
+        for agent in &mut self.agents[numbers] {
+            let log = File::options().append(true).open(agent.site.folder.join("log"))?;
+            let mut command = self.system.agent(&agent.site)?;
+            command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+            agent.process = Some(command.spawn().context("can't start an agent")?);
+            agent.runs.push(SystemTime::now()..SystemTime::now() + Duration::from_secs(86_400));
+            thread::sleep(self.pace);
+        }
+        Ok(())
+    }
+
+    /// Sends a signal to these agents at once, and waits until they have ended.
+    pub(super) fn stop(&mut self, numbers: Range<usize>, signal: &str) -> Result<()> {
+        let mut processes = Vec::new();
+        for agent in &mut self.agents[numbers] {
+            processes.extend(agent.process.take());
+            agent.runs.last_mut().into_iter().for_each(|run| run.end = SystemTime::now());
+        }
+        let ids = processes.iter().map(|process| process.id().to_string());
+        output(Command::new("kill").args(["-s", signal]).args(ids))?;
+        for mut process in processes {
+            // The kernel keeps the statistics of a process until its parent waits for it.
+            while !gauge::has_ended(process.id())? {
+                thread::sleep(Duration::from_millis(2));
+            }
+            self.spent += gauge::processor_time(process.id())?;
+            process.wait()?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn processes(&self) -> impl Iterator<Item = u32> {
+        self.agents.iter().filter_map(|agent| agent.process.as_ref()).map(Child::id)
+    }
+
+    pub(super) fn running(&self) -> impl Iterator<Item = &Site> {
+        self.agents.iter().filter(|agent| agent.process.is_some()).map(|agent| &agent.site)
+    }
+
+    /// Returns the processor time of all agents that have run.
+    pub(super) fn processor_time(&self) -> Result<Duration> {
+        Ok(self.spent + self.processes().map(gauge::processor_time).sum::<Result<Duration>>()?)
+    }
+
+    /// Waits until each running agent lists exactly the running ones as healthy.
+    pub(super) fn settle(&self) -> Result<()> {
+        self.running().try_for_each(|site| self.settle_at(site))
+    }
+
+    pub(super) fn settle_at(&self, site: &Site) -> Result<()> {
+        let running = self.running().count() as u64;
+        wait(|| {
+            let healthy = self.system.healthy(site)?;
+            ensure!(healthy == running, "{} lists {healthy} of {running} as healthy", site.name);
+            Ok(())
+        })
+    }
+
+    /// Returns the number of running agents that mingle's new log lines declare dead.
+    pub(super) fn take_false_deaths(&mut self) -> Result<usize> {
+        let mut verdicts = Vec::new();
+        for agent in &mut self.agents {
+            for line in (&mut agent.log).lines() {
+                verdicts.extend(verdict(&line?));
+            }
+        }
+        let is_accused = |agent: &&Agent| {
+            let was_running =
+                |at| agent.runs.iter().any(|it| it.start + RESTART < at && at < it.end);
+            verdicts.iter().any(|(name, at)| *name == agent.site.name && was_running(*at))
+        };
+        Ok(self.agents.iter().filter(is_accused).count())
+    }
+}
+
+impl Drop for Agent {
+    fn drop(&mut self) {
+        if let Some(process) = &mut self.process {
+            // This fails if the agent has already ended.
+            let _ = process.kill();
+            let _ = process.wait();
+        }
+    }
+}
+
+/// Repeats a check until it succeeds, and returns its last error if that takes too long.
+pub(super) fn wait<T>(mut check: impl FnMut() -> Result<T>) -> Result<T> {
+    let deadline = Instant::now() + PATIENCE;
+    loop {
+        match check() {
+            Err(_) if Instant::now() < deadline => thread::sleep(POLL),
+            result => return result,
+        }
+    }
+}
+
+/// Returns the member that a log line declares dead, and the time.
+fn verdict(line: &str) -> Option<(String, SystemTime)> {
+    let line: Value = line.contains("failed").then(|| serde_json::from_str(line).ok())??;
+    let at = humantime::parse_rfc3339(line["timestamp"].as_str()?).ok()?;
+    (line["change"] == "failed").then_some((line["member"].as_str()?.to_owned(), at))
+}
