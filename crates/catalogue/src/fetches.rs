@@ -22,6 +22,8 @@ pub(crate) struct Fetches {
     missing: BTreeMap<Hash, Missing>,
     /// The first hash of each running request.
     asked: BTreeSet<Hash>,
+    /// The time until which earlier requests have used up the rate.
+    paid_until: Duration,
 }
 
 #[derive(Debug, Default)]
@@ -35,6 +37,11 @@ struct Missing {
 /// The most hashes in a request.
 pub(crate) const MAX_HASHES: usize = 256;
 const MAX_RUNNING: usize = 4;
+/// The mean time between requests. Each costs a connection, and brings all lists that its member has.
+/// When many members start, the lists therefore spread like gossip, instead of each from its owner.
+const INTERVAL: Duration = Duration::from_millis(250);
+/// The requests that need not wait after a quiet time.
+const BURST: u32 = 8;
 /// The time after which the other hashes of a request are asked for elsewhere. Its member may be silent,
 /// and must not hide the services of others.
 const PATIENCE: Duration = Duration::from_millis(300);
@@ -69,7 +76,8 @@ impl Fetches {
     }
 
     pub(crate) fn due(&self) -> Option<Duration> {
-        self.waiting().map(|(_, missing)| missing.due).min()
+        let due = self.waiting().map(|(_, missing)| missing.due).min()?;
+        Some(due.max(self.paid_until.saturating_sub(INTERVAL * (BURST - 1))))
     }
 
     /// Returns the next request. `random` spreads the requests of all nodes. `other` returns any member
@@ -88,6 +96,7 @@ impl Fetches {
         let from = (failures % 2 == 1).then(other).flatten().or_else(owner)?;
         let hashes = Vec::from_iter(due.iter().take(MAX_HASHES).map(|&(&hash, _)| hash));
         self.asked.insert(hashes[0]);
+        self.paid_until = self.paid_until.max(now) + INTERVAL;
         self.postpone(&hashes[1..], now + PATIENCE);
         Some(Fetch { from, hashes })
     }

@@ -308,3 +308,16 @@ fn twenty_removals_in_a_row_take_two_seconds() {
     }
     assert!(now <= Duration::from_secs(2), "{now:?}");
 }
+
+#[test]
+fn the_definitions_of_many_members_that_start_together_take_few_requests() {
+    let mut script = Script::new(0);
+    for port in 1..=200 {
+        script.publish(&web(port, Passing));
+        script.announce(port.into(), Alive, &web(port, Passing));
+        script.now += Duration::from_millis(10);
+    }
+    script.wait(1);
+    assert_eq!(script.statuses().len(), 200);
+    assert!(script.fetches.len() <= 8 + 4 * 3, "{} requests", script.fetches.len());
+}
