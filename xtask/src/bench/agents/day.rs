@@ -259,7 +259,7 @@ impl Day {
             let end = all.min(first + if self.site(first).is_seed { 1 } else { group });
             self.fleet.stop(first..end, "INT")?;
             self.fleet.start(first..end)?;
-            (first..end).try_for_each(|number| self.fleet.settle_at(self.site(number)))?;
+            (first..end).try_for_each(|number| self.fleet.settle_at(number))?;
             first = end;
         }
         self.fleet.settle()

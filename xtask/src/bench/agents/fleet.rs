@@ -34,7 +34,7 @@ pub(super) struct Agent {
 }
 
 /// The longest wait for a state of all agents.
-const PATIENCE: Duration = Duration::from_secs(600);
+const PATIENCE: Duration = Duration::from_secs(300);
 /// The pause before an agent is asked again.
 const POLL: Duration = Duration::from_millis(50);
 /// The time for which a verdict may still be about the process before.
@@ -107,16 +107,30 @@ impl Fleet {
 
     /// Waits until each running agent lists exactly the running ones as healthy.
     pub(super) fn settle(&self) -> Result<()> {
-        self.running().try_for_each(|site| self.settle_at(site))
+        (0..self.agents.len()).try_for_each(|number| self.settle_at(number))
     }
 
-    pub(super) fn settle_at(&self, site: &Site) -> Result<()> {
+    pub(super) fn settle_at(&self, number: usize) -> Result<()> {
+        let Agent { site, process: Some(process), .. } = &self.agents[number] else {
+            return Ok(());
+        };
         let running = self.running().count() as u64;
-        wait(|| {
+        let has_ended = wait(|| {
+            if gauge::has_ended(process.id())? {
+                return Ok(true);
+            }
             let healthy = self.system.healthy(site)?;
             ensure!(healthy == running, "{} lists {healthy} of {running} as healthy", site.name);
-            Ok(())
-        })
+            Ok(false)
+        })?;
+        let log = || fs::read_to_string(site.folder.join("log")).unwrap_or_default();
+        ensure!(
+            !has_ended,
+            "{} has ended: {}",
+            site.name,
+            log().lines().last().unwrap_or_default()
+        );
+        Ok(())
     }
 
     /// Returns the number of running agents that mingle's new log lines declare dead.

@@ -1,6 +1,7 @@
 //! The differences between the agents of mingle, Serf and Consul.
 
-use std::fs;
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 use std::process::Command;
 
@@ -74,6 +75,7 @@ impl System {
         let keys = site.file("keys.json");
         if !fs::exists(&keys)? {
             fs::write(&keys, json!([KEY]).to_string())?;
+            fs::set_permissions(&keys, Permissions::from_mode(0o600))?;
         }
         let seeds = (0..SEEDS).map(|number| address(number.into()));
         let mut command = Command::new(&self.program);
