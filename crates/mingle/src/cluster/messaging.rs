@@ -70,6 +70,9 @@ impl Cluster {
     }
 
     /// Sends a request to all members of a target, and returns their answers as they arrive.
+    ///
+    /// It asks 96 members at a time, and the last ones after at most a tenth of the time limit. With more
+    /// members it keeps the connections only if another such request came within 30 s before.
     pub fn request_all<R: CodecRequest>(&self, to: impl Into<Target>, request: &R) -> Answers<R> {
         Answers::new(self.dispatch(to.into(), R::NAME, encode::<R::Codec, R>(request)))
     }

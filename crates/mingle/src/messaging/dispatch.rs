@@ -13,7 +13,7 @@ use super::error::{CallError, NotSent, Unclear, shortened};
 use super::payload::{Format, Payload};
 use super::publishing::topics::TopicMessage;
 use super::sessions::calling::{CallFailure, Response};
-use super::sessions::pool;
+use super::sessions::pool::{self, Reuse};
 use super::sessions::reply::{IncomingRequest, ReplyTo};
 use super::{Messaging, Target};
 use crate::driver::Handle;
@@ -32,6 +32,7 @@ pub(crate) struct Dispatch {
     /// The message before compression, which depends on the receivers.
     pub(crate) payload: Result<Payload, NotSent>,
     pub(crate) within: Duration,
+    pub(crate) reuse: Reuse,
 }
 
 impl Dispatch {
@@ -46,7 +47,7 @@ impl Dispatch {
         let payload =
             check_name(name).and_then(|()| payload.map_err(encoding)).and_then(Payload::checked);
         let (node, messaging, name) = (node.clone(), Arc::clone(messaging), name.into());
-        Self { node, messaging, target, name, payload, within: TIME_LIMIT }
+        Self { node, messaging, target, name, payload, within: TIME_LIMIT, reuse: Reuse::Likely }
     }
 
     /// Returns the message as it is sent to these members.
@@ -113,7 +114,8 @@ impl Dispatch {
             let Payload { codec, plain, bytes } = payload;
             let name = Arc::clone(&self.name);
             let message = Outgoing { name, purpose, codec, plain, payload: bytes };
-            pool::call(&self.messaging.sessions, &self.node, member, message, deadline).await
+            pool::call(&self.messaging.sessions, &self.node, member, message, deadline, self.reuse)
+                .await
         };
         match response {
             Ok(Response { outcome, payload }) => self.payload_of(name, outcome, payload),

@@ -131,7 +131,8 @@ async fn is_current(cluster: &Cluster, from: &str, stamp: Stamp, since: Instant)
         || cluster.member(from).is_some_and(|it| it.state == State::Left || it.has_withdrawn());
     loop {
         let left = PATIENCE.checked_sub(start.elapsed())?;
-        match cluster.request(from, &stamp).within(left).await {
+        // All members ask the sender of a first event, which must not keep a connection for each.
+        match cluster.request(from, &stamp).within(left).once().await {
             // The uptime is read after the age, so a slow answer cannot make a batch look late.
             Ok(Age::Ended(age)) => return Some(age <= cluster.uptime()),
             // A restart after the arrival says nothing about the batch.

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use mingle::serf::{Incoming, Serf};
-use mingle::{CallError, Item, NotSent, Request, StartError};
+use mingle::{Answer, CallError, Item, NotSent, Request, StartError, Target};
 use mingle_test::{Host, World, for_seeds_exactly};
 use serde::{Deserialize, Serialize};
 
@@ -17,6 +17,36 @@ struct Hello;
 impl Request for Hello {
     const NAME: &'static str = "hello";
     type Response = ();
+}
+
+#[test]
+fn a_request_to_very_many_members_keeps_no_sessions_and_silent_ones_barely_delay_it() {
+    for_seeds_exactly(0..1, |world| async move {
+        let hosts = simulated(&world, 120, patient()).await;
+        world.sleep(Duration::from_secs(5)).await;
+        let reached = || {
+            hosts[0].run(async |node| {
+                let (mut answers, mut reached) = (node.request_all(Target::others(), &Hello), 0);
+                while let Some(Answer { result, .. }) = answers.next().await {
+                    let Err(CallError::NotSent { why, .. }) = result else { continue };
+                    reached += usize::from(matches!(why, NotSent::NoSubscriber { .. }));
+                }
+                reached
+            })
+        };
+        let at_rest = hosts[0].tasks();
+        assert_eq!(reached().await, 119);
+        world.sleep(Duration::from_secs(1)).await;
+        assert!(
+            hosts[0].tasks() < at_rest + 10,
+            "{} tasks, and {at_rest} before",
+            hosts[0].tasks()
+        );
+
+        // Members are asked in the order of their names, so these fill the first window.
+        world.partition(hosts[1..].iter().filter(|host| *host.name() < *"host-9")).await;
+        assert_eq!(reached().await, 11);
+    });
 }
 
 #[test]

@@ -2,3 +2,4 @@
 
 pub(crate) mod receiving;
 pub(crate) mod sending;
+mod window;

@@ -11,10 +11,12 @@ use futures_core::Stream;
 use mingle_wire::messaging::Purpose;
 use tokio::task::JoinSet;
 
+use super::window::{self, Window};
 use crate::messaging::Exchange;
 use crate::messaging::dispatch::{Dispatch, undecodable};
 use crate::messaging::error::{CallError, NotSent};
 use crate::messaging::payload::Payload;
+use crate::messaging::sessions::pool::Reuse;
 
 /// A request to one member, which is sent when you `await` it:
 /// [`Cluster::request`](crate::Cluster::request).
@@ -33,6 +35,12 @@ impl<R: Exchange> Requesting<R> {
     /// Sets how long the request may take; 10 seconds by default.
     pub fn within(mut self, time: Duration) -> Self {
         self.dispatch.within = time;
+        self
+    }
+
+    /// Closes the connection after the answer, if it was opened for this request.
+    pub(crate) const fn once(mut self) -> Self {
+        self.dispatch.reuse = Reuse::Unlikely;
         self
     }
 
@@ -98,7 +106,7 @@ impl<R: Exchange> Answers<R> {
 
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<Option<Answer<R::Answer>>> {
         if let Some(dispatch) = self.dispatch.take() {
-            self.call(&dispatch);
+            self.call(dispatch);
         }
         match ready!(self.running.poll_join_next(context)) {
             Some(Ok(Answer { member, result })) => {
@@ -116,9 +124,14 @@ impl<R: Exchange> Answers<R> {
         }
     }
 
-    fn call(&mut self, dispatch: &Dispatch) {
-        let deadline = dispatch.node.shared.clock.now() + dispatch.within;
-        let members = dispatch.messaging.select(&dispatch.target);
+    fn call(&mut self, mut dispatch: Dispatch) {
+        let now = dispatch.node.shared.clock.now();
+        let (deadline, members) =
+            (now + dispatch.within, dispatch.messaging.select(&dispatch.target));
+        if members.len() > window::SIZE {
+            dispatch.reuse = dispatch.messaging.sessions.note_wide_request(now);
+        }
+        let window = Window::new(members.len(), dispatch.within);
         for name in dispatch.target.names_without(&members) {
             let why = NotSent::no_member(&(&*name).into());
             let result = Err(CallError::not_sent(&name, why));
@@ -126,12 +139,14 @@ impl<R: Exchange> Answers<R> {
         }
         let payload = dispatch.pack(&members);
         for member in members {
-            let (dispatch, payload) = (dispatch.clone(), payload.clone());
+            let (dispatch, payload, window) = (dispatch.clone(), payload.clone(), window.clone());
             self.running.spawn(async move {
                 let name: Arc<str> = member.name().into();
                 let result = match payload {
                     Ok(payload) => {
-                        dispatch.call(&member, Purpose::Request, payload, deadline).await
+                        window
+                            .run(dispatch.call(&member, Purpose::Request, payload, deadline))
+                            .await
                     }
                     Err(why) => Err(CallError::not_sent(&name, why)),
                 };

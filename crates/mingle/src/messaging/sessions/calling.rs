@@ -274,7 +274,7 @@ impl Session {
 }
 
 /// The time after which an unused session ends. The listener waits longer.
-const IDLE: Duration = Duration::from_secs(30);
+pub(super) const IDLE: Duration = Duration::from_secs(30);
 /// The most records to write and to read before other tasks have their turn.
 const ROUNDS: usize = 32;
 

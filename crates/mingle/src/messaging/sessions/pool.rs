@@ -12,17 +12,36 @@ use crate::history::member::Member;
 use crate::messaging::error::NotSent;
 use crate::sync::lock;
 
-/// The open sessions by the name of the member. The last one takes new calls, and those before it have stalled.
 #[derive(Debug, Default)]
-pub(crate) struct Sessions(Mutex<BTreeMap<Arc<str>, Vec<Arc<Session>>>>);
+pub(crate) struct Sessions {
+    /// The sessions by the name of the member. The last one takes new calls, and those before it have stalled.
+    open: Mutex<BTreeMap<Arc<str>, Vec<Arc<Session>>>>,
+    /// The time of the last request to very many members.
+    last_wide_request: Mutex<Option<Instant>>,
+}
+
+/// The chance that a member is called again soon. It decides whether a new session outlasts its call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Reuse {
+    Likely,
+    Unlikely,
+}
 
 /// The most sessions to one member, so that one which is only slow does not get ever more.
 const MAX_SESSIONS: usize = 3;
 
 impl Sessions {
+    /// Notes a request to very many members. Only a series of them is worth a connection to each.
+    pub(crate) fn note_wide_request(&self, now: Instant) -> Reuse {
+        match lock(&self.last_wide_request).replace(now) {
+            Some(last) if now.since(last) < calling::IDLE => Reuse::Likely,
+            Some(_) | None => Reuse::Unlikely,
+        }
+    }
+
     /// Returns the session to a member, and whether it is new.
     fn get_or_add(&self, member: &Member) -> (Arc<Session>, bool) {
-        let mut sessions = lock(&self.0);
+        let mut sessions = lock(&self.open);
         if let Some(all @ [.., session]) = sessions.get(member.name()).map(Vec::as_slice) {
             let has_room = || all.iter().filter(|it| it.is_open()).count() < MAX_SESSIONS;
             if session.is_open()
@@ -44,12 +63,12 @@ impl Sessions {
 
     /// Returns the number of calls to a member without an answer.
     pub(crate) fn open_calls(&self, name: &str) -> usize {
-        lock(&self.0).get(name).into_iter().flatten().map(|session| session.open_calls()).sum()
+        lock(&self.open).get(name).into_iter().flatten().map(|session| session.open_calls()).sum()
     }
 
     /// Ends the sessions to a member that is gone.
     pub(crate) fn member_gone(&self, name: &str) {
-        let sessions = lock(&self.0).remove(name);
+        let sessions = lock(&self.open).remove(name);
         for session in sessions.into_iter().flatten() {
             session.close(Cut::MemberGone);
         }
@@ -57,7 +76,7 @@ impl Sessions {
 
     /// Ends all sessions, because the node has stopped.
     pub(crate) fn close(&self) {
-        for session in std::mem::take(&mut *lock(&self.0)).values().flatten() {
+        for session in std::mem::take(&mut *lock(&self.open)).values().flatten() {
             session.close(Cut::Stopped);
         }
     }
@@ -73,11 +92,15 @@ pub(crate) async fn call(
     member: &Arc<Member>,
     message: Outgoing,
     deadline: Instant,
+    reuse: Reuse,
 ) -> Result<Response, CallFailure> {
     for tries in 1.. {
         let (session, is_new) = sessions.get_or_add(member);
         let pending = session.call(message.clone(), deadline);
         if is_new {
+            if reuse == Reuse::Unlikely {
+                session.retire();
+            }
             let run =
                 calling::run(Arc::clone(&node.shared), Arc::clone(&session), Arc::clone(member));
             if node.command(Command::Run(Box::pin(run))).await.is_err() {
