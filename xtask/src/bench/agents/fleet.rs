@@ -175,5 +175,19 @@ pub(super) fn wait<T>(mut check: impl FnMut() -> Result<T>) -> Result<T> {
 fn verdict(line: &str) -> Option<(String, SystemTime)> {
     let line: Value = line.contains("failed").then(|| serde_json::from_str(line).ok())??;
     let at = humantime::parse_rfc3339(line["timestamp"].as_str()?).ok()?;
-    (line["change"] == "failed").then_some((line["member"].as_str()?.to_owned(), at))
+    let fields = &line["fields"];
+    (fields["change"] == "failed").then_some((fields["member"].as_str()?.to_owned(), at))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_log_line_of_a_failure_is_a_verdict() {
+        let line = r#"{"timestamp":"1970-01-01T00:00:07.000000Z","level":"INFO","fields":{"message":"membership","change":"failed","member":"n56"}}"#;
+        let at = SystemTime::UNIX_EPOCH + Duration::from_secs(7);
+        assert_eq!(verdict(line), Some(("n56".to_owned(), at)));
+        assert_eq!(verdict(&line.replace(r#":"failed""#, r#":"suspected","why":"failed""#)), None);
+    }
 }
