@@ -158,12 +158,13 @@ fn a_tombstone_costs_little() {
 /// Each of 5,000 members offers ten of 100 services, with a tag and an entry of metadata.
 #[test]
 fn a_catalogue_of_50_000_instances_needs_less_than_30_mb() {
-    let (ip, now) = ([10, 0, 0, 1].into(), Duration::ZERO);
+    let ip = [10, 0, 0, 1].into();
     for kinds in [10, 5_000] {
         let mut kept = None;
         let info = measure(|| {
             let mut here = Catalogue::new("here", ip, 1);
             for member in 0..5_000 {
+                let now = Duration::from_secs(member);
                 let service = |number| {
                     let name = format!("service-{}", member % 10 * 10 + number);
                     let service = Service::new(&name, 8000).tag("primary");

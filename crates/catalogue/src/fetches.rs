@@ -42,6 +42,8 @@ const MAX_RUNNING: usize = 4;
 const INTERVAL: Duration = Duration::from_millis(250);
 /// The requests that need not wait after a quiet time.
 const BURST: u32 = 8;
+/// A request that brings this many lists does not count, so that a new member of a large cluster need not wait.
+const PLENTY: usize = MAX_HASHES / 2;
 /// The time after which the other hashes of a request are asked for elsewhere. Its member may be silent,
 /// and must not hide the services of others.
 const PATIENCE: Duration = Duration::from_millis(300);
@@ -104,6 +106,9 @@ impl Fetches {
     /// Ends a request. Returns `true` if it has not brought the list for which its member was chosen.
     pub(crate) fn end(&mut self, now: Duration, fetch: &Fetch) -> bool {
         self.asked.remove(&fetch.hashes[0]);
+        if fetch.hashes.iter().filter(|hash| !self.missing.contains_key(hash)).count() >= PLENTY {
+            self.paid_until = self.paid_until.saturating_sub(INTERVAL);
+        }
         let Some(missing) = self.missing.get_mut(&fetch.hashes[0]) else {
             self.postpone(&fetch.hashes[1..], now);
             return false;

@@ -321,3 +321,23 @@ fn the_definitions_of_many_members_that_start_together_take_few_requests() {
     assert_eq!(script.statuses().len(), 200);
     assert!(script.fetches.len() <= 8 + 4 * 3, "{} requests", script.fetches.len());
 }
+
+#[test]
+fn a_new_member_fetches_thousands_of_definitions_at_once() {
+    let (mut script, mut seed) = (Script::new(0), Catalogue::new("seed", IP, 1));
+    for port in 1..=3000 {
+        let (name, offer) = (format!("m{port}"), web(port, Passing));
+        let (tag, mut owner) = (offer.tag(), Catalogue::new(&name, IP, 1));
+        owner.offer(script.now, offer);
+        let member = Member::new(&name, IP, Alive, tag.as_deref());
+        script.here.handle_member(script.now, member.clone());
+        let now = Duration::from_secs(port.into());
+        seed.handle_member(now, member);
+        while let Some(Output::Fetch(fetch)) = seed.poll_output(now) {
+            seed.handle_definitions(now, &fetch, owner.definitions(&fetch.hashes));
+        }
+    }
+    script.owners = vec![seed];
+    script.wait(0);
+    assert_eq!(script.statuses().len(), 3000);
+}
