@@ -52,7 +52,7 @@ pub(crate) struct AgentArgs {
     ///
     /// It sets the tag zone. The owners of a key are in different zones, and --prefer-zone keeps
     /// traffic in this one.
-    #[arg(long, value_name = "NAME", env = "MINGLE_ZONE", help_heading = heading::MEMBER)]
+    #[arg(long, value_name = "NAME", env = "MINGLE_ZONE", help_heading = heading::MEMBER, hide_short_help = true)]
     pub(crate) zone: Option<String>,
     /// Add tags that describe this machine: os, arch, cpus, and on Linux memory in MiB
     ///

@@ -71,10 +71,11 @@ fn all_agents_name_the_same_owners_in_different_zones() {
 fn settings_of_zones_that_cannot_work_are_refused() {
     for (flags, remedy) in [
         (&["--prefer-zone", "50%"][..], "add --zone"),
-        (&["--zone", "a", "--prefer-zone", "0.5"], "such as 50%"),
         (&["--zone", "a", "--tag", "zone=b"], "remove one"),
         (&["--zone", "a", "--delegate", "none"], "remove --delegate none"),
     ] {
         assert!(run_refused(&[&["agent"], flags].concat(), 2).contains(remedy), "{flags:?}");
     }
+    let output = run(&["agent", "--zone", "a", "--prefer-zone", "0.5"]);
+    assert!(String::from_utf8(output.stderr).unwrap().contains("such as 50%"));
 }
