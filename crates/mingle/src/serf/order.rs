@@ -44,16 +44,21 @@ impl Order {
     }
 
     /// Waits until no later run of this node would admit the same batches. Call it before their events run.
-    pub(super) async fn save(&mut self, cluster: &Cluster) {
+    ///
+    /// With a failing disk it ends early once `is_stopping`, because the events would be lost otherwise.
+    pub(super) async fn save(&mut self, cluster: &Cluster, is_stopping: impl Fn() -> bool) {
         let Some(file) = &mut self.file else { return };
         let (mut unsaved, end) = (std::mem::take(&mut self.unsaved), Instant::now() + TIME_LIMIT);
+        let mut pause = PAUSE / 10;
         // Events must run despite a failing disk, because one of them may repair it. A later run
         // also drops a batch that has ended before its start.
         while !unsaved.is_empty()
             && !file.save(&cluster.node.shared.traffic.tallies).await
             && Instant::now() < end
+            && !is_stopping()
         {
-            sleep(PAUSE).await;
+            sleep(pause).await;
+            pause = PAUSE.min(2 * pause);
             while let Some((from, stamp)) = unsaved.first_key_value()
                 && has_ended(cluster, from, *stamp).await
             {
@@ -116,7 +121,7 @@ impl Order {
 
 /// Returns `true` if the sender answers that it no longer repeats a batch.
 async fn has_ended(cluster: &Cluster, from: &str, stamp: Stamp) -> bool {
-    match cluster.request(from, &stamp).within(PATIENCE).await {
+    match cluster.request(from, &stamp).within(5 * PAUSE).await {
         Ok(Age::Ended(age)) => !age.is_zero(),
         Ok(Age::Restarted(_)) => true,
         Err(_) => false,

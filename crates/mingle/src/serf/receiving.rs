@@ -111,7 +111,7 @@ impl Core {
                 }
                 item = batches.next() => {
                     let Some(item) = item else { return };
-                    self.take_batches(item, &mut batches, &mut order).await;
+                    self.take_batches(item, &mut batches, &mut order, &flushes).await;
                 }
                 Some(done) = flushes.recv() => {
                     cluster.serf().call(&cluster.node, |serf, _| serf.release_events()).await;
@@ -138,6 +138,7 @@ impl Core {
         first: Item<Received<Batch>>,
         batches: &mut Batches,
         order: &mut Order,
+        flushes: &Flushes,
     ) {
         let (mut next, mut taken, mut events) = (Some(first), Vec::new(), 0);
         while let Some(item) = next.take() {
@@ -150,7 +151,7 @@ impl Core {
                 next = ready_item(&mut batches.queue).await;
             }
         }
-        order.save(&self.cluster).await;
+        order.save(&self.cluster, || !flushes.is_empty()).await;
         for (events, from, is_next) in taken {
             self.take(events, &from, is_next).await;
         }

@@ -132,6 +132,21 @@ fn an_event_whose_confirmation_is_lost_does_not_run_again_after_a_power_cut() {
 }
 
 #[test]
+fn a_flush_releases_the_events_that_wait_because_of_a_failing_disk() {
+    for_seeds_exactly(0..3, |world| async move {
+        let (hosts, runs) = listeners(&world, 3).await;
+        hosts[1].disk().fail().await;
+        hosts[2].pause().await;
+        let _sending = hosts[0].run(async |serf| serf.event("slow", "").await);
+        world.sleep(Duration::from_secs(1)).await;
+        assert_eq!(runs.get(), 1);
+        let _flushing = hosts[1].run(async |serf| serf.flush().await);
+        world.sleep(Duration::from_millis(200)).await;
+        assert_eq!(runs.get(), 2);
+    });
+}
+
+#[test]
 fn a_member_with_a_failing_disk_runs_events_promptly_and_still_only_once() {
     for_seeds_exactly(0..5, |world| async move {
         let (hosts, runs) = listeners(&world, 2).await;
