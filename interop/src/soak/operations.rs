@@ -99,12 +99,13 @@ pub(super) fn fill_histories(stage: &Stage) -> Result<()> {
 }
 
 fn read(agent: &MingleAgent, number: usize) -> Result<()> {
-    const PATHS: [&str; 8] = [
+    const PATHS: [&str; 9] = [
         "/v1/members",
         "/v1/members/a/why",
         "/v1/self",
         "/v1/kv/default",
         "/v1/council",
+        "/v1/services/agent/owners?key=a&count=2",
         "/metrics",
         "/healthz",
         "/",

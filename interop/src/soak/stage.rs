@@ -74,6 +74,8 @@ impl Stage {
             // With the default of a day, no run would see a member forgotten.
             "--reap-time=5m".to_owned(),
             "--rest-time=10s".to_owned(),
+            "--zone=east".to_owned(),
+            "--prefer-zone=50%".to_owned(),
             format!("--service=agent:{},address={},http=/healthz", http.port(), http.ip()),
             format!("--serf-rpc={}", super::serf::rpc(http)),
             format!("--dns={}", services::dns(http)),
