@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 
 use crate::shared::{Shared, State};
 use crate::task::Task;
-use crate::zones::Preference;
+use crate::zones;
 use crate::{Changes, Counters, CutOff, Instance, Instances, OfferError, Service, Status, Watch};
 
 /// The handle of a node's catalogue. It is cheap to clone, and works from any thread.
@@ -164,13 +164,12 @@ impl Services {
         self.shared.lock().catalogue.tags_version()
     }
 
-    /// Keeps traffic in a zone, while at least this percentage of a service's instances there is healthy.
+    /// Keeps traffic in this node's zone, while at least this percentage of a service's instances there is healthy.
     ///
-    /// The zone of an instance is the tag [`ZONE`](mingle::placement::ZONE) of its member. With 0, one
-    /// healthy instance suffices, and numbers above 100 count as 100.
-    pub fn prefer_zone(&self, zone: &str, percent: u8) {
-        let preference = Preference { zone: zone.trim().into(), percent: percent.min(100) };
-        self.shared.lock().preference = Some(preference);
+    /// The zone of a member is its present tag [`ZONE`](mingle::placement::ZONE), and a node without one
+    /// prefers none. With 0, one healthy instance suffices, and numbers above 100 count as 100.
+    pub fn prefer_zone(&self, percent: u8) {
+        self.shared.lock().preference = Some(percent.min(100));
     }
 
     /// Returns the instances that should get this node's traffic, among those that a condition selects.
@@ -181,9 +180,11 @@ impl Services {
         selects: impl Fn(&Instance) -> bool,
     ) -> Vec<&'a Instance> {
         let mut healthy = instances.healthy_among(&selects).collect();
-        let preference = self.shared.lock().preference.clone();
-        if let Some(preference) = preference {
-            preference.apply(&mut healthy, instances.iter().filter(|it| selects(it)));
+        let preference = self.shared.lock().preference;
+        if let Some(percent) = preference
+            && let Some(own) = mingle::placement::zone(&self.shared.cluster.local().tags())
+        {
+            zones::prefer(own, percent, &mut healthy, instances.iter().filter(|it| selects(it)));
         }
         healthy
     }

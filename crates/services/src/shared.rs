@@ -13,8 +13,6 @@ use mingle_catalogue::{Catalogue, Presence, Service, Status};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
-use crate::zones::Preference;
-
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) cluster: Cluster,
@@ -37,7 +35,8 @@ pub(crate) struct State {
     pub(crate) wanted: Option<String>,
     /// The number of calls of `pick`, from a start that differs between nodes.
     pub(crate) picks: u64,
-    pub(crate) preference: Option<Preference>,
+    /// The percentage of healthy instances at which the own zone gets all traffic.
+    pub(crate) preference: Option<u8>,
     /// The senders that wake the watchers of one service, and under `None` those of all. The map is
     /// `None` once the task has ended.
     watchers: Option<BTreeMap<Option<Arc<str>>, watch::Sender<()>>>,

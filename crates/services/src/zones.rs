@@ -1,7 +1,5 @@
 //! The uses of zones: traffic stays in its own, and the owners of a key spread over all.
 
-use std::sync::Arc;
-
 use mingle::placement::{Candidate, Placement, zone};
 
 use crate::{Instance, Instances, Status};
@@ -22,26 +20,18 @@ pub fn placement(instances: &Instances) -> Placement<Instance> {
     }))
 }
 
-/// A zone that gets all traffic while enough of its instances are healthy.
-#[derive(Clone, Debug)]
-pub(crate) struct Preference {
-    pub(crate) zone: Arc<str>,
-    pub(crate) percent: u8,
-}
-
-impl Preference {
-    /// Removes the healthy instances of other zones, if those of this one suffice among the `selected`.
-    pub(crate) fn apply<'a>(
-        &self,
-        healthy: &mut Vec<&Instance>,
-        selected: impl Iterator<Item = &'a Instance>,
-    ) {
-        let is_near = |instance: &&Instance| {
-            zone(&instance.member_tags).is_some_and(|zone| zone.eq_ignore_ascii_case(&self.zone))
-        };
-        let near = healthy.iter().copied().filter(is_near).count();
-        if near > 0 && 100 * near >= usize::from(self.percent) * selected.filter(is_near).count() {
-            healthy.retain(is_near);
-        }
+/// Removes the healthy instances of other zones, if this percentage of the `selected` ones in `own` is healthy.
+pub(crate) fn prefer<'a>(
+    own: &str,
+    percent: u8,
+    healthy: &mut Vec<&Instance>,
+    selected: impl Iterator<Item = &'a Instance>,
+) {
+    let is_near = |instance: &&Instance| {
+        zone(&instance.member_tags).is_some_and(|zone| zone.eq_ignore_ascii_case(own))
+    };
+    let near = healthy.iter().copied().filter(is_near).count();
+    if near > 0 && 100 * near >= usize::from(percent) * selected.filter(is_near).count() {
+        healthy.retain(is_near);
     }
 }

@@ -172,9 +172,11 @@ async fn watches_are_streams_that_end_with_the_node() {
 async fn picks_stay_in_the_preferred_zone_and_owners_leave_with_their_member() {
     let nodes = start(&MemoryNetwork::new(), 3).await;
     let (services, mut watch) = (&nodes[0].1, nodes[0].1.watch("web"));
+    services.set_status("web", Status::Warning).unwrap();
+    nodes[0].0.set_tags([("zone", "EAST")]).await.unwrap();
     nodes[1].0.set_tags([("zone", "east")]).await.unwrap();
     while watch.next().await.unwrap()[1].member_tags.is_empty() {}
-    services.prefer_zone("EAST", 100);
+    services.prefer_zone(50);
     assert!((0..20).all(|_| &*services.pick("web").unwrap().member == "n1"));
     assert_eq!(services.owners("web", "key", 5).len(), 3);
 
@@ -184,7 +186,7 @@ async fn picks_stay_in_the_preferred_zone_and_owners_leave_with_their_member() {
     nodes[1].0.announce_leaving().await.unwrap();
     let after = group.next_placement().await.unwrap();
     assert_eq!([before, after].map(|it| it.owners("key", 5).len()), [3, 2]);
-    until(services, "pdp").await;
+    until(services, "wdp").await;
     assert_ne!(&*services.pick("web").unwrap().member, "n1");
     assert_eq!(services.owners("web", "key", 5).len(), 2);
 }

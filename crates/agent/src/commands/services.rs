@@ -71,11 +71,13 @@ pub(crate) fn owner(args: &OwnerArgs) -> Result<(), Failure> {
         result => result?,
     };
     print(of, &owners, |all| {
-        template.as_ref().map_or_else(|| instances_text(all), |it| it.lines(all))
+        template.as_ref().map_or_else(|| owners_text(all), |it| it.lines(all))
     })?;
     let remedy = format!("see \"mingle services {service}\"");
     if owners.is_empty() {
-        return Err(Failure::Failed(format!("{service} has no healthy instance; {remedy}")));
+        return Err(Failure::Failed(format!(
+            "{service} has no healthy instance, or does not exist; {remedy}"
+        )));
     }
     if owners.len() < usize::from(*count) {
         output::warn(&format!("the key has only {} of {count} owners; {remedy}", owners.len()));
@@ -163,6 +165,19 @@ fn services_text(all: &[ServiceView]) -> String {
 }
 
 fn instances_text(all: &[InstanceView]) -> String {
+    instances_table(all, "TAGS", |instance| tags(&instance.tags))
+}
+
+fn owners_text(all: &[InstanceView]) -> String {
+    instances_table(all, "ZONE", |instance| tags(instance.zone.as_slice()))
+}
+
+/// Returns a table of instances with this last column.
+fn instances_table(
+    all: &[InstanceView],
+    heading: &str,
+    last: fn(&InstanceView) -> String,
+) -> String {
     let row = |it: &InstanceView| {
         let InstanceView { address, status, member, id, weight, .. } = it;
         vec![
@@ -171,10 +186,10 @@ fn instances_text(all: &[InstanceView]) -> String {
             cell(member),
             cell(id),
             weight.to_string(),
-            tags(&it.tags),
+            last(it),
         ]
     };
-    let header = ["ADDRESS", "STATUS", "MEMBER", "ID", "WEIGHT", "TAGS"].map(str::to_owned);
+    let header = ["ADDRESS", "STATUS", "MEMBER", "ID", "WEIGHT", heading].map(str::to_owned);
     let note = if all.iter().any(|it| it.last_known) { CUT_OFF } else { "" };
     output::table(&header, &Vec::from_iter(all.iter().map(row))) + note
 }

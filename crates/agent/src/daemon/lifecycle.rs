@@ -151,7 +151,7 @@ async fn open(
     let base = Agent::new(cluster.clone(), council, http, plan.profile, security);
     base.catalogue.has_seeds.store(plan.has_seeds(), Ordering::Relaxed);
     if let Some(percent) = plan.services.prefer_zone {
-        base.catalogue.prefer_own_zone(percent);
+        base.catalogue.prefer_zone(percent);
     }
     base.offers.open(&plan.offers)?;
     // After a quick restart, the other members must not see the node without its services.

@@ -1,9 +1,11 @@
 //! Runs the command of a handler whenever the healthy instances of a service, or some entries of the store, have changed.
 
+use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{Stream, StreamExt as _, stream};
+use mingle::EventKind;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
@@ -21,6 +23,14 @@ pub(super) async fn run(runner: Arc<Runner>, subject: Subject, generation: watch
             let changes = stream::unfold(catalogue.services.watch(name), |mut watch| async {
                 Some((watch.next().await?, watch))
             });
+            // The agent's own zone decides which instances it prefers.
+            let own_changes = cluster.events().filter(|event| {
+                ready(match &event.kind {
+                    EventKind::Member(change) => change.member.name() == cluster.name(),
+                    kind => matches!(kind, EventKind::Snapshot(_)),
+                })
+            });
+            let changes = stream::select(changes.map(drop), own_changes.map(drop));
             let read = || async {
                 loop {
                     if let Ok(services) = catalogue.read().await {

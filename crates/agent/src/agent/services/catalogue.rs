@@ -42,10 +42,8 @@ impl Catalogue {
         Self { cluster, services, has_seeds, is_complete, dns }
     }
 
-    pub(crate) fn prefer_own_zone(&self, percent: u8) {
-        if let Some(zone) = mingle::placement::zone(&self.cluster.local().tags()) {
-            self.services.prefer_zone(zone, percent);
-        }
+    pub(crate) fn prefer_zone(&self, percent: u8) {
+        self.services.prefer_zone(percent);
     }
 
     /// Fails if the agent has seeds, and has not met any other member.

@@ -50,7 +50,7 @@ pub(crate) struct OwnerArgs {
     /// Name of the service
     #[arg(value_parser = name)]
     pub(crate) service: String,
-    /// Any text, such as the key of a cache or the name of a tenant
+    /// A text that is not empty, such as the key of a cache or the name of a tenant
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     pub(crate) key: String,
     /// Number of owners

@@ -41,9 +41,8 @@ pub(crate) struct ServiceArgs {
     pub(crate) service_file: Vec<PathBuf>,
     /// List only instances in this agent's zone while this share of them is healthy, such as 50%
     ///
-    /// It applies to DNS and to handlers, and uses the zone that the agent has at its start. With a
-    /// smaller share, they list the healthy instances of all zones. With 0%, one healthy instance
-    /// suffices.
+    /// It applies to DNS and to handlers. With a smaller share, they list the healthy instances of all
+    /// zones. With 0%, one healthy instance suffices.
     #[arg(
         long,
         value_name = "PERCENT",

@@ -41,6 +41,8 @@ fn dns_and_handlers_stay_in_their_zone_until_too_few_there_are_healthy() {
     near.ask(&["services", "drain", "2"]);
     lists("34");
     assert!(proxy.ask(&["members"]).contains("zone=East"));
+    proxy.ask(&["tags", "--set", "zone=west"]);
+    lists("4");
 }
 
 #[test]
