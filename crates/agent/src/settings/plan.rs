@@ -112,14 +112,7 @@ fn is_unreplaced(text: &str) -> bool {
 
 impl Plan {
     pub(crate) fn new(args: &AgentArgs) -> Result<Self, Failure> {
-        let given = args.name.as_deref().unwrap_or_default();
-        for (flag, text) in [("--name", given), ("--label", &args.label)] {
-            if is_unreplaced(text) {
-                return Err(Failure::Invalid(format!(
-                    "{flag} {text:?} has a variable that nothing has replaced; write its value"
-                )));
-            }
-        }
+        check_replaced(args)?;
         let bind = args.bind.as_deref().map(str::parse::<BindAddress>);
         let bind = bind.transpose().map_err(of("--bind"))?;
         let port = bind.map(|bind| bind.port).filter(|port| *port != 0);
@@ -297,6 +290,18 @@ fn open_ports(args: &AgentArgs, access: &Access) -> Vec<String> {
         )
     };
     ports.into_iter().filter(|(is_open, ..)| *is_open).map(warning).collect()
+}
+
+fn check_replaced(args: &AgentArgs) -> Result<(), Failure> {
+    let [name, zone] = [&args.name, &args.zone].map(|text| text.as_deref().unwrap_or_default());
+    for (flag, text) in [("--name", name), ("--zone", zone), ("--label", &args.label)] {
+        if is_unreplaced(text) {
+            return Err(Failure::Invalid(format!(
+                "{flag} {text:?} has a variable that nothing has replaced; write its value"
+            )));
+        }
+    }
+    Ok(())
 }
 
 fn advertised(args: &AgentArgs) -> Result<Advertised, Failure> {
