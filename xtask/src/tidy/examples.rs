@@ -10,7 +10,9 @@ pub(super) fn listed_and_run(tree: &Tree) -> Vec<Finding> {
     let page = tree.get(PAGE).map_or("", File::text);
     let mut findings = Vec::new();
     for example in tree.find("crates/", ".rs").filter(|file| file.path.contains("/examples/")) {
-        let name = example.stem();
+        // An example with several files has the name of its folder.
+        let folder = example.path.split_once("/examples/").and_then(|(_, it)| it.split_once('/'));
+        let name = folder.map_or_else(|| example.stem(), |(folder, _)| folder);
         if !is_listed(page, name) {
             let what = format!("the example {name} is not in {PAGE}");
             let remedy = format!("list it there: `cargo run -p mingle --example {name}`");
@@ -51,7 +53,7 @@ mod tests {
     #[test]
     fn an_example_that_is_not_listed_or_not_run_is_found() {
         let tree = Tree::of(&[
-            ("crates/mingle/examples/basic.rs", ""),
+            ("crates/mingle/examples/basic/main.rs", ""),
             ("crates/mingle/examples/events.rs", ""),
             ("crates/mingle/examples/keys.rs", ""),
             (
