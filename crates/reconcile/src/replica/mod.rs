@@ -393,13 +393,27 @@ impl Replica {
 
     /// Merges like [`Replica::merge`], and consumes the bytes as it reads them.
     pub fn merge_pieces(&mut self, delta: &mut dyn Buf) -> Result<(), MergeError> {
+        self.admit(delta)?;
+        self.report(Change::Removed);
+        Ok(())
+    }
+
+    /// Merges deltas that follow each other as if they were one, up to the first that is refused.
+    ///
+    /// A value that one of them adds and a later one removes therefore makes no other value lose.
+    pub fn merge_all(&mut self, deltas: &[&[u8]]) -> Result<(), MergeError> {
+        let result = deltas.iter().try_for_each(|delta| self.admit(&mut &**delta));
+        self.report(Change::Removed);
+        result
+    }
+
+    fn admit(&mut self, delta: &mut dyn Buf) -> Result<(), MergeError> {
         let delta = delta::decode(self, delta, Source::Peer)?;
         let room = self.hard_limit().saturating_sub(self.stored_bytes());
         if delta.size > room && delta.size - room > self.freed_by(&delta.removed) {
             return Err(MergeError::TooLarge);
         }
         self.apply(delta);
-        self.report(Change::Removed);
         Ok(())
     }
 

@@ -97,10 +97,9 @@ impl Machine {
     fn merge_pushed(&mut self, sender: Sender, deltas: &[u8]) -> bool {
         self.record(None);
         let (reader, before) = (&mut Reader::new(deltas), self.replica.seen().count());
-        let mut result = Ok(());
-        while result.is_ok() && !reader.rest().is_empty() {
-            result = reader.bytes().map_err(Into::into).and_then(|it| self.replica.merge(it));
-        }
+        let deltas = std::iter::from_fn(|| (!reader.rest().is_empty()).then(|| reader.bytes()));
+        let deltas: Result<Vec<_>, _> = deltas.collect();
+        let result = deltas.map_err(Into::into).and_then(|deltas| self.replica.merge_all(&deltas));
         self.counters.deltas += 1;
         match result {
             Ok(()) => {}

@@ -7,7 +7,7 @@ use crate::is_full;
 #[test]
 fn random_worlds_with_replicas_keep_their_promises() {
     let mut deliveries = 0;
-    let failed_once = [351_123, 558_966];
+    let failed_once = [3235, 351_123, 558_966];
     for seed in (1..=if is_full() { 3000 } else { 500 }).chain(failed_once) {
         let summary = run(seed);
         assert_eq!(summary.trouble, None, "seed {seed}:\n{}", story(seed).join("\n"));
