@@ -52,8 +52,8 @@ fn rust_blocks_are_copied_from_tested_code() {
         .unwrap()
         .flat_map(|package| fs::read_dir(package.unwrap().path().join("examples")))
         .flatten();
-    let mut sources: Vec<_> =
-        examples.map(|entry| fs::read_to_string(entry.unwrap().path()).unwrap()).collect();
+    let files = examples.map(|entry| entry.unwrap().path()).filter(|path| path.is_file());
+    let mut sources: Vec<_> = files.map(|path| fs::read_to_string(path).unwrap()).collect();
     let library = fs::read_to_string(root().join("crates/mingle/src/lib.rs")).unwrap();
     let first_page = library.lines().filter_map(|line| line.strip_prefix("//!"));
     sources.push(first_page.collect::<Vec<_>>().join("\n"));
