@@ -127,7 +127,7 @@ impl Values {
     /// Reports settings inside `[tags]`. In TOML every line below that header is a tag, which users
     /// easily forget.
     fn look_for_settings(&mut self, place: &str, tags: &Table, known: &[Arg]) {
-        // That tag and the setting mean the same.
+        // The tag `zone` has the same effect as the setting.
         for key in tags.keys().map(String::as_str).filter(|&key| key != mingle::placement::ZONE) {
             if SECRETS.contains(&key) {
                 self.wrong.push(format!(
