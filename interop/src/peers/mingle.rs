@@ -281,7 +281,7 @@ impl MingleAgent {
             .with_context(|| format!("reading {path} of {}: {text}", self.name))
     }
 
-    fn url(&self, path: &str) -> String {
+    pub(crate) fn url(&self, path: &str) -> String {
         format!("http://{}{path}", self.http)
     }
 

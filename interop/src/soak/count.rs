@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
+use serde_json::json;
 
 use super::heap::Heap;
 use super::operations::{ASKED, OPERATIONS, Operation, fill_histories, repeat};
@@ -86,8 +87,26 @@ fn count_all(options: &CountOptions, kinds: &[&Operation]) -> Result<usize> {
         let (name, seconds) = (operation.name, start.elapsed().as_secs_f32());
         println!("{verdict:6} {name:8} {seconds:5.1} s  {text}");
     }
+    ensure_idle_connections_are_small(&stage)?;
     stage.ensure_sound()?;
     Ok(failed)
+}
+
+/// Checks that connections that stay open keep no copy of a long response.
+fn ensure_idle_connections_are_small(stage: &Stage) -> Result<()> {
+    const CLIENTS: u32 = 50;
+    const LENGTH: u32 = 200_000;
+    let (agent, path) = (&stage.agents[0], "/v1/kv/default/long");
+    agent.call("PUT", path, &json!("v".repeat(LENGTH as usize)))?;
+    let before = Heap::of(agent)?;
+    let config = ureq::Agent::config_builder().proxy(None).build();
+    let clients = Vec::from_iter((0..CLIENTS).map(|_| config.new_agent()));
+    for client in &clients {
+        client.get(agent.url(path)).call()?.body_mut().read_to_vec()?;
+    }
+    let each = (Heap::of(agent)?.bytes - before.bytes) / f64::from(CLIENTS);
+    ensure!(each < f64::from(LENGTH / 4), "an idle connection keeps {each:.0} bytes");
+    Ok(())
 }
 
 /// Returns the largest growth of an agent's heap between few and many operations.

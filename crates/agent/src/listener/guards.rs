@@ -96,8 +96,8 @@ pub(crate) fn only<'a>(
     }
 }
 
-/// A body that keeps its slot busy. It is handed on in pieces, because the connection copies each
-/// piece, and takes the next one only when the client has read enough.
+/// A body that keeps its slot busy. It is handed on in pieces, because the connection drops the body
+/// once it has the last one. It takes the next piece only when the client has read enough.
 struct Sending {
     body: Body,
     rest: Bytes,
