@@ -175,7 +175,7 @@ pub enum Addresses {
 pub enum Lateness {
     /// None: deadlines count even if they passed while the node slept.
     Ignored,
-    /// After a delay above `probe_interval`, void the probe, doubt itself, and extend suspicions.
+    /// After a delay that is long for a probe, repeat the probe, doubt itself, and extend suspicions.
     DoubtsItself,
 }
 
@@ -319,7 +319,8 @@ pub enum Gossip {
     /// Each round sends `gossip_nodes` packets, as full as possible.
     Steady,
     /// One packet in three has at most 508 bytes, for paths that lose larger ones. Under load more
-    /// packets go out. Claims are sent less often under load, or if others know them already.
+    /// packets go out, but only one if the round is late. Claims are sent less often under load, or
+    /// if others know them already.
     Adaptive,
 }
 

@@ -18,12 +18,14 @@ const USUAL_PACKET: u128 = 1300;
 impl Node {
     /// Sends queued claims to random members. Each member counts as one transmission.
     pub(super) fn on_gossip_tick(&mut self) {
+        let is_late = self.is_gossip_late();
         self.next_gossip = self.now + self.config.gossip_interval;
         if self.broadcasts.is_empty() {
             return;
         }
         let mut chosen = std::mem::take(&mut self.scratch.chosen);
         let count = self.config.gossip_nodes as usize * if self.is_busy() { 2 } else { 1 };
+        let count = if is_late { count.min(1) } else { count };
         match self.leaving {
             Leaving::No if self.prefers_neighbours() => self.pick_neighbours(count, &mut chosen),
             Leaving::No => {

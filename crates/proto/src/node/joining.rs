@@ -19,7 +19,7 @@ use crate::timers::Timer;
 use crate::{Counter, ExchangeId, Joins};
 
 /// The approximate number of new members in one gossip packet. For so few, gossip is fast enough.
-const PER_PACKET: usize = 16;
+pub(super) const PER_PACKET: usize = 16;
 /// More new members than gossip sends in one tick.
 const BACKLOG: usize = 4 * PER_PACKET;
 /// The number of rounds that ask the peer of the join. It knows most if many nodes join through it.

@@ -12,6 +12,7 @@ mod forgetting;
 mod gossip;
 mod inquiries;
 mod joining;
+mod lateness;
 mod leaving;
 mod links;
 mod neighbours;
@@ -48,8 +49,8 @@ use crate::timers::{Activity, Timer, Timers};
 use crate::token_bucket::TokenBucket;
 use crate::tombstones::Tombstones;
 use crate::{
-    Cause, Change, Config, ConfigError, Counter, Counters, Event, Evidence, Input, Instant,
-    Lateness, Local, Member, Output, Profile, Room,
+    Cause, Change, Config, ConfigError, Counters, Event, Evidence, Input, Instant, Local, Member,
+    Output, Profile, Room,
 };
 
 use closed_ports::ClosedPorts;
@@ -196,9 +197,12 @@ pub(crate) enum Edition {
     V4,
     /// Mingle 0.2.0. Views are whole and have no old goodbyes, and pings have no short form.
     V5,
+    /// Mingle 0.3.0. Only a delay of a whole probe interval has an effect, and a new node gossips
+    /// about the members of its first view, unless they are thousands.
+    V6,
     /// The current version.
     #[default]
-    V6,
+    V7,
 }
 
 /// Buffers that are reused to save allocations.
@@ -446,48 +450,6 @@ impl Node {
         }
     }
 
-    /// Records how late our timers fired. A long pause counts against our own health.
-    fn note_lag(&mut self, lag: Duration) {
-        if lag < MIN_LAG {
-            return;
-        }
-        if let Some(probe) = &mut self.probe {
-            probe.lag = probe.lag.max(lag);
-        }
-        for suspicion in self.suspicions.values_mut() {
-            suspicion.note_lag(lag, self.now);
-        }
-        if lag > self.config.probe_interval {
-            self.counters.count(Counter::LateWakeups);
-            if self.config.rules.lateness == Lateness::DoubtsItself {
-                self.compensate_for_pause(lag);
-            }
-        }
-    }
-
-    /// Gives other members the benefit of the doubt after a pause of this process. Their answers
-    /// may have arrived while it could not read them, so their silence proves nothing.
-    fn compensate_for_pause(&mut self, slept: Duration) {
-        if self.probe.take().is_some() {
-            self.counters.count(Counter::ProbesVoided);
-            self.timers.cancel(Timer::ProbeTimeout);
-            self.timers.cancel(Timer::ProbeDeadline);
-        }
-        self.worsen_health(1);
-        for suspicion in self.suspicions.values_mut() {
-            suspicion.grant(slept, self.now);
-            // An answer to the last ping may be lost as well, so each suspect gets another one.
-            suspicion.asked = None;
-        }
-        self.last_pings.clear();
-        let suspects: Vec<MemberKey> = self.suspicions.keys().copied().collect();
-        for key in suspects {
-            self.forget_silence(key);
-            self.timers.cancel(Timer::Suspicion(key));
-            self.schedule_suspicion(key);
-        }
-    }
-
     /// Returns the next action for the driver, or `None` when all have been returned.
     ///
     /// Packets and stream messages replace the contents of `buffer`. Packets are written only now,
@@ -718,7 +680,5 @@ impl Node {
 const MAX_CHECKED_MEMBERS: usize = 300;
 /// A merged view creates about one intent per member, so a larger queue is freed when it is empty.
 const MAX_SPARE_INTENTS: usize = 16;
-/// The shortest delay of a timer that is recorded.
-const MIN_LAG: Duration = Duration::from_millis(20);
 /// Limits the work of one call after a long pause. The other due timers fire in the next calls.
 const MAX_TIMERS_AT_ONCE: usize = 10_000;

@@ -9,9 +9,10 @@ use mingle_wire::{DecodeError, Incarnation, NodeState, PushPull};
 use serde::{Deserialize, Serialize};
 
 use super::exchanges::{Others, Purpose};
+use super::joining::PER_PACKET;
 use super::{Edition, Node};
 use crate::timers::Timer;
-use crate::{Counter, Done, Event, ExchangeId, RequestError, Via};
+use crate::{Counter, Done, Event, ExchangeId, Gossip, RequestError, Via};
 
 /// The number of records in a piece. Merging it takes about a millisecond.
 const PIECE_RECORDS: u32 = 2048;
@@ -42,6 +43,12 @@ pub(super) struct OwnExchange {
     known: usize,
     /// Our own incarnation.
     incarnation: Incarnation,
+}
+
+impl OwnExchange {
+    const fn is_first(self) -> bool {
+        self.known == 0
+    }
 }
 
 /// The beginning of the state that Serf adds to a push/pull.
@@ -97,9 +104,14 @@ impl Node {
             self.timers.set(Timer::View, self.now + PAUSE);
             return;
         }
+        // Gossip about a few members is cheap, and tells other clusters that this node joins too.
+        let is_first = own.is_some_and(OwnExchange::is_first)
+            && view.nodes as usize > PER_PACKET
+            && self.config.rules.gossip == Gossip::Adaptive
+            && self.edition >= Edition::V7;
         let mut live = 0;
         for record in view.records() {
-            live += self.merge_record(from, record);
+            live += self.merge_record(from, record, is_first);
         }
         self.emit_user_state(from, view.join, view.user_state.to_vec());
         self.on_view_merged(from, live, own);
@@ -108,21 +120,14 @@ impl Node {
     /// Merges the next piece of the first queued view.
     pub(super) fn merge_piece(&mut self) {
         let Some(mut view) = self.views.pop_front() else { return };
-        // The cluster knows all that a new node learns from it. To gossip 100,000 members would take
-        // half an hour, in which real news has to wait.
-        let is_first = self.edition >= Edition::V6 && view.own.is_some_and(|own| own.known == 0);
+        let is_first = self.edition >= Edition::V6 && view.own.is_some_and(OwnExchange::is_first);
         let mut is_over = false;
         for _ in 0..PIECE_RECORDS {
             let Some(record) = view.records.next_record() else {
                 is_over = true;
                 break;
             };
-            let name = record.ok().map(|record| record.alive.node).filter(|_| is_first);
-            let newcomer = name.filter(|name| self.members.find(name).is_none());
-            view.live += self.merge_record(view.from, record);
-            if let Some(key) = newcomer.and_then(|name| self.members.find(name)) {
-                self.broadcasts.remove(key);
-            }
+            view.live += self.merge_record(view.from, record, is_first);
         }
         if is_over {
             self.emit_user_state(view.from, view.join, view.user_state);
@@ -136,14 +141,23 @@ impl Node {
     }
 
     /// Merges one record, and returns the number of live members in it.
+    ///
+    /// The cluster knows all that a new node learns from its first view, so that is not gossiped.
+    /// With 100,000 members it would take half an hour, in which real news has to wait.
     fn merge_record(
         &mut self,
         from: SocketAddr,
         record: Result<NodeState<'_>, DecodeError>,
+        is_first: bool,
     ) -> u32 {
         match record {
             Ok(record) => {
+                let name = record.alive.node;
+                let is_old_news = is_first && self.members.find(name).is_none();
                 self.apply_record(&record, Via::Stream(from));
+                if is_old_news && let Some(key) = self.members.find(name) {
+                    self.broadcasts.remove(key);
+                }
                 record.state.is_live().into()
             }
             Err(reason) => {

@@ -55,6 +55,28 @@ fn a_single_join_needs_one_comparison_and_no_further_exchange() {
 }
 
 #[test]
+fn a_new_node_gossips_about_its_first_view_only_if_that_is_small() {
+    for (size, queued) in [(16, 17), (17, 1)] {
+        let mut world = World::joined(size, &Config::lan());
+        let newcomer = world.add(&Config::lan(), local(size));
+        world.join(newcomer, 0);
+        world.run(3 * MILLI);
+        assert_eq!(world.nodes[newcomer].queued(), queued, "among {size}");
+    }
+}
+
+#[test]
+fn a_new_node_that_joins_two_clusters_at_once_unites_them() {
+    let mut world = World::new(41, &Config::lan());
+    (2..40).for_each(|node| world.join(node, node % 2));
+    world.run(Duration::from_secs(40));
+    world.join(40, 0);
+    world.join(40, 1);
+    world.run(Duration::from_secs(10));
+    assert!(world.all_see_all());
+}
+
+#[test]
 fn a_new_node_asks_another_member_if_the_peer_of_its_join_stops() {
     let mut world = World::new(60, &Config::lan());
     for node in 1..60 {

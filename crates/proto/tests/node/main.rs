@@ -11,6 +11,7 @@ mod differences;
 mod healing;
 mod joining;
 mod journal;
+mod lateness;
 mod law;
 mod lifeguard;
 mod links;

@@ -16,6 +16,7 @@ use super::deadlines::Deadlines;
 use super::fingerprints::Fingerprints;
 use super::gossip::Gossip;
 use super::inquiries::Inquiries;
+use super::lags::WORTH_NOTING;
 use super::links::Links;
 use super::names::{NameId, Names};
 use super::neighbours::Neighbours;
@@ -40,6 +41,8 @@ pub(super) struct Shadows {
     views: Vec<Option<View>>,
     /// The next deadline of each node.
     due: Vec<Option<Instant>>,
+    /// The health score of each node after its last step.
+    scores: Vec<u32>,
     verdicts: Verdicts,
     refutations: Refutations,
     resurrection: Resurrection,
@@ -75,6 +78,8 @@ pub(super) struct Handled<'a> {
     pub(super) is_woken: bool,
     /// The delay with which the node was woken.
     pub(super) lag: Duration,
+    /// The node's health score before this step.
+    score: u32,
     pub(super) node: &'a Node,
 }
 
@@ -82,7 +87,11 @@ impl Handled<'_> {
     /// Returns whether the node was so late that missing answers say nothing about other members.
     pub(super) fn doubts_itself(&self) -> bool {
         let config = self.node.config();
-        self.lag > config.probe_interval && config.rules.lateness == Lateness::DoubtsItself
+        let probe_time = config.probe_interval.saturating_mul(self.score + 1);
+        config.rules.lateness == Lateness::DoubtsItself
+            && self.lag >= WORTH_NOTING
+            && self.lag > config.probe_interval / 4
+            && self.lag > probe_time / config.awareness_max_multiplier
     }
 }
 
@@ -118,9 +127,11 @@ impl Shadows {
         if self.views.len() <= host {
             self.views.resize_with(host + 1, || None);
             self.due.resize(host + 1, None);
+            self.scores.resize(host + 1, 0);
         }
         self.views[host] = Some(view);
         self.due[host] = node.poll_timeout();
+        self.scores[host] = node.health();
     }
 
     /// Returns how late the node was woken in this step.
@@ -151,6 +162,8 @@ impl Shadows {
         };
         self.answers.before(self.occasion == Occasion::Woken);
         self.shown.before(&mut self.names, input);
+        let view = self.views.get(host as usize).and_then(Option::as_ref);
+        self.transmits.before(input, view.is_some_and(|view| view.live_others() == 0));
         self.silences.before(host, input);
         if let Input::ConnectionRefused { .. } = input {
             self.verdicts.refused(host);
@@ -289,7 +302,7 @@ impl Shadows {
         self.probing.member_changed(host, view, id, after);
         let silence = self.silences.member_changed(config, view, (host, id), (change, member));
         view.change(id, change, member, evidence);
-        self.transmits.member_changed(&mut self.names, (me, id), change, member, evidence);
+        self.transmits.member_changed(&mut self.names, config, (me, id), change, member, evidence);
         self.corrections.member_changed((host, id), change);
         self.links.member_changed((host, id), change);
         self.answers.late(host, lag, shown);
@@ -313,7 +326,9 @@ impl Shadows {
         node: &Node,
     ) {
         let (lag, is_woken) = (self.lag(host, shown), self.occasion == Occasion::Woken);
-        let step = Handled { host, shown, is_woken, lag, node };
+        let score = self.scores.get_mut(host as usize);
+        let score = score.map_or(0, |score| std::mem::replace(score, node.health()));
+        let step = Handled { host, shown, is_woken, lag, score, node };
         if let Some(about) = self.answered_on_stream.take() {
             self.answers.inquiry_answered((host, about), shown);
             self.deadlines.answered(host, about, shown);

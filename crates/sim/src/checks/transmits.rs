@@ -1,8 +1,8 @@
 //! A claim is sent as often as the retransmit limit says, and at most once in a packet. Claims that
 //! are sent less often may not reach all members; more often, they waste bandwidth.
 
-use mingle_proto::{Beliefs, Cause, Change, Config, Evidence, Member, Node};
-use mingle_wire::{Incarnation, Message, State, memberlist};
+use mingle_proto::{Beliefs, Cause, Change, Config, Evidence, Gossip, Input, Member, Node};
+use mingle_wire::{Incarnation, Message, State, StreamMessage, memberlist};
 
 use super::formulas;
 use super::inquiries::is_inquiry;
@@ -24,7 +24,12 @@ pub(super) struct Transmits {
     /// `true` if the last packet asks for the receipt of a goodbye. Such a goodbye does not come
     /// from the broadcast queue.
     is_goodbye: bool,
+    /// `true` if a node that was alone gets a view with more than [`FEW`] records in this step.
+    is_first_view: bool,
 }
+
+/// A new node gossips about the members of its first view only if they are at most this many.
+const FEW: u32 = 16;
 
 #[derive(Clone, Debug, Default)]
 struct Host {
@@ -88,6 +93,17 @@ impl Transmits {
         }
     }
 
+    /// Begins a step.
+    pub(super) fn before(&mut self, input: &Input<'_>, is_alone: bool) {
+        self.is_first_view = match *input {
+            Input::ExchangeMessage { body, .. } if is_alone => matches!(
+                memberlist::decode_stream(body),
+                Ok(StreamMessage::PushPull(view)) if view.nodes > FEW
+            ),
+            _ => false,
+        };
+    }
+
     /// Begins a packet. Its messages follow.
     pub(super) fn packet(&mut self, transmits: u32, body: &[u8]) {
         self.packets += 1;
@@ -122,10 +138,12 @@ impl Transmits {
         self.written.push(Written { packet, transmits, about, claim });
     }
 
-    /// Expects a claim about each change, except for profile updates of members that are not alive.
+    /// Expects a claim about each change, except for profile updates of members that are not alive,
+    /// and for the members of a first view.
     pub(super) fn member_changed(
         &mut self,
         names: &mut Names,
+        config: &Config,
         (me, about): (NameId, NameId),
         change: Change,
         member: &Member,
@@ -136,8 +154,10 @@ impl Transmits {
             Cause::Accused { by } | Cause::Declared { by } => names.id(by),
             _ => me,
         };
+        let is_old_news = self.is_first_view && config.rules.gossip == Gossip::Adaptive;
         let claim = match (change, member.state) {
             (Change::Reaped, _) => None,
+            (Change::Joined, _) if is_old_news && evidence.before.is_none() => None,
             (_, State::Alive) => Some(Claim::Alive(at)),
             (Change::Updated, State::Suspect | State::Dead | State::Left) => return,
             (_, State::Suspect) => Some(Claim::Suspect(at, by)),

@@ -1,0 +1,80 @@
+//! Reacts to delays of this node's own timers. On an overloaded machine, answers are late too, and
+//! each accusation would add to the load of all members.
+
+use std::time::Duration;
+
+use super::{Edition, Leaving, Node};
+use crate::members::MemberKey;
+use crate::timers::Timer;
+use crate::{Counter, Gossip, Lateness};
+
+/// Shorter delays are the normal inaccuracy of timers.
+const MIN_LAG: Duration = Duration::from_millis(20);
+
+impl Node {
+    /// Records how late our timers fired. A long pause counts against our own health.
+    pub(super) fn note_lag(&mut self, lag: Duration) {
+        if lag < MIN_LAG {
+            return;
+        }
+        if let Some(probe) = &mut self.probe {
+            probe.lag = probe.lag.max(lag);
+        }
+        for suspicion in self.suspicions.values_mut() {
+            suspicion.note_lag(lag, self.now);
+        }
+        if lag > self.config.probe_interval {
+            self.counters.count(Counter::LateWakeups);
+        }
+        if self.config.rules.lateness == Lateness::DoubtsItself && lag > self.tolerated_lag() {
+            self.compensate_for_pause(lag);
+        }
+    }
+
+    /// Returns the longest delay that leaves a probe enough time. It grows with the health score,
+    /// as that time does, so a node that is always late still finishes probes.
+    fn tolerated_lag(&self) -> Duration {
+        let interval = self.config.probe_interval;
+        if self.edition < Edition::V7 {
+            return interval;
+        }
+        let probe_time = interval.saturating_mul(self.awareness.score() + 1);
+        (probe_time / self.config.awareness_max_multiplier).max(interval / 4)
+    }
+
+    /// Gives other members the benefit of the doubt after a pause of this process. Their answers
+    /// may have arrived while it could not read them, so their silence proves nothing.
+    fn compensate_for_pause(&mut self, slept: Duration) {
+        if let Some(probe) = self.probe.take() {
+            self.counters.count(Counter::ProbesVoided);
+            self.timers.cancel(Timer::ProbeTimeout);
+            self.timers.cancel(Timer::ProbeDeadline);
+            if self.edition >= Edition::V7 {
+                // Regular delays could otherwise hit the same member in each round.
+                self.probe_again = Some(probe.target);
+            }
+        }
+        self.worsen_health(1);
+        for suspicion in self.suspicions.values_mut() {
+            suspicion.grant(slept, self.now);
+            // An answer to the last ping may be lost as well, so each suspect gets another one.
+            suspicion.asked = None;
+        }
+        self.last_pings.clear();
+        let suspects: Vec<MemberKey> = self.suspicions.keys().copied().collect();
+        for key in suspects {
+            self.forget_silence(key);
+            self.timers.cancel(Timer::Suspicion(key));
+            self.schedule_suspicion(key);
+        }
+    }
+
+    /// Returns whether the tick of gossip that is due comes so late that the processors are full.
+    /// A goodbye does not count, because it must be sent before the process ends.
+    pub(super) fn is_gossip_late(&self) -> bool {
+        self.now.since(self.next_gossip) > (self.config.gossip_interval / 4).max(MIN_LAG)
+            && self.config.rules.gossip == Gossip::Adaptive
+            && self.leaving == Leaving::No
+            && self.edition >= Edition::V7
+    }
+}

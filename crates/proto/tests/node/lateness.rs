@@ -1,0 +1,57 @@
+//! A node whose timers are late adds no load, and still finds members that have failed.
+
+use std::time::Duration;
+
+use mingle_proto::{Command, Config, Counter, RequestId};
+use mingle_wire::{Message, State, memberlist};
+
+use crate::world::{World, count};
+
+const MILLI: Duration = Duration::from_millis(1);
+
+/// Lets the first node run only once in each `pause`.
+fn stutter(world: &mut World, pause: Duration, times: u32) {
+    for _ in 0..times {
+        world.run_without(0, pause);
+        world.run(Duration::ZERO);
+    }
+}
+
+#[test]
+fn a_delay_counts_from_a_quarter_of_the_probe_interval() {
+    for (lag, score) in [(240, 0), (260, 1)] {
+        let mut world = World::joined(4, &Config::lan());
+        let due = world.nodes[0].poll_timeout().unwrap();
+        world.run_without(0, due.since(world.now) + lag * MILLI);
+        world.run(Duration::ZERO);
+        assert_eq!(world.nodes[0].health(), score, "after {lag} ms");
+        assert_eq!(count(&world, 0, Counter::LateWakeups), 0);
+    }
+}
+
+#[test]
+fn a_node_that_is_always_late_still_declares_a_member_dead() {
+    for pause in [300, 450, 700, 950] {
+        let mut world = World::joined(2, &Config::lan());
+        world.up[1] = false;
+        stutter(&mut world, pause * MILLI, 60_000 / pause);
+        assert_eq!(world.state(0, 1), Some(State::Dead), "with pauses of {pause} ms");
+    }
+}
+
+#[test]
+fn a_late_round_of_gossip_has_one_packet() {
+    for (lag, packets) in [(40, 3), (60, 1)] {
+        let mut world =
+            World::joined(8, &Config { probe_interval: 20_000 * MILLI, ..Config::lan() });
+        world.command(0, Command::SetMeta { request: RequestId(9), meta: b"new" });
+        let due = world.nodes[0].poll_timeout().unwrap();
+        world.run_without(0, due.since(world.now) + lag * MILLI);
+        world.packets.clear();
+        world.run(Duration::ZERO);
+        let is_gossip =
+            |body: &[u8]| matches!(memberlist::messages(body).next(), Some(Ok(Message::Alive(_))));
+        let sent = world.packets.iter().filter(|(_, from, _, body)| *from == 0 && is_gossip(body));
+        assert_eq!(sent.count(), packets, "after {lag} ms");
+    }
+}
