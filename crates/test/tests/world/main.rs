@@ -7,6 +7,7 @@ mod failures;
 mod fence;
 mod hosts;
 mod network;
+mod overload;
 
 use std::time::Duration;
 

@@ -1,0 +1,113 @@
+//! Slow members cause little more work than fast ones, so an overload ends when its cause ends.
+
+use std::time::Duration;
+
+use mingle::{Cluster, State};
+use mingle_services::{Service, Services, Status};
+use mingle_store::Store;
+use mingle_test::{Host, Machine, World, for_seeds};
+
+use crate::SECOND;
+
+const HOSTS: usize = 20;
+const MINUTE: Duration = Duration::from_secs(60);
+
+struct Member {
+    node: Cluster,
+    store: Store,
+    services: Services,
+}
+
+async fn program(host: Machine) -> anyhow::Result<Member> {
+    let node = host.builder().state("/state").start().await?;
+    let (services, store) = (Services::open(&node), Store::open(&node, "test").await?);
+    services.offer(Service::new("web", 80).id(format!("web-{}", host.index())), Status::Passing)?;
+    Ok(Member { node, store, services })
+}
+
+fn knows_all(member: &Member) -> bool {
+    member.services.instances("web").healthy().count() == HOSTS
+}
+
+/// Returns the sum of these counters of all hosts.
+async fn sum(hosts: &[Host<Member>], names: &'static [&str]) -> u64 {
+    let mut sum = 0;
+    for host in hosts {
+        let stats = host.run(async |member| member.node.stats().await).await;
+        sum += names.iter().map(|name| stats.get(name).unwrap()).sum::<u64>();
+    }
+    sum
+}
+
+async fn bytes(hosts: &[Host<Member>]) -> u64 {
+    sum(hosts, &["datagram_bytes_out", "stream_bytes_out"]).await
+}
+
+/// Lets the hosts share one processor: a random one runs for a moment. A host waits for 0.5 s on average.
+async fn overload(world: &World, hosts: &[Host<Member>], time: Duration) {
+    let end = world.elapsed() + time;
+    for host in hosts {
+        host.pause().await;
+    }
+    while world.elapsed() < end {
+        let host = &hosts[usize::try_from(world.random(0..hosts.len() as u64)).unwrap()];
+        host.resume().await;
+        host.pause().await;
+        world.sleep(SECOND / 44).await;
+    }
+    for host in hosts {
+        host.resume().await;
+    }
+}
+
+async fn start(world: &World) -> Vec<Host<Member>> {
+    let hosts = world.hosts(HOSTS, program);
+    world.until("all know all", || hosts.iter().all(|host| host.is(knows_all))).await;
+    hosts[0].run(async |member| member.store.put("key", "value").await).await.unwrap();
+    world.sleep(10 * SECOND).await;
+    hosts
+}
+
+/// Restarts all hosts. Returns the bytes that they send `meanwhile`, and those of a later time at rest.
+async fn restart(world: &World, hosts: &[Host<Member>], meanwhile: impl Future) -> [u64; 2] {
+    for host in hosts {
+        host.kill().await;
+    }
+    for host in hosts {
+        host.restart().await;
+    }
+    meanwhile.await;
+    assert!(hosts.iter().all(|host| host.is(knows_all)));
+    let first = bytes(hosts).await;
+    world.sleep(20 * SECOND).await;
+    let settled = bytes(hosts).await;
+    world.sleep(20 * SECOND).await;
+    [first, bytes(hosts).await - settled]
+}
+
+#[test]
+fn a_restart_of_all_costs_little_more_on_a_slow_machine() {
+    for_seeds(0..2, |world| async move {
+        let hosts = start(&world).await;
+        let fast = restart(&world, &hosts, world.sleep(MINUTE)).await;
+        let slow = restart(&world, &hosts, overload(&world, &hosts, MINUTE)).await;
+        assert!(slow[0] < fast[0] * 2 && slow[1] < fast[1] * 5 / 4, "{slow:?} against {fast:?}");
+        assert!(
+            sum(&hosts, &["suspicions_raised"]).await < HOSTS as u64,
+            "slow members accuse each other"
+        );
+    });
+}
+
+#[test]
+fn overloaded_members_still_notice_a_power_cut() {
+    for_seeds(0..2, |world| async move {
+        let hosts = start(&world).await;
+        overload(&world, &hosts, 20 * SECOND).await;
+        hosts[0].power_cut().await;
+        overload(&world, &hosts[1..], MINUTE).await;
+        let name = hosts[0].name();
+        let has_noticed = |member: &Member| member.node.member(&name).unwrap().state == State::Dead;
+        assert!(hosts[1..].iter().all(|host| host.is(has_noticed)));
+    });
+}
