@@ -136,6 +136,27 @@ fn a_restarted_peer_takes_no_push_that_was_made_for_its_last_run() {
 }
 
 #[test]
+fn a_push_after_a_lost_one_of_its_flight_is_not_taken() {
+    let mut cluster = Cluster::new(2);
+    cluster.put(0, "start", 1);
+    cluster.run(IDLE);
+    cluster.machines.iter_mut().for_each(|machine| machine.due.probe = machine.now() + HOUR);
+    let ids = ["first", "second"].map(|key| {
+        let id = cluster.put(0, key, ROOM / 2);
+        cluster.machines[0].record(None);
+        id
+    });
+    let [_, Output::Packet { bytes, .. }] = &outputs(&mut cluster.machines[0])[..] else {
+        panic!("the flight has two packets")
+    };
+    cluster.machines[1].handle_packet(address(0), bytes);
+    assert_eq!(ids.map(|id| cluster.holders(id)), [1, 1]);
+    cluster.run(2 * STEP);
+    assert_eq!(ids.map(|id| cluster.holders(id)), [2, 2]);
+    assert_eq!(cluster.machines[1].replica.count(), 3);
+}
+
+#[test]
 fn a_pushed_write_is_saved_for_a_confirmation_or_a_stop_and_else_after_a_while() {
     let reasons: [fn(&mut Cluster, Id); 3] = [
         |cluster, id| cluster.machines[0].request_confirmation(address(1), id),
