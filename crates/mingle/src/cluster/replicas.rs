@@ -1,6 +1,6 @@
 //! Connects a replica to the members of a cluster, with the node's sockets and keys.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
@@ -73,12 +73,12 @@ impl ClusterLink {
         format!("mingle.{}", self.name)
     }
 
-    /// Updates the list of peers. `addresses` has the listed address of each name.
+    /// Updates the list of peers.
     fn on_event(&self, kind: EventKind, addresses: &mut Addresses, core: &Core) {
         let names: Vec<String> = match kind {
             EventKind::Snapshot(members) => {
                 let present = members.iter().map(|member| member.name().to_owned());
-                present.chain(addresses.keys().cloned()).collect()
+                present.chain(addresses.by_name.keys().cloned()).collect()
             }
             EventKind::Member(change) => vec![change.member.name().to_owned()],
             _ => return,
@@ -87,8 +87,7 @@ impl ClusterLink {
         for name in names.into_iter().filter(|name| *name != self.shared.published.name) {
             self.update(name, addresses, machine);
         }
-        let is_older = |member: &Arc<Member>| member.versions().dialect() < Some(PUSH_DIALECT);
-        let all_push = !lock(&self.listed).values().any(is_older);
+        let all_push = addresses.without_pushes.is_empty();
         let local = self.shared.published.timeline.member(&self.shared.published.name);
         machine.set_tree(local.filter(|_| all_push).map(|local| local.address()));
     }
@@ -98,11 +97,12 @@ impl ClusterLink {
         let member = member.filter(|member| member.state.is_live() && supports_messages(member));
         let mut listed = lock(&self.listed);
         // Another member may have taken over the old address.
-        if let Some(old) = addresses.remove(&name)
+        if let Some(old) = addresses.by_name.remove(&name)
             && member.as_ref().is_none_or(|member| member.address() != old)
             && listed.get(&old).is_some_and(|there| there.name() == name)
         {
             listed.remove(&old);
+            addresses.without_pushes.remove(&old);
             machine.remove_peer(old);
         }
         let Some(member) = member else { return };
@@ -111,8 +111,14 @@ impl ClusterLink {
         if member.state == State::Alive || !listed.contains_key(&address) {
             listed.insert(address, member);
         }
-        addresses.insert(name, address);
-        if listed[&address].versions().dialect() >= Some(2) {
+        addresses.by_name.insert(name, address);
+        let dialect = listed[&address].versions().dialect();
+        if dialect >= Some(PUSH_DIALECT) {
+            addresses.without_pushes.remove(&address);
+        } else {
+            addresses.without_pushes.insert(address);
+        }
+        if dialect >= Some(2) {
             machine.add_peer(address);
         } else {
             machine.add_old_peer(address);
@@ -120,7 +126,12 @@ impl ClusterLink {
     }
 }
 
-type Addresses = BTreeMap<String, SocketAddr>;
+/// The addresses of the listed members.
+#[derive(Default)]
+struct Addresses {
+    by_name: BTreeMap<String, SocketAddr>,
+    without_pushes: BTreeSet<SocketAddr>,
+}
 
 impl Link for ClusterLink {
     fn send(&self, to: SocketAddr, body: &[u8]) {
@@ -143,7 +154,7 @@ impl Link for ClusterLink {
     async fn listen(self: Arc<Self>, core: &Arc<Core>) {
         let mut events = Events::new(&self.shared);
         let mut streams = ByteStreams::new(&self.streams, &self.stream_name());
-        let (mut packets, mut addresses) = (self.packets.lock().await, Addresses::new());
+        let (mut packets, mut addresses) = (self.packets.lock().await, Addresses::default());
         let mut server = Server::new();
         loop {
             // Events come first, so that the sender of a packet is listed.
@@ -152,7 +163,7 @@ impl Link for ClusterLink {
                 () = core.closed() => return server.stop().await,
                 Some(event) = events.next() => self.on_event(event.kind, &mut addresses, core),
                 Some(stream) = streams.next() => {
-                    let Some(&from) = addresses.get(stream.member()) else { continue };
+                    let Some(&from) = addresses.by_name.get(stream.member()) else { continue };
                     let transfers = Arc::clone(&server.transfers);
                     server.serve(core, answer(Arc::clone(core), from, stream, transfers));
                 }
