@@ -89,6 +89,10 @@ impl Parameters {
     }
 
     /// Returns `true` if a member has all tags of `node-meta`.
+    pub(super) fn selects_all_nodes(&self) -> bool {
+        self.node_meta.is_empty()
+    }
+
     pub(super) fn selects_node(&self, tags: &BTreeMap<String, String>) -> bool {
         self.node_meta.iter().all(|(key, value)| tags.get(key) == Some(value))
     }

@@ -13,7 +13,7 @@ use super::parameters::Parameters;
 use super::response::{indexed, json, list, object};
 use super::views::{self, Check, Node};
 use super::{Answer, Consul};
-use crate::agent::services::views::tags;
+use crate::agent::services::summaries::tags_by_spelling;
 use crate::error::Error;
 
 type Shared = State<Arc<Consul>>;
@@ -22,17 +22,17 @@ type Asked = Extension<Parameters>;
 /// Lists the tags of all instances, because Traefik decides from them which services to read.
 pub(super) async fn services(State(consul): Shared, Extension(asked): Asked) -> Answer {
     let (services, index) = consul.names(&asked).await?;
-    let entries = move |all: Instances| {
-        let mut by_spelling = BTreeMap::<_, Vec<_>>::new();
-        for instance in all.iter().filter(|it| asked.selects_node(&it.member_tags)) {
-            by_spelling
-                .entry(instance.service.spelling().to_owned())
-                .or_default()
-                .push(instance.clone());
-        }
-        by_spelling.into_iter().map(|(name, instances)| (name, json!(tags(&instances))))
+    let names = if asked.selects_all_nodes() {
+        Vec::from_iter(
+            consul.agent.catalogue.summaries().iter().flat_map(|it| it.spellings.clone()),
+        )
+    } else {
+        let selected = |all: &Instances| {
+            tags_by_spelling(all.iter().filter(|it| asked.selects_node(&it.member_tags)))
+        };
+        services.all().values().flat_map(selected).collect()
     };
-    Ok(indexed(index, object(services.all().into_values().flat_map(entries))))
+    Ok(indexed(index, object(names.into_iter().map(|(name, tags)| (name, json!(tags))))))
 }
 
 pub(super) async fn service(

@@ -3,6 +3,7 @@
 use std::future::ready;
 use std::iter;
 use std::num::NonZeroU32;
+use std::sync::Arc;
 
 use axum::extract::State;
 use axum::http::HeaderMap;
@@ -15,7 +16,7 @@ use super::problem::Problems;
 use super::response::json;
 use crate::agent::Agent;
 use crate::agent::services::views::{self, Filter};
-use crate::agent::services::why;
+use crate::agent::services::{Catalogue, why};
 use crate::api::StreamEvent;
 use crate::api::services::{CheckedView, InstanceView, ServiceView, TargetGroup};
 use crate::error::Error;
@@ -33,7 +34,12 @@ use crate::settings::services;
     responses((status = 200, description = "The services", body = [ServiceView]), Problems)
 )]
 pub(super) async fn list(State(agent): AgentState) -> Result<Response, Error> {
-    Ok(json(&views::services(agent.catalogue.read().await?)))
+    agent.catalogue.read().await?;
+    Ok(json(&service_views(&agent.catalogue)))
+}
+
+fn service_views(catalogue: &Catalogue) -> Vec<ServiceView> {
+    catalogue.summaries().iter().map(|summary| summary.view.clone()).collect()
 }
 
 /// Lists the instances of a service, ordered by member and id.
@@ -119,11 +125,9 @@ pub(super) async fn watch_services(
     State(agent): AgentState,
     headers: HeaderMap,
 ) -> Result<Response, Error> {
-    let services = agent.catalogue.read().await?.clone();
-    let lists = stream::unfold((services.changes(), services), async |(mut changes, services)| {
-        changes.next().await?;
-        Some((StreamEvent::Services(views::services(&services)), (changes, services)))
-    });
+    let (changes, catalogue) =
+        (agent.catalogue.read().await?.changes(), Arc::clone(&agent.catalogue));
+    let lists = changes.map(move |()| StreamEvent::Services(service_views(&catalogue)));
     follow(&agent, &headers, lists)
 }
 

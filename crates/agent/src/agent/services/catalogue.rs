@@ -1,5 +1,6 @@
 //! The services of all members, once the agent knows them.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -8,6 +9,7 @@ use mingle::Cluster;
 use mingle_services::Services;
 use tokio::time::timeout;
 
+use super::summaries::{Summaries, Summary};
 use crate::error::{Code, Error};
 
 pub(crate) struct Catalogue {
@@ -17,6 +19,7 @@ pub(crate) struct Catalogue {
     /// `true` if the settings name members to join.
     pub(crate) has_seeds: AtomicBool,
     is_complete: AtomicBool,
+    summaries: Summaries,
     pub(crate) dns: DnsCounters,
 }
 
@@ -37,9 +40,9 @@ const REJOIN: Duration = Duration::from_secs(10);
 
 impl Catalogue {
     pub(crate) fn open(cluster: &Cluster) -> Self {
-        let (has_seeds, is_complete, dns) = Default::default();
+        let (has_seeds, is_complete, summaries, dns) = Default::default();
         let (cluster, services) = (cluster.clone(), Services::open(cluster));
-        Self { cluster, services, has_seeds, is_complete, dns }
+        Self { cluster, services, has_seeds, is_complete, summaries, dns }
     }
 
     pub(crate) fn prefer_zone(&self, percent: u8) {
@@ -86,6 +89,11 @@ impl Catalogue {
             self.is_complete.store(true, Ordering::Relaxed);
         }
         Ok(&self.services)
+    }
+
+    /// Returns all services, ordered by name. Call [`Catalogue::read`] first.
+    pub(crate) fn summaries(&self) -> Vec<Arc<Summary>> {
+        self.summaries.of(&self.services)
     }
 
     pub(crate) fn warnings(&self) -> impl Iterator<Item = String> {

@@ -8,6 +8,7 @@ mod redirect;
 mod request;
 mod results;
 mod saved;
+pub(crate) mod summaries;
 pub(crate) mod views;
 pub(crate) mod why;
 

@@ -1,10 +1,10 @@
 //! Converts instances to the types of the HTTP interface.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use mingle_services::{Doubt, Instance, Instances, Services, Status};
+use mingle_services::{Doubt, Instance, Instances};
 
-use crate::api::services::{InstanceView, ServiceView, TargetGroup};
+use crate::api::services::{InstanceView, TargetGroup};
 
 /// The instances that a client wants.
 #[derive(Clone)]
@@ -22,22 +22,6 @@ impl Filter {
             all.iter().filter(|it| has_tag(it)).collect()
         }
     }
-}
-
-pub(crate) fn services(services: &Services) -> Vec<ServiceView> {
-    let view = |(name, all): (&_, &Instances)| {
-        let count = |status| all.iter().filter(|it| it.status() == status).count();
-        let [passing, warning, draining, critical] = Status::ALL.map(count);
-        let last_known = all.iter().filter(|it| it.doubt == Some(Doubt::CutOff)).count();
-        let (name, tags) = (ToString::to_string(name), tags(all));
-        ServiceView { name, passing, warning, draining, critical, last_known, tags }
-    };
-    services.all().iter().map(view).collect()
-}
-
-/// Returns the tags of all instances, each once.
-pub(crate) fn tags(all: &[Instance]) -> Vec<String> {
-    BTreeSet::from_iter(all.iter().flat_map(|it| &it.service.tags)).into_iter().cloned().collect()
 }
 
 pub(crate) fn instance(instance: &Instance) -> InstanceView {
