@@ -111,6 +111,13 @@ impl Record {
         Ok(())
     }
 
+    /// Replaces the costs of two agents by their sums.
+    pub(super) fn add_up(&mut self, names: [&str; 2]) {
+        let [Some(one), Some(other)] = names.map(|name| self.trends.remove(name)) else { return };
+        let sum = |cost: usize| Some(one[cost].as_ref()?.plus(other[cost].as_ref()?));
+        self.trends.insert(names.join("+"), std::array::from_fn(sum));
+    }
+
     pub(super) fn print_heading() {
         print!("\n{:16}", "last value, and");
         COSTS.iter().for_each(|cost| print!("{:>22}", cost.name));
@@ -129,7 +136,10 @@ impl Record {
                 };
                 print!("{:>13.0} {:>+8.1}", trend.last(), trend.slope());
                 if trend.grows(cost.noise) {
-                    problems.push(format!("{cluster}: {agent} grows in {}", cost.name));
+                    let (name, rises) = (cost.name, trend.rises());
+                    problems.push(format!(
+                        "{cluster}: {agent} grows in {name}; its lowest, median and highest values rose by {rises:.0?}"
+                    ));
                 }
             }
             println!();

@@ -28,15 +28,28 @@ impl Trend {
         mean(&|(t, v)| (t - time) * (v - value)) / mean(&|(t, _)| (t - time).powi(2))
     }
 
-    /// Returns `true` if both the lowest and the highest value rose by more than `noise` from the
-    /// second third to the last. A burst raises only one of them, and a file that is compacted
-    /// again and again raises neither.
-    pub(super) fn grows(&self, noise: f64) -> bool {
+    /// Returns the trend of the sum with another one that was measured in the same rounds.
+    pub(super) fn plus(&self, other: &Self) -> Self {
+        Self(self.0.iter().zip(&other.0).map(|(own, other)| (own.0, own.1 + other.1)).collect())
+    }
+
+    /// Returns how much the lowest, the median and the highest value rose from the second third to
+    /// the last.
+    pub(super) fn rises(&self) -> [f64; 3] {
         let (early, late) = self.settled().split_at(self.settled().len() / 2);
-        [f64::min, f64::max].iter().all(|extreme| {
-            let of = |points: &[(f64, f64)]| points.iter().map(|point| point.1).reduce(extreme);
-            of(late).zip(of(early)).is_some_and(|(late, early)| late - early > noise)
-        })
+        let [early, late] = [early, late].map(|points| {
+            let mut values = Vec::from_iter(points.iter().map(|point| point.1));
+            values.sort_by(f64::total_cmp);
+            let at = |index: usize| values.get(index).copied().unwrap_or(f64::NAN);
+            [0, values.len() / 2, values.len().saturating_sub(1)].map(at)
+        });
+        [0, 1, 2].map(|index| late[index] - early[index])
+    }
+
+    /// Returns `true` if all [rises](Self::rises) exceed `noise`, as they do with a leak. A burst or a
+    /// lull moves only one of them, and a file that is compacted again and again none.
+    pub(super) fn grows(&self, noise: f64) -> bool {
+        self.rises().iter().all(|&rise| rise > noise)
     }
 }
 
@@ -60,5 +73,23 @@ mod tests {
         assert!(!hour_of(|minute| minute.min(15.0) * 100.0).grows(10.0));
         assert!(!hour_of(|minute| if minute == 55.0 { 900.0 } else { 0.0 }).grows(10.0));
         assert!(!hour_of(|minute| minute % 7.0 * 100.0).grows(10.0));
+    }
+
+    #[test]
+    fn an_early_lull_and_a_late_burst_do_not_grow() {
+        let value = |minute| match minute {
+            25.0 => -900.0,
+            55.0 => 900.0,
+            _ => 0.0,
+        };
+        assert!(!hour_of(value).grows(10.0));
+    }
+
+    #[test]
+    fn a_sum_shows_a_leak_of_one_part_but_no_move_between_parts() {
+        let share = |has: bool| if has { 600.0 } else { 0.0 };
+        let [old, new] = [true, false].map(|led| hour_of(|minute| share((minute < 40.0) == led)));
+        assert!(new.grows(10.0) && !old.plus(&new).grows(10.0));
+        assert!(old.plus(&new).plus(&hour_of(|minute| minute)).grows(10.0));
     }
 }
