@@ -205,8 +205,9 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has a health score of {{ $value | humanize }} on average."
           description: >-
-            Its probes fail and its helpers do not respond. If other agents are healthy, check its machine and its network; there,
-            "mingle why" without a name shows when the score changed. If many agents are affected, check the network.
+            Its timers are late, or its probes fail and its helpers do not respond. If other agents are healthy, check its machine
+            and its network; there, "mingle why" without a name shows when the score changed. If many agents are affected, check
+            the network.
           runbook_url: docs/operating/troubleshooting/members.md#an-agent-is-slow-or-paused
 
       # A link counts as degraded after three consecutive answers on streams, or six through
