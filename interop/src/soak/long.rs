@@ -124,6 +124,6 @@ fn soak(transport: Transport, time: Duration) -> Result<Record> {
     }
     stage.ensure_sound()?;
     // A leader has more tasks and connections than a follower, and either voter can take over.
-    record.add_up([0, 1].map(|index| stage.agents[index].name()));
+    record.average([0, 1].map(|index| stage.agents[index].name()));
     Ok(record)
 }

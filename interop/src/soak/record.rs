@@ -111,11 +111,11 @@ impl Record {
         Ok(())
     }
 
-    /// Replaces the costs of two agents by their sums.
-    pub(super) fn add_up(&mut self, names: [&str; 2]) {
+    /// Replaces the costs of two agents by their means.
+    pub(super) fn average(&mut self, names: [&str; 2]) {
         let [Some(one), Some(other)] = names.map(|name| self.trends.remove(name)) else { return };
-        let sum = |cost: usize| Some(one[cost].as_ref()?.plus(other[cost].as_ref()?));
-        self.trends.insert(names.join("+"), std::array::from_fn(sum));
+        let mean = |cost: usize| Some(one[cost].as_ref()?.mean(other[cost].as_ref()?));
+        self.trends.insert(names.join(","), std::array::from_fn(mean));
     }
 
     pub(super) fn print_heading() {
