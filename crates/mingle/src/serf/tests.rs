@@ -94,7 +94,7 @@ async fn a_restarted_receiver_runs_no_event_from_before_its_start() {
     receiver.expect("3").await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn events_of_a_restarted_sender_are_later_whatever_its_clock_says() {
     for incarnation in [1, 1000, 5000] {
         let network = MemoryNetwork::new();
@@ -106,6 +106,8 @@ async fn events_of_a_restarted_sender_are_later_whatever_its_clock_says() {
         let mut sender = Node::start(&network, 1, incarnation, Some(&receiver)).await;
         sender.send("2").await;
         receiver.expect("2").await;
+        // A restart counts only if it is older than the batch's arrival.
+        tokio::time::sleep(Duration::from_secs(1)).await;
         sender.send_late(&late).await;
         // This is the late event of a run that the receiver has never met.
         late.stamp.run ^= 1;
