@@ -23,6 +23,7 @@ use crate::clock::millis;
 use crate::codec::{Malformed, get_number, get_word, put_bytes, put_number, put_word};
 use crate::guess::{Guess, Life};
 use crate::removed::Interval;
+use crate::seen::MAX_COUNT;
 use crate::{Encoded, Id, Item, MAX_WRITERS, Origin, Replica, Stamp, Writer};
 
 /// Takes the place in which version 1 has its first writer, which is a random number.
@@ -58,8 +59,10 @@ pub(crate) struct Delta {
     pub(crate) items: Vec<Arc<Item>>,
     pub(crate) guesses: Vec<(Id, Guess)>,
     pub(crate) removed: Vec<Interval>,
-    /// The bytes of memory that the items and intervals take.
-    pub(crate) size: usize,
+    /// The sum of [`Item::size`].
+    pub(crate) bytes: usize,
+    /// The number of writers that the replica will have.
+    pub(crate) writers: usize,
 }
 
 /// Encodes all writes after those in `lacking`. Stops early if they take more than `room` bytes.
@@ -147,20 +150,25 @@ pub(crate) fn decode(
 ) -> Result<Delta, MergeError> {
     let (format, first) = read_start(bytes)?;
     let bytes = &mut first.as_slice().chain(bytes);
-    let (writers, delta) = (Vec::new(), Delta::default());
+    let (writers, delta) =
+        (Vec::new(), Delta { writers: replica.seen().writers(), ..Delta::default() });
     let mut decoder = Decoder { replica, bytes, format, source, writers, delta };
-    let (mut heads, mut writers) = (BTreeMap::new(), replica.seen().writers());
+    let (mut heads, mut count) = (BTreeMap::new(), replica.seen().count());
     while decoder.bytes.has_remaining() {
         let last = decoder.part()?;
-        check(heads.insert(last.writer, last).is_none())?;
+        check(heads.insert(last.writer, last.number).is_none())?;
+        let new = last.number.saturating_sub(replica.seen().last(last.writer).number);
+        count = count.saturating_add(new);
         let is_new = replica.origin(last.writer).is_none();
-        writers += usize::from(is_new);
+        decoder.delta.writers += usize::from(is_new);
         // The node's own file has no limit, and known writers can always continue.
-        if is_new && writers > MAX_WRITERS && matches!(source, Source::Peer) {
+        let has_too_many = is_new && decoder.delta.writers > MAX_WRITERS;
+        if (has_too_many || count > MAX_COUNT) && matches!(source, Source::Peer) {
             return Err(MergeError::TooLarge);
         }
     }
-    let is_written = |id: Id| replica.seen().contains(id) || heads.get(&id.writer) >= Some(&id);
+    let is_written =
+        |id: Id| replica.seen().contains(id) || heads.get(&id.writer) >= Some(&id.number);
     check(decoder.delta.removed.iter().all(|interval| is_written(interval.last)))?;
     Ok(decoder.delta)
 }
@@ -262,17 +270,18 @@ impl Decoder<'_> {
             let last = first.plus(self.number()?)?;
             check(cause <= last_cause && first.number > 0)?;
             if !self.replica.seen().contains(cause) {
-                self.reserve(Interval::SIZE)?;
                 self.delta.removed.push(Interval { first, last, cause });
+                self.reserve(0)?;
             }
         }
         Ok(())
     }
 
     fn reserve(&mut self, bytes: usize) -> Result<(), MergeError> {
-        self.delta.size += bytes;
-        let is_limited = matches!(self.source, Source::Peer);
-        if is_limited && self.delta.size > self.replica.hard_limit() {
+        self.delta.bytes += bytes;
+        // The writers of intervals may come later in the delta.
+        let size = self.delta.bytes + Interval::bytes(self.delta.removed.len(), MAX_WRITERS);
+        if matches!(self.source, Source::Peer) && size > self.replica.hard_limit() {
             return Err(MergeError::TooLarge);
         }
         Ok(())

@@ -39,7 +39,7 @@ impl Item {
 }
 
 /// Describes a writer.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub struct Origin {
     /// The name of the node, at most 255 bytes.

@@ -32,6 +32,7 @@ mod encoded;
 mod guess;
 mod item;
 mod items;
+mod origins;
 mod removed;
 mod replica;
 mod seen;

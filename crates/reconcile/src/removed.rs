@@ -10,7 +10,8 @@ use crate::Id;
 /// next to it. Their number thus depends on the items that exist, and not on those that were removed.
 #[derive(Debug, Default)]
 pub(crate) struct Removed {
-    by_first: BTreeMap<Id, Interval>,
+    /// The last number and the cause of each interval.
+    by_first: BTreeMap<Id, (u64, Id)>,
     /// The cause and the first number of each interval.
     by_cause: BTreeSet<(Id, Id)>,
 }
@@ -26,7 +27,17 @@ pub(crate) struct Interval {
 
 impl Interval {
     /// The bytes of memory that an interval takes.
-    pub(crate) const SIZE: usize = 160;
+    const SIZE: usize = 160;
+
+    /// Returns the bytes that count for intervals. Each writer that is gone leaves one for ever, so that
+    /// one belongs to the limit of writers instead.
+    pub(crate) const fn bytes(intervals: usize, writers: usize) -> usize {
+        intervals.saturating_sub(writers) * Self::SIZE
+    }
+
+    const fn of((&first, &(last, cause)): (&Id, &(u64, Id))) -> Self {
+        Self { first, last: first.writer.at(last), cause }
+    }
 }
 
 impl Removed {
@@ -34,18 +45,23 @@ impl Removed {
         self.by_first.len()
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = &Interval> {
-        self.by_first.values()
+    pub(crate) fn iter(&self) -> impl Iterator<Item = Interval> {
+        self.by_first.iter().map(Interval::of)
+    }
+
+    /// Returns the last interval that begins at this write or before it.
+    fn up_to(&self, id: Id) -> Option<Interval> {
+        self.by_first.range(..=id).next_back().map(Interval::of)
     }
 
     pub(crate) fn contains(&self, id: Id) -> bool {
-        self.by_first.range(..=id).next_back().is_some_and(|(_, interval)| interval.last >= id)
+        self.up_to(id).is_some_and(|interval| interval.last >= id)
     }
 
     /// Adds an interval, and cuts it out of all others.
     pub(crate) fn insert(&mut self, new: Interval) {
         let writer = new.first.writer;
-        while let Some((_, &old)) = self.by_first.range(..=new.last).next_back()
+        while let Some(old) = self.up_to(new.last)
             && old.last >= new.first
         {
             self.by_first.remove(&old.first);
@@ -61,14 +77,15 @@ impl Removed {
     }
 
     fn add(&mut self, interval: Interval) {
-        self.by_first.insert(interval.first, interval);
+        self.by_first.insert(interval.first, (interval.last.number, interval.cause));
         self.by_cause.insert((interval.cause, interval.first));
     }
 
     /// Returns the intervals that later writes of the same writer caused, in their order.
     pub(crate) fn caused_after(&self, id: Id) -> impl Iterator<Item = Interval> {
         let (from, to) = (id.writer.at(id.number + 1), id.writer.at(u64::MAX));
-        self.by_cause.range((from, Id::MIN)..(to, Id::MIN)).map(|(_, first)| self.by_first[first])
+        let caused = self.by_cause.range((from, Id::MIN)..(to, Id::MIN));
+        caused.map(|(_, first)| Interval::of((first, &self.by_first[first])))
     }
 }
 

@@ -8,9 +8,11 @@ use bytes::Buf;
 use crate::codec::{Malformed, Reader, get_number, get_word, put_number, put_word};
 
 /// The most writers that a replica knows.
-pub const MAX_WRITERS: usize = 1 << 18;
-/// The highest number of a write. The sum over all writers cannot overflow.
+pub const MAX_WRITERS: usize = 1 << 21;
+/// The highest number of a write.
 pub(crate) const MAX_NUMBER: u64 = 1 << 44;
+/// The most writes of all writers. Own writes beyond it cannot make the count overflow.
+pub(crate) const MAX_COUNT: u64 = 1 << 63;
 
 /// A random number for one sequence of writes.
 ///
@@ -154,18 +156,34 @@ impl Seen {
     /// Returns a digest that lists the `most` writers that changed last.
     #[must_use]
     pub fn digest(&self, most: usize) -> Digest {
-        self.digest_of(self.recent.values().rev().take(most).map(|id| id.writer))
+        self.digest_of(self.latest().take(most).map(|id| id.writer))
     }
 
     /// Returns a digest with up to `most` writers, from which the sender of `theirs` can probably
     /// compute the difference.
     #[must_use]
     pub fn digest_for(&self, theirs: &Digest, most: usize) -> Digest {
-        let differing = theirs.heads().filter(|&id| id != self.last(id.writer));
-        let own = if self.agrees_on_rest(theirs) { 0 } else { most };
-        let candidates = differing.chain(self.recent.values().rev().take(own).copied());
+        if self.rest(theirs) == theirs.rest() {
+            self.digest_of(self.differing(theirs).take(most))
+        } else {
+            self.full_digest_for(theirs, most)
+        }
+    }
+
+    /// Returns a digest with `most` writers: those of `theirs` that differ, and those that changed last.
+    #[must_use]
+    pub fn full_digest_for(&self, theirs: &Digest, most: usize) -> Digest {
+        let candidates = self.differing(theirs).chain(self.latest().map(|id| id.writer));
         let mut listed = BTreeSet::new();
-        self.digest_of(candidates.map(|id| id.writer).filter(|&it| listed.insert(it)).take(most))
+        self.digest_of(candidates.filter(|&it| listed.insert(it)).take(most))
+    }
+
+    fn latest(&self) -> impl Iterator<Item = Id> {
+        self.recent.values().rev().copied()
+    }
+
+    fn differing(&self, theirs: &Digest) -> impl Iterator<Item = Writer> {
+        theirs.heads().filter(|&id| id != self.last(id.writer)).map(|id| id.writer)
     }
 
     fn digest_of(&self, writers: impl Iterator<Item = Writer>) -> Digest {
@@ -191,23 +209,41 @@ impl Seen {
     /// Returns `None` if the digest does not list enough writers for that.
     #[must_use]
     pub fn lacking(&self, theirs: &Digest) -> Option<Vec<Id>> {
-        let mut lacking: Vec<Id> = if self.agrees_on_rest(theirs) {
-            theirs.heads().collect()
-        } else if theirs.rest() == 0 {
-            let last = |writer: &Writer| writer.at(theirs.listed.get(writer).copied().unwrap_or(0));
-            self.writers.keys().map(last).collect()
-        } else {
+        let mut lacking = Vec::from_iter(theirs.heads());
+        let (mut ours, rest) = (self.rest(theirs), theirs.rest());
+        // The sender cannot list the writers of which it has never heard. They are among the latest here.
+        let mut unlisted = self.latest().filter(|id| !theirs.listed.contains_key(&id.writer));
+        while ours.count > rest.count {
+            let last = unlisted.next()?;
+            ours = ours.without(last);
+            lacking.push(last.writer.at(0));
+        }
+        if ours != rest {
             return None;
-        };
+        }
         lacking.retain(|&id| id < self.last(id.writer));
         // In this order, a node's earlier run comes before its later one.
-        lacking.sort_by_key(|id| self.writers[&id.writer].count);
+        lacking.sort_by_cached_key(|id| self.writers[&id.writer].count);
         Some(lacking)
     }
 
-    fn agrees_on_rest(&self, theirs: &Digest) -> bool {
-        let without = |hash, id: Id| hash ^ self.last(id.writer).hash();
-        theirs.heads().fold(self.hash, without) == theirs.rest()
+    /// Sums up the writes of the writers that a digest does not list.
+    fn rest(&self, theirs: &Digest) -> Sum {
+        let listed = theirs.heads().map(|id| self.last(id.writer));
+        listed.fold(Sum { count: self.count, hash: self.hash }, Sum::without)
+    }
+}
+
+/// The count and the hash of the writes of some writers.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Sum {
+    count: u64,
+    hash: u64,
+}
+
+impl Sum {
+    const fn without(self, last: Id) -> Self {
+        Self { count: self.count.saturating_sub(last.number), hash: self.hash ^ last.hash() }
     }
 }
 
@@ -227,6 +263,12 @@ impl Digest {
     #[must_use]
     pub const fn count(&self) -> u64 {
         self.count
+    }
+
+    /// Returns the number of listed writers.
+    #[must_use]
+    pub fn writers(&self) -> usize {
+        self.listed.len()
     }
 
     /// Appends the digest.
@@ -251,9 +293,9 @@ impl Digest {
         self.listed.iter().map(|(writer, &last)| writer.at(last))
     }
 
-    /// Returns the hash of the writers that are not listed; 0 if all are listed.
-    fn rest(&self) -> u64 {
-        self.heads().fold(self.hash, |hash, id| hash ^ id.hash())
+    /// Sums up the writes of the writers that are not listed.
+    fn rest(&self) -> Sum {
+        self.heads().fold(Sum { count: self.count, hash: self.hash }, Sum::without)
     }
 }
 
@@ -311,5 +353,14 @@ mod tests {
         let digest = b.digest_for(&a.digest(4), 64);
         assert_eq!(digest.listed.len(), 1);
         assert_eq!(a.lacking(&digest), Some(vec![Writer(77).at(3)]));
+    }
+
+    #[test]
+    fn new_writers_need_no_place_in_a_digest_but_an_old_one_that_continues_does() {
+        let (b, _) = both(&[(1, 3), (2, 3)]);
+        let (mut a, _) = both(&[(1, 3), (2, 3), (9, 1), (8, 2)]);
+        assert_eq!(a.lacking(&b.digest(0)), Some(vec![Writer(9).at(0), Writer(8).at(0)]));
+        a.extend_to(Writer(1).at(4));
+        assert_eq!(a.lacking(&b.digest(1)), None);
     }
 }

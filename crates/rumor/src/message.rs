@@ -44,7 +44,7 @@ pub(crate) enum Kind<'a> {
     Delta(&'a [u8]),
     /// Refuses a pull, because the delta needs a stream.
     TooLong,
-    /// Refuses a pull, because its digest lists too few writers.
+    /// Refuses a pull, because its digest lists too few writers. Its own digest lists more of them, or none.
     Ambiguous,
     /// Requests a [`Kind::Held`] as soon as the receiver has stored this write.
     Confirm(Id),

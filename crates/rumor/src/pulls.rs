@@ -38,8 +38,8 @@ pub(crate) struct Source {
     /// The bytes that it stores, if it has announced them.
     pub(crate) size: Option<u64>,
     pub(crate) via: Via,
-    /// `true` if the pull must list all writers.
-    pub(crate) needs_whole: bool,
+    /// The number of writers that the pull must list, because fewer were ambiguous.
+    pub(crate) must_list: Option<usize>,
     pub(crate) tries: u32,
 }
 
@@ -93,7 +93,7 @@ impl Pulls {
         }
         let mut source = self.waiting.pop_front()?;
         let is_far_ahead = source.digest.count().saturating_sub(seen.count()) > MANY;
-        let is_too_long = source.needs_whole && seen.writers() > most;
+        let is_too_long = source.must_list.is_some() && seen.writers() > most;
         // A path that drops long packets still lets a stream through.
         if is_far_ahead || is_too_long || source.tries == MAX_TRIES - 1 {
             source.via = Via::Stream;

@@ -20,7 +20,7 @@ pub struct Status {
     /// The number of writes by all nodes so far. It is equal on nodes that agree.
     pub writes: u64,
     /// The number of ids under which nodes have written. A run needs one, or one for each name of a
-    /// kept message, unless it continues those of a run that ended cleanly. Above 262,144, the
+    /// kept message, unless it continues those of a run that ended cleanly. Above 2,097,152, the
     /// writes of further ones do not spread.
     pub writers: usize,
     /// The number of peers that have the replica and answer, up to 64.

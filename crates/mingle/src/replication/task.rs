@@ -72,7 +72,7 @@ impl Drop for OnEnd {
 
 async fn send(core: &Core, link: &Arc<impl Link>) {
     let (mut requests, mut busy, mut logged) = (JoinSet::new(), BTreeSet::new(), Vec::new());
-    let limit = core.lock().machine.replica().hard_limit();
+    let limit = core.lock().machine.replica().longest_delta();
     loop {
         let changed = core.changed.notified();
         let Some((outputs, pause)) = take_outputs(core) else { break };

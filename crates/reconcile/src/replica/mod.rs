@@ -13,8 +13,12 @@ use crate::clock::{Clock, millis};
 use crate::delta::{self, Delta, Source};
 use crate::guess::Guess;
 use crate::items::Items;
+use crate::origins::Origins;
 use crate::removed::{Interval, Removed};
-use crate::{Change, Encoded, Format, Id, Item, MergeError, Now, Origin, Seen, Stamp, Writer, mix};
+use crate::{
+    Change, Encoded, Format, Id, Item, MAX_WRITERS, MergeError, Now, Origin, Seen, Stamp, Writer,
+    mix,
+};
 
 /// One node's copy of a map, or of a set of messages.
 ///
@@ -27,7 +31,7 @@ pub struct Replica {
     now: Now,
     clock: Clock,
     seen: Seen,
-    origins: BTreeMap<Writer, Arc<Origin>>,
+    origins: Origins,
     items: Items,
     /// The items that have probably expired. Each has the time at which that is certain.
     pub(crate) hidden: Items,
@@ -83,7 +87,7 @@ impl Replica {
             now,
             clock: Clock::default(),
             seen: Seen::default(),
-            origins: BTreeMap::new(),
+            origins: Origins::default(),
             items: Items::default(),
             hidden: Items::default(),
             guesses: BTreeMap::new(),
@@ -139,7 +143,7 @@ impl Replica {
     /// Returns the description of a writer.
     #[must_use]
     pub fn origin(&self, writer: Writer) -> Option<&Arc<Origin>> {
-        self.origins.get(&writer)
+        self.origins.get(writer)
     }
 
     /// Returns the number of keys, or of messages if there are no keys.
@@ -157,7 +161,9 @@ impl Replica {
     /// Returns the bytes that count against [`Replica::hard_limit`]. They include hidden items.
     #[must_use]
     pub fn stored_bytes(&self) -> usize {
-        self.bytes() + self.hidden.bytes() + self.removed.len() * Interval::SIZE
+        self.bytes()
+            + self.hidden.bytes()
+            + Interval::bytes(self.removed.len(), self.seen.writers())
     }
 
     /// Returns about the number of bytes that [`Replica::save`] needs for all items.
@@ -178,6 +184,13 @@ impl Replica {
     #[must_use]
     pub fn hard_limit(&self) -> usize {
         self.limit.saturating_mul(8).max(16 << 20)
+    }
+
+    /// Returns the number of bytes after which a delta is not worth reading. It has room for the
+    /// ids, names and removals of all writers besides the items.
+    #[must_use]
+    pub fn longest_delta(&self) -> usize {
+        self.hard_limit().saturating_add(64 * MAX_WRITERS)
     }
 
     /// Returns the changes of entries since the last call.
@@ -246,7 +259,7 @@ impl Replica {
 
     fn add(&mut self, topic: &str, key: &str, value: Bytes, expires: Option<Instant>) -> Id {
         let (id, stamp) = (self.next_id(topic), self.clock.stamp(self.now));
-        let origin = Arc::clone(&self.origins[&id.writer]);
+        let origin = Arc::clone(self.origin(id.writer).expect("each writer has an origin"));
         self.items.insert(Arc::new(Item { id, stamp, origin, key: key.into(), value, expires }));
         id
     }
@@ -273,7 +286,7 @@ impl Replica {
         }
         self.own.insert(Arc::clone(&topic), writer);
         let origin = Origin { node: Arc::clone(&self.node), topic };
-        self.origins.entry(writer).or_insert_with(|| Arc::new(origin));
+        self.origins.add(writer, Arc::new(origin));
         writer
     }
 
@@ -409,8 +422,10 @@ impl Replica {
 
     fn admit(&mut self, delta: &mut dyn Buf) -> Result<(), MergeError> {
         let delta = delta::decode(self, delta, Source::Peer)?;
-        let room = self.hard_limit().saturating_sub(self.stored_bytes());
-        if delta.size > room && delta.size - room > self.freed_by(&delta.removed) {
+        let intervals = Interval::bytes(self.removed.len() + delta.removed.len(), delta.writers);
+        let stored = self.bytes() + self.hidden.bytes() + delta.bytes + intervals;
+        let excess = stored.saturating_sub(self.hard_limit().max(self.stored_bytes()));
+        if excess > 0 && excess > self.freed_by(&delta.removed) {
             return Err(MergeError::TooLarge);
         }
         self.apply(delta);
@@ -421,7 +436,7 @@ impl Replica {
     fn freed_by(&self, intervals: &[Interval]) -> usize {
         let mut disjoint = Removed::default();
         intervals.iter().for_each(|&interval| disjoint.insert(interval));
-        let within = |it: &Interval| {
+        let within = |it: Interval| {
             self.items.range(it.first..=it.last).chain(self.hidden.range(it.first..=it.last))
         };
         disjoint.iter().flat_map(within).map(|item| item.size()).sum()
@@ -444,7 +459,7 @@ impl Replica {
             // Only a forged delta continues a writer of this run. Its numbers are useless then.
             self.own.retain(|_, writer| *writer != last.writer);
             self.spare.retain(|_, writer| *writer != last.writer);
-            self.origins.entry(last.writer).or_insert(origin);
+            self.origins.add(last.writer, origin);
             self.see(last);
         }
         let time = self.clock.time(self.now);

@@ -106,7 +106,7 @@ impl Replica {
     /// The caller must be certain that no run has ever shared a later write of this writer. Two
     /// writes would get one number otherwise, and replicas would differ without noticing it.
     pub fn continue_writer(&mut self, last: Id) {
-        if let Some(origin) = self.origins.get(&last.writer)
+        if let Some(origin) = self.origins.get(last.writer)
             && origin.node == self.node
             && self.seen.last(last.writer) == last
         {

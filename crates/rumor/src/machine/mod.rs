@@ -140,6 +140,11 @@ const RETRY: Duration = Duration::from_millis(300);
 /// The time without any packet after which a probe uses a stream, in case packets are blocked.
 const SILENCE: Duration = Duration::from_secs(10);
 
+/// Returns the number of writers that a message of this many bytes can list.
+const fn writers_in(room: usize) -> usize {
+    (room - HEAD) / Digest::BYTES_PER_WRITER
+}
+
 impl Machine {
     /// Creates a machine without peers and without a file. `secret` must be random, new in each run,
     /// and unrelated to the replica's seed. Packets have at most `room` bytes, or 128 if that is more.
@@ -297,11 +302,14 @@ impl Machine {
     }
 
     fn pull(&mut self) {
-        let seen = self.replica.seen();
-        let most = (self.room - HEAD) / Digest::BYTES_PER_WRITER;
+        let (seen, most) = (self.replica.seen(), writers_in(self.room));
         let Some(source) = self.pulls.start(&self.replica, most) else { return };
-        let Source { peer, token, digest, via, needs_whole, .. } = source;
-        let digest = if needs_whole { seen.whole_digest() } else { seen.digest_for(&digest, most) };
+        let Source { peer, token, digest, via, must_list, .. } = source;
+        let digest = match must_list {
+            None => seen.digest_for(&digest, most),
+            Some(writers) if writers < seen.writers() => seen.full_digest_for(&digest, writers),
+            Some(_) => seen.whole_digest(),
+        };
         self.counters.pulls += 1;
         let bytes = self.encode((peer, token), digest, Kind::Pull);
         self.outputs.push_back(match via {

@@ -8,7 +8,7 @@ use mingle_proto::Instant;
 use mingle_reconcile::{Digest, Encoded, Format, MergeError};
 
 use super::times::STREAM_ROOM;
-use super::{LISTED, Machine, Output, SILENCE};
+use super::{LISTED, Machine, Output, SILENCE, writers_in};
 use crate::Pieces;
 use crate::links::Sender;
 use crate::message::{HEAD, Kind, Message};
@@ -18,6 +18,8 @@ use crate::pulls::{Source, Via};
 const ELSEWHERE: Duration = Duration::from_secs(10);
 /// The most peers that get this time at once.
 const MAX_PUT_OFF: usize = 1024;
+/// The factor by which a pull lists more writers than the one before, if that was ambiguous.
+const GROWTH: usize = 4;
 
 impl Machine {
     /// Handles a packet. An address that is neither listed nor proven gets one short packet back.
@@ -87,7 +89,7 @@ impl Machine {
         }
     }
 
-    /// Handles an [`Output::Request`] whose response exceeded the replica's hard limit.
+    /// Handles an [`Output::Request`] whose response exceeded [`longest_delta`](mingle_reconcile::Replica::longest_delta).
     pub fn handle_too_large(&mut self, from: SocketAddr) {
         let source = self.pulls.finish(from, Via::Stream);
         // A long transfer outlasts the timeout of its pull.
@@ -140,7 +142,8 @@ impl Machine {
             }
             Kind::News => {}
             Kind::Delta(start) => self.on_delta(sender, via, &digest, &mut start.chain(rest)),
-            Kind::TooLong | Kind::Ambiguous => self.on_refusal(peer, via, kind),
+            Kind::TooLong => self.on_too_long(peer, via),
+            Kind::Ambiguous => self.on_ambiguous(peer, via, digest.clone()),
             Kind::Confirm(id) => self.on_confirm(sender, id),
             Kind::Held(id) => self.on_held(peer, id),
             Kind::Push { after, count, deltas } => self.on_push(sender, after, count, deltas),
@@ -156,7 +159,7 @@ impl Machine {
         );
         if is_offer && self.replica.seen().is_behind(&digest) {
             let size = extension.map(|extension| extension.size);
-            let source = Source { peer, token, digest, size, via, needs_whole: false, tries: 0 };
+            let source = Source { peer, token, digest, size, via, must_list: None, tries: 0 };
             self.pulls.offer(source);
         }
         answer
@@ -174,7 +177,7 @@ impl Machine {
         }
         let digest = self.replica.seen().digest(0);
         let Some(lacking) = self.replica.seen().lacking(theirs) else {
-            return Some(self.encode(sender, digest, Kind::Ambiguous).into());
+            return Some(self.encode(sender, self.hint(via, theirs), Kind::Ambiguous).into());
         };
         if self.replica.has_evicted(&lacking) && self.puts_off(sender.0) {
             return None;
@@ -186,6 +189,15 @@ impl Machine {
         delta.prepend(self.message(sender, digest, Kind::Delta(&[])).encode(delta.size()));
         self.counters.bytes_sent += delta.size() as u64;
         Some(delta)
+    }
+
+    /// Lists the writers that changed last, for half of the pull that follows an ambiguous one. Lists none
+    /// if a whole digest is as short as that pull.
+    fn hint(&self, via: Via, theirs: &Digest) -> Digest {
+        let (seen, in_packet) = (self.replica.seen(), writers_in(self.room));
+        let next = GROWTH * theirs.writers().max(in_packet);
+        let most = if via == Via::Packet { in_packet } else { writers_in(STREAM_ROOM) };
+        seen.digest(if next < seen.writers() { most.min(next / 2) } else { 0 })
     }
 
     /// Returns `true` while a peer should try others. A gap is final, but waiting for messages that
@@ -223,12 +235,21 @@ impl Machine {
         self.confirm_stored();
     }
 
-    fn on_refusal(&mut self, peer: SocketAddr, via: Via, kind: Kind<'_>) {
-        let Some(mut source) = self.pulls.finish(peer, via) else { return };
-        source.needs_whole |= kind == Kind::Ambiguous;
-        if kind == Kind::TooLong {
-            source.via = Via::Stream;
+    fn on_too_long(&mut self, peer: SocketAddr, via: Via) {
+        if let Some(source) = self.pulls.finish(peer, via) {
+            self.pulls.repeat(Source { via: Via::Stream, ..source });
         }
-        self.pulls.repeat(source);
+    }
+
+    fn on_ambiguous(&mut self, peer: SocketAddr, via: Via, hint: Digest) {
+        let Some(source) = self.pulls.finish(peer, via) else { return };
+        let listed = source.must_list.unwrap_or(writers_in(self.room));
+        // Peers before mingle 0.4 give no hint, and understand few digests that are not whole.
+        self.pulls.repeat(if hint.writers() > 0 && listed < self.replica.seen().writers() {
+            let tries = source.tries - 1;
+            Source { must_list: Some(GROWTH * listed), digest: hint, tries, ..source }
+        } else {
+            Source { must_list: Some(usize::MAX), ..source }
+        });
     }
 }

@@ -1,3 +1,4 @@
+mod history;
 mod pushing;
 
 use std::collections::BTreeSet;
@@ -260,7 +261,7 @@ fn the_formats_of_files_and_packets_do_not_change() {
     };
     let (old, new) = (packets(Machine::add_old_peer), packets(Machine::add_peer));
     assert_eq!([OLD_FILE, &old].map(crc32fast::hash), [2_351_609_175, 3_130_651_102]);
-    assert_eq!([&file().0[..], &new].map(crc32fast::hash), [3_128_825_896, 3_350_621_818]);
+    assert_eq!([&file().0[..], &new].map(crc32fast::hash), [3_128_825_896, 2_069_430_945]);
 }
 
 #[test]
