@@ -120,14 +120,15 @@ impl<T> Placement<T> {
     /// owners, and keeps the order of the others. The first owner depends only on the weights.
     pub fn owners(&self, key: impl AsRef<[u8]>, count: usize) -> Vec<&T> {
         let key = crc32fast::hash(key.as_ref());
-        let (mut bids, mut of_zone) = (Vec::new(), Vec::new());
+        let (mut best, mut of_zone) = (Best::new(count), Best::new(count));
         for zone in self.candidates.chunk_by(|one, next| one.group == next.group) {
-            of_zone.extend(zone.iter().map(|candidate| Bid::new(candidate, key)));
-            keep_best(&mut of_zone, count);
-            bids.extend(of_zone.drain(..).zip(0..).map(|(bid, round)| Bid { round, ..bid }));
+            of_zone.limit = best.limit;
+            for candidate in zone {
+                of_zone.extend(Bid::unless_above(candidate, key, of_zone.limit));
+            }
+            best.extend(of_zone.take().zip(0..).map(|(bid, round)| Bid { round, ..bid }));
         }
-        keep_best(&mut bids, count);
-        bids.into_iter().map(|bid| &bid.candidate.value).collect()
+        best.take().map(|bid| &bid.candidate.value).collect()
     }
 }
 
@@ -157,12 +158,17 @@ struct Bid<'a, T> {
 }
 
 impl<'a, T> Bid<'a, T> {
+    /// Returns `None` for most bids whose cost exceeds the limit, which saves their logarithm.
     #[expect(clippy::cast_precision_loss, reason = "the numbers have at most 53 bits")]
-    fn new(candidate: &'a Candidate<T>, key: u32) -> Self {
+    fn unless_above(candidate: &'a Candidate<T>, key: u32, limit: f64) -> Option<Self> {
         let hash = hash(candidate.name_hash, key);
         let uniform = (hash >> 11 | 1) as f64 / (1_u64 << 53) as f64;
+        // The negative logarithm is at least `1 - uniform`. The factor 2 leaves room for rounding.
+        if (1.0 - uniform) / 2.0 > limit * candidate.weight {
+            return None;
+        }
         // The logarithm of the standard library can differ between platforms.
-        Self { round: 0, cost: -libm::log(uniform) / candidate.weight, hash, candidate }
+        Some(Self { round: 0, cost: -libm::log(uniform) / candidate.weight, hash, candidate })
     }
 
     /// Orders the better bid first.
@@ -172,13 +178,35 @@ impl<'a, T> Bid<'a, T> {
     }
 }
 
-/// Keeps the best bids, in order.
-fn keep_best<T>(bids: &mut Vec<Bid<'_, T>>, count: usize) {
-    if count < bids.len() {
-        bids.select_nth_unstable_by(count, Bid::compare);
-        bids.truncate(count);
+/// The best bids so far.
+struct Best<'a, T> {
+    count: usize,
+    bids: Vec<Bid<'a, T>>,
+    /// No bid with a higher cost can be among them.
+    limit: f64,
+}
+
+impl<'a, T> Best<'a, T> {
+    const fn new(count: usize) -> Self {
+        Self { count, bids: Vec::new(), limit: f64::INFINITY }
     }
-    bids.sort_unstable_by(Bid::compare);
+
+    fn extend(&mut self, bids: impl IntoIterator<Item = Bid<'a, T>>) {
+        self.bids.extend(bids);
+        if self.bids.len() / 2 > self.count {
+            let (_, dropped, _) = self.bids.select_nth_unstable_by(self.count, Bid::compare);
+            if dropped.round == 0 {
+                self.limit = self.limit.min(dropped.cost);
+            }
+            self.bids.truncate(self.count);
+        }
+    }
+
+    /// Removes all bids, and returns the best in order.
+    fn take(&mut self) -> impl Iterator<Item = Bid<'a, T>> {
+        self.bids.sort_unstable_by(Bid::compare);
+        self.bids.drain(..).take(self.count)
+    }
 }
 
 /// Returns SplitMix64 of the CRC-32 of a name and that of a key. Other versions and other programs must
@@ -243,6 +271,19 @@ mod tests {
             zones[4..6].sort_unstable();
             assert_eq!(zones, [0, 1, 2, 3, 0, 1, 0]);
             (0..7).for_each(|count| assert_eq!(placement.owners(&key, count), all[..count]));
+        }
+    }
+
+    #[test]
+    fn few_owners_are_the_first_of_all() {
+        let zones = [None, Some("a"), Some("b"), Some("c"), Some("d"), Some("e"), Some("f")];
+        for zones in [&zones[..1], &zones[1..2], &zones[1..3], &zones[1..], &zones] {
+            let weight = |number: u32| 10_f64.powi((number % 5).cast_signed() - 2);
+            let placement = placement(60, |it| (weight(it), zones[it as usize % zones.len()]));
+            for key in keys().take(100) {
+                let all = placement.owners(&key, usize::MAX);
+                (0..8).for_each(|count| assert_eq!(placement.owners(&key, count), all[..count]));
+            }
         }
     }
 
