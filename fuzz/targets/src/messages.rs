@@ -1,6 +1,8 @@
 use mingle_messaging::{Answer, Caller, Event, Outgoing, Responder};
 use mingle_proto::Instant;
-use mingle_wire::messaging::{Opening, Outcome, Publication, Purpose, Received, Transfer, frames};
+use mingle_wire::messaging::{
+    Note, Opening, Outcome, Publication, Purpose, Received, Transfer, frames,
+};
 
 /// Uses the input as a record of a session, and as the heads of published messages.
 ///
@@ -19,6 +21,11 @@ pub fn messages(record: &[u8]) {
     if let Some((publication, message)) = Publication::of_broadcast(record) {
         let encoded = publication.to_broadcast(message);
         assert_eq!(Publication::of_broadcast(&encoded), Some((publication, message)));
+    }
+    if let Some(note) = Note::decode(record) {
+        let mut encoded = Vec::new();
+        note.encode(&mut encoded);
+        assert_eq!(encoded, record);
     }
     if let Ok(transfer) = Transfer::decode(record) {
         let mut encoded = Vec::new();

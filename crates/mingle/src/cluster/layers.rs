@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use mingle_wire::messaging::Publication;
+use mingle_wire::messaging::{Note, Publication};
 use mingle_wire::native::Replicated;
 
 use super::replicas::ClusterLink;
@@ -60,6 +60,10 @@ impl Hooks for Layers {
         if sender.and_then(|sender| self.replicas.deliver(sender.address(), packet)).is_none() {
             traffic.tallies.count(Tally::ReplicaPacketsIgnored);
         }
+    }
+
+    fn on_note(&self, note: Note<'_>) {
+        messaging::notes::deliver(&self.messaging, note);
     }
 
     fn on_publication(&self, publication: &Publication<'_>, message: &[u8]) {

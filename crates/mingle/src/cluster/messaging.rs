@@ -218,6 +218,11 @@ impl Cluster {
         RawMessages::new(self.node.clone(), Arc::clone(&self.layers.messaging), name.into())
     }
 
+    /// Sends a short message in one packet. Returns `None` if the member cannot receive that.
+    pub(crate) fn note<M: CodecMessage>(&self, to: &str, message: &M) -> Option<()> {
+        crate::messaging::notes::send(&self.layers.messaging, to, message)
+    }
+
     fn dispatch(&self, target: Target, name: &str, payload: Result<Payload, String>) -> Dispatch {
         Dispatch::new(&self.node, &self.layers.messaging, target, name, payload)
     }

@@ -1,7 +1,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use mingle_wire::messaging::Publication;
+use mingle_wire::messaging::{Note, Publication};
 use mingle_wire::native::Replicated;
 
 use super::Task;
@@ -18,6 +18,9 @@ pub(crate) trait Hooks: Send + Sync + 'static {
 
     /// Receives a packet for a replica.
     fn on_replica_packet(&self, packet: Replicated<'_>);
+
+    /// Receives a typed message that arrived in a packet of its own.
+    fn on_note(&self, note: Note<'_>);
 
     /// Receives a published message that arrived as a broadcast.
     fn on_publication(&self, publication: &Publication<'_>, message: &[u8]);

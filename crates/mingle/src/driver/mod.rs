@@ -26,6 +26,7 @@ use mingle_proto::{
     Answer, Content, Counter, Done, ExchangeEnd, ExchangeId, Input, Instant, Node, Output,
     RequestError, RequestId, Room, SendFailure, Sought,
 };
+use mingle_wire::messaging::Note;
 use mingle_wire::native::{Forget, Replicated};
 use mingle_wire::{Checksum, Scratch, memberlist};
 use tokio::sync::{OwnedSemaphorePermit, mpsc, watch};
@@ -241,14 +242,16 @@ impl Driver {
         let Self { node, recorder, hooks, extension, .. } = self;
         let refused = node.counters().refused_in_all();
         let opened = sealing.envelope.open_packet(datagram, scratch, |body| {
-            match Replicated::decode(body).filter(|_| node.config().allows(from.ip())) {
-                Some(packet) => hooks.on_replica_packet(packet),
-                None => {
-                    let take = |_| extension.take_secrets(node, from, body);
-                    let blanked = recorder.as_ref().and_then(take);
-                    let body = blanked.as_deref().unwrap_or(body);
-                    feed(node, recorder.as_mut(), now, Input::Packet { from, received: now, body });
-                }
+            let is_allowed = || node.config().allows(from.ip());
+            if let Some(packet) = Replicated::decode(body).filter(|_| is_allowed()) {
+                hooks.on_replica_packet(packet);
+            } else if let Some(note) = Note::decode(body).filter(|_| is_allowed()) {
+                hooks.on_note(note);
+            } else {
+                let take = |_| extension.take_secrets(node, from, body);
+                let blanked = recorder.as_ref().and_then(take);
+                let body = blanked.as_deref().unwrap_or(body);
+                feed(node, recorder.as_mut(), now, Input::Packet { from, received: now, body });
             }
         });
         match opened {

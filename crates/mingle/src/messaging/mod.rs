@@ -88,6 +88,7 @@ pub(crate) mod codec;
 mod compression;
 pub(crate) mod dispatch;
 mod error;
+pub(crate) mod notes;
 pub(crate) mod payload;
 mod publishing;
 mod raw;

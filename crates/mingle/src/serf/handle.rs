@@ -95,8 +95,8 @@ impl Serf {
             survey: Survey::default(),
         });
         let mut tasks = JoinSet::new();
-        let (sending, stamps) = (Arc::clone(&core), cluster.requests());
-        tasks.spawn(async move { sending.outbox.run(&sending.cluster, queued, stamps).await });
+        let (sending, questions) = (Arc::clone(&core), (cluster.requests(), cluster.subscribe()));
+        tasks.spawn(async move { sending.outbox.run(&sending.cluster, queued, questions).await });
         tasks.spawn(coordinates::answer(cluster.clone(), cluster.requests()));
         tasks.spawn(census::answer(cluster.clone(), cluster.requests()));
         let owner = Arc::new(Owner { core, tasks: Mutex::new(tasks), flushes: OnceLock::new() });

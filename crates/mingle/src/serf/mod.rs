@@ -58,6 +58,7 @@
 //! [`Cluster::user_states`]: crate::Cluster::user_states
 //! [`Member::meta`]: crate::Member::meta
 
+mod ages;
 mod asking;
 mod coordinates;
 mod error;

@@ -7,20 +7,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mingle_wire::State;
 use tokio::time::{Instant, sleep};
 
-use super::wire::{Age, Stamp};
+use super::ages::{Ages, has_ended};
+use super::wire::Stamp;
 use crate::cluster::Cluster;
 use crate::disk::batches::BatchFile;
-use crate::messaging::CallError;
 use crate::messaging::dispatch::TIME_LIMIT;
 
 /// The time after which no member or network still tries to deliver an event.
 const LIFETIME: Duration = Duration::from_secs(15 * 60);
-/// The longest time that events wait for the answer of a sender.
-const PATIENCE: Duration = Duration::from_secs(3);
-/// The pause before a sender that cannot be reached is asked again.
+/// The longest pause between two attempts to save.
 const PAUSE: Duration = Duration::from_millis(100);
 /// The most senders to remember. The one that was silent for the longest time is forgotten.
 const MAX_SENDERS: usize = 16_384;
@@ -32,6 +29,7 @@ pub(super) struct Order {
     file: Option<BatchFile>,
     /// The last batch of each sender that is admitted, and not in the file yet.
     unsaved: BTreeMap<Arc<str>, Stamp>,
+    ages: Ages,
 }
 
 impl Order {
@@ -40,7 +38,7 @@ impl Order {
             Some(state) => Some(BatchFile::open(&state.path).await),
             None => None,
         };
-        Self { senders: BTreeMap::new(), file, unsaved: BTreeMap::new() }
+        Self { senders: BTreeMap::new(), file, unsaved: BTreeMap::new(), ages: Ages::new(cluster) }
     }
 
     /// Waits until no later run of this node would admit the same batches. Call it before their events run.
@@ -84,12 +82,12 @@ impl Order {
             // A sender with a wrong clock and no state may begin with a low incarnation, so that
             // decides only without an answer.
             Some((last, _)) => {
-                let is_current = is_current(cluster, from, stamp, since).await;
+                let is_current = self.ages.is_current(cluster, from, stamp, since).await;
                 is_current.unwrap_or(stamp.incarnation >= last.incarnation)
             }
             None if **from == *cluster.name() || cluster.uptime() > LIFETIME => true,
             // An earlier run of this node may have had later events.
-            None => is_current(cluster, from, stamp, since).await.unwrap_or(true),
+            None => self.ages.is_current(cluster, from, stamp, since).await.unwrap_or(true),
         };
         if is_next && self.senders.insert(Arc::clone(from), (stamp, Instant::now())).is_none() {
             self.forget_some(cluster);
@@ -115,36 +113,6 @@ impl Order {
         if self.senders.len() > MAX_SENDERS {
             let oldest = self.senders.values().map(|(_, at)| *at).min();
             self.senders.retain(|_, (_, at)| Some(*at) != oldest);
-        }
-    }
-}
-
-/// Returns `true` if the sender answers that it no longer repeats a batch.
-async fn has_ended(cluster: &Cluster, from: &str, stamp: Stamp) -> bool {
-    match cluster.request(from, &stamp).within(5 * PAUSE).await {
-        Ok(Age::Ended(age)) => !age.is_zero(),
-        Ok(Age::Restarted(_)) => true,
-        Err(_) => false,
-    }
-}
-
-/// Asks the sender whether a batch is of its present run, and was still being sent when this node
-/// started. Returns `None` if the sender does not answer, or no longer knows.
-async fn is_current(cluster: &Cluster, from: &str, stamp: Stamp, since: Instant) -> Option<bool> {
-    let start = Instant::now();
-    let stays_out =
-        || cluster.member(from).is_some_and(|it| it.state == State::Left || it.has_withdrawn());
-    loop {
-        let left = PATIENCE.checked_sub(start.elapsed())?;
-        // All members ask the sender of a first event, which must not keep a connection for each.
-        match cluster.request(from, &stamp).within(left).once().await {
-            // The uptime is read after the age, so a slow answer cannot make a batch look late.
-            Ok(Age::Ended(age)) => return Some(age <= cluster.uptime()),
-            // A restart after the arrival says nothing about the batch.
-            Ok(Age::Restarted(age)) => return (age > since.elapsed()).then_some(false),
-            // After a start or a partition, an event can arrive before its sender counts as alive.
-            Err(CallError::NotSent { .. }) if !stays_out() => sleep(PAUSE).await,
-            Err(_) => return None,
         }
     }
 }

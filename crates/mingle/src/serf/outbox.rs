@@ -12,11 +12,12 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::coop::consume_budget;
 use tokio::time::Instant;
 
-use super::wire::{Age, Batch, Stamp, Unstamped};
+use super::wire::{Age, AgeAnswer, AgeQuestion, Batch, Stamp, Unstamped};
 use super::{EventReceipt, UserEvent};
 use crate::cluster::Cluster;
 use crate::history::member::Member;
-use crate::messaging::{CallError, NotSent, Receipt, Requests, Target};
+use crate::messaging::{CallError, NotSent, Receipt, Received, Requests, Subscriber, Target};
+use crate::queues::fanout::Item;
 use crate::sync::lock;
 
 /// The most events in a batch. Further callers wait in the order in which they came.
@@ -57,7 +58,7 @@ impl Outbox {
         &self,
         cluster: &Cluster,
         mut queued: mpsc::Receiver<Queued>,
-        mut stamps: Requests<Stamp>,
+        (mut stamps, mut notes): (Requests<Stamp>, Subscriber<AgeQuestion>),
     ) {
         let sending = async {
             let mut taken = Vec::new();
@@ -78,9 +79,19 @@ impl Outbox {
                 consume_budget().await;
             }
         };
+        let answering_notes = async {
+            while let Some(item) = notes.next().await {
+                if let Item::Item(Received { message: AgeQuestion { ticket, stamp }, from }) = item
+                {
+                    cluster.note(&from, &AgeAnswer { ticket, age: self.age(cluster, &stamp) });
+                }
+                consume_budget().await;
+            }
+        };
         tokio::select! {
             _ = sending => {}
             () = answering => {}
+            () = answering_notes => {}
         }
     }
 

@@ -78,20 +78,36 @@ async fn an_event_after_a_later_one_is_late() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_restarted_receiver_runs_no_event_from_before_its_start() {
-    let network = MemoryNetwork::new();
-    let (mut sender, mut receiver) = Node::pair(&network).await;
-    let late = sender.send("1").await;
+    for has_packets in [true, false] {
+        let network = MemoryNetwork::new();
+        let (mut sender, mut receiver) = Node::pair(&network).await;
+        let late = sender.send("1").await;
+        receiver.expect("1").await;
+        sender.send("2").await;
+        receiver.expect("2").await;
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        receiver.cluster.stop().await;
+        let mut receiver = Node::start(&network, 2, 1001, Some(&sender)).await;
+        if !has_packets {
+            network.cut_packets(receiver.cluster.local_addr(), sender.cluster.local_addr());
+        }
+        sender.send_late(&late).await;
+        receiver.expect("late 1").await;
+        sender.send("3").await;
+        receiver.expect("3").await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_first_event_makes_no_member_connect_to_its_sender() {
+    let (mut sender, mut receiver) = Node::pair(&MemoryNetwork::new()).await;
+    let accepted = async |node: &Node| node.cluster.stats().await.get("streams_accepted").unwrap();
+    let before = accepted(&sender).await;
+    sender.send("1").await;
     receiver.expect("1").await;
-    sender.send("2").await;
-    receiver.expect("2").await;
-    receiver.cluster.stop().await;
-    let mut receiver = Node::start(&network, 2, 1001, Some(&sender)).await;
-    sender.send_late(&late).await;
-    sender.send("3").await;
-    receiver.expect("late 1").await;
-    receiver.expect("3").await;
+    assert_eq!(accepted(&sender).await, before);
 }
 
 #[tokio::test(start_paused = true)]

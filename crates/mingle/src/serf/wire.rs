@@ -86,6 +86,31 @@ pub(super) enum Age {
     Restarted(Duration),
 }
 
+/// Asks like the request [`Stamp`], in a note.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct AgeQuestion {
+    /// A random number, by which the asker knows that the answer is no old one.
+    pub(super) ticket: u64,
+    pub(super) stamp: Stamp,
+}
+
+impl CodecMessage for AgeQuestion {
+    const NAME: &'static str = "mingle/notes/age-question";
+    type Codec = OnlyPostcard;
+}
+
+/// The note that answers an [`AgeQuestion`].
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct AgeAnswer {
+    pub(super) ticket: u64,
+    pub(super) age: Age,
+}
+
+impl CodecMessage for AgeAnswer {
+    const NAME: &'static str = "mingle/notes/age";
+    type Codec = OnlyPostcard;
+}
+
 /// A named question.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Query {

@@ -10,12 +10,14 @@
 //! big-endian.
 
 mod frame;
+mod note;
 mod opening;
 mod publication;
 mod record;
 mod stream_key;
 
 pub use frame::{Body, Call, Frame, Outcome, Purpose, frames};
+pub use note::Note;
 pub use opening::{Accepted, Keying, Opening, SALT};
 pub use publication::{Audience, Publication, Received, Transfer};
 pub use record::{MAX_RECORD, RecordReader, RecordWriter};

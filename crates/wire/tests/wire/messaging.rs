@@ -1,8 +1,8 @@
 //! The exact bytes of typed messages, and what their encryption protects.
 
 use mingle_wire::messaging::{
-    Accepted, Audience, Body, Call, Frame, MAX_RECORD, Opening, Outcome, Publication, Purpose,
-    Received, RecordReader, RecordWriter, Transfer, frames,
+    Accepted, Audience, Body, Call, Frame, MAX_RECORD, Note, Opening, Outcome, Publication,
+    Purpose, Received, RecordReader, RecordWriter, Transfer, frames,
 };
 use mingle_wire::{Envelope, Key, Keyring, Label, Side};
 
@@ -65,6 +65,11 @@ fn the_encoding_of_openings_and_publications_does_not_change() {
     for length in 0..broadcast.len() {
         assert_eq!(Publication::of_broadcast(&broadcast[..length]), None, "{length}");
     }
+
+    let (note, mut packet) = (Note::new("a", "news", 1, b"abc"), Vec::new());
+    note.encode(&mut packet);
+    assert_eq!(packet, hex(&"d206 01 61 04 6e657773 01 616263".replace(' ', "")));
+    assert_eq!((Note::decode(&packet), Note::decode(&packet[..9])), (Some(note), None));
 
     let transfer = Transfer { publication: PUBLICATION, receivers: vec!["b", "c"] };
     let mut encoded = Vec::new();

@@ -1,0 +1,36 @@
+//! Short typed messages in single packets, which need no connection and may get lost or arrive twice.
+
+use bytes::Bytes;
+use mingle_wire::Checksum;
+use mingle_wire::messaging::Note;
+
+use super::codec::encode;
+use super::payload::Payload;
+use super::publishing::topics::TopicMessage;
+use super::{CodecMessage, Messaging};
+
+/// The first dialect that has notes.
+const DIALECT: u8 = 3;
+
+/// Sends a note to the subscribers on a member. Returns `None` unless that is alive and reads notes.
+pub(crate) fn send<M: CodecMessage>(messaging: &Messaging, to: &str, message: &M) -> Option<()> {
+    let shared = &messaging.shared;
+    let member = shared.published.live_member(to);
+    let member = member.filter(|member| member.versions().dialect() >= Some(DIALECT))?;
+    let Payload { codec, bytes, .. } = encode::<M::Codec, M>(message).ok()?;
+    let note = Note::new(&shared.published.name, M::NAME, codec, &bytes);
+    shared.traffic.send_body((member.address(), Checksum::Add), |out| note.encode(out)).ok()
+}
+
+/// Passes a note on to its subscribers. Only the library has notes, so none reaches a program.
+pub(crate) fn deliver(messaging: &Messaging, note: Note<'_>) {
+    if note.name.starts_with("mingle/notes/") {
+        let bytes = Bytes::copy_from_slice(note.message);
+        let payload = Payload { codec: note.codec, plain: 0, bytes };
+        messaging.topics.deliver(
+            note.name,
+            TopicMessage { from: note.sender.into(), payload },
+            None,
+        );
+    }
+}
