@@ -56,14 +56,19 @@ impl Node {
         self.members.stated().alive().all(|versions| self.shares_views_with(versions))
     }
 
+    /// Returns whether each member that has missed a queued claim reports another view. A suspicion
+    /// does not change the fingerprint, but must still reach every member.
+    pub(super) fn fingerprints_show_misses(&self) -> bool {
+        self.suspicions.is_empty() && self.all_share_views()
+    }
+
     /// Compares our view with the one that a member reported. If both nodes consider gossip
     /// finished and still disagree, one of them has missed a claim. Exchanging views fixes that.
     pub(super) fn on_view_note(&mut self, key: MemberKey, note: ViewNote) {
         let same = note.fingerprint == self.expected_fingerprint();
         self.members
             .note_reported_view(key, if same { ReportedView::Same } else { ReportedView::Other });
-        // A suspicion does not change the fingerprint, but must still reach every member.
-        let is_known = same && self.suspicions.is_empty() && self.all_share_views();
+        let is_known = same && self.fingerprints_show_misses();
         self.broadcasts.note_known(is_known && self.config.rules.gossip == Gossip::Adaptive);
         self.matching_acks = if same { self.matching_acks.saturating_add(1) } else { 0 };
         if !same && note.settled && self.is_settled() {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::writing::Intent;
-use super::{Leaving, Node};
+use super::{Edition, Leaving, Node};
 use crate::formulas;
 use crate::law::Belief;
 use crate::members::MemberKey;
@@ -14,6 +14,10 @@ use crate::{Cause, Change, Counter, Evidence, Gossip, Instant, Tombstones, Via};
 const BACKLOG_TIME: Duration = Duration::from_secs(2);
 /// The approximate number of bytes of claims in a packet.
 const USUAL_PACKET: u128 = 1300;
+/// More queued claims than these are a burst.
+const BURST: usize = 16;
+/// The fewest transmissions of a claim in a burst. About one member in 400 then misses it.
+const BURST_TRANSMITS: u32 = 6;
 
 impl Node {
     /// Sends queued claims to random members. Each member counts as one transmission.
@@ -63,8 +67,23 @@ impl Node {
     #[must_use]
     pub fn transmits(&self) -> u32 {
         let limit = self.retransmit_limit();
-        let limit = if self.is_busy() { limit.div_ceil(2) } else { limit };
+        let limit = if self.is_busy() {
+            limit.div_ceil(2)
+        } else if self.has_repairable_burst() {
+            limit.div_ceil(2).max(BURST_TRANSMITS).min(limit)
+        } else {
+            limit
+        };
         limit.checked_shr(self.broadcasts.known_by()).unwrap_or(0).max(1)
+    }
+
+    /// Returns whether so many claims wait that one exchange of views, which repairs all that a
+    /// member has missed, costs less than the last transmissions of each.
+    fn has_repairable_burst(&self) -> bool {
+        self.broadcasts.len() > BURST
+            && self.config.rules.gossip == Gossip::Adaptive
+            && self.edition >= Edition::V7
+            && self.fingerprints_show_misses()
     }
 
     /// Sets the timer of the next gossip tick, unless there is nothing to send. While a suspicion

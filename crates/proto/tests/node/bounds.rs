@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use mingle_proto::{Change, Command, Config, Counter, Instant, Local, Recipient, RequestId};
-use mingle_wire::{Alive, Dead, Incarnation, Message, State, Suspect, memberlist};
+use mingle_wire::{
+    Alive, Dead, Delegate, Incarnation, Mark, Message, State, Suspect, Versions, memberlist,
+};
 
 use crate::world::{Carrier, World, address, count, name, random_probes};
 
@@ -203,6 +205,24 @@ fn under_load_gossip_has_twice_the_fan_out_and_half_the_transmits() {
     // Each claim goes out six times instead of twelve. Suspicions replace some of them.
     let done = 500_u64.saturating_sub(waiting as u64);
     assert!(sent >= 6 * done && sent < 9 * 500, "{sent} claims sent, {waiting} wait");
+}
+
+#[test]
+fn a_burst_of_claims_is_sent_less_often_unless_a_member_could_miss_one_unnoticed() {
+    let transmits_after = |strangers: usize, message: Option<Message<'_>>| {
+        let mut world = World::joined(2, &Config::lan());
+        world.run(10 * SECOND);
+        announce_strangers(&mut world, 0, 10..10 + strangers, b"");
+        message.iter().for_each(|message| inject(&mut world, 0, message));
+        world.nodes[0].transmits()
+    };
+    assert_eq!([4, 16, 17, 120].map(|count| transmits_after(count, None)), [4, 8, 6, 6]);
+    let (node, address) = (&name(10), address(10).into());
+    let accused = Suspect { incarnation: incarnation(1), node, from: "a" };
+    assert_eq!(transmits_after(120, Some(Message::Suspect(accused))), 12);
+    let versions = Versions::current(Delegate::SERF, Mark::Plain);
+    let foreign = Alive { incarnation: incarnation(2), node, address, meta: b"", versions };
+    assert_eq!(transmits_after(120, Some(Message::Alive(foreign))), 12);
 }
 
 #[test]
