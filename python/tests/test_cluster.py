@@ -55,6 +55,9 @@ def test_a_service_from_its_offer_to_its_removal(client):
         [instance] = next(lists)
         assert (instance.ip, instance.port, instance.tags, instance.meta) == ("127.0.0.1", 8080, ["canary"], {"v": "1"})
         assert client.services.owners("web", "a&b=ü", 2) == [instance]
+        for key, error in [("", errors.InvalidRequest), ("k" * 70_000, ValueError)]:
+            with pytest.raises(error):
+                client.services.owners("web", key)
         client.services.drain("web")
         assert next(lists) == []
         assert client.services.owners("web", "key") == []

@@ -49,6 +49,16 @@ pub fn zone(tags: &BTreeMap<String, String>) -> Option<&str> {
     tags.get(ZONE).map(|zone| zone.trim()).filter(|zone| !zone.is_empty())
 }
 
+/// Returns `true` if two names mean the same zone.
+#[must_use]
+pub fn is_same_zone(one: &str, other: &str) -> bool {
+    folded(one).eq(folded(other))
+}
+
+fn folded(zone: &str) -> impl Iterator<Item = char> {
+    zone.chars().flat_map(char::to_lowercase)
+}
+
 /// The owners of all keys at one moment. It is cheap to clone.
 ///
 /// Two placements are equal if their candidates have the same names, weights and zones.
@@ -86,7 +96,7 @@ impl<T> Candidate<T> {
     /// Sets its zone.
     #[must_use]
     pub fn zone(self, zone: Option<&str>) -> Self {
-        Self { zone: zone.map(|zone| zone.to_ascii_lowercase().into()), ..self }
+        Self { zone: zone.map(|zone| folded(zone).collect()), ..self }
     }
 }
 
@@ -261,7 +271,7 @@ mod tests {
 
     #[test]
     fn each_zone_gets_an_owner_before_any_gets_another() {
-        let zones = [Some("a"), Some("A"), Some("a"), Some("b"), Some("b"), None, None];
+        let zones = [Some("ä"), Some("Ä"), Some("ä"), Some("b"), Some("b"), None, None];
         let placement = placement(7, |number| (1.0, zones[number as usize]));
         let zone = |owner: &&u32| [0, 0, 0, 1, 1, 2, 3][**owner as usize];
         for key in keys().take(500) {

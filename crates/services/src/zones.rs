@@ -1,6 +1,6 @@
 //! The uses of zones: traffic stays in its own, and the owners of a key spread over all.
 
-use mingle::placement::{Candidate, Placement, zone};
+use mingle::placement::{Candidate, Placement, is_same_zone, zone};
 
 use crate::{Instance, Instances, Status};
 
@@ -28,7 +28,7 @@ pub(crate) fn prefer<'a>(
     selected: impl Iterator<Item = &'a Instance>,
 ) {
     let is_near = |instance: &&Instance| {
-        zone(&instance.member_tags).is_some_and(|zone| zone.eq_ignore_ascii_case(own))
+        zone(&instance.member_tags).is_some_and(|zone| is_same_zone(zone, own))
     };
     let near = healthy.iter().copied().filter(is_near).count();
     if near > 0 && 100 * near >= usize::from(percent) * selected.filter(is_near).count() {

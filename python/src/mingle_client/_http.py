@@ -35,7 +35,10 @@ class Call:
             headers, content = {**headers, "Content-Type": "application/json"}, json.dumps(content).encode()
         limits = {"timeout": dict.fromkeys(("connect", "read", "write", "pool"), timeout)}
         url = f"{endpoint.url}{self.path}{'?' if query else ''}{query}"
-        return httpx.Request(self.method, url, headers=headers, content=content, extensions=limits)
+        try:
+            return httpx.Request(self.method, url, headers=headers, content=content, extensions=limits)
+        except httpx.InvalidURL as error:
+            raise ValueError(f"can't make the request: {error}; shorten its names") from error
 
 
 def segment(text: str) -> str:

@@ -131,6 +131,8 @@ class Instance:
     meta: dict[str, str]
     weight: int
     zone: str | None = None
+    last_known: bool = False
+    """True if the agent is cut off, so that the status or the ownership may be old."""
 
 
 @dataclass(frozen=True)
@@ -187,6 +189,7 @@ def instances(every: Json) -> list[Instance]:
             it["meta"],
             it["weight"],
             it.get("zone"),
+            it["last_known"],
         )
         for it in every
     ]

@@ -134,7 +134,7 @@ pub(crate) struct InstanceView {
     pub(crate) status: String,
     /// A sentence, if the status depends on the member and not only on the checks.
     pub(crate) reason: Option<String>,
-    /// `true` if the member is silent and the agent is cut off, so that the status may be old.
+    /// `true` if the member is silent and the agent is cut off, so that the status may be old. Each owner of a key has it then.
     pub(crate) last_known: bool,
     /// Its share of the traffic.
     pub(crate) weight: u16,

@@ -66,10 +66,16 @@ pub(crate) fn owner(args: &OwnerArgs) -> Result<(), Failure> {
     let OwnerArgs { service, key, count, format, of } = args;
     let template = format.as_deref().map(Template::new).transpose()?;
     let path = format!("/v1/services/{service}/owners?key={}&count={count}", encode(key));
-    let owners: Vec<_> = match Client::new(&of.agent, TIMEOUT)?.get(&path) {
+    let owners: Vec<InstanceView> = match Client::new(&of.agent, TIMEOUT)?.get(&path) {
         Err(Failure::Refused { status: 404, .. }) => return Err(too_old("owners", "0.4")),
         result => result?,
     };
+    // Scripts compare the output with their own name, and would miss a warning or an exit code.
+    if owners.iter().any(|it| it.last_known) {
+        let sentence =
+            "this agent is cut off, and the others may have chosen new owners; check its network";
+        return Err(Failure::Failed(sentence.to_owned()));
+    }
     print(of, &owners, |all| {
         template.as_ref().map_or_else(|| owners_text(all), |it| it.lines(all))
     })?;

@@ -71,13 +71,14 @@ pub(super) async fn instances(
 /// Lists the instances that own a key, the first owner first.
 ///
 /// They are chosen by weight, and in different zones where possible. Draining and critical instances own
-/// nothing. The list is shorter than `count` if there are too few others.
+/// nothing. The list is shorter than `count` if there are too few others. While the agent is cut off, all
+/// have `last_known`, because the other agents may have chosen new owners.
 #[utoipa::path(
     get,
     path = "/v1/services/{name}/owners",
     params(
         ("name" = String, Path, description = "The name of the service, in any case"),
-        ("key" = String, Query, description = "The key"),
+        ("key" = String, Query, description = "The key, which is not empty"),
         ("count" = Option<u32>, Query, description = "The number of owners, from 1, which is the default", minimum = 1),
     ),
     responses((status = 200, description = "The owners", body = [InstanceView]), Problems)
@@ -88,12 +89,15 @@ pub(super) async fn owners(
     query: Pairs,
 ) -> Result<Response, Error> {
     let (name, [key, count]) = (service(name)?, parameters::read(query, ["key", "count"])?);
-    let key = key.ok_or_else(|| Error::invalid("the parameter key is missing; add ?key=KEY"))?;
+    let no_key = || Error::invalid("the parameter key is missing or empty; add ?key=KEY");
+    let key = key.filter(|key| !key.is_empty()).ok_or_else(no_key)?;
     let count = count.as_deref().unwrap_or("1").parse::<NonZeroU32>();
     let count = count.map_err(|_| Error::invalid("count must be a whole number, from 1"))?;
-    let owners = agent.catalogue.read().await?.owners(&name, key, count.get() as usize);
-    Ok(pieces::json(pieces::list(owners.into_iter(), |it, list| {
-        iter::once(list.item(&views::instance(&it)))
+    let services = agent.catalogue.read().await?;
+    let owners = services.owners(&name, key, count.get() as usize);
+    let last_known = services.cut_off().is_some();
+    Ok(pieces::json(pieces::list(owners.into_iter(), move |it, list| {
+        iter::once(list.item(&InstanceView { last_known, ..views::instance(&it) }))
     })))
 }
 

@@ -96,7 +96,7 @@ pub(crate) enum Command {
     ///
     /// Agents that list the same instances give the same answer. Owners are chosen by weight, and in
     /// different zones where possible. Draining and critical instances own nothing. The exit code is 1
-    /// if the key has no owner.
+    /// if the key has no owner, or the agent is cut off.
     Owner(OwnerArgs),
     /// Show a live view of the agent and its members
     ///

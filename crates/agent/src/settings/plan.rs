@@ -338,9 +338,11 @@ fn zone(args: &AgentArgs, advertised: &Advertised) -> Result<Option<String>, Fai
         Advertised::Bare(_) => None,
     };
     // A file of tags has the zone of the last run.
-    let differs = given.zip(tag).is_some_and(|(given, tag)| !given.eq_ignore_ascii_case(tag));
+    let differs = given.zip(tag).is_some_and(|(given, tag)| !placement::is_same_zone(given, tag));
     let problem = if given.is_some() && args.delegate == Application::None {
         "--zone sets a tag, so it needs --delegate serf; remove --delegate none"
+    } else if given.is_some_and(|zone| zone.starts_with(['"', '\''])) {
+        "--zone has quotes, which would make it another zone; remove them"
     } else if differs && args.serf.tags_file.is_none() {
         "--zone and the tag zone differ; remove one of them"
     } else if given.or(tag).is_none() && args.services.prefer_zone.is_some() {

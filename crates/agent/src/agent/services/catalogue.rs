@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use mingle::Cluster;
+use mingle::{Cluster, placement};
 use mingle_services::Services;
 use tokio::time::timeout;
 
@@ -19,6 +19,7 @@ pub(crate) struct Catalogue {
     /// `true` if the settings name members to join.
     pub(crate) has_seeds: AtomicBool,
     is_complete: AtomicBool,
+    prefers_zone: AtomicBool,
     summaries: Summaries,
     pub(crate) dns: DnsCounters,
 }
@@ -40,13 +41,14 @@ const REJOIN: Duration = Duration::from_secs(10);
 
 impl Catalogue {
     pub(crate) fn open(cluster: &Cluster) -> Self {
-        let (has_seeds, is_complete, summaries, dns) = Default::default();
+        let (has_seeds, is_complete, prefers_zone, summaries, dns) = Default::default();
         let (cluster, services) = (cluster.clone(), Services::open(cluster));
-        Self { cluster, services, has_seeds, is_complete, summaries, dns }
+        Self { cluster, services, has_seeds, is_complete, prefers_zone, summaries, dns }
     }
 
     pub(crate) fn prefer_zone(&self, percent: u8) {
         self.services.prefer_zone(percent);
+        self.prefers_zone.store(true, Ordering::Relaxed);
     }
 
     /// Fails if the agent has seeds, and has not met any other member.
@@ -116,6 +118,17 @@ impl Catalogue {
         });
         let unannounced = self.services.announced().now_or_never().and_then(Result::err);
         let unannounced = unannounced.filter(|_| self.cluster.local().state.is_live());
-        cut_off.into_iter().chain(missing).chain(unannounced.map(|error| error.to_string()))
+        let lacks_zone = self.prefers_zone.load(Ordering::Relaxed)
+            && placement::zone(&self.cluster.local().tags()).is_none();
+        let zone = lacks_zone.then(|| {
+            "this agent has lost its tag zone, so --prefer-zone has no effect; run \"mingle tags --set \
+             zone=NAME\""
+                .to_owned()
+        });
+        cut_off
+            .into_iter()
+            .chain(missing)
+            .chain(zone)
+            .chain(unannounced.map(|error| error.to_string()))
     }
 }

@@ -272,6 +272,9 @@ impl Client {
     }
 
     fn unreachable(&self, error: &Error) -> Failure {
+        if let Error::Http(error) = error {
+            return Failure::Invalid(format!("can't make the request: {error}; shorten its names"));
+        }
         let target = &self.target;
         let within = match error {
             _ if self.left() == Some(Duration::ZERO) => "in time".to_owned(),

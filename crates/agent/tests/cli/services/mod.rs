@@ -179,6 +179,9 @@ fn an_agent_that_is_cut_off_keeps_the_last_instances_and_says_so() {
     assert_eq!(statuses(&here, "web"), "b/web=passing c/web=passing");
     assert!(here.ask(&["services", "web"]).contains("This agent is cut off"));
     assert!(here.ask(&["info"]).contains("cut off from 2 members"));
+    here.ask(&["services", "add", "db:80,check=none"]);
+    until(&here, "db", "a/db=passing");
+    assert!(refused(&here, &["owner", "db", "key"], 1).contains("cut off"));
     assert!(get(&here, "/metrics").contains("\nmingle_services_cut_off 1\n"));
     others[0].signal("-CONT");
     until(&here, "web", "b/web=passing c/web=critical");

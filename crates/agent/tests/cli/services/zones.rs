@@ -25,7 +25,7 @@ fn dns_and_handlers_stay_in_their_zone_until_too_few_there_are_healthy() {
     let folder = tempfile::tempdir().unwrap();
     let list = folder.path().join("list");
     let handler = format!("service:web=cut -f4 | tr -d '\\n' > {}", list.display());
-    let flags = ["--zone", " East", "--prefer-zone", "50%", "--dns", "0", "--on", &handler];
+    let flags = ["--zone", " Öst", "--prefer-zone", "50%", "--dns", "0", "--on", &handler];
     let proxy = Agent::start("proxy", &flags);
     let lists = |expected: &str| {
         wait(&format!("DNS lists {expected}"), || in_dns(&proxy) == expected);
@@ -33,16 +33,18 @@ fn dns_and_handlers_stay_in_their_zone_until_too_few_there_are_healthy() {
     };
     let _far = Agent::start("y", &["--zone", "west", "--join", &proxy.gossip(), &service(4)]);
     lists("4");
-    let flags = ["--tag", "zone=east", "--join", &proxy.gossip()];
+    let flags = ["--tag", "zone=öst", "--join", &proxy.gossip()];
     let near = Agent::start("x", &[&flags[..], &[&service(1), &service(2), &service(3)]].concat());
     lists("123");
     near.ask(&["services", "drain", "1"]);
     lists("23");
     near.ask(&["services", "drain", "2"]);
     lists("34");
-    assert!(proxy.ask(&["members"]).contains("zone=East"));
+    assert!(proxy.ask(&["members"]).contains("zone=Öst"));
     proxy.ask(&["tags", "--set", "zone=west"]);
     lists("4");
+    proxy.ask(&["tags", "--delete", "zone"]);
+    assert!(proxy.ask(&["info"]).contains("--prefer-zone has no effect"));
 }
 
 #[test]
@@ -64,7 +66,8 @@ fn all_agents_name_the_same_owners_in_different_zones() {
     assert_eq!(String::from_utf8(output.stdout).unwrap(), "a\na\n");
     assert!(String::from_utf8(output.stderr).unwrap().contains("only 2 of 3 owners"));
     assert!(refused(&a, &["owner", "db", "1"], 1).contains("no healthy instance"));
-    for query in ["", "?key=1&count=0", "?key=1&count=many"] {
+    assert!(refused(&a, &["owner", "web", &"k".repeat(70_000)], 2).contains("too long"));
+    for query in ["", "?key=", "?key=1&count=0", "?key=1&count=many"] {
         assert!(get(&a, &format!("/v1/services/web/owners{query}")).starts_with("HTTP/1.1 400"));
     }
 }
@@ -74,6 +77,7 @@ fn settings_of_zones_that_cannot_work_are_refused() {
     for (flags, remedy) in [
         (&["--prefer-zone", "50%"][..], "add --zone"),
         (&["--zone", "a", "--tag", "zone=b"], "remove one"),
+        (&["--zone", "\"a\""], "remove them"),
         (&["--zone", "a", "--delegate", "none"], "remove --delegate none"),
     ] {
         assert!(run_refused(&[&["agent"], flags].concat(), 2).contains(remedy), "{flags:?}");
