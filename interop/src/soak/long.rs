@@ -1,4 +1,4 @@
-//! The long form: a cluster on each transport works for an hour, with restarts, rests and clients that
+//! The long form: a cluster on each transport works for an hour, with restarts, failovers, rests and clients that
 //! vanish. So does one with Serf agents.
 
 use std::collections::VecDeque;
@@ -9,6 +9,7 @@ use anyhow::{Result, ensure};
 use clap::{Args, ValueEnum as _};
 use serde_json::json;
 
+use super::failover::fail_over;
 use super::operations::{JOB, OPERATIONS, fill_histories, repeat, stall};
 use super::programs::Programs;
 use super::record::{Record, data};
@@ -103,6 +104,10 @@ fn soak(transport: Transport, time: Duration) -> Result<Record> {
         if round % 50 == 4 {
             record.note("rest", flapping::rest(&stage));
         }
+        // A leader needs more than a follower. With regular changes, a voter is both in each third of the run.
+        if round % 8 == 1 {
+            record.note("failover", fail_over(&stage));
+        }
         let end = if round % 4 < 2 { End::Kill } else { End::Terminate };
         match round % 2 {
             0 => stage.restart_voter(end)?,
@@ -123,7 +128,5 @@ fn soak(transport: Transport, time: Duration) -> Result<Record> {
         }
     }
     stage.ensure_sound()?;
-    // A leader has more tasks and connections than a follower, and either voter can take over.
-    record.average([0, 1].map(|index| stage.agents[index].name()));
     Ok(record)
 }

@@ -111,13 +111,6 @@ impl Record {
         Ok(())
     }
 
-    /// Replaces the costs of two agents by their means.
-    pub(super) fn average(&mut self, names: [&str; 2]) {
-        let [Some(one), Some(other)] = names.map(|name| self.trends.remove(name)) else { return };
-        let mean = |cost: usize| Some(one[cost].as_ref()?.mean(other[cost].as_ref()?));
-        self.trends.insert(names.join(","), std::array::from_fn(mean));
-    }
-
     pub(super) fn print_heading() {
         print!("\n{:16}", "last value, and");
         COSTS.iter().for_each(|cost| print!("{:>22}", cost.name));

@@ -28,17 +28,6 @@ impl Trend {
         mean(&|(t, v)| (t - time) * (v - value)) / mean(&|(t, _)| (t - time).powi(2))
     }
 
-    /// Returns the trend of the mean with another one that was measured in the same rounds.
-    pub(super) fn mean(&self, other: &Self) -> Self {
-        Self(
-            self.0
-                .iter()
-                .zip(&other.0)
-                .map(|(own, other)| (own.0, own.1.midpoint(other.1)))
-                .collect(),
-        )
-    }
-
     /// Returns how much the lowest, the median and the highest value rose from the second third to
     /// the last.
     pub(super) fn rises(&self) -> [f64; 3] {
@@ -89,13 +78,5 @@ mod tests {
             _ => 0.0,
         };
         assert!(!hour_of(value).grows(10.0));
-    }
-
-    #[test]
-    fn a_mean_shows_a_leak_of_one_part_but_no_move_between_parts() {
-        let share = |has: bool| if has { 600.0 } else { 0.0 };
-        let [old, new] = [true, false].map(|led| hour_of(|minute| share((minute < 40.0) == led)));
-        assert!(new.grows(10.0) && !old.mean(&new).grows(10.0));
-        assert!(old.mean(&new).mean(&hour_of(|minute| 2.0 * minute)).grows(10.0));
     }
 }
