@@ -10,6 +10,8 @@ use crate::{Counter, Gossip, Lateness};
 
 /// Shorter delays are the normal inaccuracy of timers.
 const MIN_LAG: Duration = Duration::from_millis(20);
+/// The health score from which a node counts as overloaded. One pause or one lost answer gives less.
+const OVERLOADED: u32 = 3;
 
 impl Node {
     /// Records how late our timers fired. A long pause counts against our own health.
@@ -67,6 +69,12 @@ impl Node {
             self.timers.cancel(Timer::Suspicion(key));
             self.schedule_suspicion(key);
         }
+    }
+
+    /// Returns whether answers have been late so often that a missing one probably says nothing about
+    /// its sender. Anything that only makes claims faster would then make them slower.
+    pub(super) fn is_overloaded(&self) -> bool {
+        self.awareness.score() >= OVERLOADED && self.edition >= Edition::V7
     }
 
     /// Returns whether the tick of gossip that is due comes so late that the processors are full.

@@ -312,7 +312,13 @@ impl Node {
 
     /// Handles a member that did not answer, or did not finish its share in time.
     pub(super) fn on_spread_timeout(&mut self, ticket: u32) {
+        let is_overloaded = self.is_overloaded();
         let Some(assignment) = self.spreading.assignments.get_mut(&ticket) else { return };
+        // A slow member still passes its share on, so each substitute doubles the work below it. Gossip
+        // carries the claim too.
+        if is_overloaded && UrgentClaim::of_broadcast(&assignment.broadcast.payload).is_some() {
+            return self.on_through(ticket, 0);
+        }
         let Assignment { to, part, tries, is_accepted, .. } = *assignment;
         if !is_accepted && tries < TRIES_BEFORE_REROUTE {
             return self.send_share(ticket);

@@ -27,6 +27,10 @@ impl Node {
     }
 
     pub(super) fn spread_meta(&mut self) {
+        // The checks of services fail under load, and a broadcast for each would keep the load up.
+        if self.is_overloaded() {
+            return;
+        }
         let local = self.members.local().profile.clone();
         self.spread_at_once(Message::Alive(local.alive(self.local_incarnation())), false);
     }

@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use mingle_proto::{Command, Config, Counter, RequestId};
-use mingle_wire::{Message, State, memberlist};
+use mingle_wire::native::{Native, Part, Spread, UrgentClaim};
+use mingle_wire::{Dead, Incarnation, Message, State, memberlist};
 
-use crate::world::{World, count};
+use crate::world::{World, address, count, name};
 
 const MILLI: Duration = Duration::from_millis(1);
 
@@ -53,5 +54,53 @@ fn a_late_round_of_gossip_has_one_packet() {
             |body: &[u8]| matches!(memberlist::messages(body).next(), Some(Ok(Message::Alive(_))));
         let sent = world.packets.iter().filter(|(_, from, _, body)| *from == 0 && is_gossip(body));
         assert_eq!(sent.count(), packets, "after {lag} ms");
+    }
+}
+
+/// Returns a cluster whose first node has at least this health score.
+fn with_score(score: u32) -> World {
+    let mut world = World::joined(20, &Config::lan());
+    while world.nodes[0].health() < score {
+        stutter(&mut world, 2000 * MILLI, 1);
+    }
+    world.packets.clear();
+    world
+}
+
+fn spreads_of_the_first(world: &World) -> usize {
+    let is_spread = |body: &[u8]| matches!(Native::decode(body), Ok(Native::Spread(_)));
+    world.packets.iter().filter(|(_, from, _, body)| *from == 0 && is_spread(body)).count()
+}
+
+#[test]
+fn an_overloaded_node_leaves_its_new_meta_to_gossip() {
+    for (score, is_broadcast) in [(0, true), (5, false)] {
+        let mut world = with_score(score);
+        world.command(0, Command::SetMeta { request: RequestId(9), meta: b"new" });
+        world.command(0, Command::SpreadMeta);
+        world.run(3000 * MILLI);
+        assert_eq!(spreads_of_the_first(&world) > 0, is_broadcast, "with the score {score}");
+        assert!(world.nodes.iter().all(|node| node.member(&name(0)).unwrap().meta() == b"new"));
+    }
+}
+
+#[test]
+fn an_overloaded_node_repeats_the_broadcasts_of_applications_but_no_claims() {
+    let mut claim = Vec::new();
+    let incarnation = Incarnation::FIRST;
+    Message::Dead(Dead { incarnation, node: "stranger", from: "a" }).encode(&mut claim);
+    let claim = UrgentClaim { port_closed: false, claim: &claim }.to_broadcast();
+    for (score, payload, repeats) in [(0, &claim[..], true), (5, b"news", true), (5, &claim, false)]
+    {
+        let (mut world, mut body) = (with_score(score), Vec::new());
+        world.up[1..].fill(false);
+        let part = Part { first: 1, last: 0 };
+        Native::Spread(Spread { ticket: 1, part, origin: &name(1), number: 1, payload })
+            .encode(&mut body);
+        world.inject(0, address(1), &body);
+        world.run(1200 * MILLI);
+        assert!(spreads_of_the_first(&world) > 0);
+        let rerouted = count(&world, 0, Counter::BroadcastsRerouted);
+        assert_eq!(rerouted > 0, repeats, "with the score {score}");
     }
 }
