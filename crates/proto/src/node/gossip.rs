@@ -14,7 +14,7 @@ use crate::{Cause, Change, Counter, Evidence, Gossip, Instant, Tombstones, Via};
 const BACKLOG_TIME: Duration = Duration::from_secs(2);
 /// The approximate number of bytes of claims in a packet.
 const USUAL_PACKET: u128 = 1300;
-/// More queued claims than these are a burst.
+/// More claims than these, besides those in the packet that is being written, are a burst.
 const BURST: usize = 16;
 /// The fewest transmissions of a claim in a burst. About one member in 400 then misses it.
 const BURST_TRANSMITS: u32 = 6;
@@ -80,7 +80,7 @@ impl Node {
     /// Returns whether so many claims wait that one exchange of views, which repairs all that a
     /// member has missed, costs less than the last transmissions of each.
     fn has_repairable_burst(&self) -> bool {
-        self.broadcasts.len() > BURST
+        self.broadcasts.len() - self.broadcasts.taken_count() > BURST
             && self.config.rules.gossip == Gossip::Adaptive
             && self.edition >= Edition::V7
             && self.fingerprints_show_misses()
