@@ -7,7 +7,7 @@ use mingle_wire::messaging::{
 /// Uses the input as a record of a session, and as the heads of published messages.
 ///
 /// Decoding must end, and everything that was decoded must survive being encoded and decoded again.
-/// Both sides of a session must accept or refuse the frames without a panic. What a listener writes
+/// Both sides of a session must accept or refuse the frames without a panic. A listener's output
 /// must be valid for a caller.
 pub fn messages(record: &[u8]) {
     for frame in frames(record).flatten() {
