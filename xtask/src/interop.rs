@@ -8,6 +8,8 @@ use clap::Args;
 use crate::shell::{cargo, run as shell, target_folder};
 use crate::{agent, python, tools};
 
+const UNIT: &str = include_str!("../../deploy/systemd/mingle.service");
+
 /// The options of a command of `mingle-interop`, which also answers `--help`.
 #[derive(Debug, Args)]
 #[command(disable_help_flag = true)]
@@ -54,6 +56,9 @@ impl Options {
         let mut program = interop();
         program.env("MINGLE_PYTHON", python::with_client()?);
         program.env("MINGLE_AGENT", target_folder().join("release/mingle"));
+        // The unit sets up the allocator, which decides how much memory stays resident.
+        let variables = UNIT.lines().filter_map(|line| line.strip_prefix("Environment="));
+        program.envs(variables.filter_map(|variable| variable.split_once('=')));
         self.run(program, "soak")
     }
 

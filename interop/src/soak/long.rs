@@ -11,6 +11,7 @@ use serde_json::json;
 
 use super::failover::fail_over;
 use super::operations::{JOB, OPERATIONS, fill_histories, repeat, stall};
+use super::pace::{self, ROUND};
 use super::programs::Programs;
 use super::record::{Record, data};
 use super::stage::{End, RESTARTED, Stage, VISITOR};
@@ -31,10 +32,6 @@ pub(crate) struct SoakOptions {
     transport: Option<Transport>,
 }
 
-/// The pause after each operation, so that five clusters fit on two cores.
-pub(super) const PAUSE: Duration = Duration::from_millis(50);
-/// The time between two restarts of agents.
-pub(super) const ROUND: Duration = Duration::from_secs(15);
 /// The number of clients that stay connected without reading.
 const STALLED: usize = 10;
 
@@ -79,17 +76,14 @@ fn soak(transport: Transport, time: Duration) -> Result<Record> {
     let programs = Programs::start(&stage)?;
     let (start, mut number) = (Instant::now(), 0);
     for round in (0_usize..).take_while(|_| start.elapsed() < time) {
-        let end = Instant::now() + ROUND;
-        while Instant::now() < end {
-            interrupt::ensure_not_interrupted()?;
+        pace::round(|| {
             let agent = &stage.agents[number % stage.agents.len()];
             for operation in operations() {
                 record.note(operation.name, (operation.run)(&stage, agent, number));
-                thread::sleep(PAUSE);
             }
             record.note("relay", programs.relay(agent, number));
             number += 1;
-        }
+        })?;
         let agent = &stage.agents[round % stage.agents.len()];
         record.note("stall", stall(agent, round).map(|client| stalled.push_front(client)));
         stalled.truncate(STALLED);

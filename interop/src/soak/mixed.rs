@@ -3,17 +3,15 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use serde_json::json;
 
-use super::long::{PAUSE, ROUND};
+use super::pace;
 use super::record::Record;
 use super::stage::{PATIENCE, ensure_no_panic};
 use crate::context::Context;
-use crate::interrupt;
 use crate::peers::{
     Key, MingleAgent, MingleOptions, Peers, Profile, SerfAgent, SerfOptions, SerfVersion,
 };
@@ -68,15 +66,12 @@ pub(super) fn soak(time: Duration) -> Result<Record> {
     let (mut record, start, mut number) = (Record::default(), Instant::now(), 0);
     for round in (0_usize..).take_while(|_| start.elapsed() < time) {
         let visitor = machines.start_serf(&format!("visitor-{round}"), round, &agents[0])?;
-        let end = Instant::now() + ROUND;
-        while Instant::now() < end {
-            interrupt::ensure_not_interrupted()?;
+        pace::round(|| {
             for (name, operation) in OPERATIONS {
                 record.note(name, operation(&agents[number % 2], &serf, &text(name, number)));
-                thread::sleep(PAUSE);
             }
             number += 1;
-        }
+        })?;
         let steps = agents[round % 2].call("POST", "/v1/cluster/keys/rotate", &json!({}));
         record.note("rotation", steps.and_then(|it| has(&it, r#""step":"done""#)));
         visitor.leave()?;

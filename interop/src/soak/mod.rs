@@ -11,6 +11,7 @@ mod jobs;
 mod long;
 mod mixed;
 mod operations;
+mod pace;
 mod programs;
 mod record;
 mod serf;

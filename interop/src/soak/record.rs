@@ -129,9 +129,9 @@ impl Record {
                 };
                 print!("{:>13.0} {:>+8.1}", trend.last(), trend.slope());
                 if trend.grows(cost.noise) {
-                    let (name, rises) = (cost.name, trend.rises());
+                    let (name, rises, course) = (cost.name, trend.rises(), trend.course());
                     problems.push(format!(
-                        "{cluster}: {agent} grows in {name}; its lowest, median and highest values rose by {rises:.0?}"
+                        "{cluster}: {agent} grows in {name}; its lowest, median and highest values rose by {rises:.0?}, and its course was {course:.0?}"
                     ));
                 }
             }

@@ -13,6 +13,13 @@ impl Trend {
         self.0.last().map_or(f64::NAN, |(_, value)| *value)
     }
 
+    /// Returns the means of twelve equal parts of the run.
+    pub(super) fn course(&self) -> Vec<f64> {
+        let mean =
+            |part: &[(f64, f64)]| part.iter().map(|it| it.1).sum::<f64>() / part.len() as f64;
+        self.0.chunks(self.0.len().div_ceil(12).max(1)).map(mean).collect()
+    }
+
     /// Returns the values after the first third, in which histories and caches fill up.
     fn settled(&self) -> &[(f64, f64)] {
         &self.0[self.0.len() / 3..]
