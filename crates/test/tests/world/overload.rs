@@ -99,6 +99,38 @@ fn a_restart_of_all_costs_little_more_on_a_slow_machine() {
     });
 }
 
+/// Fails and mends the checks of all hosts again and again. Returns the broadcasts that this causes.
+async fn flap(world: &World, hosts: &[Host<Member>], meanwhile: impl Future) -> u64 {
+    const BROADCASTS: &[&str] = &["broadcasts_received", "broadcasts_rerouted"];
+    let before = sum(hosts, BROADCASTS).await;
+    for (index, host) in hosts.iter().enumerate() {
+        host.run(async move |member| {
+            let services = member.services.clone();
+            tokio::spawn(async move {
+                for status in [Status::Critical, Status::Passing].repeat(4) {
+                    tokio::time::sleep(MINUTE / 9).await;
+                    services.set_status(&format!("web-{index}"), status).unwrap();
+                }
+            });
+        })
+        .await;
+    }
+    meanwhile.await;
+    world.sleep(20 * SECOND).await;
+    assert!(hosts.iter().all(|host| host.is(knows_all)));
+    sum(hosts, BROADCASTS).await - before
+}
+
+#[test]
+fn slow_members_do_not_multiply_the_broadcasts_of_failing_checks() {
+    for_seeds(0..2, |world| async move {
+        let hosts = start(&world).await;
+        let fast = flap(&world, &hosts, world.sleep(MINUTE)).await;
+        let slow = flap(&world, &hosts, overload(&world, &hosts, MINUTE)).await;
+        assert!(slow < fast * 5 / 4, "{slow} broadcasts against {fast}");
+    });
+}
+
 #[test]
 fn overloaded_members_still_notice_a_power_cut() {
     for_seeds(0..2, |world| async move {
