@@ -39,7 +39,7 @@ pub(crate) const MAX_HASHES: usize = 256;
 const MAX_RUNNING: usize = 4;
 /// The mean time between requests. Each costs a connection, and brings all lists that its member has.
 /// When many members start, the lists therefore spread like gossip, instead of each from its owner.
-const INTERVAL: Duration = Duration::from_millis(250);
+const INTERVAL: Duration = Duration::from_millis(500);
 /// The requests that need not wait after a quiet time.
 const BURST: u32 = 8;
 /// A request that brings this many lists does not count, so that a new member of a large cluster need not wait.

@@ -319,7 +319,7 @@ fn the_definitions_of_many_members_that_start_together_take_few_requests() {
     }
     script.wait(1);
     assert_eq!(script.statuses().len(), 200);
-    assert!(script.fetches.len() <= 8 + 4 * 3, "{} requests", script.fetches.len());
+    assert!(script.fetches.len() <= 8 + 2 * 3, "{} requests", script.fetches.len());
 }
 
 #[test]
