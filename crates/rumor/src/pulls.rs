@@ -158,6 +158,11 @@ impl Pulls {
         }));
     }
 
+    /// Returns the mean round trip, or zero before the first.
+    pub(crate) fn round_trip(&self) -> Duration {
+        self.rtt.unwrap_or_default().0
+    }
+
     /// Returns a tighter timeout than that of TCP, because a needless retry costs only two packets.
     pub(crate) fn timeout(&self) -> Duration {
         self.rtt.map_or(FIRST_TIMEOUT, |(mean, deviation)| mean + (deviation * 2).max(MARGIN))

@@ -130,7 +130,7 @@ pub struct Counters {
 const LISTED: usize = 4;
 /// The pause after an announcement. Writes in that time are announced together.
 const ANNOUNCEMENT_PAUSE: Duration = Duration::from_millis(10);
-/// The pause between the steps of the search among new peers.
+/// The shortest pause between the steps of the search among new peers.
 const SEARCH_PAUSE: Duration = Duration::from_millis(20);
 /// The probe interval after a change. It doubles up to [`IDLE`].
 const BUSY: Duration = Duration::from_millis(100);
@@ -336,7 +336,8 @@ impl Machine {
 
     fn search(&mut self) {
         if self.peers.has_new() && self.now() >= self.due.search {
-            self.due.search = self.now() + SEARCH_PAUSE;
+            // Without this wait for the answers, the search would probe all members if they are slow.
+            self.due.search = self.now() + SEARCH_PAUSE.max(self.pulls.round_trip() * 2);
             for peer in self.peers.take_new() {
                 self.send_probe(peer);
             }

@@ -93,6 +93,19 @@ fn a_write_spreads_within_a_second_after_an_outage() {
 }
 
 #[test]
+fn the_search_waits_for_the_answers_of_slow_peers() {
+    let mut machine = machine(1);
+    machine.pulls.measured(Duration::from_millis(500));
+    (0..300).for_each(|n| machine.add_peer(address(n)));
+    let mut probes = 0;
+    for _ in 0..25 {
+        probes += outputs(&mut machine).len();
+        wait(&mut machine, SEARCH_PAUSE);
+    }
+    assert!((16..32).contains(&probes), "{probes} probes");
+}
+
+#[test]
 fn all_peers_of_a_list_in_stable_order_are_probed_again_and_again() {
     let mut machine = machine(1);
     (0..50).for_each(|n| machine.add_peer(address(n)));
