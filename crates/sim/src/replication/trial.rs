@@ -54,7 +54,7 @@ impl Trial {
         let mut rng = Rng::new(seed);
         let (hosts, high) = (2 + rng.index(4), Duration::from_millis(1 + rng.below(40)));
         let mut world = ReplicaWorld::new(rng, hosts, Latency::Uniform { low: high / 10, high });
-        world.loss = Chance::of([0.0, 0.1, 0.4][world.rng.index(3)]);
+        world.loss = Chance::of([0.0, 0.1, 0.2, 0.4][world.rng.index(4)]);
         world.duplication = Chance::of([0.0, 0.1][world.rng.index(2)]);
         world.has_tree = !seed.is_multiple_of(3);
         world.room = [128, 1340][world.rng.index(2)];
