@@ -6,7 +6,7 @@ mod http;
 mod report;
 mod system;
 
-use std::net::{Ipv4Addr, TcpListener};
+use std::net::TcpListener;
 use std::path::{self, Path, PathBuf};
 use std::thread;
 use std::time::Duration;
@@ -17,6 +17,7 @@ use clap::{Args, ValueEnum as _};
 use self::day::{Day, Step};
 use self::fleet::Fleet;
 use self::system::{Kind, SERVICE_PORT, System};
+use super::crowd::address;
 use crate::agent::{self, isolated::Isolated};
 
 /// Options of `cargo xtask bench agents`.
@@ -58,8 +59,11 @@ pub(super) fn run(options: &Options) -> Result<()> {
 }
 
 fn measure(options: &Options, agent: &Path, logs: &Path) -> Result<()> {
-    let service = TcpListener::bind((Ipv4Addr::UNSPECIFIED, SERVICE_PORT))?;
-    thread::spawn(move || service.incoming().for_each(drop));
+    // With one listener for all, its queue would overflow whenever the processors are full.
+    for number in 0..options.nodes {
+        let service = TcpListener::bind((address(number.into()), SERVICE_PORT))?;
+        thread::spawn(move || service.incoming().for_each(drop));
+    }
     let programs = [
         ("mingle", Kind::Mingle, Some(agent)),
         ("other", Kind::Mingle, options.other.as_deref()),
