@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::num::NonZero;
+use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
@@ -68,11 +70,22 @@ impl Gauge {
 
     /// Returns the share of the machine's CPU time that other processes used.
     fn foreign_since(&self, before: &Self, elapsed: Duration, own: Duration) -> f64 {
-        let processors = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
-        let all = elapsed.as_secs_f64() * to_f64(processors as u64);
         let busy = to_f64(self.busy.saturating_sub(before.busy)) / TICKS;
-        ((busy - own.as_secs_f64()) / all).max(0.0)
+        ((busy - own.as_secs_f64()) / capacity(elapsed)).max(0.0)
     }
+}
+
+/// Sleeps, and returns the share of that time in which the machine's processors were busy.
+pub(super) fn load_during(pause: Duration) -> Result<f64> {
+    let (began, before) = (Instant::now(), busy()?);
+    thread::sleep(pause);
+    Ok(to_f64(busy()? - before) / TICKS / capacity(began.elapsed()))
+}
+
+/// Returns the seconds of processor time that the machine has in this time.
+fn capacity(time: Duration) -> f64 {
+    let processors = thread::available_parallelism().map_or(1, NonZero::get);
+    time.as_secs_f64() * to_f64(processors as u64)
 }
 
 /// The number of units of `/proc/stat` in a second.

@@ -2,6 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::{BufRead as _, BufReader};
+use std::num::NonZero;
 use std::ops::Range;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -9,6 +10,7 @@ use std::thread;
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context as _, Result, ensure};
+use clap::Args;
 use serde_json::Value;
 
 use super::system::{SEEDS, Site, System};
@@ -19,10 +21,35 @@ use crate::shell::output;
 pub(super) struct Fleet {
     pub(super) system: System,
     pub(super) agents: Vec<Agent>,
-    /// The time between the starts of two agents.
-    pace: Duration,
+    pace: Pace,
     /// The processor time of the processes that have ended.
     spent: Duration,
+}
+
+/// The speed at which agents start.
+#[derive(Clone, Copy, Debug, Args)]
+pub(super) struct Pace {
+    /// The time between the starts of two agents, in milliseconds.
+    #[arg(long = "pace", default_value_t = 20, value_name = "MS")]
+    pause: u64,
+    /// After so many starts, wait until the processors have room again. Joins that come together
+    /// share packets, so groups cost less than a slow pace.
+    #[arg(long, value_name = "AGENTS")]
+    group: Option<NonZero<usize>>,
+}
+
+impl Pace {
+    fn pause(self, started: usize) -> Result<()> {
+        thread::sleep(Duration::from_millis(self.pause));
+        if self.group.is_none_or(|group| started % group != 0) {
+            return Ok(());
+        }
+        wait(|| {
+            let load = gauge::load_during(Duration::from_secs(1))?;
+            ensure!(load < 0.85, "the processors stay {:.0} % busy", load * 100.0);
+            Ok(())
+        })
+    }
 }
 
 pub(super) struct Agent {
@@ -41,7 +68,7 @@ const POLL: Duration = Duration::from_millis(50);
 const RESTART: Duration = Duration::from_secs(2);
 
 impl Fleet {
-    pub(super) fn new(system: System, folder: &Path, size: u16, pace: Duration) -> Result<Self> {
+    pub(super) fn new(system: System, folder: &Path, size: u16, pace: Pace) -> Result<Self> {
         ensure!(
             !fs::exists(folder)?,
             "{} has the state of another day; remove it",
@@ -61,13 +88,13 @@ impl Fleet {
     }
 
     pub(super) fn start(&mut self, numbers: Range<usize>) -> Result<()> {
-        for agent in &mut self.agents[numbers] {
+        for (started, agent) in (1..).zip(&mut self.agents[numbers]) {
             let log = File::options().append(true).open(agent.site.folder.join("log"))?;
             let mut command = self.system.agent(&agent.site)?;
             command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
             agent.process = Some(command.spawn().context("can't start an agent")?);
             agent.runs.push(SystemTime::now()..SystemTime::now() + Duration::from_secs(86_400));
-            thread::sleep(self.pace);
+            self.pace.pause(started)?;
         }
         Ok(())
     }

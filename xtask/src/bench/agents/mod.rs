@@ -9,13 +9,12 @@ mod system;
 use std::net::TcpListener;
 use std::path::{self, Path, PathBuf};
 use std::thread;
-use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use clap::{Args, ValueEnum as _};
 
 use self::day::{Day, Step};
-use self::fleet::Fleet;
+use self::fleet::{Fleet, Pace};
 use self::system::{Kind, SERVICE_PORT, System};
 use super::crowd::address;
 use crate::agent::{self, isolated::Isolated};
@@ -25,7 +24,8 @@ use crate::agent::{self, isolated::Isolated};
 #[command(after_help = "Examples:
   cargo xtask bench agents --nodes 300
   cargo xtask bench agents --nodes 100 --other old/mingle --serf /usr/bin/serf --consul /usr/bin/consul
-  cargo xtask bench agents --nodes 300 --steps restart-all,restart-all,restart-all")]
+  cargo xtask bench agents --nodes 300 --steps restart-all,restart-all,restart-all
+  cargo xtask bench agents --nodes 1000 --group 25")]
 pub(super) struct Options {
     /// The number of agents.
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u16).range(10..=2000))]
@@ -33,9 +33,8 @@ pub(super) struct Options {
     /// The steps after the start and the rest [default: all].
     #[arg(long, value_delimiter = ',', value_name = "STEP")]
     steps: Vec<Step>,
-    /// The time between the starts of two agents, in milliseconds.
-    #[arg(long, default_value_t = 20, value_name = "MS")]
-    pace: u64,
+    #[command(flatten)]
+    pace: Pace,
     /// Also measure this program of mingle, such as an earlier version.
     #[arg(long, value_name = "FILE")]
     other: Option<PathBuf>,
@@ -76,8 +75,7 @@ fn measure(options: &Options, agent: &Path, logs: &Path) -> Result<()> {
         let Some(program) = program else { continue };
         let system = System { kind, program: path::absolute(program)? };
         report::print_heading(&system.version()?, options.nodes);
-        let pace = Duration::from_millis(options.pace);
-        let fleet = Fleet::new(system, &logs.join(name), options.nodes, pace)?;
+        let fleet = Fleet::new(system, &logs.join(name), options.nodes, options.pace)?;
         if let Err(error) = Day::run(fleet, steps) {
             println!("{name}: {error:#}");
             failed.push(name);
