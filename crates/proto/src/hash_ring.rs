@@ -5,11 +5,10 @@ use crate::members::MemberKey;
 /// The other members, ordered by the hashes of their names. Broadcasts are forwarded along this
 /// ring.
 ///
-/// It is only built when a broadcast arrives after the view changed, so it costs nothing otherwise.
-#[derive(Clone, Debug, Default)]
+/// It is built when the first broadcast arrives, so it costs nothing otherwise.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct HashRing {
-    /// The version of the view that the ring was built from.
-    version: Option<u64>,
+    is_built: bool,
     places: Vec<(u32, MemberKey)>,
 }
 
@@ -23,15 +22,23 @@ pub(crate) struct Share {
 }
 
 impl HashRing {
-    pub(crate) fn is_current(&self, version: u64) -> bool {
-        self.version == Some(version)
+    pub(crate) fn of(places: impl Iterator<Item = (u32, MemberKey)>) -> Self {
+        let mut places = Vec::from_iter(places);
+        places.sort_unstable();
+        Self { is_built: true, places }
     }
 
-    pub(crate) fn rebuild(&mut self, version: u64, places: impl Iterator<Item = (u32, MemberKey)>) {
-        self.version = Some(version);
-        self.places.clear();
-        self.places.extend(places);
-        self.places.sort_unstable();
+    pub(crate) const fn is_built(&self) -> bool {
+        self.is_built
+    }
+
+    /// Adds or removes a member.
+    pub(crate) fn set(&mut self, member: (u32, MemberKey), is_in: bool) {
+        match self.places.binary_search(&member) {
+            Err(index) if is_in && self.is_built => self.places.insert(index, member),
+            Ok(index) if !is_in => _ = self.places.remove(index),
+            Ok(_) | Err(_) => {}
+        }
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -77,9 +84,7 @@ mod tests {
     use crate::test_util::keys;
 
     fn ring(places: &[u32]) -> HashRing {
-        let mut ring = HashRing::default();
-        ring.rebuild(1, places.iter().copied().zip(keys(u16::try_from(places.len()).unwrap())));
-        ring
+        HashRing::of(places.iter().copied().zip(keys(u16::try_from(places.len()).unwrap())))
     }
 
     /// Forwards a broadcast as nodes do, and counts how often each member receives it.

@@ -617,6 +617,7 @@ impl Node {
     fn emit_change(&mut self, change: Change, key: MemberKey, evidence: Evidence) {
         self.view_version += 1;
         self.changed = self.now;
+        self.note_broadcast_change(key);
         if !matches!(change, Change::Renewed | Change::Reaped) {
             self.note_ring_change(key);
         }

@@ -405,15 +405,29 @@ impl Node {
         let is_forget = Forget::of_broadcast(payload).is_some();
         let needed = if is_forget { forgetting::DIALECT } else { u8::from(!is_raw) };
         let ring = &mut self.spreading.rings[usize::from(needed)];
-        if !ring.is_current(self.view_version) {
-            let is_in = |(key, slot): &(MemberKey, &Slot)| {
-                let dialect = slot.profile.versions().dialect();
-                *key != MemberKey::LOCAL && slot.state.is_live() && dialect >= Some(needed)
-            };
-            let members = self.members.entries().filter(is_in);
-            let places = members.map(|(key, slot)| (slot.place(), key));
-            ring.rebuild(self.view_version, places);
+        let build = || {
+            let members = self.members.entries().filter(|&(key, slot)| is_in(needed, key, slot));
+            HashRing::of(members.map(|(key, slot)| (slot.place(), key)))
+        };
+        if !ring.is_built() {
+            *ring = build();
         }
+        debug_assert_eq!(*ring, build(), "a member has changed without an event");
         ring
     }
+
+    /// Keeps the rings up to date, because building one looks at all members.
+    pub(super) fn note_broadcast_change(&mut self, key: MemberKey) {
+        let slot = self.members.get(key);
+        for (needed, ring) in (0..).zip(&mut self.spreading.rings) {
+            ring.set((slot.place(), key), is_in(needed, key, slot));
+        }
+    }
+}
+
+/// Returns `true` if a member belongs to the ring for this version of the second dialect.
+fn is_in(needed: u8, key: MemberKey, slot: &Slot) -> bool {
+    key != MemberKey::LOCAL
+        && slot.state.is_live()
+        && slot.profile.versions().dialect() >= Some(needed)
 }
