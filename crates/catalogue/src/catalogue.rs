@@ -22,6 +22,8 @@ use crate::{Hash, Instance, Instances};
 pub struct Catalogue {
     local: Arc<str>,
     members: BTreeMap<Arc<str>, Record>,
+    /// The lists of the members that have left, which most will announce again after a restart.
+    parted: BTreeMap<Arc<str>, Hash>,
     /// The number of members that answer, this node included.
     answering: usize,
     /// The times at which the doubt about a member may change.
@@ -75,6 +77,7 @@ impl Catalogue {
         Self {
             members: BTreeMap::from([(Arc::clone(&local), record)]),
             local,
+            parted: BTreeMap::new(),
             answering: 1,
             deadlines: BTreeSet::new(),
             definitions: Definitions::default(),
@@ -139,11 +142,35 @@ impl Catalogue {
                 record.announced = announced.flatten();
             }
         });
+        self.parted.remove(&name).into_iter().for_each(|hash| self.definitions.release(hash));
+    }
+
+    /// Notes that `source` has passed on the last change of a member. It is asked first for the definitions.
+    pub fn handle_source(&mut self, name: &str, source: &str) {
+        let missing = self.members.get(name).and_then(Record::missing);
+        let source =
+            self.members.get_key_value(source).filter(|it| can_ask(&self.local, it.0, it.1));
+        if let Some((hash, (source, _))) = missing.zip(source) {
+            self.fetches.note_source(hash, source);
+        }
+    }
+
+    /// Removes the instances of a member that has left. Its definitions stay until it returns, or until
+    /// [`Catalogue::remove_member`], so that a restart causes no requests.
+    pub fn handle_goodbye(&mut self, now: Duration, name: &str) {
+        let Some((name, record)) = self.members.get_key_value(name) else { return };
+        let (name, list) = (Arc::clone(name), record.shown.as_ref().map(|it| Arc::clone(&it.0)));
+        self.remove_member(now, &name);
+        if let Some(list) = list.filter(|_| name != self.local) {
+            self.definitions.hold(&list);
+            self.parted.insert(name, list.hash);
+        }
     }
 
     /// Removes a member that has left or is forgotten, with its instances. The local one stays as
     /// leaving.
     pub fn remove_member(&mut self, now: Duration, name: &str) {
+        self.parted.remove(name).into_iter().for_each(|hash| self.definitions.release(hash));
         let Some((name, record)) = self.members.get_key_value(name) else { return };
         let (name, ip) = (Arc::clone(name), record.ip);
         let presence = if name == self.local { Presence::Leaving } else { Presence::Ended };
@@ -156,7 +183,7 @@ impl Catalogue {
 
     /// Returns the names of all members that it knows.
     pub fn members(&self) -> impl Iterator<Item = &Arc<str>> {
-        self.members.keys()
+        self.members.keys().chain(self.parted.keys())
     }
 
     /// Notes that a probe of this node has made a member suspect. `unanswered` counts that member and
@@ -188,6 +215,15 @@ impl Catalogue {
             bytes <= MAX_ANSWER
         });
         fitting.map(|list| list.bytes.to_vec()).collect()
+    }
+
+    /// Returns `true` if none of these lists is here, but one is on its way. The peer that asks for them
+    /// is best served by a later answer.
+    #[must_use]
+    pub fn awaits(&self, hashes: &[Hash]) -> bool {
+        let hashes = || hashes.iter().take(MAX_HASHES).copied();
+        hashes().any(|hash| self.fetches.wants(hash))
+            && hashes().all(|hash| self.definitions.get(hash).is_none())
     }
 
     /// Ends a [`Fetch`] with its answer, which is empty after a failure.
@@ -284,10 +320,8 @@ impl Catalogue {
         self.fetches.due().filter(|&due| due <= now)?;
         let seed = postcard::to_stdvec(&(&self.local, self.version(), self.counters.fetches));
         let random = usize::try_from(Hash::of(&seed.unwrap_or_default()).0 >> 32).unwrap_or(0);
-        // Only members that offer services are known to have a catalogue.
-        let others = self.members.iter().filter(|(name, record)| {
-            **name != self.local && record.presence.answers() && record.announced.is_some()
-        });
+        let others =
+            self.members.iter().filter(|(name, record)| can_ask(&self.local, name, record));
         let other = || others.clone().nth(random.checked_rem(others.clone().count())?);
         let fetch = self.fetches.poll(now, random, || other().map(|(name, _)| Arc::clone(name)))?;
         self.counters.fetches += 1;
@@ -341,4 +375,9 @@ impl Catalogue {
             self.index.replace(&name, member, instances);
         }
     }
+}
+
+/// Only members that offer services are known to have a catalogue.
+fn can_ask(local: &str, name: &str, record: &Record) -> bool {
+    name != local && record.presence.answers() && record.announced.is_some()
 }

@@ -20,8 +20,8 @@ pub struct Fetch {
 #[derive(Debug, Default)]
 pub(crate) struct Fetches {
     missing: BTreeMap<Hash, Missing>,
-    /// The first hash of each running request.
-    asked: BTreeSet<Hash>,
+    /// The first hash of each running request, and the time of its start.
+    asked: BTreeMap<Hash, Duration>,
     /// The time until which earlier requests have used up the rate.
     paid_until: Duration,
 }
@@ -30,18 +30,30 @@ pub(crate) struct Fetches {
 struct Missing {
     /// The live members that announce it.
     members: BTreeSet<Arc<str>>,
+    /// The member that has passed the announcement on.
+    source: Option<Arc<str>>,
     due: Duration,
     failures: u32,
+}
+
+impl Missing {
+    /// Returns `true` if this node has heard of it from its owner, so that others will ask for it here.
+    fn is_first_hand(&self) -> bool {
+        self.failures == 0 && self.source.as_ref().is_none_or(|it| self.members.contains(it))
+    }
 }
 
 /// The most hashes in a request.
 pub(crate) const MAX_HASHES: usize = 256;
 const MAX_RUNNING: usize = 4;
 /// The mean time between requests. Each costs a connection, and brings all lists that its member has.
-/// When many members start, the lists therefore spread like gossip, instead of each from its owner.
+/// When many members start, their lists therefore share requests.
 const INTERVAL: Duration = Duration::from_millis(500);
 /// The requests that need not wait after a quiet time.
 const BURST: u32 = 8;
+/// A slow request uses up twice its own time too, up to this. The retries of all members would otherwise
+/// keep an overloaded machine from running the owners.
+const MAX_SURCHARGE: Duration = Duration::from_secs(3);
 /// A request that brings this many lists does not count, so that a new member of a large cluster need not wait.
 const PLENTY: usize = MAX_HASHES / 2;
 /// The time after which the other hashes of a request are asked for elsewhere. Its member may be silent,
@@ -59,6 +71,17 @@ impl Fetches {
         self.missing.entry(hash).or_default().members.insert(Arc::clone(member));
     }
 
+    pub(crate) fn wants(&self, hash: Hash) -> bool {
+        self.missing.contains_key(&hash)
+    }
+
+    /// Notes the first source of a missing list. A later one may have heard of it from this node.
+    pub(crate) fn note_source(&mut self, hash: Hash, source: &Arc<str>) {
+        if let Some(missing) = self.missing.get_mut(&hash) {
+            missing.source.get_or_insert_with(|| Arc::clone(source));
+        }
+    }
+
     pub(crate) fn forget(&mut self, hash: Hash, member: &str) {
         let Some(missing) = self.missing.get_mut(&hash) else { return };
         missing.members.remove(member);
@@ -74,7 +97,7 @@ impl Fetches {
 
     fn waiting(&self) -> impl Iterator<Item = (&Hash, &Missing)> {
         let most = if self.asked.len() < MAX_RUNNING { usize::MAX } else { 0 };
-        self.missing.iter().take(most).filter(|(hash, _)| !self.asked.contains(hash))
+        self.missing.iter().take(most).filter(|(hash, _)| !self.asked.contains_key(hash))
     }
 
     pub(crate) fn due(&self) -> Option<Duration> {
@@ -82,8 +105,9 @@ impl Fetches {
         Some(due.max(self.paid_until.saturating_sub(INTERVAL * (BURST - 1))))
     }
 
-    /// Returns the next request. `random` spreads the requests of all nodes. `other` returns any member
-    /// with a catalogue, which gets every second attempt, because this node may not reach the owner.
+    /// Returns the next request. The first attempt goes to the source, so that not all members dial the
+    /// owner at once. `random` spreads the requests of all nodes. `other` returns any member with a
+    /// catalogue, which gets every second attempt, because this node may not reach the owner.
     pub(crate) fn poll(
         &mut self,
         now: Duration,
@@ -93,11 +117,17 @@ impl Fetches {
         let mut due = Vec::from_iter(self.waiting().filter(|(_, missing)| missing.due <= now));
         let first = random.checked_rem(due.len())?;
         due.rotate_left(first);
-        let Missing { members, failures, .. } = due[0].1;
+        let first = due.iter().position(|(_, missing)| missing.is_first_hand());
+        due.swap(0, first.unwrap_or(0));
+        let Missing { members, source, failures, .. } = due[0].1;
         let owner = || members.iter().nth(random % members.len()).cloned();
-        let from = (failures % 2 == 1).then(other).flatten().or_else(owner)?;
+        let from = match failures {
+            0 => source.clone(),
+            _ => (failures % 2 == 1).then(other).flatten(),
+        };
+        let from = from.or_else(owner)?;
         let hashes = Vec::from_iter(due.iter().take(MAX_HASHES).map(|&(&hash, _)| hash));
-        self.asked.insert(hashes[0]);
+        self.asked.insert(hashes[0], now);
         self.paid_until = self.paid_until.max(now) + INTERVAL;
         self.postpone(&hashes[1..], now + PATIENCE);
         Some(Fetch { from, hashes })
@@ -105,9 +135,12 @@ impl Fetches {
 
     /// Ends a request. Returns `true` if it has not brought the list for which its member was chosen.
     pub(crate) fn end(&mut self, now: Duration, fetch: &Fetch) -> bool {
-        self.asked.remove(&fetch.hashes[0]);
-        if fetch.hashes.iter().filter(|hash| !self.missing.contains_key(hash)).count() >= PLENTY {
+        let took = now.saturating_sub(self.asked.remove(&fetch.hashes[0]).unwrap_or(now));
+        if fetch.hashes.iter().filter(|hash| !self.wants(**hash)).count() >= PLENTY {
             self.paid_until = self.paid_until.saturating_sub(INTERVAL);
+        } else {
+            let until = self.paid_until.max(now) + (2 * took).min(MAX_SURCHARGE);
+            self.paid_until = until.min(now + LONGEST_PAUSE);
         }
         let Some(missing) = self.missing.get_mut(&fetch.hashes[0]) else {
             self.postpone(&fetch.hashes[1..], now);

@@ -263,6 +263,61 @@ fn a_member_that_does_not_answer_delays_the_definitions_of_others_only_briefly()
 }
 
 #[test]
+fn the_member_that_passed_an_announcement_on_is_asked_first() {
+    let (mut script, offer) = (Script::new(3), web(81, Passing));
+    script.here.handle_member(script.now, Member::new("new", IP, Alive, offer.tag().as_deref()));
+    for source in ["unknown", "here", "m1", "m2"] {
+        script.here.handle_source("new", source);
+    }
+    script.fetches.clear();
+    script.wait(1);
+    assert_eq!((&*script.fetches[0].from, &*script.fetches[2].from), ("m1", "new"));
+    let hashes = script.fetches[0].hashes.clone();
+    assert!(script.here.awaits(&hashes));
+    script.publish(&offer);
+    script.wait(2);
+    assert!(!script.here.awaits(&hashes));
+}
+
+#[test]
+fn slow_answers_cause_fewer_requests() {
+    let requests = |took: Duration| {
+        let (mut here, mut now) = (Catalogue::new("here", IP, 1), Duration::ZERO);
+        for port in 1..=100 {
+            let (name, tag) = (format!("m{port}"), web(port, Passing).tag());
+            here.handle_member(now, Member::new(&name, IP, Alive, tag.as_deref()));
+        }
+        let mut running = Vec::new();
+        while now < Duration::from_secs(60) {
+            for (_, fetch) in running.extract_if(.., |(end, _)| *end <= now) {
+                here.handle_definitions(now, &fetch, Vec::new());
+            }
+            while let Some(Output::Fetch(fetch)) = here.poll_output(now) {
+                running.push((now + took, fetch));
+            }
+            now += Duration::from_millis(10);
+        }
+        here.counters().fetches
+    };
+    let (fast, slow) = (requests(Duration::ZERO), requests(Duration::from_secs(1)));
+    assert!(slow < fast / 3, "{slow} against {fast}");
+}
+
+#[test]
+fn a_member_that_returns_after_a_goodbye_needs_no_request() {
+    let mut script = Script::new(1);
+    script.here.handle_goodbye(script.now, "m0");
+    script.here.handle_goodbye(script.now, "m0");
+    assert_eq!(script.statuses(), "");
+    script.set(0, Alive);
+    assert_eq!((script.statuses().as_str(), script.fetches.len()), ("p", 1));
+    script.here.handle_goodbye(script.now, "m0");
+    assert_eq!((script.here.members().count(), script.here.counters().definitions), (2, 1));
+    script.here.remove_member(script.now, "m0");
+    assert_eq!((script.here.members().count(), script.here.counters().definitions), (1, 0));
+}
+
+#[test]
 fn the_version_of_tags_ignores_statuses() {
     let mut script = Script::new(2);
     let tagged = Offer::new([(Service::new("web", 80).tag("blue"), Passing)]).unwrap();

@@ -86,10 +86,11 @@ impl Shared {
     /// Passes on the present state of a member. Events only say where to look, so their order and
     /// their gaps do not matter.
     pub(crate) fn refresh(&self, catalogue: &mut Catalogue, name: &str) {
-        let member = self.cluster.member(name);
-        let Some((member, presence)) = member.as_deref().and_then(|it| Some((it, presence(it)?)))
-        else {
+        let Some(member) = &self.cluster.member(name) else {
             return catalogue.remove_member(self.now(), name);
+        };
+        let Some(presence) = presence(member) else {
+            return catalogue.handle_goodbye(self.now(), name);
         };
         let (ip, tag) = (member.address().ip(), self.tag.of(member));
         let member = mingle_catalogue::Member {

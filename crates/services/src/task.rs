@@ -1,16 +1,18 @@
 //! The task that connects the catalogue to the node.
 
+use std::collections::{BTreeMap, VecDeque};
 use std::future::pending;
 use std::iter::from_fn;
+use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use mingle::events::{Cause, MemberChange, Via};
-use mingle::messaging::{CodecRequest, OnlyPostcard, Requests};
+use mingle::messaging::{Call, CodecRequest, OnlyPostcard, Requests};
 use mingle::serf::Pongs;
-use mingle::{Event, EventKind, Events};
+use mingle::{Event, EventKind, Events, Member};
 use mingle_catalogue::{Fetch, Hash, Output};
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
@@ -35,11 +37,18 @@ const TARGET: &str = "mingle::services";
 /// The most events in one turn.
 const MAX_EVENTS: usize = 1024;
 const FETCH_WITHIN: Duration = Duration::from_secs(3);
+/// The longest time for which a request waits for lists that this node is fetching too.
+const HOLD: Duration = Duration::from_secs(2);
+const MAX_HELD: usize = 64;
 
 pub(crate) struct Task {
     shared: Arc<Shared>,
     events: Events,
     requests: Requests<Definitions>,
+    /// The requests that wait for lists, each with the end of its wait.
+    held: VecDeque<(Duration, Call<Definitions>)>,
+    /// The names of the members, as they were when an address was last not found.
+    names: BTreeMap<SocketAddr, Box<str>>,
     /// The answers to probes, only while they would be news. A node at rest wakes no task for them.
     pongs: Option<Pongs>,
     fetches: JoinSet<(Fetch, Vec<Vec<u8>>)>,
@@ -49,8 +58,8 @@ pub(crate) struct Task {
 impl Task {
     pub(crate) fn new(shared: &Arc<Shared>) -> Self {
         let (events, requests) = (shared.cluster.events(), shared.cluster.requests());
-        let shared = Arc::clone(shared);
-        Self { shared, events, requests, pongs: None, fetches: JoinSet::new(), is_cut_off: false }
+        let (shared, (held, names, fetches)) = (Arc::clone(shared), Default::default());
+        Self { shared, events, requests, held, names, pongs: None, fetches, is_cut_off: false }
     }
 
     /// Runs until the node stops, or until `closed` completes. In the second case it withdraws the services.
@@ -66,19 +75,17 @@ impl Task {
 
     /// Does what is due, and then waits for one input. Returns `false` when the node has stopped.
     async fn turn(&mut self) -> bool {
+        self.answer();
         self.carry_out().await;
         let shared = &*self.shared;
-        let due = shared.lock().catalogue.poll_timeout().map(|due| shared.instant(due));
+        let due = [shared.lock().catalogue.poll_timeout(), self.held.front().map(|held| held.0)];
+        let due = due.into_iter().flatten().min().map(|due| shared.instant(due));
         tokio::select! {
             event = self.events.next() => {
                 let Some(event) = event else { return false };
                 self.on_events(event);
             }
-            Some(request) = self.requests.next() => {
-                let lists = shared.lock().catalogue.definitions(&request.0);
-                // This fails if the peer has given up. It then asks again.
-                let _ = request.respond(&lists);
-            }
+            Some(call) = self.requests.next() => self.held.push_back((shared.now() + HOLD, call)),
             Some(Ok((fetch, lists))) = self.fetches.join_next() => {
                 shared.lock().catalogue.handle_definitions(shared.now(), &fetch, lists);
             }
@@ -91,6 +98,21 @@ impl Task {
         true
     }
 
+    /// Answers the requests that need not wait any longer.
+    fn answer(&mut self) {
+        let now = self.shared.now();
+        for (end, call) in std::mem::take(&mut self.held) {
+            let catalogue = &self.shared.lock().catalogue;
+            if now < end && self.held.len() < MAX_HELD && catalogue.awaits(&call.0) {
+                self.held.push_back((end, call));
+            } else {
+                let lists = catalogue.definitions(&call.0);
+                // This fails if the peer has given up. It then asks again.
+                let _ = call.respond(&lists);
+            }
+        }
+    }
+
     /// Takes the events that wait too, because a turn looks at all missing definitions and silent members.
     fn on_events(&mut self, first: Event) {
         let mut context = Context::from_waker(Waker::noop());
@@ -98,11 +120,35 @@ impl Task {
             Poll::Ready(event) => event,
             Poll::Pending => None,
         });
+        let mut sources = Vec::new();
         for event in Vec::from_iter([first].into_iter().chain(waiting.take(MAX_EVENTS))) {
             match event.kind {
                 EventKind::Snapshot(_) => self.shared.refresh_all(),
-                EventKind::Member(change) => self.on_change(&change),
+                EventKind::Member(change) => {
+                    self.on_change(&change);
+                    if let Via::Packet(source) | Via::Stream(source) = change.evidence.via {
+                        sources.push((Arc::clone(&change.member), source));
+                    }
+                }
                 _ => {}
+            }
+        }
+        self.note_sources(&sources);
+    }
+
+    /// Tells the catalogue from which addresses the changes of these members have come.
+    fn note_sources(&mut self, sources: &[(Arc<Member>, SocketAddr)]) {
+        if self.shared.lock().catalogue.counters().missing == 0 {
+            return;
+        }
+        if sources.iter().any(|(_, source)| !self.names.contains_key(source)) {
+            let live = self.shared.cluster.members().into_iter().filter(|it| it.state.is_live());
+            self.names = live.map(|it| (it.address(), it.name().into())).collect();
+        }
+        let catalogue = &mut self.shared.lock().catalogue;
+        for (member, source) in sources {
+            if let Some(source) = self.names.get(source) {
+                catalogue.handle_source(member.name(), source);
             }
         }
     }

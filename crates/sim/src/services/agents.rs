@@ -100,6 +100,12 @@ impl Agents {
                 (_, Via::Own) => {}
             }
             refresh(&mut agent.catalogue, node, member.name(), now);
+            if let Via::Packet(source) | Via::Stream(source) = evidence.via
+                && agent.catalogue.counters().missing > 0
+                && let Some(source) = self.world.hosts.iter().find(|it| it.address == source)
+            {
+                agent.catalogue.handle_source(member.name(), &source.name);
+            }
         }
         self.world.all().for_each(|host| self.carry_out(host));
     }
@@ -135,15 +141,14 @@ impl Agents {
 }
 
 fn refresh(catalogue: &mut Catalogue, node: &Node, name: &str, now: Duration) {
-    let Some(member) = node.member(name).filter(|member| member.state != State::Left) else {
-        return catalogue.remove_member(now, name);
-    };
+    let Some(member) = node.member(name) else { return catalogue.remove_member(now, name) };
     let presence = match member.state {
         State::Alive if member.profile.versions().is_leaving() => Presence::Leaving,
         State::Alive => Presence::Alive,
         State::Suspect => Presence::Suspect,
-        State::Dead | State::Left if node.port_closed(name) => Presence::Ended,
-        State::Dead | State::Left => Presence::Silent,
+        State::Left => return catalogue.handle_goodbye(now, name),
+        State::Dead if node.port_closed(name) => Presence::Ended,
+        State::Dead => Presence::Silent,
     };
     let tag = memberlist::tags::decode(member.profile.meta()).remove(TAG);
     let ip = member.address().socket_addr().ip();

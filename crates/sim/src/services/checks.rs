@@ -92,12 +92,15 @@ impl Checks {
                 let verb = if offered.contains(wrong) { "lacks" } else { "lists" };
                 return trouble("agreement", format!("n{host} {verb} {wrong:?} after all faults"));
             }
-            let members = BTreeSet::from_iter(instances(agent).map(|it| &it.member)).len();
+            let node = agents.world.host(host).node.as_ref().expect("it runs");
+            let states = agents.world.hosts.iter().filter_map(|it| node.member(&it.name));
+            let members = BTreeSet::from_iter(instances(agent).map(|it| &it.member)).len()
+                + states.filter(|member| member.state == State::Left).count();
             let counters = agent.catalogue.counters();
             if counters.missing > 0 || counters.definitions > members {
                 return trouble(
                     "definitions",
-                    format!("n{host} lists {members} members, and has {counters:?}"),
+                    format!("n{host} lists {members} members with services or a goodbye, and has {counters:?}"),
                 );
             }
         }

@@ -99,6 +99,22 @@ fn a_restart_of_all_costs_little_more_on_a_slow_machine() {
     });
 }
 
+#[test]
+fn the_members_do_not_all_dial_a_new_one_for_its_services() {
+    const OTHERS: usize = 3 * HOSTS;
+    for_seeds(0..2, |world| async move {
+        let knows = |all| move |member: &Member| member.services.instances("web").len() == all;
+        let hosts = world.hosts(OTHERS, program);
+        world.until("all know all", || hosts.iter().all(|host| host.is(knows(OTHERS)))).await;
+        world.sleep(10 * SECOND).await;
+        let new = world.hosts(1, program);
+        world.sleep(3 * SECOND).await;
+        assert!(hosts.iter().all(|host| host.is(knows(OTHERS + 1))));
+        let dials = sum(&new, &["streams_accepted"]).await;
+        assert!(dials < OTHERS as u64 / 3, "{dials} members have dialled it");
+    });
+}
+
 /// Fails and mends the checks of all hosts again and again. Returns the broadcasts that this causes.
 async fn flap(world: &World, hosts: &[Host<Member>], meanwhile: impl Future) -> u64 {
     const BROADCASTS: &[&str] = &["broadcasts_received", "broadcasts_rerouted"];
