@@ -50,6 +50,8 @@ const SETTLING: Duration = Duration::from_secs(35);
 const REST: Duration = Duration::from_secs(20);
 /// The time after writes in which their saves and probes still count.
 const AFTERMATH: Duration = Duration::from_secs(6);
+/// The time from which a step shows its progress.
+const LONG: Duration = Duration::from_secs(60);
 const WRITES: usize = 20;
 const ROUNDS_AT_ONCE: usize = 3;
 
@@ -62,7 +64,15 @@ impl Day {
         print_share(start, to_f64((size * size) as u64), "agent and member");
         let mut day = Self { fleet, rest: Cost::default(), keys: 0 };
         day.rest()?;
-        steps.iter().try_for_each(|&step| day.step(step).with_context(|| name(step)))
+        let mut failed = Vec::new();
+        for &step in steps {
+            if let Err(error) = day.step(step) {
+                println!("{}: {error:#}", name(step));
+                failed.push(name(step));
+            }
+        }
+        ensure!(failed.is_empty(), "these steps have failed: {}", failed.join(", "));
+        Ok(())
     }
 
     fn rest(&mut self) -> Result<()> {
@@ -190,17 +200,24 @@ impl Day {
                 let put = self.next_put();
                 sent.push(self.site(agent).send(&put, "1")?);
             }
-            sent.into_iter().try_for_each(|request| request.body().map(drop))?;
+            let errors = Vec::from_iter(sent.into_iter().filter_map(|it| it.body().err()));
             thread::sleep(AFTERMATH);
+            if let [first, ..] = &errors[..] {
+                // A write that was not confirmed in time must still arrive.
+                println!("  {} writes have an error, such as {first:#}", errors.len());
+            }
+            self.ensure_all_have_the_keys()?;
         }
         Ok(())
     }
 
     fn ensure_all_have_the_keys(&self) -> Result<()> {
         self.fleet.running().try_for_each(|site| {
-            let stores = site.json("GET /v1/kv", "")?;
-            ensure!(stores[0]["keys"] == self.keys, "{} lacks writes: {stores}", site.name);
-            Ok(())
+            wait(|| {
+                let stores = site.json("GET /v1/kv", "")?;
+                ensure!(stores[0]["keys"] == self.keys, "{} lacks writes: {stores}", site.name);
+                Ok(())
+            })
         })
     }
 
@@ -254,6 +271,7 @@ impl Day {
     fn rolling_restart(&mut self) -> Result<()> {
         let all = self.fleet.agents.len();
         let (mut first, group) = (0, all.div_ceil(20));
+        let began = Instant::now();
         while first < all {
             // Seeds are voters, which must keep their majority.
             let end = all.min(first + if self.site(first).is_seed { 1 } else { group });
@@ -261,6 +279,9 @@ impl Day {
             self.fleet.start(first..end)?;
             (first..end).try_for_each(|number| self.fleet.settle_at(number))?;
             first = end;
+            if began.elapsed() > LONG {
+                println!("  {first} have restarted after {:.0?}", began.elapsed());
+            }
         }
         self.fleet.settle()
     }

@@ -177,13 +177,13 @@ impl Fleet {
     }
 }
 
-impl Drop for Agent {
+impl Drop for Fleet {
+    /// Kills all before it waits for any. The others would otherwise fill the machine with their verdicts.
     fn drop(&mut self) {
-        if let Some(process) = &mut self.process {
-            // This fails if the agent has already ended.
-            let _ = process.kill();
-            let _ = process.wait();
-        }
+        let mut processes = Vec::from_iter(self.agents.drain(..).filter_map(|it| it.process));
+        // This fails if the agent has already ended.
+        processes.iter_mut().for_each(|process| drop(process.kill()));
+        processes.iter_mut().for_each(|process| drop(process.wait()));
     }
 }
 
