@@ -12,7 +12,7 @@ use crate::index::Index;
 use crate::isolation::{CutOff, Isolation};
 use crate::offer::{Announcer, Offer};
 use crate::record::{Member, Presence, Record};
-use crate::{Hash, Instance, Instances};
+use crate::{Hash, Instance, Instances, Status};
 
 /// All instances as one node sees them.
 ///
@@ -113,6 +113,7 @@ impl Catalogue {
             self.answering += usize::from(presence.answers());
             Record::new(ip, presence, now)
         });
+        let was_dead = !before.presence.is_live() && !self.isolation.excuses(&name);
         match presence {
             Presence::Alive | Presence::Leaving | Presence::Ended => self.isolation.forget(&name),
             Presence::Suspect | Presence::Silent if before.presence.answers() => {
@@ -133,6 +134,10 @@ impl Catalogue {
         self.change(now, &name, |record| {
             if record.presence != presence {
                 (record.presence, record.since) = (presence, now);
+            }
+            // These statuses are only shown until other definitions arrive, and are those of a dead process.
+            if let Some((_, statuses)) = record.shown.as_mut().filter(|_| was_dead) {
+                statuses.fill(Status::Critical);
             }
             if presence.answers() {
                 record.is_leaving = presence == Presence::Leaving;
@@ -320,10 +325,13 @@ impl Catalogue {
         self.fetches.due().filter(|&due| due <= now)?;
         let seed = postcard::to_stdvec(&(&self.local, self.version(), self.counters.fetches));
         let random = usize::try_from(Hash::of(&seed.unwrap_or_default()).0 >> 32).unwrap_or(0);
-        let others =
-            self.members.iter().filter(|(name, record)| can_ask(&self.local, name, record));
-        let other = || others.clone().nth(random.checked_rem(others.clone().count())?);
-        let fetch = self.fetches.poll(now, random, || other().map(|(name, _)| Arc::clone(name)))?;
+        let fetch = self.fetches.poll(now, random, |owners| {
+            let others = self.members.iter().filter(|(name, record)| {
+                can_ask(&self.local, name, record) && !owners.contains(*name)
+            });
+            let (name, _) = others.clone().nth(random.checked_rem(others.count())?)?;
+            Some(Arc::clone(name))
+        })?;
         self.counters.fetches += 1;
         Some(fetch)
     }

@@ -106,13 +106,13 @@ impl Fetches {
     }
 
     /// Returns the next request. The first attempt goes to the source, so that not all members dial the
-    /// owner at once. `random` spreads the requests of all nodes. `other` returns any member with a
-    /// catalogue, which gets every second attempt, because this node may not reach the owner.
+    /// owner at once. `random` spreads the requests of all nodes. `other` returns a member with a
+    /// catalogue besides the owners. It gets every second attempt, because this node may not reach them.
     pub(crate) fn poll(
         &mut self,
         now: Duration,
         random: usize,
-        other: impl FnOnce() -> Option<Arc<str>>,
+        other: impl FnOnce(&BTreeSet<Arc<str>>) -> Option<Arc<str>>,
     ) -> Option<Fetch> {
         let mut due = Vec::from_iter(self.waiting().filter(|(_, missing)| missing.due <= now));
         let first = random.checked_rem(due.len())?;
@@ -123,7 +123,7 @@ impl Fetches {
         let owner = || members.iter().nth(random % members.len()).cloned();
         let from = match failures {
             0 => source.clone(),
-            _ => (failures % 2 == 1).then(other).flatten(),
+            _ => (failures % 2 == 1).then(|| other(members)).flatten(),
         };
         let from = from.or_else(owner)?;
         let hashes = Vec::from_iter(due.iter().take(MAX_HASHES).map(|&(&hash, _)| hash));

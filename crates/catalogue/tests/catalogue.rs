@@ -280,6 +280,27 @@ fn the_member_that_passed_an_announcement_on_is_asked_first() {
 }
 
 #[test]
+fn a_member_that_returns_with_other_services_does_not_revive_the_old_ones() {
+    let (mut script, moved) = (Script::new(3), web(81, Passing));
+    script.set(0, Ended);
+    script.announce(0, Alive, &moved);
+    assert_eq!(script.statuses(), "cpp");
+    script.publish(&moved);
+    script.wait(1);
+    assert_eq!(script.statuses(), "ppp");
+}
+
+#[test]
+fn an_owner_that_has_failed_is_not_asked_twice_in_a_row() {
+    let mut script = Script::new(2);
+    script.fetches.clear();
+    script.announce(0, Alive, &web(81, Passing));
+    script.wait(120);
+    let asked = Vec::from_iter(script.fetches.iter().map(|fetch| &*fetch.from));
+    assert_eq!(asked[..12], ["m0", "m1"].repeat(6));
+}
+
+#[test]
 fn slow_answers_cause_fewer_requests() {
     let requests = |took: Duration| {
         let (mut here, mut now) = (Catalogue::new("here", IP, 1), Duration::ZERO);

@@ -100,7 +100,9 @@ impl Checks {
             if counters.missing > 0 || counters.definitions > members {
                 return trouble(
                     "definitions",
-                    format!("n{host} lists {members} members with services or a goodbye, and has {counters:?}"),
+                    format!(
+                        "n{host} lists {members} members with services or a goodbye, and has {counters:?}"
+                    ),
                 );
             }
         }

@@ -111,8 +111,8 @@ impl Catalogue {
         let counters = self.services.counters();
         let missing = (counters.missing > 0 && counters.fetches_failed > 0).then(|| {
             format!(
-                "{} definitions of services have not arrived, so their instances are old or missing \
-                 here; if this lasts, check that streams reach their members",
+                "definitions of services have not arrived ({} in all), so their instances are old or \
+                 missing here; if this lasts, check that streams reach their members",
                 counters.missing
             )
         });
