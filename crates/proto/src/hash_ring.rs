@@ -35,7 +35,7 @@ impl HashRing {
     /// Adds or removes a member.
     pub(crate) fn set(&mut self, member: (u32, MemberKey), is_in: bool) {
         match self.places.binary_search(&member) {
-            Err(index) if is_in && self.is_built => self.places.insert(index, member),
+            Err(index) if is_in => self.places.insert(index, member),
             Ok(index) if !is_in => _ = self.places.remove(index),
             Ok(_) | Err(_) => {}
         }

@@ -418,8 +418,8 @@ impl Node {
 
     /// Keeps the rings up to date, because building one looks at all members.
     pub(super) fn note_broadcast_change(&mut self, key: MemberKey) {
-        let slot = self.members.get(key);
-        for (needed, ring) in (0..).zip(&mut self.spreading.rings) {
+        for (needed, ring) in (0..).zip(&mut self.spreading.rings).filter(|it| it.1.is_built()) {
+            let slot = self.members.get(key);
             ring.set((slot.place(), key), is_in(needed, key, slot));
         }
     }
