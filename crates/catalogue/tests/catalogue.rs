@@ -280,6 +280,20 @@ fn the_member_that_passed_an_announcement_on_is_asked_first() {
 }
 
 #[test]
+fn a_list_that_this_node_has_heard_of_from_its_owner_is_fetched_first() {
+    for first_hand in 1..=4 {
+        let mut script = Script::new(1);
+        for port in 1..=4 {
+            let (name, tag) = (format!("new{port}"), web(port, Passing).tag());
+            script.here.handle_member(script.now, Member::new(&name, IP, Alive, tag.as_deref()));
+            script.here.handle_source(&name, if port == first_hand { &name } else { "m0" });
+        }
+        script.wait(0);
+        assert_eq!(*script.fetches[1].from, format!("new{first_hand}"));
+    }
+}
+
+#[test]
 fn a_member_that_returns_with_other_services_does_not_revive_the_old_ones() {
     let (mut script, moved) = (Script::new(3), web(81, Passing));
     script.set(0, Ended);
