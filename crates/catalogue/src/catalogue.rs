@@ -227,7 +227,9 @@ impl Catalogue {
     #[must_use]
     pub fn awaits(&self, hashes: &[Hash]) -> bool {
         let hashes = || hashes.iter().take(MAX_HASHES).copied();
-        hashes().any(|hash| self.fetches.wants(hash))
+        // A node that waits for its own rate would make the peer's request slow, and so lower that one's too.
+        self.fetches.is_asking()
+            && hashes().any(|hash| self.fetches.wants(hash))
             && hashes().all(|hash| self.definitions.get(hash).is_none())
     }
 

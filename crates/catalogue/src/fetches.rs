@@ -71,6 +71,10 @@ impl Fetches {
         self.missing.entry(hash).or_default().members.insert(Arc::clone(member));
     }
 
+    pub(crate) fn is_asking(&self) -> bool {
+        !self.asked.is_empty()
+    }
+
     pub(crate) fn wants(&self, hash: Hash) -> bool {
         self.missing.contains_key(&hash)
     }

@@ -272,11 +272,17 @@ fn the_member_that_passed_an_announcement_on_is_asked_first() {
     script.fetches.clear();
     script.wait(1);
     assert_eq!((&*script.fetches[0].from, &*script.fetches[2].from), ("m1", "new"));
-    let hashes = script.fetches[0].hashes.clone();
-    assert!(script.here.awaits(&hashes));
-    script.publish(&offer);
-    script.wait(2);
-    assert!(!script.here.awaits(&hashes));
+}
+
+#[test]
+fn a_peer_waits_for_a_missing_list_only_while_a_request_runs() {
+    let (mut script, offer) = (Script::new(1), web(81, Passing));
+    let (here, now) = (&mut script.here, script.now);
+    here.handle_member(now, Member::new("new", IP, Alive, offer.tag().as_deref()));
+    let Some(Output::Fetch(fetch)) = here.poll_output(now) else { panic!("no request") };
+    assert!(here.awaits(&fetch.hashes));
+    here.handle_definitions(now, &fetch, Vec::new());
+    assert!(!here.awaits(&fetch.hashes), "the next attempt may be seconds away");
 }
 
 #[test]

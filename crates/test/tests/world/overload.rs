@@ -77,12 +77,9 @@ async fn restart(world: &World, hosts: &[Host<Member>], meanwhile: impl Future) 
         host.restart().await;
     }
     meanwhile.await;
-    // Slow members get fewer requests, so the last definitions may still be on their way.
-    let knows_most = |member: &Member| member.services.instances("web").len() >= HOSTS - 2;
-    assert!(hosts.iter().all(|host| host.is(knows_most)));
+    assert!(hosts.iter().all(|host| host.is(knows_all)));
     let first = bytes(hosts).await;
     world.sleep(20 * SECOND).await;
-    assert!(hosts.iter().all(|host| host.is(knows_all)));
     let settled = bytes(hosts).await;
     world.sleep(20 * SECOND).await;
     [first, bytes(hosts).await - settled]
