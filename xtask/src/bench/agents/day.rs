@@ -202,9 +202,12 @@ impl Day {
             }
             let errors = Vec::from_iter(sent.into_iter().filter_map(|it| it.body().err()));
             thread::sleep(AFTERMATH);
-            if let [first, ..] = &errors[..] {
-                // A write that was not confirmed in time must still arrive.
-                println!("  {} writes have an error, such as {first:#}", errors.len());
+            for error in &errors {
+                ensure!(error.to_string().starts_with("status 504"), "a write fails: {error:#}");
+            }
+            if !errors.is_empty() {
+                // They must still arrive.
+                println!("  {} writes were not confirmed in time", errors.len());
             }
             self.ensure_all_have_the_keys()?;
         }
