@@ -25,6 +25,8 @@
 //! | A host has another key, label or transport. | [`Cluster::refused`] |
 //! | Two nodes have the same name. | [`Cluster::conflicts`], and [`Cluster::conflicting_node`] for this node's name |
 //! | A member advertises an address that is unreachable. | [`Cluster::behind_nat`] |
+//! | The name of a seed does not resolve. | [`Cluster::unresolved_seeds`] |
+//! | A firewall or a small MTU drops some traffic. | [`Paths`] |
 //! | The disk is full or broken. | [`Cluster::state_file`], [`Cluster::replicas`] |
 //! | This node keeps failing, and stays out of the cluster. | [`Cluster::resting`] |
 //! | A member failed unexpectedly. | [`Cluster::why`] |
@@ -39,10 +41,12 @@
 //! [`Cluster::resting`]: crate::Cluster::resting
 //! [`Cluster::state_file`]: crate::Cluster::state_file
 //! [`Cluster::stats`]: crate::Cluster::stats
+//! [`Cluster::unresolved_seeds`]: crate::Cluster::unresolved_seeds
 //! [`Cluster::why`]: crate::Cluster::why
 
 pub use mingle_proto::RestReason;
 
+pub use crate::cluster::paths::{Path, Paths};
 pub use crate::disk::state::StateFile;
 pub use crate::histogram::{Bucket, Histogram};
 pub use crate::history::conflicts::NatMember;

@@ -6,6 +6,7 @@ pub(crate) mod census;
 mod layers;
 mod membership;
 mod messaging;
+pub(crate) mod paths;
 mod released;
 mod replicas;
 mod settings;

@@ -1,9 +1,11 @@
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::Cluster;
+use crate::addresses::join_address::ResolveError;
 use crate::disk::state::StateFile;
 use crate::driver::Command;
 use crate::history::conflicts::NatMember;
@@ -87,6 +89,12 @@ impl Cluster {
         refused.extend(self.node.shared.traffic.packets.refused());
         refused.truncate(refusals::MAX_SOURCES);
         refused
+    }
+
+    /// Returns the seeds whose last lookup has failed, each with the error.
+    #[must_use]
+    pub fn unresolved_seeds(&self) -> BTreeMap<String, ResolveError> {
+        self.node.shared.lifetime.seeds.unresolved()
     }
 
     /// Returns up to 64 names that two nodes claimed within the last five minutes.

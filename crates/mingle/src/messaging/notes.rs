@@ -22,6 +22,14 @@ pub(crate) fn send<M: CodecMessage>(messaging: &Messaging, to: &str, message: &M
     shared.traffic.send_body((member.address(), Checksum::Add), |out| note.encode(out)).ok()
 }
 
+/// Returns the length of the message that fills a packet.
+pub(crate) fn room<M: CodecMessage>(messaging: &Messaging) -> usize {
+    let (shared, mut head) = (&messaging.shared, Vec::new());
+    Note::new(&shared.published.name, M::NAME, 0, &[]).encode(&mut head);
+    let overhead = shared.traffic.sealer.current().envelope.overhead() + head.len();
+    shared.traffic.packets.packet_size.saturating_sub(overhead)
+}
+
 /// Passes a note on to its subscribers. Only the library has notes, so none reaches a program.
 pub(crate) fn deliver(messaging: &Messaging, note: Note<'_>) {
     if note.name.starts_with("mingle/notes/") {

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::sync::watch;
@@ -13,6 +13,7 @@ use super::asking::AnyRegistry;
 use super::backoff;
 use super::lookup::Lookup;
 use crate::addresses::join_address::ResolveError;
+use crate::sync::lock;
 
 /// The peers as the application and its registries have written them.
 #[derive(Debug)]
@@ -22,6 +23,8 @@ pub(crate) struct Peers {
     /// The list of the application, and then the last good list of each registry.
     lists: watch::Sender<Vec<Vec<String>>>,
     failures: Arc<AtomicU64>,
+    /// The entries whose last lookup has failed.
+    unresolved: Mutex<BTreeMap<String, ResolveError>>,
 }
 
 /// Receives the results of [`Peers::resolve`].
@@ -47,7 +50,8 @@ impl Peers {
     pub(crate) fn new(lookup: Lookup, given: Vec<String>, registries: Vec<AnyRegistry>) -> Self {
         let lists = std::iter::once(given).chain(registries.iter().map(|_| Vec::new()));
         let lists = watch::Sender::new(lists.collect());
-        Self { lookup: Arc::new(lookup), registries, lists, failures: Arc::default() }
+        let (failures, unresolved) = Default::default();
+        Self { lookup: Arc::new(lookup), registries, lists, failures, unresolved }
     }
 
     /// Replaces the list of the application, unless an entry is invalid.
@@ -60,6 +64,10 @@ impl Peers {
     /// Returns the number of requests to registries that have failed.
     pub(crate) fn registry_failures(&self) -> u64 {
         self.failures.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn unresolved(&self) -> BTreeMap<String, ResolveError> {
+        lock(&self.unresolved).clone()
     }
 
     /// Starts a task for each registry, so that a slow one delays no other.
@@ -114,6 +122,7 @@ impl Peers {
     ) -> bool {
         let wanted: BTreeSet<&String> = texts.iter().collect();
         found.retain(|text, _| wanted.contains(text));
+        lock(&self.unresolved).retain(|text, _| wanted.contains(text));
         let (mut lookups, mut is_complete) = (JoinSet::new(), true);
         for text in wanted {
             let (text, lookup) = (text.clone(), Arc::clone(&self.lookup));
@@ -124,10 +133,14 @@ impl Peers {
             let mut next = lookups.join_next().await;
             while let Some(finished) = next {
                 match finished {
-                    Ok((Ok(addresses), text)) => drop(found.insert(text, addresses)),
+                    Ok((Ok(addresses), text)) => {
+                        lock(&self.unresolved).remove(&text);
+                        found.insert(text, addresses);
+                    }
                     Ok((Err(error), text)) => {
                         is_complete = false;
                         follower.log_failure(&text, &error, earlier);
+                        lock(&self.unresolved).insert(text, error);
                     }
                     Err(_panicked) => is_complete = false,
                 }

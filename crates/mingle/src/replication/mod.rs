@@ -44,7 +44,7 @@ pub use error::{HoldError, OpenError};
 pub use mingle_reconcile::{Change, Full, Id, Item, Now, Origin, Replica, Stamp};
 pub use mingle_rumor::Counters;
 pub use replicator::{Locked, Replicator, check_name};
-pub use status::Status;
+pub use status::{Fault, Status};
 
 pub(crate) use self::core::{Core, Reader, Settings};
 pub(crate) use replica_set::{Packet, Plan, ReplicaSet};

@@ -75,39 +75,63 @@ impl Status {
     /// Returns a sentence for each problem that an operator should solve. The node logs them too.
     #[must_use]
     pub fn warnings(&self) -> Vec<String> {
-        let (name, mut warnings) = (&self.name, Vec::new());
-        if self.clock_error_ms != 0 && self.writes > 0 {
-            let minutes = (self.clock_error_ms.abs() + 30_000) / 60_000;
-            let side = if self.clock_error_ms > 0 { "ahead of" } else { "behind" };
-            warnings.push(format!(
-                "the clock of this machine is {minutes} min {side} its peers, so writes to {name} \
-                 get their time instead: synchronise the clocks"
-            ));
-        }
-        if let (Some(file), Some(kind)) = (&self.file, self.disk_error) {
-            warnings.push(format!(
-                "{file:?} can't be written ({kind}), so this node confirms no writes and delivers \
-                 no kept messages: free disk space, and make sure that it may write there"
-            ));
-        }
-        if let Some(file) = &self.damaged {
-            warnings.push(format!(
-                "the file of {name} was damaged, and is now {file:?}: check the disk, and delete it"
-            ));
-        }
-        if self.is_behind {
-            warnings.push(format!(
-                "this node is behind in {name} and serves old data, because a peer has far more \
-                 than its limit of {} bytes: give all nodes the same limit, or remove data",
-                self.limit
-            ));
-        }
-        if self.writers > MAX_WRITERS / 2 {
-            warnings.push(format!(
-                "{name} has used over half of its {MAX_WRITERS} writers, after which new runs can't \
-                 write: move to a new name, or stop all nodes and delete its files"
-            ));
-        }
-        warnings
+        let all = [Fault::Clock, Fault::Unwritable, Fault::Damaged, Fault::Behind, Fault::Writers];
+        all.into_iter().filter_map(|fault| self.warning(fault)).collect()
     }
+
+    /// Returns the sentence about one problem, if the replica has that.
+    #[must_use]
+    pub fn warning(&self, fault: Fault) -> Option<String> {
+        let name = &self.name;
+        match fault {
+            Fault::Clock => (self.clock_error_ms != 0 && self.writes > 0).then(|| {
+                let minutes = (self.clock_error_ms.abs() + 30_000) / 60_000;
+                let side = if self.clock_error_ms > 0 { "ahead of" } else { "behind" };
+                format!(
+                    "the clock of this machine is {minutes} min {side} its peers, so writes to {name} \
+                     get their time instead: synchronise the clocks"
+                )
+            }),
+            Fault::Unwritable => self.file.as_ref().zip(self.disk_error).map(|(file, kind)| {
+                format!(
+                    "{file:?} can't be written ({kind}), so this node confirms no writes and delivers \
+                     no kept messages: free disk space, and make sure that it may write there"
+                )
+            }),
+            Fault::Damaged => self.damaged.as_ref().map(|file| {
+                format!(
+                    "the file of {name} was damaged, and is now {file:?}: check the disk, and delete it"
+                )
+            }),
+            Fault::Behind => self.is_behind.then(|| {
+                format!(
+                    "this node is behind in {name} and serves old data, because a peer has far more \
+                     than its limit of {} bytes: give all nodes the same limit, or remove data",
+                    self.limit
+                )
+            }),
+            Fault::Writers => (self.writers > MAX_WRITERS / 2).then(|| {
+                format!(
+                    "{name} has used over half of its {MAX_WRITERS} writers, after which new runs can't \
+                     write: move to a new name, or stop all nodes and delete its files"
+                )
+            }),
+        }
+    }
+}
+
+/// A problem of a replica, for [`Status::warning`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Fault {
+    /// The wall clock differs from those of the peers.
+    Clock,
+    /// The file cannot be written.
+    Unwritable,
+    /// The file was damaged at the start.
+    Damaged,
+    /// The writes of others exceed the limit by far.
+    Behind,
+    /// Over half of the ids for writers are used.
+    Writers,
 }

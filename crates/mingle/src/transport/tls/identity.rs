@@ -153,20 +153,30 @@ impl Identity {
     /// Reads the certificate and its key again now. Returns `true` if they have changed.
     #[doc(hidden)]
     pub fn reload_certificate(&self) -> Result<bool, IdentityError> {
-        let Shared { certificate, key, authority, current, .. } = &*self.0;
+        let Some(new) = self.renewed()? else { return Ok(false) };
+        *lock(&self.0.current) = Arc::new(new);
+        Ok(true)
+    }
+
+    /// Fails if the files have another certificate than the present one, and that cannot be used.
+    #[doc(hidden)]
+    pub fn check_renewal(&self) -> Result<(), IdentityError> {
+        self.renewed().map(drop)
+    }
+
+    fn renewed(&self) -> Result<Option<Current>, IdentityError> {
+        let Shared { certificate, key, authority, .. } = &*self.0;
         if pem::is_pipe(certificate) || pem::is_pipe(key) {
-            return Ok(false);
+            return Ok(None);
         }
         let (chain, previous) = (read_chain(certificate, key)?, self.chain());
         if chain == *previous {
-            return Ok(false);
+            return Ok(None);
         }
         if previous.check_serves().is_ok() {
             chain.check_serves()?;
         }
-        let new = Current::checked(chain, authority.roots())?;
-        *lock(current) = Arc::new(new);
-        Ok(true)
+        Current::checked(chain, authority.roots()).map(Some)
     }
 
     /// Returns when the certificate expires, or an intermediate one that it needs. Peers refuse it
