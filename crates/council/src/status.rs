@@ -62,6 +62,8 @@ pub struct LocalStatus {
     pub problem: Option<Problem>,
     /// `true` if this node is the leader, and a majority follows it.
     pub leads: bool,
+    /// `true` if this node votes, and has had no leader for longer than an election takes.
+    pub lacks_leader: bool,
     /// The number of locks and elections with a holder; 0 unless this node votes.
     pub holders: usize,
     /// The number of waiters; 0 unless this node votes.

@@ -283,6 +283,7 @@ impl Council {
         match self.seat().voter() {
             Ok(voter) => {
                 (status.votes, status.leads) = (true, voter.leads());
+                status.lacks_leader = voter.lacks_leader();
                 (status.holders, status.waiters) = voter.state.counts();
             }
             Err(Problem::NotAVoter) => {}

@@ -165,6 +165,13 @@ impl Voter {
             && self.log.blocked_for() < Duration::from_millis(ISOLATION)
     }
 
+    /// Returns `true` if this voter has neither led nor followed for longer than an election takes.
+    pub(crate) fn lacks_leader(&self) -> bool {
+        let since_majority = self.raft.metrics().borrow().millis_since_quorum_ack;
+        since_majority.is_none_or(|it| it > 10 * LOYALTY)
+            && lock(&self.led).elapsed() > Duration::from_millis(10 * LOYALTY)
+    }
+
     pub(crate) fn condition(&self) -> Condition {
         let (id, leads, last_entry) = (self.header.id, self.leads(), self.log.last());
         let has_leader = leads || lock(&self.led).elapsed() <= Duration::from_millis(LOYALTY);
