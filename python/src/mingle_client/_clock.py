@@ -5,7 +5,8 @@ import random
 import time
 from collections.abc import Iterator
 
-_CLOCK = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
+# Windows has neither.
+_CLOCK: int | None = getattr(time, "CLOCK_BOOTTIME", getattr(time, "CLOCK_MONOTONIC", None))
 
 TICK = 0.1
 """The seconds between two attempts, and the longest sleep of a lease, which a suspension could extend."""
@@ -28,4 +29,4 @@ def backoff() -> Iterator[float]:
 
 def now() -> float:
     """Reads a monotonic clock that all processes share. On Linux, it continues while the machine is suspended."""
-    return time.clock_gettime(_CLOCK)
+    return time.monotonic() if _CLOCK is None else time.clock_gettime(_CLOCK)
