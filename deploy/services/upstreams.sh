@@ -16,4 +16,4 @@ chmod 644 "$file.new"
 # Otherwise a power cut can leave an empty file, with which nginx does not start.
 sync "$file.new"
 mv "$file.new" "$file"
-${NGINX_COMMAND:-nginx} -s reload
+${NGINX_RELOAD:-${NGINX_COMMAND:-nginx} -s reload}

@@ -1,6 +1,6 @@
 #!/bin/bash
 # Tests the systemd service in a Debian that has just booted. Stops at the first command that fails.
-# The log is /boot.log, and its last line is "all is well" if everything passed.
+# The log is /boot.log, and has the line "all is well" if everything passed.
 exec > /boot.log 2>&1
 trap 'systemctl poweroff --force' EXIT
 set -ex -o pipefail

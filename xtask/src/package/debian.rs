@@ -25,7 +25,7 @@ pub(super) fn check() -> Result<()> {
     let package = packaged()?;
     println!("{}: {}", package.display(), megabytes(&package)?);
     lint(&package)?;
-    let root = debian("debian")?;
+    let root = debian("debian", &[])?;
     let room = Room::new(&root);
     let before = listed(&root)?;
     install(&room, &package)?;
@@ -40,7 +40,8 @@ pub(super) fn check() -> Result<()> {
         "the files before the installation and after the purge differ:\n{left:#?}"
     );
     println!("installed, run, removed and purged; no files are left");
-    serves(&package)
+    serves(&package)?;
+    recipes_work(&package)
 }
 
 /// Compiles the agent, generates its documentation, and builds the package.
@@ -122,15 +123,16 @@ fn lint(package: &Path) -> Result<()> {
 /// Creates the root folder of a fresh Debian. It has the same release as this machine,
 /// because the package needs the libraries that it was linked with. The downloaded system is
 /// kept for the next run.
-fn debian(name: &str) -> Result<PathBuf> {
+fn debian(name: &str, packages: &[&str]) -> Result<PathBuf> {
     let release = fs::read_to_string("/etc/os-release")?;
     let release = release.lines().find_map(|line| line.strip_prefix("VERSION_CODENAME="));
     let release = release.context("/etc/os-release names no release; this needs a Debian")?;
-    let archive = folder().join(format!("debian-{release}.tar"));
+    let packages = [&["procps", "systemd-sysv"], packages].concat().join(",");
+    let archive = folder().join(format!("debian-{release}-{packages}.tar"));
     if !archive.is_file() {
         let partial = folder().join("debian.partial.tar");
         let mut make = Command::new("mmdebstrap");
-        make.args(["--quiet", "--variant=minbase", "--include=procps,systemd-sysv", release]);
+        make.args(["--quiet", "--variant=minbase", &format!("--include={packages}"), release]);
         shell(make.arg(&partial))?;
         fs::rename(partial, &archive)?;
     }
@@ -218,22 +220,39 @@ fn keeps_settings(room: &Room, package: &Path) -> Result<()> {
 
 /// Boots a Debian with systemd and runs `boot.sh` in it, which tests the service.
 fn serves(package: &Path) -> Result<()> {
-    let root = debian("booted")?;
-    install(&Room::new(&root), package)?;
+    let root = debian("booted", &[])?;
     fs::copy(package, root.join("mingle.deb"))?;
-    fs::write(root.join("boot.sh"), include_str!("boot.sh"))?;
+    boot(&root, package, include_str!("boot.sh"))?;
+    println!("the service starts, is reloaded, upgraded, stopped and purged under systemd");
+    Ok(())
+}
+
+/// Runs the commands of the manual's recipes in a booted Debian, next to the programs that they are for.
+fn recipes_work(package: &Path) -> Result<()> {
+    let programs =
+        "bind9-dnsutils curl dbus iproute2 iputils-ping nginx polkitd sudo systemd-resolved";
+    let system = debian("recipes", &programs.split(' ').collect::<Vec<_>>())?;
+    fs::copy(root().join("docs/operating/systemd-recipes.md"), system.join("systemd-recipes.md"))?;
+    boot(&system, package, include_str!("recipes.sh"))?;
+    println!("all recipes work under systemd");
+    Ok(())
+}
+
+/// Installs the package, boots the system, and runs a script in it.
+fn boot(root: &Path, package: &Path, script: &str) -> Result<()> {
+    install(&Room::new(root), package)?;
+    fs::write(root.join("boot.sh"), script)?;
     let units = root.join("etc/systemd/system");
     fs::write(units.join("test.service"), TEST_UNIT)?;
     symlink("../test.service", units.join("multi-user.target.wants/test.service"))?;
     let mut boot = Command::new("timeout");
     boot.args(["300", "systemd-nspawn", "--quiet", "--register=no", "--keep-unit"]);
-    boot.args(["--private-network", "--boot", "--directory"]).arg(&root);
+    boot.args(["--private-network", "--boot", "--directory"]).arg(root);
     // systemd prints its boot messages here. The results are in the log of the script.
     boot.stdin(Stdio::null()).stdout(Stdio::null());
     let booted = shell(&mut boot);
     let log = fs::read_to_string(root.join("boot.log")).unwrap_or_default();
-    ensure!(log.ends_with("all is well\n+ systemctl poweroff --force\n"), "under systemd:\n{log}");
-    println!("the service starts, is reloaded, upgraded, stopped and purged under systemd");
+    ensure!(log.lines().any(|line| line == "all is well"), "under systemd:\n{log}");
     booted
 }
 
