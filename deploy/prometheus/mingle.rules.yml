@@ -412,6 +412,20 @@ groups:
             seeds. Look for unknown names in "mingle members", and block the node that sends them.
           runbook_url: docs/operating/troubleshooting/agent.md#a-limit-is-reached
 
+      # The kinds in this list have rules of their own above. Each other one, also of a later version,
+      # is reported after the time that a restart or a renewal may take.
+      - alert: MingleProblem
+        expr: |
+          mingle_findings{kind!~"council_without_majority|cut_off|job_.*|limit_reached|member_dead|name_conflict|no_spare_voter|not_joined|open_port|overloaded|peer_refused|resting|seed_missing|service_.*|store_behind|store_nearly_full|udp_blocked|voter_missing"} > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has the problem {{ $labels.kind }}."
+          description: >-
+            "mingle doctor" on any machine shows the cause and the remedy.
+          runbook_url: docs/operating/doctor.md#find-the-fault
+
   # A key is safe for 2^32 messages of all agents together (SECURITY.md). The agents' counters
   # restart at zero with each agent, so a recording rule stores the increase of every hour for each
   # key. Keep the data for at least as long as you use a key (--storage.tsdb.retention.time); the

@@ -43,7 +43,9 @@ export class Header {
   showStatus({ view, health, missing, warnings }) {
     const agreed = view.told === 0 ? 'no reports yet' : `agreed by ${view.agreeing} of ${view.told}`;
     judge(byId('agreement'), agreed, view.told === 0 ? null : view.agreeing === view.told);
-    judge(byId('health'), health === 0 ? 'healthy' : `score ${health} (0 is healthy)`, health === 0);
+    const score = health === 0 ? 'healthy' : `score ${health} (0 is healthy)`;
+    const problems = warnings.length === 1 ? '1 problem' : `${warnings.length} problems`;
+    judge(byId('health'), warnings.length > 0 ? problems : score, health === 0 && warnings.length === 0);
     const absent = [[missing.failed, 'failed'], [missing.seeds, missing.seeds === 1 ? 'seed' : 'seeds'], [missing.remembered, 'remembered']].filter(([number]) => number > 0);
     judge(byId('missing'), absent.map(([number, what]) => `${number} ${what}`).join(', ') || 'none', absent.length === 0);
     this.#showWarnings(warnings);

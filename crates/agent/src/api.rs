@@ -5,6 +5,7 @@
 
 pub(crate) mod council;
 mod events;
+pub(crate) mod findings;
 pub(crate) mod keys;
 mod messages;
 pub(crate) mod network;
@@ -22,6 +23,7 @@ use utoipa::ToSchema;
 pub(crate) use self::events::{
     ChangeEvent, GapEvent, LogLine, SnapshotEvent, StatusEvent, StreamEvent, TrafficView,
 };
+use self::findings::Finding;
 pub(crate) use self::messages::{
     AnswerRequest, AnswerView, EventAnswer, EventRequest, HandlerFailedView, MAX_PAYLOAD,
     MissingMember, Payload, QueryRequest, QueryView, ReceivedView, SKIPPED, UserEventView,
@@ -153,6 +155,8 @@ pub(crate) struct SelfView {
     pub(crate) join_command: String,
     /// Problems that an operator should fix, one sentence each.
     pub(crate) warnings: Vec<String>,
+    /// The same problems with their kinds, the worst first. Agents before mingle 0.4 lack it.
+    pub(crate) findings: Option<Vec<Finding>>,
 }
 
 /// The system's buffer for packets (UDP) that the agent has not read yet.

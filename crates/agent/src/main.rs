@@ -27,7 +27,7 @@ use std::process::ExitCode;
 
 use crate::agent::reload::Source;
 use crate::commands::{
-    about, council, lock, members, messages, monitor, network, services, stores, top, why,
+    about, council, doctor, lock, members, messages, monitor, network, services, stores, top, why,
 };
 use crate::exit::Failure;
 use crate::settings::cli::Command;
@@ -69,6 +69,7 @@ fn run(Parsed { cli, settings }: Parsed, line: Vec<OsString>) -> Result<ExitCode
         Command::Join(args) => commands::join(args)?,
         Command::Leave(args) => commands::leave(&args)?,
         Command::ForceLeave(args) => commands::force_leave(args)?,
+        Command::Doctor(args) => doctor::doctor(&args)?,
         Command::Info(args) => commands::info(&args)?,
         Command::Why(args) => why::why(&args)?,
         Command::Tags(args) => commands::tags(&args)?,

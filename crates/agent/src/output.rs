@@ -94,6 +94,22 @@ pub(crate) fn cell(text: &str) -> String {
     format!("\"{}\"", escaped.replace('"', "\\\""))
 }
 
+/// Joins the first texts, and counts the others.
+pub(crate) fn list(all: impl IntoIterator<Item = impl ToString>, most: usize) -> String {
+    let mut all = all.into_iter();
+    let named: Vec<_> = all.by_ref().take(most).map(|it| it.to_string()).collect();
+    match (all.next(), all.count()) {
+        (None, _) => named.join(", "),
+        (Some(last), 0) => format!("{}, {}", named.join(", "), last.to_string()),
+        (Some(_), others) => format!("{} and {} more", named.join(", "), others + 1),
+    }
+}
+
+/// Writes a number of problems.
+pub(crate) fn problems(count: usize) -> String {
+    format!("{count} problem{}", if count == 1 { "" } else { "s" })
+}
+
 /// Shortens a name to a number of columns, with one `…` for the missing part. A host name loses the
 /// end of its domain first, which it shares with others. Then it loses its middle, because the
 /// names of similar machines differ at their ends.

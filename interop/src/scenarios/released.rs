@@ -22,6 +22,7 @@ pub(super) fn live(context: &Context, setting: Setting, release: Release) -> Res
     let kit = Kit { context, peer_kinds: PeerKinds::All, setting };
     let cluster = context.step("start and join both ways", || Cluster::start(&kit, release))?;
     context.step("all nodes see each other", || cluster.wait_until_together())?;
+    context.step("the doctor names the released ones", || cluster.examine())?;
     context.step("tags change", || cluster.change_tags())?;
     let (node, released) = (&cluster.node, &cluster.released_node);
     context.step("messages", || exchange_messages(node, released))?;
@@ -101,6 +102,17 @@ impl Cluster {
     fn wait_until_together(&self) -> Result<()> {
         let expected = Expectation::alive(self.views().iter().map(|view| view.name()));
         wait_until_views_agree(&self.views(), &expected, timeouts::JOIN).map(drop)
+    }
+
+    fn examine(&self) -> Result<()> {
+        let expected = json!(["mixed_versions", true]);
+        wait_for_value("the first finding", &expected, || {
+            let answer = self.new.steady.call("POST", "/v1/doctor", &json!({}))?;
+            let first = &serde_json::from_str::<Value>(&answer)?["findings"][0];
+            let members = first["members"].as_array().into_iter().flatten();
+            let released = members.filter(|name| *name == "released-1" || *name == "released-2");
+            Ok(json!([first["kind"], released.count() == 2]))
+        })
     }
 
     fn change_tags(&self) -> Result<()> {

@@ -11,7 +11,7 @@ use crate::poll::{Attempt, wait_until};
 use crate::view::{MemberState, View as _};
 
 /// The agent that flaps. It is no voter, and its costs are measured.
-const FLAPPING: usize = 3;
+pub(super) const FLAPPING: usize = 3;
 /// After restarts, the others need more than a minute until they are well.
 const MOST_DEATHS: usize = 10;
 /// The time after which a member no longer remembers that its pings got no answer.

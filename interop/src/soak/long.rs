@@ -15,7 +15,7 @@ use super::pace::{self, ROUND};
 use super::programs::Programs;
 use super::record::{Record, data};
 use super::stage::{End, RESTARTED, Stage, VISITOR};
-use super::{flapping, mixed};
+use super::{doctor, flapping, mixed};
 use crate::interrupt;
 use crate::peers::Transport;
 use crate::view::View as _;
@@ -85,6 +85,7 @@ fn soak(transport: Transport, time: Duration) -> Result<Record> {
             number += 1;
         })?;
         let agent = &stage.agents[round % stage.agents.len()];
+        doctor::examine(&stage, agent)?;
         record.note("stall", stall(agent, round).map(|client| stalled.push_front(client)));
         stalled.truncate(STALLED);
         record.note("restore", programs.restore(agent));

@@ -4,6 +4,7 @@
 //! form counts allocations, so its result does not depend on the speed of the machine.
 
 mod count;
+mod doctor;
 mod failover;
 mod flapping;
 mod heap;

@@ -52,7 +52,7 @@ pub(super) const CASES: [Case; 21] = [
     Case { agents: 2, fault: walled, ..one("walled", &["MingleDropping"]) },
     Case {
         fault: no_folder,
-        ..one("no_folder", &["MingleStateFileFailing", "MingleReplicaFileFailing"])
+        ..one("no_folder", &["MingleStateFileFailing", "MingleReplicaFileFailing", "MingleProblem"])
     },
     Case { agents: 0, late: 1, fault: open, ..one("open", &["MingleInsecure"]) },
     Case { agents: 2, late: 1, fault: namesake, ..one("namesake", &["MingleNameConflict"]) },

@@ -178,6 +178,7 @@ pub(super) const TOOLS: &[(&str, &str)] = &[
     ("faketime", "faketime"),
     ("dig", "bind9-dnsutils"),
     ("ip", "iproute2"),
+    ("nft", "nftables"),
     ("unshare", "util-linux"),
     ("curl", "curl"),
     ("openssl", "openssl"),

@@ -48,7 +48,7 @@ impl Agent {
         if !local.state.is_live() || local.is_leaving() {
             return Err(Error::new(Code::Stopping, "the agent is leaving"));
         }
-        if let Some(detail) = self.resting() {
+        if let Some(detail) = resting(&self.cluster) {
             return Err(Error::new(Code::Resting, detail));
         }
         self.catalogue.check_joined()?;
@@ -59,6 +59,16 @@ impl Agent {
         }
         Ok(())
     }
+}
+
+/// Warns while the agent stays out of the cluster.
+pub(super) fn resting(cluster: &Cluster) -> Option<String> {
+    cluster.resting().map(|rest| {
+        format!(
+            "this agent rests, so other members see it as dead: {rest}; check the network and \
+             the load of this machine, or end the rest with \"mingle join ADDRESS\""
+        )
+    })
 }
 
 #[cfg(test)]

@@ -5,14 +5,16 @@ use std::io;
 use std::time::Duration;
 
 use mingle::{
-    Cause, Change, Event, EventKind, Evidence, JoinError, LinkKind, MemberChange, ProbeReport,
-    State, StreamPing, Why,
+    Cause, Change, Conflict, Event, EventKind, Evidence, JoinError, LinkKind, MemberChange,
+    ProbeReport, State, StreamPing, Why,
 };
 
 /// If this agent's timers were this late, it may have missed the answers of a healthy member.
 const SLOW: Duration = Duration::from_millis(250);
 /// The number of recorded suspicions that is no longer chance.
 const OFTEN: usize = 3;
+/// The time after which an event no longer says anything about the present.
+const RECENT: Duration = Duration::from_secs(300);
 
 /// The hint for an agent that rests.
 pub(crate) const OWN_REST: &str = "This agent kept failing while the others were well. If the \
@@ -43,7 +45,7 @@ impl Others<'_> {
 /// Returns the hints that follow from the evidence, the most important first.
 pub(crate) fn of(why: &Why, others: &Others<'_>) -> Vec<String> {
     let mut hints = Vec::new();
-    about_the_name(why, &mut hints);
+    about_the_name(why, others.local, &mut hints);
     if why.member.as_ref().is_some_and(|member| member.has_withdrawn()) {
         hints.push(
             "The member kept failing and returning, so it has withdrawn. If its process still runs, \
@@ -53,8 +55,8 @@ pub(crate) fn of(why: &Why, others: &Others<'_>) -> Vec<String> {
         );
         return hints;
     }
-    let suspected = last(why, Change::Suspected);
-    let failed = last(why, Change::Failed);
+    let suspected = lasting(why, Change::Suspected);
+    let failed = lasting(why, Change::Failed);
     if why.member.as_ref().is_some_and(|member| member.port_closed) {
         hints.push(
             "The member's machine refuses connections to the port, so its process has ended, or a \
@@ -89,23 +91,35 @@ pub(crate) fn of(why: &Why, others: &Others<'_>) -> Vec<String> {
     hints
 }
 
-fn changes(why: &Why) -> impl DoubleEndedIterator<Item = &MemberChange> {
-    why.events.iter().filter_map(|event| match &event.kind {
+const fn change(event: &Event) -> Option<&MemberChange> {
+    match &event.kind {
         EventKind::Member(change) => Some(change),
         _ => None,
-    })
+    }
 }
 
-fn last(why: &Why, change: Change) -> Option<&MemberChange> {
-    changes(why).rfind(|of| of.change == change)
+/// Returns the last change of this kind, unless another episode has begun since.
+fn lasting(why: &Why, wanted: Change) -> Option<&MemberChange> {
+    let ends = [wanted, Change::Joined, Change::Recovered, Change::Left];
+    let last = why.events.iter().filter_map(change).rfind(|of| ends.contains(&of.change));
+    last.filter(|of| of.change == wanted)
 }
 
-fn about_the_name(why: &Why, hints: &mut Vec<String>) {
-    if why.events.iter().any(|event| matches!(event.kind, EventKind::Conflict(_))) {
+fn recent(why: &Why) -> impl Iterator<Item = &Event> {
+    why.events.iter().filter(|event| why.now.duration_since(event.at).unwrap_or_default() < RECENT)
+}
+
+fn about_the_name(why: &Why, local: &str, hints: &mut Vec<String>) {
+    // The conflict is over if the first node has stopped.
+    let lasts = |conflict: &Conflict| {
+        let member = why.member.as_ref().filter(|member| member.state.is_live());
+        member.is_some_and(|member| member.address() == conflict.held || member.name() == local)
+    };
+    if recent(why).any(|event| matches!(&event.kind, EventKind::Conflict(it) if lasts(it))) {
         hints.push("Two nodes use this name. Restart one of them with another name.".to_owned());
     }
     if why.member.as_ref().is_some_and(|member| member.state == State::Left) {
-        let before = last(why, Change::Left).and_then(|change| change.evidence.before);
+        let before = lasting(why, Change::Left).and_then(|change| change.evidence.before);
         hints.push(if before == Some(State::Dead) {
             "The member was dead or resting, and then it left or an operator marked it as left. Other \
              members no longer try to reach it. To bring it back, start it again."
@@ -126,7 +140,7 @@ fn about_this_agent(why: &Why, verdicts: [Option<&MemberChange>; 2], hints: &mut
         _ => None,
     };
     let worst = lags.chain(why.local_events.iter().filter_map(late)).max().unwrap_or_default();
-    if worst >= SLOW {
+    if worst >= SLOW && verdicts.iter().any(Option::is_some) {
         hints.push(format!(
             "This agent's own timers were up to {worst:.1?} late, so it may have missed the \
              answers of a healthy member. Check the CPU load and memory of its machine, and \
@@ -276,7 +290,8 @@ fn about_attempts(why: &Why, suspected: Option<&MemberChange>, hints: &mut Vec<S
 }
 
 fn about_habits(why: &Why, hints: &mut Vec<String>) {
-    let suspicions = changes(why).filter(|change| change.change == Change::Suspected).count();
+    let changes = recent(why).filter_map(change);
+    let suspicions = changes.filter(|change| change.change == Change::Suspected).count();
     if suspicions >= OFTEN {
         hints.push(format!(
             "The member was suspected {suspicions} times. It is slow at times, or packets to it \
@@ -284,7 +299,7 @@ fn about_habits(why: &Why, hints: &mut Vec<String>) {
         ));
     }
     let is_refutation = |event: &&Event| matches!(event.kind, EventKind::Refuted { .. });
-    let refuted = why.events.iter().filter(is_refutation).count();
+    let refuted = recent(why).filter(is_refutation).count();
     if refuted > 0 {
         let times = if refuted == 1 { "once".to_owned() } else { format!("{refuted} times") };
         hints.push(format!(

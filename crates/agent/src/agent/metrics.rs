@@ -8,12 +8,14 @@ use mingle_council::{JobStatus, LocalStatus};
 use mingle_store::Status;
 use tokio::runtime::Handle;
 
+use crate::agent::findings::KINDS;
 use crate::agent::handlers::Counters;
 use crate::agent::messages::Messages;
 use crate::agent::services::{Catalogue, DnsCounters, Offers};
 use crate::agent::views;
 use crate::agent::{Agent, Security};
 use crate::api::MemberCounts;
+use crate::api::findings::Finding;
 use crate::settings::keys;
 
 /// A metric with one sample, or with several that have different labels.
@@ -47,7 +49,8 @@ pub(crate) struct Label {
 /// Returns the present values of all metrics, in a stable order.
 pub(crate) async fn families(agent: &Agent) -> Vec<Family> {
     let stats = agent.cluster.stats().await;
-    let mut families = itself(agent);
+    let findings = agent.findings(&stats).await;
+    let mut families = itself(agent, &findings);
     #[cfg(all(feature = "count-allocations", not(test)))]
     families
         .extend(super::heap::gauges().map(|(name, help, live)| Family::gauge(name, help, live)));
@@ -108,10 +111,9 @@ impl Label {
     }
 }
 
-fn itself(agent: &Agent) -> Vec<Family> {
+fn itself(agent: &Agent, findings: &[Finding]) -> Vec<Family> {
     let version = Label::new("version", env!("CARGO_PKG_VERSION"));
     let insecure = u64::from(agent.security == Security::Open);
-    let warnings = u64::try_from(agent.warnings().len()).unwrap_or(u64::MAX);
     let runtimes = [Some(Handle::current()), agent.gossip.clone()].into_iter().flatten();
     let tasks: usize = runtimes.map(|runtime| runtime.metrics().num_alive_tasks()).sum();
     let tasks = u64::try_from(tasks).unwrap_or(u64::MAX);
@@ -131,8 +133,9 @@ fn itself(agent: &Agent) -> Vec<Family> {
         Family::gauge(
             "warnings",
             "Problems that an operator should fix; /v1/self lists them.",
-            warnings,
+            findings.len() as u64,
         ),
+        by_kind(findings),
         Family::gauge("tasks", "Tasks that are alive in the agent's runtimes.", tasks),
         Family::new(
             "http_connections_refused",
@@ -153,6 +156,15 @@ fn itself(agent: &Agent) -> Vec<Family> {
         )
         .with(None, agent.logs.dropped()),
     ]
+}
+
+fn by_kind(findings: &[Finding]) -> Family {
+    let mut family = Family::new("findings", "The same problems, by kind.", Kind::Gauge);
+    for (kind, _) in KINDS {
+        let count = findings.iter().filter(|finding| finding.kind == *kind).count();
+        family.add(Some(Label::new("kind", *kind)), count as u64);
+    }
+    family
 }
 
 fn handlers(counters: &Counters, messages: &Messages) -> [Family; 5] {

@@ -5,7 +5,9 @@
 
 pub(crate) mod cluster_keys;
 pub(crate) mod council;
+pub(crate) mod doctor;
 pub(crate) mod feed;
+pub(crate) mod findings;
 pub(crate) mod followers;
 pub(crate) mod handlers;
 mod health;
@@ -24,11 +26,11 @@ pub(crate) mod moved;
 pub(crate) mod network;
 pub(crate) mod reload;
 pub(crate) mod services;
+mod start;
 mod status;
 pub(crate) mod stores;
 mod tags;
 pub(crate) mod views;
-mod warnings;
 pub(crate) mod why;
 
 use std::net::{IpAddr, SocketAddr};
@@ -39,6 +41,7 @@ use std::time::{Instant, SystemTime};
 
 use mingle::Cluster;
 use mingle::encryption::Ciphers;
+use mingle::monitoring::Paths;
 use mingle_council::Council;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
@@ -59,7 +62,6 @@ use crate::settings::endpoint::ListenAddress;
 use crate::settings::plan::Recording;
 use crate::settings::timing::Timing;
 use crate::settings::transport::Transport;
-use crate::task::spawn;
 
 /// A running agent, shared by the front ends and the background tasks.
 pub(crate) struct Agent {
@@ -68,10 +70,18 @@ pub(crate) struct Agent {
     pub(crate) gossip: Option<Handle>,
     /// The time of the node's last answer to a health check.
     pub(crate) health_check: HealthCheck,
+    /// The recent values of the counters that cause findings.
+    pub(crate) counters: findings::Counters,
+    /// The findings about the disk and the certificates on it.
+    pub(crate) files: findings::Files,
+    pub(crate) last_test: findings::LastTest,
+    pub(crate) paths: Paths,
+    pub(crate) questions: doctor::Questions,
     pub(crate) http: ListenAddress,
     pub(crate) dns: Option<SocketAddr>,
     pub(crate) consul_api: Option<ListenAddress>,
     pub(crate) serf_rpc: Option<SocketAddr>,
+    pub(crate) rpc_has_key: bool,
     /// The number of its connections that the agent has closed.
     pub(crate) rpc_dropped: AtomicU64,
     pub(crate) access: Arc<Access>,
@@ -154,6 +164,11 @@ impl Agent {
             ),
             offers: Offers::new(&cluster, &catalogue),
             catalogue,
+            counters: findings::Counters::default(),
+            files: findings::Files::default(),
+            last_test: findings::LastTest::default(),
+            paths: Paths::open(&cluster),
+            questions: doctor::Questions::new(&cluster),
             cluster,
             gossip: None,
             health_check: HealthCheck::default(),
@@ -161,6 +176,7 @@ impl Agent {
             dns: None,
             consul_api: None,
             serf_rpc: None,
+            rpc_has_key: false,
             rpc_dropped: AtomicU64::new(0),
             access: Arc::new(Access::loopback()),
             transport: Transport::default(),
@@ -183,17 +199,6 @@ impl Agent {
             changing: tokio::sync::Mutex::default(),
             leave,
         }
-    }
-
-    /// Starts the delivery of events, queries and the results of checks, which ends when the node stops.
-    pub(crate) fn start(self: &Arc<Self>) {
-        let agent = Arc::clone(self);
-        spawn(async move { agent.feed.run(agent.cluster.events(), || agent.status()).await });
-        self.messages.start();
-        spawn(members::inherit(self.cluster.clone()));
-        spawn(keys::answer_members(Arc::clone(self)));
-        spawn(Arc::clone(&self.offers).run());
-        spawn(services::why::answer(&self.cluster, Arc::clone(&self.offers)));
     }
 
     /// Ends the streams of all clients.

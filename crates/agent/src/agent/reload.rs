@@ -13,13 +13,13 @@ use crate::agent::{Agent, Security};
 use crate::api::{ReloadAnswer, SettingChange};
 use crate::error::Error;
 use crate::exit::Failure;
-use crate::output;
 use crate::settings::cli::{AgentArgs, Command};
 use crate::settings::config::{self, Settings};
 use crate::settings::files;
 use crate::settings::keys::{self, KeySource};
 use crate::settings::plan::{self, Advertised, Plan};
 use crate::task::spawn;
+use crate::{output, secrets};
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.
 const TARGET: &str = "mingle::reload";
@@ -41,6 +41,22 @@ impl Source {
         let current = settings.map(|settings| settings.texts()).unwrap_or_default();
         Self { command_line, current, warnings }
     }
+
+    /// Returns the settings that have a value, without anything that may contain a secret.
+    pub(crate) fn for_strangers(&self) -> BTreeMap<String, String> {
+        let shown = |(id, texts): (&String, &Vec<String>)| {
+            let value = match id.as_str() {
+                // Commands and checks often have passwords.
+                "on" | "service" => format!("({} hidden)", texts.len()),
+                _ => {
+                    let texts = texts.iter().map(|text| secrets::hide_url(text).to_owned());
+                    config::value(id, &texts.collect::<Vec<_>>())
+                }
+            };
+            (id.clone(), value)
+        };
+        self.current.iter().filter(|(_, texts)| !texts.is_empty()).map(shown).collect()
+    }
 }
 
 /// The state for changing settings and keys at run time. Each change locks it, so that no change
@@ -55,6 +71,7 @@ pub(crate) struct Changing {
 /// Reloads the settings and applies those that can change at run time. An invalid setting leaves
 /// everything unchanged. The reload finishes even if its caller stops waiting.
 pub(crate) async fn reload(agent: &Arc<Agent>) -> Result<ReloadAnswer, Error> {
+    agent.handlers.forget_failures();
     let agent = Arc::clone(agent);
     let work = async move { apply(&agent).await.inspect_err(|_| agent.access.await_certificate()) };
     let reloading = spawn(work.instrument(info_span!(target: TARGET, "reload")));

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 use mingle::transport::ReceiveBuffer;
 use mingle::{StateFile, Stats};
 
-use super::{Agent, invitation, views};
+use super::{Agent, findings, invitation, views};
 use crate::api::{
     Listening, MissingView, ReceiveBufferView, SelfView, StateFileView, StatusEvent, TrafficView,
     ViewSummary,
@@ -17,7 +17,7 @@ impl Agent {
     pub(crate) async fn describe(&self) -> SelfView {
         let stats = self.cluster.stats().await;
         let number = |name| stats.get(name).unwrap_or_default();
-        let local = self.cluster.local();
+        let (local, findings) = (self.cluster.local(), self.findings(&stats).await);
         SelfView {
             name: local.name().to_owned(),
             address: local.address(),
@@ -46,7 +46,8 @@ impl Agent {
             join_command: invitation::join_command(self),
             stores: self.stores.views(),
             voters: self.council.local().voters,
-            warnings: self.warnings(),
+            warnings: findings::texts(&findings),
+            findings: Some(findings),
         }
     }
 
@@ -54,6 +55,7 @@ impl Agent {
     pub(crate) async fn status(&self) -> StatusEvent {
         let stats = self.cluster.stats().await;
         let number = |name| stats.get(name).unwrap_or_default();
+        let warnings = findings::texts(&self.findings(&stats).await);
         StatusEvent {
             at: timestamp_millis(SystemTime::now()),
             health: number("health_score"),
@@ -73,7 +75,7 @@ impl Agent {
             },
             stores: self.stores.views(),
             voters: self.council.local().voters,
-            warnings: self.warnings(),
+            warnings,
         }
     }
 }

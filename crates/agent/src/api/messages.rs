@@ -95,7 +95,7 @@ pub(crate) struct EventAnswer {
     pub(crate) skipped: Vec<String>,
 }
 
-/// A member that did not confirm an event.
+/// A member that did not confirm or answer something.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub(crate) struct MissingMember {
     /// The name of the member.

@@ -3,6 +3,8 @@
 pub(crate) mod about;
 pub(crate) mod client;
 pub(crate) mod council;
+pub(crate) mod doctor;
+mod files;
 mod format;
 pub(crate) mod keys;
 pub(crate) mod lock;
@@ -10,6 +12,7 @@ pub(crate) mod members;
 pub(crate) mod messages;
 pub(crate) mod monitor;
 pub(crate) mod network;
+mod progress;
 pub(crate) mod services;
 pub(crate) mod stores;
 pub(crate) mod top;
@@ -213,7 +216,11 @@ pub(crate) fn info(args: &InfoArgs) -> Result<(), Failure> {
 }
 
 fn info_text(view: &SelfView) -> String {
-    let health = if view.health == 0 { "healthy" } else { "degraded" };
+    let health = match (view.warnings.len(), view.health) {
+        (0, 0) => "healthy".to_owned(),
+        (0, _) => "degraded".to_owned(),
+        (count, _) => format!("{}, see below", output::problems(count)),
+    };
     let members = view.members;
     let lines = [
         ("name", escape(&view.name)),
@@ -254,8 +261,10 @@ fn info_text(view: &SelfView) -> String {
     for (name, value) in lines.into_iter().chain(stores).chain(voters.map(|it| ("council", it))) {
         let _ = writeln!(text, "{name:<10}  {value}");
     }
-    for warning in &view.warnings {
-        let _ = writeln!(text, "{:<10}  {}", "warning", printable(warning));
+    for (index, warning) in view.warnings.iter().enumerate() {
+        let finding = view.findings.as_ref().and_then(|findings| findings.get(index));
+        let severity = finding.map_or("warning", |finding| &finding.severity);
+        let _ = writeln!(text, "{:<10}  {}", escape(severity), printable(warning));
     }
     text
 }

@@ -25,7 +25,7 @@ use crate::agent::handlers::{ContactRequest, Handlers};
 use crate::agent::logs::Logs;
 use crate::agent::reload::{Changing, Source, reload};
 use crate::agent::stores::Stores;
-use crate::agent::{Agent, Security, moved};
+use crate::agent::{Agent, Security, findings, moved};
 use crate::api::LeaveAnswer;
 use crate::exit::{self, Failure};
 use crate::listener::{self, Connections};
@@ -103,6 +103,7 @@ async fn serve(
         dns: ports.dns(),
         consul_api: ports.consul(),
         serf_rpc: ports.rpc(),
+        rpc_has_key: plan.serf.serf_rpc_auth.is_some(),
         changing: tokio::sync::Mutex::new(changing),
         leave,
         logs,
@@ -177,7 +178,7 @@ async fn open(
 
 /// Logs the warnings and the files of an agent that has started.
 fn log_start(agent: &Agent) {
-    for warning in agent.own_warnings() {
+    for warning in findings::texts(&agent.unlogged_findings()) {
         warn!(target: TARGET, "{warning}");
     }
     if let Some(Recording { folder, bytes }) = &agent.recording {

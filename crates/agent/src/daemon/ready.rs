@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use serde::Serialize;
 
 use crate::agent::invitation::{join_command, public_command};
-use crate::agent::{Agent, Security};
+use crate::agent::{Agent, Security, findings};
 use crate::output::{escape, json_line};
 use crate::settings::access::Reach;
 use crate::settings::size;
@@ -25,7 +25,7 @@ pub(crate) fn json(agent: &Agent) -> String {
         encrypted: agent.security.is_encrypted(),
         recording: agent.recording.as_ref().map(|to| to.folder.as_path()),
         state_file: cluster.state_file().map(|file| file.path),
-        warnings: agent.warnings(),
+        warnings: findings::texts(&agent.findings_at_start()),
     })
 }
 
@@ -90,7 +90,7 @@ pub(crate) fn text(agent: &Agent) -> String {
             "  record  {folder} (at most {most}: received messages in plain text, no keys)"
         );
     }
-    for warning in agent.warnings() {
+    for warning in findings::texts(&agent.findings_at_start()) {
         let _ = writeln!(text, "  warning: {warning}");
     }
     if gossip.ip().to_canonical().is_loopback() {

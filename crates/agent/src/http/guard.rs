@@ -77,7 +77,7 @@ fn purpose(request: &Request) -> Purpose {
         "/v1/watch" => Purpose::Watch,
         _ if is_read => Purpose::Read,
         "/v1/council/{kind}/{name}" => Purpose::Brief,
-        "/v1/queries" => Purpose::Query,
+        "/v1/queries" | "/v1/doctor" => Purpose::Query,
         _ => Purpose::Write,
     }
 }

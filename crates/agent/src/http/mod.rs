@@ -3,6 +3,7 @@
 mod body;
 mod cluster_keys;
 mod council;
+mod doctor;
 mod events;
 mod guard;
 mod health;

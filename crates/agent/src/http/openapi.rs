@@ -11,8 +11,8 @@ use utoipa::{Modify, OpenApi};
 
 use super::problem::{self, Problems};
 use super::{
-    cluster_keys, council, health, itself, jobs, joining, leases, logs, members, messages, metrics,
-    network, offers, response, services, settings, stores, watch, why,
+    cluster_keys, council, doctor, health, itself, jobs, joining, leases, logs, members, messages,
+    metrics, network, offers, response, services, settings, stores, watch, why,
 };
 use crate::api::council::TurnEvent;
 use crate::api::keys::RotationStep;
@@ -30,6 +30,8 @@ use crate::settings::choices::LogLevel;
         members::one,
         why::of,
         why::recorder,
+        doctor::examine,
+        doctor::diagnostics,
         network::rtt,
         network::coordinates,
         network::reachability,

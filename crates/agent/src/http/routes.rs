@@ -10,8 +10,9 @@ use axum::routing::{MethodRouter, delete, get, post, put};
 
 use super::parameters::{AgentState, Name};
 use super::{
-    body, cluster_keys, council, guard, health, itself, jobs, joining, leases, logs, members,
-    messages, metrics, network, offers, openapi, page, services, settings, stores, watch, why,
+    body, cluster_keys, council, doctor, guard, health, itself, jobs, joining, leases, logs,
+    members, messages, metrics, network, offers, openapi, page, services, settings, stores, watch,
+    why,
 };
 use crate::agent::Agent;
 use crate::api::MAX_BATCH;
@@ -32,6 +33,8 @@ pub(super) fn router(agent: Arc<Agent>) -> Router {
             "/v1/members/{name}/why",
             get(|State(agent): AgentState, name: Name| ready(why::of(&agent, name))),
         )
+        .route("/v1/members/{name}/diagnostics", get(doctor::diagnostics))
+        .route("/v1/doctor", post(doctor::examine))
         .route("/v1/recorder", get(|State(agent): AgentState| ready(why::recorder(&agent))))
         .route("/v1/self", get(itself::itself))
         .route("/v1/watch", get(watch::watch))

@@ -49,10 +49,12 @@ pub(super) fn of(method: &Method, route: &str) -> Option<Scope> {
         | "/v1/queries"
         | "/v1/answers"
         | "/v1/reachability"
+        | "/v1/doctor"
         | "/v1/council/jobs/{name}"
         | "/v1/leases/{ticket}/run"
         | "/v1/leases/{ticket}" => Scope::Write,
         "/v1/logs"
+        | "/v1/members/{name}/diagnostics"
         | "/v1/keys"
         | "/v1/cluster/keys"
         | "/v1/cluster/keys/rotate"

@@ -18,6 +18,7 @@ mod signals;
 mod supervisor;
 #[cfg(unix)]
 mod tree;
+pub(crate) mod unit;
 #[cfg(unix)]
 mod watch;
 
@@ -58,7 +59,8 @@ pub(crate) struct Spec {
 impl Spec {
     /// Returns a command for the shell that runs in the background, with this time to do its work.
     pub(crate) fn shell(command: &str, mut variables: Variables, limit: Duration) -> Self {
-        variables.extend(crate::secrets::VARIABLES.map(|name| (name.to_owned(), None)));
+        let removed = crate::secrets::VARIABLES.into_iter().chain(unit::VARIABLES);
+        variables.extend(removed.map(|name| (name.to_owned(), None)));
         let (shell, flag) = if cfg!(unix) { ("/bin/sh", "-c") } else { ("cmd", "/C") };
         Self {
             program: shell.into(),

@@ -7,7 +7,7 @@ use super::{cell, check, prose};
 use crate::http::DOCUMENT;
 
 /// The name and the title of each page, and the starts of its paths. The longest start counts.
-const PAGES: [(&str, &str, &[&str]); 10] = [
+const PAGES: [(&str, &str, &[&str]); 11] = [
     (
         "members",
         "Members",
@@ -20,6 +20,7 @@ const PAGES: [(&str, &str, &[&str]); 10] = [
     ("store", "Stores", &["/v1/kv", "/v1/watch/kv"]),
     ("council", "Locks and the council", &["/v1/council", "/v1/leases"]),
     ("agent", "The agent", &["/"]),
+    ("doctor", "Problems", &["/v1/doctor", "/v1/members/{name}/diagnostics"]),
     ("settings", "Keys and settings", &["/v1/keys", "/v1/reload"]),
     // This one also has the types that no request names, because only streams contain them.
     ("streams", "Watching members, and the types in streams", &["/v1/watch"]),

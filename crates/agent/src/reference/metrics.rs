@@ -55,6 +55,7 @@ fn add(text: &mut String, Family { name, help, values }: &Family) {
         "" => String::new(),
         // Their values differ from agent to agent.
         "version" | "key" | "replica" => format!("`{label}`"),
+        "kind" => "[`kind`](../operating/doctor.md)".to_owned(),
         _ => {
             let values: Vec<_> = labels.iter().map(|label| format!("`{}`", label.value)).collect();
             format!("`{label}`: {}", values.join(", "))

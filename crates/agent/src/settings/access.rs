@@ -16,6 +16,7 @@ use ureq::tls::{Certificate, RootCerts, TlsConfig};
 use crate::error::{Code, Error};
 use crate::exit::Failure;
 use crate::settings::endpoint::ListenAddress;
+use crate::settings::files;
 use crate::settings::http::HttpArgs;
 use crate::settings::secret_files::{public, secret, shown};
 use crate::settings::tokens::{Scope, Token, Tokens};
@@ -222,28 +223,45 @@ impl Access {
     }
 
     /// Returns a warning if the certificate has expired or will expire soon.
-    pub(crate) fn warning(&self, now: SystemTime) -> Option<String> {
+    pub(crate) fn expiry(&self, now: SystemTime) -> Option<Expiry> {
         let expires = self.identity(now)?.chain.expires();
-        expiry_warning("--http-tls-cert", "clients refuse to connect", expires, now)
+        Expiry::of("--http-tls-cert", "clients refuse to connect", expires, now)
+    }
+
+    /// Reads the files, and returns a warning if they have another certificate than the one in use.
+    pub(crate) fn unused_certificate(&self) -> Option<String> {
+        let Identity { chain, files: [cert, key], .. } = self.identity(SystemTime::now())?;
+        if !(files::can_be_read_again(&cert) && files::can_be_read_again(&key)) {
+            return None;
+        }
+        let remedy = match Identity::read(&cert, &key, |chain| chain.dates().0) {
+            Ok(new) if new.chain == chain => return None,
+            Ok(_) => "run \"mingle reload\"".to_owned(),
+            Err(failure) => failure.sentence().to_owned(),
+        };
+        Some(format!("the files of --http-tls-cert have changed, but are not in use: {remedy}"))
     }
 }
 
-/// Returns a warning if a certificate has expired or will expire soon.
-pub(crate) fn expiry_warning(
-    flag: &str,
-    effect: &str,
-    expires: SystemTime,
-    now: SystemTime,
-) -> Option<String> {
-    let problem = match expires.duration_since(now) {
-        Ok(left) if left > SOON => return None,
-        Ok(left) => format!("expires in {} hours", left.as_secs() / 3600),
-        Err(_) => format!("has expired, so {effect}"),
-    };
-    Some(format!(
-        "the certificate of {flag} {problem}; renew it, or the intermediate one if that ends first, and \
-         run \"mingle reload\""
-    ))
+/// The end of a certificate, if that is near or has passed.
+pub(crate) struct Expiry {
+    pub(crate) has_passed: bool,
+    pub(crate) warning: String,
+}
+
+impl Expiry {
+    pub(super) fn of(flag: &str, effect: &str, at: SystemTime, now: SystemTime) -> Option<Self> {
+        let problem = match at.duration_since(now) {
+            Ok(left) if left > SOON => return None,
+            Ok(left) => format!("expires in {} hours", left.as_secs() / 3600),
+            Err(_) => format!("has expired, so {effect}"),
+        };
+        let warning = format!(
+            "the certificate of {flag} {problem}; renew it, or the intermediate one if that ends first, and \
+             run \"mingle reload\""
+        );
+        Some(Self { has_passed: at < now, warning })
+    }
 }
 
 /// Extracts the host name from a URL or an address. The port does not matter.

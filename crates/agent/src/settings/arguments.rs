@@ -494,6 +494,30 @@ pub(crate) struct ReloadArgs {
     pub(crate) json: bool,
 }
 
+/// Arguments of `mingle doctor`.
+#[derive(Args)]
+#[command(after_help = "\
+Examples:
+  mingle doctor
+  mingle doctor --local
+  mingle doctor --bundle report.tar")]
+pub(crate) struct DoctorArgs {
+    /// Only show what this agent knows, and ask no other member
+    #[arg(long)]
+    pub(crate) local: bool,
+    /// Also write a tar archive for a bug report
+    ///
+    /// It has the settings, metrics and recent events of each agent, with names, addresses and tags. It has no
+    /// keys, tokens, commands, logs, payloads or stored values.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) bundle: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) agent: AgentAddress,
+    /// Print the API's answer as JSON
+    #[arg(long)]
+    pub(crate) json: bool,
+}
+
 /// Arguments of `mingle info`.
 #[derive(Args)]
 #[command(after_help = "\

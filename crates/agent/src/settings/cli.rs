@@ -4,10 +4,10 @@ use clap::{Parser, Subcommand};
 
 pub(crate) use crate::settings::agent::AgentArgs;
 pub(crate) use crate::settings::arguments::{
-    AgentAddress, CompletionsArgs, DemoArgs, EventArgs, ForceLeaveArgs, InfoArgs, JoinArgs,
-    KeyArgs, KeygenArgs, KeysArgs, KeysCommand, LeaveArgs, ManArgs, MembersArgs, MonitorArgs,
-    QueryArgs, ReachabilityArgs, ReloadArgs, RotateArgs, RttArgs, SortBy, TagsArgs, TopArgs,
-    VersionArgs, WhyArgs,
+    AgentAddress, CompletionsArgs, DemoArgs, DoctorArgs, EventArgs, ForceLeaveArgs, InfoArgs,
+    JoinArgs, KeyArgs, KeygenArgs, KeysArgs, KeysCommand, LeaveArgs, ManArgs, MembersArgs,
+    MonitorArgs, QueryArgs, ReachabilityArgs, ReloadArgs, RotateArgs, RttArgs, SortBy, TagsArgs,
+    TopArgs, VersionArgs, WhyArgs,
 };
 use crate::settings::council::{CouncilCommand, ElectArgs, LockArgs};
 use crate::settings::services::arguments::{OwnerArgs, ServicesArgs};
@@ -167,6 +167,12 @@ pub(crate) enum Command {
     ///
     /// Changes last until the agent stops, unless it has --tags-file.
     Tags(TagsArgs),
+    /// Find the problems of the cluster, with their causes and remedies
+    ///
+    /// It asks all agents for their problems, compares their clocks, timing and versions, and tests UDP
+    /// and TCP between them. It prints each problem once, the worst first, with the members that have
+    /// it. The exit code is 1 if there is any. Members that can't be asked are named.
+    Doctor(DoctorArgs),
     /// Show the agent's addresses, health and warnings
     Info(InfoArgs),
     /// Explain the state of a member, or the status of a service

@@ -327,6 +327,11 @@ impl Transport {
         }
     }
 
+    /// Returns `true` if packets travel on their own, and not in connections.
+    pub(crate) const fn is_udp(&self) -> bool {
+        matches!(self, Self::Udp | Self::IoUring)
+    }
+
     pub(crate) fn is_encrypted(&self) -> bool {
         match self {
             Self::Udp | Self::IoUring | Self::Tcp => false,
@@ -368,8 +373,14 @@ impl Transport {
     }
 
     /// Returns a warning if the certificate has expired or will expire soon.
-    pub(crate) fn warning(&self, now: SystemTime) -> Option<String> {
+    pub(crate) fn expiry(&self, now: SystemTime) -> Option<access::Expiry> {
         let expires = self.identity()?.expires();
-        access::expiry_warning("--tls-cert", "members refuse this agent", expires, now)
+        access::Expiry::of("--tls-cert", "members refuse this agent", expires, now)
+    }
+
+    /// Reads the files, and returns a warning if they have a new certificate that cannot be used.
+    pub(crate) fn unused_certificate(&self) -> Option<String> {
+        let error = self.identity()?.check_renewal().err()?;
+        Some(format!("the files of --tls-cert have changed, but are not in use: {error}"))
     }
 }

@@ -12,6 +12,7 @@ mod config;
 #[cfg(unix)]
 mod council;
 mod demo;
+mod doctor;
 mod encryption;
 mod errors;
 #[cfg(target_os = "linux")]

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::process::{Agent, wait};
+use crate::process::{Agent, run, wait};
 
 const QUICK: [&str; 6] =
     ["--probe-interval", "250ms", "--probe-timeout", "200ms", "--pause-tolerance", "500ms"];
@@ -62,6 +62,10 @@ fn a_flapping_agent_rests_and_says_so_but_a_voter_does_not() {
     assert_eq!(other.state_of("n5").as_deref(), Some("dead"));
     assert!(other.ask(&["members", "--name", "n5"]).ends_with("withdrew\n"));
     assert!(other.ask(&["members", "--name", "n5", "--json"]).contains(r#""withdrawn": true"#));
+
+    wait("the doctor names it first", || {
+        run(&["doctor", "--http", &other.http]).stdout.starts_with(b"warning resting: n5\n")
+    });
 
     sick.ask(&["join", &seed]);
     other.wait_for_state("n5", "alive");

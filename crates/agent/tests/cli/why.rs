@@ -57,6 +57,18 @@ fn a_failed_member_has_a_timeline_with_evidence_and_hints() {
 }
 
 #[test]
+fn the_hints_about_a_failure_end_when_the_member_is_back() {
+    let a = Agent::start("a", &[]);
+    let mut b = Agent::start("b", &["--join", &a.gossip()]);
+    b.kill();
+    a.wait_for_state("b", "dead");
+    assert_ne!(why(&a, "b")["hints"], serde_json::json!([]));
+    let _b = Agent::start("b", &["--join", &a.gossip()]);
+    a.wait_for_state("b", "alive");
+    assert_eq!(why(&a, "b")["hints"], serde_json::json!([]));
+}
+
+#[test]
 fn a_member_that_left_has_its_goodbye() {
     let a = Agent::start("a", &[]);
     let b = Agent::start("b", &["--join", &a.gossip()]);

@@ -23,7 +23,10 @@ use std::thread;
 
 use page::{Page, pages};
 
-/// The blocks that no test runs: the page, the first command and the reason.
+/// The page whose blocks all need a booted system, in which `cargo xtask package` runs them.
+const RECIPES: &str = "docs/operating/systemd-recipes.md";
+
+/// The other blocks that no test runs: the page, the first command and the reason.
 const BY_HAND: &[(&str, &str, &str)] = &[
     ("README.md", "cargo test --workspace", "would run this test again"),
     (
@@ -51,11 +54,6 @@ const BY_HAND: &[(&str, &str, &str)] = &[
         "docs/operating/opentelemetry.md",
         "cargo build --release -p mingle-agent --features otel",
         "builds another agent; `cargo xtask otel` tests it with a collector",
-    ),
-    (
-        "docs/operating/troubleshooting.md",
-        "mingle info         # this agent: its health, and warnings that say what to fix",
-        "needs an agent with a problem",
     ),
     ("docs/operating/why.md", "mingle why c", "the agent that suspects first is random"),
 ];
@@ -89,7 +87,7 @@ fn has_commands(page: &Page) -> bool {
 fn blocks_marked_by_hand_are_listed_with_a_reason() {
     let pages = pages();
     let mut marked = Vec::new();
-    for page in &pages {
+    for page in pages.iter().filter(|page| page.path != RECIPES) {
         for block in page.blocks().unwrap_or_else(|error| panic!("{error}")) {
             if block.by_hand {
                 assert!(block.is_run(), "{}:{}: has no commands", page.path, block.line);

@@ -8,7 +8,7 @@ mod input;
 mod runner;
 
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
@@ -54,6 +54,8 @@ pub(crate) type ContactRequest = oneshot::Sender<Variables>;
 struct State {
     /// The tasks of the current handlers, and of replaced ones that may still work.
     workers: Vec<Worker>,
+    /// The current handlers.
+    runners: Vec<Weak<Runner>>,
     /// Replacing it ends the handlers that follow services or keys, which have no queue to close.
     generation: watch::Sender<()>,
     is_stopping: bool,
@@ -99,11 +101,15 @@ impl Handlers {
             return;
         }
         state.workers.retain(|worker| worker.alive.has_changed().is_ok());
+        state.runners.clear();
         state.generation = watch::Sender::default();
         let (old, mut listeners) = (state.workers.clone(), Vec::new());
         for handler in &settings.on {
             let (time_limit, handlers) = (settings.on_timeout, Arc::clone(self));
-            let runner = Arc::new(Runner { handler: handler.clone(), time_limit, handlers });
+            let failures = Mutex::default();
+            let runner =
+                Arc::new(Runner { handler: handler.clone(), time_limit, handlers, failures });
+            state.runners.push(Arc::downgrade(&runner));
             let mut works = Vec::new();
             if let Some(subject) = handler.subject() {
                 let following = following::run(runner, subject, state.generation.subscribe());
@@ -134,6 +140,22 @@ impl Handlers {
             }
         }
         self.messages.set_handlers(listeners);
+    }
+
+    pub(crate) fn exist(&self) -> bool {
+        !lock(&self.state).runners.is_empty()
+    }
+
+    /// Returns a warning for each handler that keeps failing.
+    pub(crate) fn failing(&self) -> Vec<String> {
+        let runners = lock(&self.state).runners.clone();
+        runners.iter().filter_map(|runner| runner.upgrade()?.warning()).collect()
+    }
+
+    pub(crate) fn forget_failures(&self) {
+        for runner in lock(&self.state).runners.iter().filter_map(Weak::upgrade) {
+            *lock(&runner.failures) = Default::default();
+        }
     }
 
     /// Lets the handlers finish all that the node has received, and ends those that take too long.

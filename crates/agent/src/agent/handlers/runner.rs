@@ -1,11 +1,12 @@
 //! Runs the command of one handler for each event or query in its queue.
 
 use std::ffi::OsString;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use mingle::serf::is_agent;
+use mingle::sync::lock;
 use tokio::task::JoinSet;
 use tracing::{debug, warn};
 
@@ -14,16 +15,33 @@ use super::{Handlers, TARGET};
 use crate::agent::messages::notice::Notice;
 use crate::agent::messages::{Delivery, QueueReceiver};
 use crate::api::MAX_PAYLOAD;
-use crate::process::{Captured, End, Output, Spec, Status, capture, script};
+use crate::process::{Captured, End, Output, Spec, Status, capture, script, unit};
 use crate::settings::handlers::Handler;
 
 pub(super) struct Runner {
     pub(super) handler: Handler,
     pub(super) time_limit: Duration,
     pub(super) handlers: Arc<Handlers>,
+    /// The number of runs that have failed since the last success, and the last reason.
+    pub(super) failures: Mutex<(u32, String)>,
 }
 
+/// The number of failures in a row that is no longer chance.
+const OFTEN: u32 = 3;
+
 impl Runner {
+    /// Returns a warning if the handler keeps failing.
+    pub(super) fn warning(&self) -> Option<String> {
+        let (count, how) = &*lock(&self.failures);
+        (*count >= OFTEN).then(|| {
+            format!(
+                "the handler for {} keeps failing, and its last run {how}; mend what its error \
+                 messages in the agent's log show, and run \"mingle reload\"",
+                self.handler
+            )
+        })
+    }
+
     /// Handles a queue until it is closed and empty, or until the agent cuts it off.
     pub(super) async fn serve(self: Arc<Self>, mut waiting: QueueReceiver, at_once: usize) {
         let mut runs = JoinSet::new();
@@ -130,11 +148,13 @@ impl Runner {
         let (counter, how) = match end {
             End::Exited(Status::Code(0)) => {
                 counters.succeeded.fetch_add(1, Ordering::Relaxed);
+                *lock(&self.failures) = Default::default();
                 debug!(target: TARGET, %handler, ?took, errors = last_errors, "the handler has finished");
                 return (output, None);
             }
             End::Exited(status) => {
-                (&counters.failed, format!("failed: {status}{}", self.hint(status)))
+                let hints = self.hint(status) + unit::hint(&errors.bytes);
+                (&counters.failed, format!("failed: {status}{hints}"))
             }
             End::NotStarted { why, .. } => (&counters.failed, format!("can't be started: {why}")),
             End::Late if took < limit && self.handlers.is_cut_off() => {
@@ -147,6 +167,10 @@ impl Runner {
         };
         counter.fetch_add(1, Ordering::Relaxed);
         let reason = format!("its handler {how}");
+        // The sender of a query may allow too little time.
+        if took < limit || limit == self.time_limit {
+            self.note_failure(how);
+        }
         warn!(target: TARGET, %handler, event, ?took, reason, errors = last_errors, "the handler has failed");
         self.handlers.messages.journal.handler_failed(
             &handler.to_string(),
@@ -156,6 +180,11 @@ impl Runner {
         output.push(&errors.bytes, MAX_PAYLOAD);
         output.dropped += errors.dropped;
         (output, Some(reason))
+    }
+
+    fn note_failure(&self, how: String) {
+        let mut failures = lock(&self.failures);
+        *failures = (failures.0.saturating_add(1), how);
     }
 
     /// Returns the command for an event. Text from members is only in variables and in the input.

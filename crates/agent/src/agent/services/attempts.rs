@@ -95,5 +95,9 @@ pub(super) async fn command(command: &str, service: SocketAddr, limit: Duration)
         End::Unsupervised => (Status::Critical, "its supervisor process was killed".to_owned()),
         End::NotStarted { why, .. } => (Status::Critical, why),
     };
-    (status, format!("{how}\n{}", String::from_utf8_lossy(&output.bytes)).trim_end().to_owned())
+    let hint = if status == Status::Passing { "" } else { process::unit::hint(&output.bytes) };
+    (
+        status,
+        format!("{how}{hint}\n{}", String::from_utf8_lossy(&output.bytes)).trim_end().to_owned(),
+    )
 }

@@ -10,6 +10,8 @@ use mingle_services::Services;
 use tokio::time::timeout;
 
 use super::summaries::{Summaries, Summary};
+use crate::agent::findings::Kind;
+use crate::api::findings::Finding;
 use crate::error::{Code, Error};
 
 pub(crate) struct Catalogue {
@@ -98,7 +100,7 @@ impl Catalogue {
         self.summaries.of(&self.services)
     }
 
-    pub(crate) fn warnings(&self) -> impl Iterator<Item = String> {
+    pub(crate) fn findings(&self) -> impl Iterator<Item = Finding> {
         let cut_off = self.services.cut_off().filter(|_| !self.services.all().is_empty());
         let cut_off = cut_off.map(|cut_off| {
             format!(
@@ -125,10 +127,12 @@ impl Catalogue {
              zone=NAME\""
                 .to_owned()
         });
-        cut_off
-            .into_iter()
-            .chain(missing)
-            .chain(zone)
-            .chain(unannounced.map(|error| error.to_string()))
+        let texts = [
+            (Kind::CutOff, cut_off),
+            (Kind::ServicesIncomplete, missing),
+            (Kind::ZoneLost, zone),
+            (Kind::ServicesIncomplete, unannounced.map(|error| error.to_string())),
+        ];
+        texts.into_iter().filter_map(|(kind, text)| Some(kind.here(text?)))
     }
 }

@@ -6,6 +6,7 @@ mod socket;
 mod streams;
 
 use std::fmt::Write;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -24,6 +25,9 @@ use crate::settings::access;
 use crate::settings::cli::AgentAddress;
 use crate::settings::endpoint::{Plaintext, Target};
 use crate::settings::tokens::Tokens;
+
+/// The socket of the recipes for systemd.
+const UNIT_SOCKET: &str = "/run/mingle/http.sock";
 
 /// A client for one agent.
 #[derive(Clone)]
@@ -63,7 +67,7 @@ fn uses_no_tls(error: &Error) -> bool {
 
 /// Returns `true` if the server closed the connection without a valid response.
 fn closed_early(error: &Error) -> bool {
-    use std::io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
+    use ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
     match error {
         Error::Protocol(_) => true,
         Error::Io(error) => [BrokenPipe, ConnectionReset, UnexpectedEof].contains(&error.kind()),
@@ -286,6 +290,14 @@ impl Client {
                 "the agent at {target} did not answer {within}, and may still carry out a change: \
                  see its log, or name another one with --http or MINGLE_HTTP"
             ),
+            Error::Io(error)
+                if error.kind() == ErrorKind::PermissionDenied
+                    && matches!(target, Target::Socket(_)) =>
+            {
+                format!(
+                    "this user may not open {target}: run the command as root or as the agent's user"
+                )
+            }
             _ if uses_no_tls(error) => {
                 format!("the agent at {target} does not use TLS: write http:// instead of https://")
             }
@@ -297,6 +309,14 @@ impl Client {
                 "the server at {target} closed the connection without an HTTP response: the agent \
                  may have just stopped, this may be its gossip port, or it may need https://"
             ),
+            _ if *target != Target::Socket(UNIT_SOCKET.into())
+                && Path::new(UNIT_SOCKET).exists() =>
+            {
+                format!(
+                    "no agent answers at {target}, but the systemd service has a socket: run \
+                     \"export MINGLE_HTTP=unix:{UNIT_SOCKET}\""
+                )
+            }
             _ => format!(
                 "no agent answers at {target}: \
                  start one with \"mingle agent\", or name it with --http or MINGLE_HTTP"

@@ -1,20 +1,18 @@
 //! `mingle kv export`.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, BufWriter, Read, Write};
-use std::path::{Path, PathBuf};
-use std::sync::Mutex;
+use std::path::Path;
 use std::time::{Duration, SystemTime};
 
-use mingle::durable::{Draft, PRIVATE};
-use mingle::sync::lock;
 use serde_json::json;
 
 use super::archive::{Line, VERSION};
-use super::progress::Progress;
 use super::{client, entries_text, explain, query};
 use crate::api::{EntryView, MissingView, SelfView, StoreView};
 use crate::commands::client::Client;
+use crate::commands::files::{draft_of, is_stream};
+use crate::commands::progress::Progress;
 use crate::exit::{Failure, is_closed};
 use crate::output::{self, Reader, json_line, timestamp_millis};
 use crate::settings::stores::ExportArgs;
@@ -63,16 +61,6 @@ pub(super) fn run(args: &ExportArgs) -> Result<(), Failure> {
     output::print(&if of.json { output::json(&json!({ "entries": count })) } else { text })
 }
 
-/// Creates a temporary file next to `file`, which is also removed if a signal ends the process.
-fn draft_of(file: &Path) -> io::Result<Draft> {
-    static DRAFT: Mutex<Option<PathBuf>> = Mutex::new(None);
-    // With the lock, a signal waits until the file has a name.
-    let mut path = lock(&DRAFT);
-    #[cfg(unix)]
-    crate::process::before_stop(|| drop(DRAFT.lock().map(|it| it.as_ref().map(fs::remove_file))))?;
-    Draft::beside(file, PRIVATE).inspect(|draft| *path = Some(draft.path().to_owned()))
-}
-
 fn has_entries(export: &Path) -> bool {
     let mut start = Vec::new();
     let read = File::open(export).and_then(|file| file.take(1024).read_to_end(&mut start));
@@ -87,20 +75,13 @@ fn is_cut_off(client: &Client, store: &str) -> Result<bool, Failure> {
         && stores.iter().any(|it| it.name == store && it.contacts == 0))
 }
 
-/// Returns `true` for what must not be replaced: a pipe, a device, or a file that the shell has opened.
-fn is_stream(file: &Path) -> bool {
-    let descriptors = ["/dev/stdout", "/dev/stderr", "/dev/fd", "/proc/self/fd"];
-    descriptors.iter().any(|it| file.starts_with(it))
-        || fs::metadata(file).is_ok_and(|it| !it.is_file())
-}
-
 /// Returns the number of entries. Without the last line, an import knows that the file was cut.
 fn write(
     ExportArgs { file, prefix, of, .. }: &ExportArgs,
     to: impl Write,
 ) -> Result<usize, Failure> {
     let (mut to, mut progress) =
-        (BufWriter::with_capacity(64 << 10, to), Progress::new("exported"));
+        (BufWriter::with_capacity(64 << 10, to), Progress::new("exported", "entries"));
     let check = |result: io::Result<()>| match result {
         Ok(()) => Ok(Reader::There),
         // A shell reports the failure of the next command in a pipeline, but not of one in `>(...)`.

@@ -9,11 +9,11 @@ use mingle::replication::Item;
 use serde::Serialize;
 
 use super::archive::{self, Entry, Wanted};
-use super::progress::Progress;
 use super::{client, entries_text, explain};
 use crate::api::{BatchAnswer, BatchRequest, MAX_BATCH, NewEntry, Payload, StoreView};
 use crate::commands::client::Client;
 use crate::commands::needs_current_agent;
+use crate::commands::progress::Progress;
 use crate::exit::Failure;
 use crate::output::{self, escape, printable};
 use crate::settings::size;
@@ -40,11 +40,11 @@ pub(super) fn run(args: &ImportArgs) -> Result<(), Failure> {
     let mut effect = BatchAnswer::default();
     // A comparison takes a third of the time, and is not needed if all entries fit as new ones.
     if *dry_run || check_room(&client, &of.store, bytes).is_err() {
-        effect = send(&client, &dry, &batches, &mut Progress::new("compared"))?;
+        effect = send(&client, &dry, &batches, &mut Progress::new("compared", "entries"))?;
         check_room(&client, &of.store, effect.growth_bytes)?;
     }
     if !dry_run {
-        let mut progress = Progress::new("imported");
+        let mut progress = Progress::new("imported", "entries");
         effect = send(&client, &format!("{path}?held_by={held_by}"), &batches, &mut progress)
             .inspect_err(|_| {
                 output::warn(&format!(
@@ -85,7 +85,7 @@ fn check(
         open: Vec::new(),
         bytes: 0,
     };
-    let (mut progress, mut expired, mut reduced) = (Progress::new("checked"), 0, 0);
+    let (mut progress, mut expired, mut reduced) = (Progress::new("checked", "entries"), 0, 0);
     let take = |Entry { key, value, expires, is_reduced }| {
         progress.add(1);
         let left =

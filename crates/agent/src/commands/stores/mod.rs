@@ -5,7 +5,6 @@ mod export;
 mod folder;
 mod import;
 mod mirror;
-mod progress;
 mod reload;
 
 use std::io::{self, IsTerminal};

@@ -12,7 +12,7 @@ use ratatui::widgets::{Block, Paragraph, Row, Table, Wrap};
 use super::state::{Rates, State};
 use crate::api::{MemberView, StatusEvent, place};
 use crate::commands::members;
-use crate::output::{cell, escape, printable, shorten, width, without_middle};
+use crate::output::{cell, escape, printable, problems, shorten, width, without_middle};
 
 /// The time without events after which the screen shows a warning. The agent sends its status every
 /// second.
@@ -64,10 +64,10 @@ fn summary(status: &StatusEvent, rates: Rates) -> Vec<Line<'_>> {
         count(status.degraded, "degraded links", Color::Yellow),
     ]);
     let view = &status.view;
-    let health = if status.health == 0 {
-        "healthy".to_owned()
-    } else {
-        format!("health score {}", status.health)
+    let health = match (status.warnings.len(), status.health) {
+        (0, 0) => "healthy".to_owned(),
+        (0, score) => format!("health score {score}"),
+        (count, _) => problems(count),
     };
     let agreement = format!(
         " agreed by {} of {}   {health}   lag {:.1} ms   {} claims queued",

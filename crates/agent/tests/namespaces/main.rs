@@ -1,10 +1,12 @@
 //! Agents on machines with particular addresses, name servers and disks.
 //!
-//! Each machine is a set of namespaces, so these tests need `unshare` and `ip`, and root or user
+//! Each machine is a set of namespaces, so these tests need `unshare`, `ip` and `nft`, and root or user
 //! namespaces. `cargo xtask ci` runs them.
 
 #![cfg(target_os = "linux")]
 #![expect(clippy::unwrap_used, reason = "a test that panics has failed, as it should")]
+
+mod doctor;
 
 /// Runs a shell script in a new network namespace, which has only the loopback interface. The
 /// program is in the path. Returns the output.

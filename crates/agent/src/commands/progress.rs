@@ -1,4 +1,4 @@
-//! Shows on a terminal how many entries a long command has handled.
+//! Shows on a terminal how many things a long command has handled.
 
 use std::io::{IsTerminal, Write, stderr};
 use std::time::{Duration, Instant};
@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 /// Its line is erased when it is dropped.
 pub(super) struct Progress {
     verb: &'static str,
+    things: &'static str,
     pub(super) count: usize,
     /// `None` without a terminal.
     due: Option<Instant>,
@@ -15,19 +16,20 @@ pub(super) struct Progress {
 const PAUSE: Duration = Duration::from_millis(250);
 
 impl Progress {
-    pub(super) fn new(verb: &'static str) -> Self {
+    pub(super) fn new(verb: &'static str, things: &'static str) -> Self {
         Self {
             verb,
+            things,
             count: 0,
             due: stderr().is_terminal().then(|| Instant::now() + PAUSE),
             is_shown: false,
         }
     }
 
-    pub(super) fn add(&mut self, entries: usize) {
-        self.count += entries;
+    pub(super) fn add(&mut self, count: usize) {
+        self.count += count;
         if self.due.is_some_and(|due| due <= Instant::now()) {
-            let _ = write!(stderr(), "\r{} {} entries", self.verb, self.count);
+            let _ = write!(stderr(), "\r{} {} {}", self.verb, self.count, self.things);
             (self.due, self.is_shown) = (Some(Instant::now() + PAUSE), true);
         }
     }

@@ -1,0 +1,185 @@
+//! Asks all members for their findings, and adds those that only a comparison shows.
+
+mod compare;
+mod diagnostics;
+mod failure;
+mod paths;
+mod questions;
+mod report;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures_util::{FutureExt as _, StreamExt as _};
+use mingle::join::Census;
+use mingle::{Answer, Target};
+use mingle_council::{Problem, Status, VoterStatus};
+
+pub(crate) use self::diagnostics::of as diagnostics;
+use self::failure::{Failure, parse};
+use self::questions::Examine;
+pub(crate) use self::questions::Questions;
+use self::report::{Received, Reports};
+use super::Agent;
+use super::findings::{self, Kind, LastTest, names};
+use crate::api::MissingMember;
+use crate::api::findings::{DoctorView, Finding};
+
+/// The most questions of each kind that an agent answers at once.
+const AT_ONCE: usize = 4;
+
+/// Answers the questions until the node stops.
+pub(super) async fn answer(agent: Arc<Agent>) {
+    let Some((examinations, requests)) = agent.questions.take() else { return };
+    let examining =
+        examinations.for_each_concurrent(AT_ONCE, |it| report::answer(&agent, it)).boxed();
+    let telling =
+        requests.for_each_concurrent(AT_ONCE, |it| diagnostics::answer(&agent, it)).boxed();
+    tokio::join!(examining, telling);
+}
+
+/// Examines the cluster, as far as this agent reaches it.
+pub(crate) async fn examine(agent: &Agent) -> DoctorView {
+    let cluster = &agent.cluster;
+    // An agent that has not joined has a finding for that.
+    let census = Census::take(cluster).await.unwrap_or_else(|_| Census::local(cluster));
+    let (reports, failures) = ask(agent, &census).await;
+    let of_council = council(agent).await;
+    let mut own = agent.findings(&cluster.stats().await).await;
+    let mut found = compare::findings(&reports);
+    let tests: Vec<_> = reports.iter().map(|(name, it)| (&**name, &it.report.paths)).collect();
+    found.extend(paths::findings(&tests));
+    let examined = reports.keys().cloned().collect();
+    // Reports have limits, and the own one is missing if the agent rests.
+    let others = reports.into_iter().filter(|(name, _)| name != cluster.name());
+    let has_majority = !own.iter().chain(&of_council).any(lacks_majority);
+    for (name, Received { report, .. }) in others {
+        own.extend(report.findings.into_iter().map(|finding| {
+            if has_majority && lacks_majority(&finding) { without_leader(&name) } else { finding }
+        }));
+    }
+    // A test names the direction and a comparison the seconds, so they replace what an agent sees alone.
+    own.retain(|finding| !LastTest::is_source_of(finding));
+    own.retain(|finding| !found.iter().any(|precise| overlap(precise, finding)));
+    found.append(&mut own);
+    let of_council = of_council.filter(|new| !found.iter().any(|known| overlap(known, new)));
+    found.extend(of_council.into_iter().chain(unanswered(&failures)));
+    // Members can die while the agent waits for them.
+    let dead = found.iter().filter(|finding| finding.kind == Kind::MemberDead.name());
+    let dead: BTreeSet<_> = dead.flat_map(|finding| finding.members.clone()).collect();
+    let is_dead = |finding: &Finding| finding.members.iter().all(|name| dead.contains(name));
+    found.retain(|finding| finding.kind != Kind::MemberUnreachable.name() || !is_dead(finding));
+
+    let dead = census.missing().map(|name| (name.to_owned(), "it counts as dead".to_owned()));
+    let failed = failures.into_iter().map(|(name, failure)| (name, failure.reason()));
+    let unexamined = BTreeMap::from_iter(dead.chain(failed)).into_iter();
+    let unexamined = unexamined.map(|(name, error)| MissingMember { name, error }).collect();
+    DoctorView { findings: merge(found), examined, unexamined }
+}
+
+fn overlap(one: &Finding, other: &Finding) -> bool {
+    one.kind == other.kind && one.members.iter().any(|name| other.members.contains(name))
+}
+
+fn lacks_majority(finding: &Finding) -> bool {
+    finding.kind == Kind::CouncilWithoutMajority.name()
+}
+
+fn without_leader(member: &str) -> Finding {
+    let text = "the council works for others, but this member reaches no majority of it: run \"mingle \
+                council status\" there, and check its network to the voters";
+    Kind::VoterMissing.about([member], text)
+}
+
+async fn ask(agent: &Agent, census: &Census) -> (Reports, BTreeMap<String, Failure>) {
+    let (mut reports, mut failures, mut able) = (Reports::new(), BTreeMap::new(), Vec::new());
+    for member in &census.live {
+        match Failure::foreseen(member) {
+            Some(failure) => drop(failures.insert(member.name().to_owned(), failure)),
+            None => able.push(member.name()),
+        }
+    }
+    let (question, began) = (Examine { seed: fastrand::u64(..) }, Instant::now());
+    let asked_ms = report::clock_ms();
+    let within = report::time_limit(agent);
+    let mut answers = agent.cluster.request_all(Target::members(able), &question).within(within);
+    while let Some(Answer { member, result, .. }) = answers.next().await {
+        let name = member.to_string();
+        match result.map_err(|error| Failure::of(&error)).and_then(|text| parse(&text)) {
+            Ok(report) => {
+                drop(reports.insert(name, Received::new(report, asked_ms, began.elapsed())));
+            }
+            Err(failure) => drop(failures.insert(name, failure)),
+        }
+    }
+    (reports, failures)
+}
+
+fn unanswered(failures: &BTreeMap<String, Failure>) -> Vec<Finding> {
+    let finding = |kind: Kind, is_one: fn(&Failure) -> bool, what: &str, remedy: &str| {
+        let members = failures.iter().filter(|(_, failure)| is_one(failure));
+        let members: Vec<_> = members.map(|(name, _)| name).collect();
+        let text = format!("{what} ({}): {remedy}", names(&members));
+        (!members.is_empty()).then(|| kind.about(members, text))
+    };
+    let silent = finding(
+        Kind::MemberUnreachable,
+        |failure| matches!(failure, Failure::Silent(_)),
+        "members count as alive, but have not answered",
+        "run \"mingle doctor --local\" on their machines",
+    );
+    let old = finding(
+        Kind::MixedVersions,
+        |failure| matches!(failure, Failure::TooOld),
+        "members run a version before 0.4, which cannot be examined",
+        "upgrade them, and until then run \"mingle info\" there",
+    );
+    silent.into_iter().chain(old).collect()
+}
+
+/// Asks the voters, because one that is alive may still not vote.
+async fn council(Agent { cluster, council, .. }: &Agent) -> Option<Finding> {
+    let is_only_unreachable = |VoterStatus { name, problem, .. }: &VoterStatus| {
+        matches!(problem, Some(Problem::Unreachable(_)))
+            && cluster.member(name).is_some_and(|member| member.state.is_live())
+    };
+    let judge = async || {
+        let (Status { voters, leader, .. }, _) = council.status_in_pages().await.ok()?;
+        if leader.is_none()
+            && voters.iter().filter(|it| is_only_unreachable(it)).count() > voters.len() / 2
+        {
+            let text = "this member reaches no majority of the voters, although they count as alive, so \
+                        it gets no lock: check its network, and run \"mingle doctor\" on a voter";
+            return Some(Kind::CouncilWithoutMajority.about([cluster.name()], text));
+        }
+        let missing = voters.iter().filter(|voter| voter.problem.is_some());
+        let missing: Vec<_> = missing.map(|voter| voter.name.clone()).collect();
+        let voters: Vec<_> = voters.into_iter().map(|voter| voter.name).collect();
+        findings::of_voters(&voters, &missing, leader.is_some())
+    };
+    judge().await?;
+    // An election or a busy voter needs a moment.
+    tokio::time::sleep(ELECTION).await;
+    judge().await
+}
+
+const ELECTION: Duration = Duration::from_secs(1);
+
+/// Unites the findings that several members have, and puts the worst first.
+fn merge(findings: Vec<Finding>) -> Vec<Finding> {
+    let mut merged = BTreeMap::<_, BTreeSet<String>>::new();
+    for Finding { kind, severity, members, text } in findings {
+        merged.entry((kind, severity, text)).or_default().extend(members);
+    }
+    let finding = |((kind, severity, text), members)| Finding {
+        kind,
+        severity,
+        members: Vec::from_iter(members),
+        text,
+    };
+    let mut merged: Vec<_> = merged.into_iter().map(finding).collect();
+    merged.sort_by(|one, other| one.members.cmp(&other.members));
+    findings::sort(&mut merged);
+    merged
+}

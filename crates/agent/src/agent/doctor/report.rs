@@ -1,0 +1,127 @@
+//! The report of one agent: its findings, the results of its tests, and what must be equal on all.
+
+use std::collections::BTreeMap;
+use std::mem::take;
+use std::ops::RangeInclusive;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use futures_util::future::join_all;
+use mingle::Config;
+use mingle::messaging::Call;
+use mingle::monitoring::Path;
+use serde::{Deserialize, Serialize};
+
+use super::paths::{self, Tests};
+use super::questions::Examine;
+use crate::agent::Agent;
+use crate::api::findings::Finding;
+use crate::output::json_line;
+use crate::text::truncated;
+
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Report {
+    pub(super) findings: Vec<Finding>,
+    pub(super) version: String,
+    /// The settings that must be the same on all members, by their flag.
+    pub(super) timing: BTreeMap<String, String>,
+    /// The ways from this agent to others.
+    pub(super) paths: Tests,
+    /// The times at which the question arrived and the answer left, in milliseconds since 1970.
+    pub(super) clock_ms: [i64; 2],
+}
+
+/// The reports by the name of their agent.
+pub(super) type Reports = BTreeMap<String, Received>;
+
+/// A report at the agent that has asked.
+pub(super) struct Received {
+    pub(super) report: Report,
+    /// The milliseconds by which the member's clock may be ahead, whichever way took longer.
+    pub(super) offset_ms: RangeInclusive<i64>,
+}
+
+/// The limits of a report. A thousand members may all report the same dead ones.
+const MAX_FINDINGS: usize = 64;
+const MAX_MEMBERS: usize = 64;
+const MAX_TEXT: usize = 1000;
+const MAX_ENTRIES: usize = 16;
+
+impl Received {
+    /// Completes a report that has arrived `after` the question.
+    pub(super) fn new(mut report: Report, asked_ms: i64, after: Duration) -> Self {
+        report.shorten();
+        let arrived_ms = asked_ms.saturating_add(milliseconds(after));
+        let [began, ended] = report.clock_ms;
+        let offset_ms = ended.saturating_sub(arrived_ms)..=began.saturating_sub(asked_ms);
+        Self { report, offset_ms }
+    }
+}
+
+impl Report {
+    fn shorten(&mut self) {
+        self.timing = take(&mut self.timing).into_iter().take(MAX_ENTRIES).collect();
+        self.paths = take(&mut self.paths).into_iter().take(MAX_ENTRIES).collect();
+        self.findings.truncate(MAX_FINDINGS);
+        for Finding { members, text, .. } in &mut self.findings {
+            members.truncate(MAX_MEMBERS);
+            *text = truncated(text, MAX_TEXT).to_owned();
+        }
+    }
+}
+
+pub(super) fn clock_ms() -> i64 {
+    milliseconds(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default())
+}
+
+fn milliseconds(time: Duration) -> i64 {
+    i64::try_from(time.as_millis()).unwrap_or(i64::MAX)
+}
+
+fn config(agent: &Agent) -> Config {
+    agent.timing.of(agent.profile.config())
+}
+
+/// Returns the time for one connection. TCP repeats a lost first packet after a second.
+fn connection_time(agent: &Agent) -> Duration {
+    config(agent).probe_timeout.clamp(Duration::from_secs(2), Duration::from_secs(5))
+}
+
+/// Returns the time for an answer: a connection, and then tests that need one too.
+pub(super) fn time_limit(agent: &Agent) -> Duration {
+    2 * connection_time(agent) + Duration::from_secs(1)
+}
+
+pub(super) async fn answer(agent: &Agent, call: Call<Examine>) {
+    let began = clock_ms();
+    let test = |name: String| async move {
+        let path = agent.paths.test(&name, connection_time(agent)).await;
+        // In a connection, a long packet that is stuck holds up the short ones too.
+        let is_stuck = path == Path::PacketsLost && !agent.transport.is_udp();
+        (name, if is_stuck { Path::LongPacketsLost } else { path })
+    };
+    let peers = paths::peers(&agent.cluster, call.seed);
+    let paths = join_all(peers.into_iter().map(test)).await.into_iter().collect();
+    agent.last_test.set(paths::findings(&[(agent.cluster.name(), &paths)]));
+    let mut report = Report {
+        findings: agent.findings(&agent.cluster.stats().await).await,
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        timing: timing(&config(agent)),
+        paths,
+        clock_ms: [began, clock_ms()],
+    };
+    report.shorten();
+    // This fails if the member has given up.
+    let _ = call.respond(&json_line(&report));
+}
+
+fn timing(config: &Config) -> BTreeMap<String, String> {
+    let optional =
+        |time: Option<_>| time.map_or("unset".to_owned(), |it: Duration| format!("{it:?}"));
+    let settings = [
+        ("--probe-interval", format!("{:?}", config.probe_interval)),
+        ("--suspicion-mult", config.suspicion_mult.to_string()),
+        ("--pause-tolerance", optional(config.pause_tolerance)),
+        ("--silence-tolerance", optional(config.silence_tolerance)),
+    ];
+    settings.into_iter().map(|(flag, value)| (flag.to_owned(), value)).collect()
+}

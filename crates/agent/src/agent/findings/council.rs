@@ -1,0 +1,105 @@
+//! Findings about the council and its jobs.
+
+use mingle::Cluster;
+use mingle_council::{Council, JobStatus, LocalStatus};
+
+use super::Kind;
+use super::words::{argument, names};
+use crate::api::findings::Finding;
+
+pub(super) fn of_itself(council: &Council) -> Vec<Finding> {
+    let LocalStatus { mut warnings, problem, .. } = council.local();
+    // The problem of the own seat comes last.
+    let own = problem.and_then(|_| warnings.pop()).map(|text| Kind::VoterMissing.here(text));
+    warnings.into_iter().map(|text| Kind::SeveralCouncils.here(text)).chain(own).collect()
+}
+
+pub(super) fn of_all(cluster: &Cluster, council: &Council) -> Vec<Finding> {
+    let LocalStatus { voters, problem, lacks_leader, .. } = council.local();
+    let is_missing = |name: &&String| {
+        (*name == cluster.name() && problem.is_some())
+            || !cluster.member(name).is_some_and(|member| member.state.is_live())
+    };
+    let missing: Vec<_> = voters.iter().filter(is_missing).cloned().collect();
+    let mut findings = Vec::from_iter(of_voters(&voters, &missing, !lacks_leader));
+    findings.extend(jobs(&council.local_jobs()));
+    findings
+}
+
+/// Judges a council by its voters, and by those of them that do not vote.
+pub(in crate::agent) fn of_voters(
+    voters: &[String],
+    missing: &[String],
+    has_leader: bool,
+) -> Option<Finding> {
+    let (all, needed) = (voters.len(), voters.len() / 2 + 1);
+    let voting = all - missing.len();
+    let count = format!("{voting} of {all} voters vote, without {}", names(missing));
+    let remedy = "\"mingle council status\" has the reasons; start or repair the missing voters";
+    Some(match missing {
+        _ if voters.is_empty() => return None,
+        [] if !has_leader => Kind::CouncilWithoutMajority.about(
+            voters,
+            "the voters are alive, but have no leader, so no lock is granted: see \"mingle council \
+             status\" on each, and check their disks and the network between them",
+        ),
+        _ if voting < needed || !has_leader => Kind::CouncilWithoutMajority
+            .about(missing, format!("{count}, so no lock is granted: {remedy}")),
+        [] if voting == needed => Kind::NoSpareVoter.about(
+            voters,
+            "the council has fewer than three voters, so one failure stops all locks: run \"mingle \
+             council add NAME\"",
+        ),
+        [] => return None,
+        _ if voting == needed => Kind::NoSpareVoter
+            .about(missing, format!("{count}, so one more failure stops all locks: {remedy}")),
+        _ => Kind::VoterMissing.about(missing, format!("{count}: {remedy}")),
+    })
+}
+
+fn jobs(all: &[JobStatus]) -> impl Iterator<Item = Finding> {
+    let finding = |kind: Kind, what: &str, is_one: fn(&JobStatus) -> bool| {
+        let runs: Vec<_> = all.iter().filter(|job| is_one(job)).map(|job| &job.last).collect();
+        let text = format!(
+            "{what} ({}): see \"mingle council status\" and the callers' logs, or run \"mingle \
+             council forget {}\" if the job is retired",
+            names(runs.iter().map(|run| &run.name)),
+            argument(&runs.first()?.name)
+        );
+        Some(kind.about(runs.iter().map(|run| &run.member), text))
+    };
+    let overdue =
+        finding(Kind::JobOverdue, "a job has not succeeded for a whole period", |it| it.is_overdue);
+    let failed = finding(Kind::JobFailed, "the last run of a job has failed", |job| {
+        job.has_failed && !job.is_overdue
+    });
+    overdue.into_iter().chain(failed)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_council_is_judged_by_the_failures_that_it_can_still_survive() {
+        let voters = ["a", "b", "c", "d", "e"].map(str::to_owned);
+        let table = [
+            (0, 0, true, None),
+            (1, 0, true, Some(Kind::NoSpareVoter)),
+            (1, 1, true, Some(Kind::CouncilWithoutMajority)),
+            (3, 0, true, None),
+            (3, 0, false, Some(Kind::CouncilWithoutMajority)),
+            (3, 1, true, Some(Kind::NoSpareVoter)),
+            (3, 1, false, Some(Kind::CouncilWithoutMajority)),
+            (3, 2, true, Some(Kind::CouncilWithoutMajority)),
+            (4, 1, true, Some(Kind::NoSpareVoter)),
+            (5, 1, true, Some(Kind::VoterMissing)),
+            (5, 2, true, Some(Kind::NoSpareVoter)),
+        ];
+        for (all, missing, has_leader, expected) in table {
+            let finding = of_voters(&voters[..all], &voters[..missing], has_leader);
+            let kind = finding.as_ref().map(|finding| &*finding.kind);
+            assert_eq!(kind, expected.map(Kind::name), "{missing} of {all}");
+        }
+    }
+}

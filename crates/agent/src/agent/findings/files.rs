@@ -1,0 +1,95 @@
+//! Findings that need the file system, which may hang.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use mingle::{Cluster, StateFile};
+use tokio::sync::Mutex;
+use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::time::timeout;
+
+use super::Kind;
+use crate::api::findings::Finding;
+use crate::settings::access::Access;
+use crate::settings::transport::Transport;
+
+/// The last result, and the only inspection that may run.
+#[derive(Default)]
+pub(crate) struct Files(Mutex<State>);
+
+#[derive(Default)]
+struct State {
+    findings: Vec<Finding>,
+    asked: Option<Instant>,
+    running: Option<(Instant, JoinHandle<Vec<Finding>>)>,
+}
+
+/// The time for which a result is reused.
+const FRESH: Duration = Duration::from_secs(1);
+/// The time that a caller waits for a new result.
+const PATIENCE: Duration = Duration::from_millis(250);
+/// The time after which an inspection counts as stuck.
+const STUCK: Duration = Duration::from_secs(10);
+
+impl Files {
+    pub(super) async fn findings(
+        &self,
+        cluster: &Cluster,
+        access: &Arc<Access>,
+        transport: &Transport,
+    ) -> Vec<Finding> {
+        let inspect = || inspect(cluster.state_file(), Arc::clone(access), transport.clone());
+        let state = &mut *self.0.lock().await;
+        if state.asked.is_none_or(|asked| asked.elapsed() >= FRESH) {
+            // A result that came too late for its caller may be old, so it only counts until the next one.
+            if let Some((_, late)) = state.running.take_if(|(_, it)| it.is_finished()) {
+                state.findings = late.await.unwrap_or_default();
+            }
+            let (began, inspection) =
+                state.running.get_or_insert_with(|| (Instant::now(), inspect()));
+            if let Ok(findings) = timeout(PATIENCE, inspection).await {
+                (state.findings, state.running) = (findings.unwrap_or_default(), None);
+            } else if began.elapsed() >= STUCK {
+                let text = "the file system with the state folder or the certificates does not \
+                            respond: check the disk, and the kernel's log";
+                state.findings = vec![Kind::DiskFailing.here(text)];
+            }
+            state.asked = Some(Instant::now());
+        }
+        state.findings.clone()
+    }
+}
+
+fn inspect(
+    state_file: Option<StateFile>,
+    access: Arc<Access>,
+    transport: Transport,
+) -> JoinHandle<Vec<Finding>> {
+    spawn_blocking(move || {
+        let unused = access.unused_certificate().into_iter().chain(transport.unused_certificate());
+        let space = state_file.and_then(|file| space(mingle::durable::folder_of(&file.path)));
+        unused.map(|text| Kind::CertificateNotRenewed.here(text)).chain(space).collect()
+    })
+}
+
+/// Finds a full disk before the next write fails.
+#[cfg(unix)]
+fn space(folder: &Path) -> Option<Finding> {
+    let disk = rustix::fs::statvfs(folder).ok().filter(|disk| disk.f_blocks > 0)?;
+    let [free, size] = [disk.f_bavail, disk.f_blocks].map(|it| it.saturating_mul(disk.f_frsize));
+    // Some file systems create inodes on demand, and report none.
+    let (kind, state) = if free == 0 || (disk.f_files > 0 && disk.f_favail == 0) {
+        (Kind::DiskFailing, "is full".to_owned())
+    } else if free < (size / 20).min(256 << 20) {
+        (Kind::DiskNearlyFull, format!("has only {} MiB left", free >> 20))
+    } else {
+        return None;
+    };
+    Some(kind.here(format!("the disk of the state folder {folder:?} {state}: free disk space")))
+}
+
+#[cfg(not(unix))]
+fn space(_folder: &Path) -> Option<Finding> {
+    None
+}

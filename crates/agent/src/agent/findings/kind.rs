@@ -1,0 +1,113 @@
+//! The kinds of findings, and their order.
+
+use crate::api::findings::Finding;
+
+macro_rules! kinds {
+    ($($severity:literal: $($variant:ident = $name:literal),+;)+) => {
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub(crate) enum Kind {
+            $($($variant,)+)+
+        }
+
+        /// The name and the severity of each kind, the worst first.
+        pub(crate) const KINDS: &[(&str, &str)] = &[$($(($name, $severity),)+)+];
+    };
+}
+
+// Within a severity, a cause comes before the symptoms that are no worse.
+kinds! {
+    "critical":
+        SeveralCouncils = "several_councils",
+        CouncilWithoutMajority = "council_without_majority",
+        NameConflict = "name_conflict",
+        DiskFailing = "disk_failing",
+        CertificateExpired = "certificate_expired",
+        AddressLost = "address_lost",
+        OpenPort = "open_port",
+        OpenHandlers = "open_handlers",
+        NotJoined = "not_joined",
+        CutOff = "cut_off",
+        StoreBehind = "store_behind",
+        ServiceDown = "service_down";
+    "warning":
+        WrongAddress = "wrong_address",
+        PeerRefused = "peer_refused",
+        Resting = "resting",
+        TcpBlocked = "tcp_blocked",
+        SmallMtu = "small_mtu",
+        MemberUnreachable = "member_unreachable",
+        UdpBlocked = "udp_blocked",
+        ClocksApart = "clocks_apart",
+        TimingDiffers = "timing_differs",
+        DiskNearlyFull = "disk_nearly_full",
+        FileDamaged = "file_damaged",
+        NoSpareVoter = "no_spare_voter",
+        VoterMissing = "voter_missing",
+        MemberDead = "member_dead",
+        HandlerFailing = "handler_failing",
+        JobOverdue = "job_overdue",
+        JobFailed = "job_failed",
+        ServiceCritical = "service_critical",
+        ServicesIncomplete = "services_incomplete",
+        ZoneLost = "zone_lost",
+        StoreNearlyFull = "store_nearly_full",
+        StoreWriters = "store_writers",
+        CertificateNotRenewed = "certificate_not_renewed",
+        CertificateExpires = "certificate_expires",
+        SeedUnresolved = "seed_unresolved",
+        SeedMissing = "seed_missing",
+        LimitReached = "limit_reached",
+        PacketsDropped = "packets_dropped",
+        Overloaded = "overloaded",
+        MixedVersions = "mixed_versions";
+}
+
+impl Kind {
+    pub(crate) const fn name(self) -> &'static str {
+        KINDS[self as usize].0
+    }
+
+    /// Creates a finding about this agent, whose name [`Agent::findings`](crate::agent::Agent::findings) adds.
+    pub(crate) fn here(self, text: impl Into<String>) -> Finding {
+        self.about([""; 0], text)
+    }
+
+    pub(crate) fn about(
+        self,
+        members: impl IntoIterator<Item = impl AsRef<str>>,
+        text: impl Into<String>,
+    ) -> Finding {
+        let [kind, severity] = <[&str; 2]>::from(KINDS[self as usize]).map(str::to_owned);
+        let mut members: Vec<_> = members.into_iter().map(|it| it.as_ref().to_owned()).collect();
+        members.sort();
+        members.dedup();
+        Finding { kind, severity, members, text: text.into() }
+    }
+}
+
+/// Puts the worst first. The kinds of later versions come last within their severity.
+pub(crate) fn sort(findings: &mut [Finding]) {
+    findings.sort_by_cached_key(|Finding { kind, severity, .. }| {
+        let place = KINDS.iter().position(|(name, _)| name == kind).unwrap_or(KINDS.len());
+        (severity != "critical", place, kind.clone())
+    });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_manual_has_all_kinds_in_their_order() {
+        let page = include_str!("../../../../../docs/operating/doctor.md");
+        let (mut severity, mut listed) = ("", Vec::new());
+        for line in page.lines() {
+            if let Some(heading) = line.strip_prefix("## ") {
+                severity = if heading.starts_with("Critical") { "critical" } else { "warning" };
+            }
+            let row = line.strip_prefix("| `").and_then(|row| row.split('`').next());
+            listed.extend(row.map(|name| (name, severity)));
+        }
+        assert_eq!(listed, KINDS);
+    }
+}

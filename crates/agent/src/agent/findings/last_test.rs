@@ -1,0 +1,34 @@
+//! The findings of the agent's last test of the network, which nothing else would show.
+
+use std::sync::Mutex;
+use std::time::{Duration, Instant};
+
+use mingle::sync::lock;
+
+use super::Kind;
+use crate::api::findings::Finding;
+
+#[derive(Default)]
+pub(crate) struct LastTest(Mutex<Option<(Instant, Vec<Finding>)>>);
+
+const LASTS: Duration = Duration::from_secs(300);
+
+impl LastTest {
+    /// Returns `true` for the findings that only a test can have.
+    pub(crate) fn is_source_of(finding: &Finding) -> bool {
+        [Kind::TcpBlocked, Kind::SmallMtu].map(Kind::name).contains(&&*finding.kind)
+    }
+
+    pub(crate) fn set(&self, mut findings: Vec<Finding>) {
+        findings.retain(Self::is_source_of);
+        for finding in &mut findings {
+            finding.text += "; then run \"mingle doctor\" to test it again";
+        }
+        *lock(&self.0) = Some((Instant::now(), findings));
+    }
+
+    pub(super) fn findings(&self) -> Vec<Finding> {
+        let last = lock(&self.0).clone().filter(|(at, _)| at.elapsed() < LASTS);
+        last.map(|(_, findings)| findings).unwrap_or_default()
+    }
+}

@@ -1,0 +1,160 @@
+//! Findings about members and seeds, and the links to them.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use mingle::join::Census;
+use mingle::{Cluster, Conflict, EventKind, State, Stats};
+
+use super::Kind;
+use super::words::{argument, list, names};
+use crate::agent::Agent;
+use crate::agent::health::resting;
+use crate::api::findings::Finding;
+use crate::secrets;
+
+pub(super) fn of_itself(cluster: &Cluster) -> Vec<Finding> {
+    let resting = resting(cluster).map(|text| Kind::Resting.here(text));
+    let behind_nat = cluster.behind_nat().into_iter();
+    let behind_nat = behind_nat.map(|it| Kind::WrongAddress.about([&it.name], it.to_string()));
+    resting
+        .into_iter()
+        .chain(behind_nat)
+        .chain(refused(cluster))
+        .chain(conflicts(cluster))
+        .collect()
+}
+
+/// Returns one finding for each reason why hosts were refused in the last five minutes.
+fn refused(cluster: &Cluster) -> Vec<Finding> {
+    let mut hosts = BTreeMap::<_, Vec<_>>::new();
+    for refused in cluster.refused() {
+        hosts.entry(refused.remedy).or_default().push(refused.from.to_canonical());
+    }
+    let finding = |(remedy, hosts): (_, Vec<IpAddr>)| {
+        let mut members = cluster.members();
+        members.retain(|member| hosts.contains(&member.address().ip()));
+        // Several members can share an address.
+        if members.iter().any(|member| member.state != State::Alive) {
+            members.retain(|member| member.state != State::Alive);
+        }
+        Kind::PeerRefused.about(
+            members.iter().map(|member| member.name()),
+            format!(
+                "packets or streams from {} were refused in the last 5 minutes: {remedy}",
+                list(&hosts)
+            ),
+        )
+    };
+    hosts.into_iter().map(finding).collect()
+}
+
+/// Finds two nodes that claimed the same name in the last five minutes. This agent's own name has a
+/// separate finding.
+fn conflicts(cluster: &Cluster) -> Option<Finding> {
+    let mut conflicts = cluster.conflicts();
+    // The conflict is over if the first node has stopped or has another name now.
+    conflicts.retain(|conflict| {
+        let member = cluster.member(&conflict.name).filter(|it| it.name() != cluster.name());
+        member.is_some_and(|member| member.address() == conflict.held && member.state.is_live())
+    });
+    let describe = |it: &Conflict| format!("{:?} ({}, {})", it.name, it.held, it.claimed);
+    (!conflicts.is_empty()).then(|| {
+        Kind::NameConflict.about(
+            conflicts.iter().map(|conflict| &conflict.name),
+            format!(
+                "two nodes claimed the same name in the last 5 minutes: {}; give one of the two \
+                 another --name",
+                list(conflicts.iter().map(describe))
+            ),
+        )
+    })
+}
+
+/// Finds the members and seeds that the agent does not reach.
+pub(super) fn missing(agent: &Agent, stats: &Stats) -> Vec<Finding> {
+    let census = Census::local(&agent.cluster);
+    let alone = agent.catalogue.check_joined().err().map(|error| {
+        Kind::NotJoined.here(error.detail + &last_attempt(&agent.cluster).unwrap_or_default())
+    });
+    let mut findings = Vec::from_iter(alone.into_iter().chain(dead(&census)));
+    // Otherwise the seed is probably one of the members that those findings name.
+    if findings.is_empty() {
+        findings.extend(missing_seed(&agent.cluster, stats));
+    }
+    findings.extend(degraded(agent.cluster.name(), &census));
+    findings.extend(unresolved_seed(&agent.cluster));
+    findings
+}
+
+fn dead(census: &Census) -> impl Iterator<Item = Finding> {
+    let resting = census.dead.iter().filter(|it| it.has_withdrawn()).map(|it| it.name());
+    let mut resting: Vec<_> = resting.collect();
+    resting.sort_unstable();
+    let mut dead: Vec<_> =
+        census.missing().filter(|it| resting.binary_search(it).is_err()).collect();
+    dead.sort_unstable();
+    let dead = dead.first().map(|first| {
+        let text = format!(
+            "members have failed without leaving ({}): see \"mingle why {first}\", and start them \
+             again, or run \"mingle force-leave {first}\" for each that is gone for good",
+            names(&dead),
+            first = argument(first)
+        );
+        Kind::MemberDead.about(&dead, text)
+    });
+    let resting = (!resting.is_empty()).then(|| {
+        let text = format!(
+            "members kept failing, and stay out until their network works ({}): run \"mingle why\" \
+             on their machines, and look for lost packets and long pauses",
+            names(&resting)
+        );
+        Kind::Resting.about(&resting, text)
+    });
+    dead.into_iter().chain(resting)
+}
+
+/// Finds members that answer probes only on streams or through helpers.
+fn degraded(own: &str, census: &Census) -> Option<Finding> {
+    let degraded = census.live.iter().filter(|member| member.degraded().is_some());
+    let degraded: Vec<_> = degraded.map(|member| member.name()).collect();
+    let text = format!(
+        "UDP packets between {} and {} get lost: allow UDP on the gossip port in both directions",
+        names([own]),
+        names(&degraded)
+    );
+    (!degraded.is_empty()).then(|| Kind::UdpBlocked.about(degraded.iter().chain([&own]), text))
+}
+
+/// Returns the reason of the last attempt to join, for the end of a sentence.
+fn last_attempt(cluster: &Cluster) -> Option<String> {
+    cluster.history().events.iter().rev().find_map(|event| match &event.kind {
+        EventKind::Reconnect(attempt) => Some(format!(
+            "; the last attempt at {} failed: {}",
+            attempt.to,
+            attempt.error.as_ref()?
+        )),
+        _ => None,
+    })
+}
+
+fn missing_seed(cluster: &Cluster, stats: &Stats) -> Option<Finding> {
+    // A seed that has never resolved counts as missing too.
+    let unresolved = cluster.unresolved_seeds().len() as u64;
+    (stats.get("missing_seeds")? > unresolved).then(|| {
+        Kind::SeedMissing.here(
+            "no live member is at the address of a seed, so a new agent may not find the cluster: \
+             compare retry_join with \"mingle members\", correct it, and run \"mingle reload\"",
+        )
+    })
+}
+
+fn unresolved_seed(cluster: &Cluster) -> Option<Finding> {
+    let errors = cluster.unresolved_seeds();
+    (!errors.is_empty()).then(|| {
+        Kind::SeedUnresolved.here(format!(
+            "a seed can't be looked up ({}): correct its name or its DNS record, and run \"mingle reload\"",
+            secrets::hide(&list(errors.values()))
+        ))
+    })
+}

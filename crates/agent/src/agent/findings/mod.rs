@@ -1,0 +1,80 @@
+//! The one list of an agent's problems. It feeds `mingle doctor`, `mingle info`, the web page and the
+//! metrics, and needs no request to another member.
+
+mod council;
+mod counters;
+mod data;
+mod files;
+mod kind;
+mod last_test;
+mod machine;
+mod members;
+mod words;
+
+use std::sync::Arc;
+
+use mingle::Stats;
+use tokio::time::timeout;
+
+pub(super) use self::council::of_voters;
+pub(crate) use self::counters::Counters;
+pub(crate) use self::files::Files;
+pub(crate) use self::kind::{KINDS, Kind, sort};
+pub(crate) use self::last_test::LastTest;
+pub(super) use self::words::names;
+use super::Agent;
+use crate::api::findings::Finding;
+
+impl Agent {
+    /// Returns the problems that an operator should fix, the worst first.
+    pub(crate) async fn findings(&self, stats: &Stats) -> Vec<Finding> {
+        let mut findings = self.findings_at_start();
+        findings.extend(self.of_files().await);
+        findings.extend(machine::open_handlers(self));
+        findings
+            .extend(self.handlers.failing().into_iter().map(|it| Kind::HandlerFailing.here(it)));
+        findings.extend(self.last_test.findings());
+        findings.extend(members::missing(self, stats));
+        findings.extend(council::of_all(&self.cluster, &self.council));
+        findings.extend(data::services(self));
+        findings.extend(self.counters.findings(stats, &self.transport));
+        for finding in findings.iter_mut().filter(|finding| finding.members.is_empty()) {
+            finding.members.push(self.cluster.name().to_owned());
+        }
+        sort(&mut findings);
+        findings
+    }
+
+    async fn of_files(&self) -> Vec<Finding> {
+        self.files.findings(&self.cluster, &self.access, &self.transport).await
+    }
+
+    /// Returns the problems that count even before the agent has met its cluster, or has run its checks.
+    pub(crate) fn findings_at_start(&self) -> Vec<Finding> {
+        let mut findings = self.unlogged_findings();
+        findings.extend(machine::open_gossip(self));
+        findings.extend(members::of_itself(&self.cluster));
+        findings.extend(data::of_itself(self));
+        findings.extend(council::of_itself(&self.council));
+        sort(&mut findings);
+        findings
+    }
+
+    /// Returns those of them that the library does not log.
+    pub(crate) fn unlogged_findings(&self) -> Vec<Finding> {
+        machine::findings(self)
+    }
+}
+
+/// Takes the samples that later findings need, until the node stops.
+pub(super) async fn sample(agent: Arc<Agent>) {
+    while timeout(counters::INTERVAL, agent.cluster.stopped()).await.is_err() {
+        agent.counters.note(&agent.cluster.stats().await);
+        // A disk that hangs must be known before the first caller asks.
+        agent.of_files().await;
+    }
+}
+
+pub(crate) fn texts(findings: &[Finding]) -> Vec<String> {
+    findings.iter().map(|finding| finding.text.clone()).collect()
+}

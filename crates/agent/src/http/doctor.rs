@@ -1,0 +1,41 @@
+//! Examinations of the cluster.
+
+use axum::extract::State;
+use axum::response::Response;
+
+use super::body::Body;
+use super::parameters::{AgentState, Name, named};
+use super::problem::Problems;
+use super::response::json;
+use crate::agent::doctor;
+use crate::api::Nothing;
+use crate::api::findings::{DiagnosticsView, DoctorView};
+use crate::error::Error;
+
+/// Asks all agents for their problems, and tests the network between them.
+///
+/// The status is 200 whatever it finds. It takes some seconds if members do not answer. The body is empty
+/// or `{}`. `GET /v1/self` has the findings of this agent alone.
+#[utoipa::path(
+    post,
+    path = "/v1/doctor",
+    request_body = Nothing,
+    responses((status = 200, description = "The result", body = DoctorView), Problems)
+)]
+pub(super) async fn examine(State(agent): AgentState, body: Body) -> Result<Response, Error> {
+    body.is_empty_for("doctor")?;
+    Ok(json(&doctor::examine(&agent).await))
+}
+
+/// Asks an agent for its state, for a bug report.
+///
+/// Fails with 404 for an unknown member, and with 409 if it does not answer or is no agent of mingle 0.4 or newer.
+#[utoipa::path(
+    get,
+    path = "/v1/members/{name}/diagnostics",
+    params(("name" = String, Path, description = "The member's name, percent-encoded")),
+    responses((status = 200, description = "Its state", body = DiagnosticsView), Problems)
+)]
+pub(super) async fn diagnostics(State(agent): AgentState, name: Name) -> Result<Response, Error> {
+    Ok(json(&doctor::diagnostics(&agent, &named(name)?).await?))
+}

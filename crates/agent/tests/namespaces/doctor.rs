@@ -1,0 +1,170 @@
+//! Plants each fault in a cluster of five. `mingle doctor` on another member must name it first.
+
+use super::{UNTIL, in_own_network};
+
+/// Shell functions for the agents `a` to `e`, which have the addresses 127.0.0.1 to 127.0.0.5.
+const CLUSTER: &str = r#"
+mount -t tmpfs -o mode=700 none /mnt; mount -t tmpfs none /dev/shm; cd /mnt
+export MINGLE_HTTP=unix:e.sock
+start() {
+  name=$1; shift; ip=127.0.0.$(echo $name | tr a-e 1-5)
+  MINGLE_HTTP=${HTTP:-unix:$name.sock} $THROUGH mingle agent --name $name --bind ${BIND:-$ip} --state $name \
+    --retry-join 127.0.0.1:7946 "$@" >$name.out 2>$name.log &
+  echo $! >$name.pid
+  until_it "cat $name.out" 'is ready'; rm $name.out
+}
+at() { name=$1; shift; MINGLE_HTTP=unix:$name.sock mingle "$@"; }
+crash() { kill -9 $(cat $1.pid); }
+is_well() { until_it 'mingle doctor && echo exit 0' '^exit 0'; }
+others() { for name in a b d e; do start $name; done; until_it 'mingle info' 'members +4 alive'; }
+whole() { until_it 'mingle info' 'members +5 alive'; is_well; }
+# Waits until this problem is the first one, and the exit code is 1.
+names() { until_it 'mingle doctor >found 2>&1; echo $? $(cat found)' "^1 [a-z]+ $1"; }
+lose() {
+  nft "table ip faults { chain in { type filter hook input priority 0; $* drop; }; }"
+}
+heal() { nft delete table ip faults; is_well; }
+"#;
+
+fn run(script: &str) {
+    in_own_network(&format!("{UNTIL}\n{CLUSTER}\n{script}"));
+}
+
+#[test]
+fn a_council_that_lacks_voters() {
+    run("others; start c; whole; mingle council init a b c; is_well
+         crash c; names 'no_spare_voter: c 2 of 3'
+         crash b; names 'council_without_majority: b, c 1 of 3'
+         until_it 'mingle info' '^health .*problems'
+         until_it 'mingle doctor --local | head -1' '^critical council_without_majority: b, c$'
+         until_it 'curl -s --unix-socket e.sock localhost/metrics' 'findings.kind=.council_without_majority.. 1'
+         mingle info --ready
+         start b; start c; is_well");
+}
+
+#[test]
+fn a_member_that_reaches_no_voter_does_not_blame_the_council() {
+    run("others; start c; whole; mingle council init a b c
+         lose ip daddr 127.0.0.1-127.0.0.3 tcp dport 7946 tcp flags == syn
+         crash e; wait $(cat e.pid) || start e
+         names 'council_without_majority: e this member reaches no majority'");
+}
+
+#[test]
+fn a_job_that_is_overdue() {
+    run("others; start c; whole; mingle council init a b d
+         at c lock report --once-per 1s -- true; names 'job_overdue: c .*forget report'
+         mingle council forget report; is_well");
+}
+
+#[test]
+fn a_disk_that_fills_up_or_fails() {
+    run("mkdir c; mount -t tmpfs -o size=4m,mode=700 none c; others; start c; whole
+         head -c 4000k /dev/zero >c/filler; names 'disk_nearly_full: c '
+         cat /dev/zero >>c/filler || true; names 'disk_failing: c .*is full'
+         rm c/filler; is_well
+         chmod 500 c; mount -t tmpfs -o ro none c; mingle kv put key value
+         names 'disk_failing: c .*be written'");
+}
+
+#[test]
+fn a_wrong_clock() {
+    run("others; export FAKETIME_FORCE_MONOTONIC_FIX=0
+         THROUGH='faketime -m --exclude-monotonic -f -90s' start c
+         names 'clocks_apart: c the clock is 1m (29|30)s behind'");
+}
+
+#[test]
+fn blocked_udp_also_one_way() {
+    run("others; start c; whole
+         lose ip saddr 127.0.0.2 ip daddr 127.0.0.3 udp dport 7946
+         names 'udp_blocked: b, c no UDP packet gets from b to c:'; heal
+         lose ip daddr 127.0.0.3 udp dport 7946
+         names 'udp_blocked: c no UDP packet gets from a, b, d, e to c:'
+         until_it 'at c info' '^warning +UDP packets between'; heal");
+}
+
+#[test]
+fn blocked_tcp_although_old_connections_work() {
+    run("others; start c; whole
+         lose ip daddr 127.0.0.3 tcp dport 7946 tcp flags == syn
+         names 'tcp_blocked: c no TCP connection gets from a, b, d, e to c:'
+         until_it 'at a doctor --local' '^warning tcp_blocked: a, c$'; heal; at a doctor --local");
+}
+
+#[test]
+fn a_path_with_a_small_mtu() {
+    run("export MINGLE_COMPRESS=true; others; start c; whole
+         lose ip daddr 127.0.0.3 meta length '>' 1420; names 'small_mtu: c '; heal");
+}
+
+#[test]
+fn a_member_that_hangs_or_drops_packets() {
+    run("export MINGLE_PAUSE_TOLERANCE=1m; others; start c; whole
+         kill -STOP $(cat c.pid); names 'member_unreachable: c .*not examined: c '
+         tr '\\0' x </dev/zero | bash -c 'dd bs=1400 count=30000 iflag=fullblock >/dev/udp/127.0.0.3/7946'
+         kill -CONT $(cat c.pid); names 'packets_dropped: c '");
+}
+
+#[test]
+fn settings_that_differ_or_are_wrong() {
+    run("others; start c --probe-interval 2s; names 'timing_differs: c --probe-interval is 2s here, and 1s'
+         at c leave; wait $(cat c.pid); is_well
+         start c --retry-join seed.invalid; names 'seed_unresolved: c .*seed.invalid'
+         at c leave; wait $(cat c.pid); is_well
+         BIND=0.0.0.0:7000 start c --advertise 127.0.0.3:7000; names 'open_port: c '");
+}
+
+#[test]
+fn a_member_with_another_key_label_or_cipher() {
+    let key = "--encrypt AQEBAQEBAQEBAQEBAQEBAQ==";
+    for (flag, word) in
+        [(key, "keys"), ("--label x", "label"), ("--cipher xchacha20-poly1305", "cipher")]
+    {
+        // All connections on the loopback come from 127.0.0.1, so that is the address of c here.
+        run(&format!(
+            "export MINGLE_ENCRYPT=$(mingle keygen); others; BIND=127.0.0.1:7000; start c; whole
+             crash c; wait $(cat c.pid) || rm -r c; start c {flag}
+             names 'peer_refused: c packets or streams from [^:]*: [^:]*{word}'
+             until_it 'at c doctor' 'the last attempt at .*compare .*{word}'"
+        ));
+    }
+}
+
+#[test]
+fn a_handler_that_keeps_failing_or_that_every_user_can_trigger() {
+    run(
+        "others; start c --on 'user:deploy=test -e mended'; whole
+         for _ in 1 2 3; do mingle event deploy; done
+         names 'handler_failing: c the handler for user:deploy keeps failing'
+         touch mended; mingle event deploy; is_well
+         at c leave; wait $(cat c.pid)
+         HTTP=127.0.0.1:7374 start c --on user=true; names 'open_handlers: c handlers run as root'",
+    );
+}
+
+#[test]
+fn a_certificate_that_expires_or_was_not_renewed() {
+    run("certify() {
+           openssl req -x509 -newkey ed25519 -noenc -days $1 -subj /CN=c -keyout key.pem -out c.pem
+         }
+         others; certify 2; HTTP=127.0.0.1:7374 start c --http-tls-cert c.pem --http-tls-key key.pem
+         names 'certificate_expires: c '
+         certify 90; names 'certificate_not_renewed: c .*mingle reload'
+         kill -HUP $(cat c.pid); is_well");
+}
+
+#[test]
+fn a_store_that_is_nearly_full_or_behind() {
+    run("others; start c --store-size 1MiB; whole
+         put() { head -c 1000000 /dev/zero | mingle kv put $1 -; }
+         put 0; names 'store_nearly_full: c '
+         for key in $(seq 17); do put $key; done; names 'store_behind: c '");
+}
+
+#[test]
+fn a_service_without_a_healthy_instance() {
+    run("others; start c --service web:80; names 'service_down: c .*mingle why web'
+         until_it 'mingle info' '^health .*1 problem'
+         at b services add web:80,check=none; names 'service_critical: c '");
+}
