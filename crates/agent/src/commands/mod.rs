@@ -261,10 +261,9 @@ fn info_text(view: &SelfView) -> String {
     for (name, value) in lines.into_iter().chain(stores).chain(voters.map(|it| ("council", it))) {
         let _ = writeln!(text, "{name:<10}  {value}");
     }
-    for (index, warning) in view.warnings.iter().enumerate() {
-        let finding = view.findings.as_ref().and_then(|findings| findings.get(index));
-        let severity = finding.map_or("warning", |finding| &finding.severity);
-        let _ = writeln!(text, "{:<10}  {}", escape(severity), printable(warning));
+    // Scripts search for this word, so critical problems have it too.
+    for warning in &view.warnings {
+        let _ = writeln!(text, "{:<10}  {}", "warning", printable(warning));
     }
     text
 }
