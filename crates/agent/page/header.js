@@ -107,8 +107,8 @@ export class Header {
   }
 
   #showWarnings(warnings) {
-    const shown = byId('warnings');
-    shown.hidden = warnings.length === 0;
+    const shown = byId('warning-list');
+    byId('warnings').hidden = warnings.length === 0;
     const spelled = warnings.map(legible);
     const isSame = spelled.length === shown.children.length && spelled.every((text, index) => shown.children[index].textContent === text);
     if (!isSame) shown.replaceChildren(...spelled.map((text) => element('li', {}, text)));
