@@ -1,8 +1,8 @@
 //! A flapping node stays out of the cluster until its network has worked for a while.
 //!
 //! Only a member can raise its own incarnation, so it alone can keep itself out of every view, those
-//! of Go nodes included. While it rests it refutes nothing, answers no ping, and sends no claim. It
-//! goes on probing, and follows the views of others.
+//! of Go nodes included. While it rests it refutes nothing, answers no ping, and sends no claim but
+//! its withdrawal. It goes on probing, and follows the views of others.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -10,7 +10,8 @@ use std::time::Duration;
 use mingle_wire::{Dead, Incarnation, Message, State};
 use serde::{Deserialize, Serialize};
 
-use super::{Leaving, Node};
+use super::writing::Intent;
+use super::{Edition, Leaving, Node};
 use crate::broadcasts::Broadcasts;
 use crate::law::Belief;
 use crate::members::MemberKey;
@@ -140,6 +141,9 @@ impl Node {
         let known = resting.is_repeated.then_some(resting.witness);
         let witness = known.or_else(|| self.pick_witnesses(1).pop());
         let asked = witness.map(|witness| self.ask_opinion(witness));
+        if let Some(to) = witness.filter(|_| self.edition >= Edition::V7) {
+            self.repeat_withdrawal(to);
+        }
         let (now, interval) = (self.now, self.config.probe_interval);
         let Some(resting) = &mut self.rests.present else { return };
         let is_missed = std::mem::replace(&mut resting.asked, asked).is_some();
@@ -154,6 +158,15 @@ impl Node {
         }
         resting.next = now + interval;
         self.timers.set(Timer::Rest, resting.next);
+    }
+
+    /// The first withdrawal is a few packets of a node that loses most. Without it, the others take
+    /// the rest for a crash.
+    fn repeat_withdrawal(&mut self, to: SocketAddr) {
+        let (incarnation, node) = (self.local_incarnation(), self.members.local().profile.name());
+        let mut claim = Vec::new();
+        Message::Dead(Dead { incarnation, node, from: Self::WITHDRAWN }).encode(&mut claim);
+        self.intents.push_back(Intent::Correction { to, claim });
     }
 
     pub(super) fn on_rest_answer(&mut self, from: SocketAddr, number: u32, is_well: bool) {

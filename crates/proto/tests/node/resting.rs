@@ -3,7 +3,9 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use mingle_proto::{Change, Command, Config, Counter, Input, Local, Node, RequestId, RestReason};
+use mingle_proto::{
+    Change, Command, Config, Counter, Event, Input, Local, Node, RequestId, RestReason,
+};
 use mingle_wire::{Alive, Dead, Incarnation, Message, Opinion, State, Suspect};
 
 use crate::world::{Carrier, World, address, count, name};
@@ -82,6 +84,29 @@ fn a_node_that_loses_most_of_its_packets_withdraws() {
     assert!(world.nodes[SICK].rest().is_some());
     assert!((0..8).all(|node| node == SICK || world.state(node, SICK) == Some(State::Dead)));
     assert!((0..8).all(|node| node == SICK || !world.changes(0, node).contains(&Change::Failed)));
+}
+
+#[test]
+fn the_others_learn_of_a_withdrawal_whose_first_packets_are_lost() {
+    for delivered in 15..35 {
+        let mut world = World::joined(8, &Config::lan());
+        flap(&mut world);
+        world.set_rule(|from, to, _| from != SICK && to != SICK);
+        world.run(15 * SECOND);
+        let sent = Cell::new(0_u32);
+        world.set_rule(move |from, _, _| from != SICK || sent.replace(sent.get() + 1) < delivered);
+        world.run(20 * SECOND);
+        world.heal();
+        world.run(15 * SECOND);
+        let knows = |viewer: usize| {
+            world.events.iter().any(|(_, node, event)| {
+                let is_withdrawal =
+                    matches!(event, Event::Member { evidence, .. } if evidence.cause.is_withdrawal());
+                *node == viewer && is_withdrawal
+            })
+        };
+        assert!((0..8).all(knows), "after {delivered} packets");
+    }
 }
 
 #[test]
