@@ -10,6 +10,7 @@ use crate::api::council::{
 };
 use crate::commands::client::{Client, encode};
 use crate::commands::{LONG_TIMEOUT, needs_current_agent, too_old};
+use crate::error::Code;
 use crate::exit::Failure;
 use crate::output::{self, cell, printable};
 use crate::settings::council::{CouncilArgs, CouncilCommand, ReleaseArgs, VoterArgs};
@@ -18,11 +19,16 @@ use crate::settings::council::{CouncilArgs, CouncilCommand, ReleaseArgs, VoterAr
 pub(crate) fn council(command: CouncilCommand) -> Result<(), Failure> {
     let voter = |name: &str| format!("/v1/council/voters/{}", encode(name));
     match command {
-        CouncilCommand::Init { voters, of } => {
+        CouncilCommand::Init { voters, if_missing, of } => {
             let names = voters.iter().map(|name| name.trim()).filter(|name| !name.is_empty());
             let voters = Vec::from_iter(names.map(str::to_owned));
             Council::check_voters(&voters).map_err(|error| Failure::Invalid(error.to_string()))?;
-            show(&of, |client| client.post("/v1/council", InitRequest { voters }))
+            show(&of, |client| match client.post("/v1/council", InitRequest { voters }) {
+                Err(Failure::Refused { code: Some(Code::CouncilExists), .. }) if if_missing => {
+                    client.get("/v1/council")
+                }
+                result => result,
+            })
         }
         CouncilCommand::Status(of) => show(&of, |client| client.get("/v1/council")),
         CouncilCommand::Release(args) => release(&args),
@@ -68,9 +74,25 @@ fn show(
 ) -> Result<(), Failure> {
     let view = request(&Client::new(&of.agent, LONG_TIMEOUT)?)?;
     output::print(&if of.json { output::json(&view) } else { text(&view) })?;
+    check_leader(&view)
+}
+
+/// Fails unless the council has a leader, and all its voters vote.
+pub(super) fn check_voters(client: &Client) -> Result<(), Failure> {
+    let view: CouncilView = client.get("/v1/council")?;
+    let sentence = |VoterView { name, problem }: &VoterView| {
+        Some(format!("the voter {name:?} {}", printable(problem.as_ref()?)))
+    };
+    match Vec::from_iter(view.voters.iter().filter_map(sentence)) {
+        problems if problems.is_empty() => check_leader(&view),
+        problems => Err(Failure::Failed(problems.join("; "))),
+    }
+}
+
+fn check_leader(view: &CouncilView) -> Result<(), Failure> {
     let sentence = "this agent reaches no leader with a majority, so it gets no locks; bring voters \
                     back, or see \"mingle council recover --help\"";
-    view.leader.map(drop).ok_or_else(|| Failure::Failed(sentence.to_owned()))
+    view.leader.as_ref().map(drop).ok_or_else(|| Failure::Failed(sentence.to_owned()))
 }
 
 fn text(CouncilView { voters, leader, runs, held }: &CouncilView) -> String {

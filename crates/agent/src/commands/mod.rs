@@ -209,6 +209,9 @@ pub(crate) fn info(args: &InfoArgs) -> Result<(), Failure> {
     let client = Client::new(&args.agent, TIMEOUT)?;
     if args.ready {
         client.check("/readyz")?;
+        if args.all_voters {
+            council::check_voters(&client)?;
+        }
         return output::print("ready\n");
     }
     let view: SelfView = client.get("/v1/self")?;

@@ -532,6 +532,11 @@ pub(crate) struct InfoArgs {
     /// leaves.
     #[arg(long, conflicts_with = "json")]
     pub(crate) ready: bool,
+    /// With --ready, also check that the council has a leader, and that all its voters vote
+    ///
+    /// Wait for it before you stop a voter.
+    #[arg(long, requires = "ready")]
+    pub(crate) all_voters: bool,
     #[command(flatten)]
     pub(crate) agent: AgentAddress,
     /// Print the API's answer as JSON

@@ -21,6 +21,9 @@ pub(crate) enum CouncilCommand {
         /// Names of 3 or 5 live members that run with --state, or of 1 for tests
         #[arg(required = true, value_name = "VOTER", value_delimiter = ',')]
         voters: Vec<String>,
+        /// If there is a council, only show it, even if it has other voters
+        #[arg(long)]
+        if_missing: bool,
         #[command(flatten)]
         of: CouncilArgs,
     },

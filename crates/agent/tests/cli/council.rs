@@ -154,16 +154,45 @@ fn voters_are_changed_by_command_and_recovered_only_with_consent() {
     let a = voter("a", &folder, &[]);
     let [mut b, _c] = ["b", "c"].map(|name| voter(name, &folder, &["--join", &a.gossip()]));
     assert!(fails(&a, "lock job -- true", 69).contains("mingle council init"));
-    assert!(a.ask(&["council", "init", "a,b,", "c"]).contains("leads"));
+    assert!(fails(&a, "info --ready --all-voters", 1).contains("mingle council init"));
+    assert!(a.ask(&["council", "init", "--if-missing", "a,b,", "c"]).contains("leads"));
+    assert!(fails(&a, "council init a", 1).contains("already"));
+    assert!(a.ask(&["council", "init", "--if-missing", "a"]).contains("\nc "));
+    assert_eq!(a.ask(&["info", "--ready", "--all-voters"]), "ready\n");
     assert!(a.ask(&["council", "remove", "c"]).contains("If one more voter fails"));
     b.kill();
     assert!(fails(&a, "lock job -- true", 69).contains("[\"b\"] do not take part"));
-    assert!(fails(&a, "council status", 1).contains("no leader"));
+    for words in ["council status", "council init --if-missing a"] {
+        assert!(fails(&a, words, 1).contains("no leader"));
+    }
     assert!(fails(&a, "council recover", 2).contains("two holders can overlap"));
     a.ask(&["council", "recover", "--accept-loss"]);
     assert!(fails(&a, "council add c", 1).contains("move it away"));
     std::fs::remove_file(folder.path().join("c/council.redb")).unwrap();
     assert!(a.ask(&["council", "add", "c"]).contains("c      votes"));
+}
+
+#[test]
+fn no_agent_reports_that_all_voters_vote_while_one_has_lost_its_file() {
+    let folder = tempfile::tempdir().unwrap();
+    let a = voter("a", &folder, &[]);
+    let start = |name| voter(name, &folder, &["--join", &a.gossip()]);
+    let [mut b, _c, other] = ["b", "c", "other"].map(start);
+    a.ask(&["council", "init", "a", "b", "c"]);
+    b.ask(&["leave"]);
+    b.kill();
+    std::fs::remove_dir_all(folder.path().join("b")).unwrap();
+    let b = start("b");
+    let check = |agent| command(agent, "info --ready --all-voters", "").output().unwrap();
+    wait("it names the remedy", || {
+        let output = check(&b);
+        assert!(!output.status.success());
+        String::from_utf8_lossy(&output.stderr).contains("mingle council add")
+    });
+    b.ask(&["info", "--ready"]);
+    assert!(fails(&other, "info --ready --all-voters", 1).contains("the voter \"b\""));
+    wait("it is added", || command(&a, "council add b", "").output().unwrap().status.success());
+    wait("all are ready", || [&a, &b, &other].into_iter().all(|it| check(it).status.success()));
 }
 
 #[test]
