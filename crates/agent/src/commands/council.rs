@@ -77,15 +77,18 @@ fn show(
     check_leader(&view)
 }
 
-/// Fails unless the council has a leader, and all its voters vote.
+/// Fails unless all voters vote, and the council would outlast the loss of one.
 pub(super) fn check_voters(client: &Client) -> Result<(), Failure> {
     let view: CouncilView = client.get("/v1/council")?;
     let sentence = |VoterView { name, problem }: &VoterView| {
         Some(format!("the voter {name:?} {}", printable(problem.as_ref()?)))
     };
     match Vec::from_iter(view.voters.iter().filter_map(sentence)) {
-        problems if problems.is_empty() => check_leader(&view),
-        problems => Err(Failure::Failed(problems.join("; "))),
+        problems if !problems.is_empty() => Err(Failure::Failed(problems.join("; "))),
+        _ if view.voters.len() < 3 => Err(Failure::Failed(
+            "the council has fewer than three voters, so none may stop; see \"mingle council add --help\"".to_owned(),
+        )),
+        _ => check_leader(&view),
     }
 }
 

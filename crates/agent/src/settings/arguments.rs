@@ -532,7 +532,7 @@ pub(crate) struct InfoArgs {
     /// leaves.
     #[arg(long, conflicts_with = "json")]
     pub(crate) ready: bool,
-    /// With --ready, also check that the council has a leader, and that all its voters vote
+    /// With --ready, also check that the council has at least three voters, and that all vote
     ///
     /// Wait for it before you stop a voter.
     #[arg(long, requires = "ready")]

@@ -160,6 +160,7 @@ fn voters_are_changed_by_command_and_recovered_only_with_consent() {
     assert!(a.ask(&["council", "init", "--if-missing", "a"]).contains("\nc "));
     assert_eq!(a.ask(&["info", "--ready", "--all-voters"]), "ready\n");
     assert!(a.ask(&["council", "remove", "c"]).contains("If one more voter fails"));
+    assert!(fails(&a, "info --ready --all-voters", 1).contains("fewer than three"));
     b.kill();
     assert!(fails(&a, "lock job -- true", 69).contains("[\"b\"] do not take part"));
     for words in ["council status", "council init --if-missing a"] {
