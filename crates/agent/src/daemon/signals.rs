@@ -141,7 +141,7 @@ impl Hangups {
     }
 
     pub(crate) async fn next(&mut self) {
-        std::future::pending().await
+        std::future::pending::<()>().await;
     }
 }
 

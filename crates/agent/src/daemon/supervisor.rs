@@ -77,4 +77,5 @@ pub(crate) fn ready() {}
 pub(crate) fn stopping() {}
 
 #[cfg(not(unix))]
+#[expect(clippy::unused_async, reason = "it waits on other systems")]
 pub(crate) async fn feed_watchdog(_cluster: Cluster) {}

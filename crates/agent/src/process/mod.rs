@@ -188,8 +188,8 @@ impl fmt::Display for Status {
     }
 }
 
-/// Reads a monotonic clock that all processes share. On Linux, it continues while the machine is
-/// suspended.
+/// Reads a monotonic clock that all processes share. On Linux and macOS, it continues while the
+/// machine is suspended.
 #[cfg(unix)]
 pub(crate) fn now() -> Duration {
     #[cfg(target_os = "linux")]

@@ -1,4 +1,4 @@
-//! Commands on systems without signals and process groups. Only the first process is ended.
+//! Commands on Windows, which has no signals and process groups. Only the first process is ended.
 
 use std::ffi::OsString;
 use std::io;
@@ -8,7 +8,7 @@ use tokio::process::{Child, Command};
 
 use super::{Deadline, End, Event, Spec, Status, now};
 
-/// Returns `None`, because these systems have no supervisor.
+/// Returns `None`, because Windows has no supervisor.
 pub(crate) fn supervise(_line: &[OsString]) -> Option<ExitCode> {
     None
 }
@@ -23,7 +23,14 @@ impl Job {
     #[expect(clippy::unused_async, reason = "it waits on other systems")]
     pub(crate) async fn start(spec: Spec) -> Result<Self, End> {
         let mut command = Command::new(&spec.program);
-        command.args(&spec.arguments).kill_on_drop(true);
+        match &spec.arguments[..] {
+            // `cmd` does not understand the backslashes with which other programs get quotes.
+            [flag, line] if spec.program == "cmd" && flag == "/C" => {
+                command.raw_arg(format!("/S /C \"{}\"", line.display()))
+            }
+            arguments => command.args(arguments),
+        };
+        command.kill_on_drop(true);
         for (name, value) in &spec.variables {
             match value {
                 Some(value) => command.env(name, value),

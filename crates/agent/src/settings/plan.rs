@@ -79,6 +79,7 @@ pub(crate) struct Plan {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LeaveOnSignal {
     pub(crate) on_interrupt: bool,
+    #[cfg_attr(windows, expect(dead_code, reason = "Windows has no such signal"))]
     pub(crate) on_terminate: bool,
 }
 

@@ -14,8 +14,8 @@ pub(crate) struct Clock {
 
 #[derive(Clone, Debug)]
 enum Source {
-    /// On Linux it is `CLOCK_BOOTTIME`, which continues while the machine is suspended, so that the
-    /// node notices that it slept. Elsewhere it is the monotonic clock of std.
+    /// It continues while the machine is suspended, so that the node notices that it slept. The clock
+    /// of std does not, on Linux and macOS.
     System,
     /// The clock of a runtime that a test has paused, from this moment on.
     Tokio(tokio::time::Instant),
@@ -80,13 +80,16 @@ pub(super) fn is_paused() -> bool {
     simulation().is_some() || !(before..=std::time::Instant::now()).contains(&of_tokio)
 }
 
-#[cfg(target_os = "linux")]
+#[cfg(unix)]
 fn uptime() -> Duration {
-    let time = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
-    Duration::try_from(time).unwrap_or_default()
+    #[cfg(target_os = "linux")]
+    let clock = rustix::time::ClockId::Boottime;
+    #[cfg(not(target_os = "linux"))]
+    let clock = rustix::time::ClockId::Monotonic;
+    Duration::try_from(rustix::time::clock_gettime(clock)).unwrap_or_default()
 }
 
-#[cfg(not(target_os = "linux"))]
+#[cfg(not(unix))]
 fn uptime() -> Duration {
     static START: std::sync::OnceLock<std::time::Instant> = std::sync::OnceLock::new();
     START.get_or_init(std::time::Instant::now).elapsed()

@@ -102,7 +102,7 @@ impl Transport for NetTransport {
     }
 
     fn connects_to_paused(&self) -> bool {
-        true
+        self.streams.connects_to_paused()
     }
 
     fn try_send_to(&self, packet: &[u8], to: SocketAddr) -> io::Result<()> {

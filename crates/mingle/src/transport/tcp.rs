@@ -108,6 +108,7 @@ impl Dialer for Tcp {
     }
 
     fn connects_to_paused(&self) -> bool {
-        true
+        // Windows reports a closed port only after 2 s, so a probe would take that for a dead machine.
+        !cfg!(windows)
     }
 }

@@ -5,6 +5,7 @@ use crate::api::findings::Finding;
 macro_rules! kinds {
     ($($severity:literal: $($variant:ident = $name:literal),+;)+) => {
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        #[cfg_attr(windows, expect(dead_code, reason = "free space is not read there"))]
         pub(crate) enum Kind {
             $($($variant,)+)+
         }

@@ -40,7 +40,7 @@ pub(super) fn path_of(rest: &str) -> Result<&Path, &'static str> {
         is_plain && part.len() <= MAX_NAME && !part.contains(char::is_control)
     };
     match rest.split('/').next() {
-        Some(OWN) => Err("the mirror needs this name itself"),
+        Some(first) if first.eq_ignore_ascii_case(OWN) => Err("the mirror needs this name itself"),
         _ if rest.split('/').all(is_name) => Ok(Path::new(rest)),
         _ => Err(
             "each part of a path needs 1 to 255 bytes without control characters, and cannot be . or ..",
@@ -68,7 +68,8 @@ impl Folder {
             fs::create_dir(&own)?;
             durable::sync_folder(root)?;
         }
-        let lock = File::options().append(true).create(true).open(own.join("lock"))?;
+        // Windows cannot lock a file that is only open for appending.
+        let lock = File::options().read(true).append(true).create(true).open(own.join("lock"))?;
         lock.try_lock().map_err(|_| io::Error::other("another mirror uses it; stop that one"))?;
         let manifest = match fs::read(own.join(MANIFEST)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
