@@ -5,12 +5,12 @@ metadata:
   labels:
     app.kubernetes.io/name: mingle
 data:
-  # The StatefulSet sets the name and the address of each pod with environment variables.
+  # Each pod sets its name and its address with environment variables.
   mingle.toml: |
-    # All IPv4 addresses of the pod. Use "[::]:7946" if pods have IPv6.
+    # All IPv4 addresses of the pod. If pods have IPv6, replace 0.0.0.0 by [::] in all manifests.
     bind = "0.0.0.0:7946"
 
-    # The headless Service, which resolves to all pods. The agent resolves it
+    # The headless Service, which resolves to the voters. The agent resolves it
     # again for every attempt.
     retry_join = ["mingle"]
 

@@ -1,4 +1,4 @@
-# A cluster of agents in its own namespace. docs/operating/kubernetes.md explains how to start it.
+# Three voters in their own namespace. docs/operating/kubernetes.md explains how to start them.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: mingle
@@ -7,7 +7,9 @@ resources:
   - configmap.yaml
   - service.yaml
   - statefulset.yaml
+  - founder.yaml
   - poddisruptionbudget.yaml
+  - rollouts.yaml
   - networkpolicy.yaml
 # Create the file with "mingle keygen". The manifests cannot be applied without it.
 secretGenerator:
@@ -21,5 +23,9 @@ secretGenerator:
 # and enter its name here.
 images:
   - name: mingle
+    newName: registry.example.org/mingle
+    newTag: 0.4.0
+  # The same image. Keep this entry when you upgrade, because a Job cannot be changed.
+  - name: mingle-founder
     newName: registry.example.org/mingle
     newTag: 0.4.0

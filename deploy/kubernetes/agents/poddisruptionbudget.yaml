@@ -1,4 +1,4 @@
-# Draining nodes stops at most one agent at a time.
+# Draining nodes stops a voter only while all of them vote.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

@@ -1,3 +1,4 @@
+# The voters of the council. Further replicas are ordinary agents.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -7,11 +8,9 @@ metadata:
 spec:
   serviceName: mingle
   replicas: 3
-  # Pods can start in any order, because agents try their seeds until one answers.
+  # A voter needs the others to become ready, and must return although a third one is stuck.
   podManagementPolicy: Parallel
-  # During an update, give the other agents time to notice that a pod is back
-  # before the next one stops.
-  minReadySeconds: 10
+  # Do not set minReadySeconds. Kubernetes 1.37 deletes all old pods at once that are ready for less.
   selector:
     matchLabels:
       app.kubernetes.io/name: mingle
@@ -20,8 +19,8 @@ spec:
       labels:
         app.kubernetes.io/name: mingle
     spec:
-      # SIGTERM makes the agent leave the cluster, which takes at most 6 s.
-      terminationGracePeriodSeconds: 15
+      # The agent waits for its handlers, and leaves the cluster.
+      terminationGracePeriodSeconds: 25
       automountServiceAccountToken: false
       # Otherwise a Service with a name like "mingle-bind" would set a variable that the agent reads
       # as a setting.
@@ -34,7 +33,16 @@ spec:
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile:
           type: RuntimeDefault
+      nodeSelector:
+        kubernetes.io/os: linux
+      # These are only preferences, so that a cluster with a single node works too.
       topologySpreadConstraints:
+        - maxSkew: 1
+          topologyKey: topology.kubernetes.io/zone
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels:
+              app.kubernetes.io/name: mingle
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
           whenUnsatisfiable: ScheduleAnyway
@@ -70,14 +78,14 @@ spec:
             periodSeconds: 1
             timeoutSeconds: 5
             failureThreshold: 30
-          # An agent that has not reached any other member is not ready. This stops an update with a
-          # wrong key or label at the first pod.
+          # Ready means that a voter may stop, because all of them vote. So a wrong key, a lost volume
+          # or a crashed node stops rollouts and drains within seconds.
           readinessProbe:
             exec:
-              command: ["/usr/bin/mingle", "info", "--ready"]
-            periodSeconds: 10
+              command: ["/usr/bin/mingle", "info", "--ready", "--all-voters"]
+            periodSeconds: 3
             timeoutSeconds: 5
-            failureThreshold: 2
+            failureThreshold: 1
           livenessProbe:
             exec:
               command: ["/usr/bin/mingle", "info"]

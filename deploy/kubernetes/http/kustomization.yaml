@@ -10,7 +10,7 @@ patches:
     target: {kind: StatefulSet, name: mingle}
   - path: networkpolicy.yaml
     target: {kind: NetworkPolicy, name: mingle}
-# Create this file with "mingle keygen" too. The token gives full access to the HTTP API.
+# The file has a line for each token, with its scope in front.
 secretGenerator:
   - name: mingle-token
     files:

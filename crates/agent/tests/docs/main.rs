@@ -44,11 +44,11 @@ const BY_HAND: &[(&str, &str, &str)] = &[
         "podman build -f deploy/container/Containerfile -t mingle .",
         "needs a container engine; `cargo xtask package` tests the file without one",
     ),
-    ("docs/operating/kubernetes.md", "cd deploy/kubernetes/agents", "needs a Kubernetes cluster"),
+    ("docs/operating/kubernetes.md", "cd deploy/kubernetes", "needs a Kubernetes cluster"),
     (
         "docs/operating/kubernetes.md",
-        "cd deploy/kubernetes/http",
-        "needs a Kubernetes cluster; `cargo xtask package` starts an agent with its variables",
+        "kubectl label namespace shop uses-mingle=true",
+        "needs a Kubernetes cluster; `cargo xtask package` tests the label",
     ),
     (
         "docs/operating/opentelemetry.md",
