@@ -20,6 +20,7 @@ mod package;
 mod python;
 mod separate;
 mod shell;
+mod systems;
 mod tidy;
 mod tools;
 mod types;
@@ -66,6 +67,8 @@ enum Command {
     Soak(interop::Options),
     /// Check that each feature of the library compiles alone, with the oldest supported Rust.
     Features(features::Options),
+    /// Lint the code for macOS and Windows, or run the library's tests on an emulated arm64.
+    Systems(systems::Options),
     /// Send an agent thousands of valid and invalid requests, and compare the responses with its
     /// OpenAPI document.
     Api(api::Options),
@@ -95,8 +98,8 @@ enum Command {
     /// Write the licences of all third-party code that is linked into the agent. Installs
     /// cargo-about if it is missing.
     Notices(notices::Options),
-    /// Build the Debian package, the static binary and the contents of the container image, and
-    /// test each in its target environment; check the Kubernetes manifests. Needs root.
+    /// Build all packages for amd64 and arm64, and test them under systemd, with the control plane
+    /// of Kubernetes, and through power cuts. Needs root.
     Package(package::Options),
     /// Run each fuzz target for some minutes. Needs a nightly toolchain and cargo-fuzz.
     Fuzz(fuzz::Options),
@@ -133,6 +136,7 @@ fn perform(command: Command) -> Result<ExitCode> {
         Command::Council(options) => return options.council(),
         Command::Soak(options) => return options.soak(),
         Command::Features(options) => features::check(&options),
+        Command::Systems(options) => systems::check(&options),
         Command::Api(options) => api::run(&options),
         Command::Alerts(options) => alerts::run(&options),
         Command::Otel(options) => otel::run(&options),

@@ -69,6 +69,16 @@ pub(crate) fn rustc(version: &str) -> Result<PathBuf> {
     Ok(conda(&format!("rust-{version}"), &[&format!("rust={version}")])?.join("bin/rustc"))
 }
 
+/// Installs the standard library for a target, unless it is there.
+pub(crate) fn rust_target(target: &str) -> Result<()> {
+    let library =
+        output(Command::new("rustc").args(["--print", "target-libdir", "--target", target]))?;
+    if !Path::new(library.trim()).is_dir() {
+        shell(Command::new("rustup").args(["target", "add", target]))?;
+    }
+    Ok(())
+}
+
 pub(crate) fn is_installed(program: &str) -> bool {
     let path = env::var_os("PATH").unwrap_or_default();
     env::split_paths(&path).any(|folder| folder.join(program).is_file())

@@ -8,12 +8,13 @@ use crate::shell::{root, run as shell, target_folder};
 use crate::{e2e, tools};
 
 /// The Python programs that have type annotations. Each new one belongs here.
-const PYTHON: [&str; 5] = [
+const PYTHON: [&str; 6] = [
     "bench/agents.py",
     "bench/glue.py",
     "bench/serf.py",
     "bench/services.py",
     "interop/clients/stage.py",
+    "xtask/src/package/kubernetes",
 ];
 /// The folder of tests in Python, which need no annotations.
 const TESTS: &str = "interop/clients";

@@ -106,6 +106,7 @@ const LINTS: &[Step] = &[
         &[CODE],
     ),
     step("features", "cargo xtask features", &[CRATES, NO_TESTS]),
+    step("systems", "cargo xtask systems", &[CRATES, NO_TESTS]),
     step("deny", "cargo xtask deny", &[]),
 ];
 
@@ -148,6 +149,7 @@ pub(super) const RELEASE: &[Step] = &[
     step("separate", "cargo xtask separate", &[]),
     step("book", "cargo xtask book", &[]),
     step("package", "cargo xtask package", &[]),
+    step("arm64", "cargo xtask systems --arm64", &[]),
     step("alerts", "cargo xtask alerts", &[]),
     step("otel", "cargo xtask otel", &[]),
     step("pressure", "cargo xtask bench pressure", &[]),

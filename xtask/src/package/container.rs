@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown};
+use std::os::unix::fs::{MetadataExt as _, chown};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -11,7 +11,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 
 use super::agent::Agent;
 use super::room::{Room, in_network_of};
-use super::{BUILD, LINK, container_file, fresh, manifests, static_binary};
+use super::{BUILD, LINK, container_file, fresh, static_binary};
 use crate::notices;
 use crate::shell::{output, root, run as shell};
 
@@ -31,8 +31,7 @@ pub(super) fn check() -> Result<()> {
         text.contains("cargo run --locked -p xtask -- notices /out "),
         "the Containerfile does not create the licence notices"
     );
-    let (folder, binary) = (fresh("image")?, static_binary::built()?);
-    image.lay_out(&folder, &binary)?;
+    let folder = self::image()?;
     let size = output(Command::new("du").args(["--summarize", "--bytes"]).arg(&folder))?;
     println!("the image has {} bytes", size.split_whitespace().next().unwrap_or_default());
     let state = image.command.last().context("CMD is empty")?;
@@ -51,67 +50,15 @@ pub(super) fn check() -> Result<()> {
     let files = fs::read_dir(folder.join(&state[1..]))?.collect::<Result<Vec<_>, _>>()?;
     let is_state = |file: &fs::DirEntry| file.path().extension().is_some_and(|e| e == "state");
     ensure!(files.iter().any(is_state), "the agent left no state file in {state}");
-    takes_settings_of_the_cluster(&image, &binary)?;
     println!("the image's entry point runs as {}, listens on {open:?} and leaves", image.user);
     Ok(())
 }
 
-/// Checks that the agent starts with the settings of the Kubernetes manifests.
-fn takes_settings_of_the_cluster(image: &Image, binary: &Path) -> Result<()> {
-    let program = image.entry.first().context("ENTRYPOINT is empty")?;
-    let folder = fresh("pod")?;
-    image.lay_out(&folder, binary)?;
-    let settings = folder.join("etc/mingle");
-    fs::create_dir_all(&settings)?;
-    if !manifests::settings().is_file() {
-        manifests::check()?;
-    }
-    fs::copy(manifests::settings(), settings.join("mingle.toml"))?;
-    fs::write(folder.join("etc/hosts"), "10.66.77.1 mingle\n")?;
-    let room = Room::locked(&folder, &image.user, "/var/lib/mingle");
-    let room = room.variable("MINGLE_NAME", "mingle-0").variable("MINGLE_ADVERTISE", "10.66.77.1");
-    let key = output(&mut room.command([program, "keygen"]))?;
-    mount_secret(&settings.join("keys.json"), &format!("[\"{}\"]\n", key.trim()))?;
-    let words = [program, "agent", "--config", "/etc/mingle/mingle.toml", "--json"];
-    let agent = Agent::start(room.command(words)).context("the settings of the ConfigMap")?;
-    agent.check(&room, program)?;
-    let ready = &agent.ready;
-    ensure!(ready["encrypted"] == true && ready["name"] == "mingle-0", "the agent reports {ready}");
-    agent.leave("TERM")?;
-    println!("with the settings of the manifests the agent starts encrypted, and leaves");
-    answers_other_pods(room, program, &settings)
-}
-
-/// Checks that, with the patches of the folder `http`, the agent answers its probes and other pods
-/// that have the token.
-fn answers_other_pods(mut room: Room, program: &str, settings: &Path) -> Result<()> {
-    for line in fs::read_to_string(manifests::settings().with_extension("env"))?.lines() {
-        let (name, value) = line.split_once('=').context("a variable without a value")?;
-        room = room.variable(name, value);
-    }
-    let token = output(&mut room.command([program, "keygen"]))?;
-    mount_secret(&settings.join("token"), &token)?;
-    let words = [program, "agent", "--config", "/etc/mingle/mingle.toml", "--json"];
-    let agent = Agent::start(room.command(words)).context("the patches of the folder http")?;
-    agent.check(&room, program)?;
-    let metrics = |more: &[&str]| {
-        let curl = ["curl", "--silent", "--fail", "http://10.66.77.1:7374/metrics"];
-        output(&mut in_network_of(agent.id(), [&curl, more].concat()))
-    };
-    ensure!(metrics(&[]).is_err(), "the agent answers requests without a token");
-    let answer = metrics(&["--oauth2-bearer", token.trim()])?;
-    ensure!(answer.contains("mingle_members"), "/metrics has no members: {answer}");
-    agent.leave("TERM")?;
-    println!("with the patches of the folder http it answers other pods that have its token");
-    Ok(())
-}
-
-/// Writes a file with the owner and the mode that Kubernetes gives files of a
-/// Secret with `fsGroup`.
-fn mount_secret(file: &Path, text: &str) -> Result<()> {
-    fs::write(file, text)?;
-    chown(file, Some(0), Some(65532))?;
-    Ok(fs::set_permissions(file, fs::Permissions::from_mode(0o440))?)
+/// Returns a folder with the files of the image.
+pub(super) fn image() -> Result<PathBuf> {
+    let (image, folder) = (Image::parse(&fs::read_to_string(container_file())?)?, fresh("image")?);
+    image.lay_out(&folder, &static_binary::built(static_binary::TARGET)?)?;
+    Ok(folder)
 }
 
 /// Returns all open ports in the agent's network namespace, for example `7946/tcp`.

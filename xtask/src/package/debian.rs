@@ -13,6 +13,7 @@ use super::agent::Agent;
 use super::room::Room;
 use super::{build, folder, fresh, megabytes};
 use crate::shell::{output, root, run as shell, target_folder};
+use crate::systems::ARM64_LIBRARIES;
 use crate::{notices, tools};
 
 /// Builds the package and tests its whole life cycle.
@@ -22,10 +23,10 @@ use crate::{notices, tools};
 /// Fails if the package cannot be built, does not work after the installation,
 /// or leaves files behind.
 pub(super) fn check() -> Result<()> {
-    let package = packaged()?;
+    let package = packaged(None)?;
     println!("{}: {}", package.display(), megabytes(&package)?);
     lint(&package)?;
-    let root = debian("debian", &[])?;
+    let root = debian("debian", "amd64", &[])?;
     let room = Room::new(&root);
     let before = listed(&root)?;
     install(&room, &package)?;
@@ -44,20 +45,21 @@ pub(super) fn check() -> Result<()> {
     recipes_work(&package)
 }
 
-/// Compiles the agent, generates its documentation, and builds the package.
-fn packaged() -> Result<PathBuf> {
-    let program = build(None)?;
+/// Compiles the agent for a target or for this machine, generates its documentation, and builds the package.
+pub(super) fn packaged(target: Option<&str>) -> Result<PathBuf> {
+    let program = build(target)?;
     let maintainer = env::var("MINGLE_MAINTAINER").or_else(|_| last_commit("%an <%ae>"))?;
-    let described = target_folder().join("dist/described");
+    let described = program.with_file_name("described");
     describe(&program, &described)?;
     write_changelog(&maintainer, &described)?;
     let deb = tools::crate_installed(&target_folder().join("tools"), "cargo-deb", "3.8.0", &[])?;
     let mut pack = Command::new(deb);
     pack.args(["--locked", "--no-build", "--profile", "dist", "--package", "mingle-agent"]);
     pack.args(["--maintainer", &maintainer]);
-    pack.arg("--output").arg(fresh("deb")?).current_dir(root());
-    shell(&mut pack)?;
-    let found = fs::read_dir(folder().join("deb"))?.next().context("no package was made")??;
+    pack.args(target.into_iter().flat_map(|target| ["--target", target]));
+    let results = fresh(if target.is_some() { "deb-arm64" } else { "deb" })?;
+    shell(pack.arg("--output").arg(&results).current_dir(root()))?;
+    let found = fs::read_dir(results)?.next().context("no package was made")??;
     Ok(found.path())
 }
 
@@ -68,7 +70,7 @@ fn describe(program: &Path, folder: &Path) -> Result<()> {
         fs::remove_dir_all(folder)?;
     }
     fs::create_dir_all(folder.join("man"))?;
-    let print = |words: &[&str]| output(Command::new(program).args(words));
+    let print = |words: &[&str]| output(Command::new(program).args(words).envs([ARM64_LIBRARIES]));
     let mut pages = vec![folder.join("man/mingle.1")];
     fs::write(&pages[0], print(&["man"])?)?;
     for command in commands(&print(&["--help"])?) {
@@ -113,7 +115,7 @@ fn last_commit(format: &str) -> Result<String> {
 
 /// Checks the package with lintian. Two tags are suppressed: the package closes no Debian bug, and
 /// its synopsis begins with an article on purpose.
-fn lint(package: &Path) -> Result<()> {
+pub(super) fn lint(package: &Path) -> Result<()> {
     let mut lint = Command::new("lintian");
     lint.args(["--allow-root", "--fail-on", "error,warning", "--suppress-tags"]);
     lint.arg("initial-upload-closes-no-bugs,description-synopsis-starts-with-article");
@@ -123,15 +125,16 @@ fn lint(package: &Path) -> Result<()> {
 /// Creates the root folder of a fresh Debian. It has the same release as this machine,
 /// because the package needs the libraries that it was linked with. The downloaded system is
 /// kept for the next run.
-fn debian(name: &str, packages: &[&str]) -> Result<PathBuf> {
+pub(super) fn debian(name: &str, architecture: &str, packages: &[&str]) -> Result<PathBuf> {
     let release = fs::read_to_string("/etc/os-release")?;
     let release = release.lines().find_map(|line| line.strip_prefix("VERSION_CODENAME="));
     let release = release.context("/etc/os-release names no release; this needs a Debian")?;
     let packages = [&["procps", "systemd-sysv"], packages].concat().join(",");
-    let archive = folder().join(format!("debian-{release}-{packages}.tar"));
+    let archive = folder().join(format!("debian-{release}-{architecture}-{packages}.tar"));
     if !archive.is_file() {
         let partial = folder().join("debian.partial.tar");
         let mut make = Command::new("mmdebstrap");
+        make.arg(format!("--architectures={architecture}"));
         make.args(["--quiet", "--variant=minbase", &format!("--include={packages}"), release]);
         shell(make.arg(&partial))?;
         fs::rename(partial, &archive)?;
@@ -158,7 +161,7 @@ fn listed(root: &Path) -> Result<BTreeSet<String>> {
     Ok(output(&mut find)?.lines().map(str::to_owned).collect())
 }
 
-fn install(room: &Room, package: &Path) -> Result<()> {
+pub(super) fn install(room: &Room, package: &Path) -> Result<()> {
     fs::copy(package, room.root().join("tmp/mingle.deb"))?;
     let installed = shell(&mut room.command(["dpkg", "--install", "/tmp/mingle.deb"]));
     fs::remove_file(room.root().join("tmp/mingle.deb"))?;
@@ -166,7 +169,7 @@ fn install(room: &Room, package: &Path) -> Result<()> {
 }
 
 /// Checks the installed files, and that the agent runs with the command line of the systemd unit.
-fn works(room: &Room) -> Result<()> {
+pub(super) fn works(room: &Room) -> Result<()> {
     shell(&mut room.command(["dpkg", "--verify", "mingle"]))?;
     let version = output(&mut room.command(["mingle", "version"]))?;
     let wanted = format!("mingle {} ({})\n", env!("CARGO_PKG_VERSION"), super::commit()?);
@@ -179,7 +182,8 @@ fn works(room: &Room) -> Result<()> {
     let words = start.split_whitespace().chain(["--json"]);
     let agent = Agent::start(room.command(words)).context("with the command line of the unit")?;
     agent.check(room, "/usr/bin/mingle")?;
-    agent.leave("TERM").map(drop)
+    agent.leave("TERM")?;
+    shell(&mut room.command(["mingle", "demo"]))
 }
 
 const SETTINGS: &str = "/etc/mingle/mingle.toml";
@@ -220,7 +224,7 @@ fn keeps_settings(room: &Room, package: &Path) -> Result<()> {
 
 /// Boots a Debian with systemd and runs `boot.sh` in it, which tests the service.
 fn serves(package: &Path) -> Result<()> {
-    let root = debian("booted", &[])?;
+    let root = debian("booted", "amd64", &[])?;
     fs::copy(package, root.join("mingle.deb"))?;
     boot(&root, package, include_str!("boot.sh"))?;
     println!("the service starts, is reloaded, upgraded, stopped and purged under systemd");
@@ -231,7 +235,7 @@ fn serves(package: &Path) -> Result<()> {
 fn recipes_work(package: &Path) -> Result<()> {
     let programs =
         "bind9-dnsutils curl dbus iproute2 iputils-ping nginx polkitd sudo systemd-resolved";
-    let system = debian("recipes", &programs.split(' ').collect::<Vec<_>>())?;
+    let system = debian("recipes", "amd64", &programs.split(' ').collect::<Vec<_>>())?;
     fs::copy(root().join("docs/operating/systemd-recipes.md"), system.join("systemd-recipes.md"))?;
     boot(&system, package, include_str!("recipes.sh"))?;
     println!("all recipes work under systemd");

@@ -6,8 +6,11 @@ use std::process::Command;
 
 use anyhow::{Result, ensure};
 
-use super::{container_file, folder};
-use crate::shell::{root, run as shell};
+use super::{container_file, folder, fresh, kubernetes};
+use crate::shell::{output, root, run as shell};
+
+/// The oldest and the newest version of Kubernetes that are still maintained.
+const VERSIONS: [&str; 2] = ["1.35", "1.37"];
 
 /// Validates the manifests and lints the Containerfile. Both tools must also reject broken input.
 ///
@@ -16,11 +19,20 @@ use crate::shell::{root, run as shell};
 /// Fails if a check reports an error, or if a tool cannot be installed.
 pub(super) fn check() -> Result<()> {
     let tools = tools()?;
-    let script = folder().join("manifests.py");
-    fs::write(&script, include_str!("manifests.py"))?;
-    let mut manifests = Command::new(tools.join("python"));
-    manifests.arg(script).arg(root().join("deploy/kubernetes")).arg(container_file());
-    shell(manifests.arg(settings()))?;
+    let built = built()?;
+    for version in VERSIONS {
+        let validate = |text: &str| {
+            let file = folder().join("manifests.yaml");
+            fs::write(&file, text)?;
+            let mut validate = Command::new(tools.join("kubernetes-validate"));
+            output(validate.args(["--strict", "--kubernetes-version", version]).arg(file))
+        };
+        let broken = built.replace("readOnlyRootFilesystem", "readOnlyRootFileSystem");
+        ensure!(validate(&broken).is_err(), "an unknown field is valid in {version}");
+        let passed = validate(&built)?.matches(" passed for ").count();
+        ensure!(passed == built.matches("\nkind: ").count(), "{version} lacks a schema");
+        println!("{passed} manifests are valid in Kubernetes {version}");
+    }
     let broken = folder().join("Containerfile.broken");
     fs::write(&broken, "FROM scratch\nENTRYPOINT /usr/bin/mingle agent\n")?;
     let lint = |file| Command::new(tools.join("hadolint")).arg(file).output();
@@ -28,9 +40,20 @@ pub(super) fn check() -> Result<()> {
     shell(Command::new(tools.join("hadolint")).arg(container_file()))
 }
 
-/// Returns the path of the agent's settings from the manifests, which [`check`] writes.
-pub(super) fn settings() -> PathBuf {
-    folder().join("kubernetes.toml")
+/// Returns all manifests as kustomize builds them, with made-up secrets.
+fn built() -> Result<String> {
+    let copy = fresh("manifests")?;
+    shell(
+        Command::new("cp").arg("--recursive").arg(root().join("deploy/kubernetes/.")).arg(&copy),
+    )?;
+    for secret in ["agents/keys.json", "http/token"] {
+        fs::write(copy.join(secret), "made up")?;
+    }
+    output(
+        Command::new(kubernetes::programs()?.join("kubectl"))
+            .arg("kustomize")
+            .arg(copy.join("nodes")),
+    )
 }
 
 /// Returns the folder of the tools. Installs them first if their versions are missing.

@@ -2,9 +2,12 @@
 //! its target environment.
 
 mod agent;
+mod arm64;
 mod container;
 mod debian;
+mod kubernetes;
 mod manifests;
+mod power_cuts;
 mod room;
 mod static_binary;
 mod wheels;
@@ -18,7 +21,7 @@ use anyhow::{Context as _, Result, ensure};
 use clap::{Args, ValueEnum};
 
 use crate::shell::{cargo, output, root, run as shell, target_folder};
-use crate::{notices, tools};
+use crate::{notices, systems, tools};
 
 /// Options of `cargo xtask package`.
 #[derive(Debug, Args)]
@@ -39,10 +42,16 @@ enum Part {
     Static,
     /// The contents of the container image, with the static binary.
     Container,
+    /// The Kubernetes manifests with a real control plane, and agents from the image.
+    Kubernetes,
+    /// The static binary in a virtual machine that is killed twenty times.
+    PowerCuts,
     /// The Debian package with its systemd unit, installed, run and purged in a fresh Debian.
     Debian,
     /// The wheels of the agent and of the Python client, installed into a new environment.
     Wheels,
+    /// The static binary, the Debian package and the wheel for arm64, under emulation.
+    Arm64,
 }
 
 /// The required programs, and the Debian packages that contain them.
@@ -97,8 +106,11 @@ impl Part {
             Self::Manifests => manifests::check(),
             Self::Static => static_binary::check(),
             Self::Container => container::check(),
+            Self::Kubernetes => kubernetes::check(),
+            Self::PowerCuts => power_cuts::check(),
             Self::Debian => debian::check(),
             Self::Wheels => wheels::check(),
+            Self::Arm64 => arm64::check(),
         }
     }
 }
@@ -124,7 +136,9 @@ const LINK: [&str; 2] = ["--", "-Clink-arg=-Wl,-z,pack-relative-relocs"];
 fn build(target: Option<&str>) -> Result<PathBuf> {
     let mut build = cargo(BUILD);
     build.env("MINGLE_COMMIT", commit()?);
-    build.args(target.map(|target| ["--target", target]).into_iter().flatten());
+    if let Some(target) = target {
+        systems::aim(&mut build, target)?;
+    }
     shell(build.args(LINK))?;
     Ok(target_folder().join(target.unwrap_or_default()).join("dist/mingle"))
 }

@@ -18,14 +18,13 @@ pub(super) struct Room {
     /// The only writable folder, or an empty string if nothing is writable. `None` makes everything
     /// writable.
     writable: Option<String>,
-    variables: Vec<(String, String)>,
 }
 
 impl Room {
     /// Creates a room whose programs run as root and can write everywhere.
     pub(super) fn new(root: &Path) -> Self {
         let (root, user) = (root.to_owned(), "0:0".to_owned());
-        Self { root, user, writable: None, variables: Vec::new() }
+        Self { root, user, writable: None }
     }
 
     /// Creates a room whose programs run as this user and can only write to one folder. An empty
@@ -33,12 +32,6 @@ impl Room {
     pub(super) fn locked(root: &Path, user: &str, writable: &str) -> Self {
         let (user, writable) = (user.to_owned(), Some(writable.to_owned()));
         Self { user, writable, ..Self::new(root) }
-    }
-
-    /// Adds an environment variable for its programs.
-    pub(super) fn variable(mut self, name: &str, value: &str) -> Self {
-        self.variables.push((name.to_owned(), value.to_owned()));
-        self
     }
 
     pub(super) fn root(&self) -> &Path {
@@ -55,7 +48,7 @@ impl Room {
             Some(writable) => command.args(["locked", writable]),
             None => command.args(["open", ""]),
         };
-        self.set_environment(&mut command);
+        set_environment(&mut command);
         command.args(words);
         command
     }
@@ -71,16 +64,15 @@ impl Room {
         let mut command = Command::new("nsenter");
         command.args(["--target", &process.to_string(), "--mount", "--net", "--root", "--wd"]);
         command.args(["--setuid", user, "--setgid", group, "--"]);
-        self.set_environment(&mut command);
+        set_environment(&mut command);
         command.args(words);
         command
     }
+}
 
-    /// Sets the environment variables. None of our own are passed on.
-    fn set_environment(&self, command: &mut Command) {
-        command.env_clear().env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin");
-        command.envs(self.variables.iter().map(|(name, value)| (name, value)));
-    }
+/// Sets the environment variables. None of our own are passed on.
+fn set_environment(command: &mut Command) {
+    command.env_clear().env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin");
 }
 
 /// Creates a command for a program of this machine in the network namespace of a process.

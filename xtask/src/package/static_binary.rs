@@ -11,7 +11,7 @@ use serde_json::Value;
 use super::agent::Agent;
 use super::room::{Room, in_network_of};
 use super::{build, folder, fresh, megabytes};
-use crate::shell::{output, run as shell};
+use crate::shell::output;
 
 pub(super) const TARGET: &str = "x86_64-unknown-linux-musl";
 
@@ -21,7 +21,7 @@ pub(super) const TARGET: &str = "x86_64-unknown-linux-musl";
 ///
 /// Fails if the binary cannot be built, needs a library, or does not work there.
 pub(super) fn check() -> Result<()> {
-    let binary = built()?;
+    let binary = built(TARGET)?;
     println!("{}: {}", binary.display(), megabytes(&binary)?);
     needs_nothing(&binary)?;
     let root = fresh("empty")?;
@@ -36,26 +36,16 @@ pub(super) fn check() -> Result<()> {
     Ok(())
 }
 
-pub(super) fn install_target() -> Result<()> {
-    let mut library = Command::new("rustc");
-    let library = output(library.args(["--print", "target-libdir", "--target", TARGET]))?;
-    if !Path::new(library.trim()).is_dir() {
-        shell(Command::new("rustup").args(["target", "add", TARGET]))?;
-    }
-    Ok(())
-}
-
 /// Compiles the binary and returns its path in `target/package`.
-pub(super) fn built() -> Result<PathBuf> {
-    install_target()?;
-    let name = format!("mingle-{}-{TARGET}", env!("CARGO_PKG_VERSION"));
+pub(super) fn built(target: &str) -> Result<PathBuf> {
+    let name = format!("mingle-{}-{target}", env!("CARGO_PKG_VERSION"));
     let place = folder().join(name);
-    fs::copy(build(Some(TARGET))?, &place)?;
+    fs::copy(build(Some(target))?, &place)?;
     Ok(place)
 }
 
 /// Checks that the binary has no dynamic loader and needs no shared libraries.
-fn needs_nothing(binary: &Path) -> Result<()> {
+pub(super) fn needs_nothing(binary: &Path) -> Result<()> {
     let headers = |file: &Path| {
         output(Command::new("readelf").args(["--wide", "--program-headers", "--dynamic"]).arg(file))
     };

@@ -6,10 +6,10 @@ use std::process::Command;
 
 use anyhow::Result;
 
-use super::static_binary::{TARGET, install_target};
+use super::static_binary::TARGET;
 use super::{LINK, commit, folder, fresh, megabytes};
 use crate::shell::{root, run as shell};
-use crate::{notices, python};
+use crate::{notices, python, systems};
 
 /// Builds both wheels, and runs the demo and the Python examples with nothing else.
 ///
@@ -18,7 +18,7 @@ use crate::{notices, python};
 /// Fails if a wheel cannot be built or installed, or does not work.
 pub(super) fn check() -> Result<()> {
     let (tools, wheels) = (python::tools()?, fresh("wheels")?);
-    build_agent(&tools, &wheels)?;
+    build_agent(TARGET, &wheels)?;
     let mut build = Command::new(tools.join("pyproject-build"));
     shell(
         build
@@ -44,7 +44,7 @@ pub(super) fn check() -> Result<()> {
 }
 
 /// The binary is static, so one wheel serves each Linux, with glibc or musl.
-fn build_agent(tools: &Path, wheels: &Path) -> Result<()> {
+pub(super) fn build_agent(target: &str, wheels: &Path) -> Result<()> {
     let project = root().join("python/agent");
     let licences = project.join("notices");
     fs::create_dir_all(&licences)?;
@@ -56,18 +56,8 @@ fn build_agent(tools: &Path, wheels: &Path) -> Result<()> {
             .try_for_each(|file| fs::copy(from.join(file), licences.join(file)).map(drop))?;
     }
     shell(Command::new("gunzip").arg("--force").args(notices::FILES).current_dir(&licences))?;
-    install_target()?;
-    let mut build = Command::new(tools.join("maturin"));
-    build
-        .args([
-            "build",
-            "--target",
-            TARGET,
-            "--compatibility",
-            "manylinux2014",
-            "musllinux_1_1",
-            "--out",
-        ])
-        .arg(wheels);
+    let mut build = Command::new(python::tools()?.join("maturin"));
+    build.args(["build", "--compatibility", "manylinux2014", "musllinux_1_1", "--out"]).arg(wheels);
+    systems::aim(&mut build, target)?;
     shell(build.args(LINK).env("MINGLE_COMMIT", commit()?).current_dir(project))
 }
