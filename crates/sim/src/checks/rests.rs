@@ -20,6 +20,8 @@ pub(super) struct Rests {
     answer: Option<(bool, bool)>,
     /// `true` if it announces itself in this step.
     has_announced: bool,
+    /// The number of its own withdrawals that it has sent in this step.
+    withdrawals: usize,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -85,6 +87,14 @@ impl Rests {
         }
     }
 
+    /// Returns `true` for the node's own withdrawal, which is neither gossip nor a correction.
+    pub(super) fn take_withdrawal(&mut self, host: u32, message: &Message<'_>) -> bool {
+        let name = self.hosts.get(host as usize).map(|host| &*host.name);
+        let is_own = matches!(message, Message::Dead(it) if Some(it.node) == name && it.from == Node::WITHDRAWN);
+        self.withdrawals += usize::from(is_own);
+        is_own
+    }
+
     /// Handles a message that the node gossips.
     pub(super) fn sent(&mut self, host: u32, message: &Message<'_>) {
         let name = self.hosts.get(host as usize).map(|host| &*host.name);
@@ -111,6 +121,16 @@ impl Rests {
         let has_announced = std::mem::take(&mut self.has_announced);
         let Some(host) = self.hosts.get_mut(step.host as usize) else { return };
         let (shown, config) = (step.shown, step.node.config());
+        let withdrawals = std::mem::take(&mut self.withdrawals);
+        let has_rested = host.resting.is_some() || step.node.rest().is_some();
+        let expected = if has_rested { asked.len() } else { 0 };
+        if withdrawals + expected > 0 {
+            results.check(Checker::Rests, withdrawals == expected, || {
+                format!(
+                    "the node sent {withdrawals} withdrawals with {expected} questions of a rest"
+                )
+            });
+        }
         let saw_dead = host.most_say(|(is_well, sees_dead)| is_well && sees_dead);
         host.answers.extend(answer);
         if host.resting.is_none() && !saw_dead {

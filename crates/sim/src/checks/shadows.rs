@@ -255,6 +255,9 @@ impl Shadows {
                 Ok(message) => message,
                 Err(why) => return packets::unreadable(results, packet, why),
             };
+            if messages == 1 && rests.take_withdrawal(packet.host, &message) {
+                return;
+            }
             if first.is_none() {
                 pings.sent(results, names, packet, &message, occasion);
                 gossip.sent(packet.to, &message, occasion);
