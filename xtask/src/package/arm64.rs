@@ -7,9 +7,9 @@ use anyhow::{Result, ensure};
 
 use super::room::Room;
 use super::{debian, fresh, megabytes, static_binary, wheels};
-use crate::python;
 use crate::shell::{output, run as shell};
 use crate::systems::{ARM64, Emulation};
+use crate::{python, tools};
 
 const STATIC: &str = "aarch64-unknown-linux-musl";
 
@@ -19,6 +19,7 @@ const STATIC: &str = "aarch64-unknown-linux-musl";
 ///
 /// Fails if one cannot be built or installed, or does not work.
 pub(super) fn check() -> Result<()> {
+    tools::require(&[("arch-test", "arch-test")])?;
     let _emulation = Emulation::start()?;
     let (binary, outside) = (static_binary::built(STATIC)?, tempfile::tempdir()?);
     println!("{}: {}", binary.display(), megabytes(&binary)?);
