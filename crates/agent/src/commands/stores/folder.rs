@@ -39,8 +39,11 @@ pub(super) fn path_of(rest: &str) -> Result<&Path, &'static str> {
         let is_plain = Path::new(part).components().eq([Component::Normal(part.as_ref())]);
         is_plain && part.len() <= MAX_NAME && !part.contains(char::is_control)
     };
+    let ignores_case = cfg!(any(windows, target_os = "macos"));
     match rest.split('/').next() {
-        Some(first) if first.eq_ignore_ascii_case(OWN) => Err("the mirror needs this name itself"),
+        Some(first) if first == OWN || (ignores_case && first.eq_ignore_ascii_case(OWN)) => {
+            Err("the mirror needs this name itself")
+        }
         _ if rest.split('/').all(is_name) => Ok(Path::new(rest)),
         _ => Err(
             "each part of a path needs 1 to 255 bytes without control characters, and cannot be . or ..",
