@@ -64,7 +64,7 @@ pub(super) fn check() -> Result<()> {
     Ok(())
 }
 
-/// What the machine has reported between its boot and the cut.
+/// The reports of the machine between its boot and the cut.
 #[derive(Default)]
 struct Run {
     found: Numbers,
