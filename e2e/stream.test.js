@@ -7,11 +7,11 @@ test.describe('with a proxy between the page and the agent', () => {
 
   test('the page resumes after its connection was cut', async ({ page, cluster, lineTo }) => {
     const line = await lineTo('a');
+    // Stop the page's clock, so that a slow browser cannot run into the timeout for a silent stream.
+    // This must come first: while Playwright replaces the clock of an open page, it shows 1970.
+    await page.clock.setFixedTime(new Date());
     await openPage(page, line);
     await expect(entries(page)).toHaveCount((await decided(cluster)).length);
-    // Stop the page's clock, so that a slow browser cannot run into the
-    // timeout for a silent stream.
-    await page.clock.setFixedTime(new Date());
     line.cut();
     await expect(page.getByRole('alert')).toContainText('The agent has not responded since');
     await changeTwo(cluster);
