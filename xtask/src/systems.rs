@@ -47,7 +47,7 @@ pub(crate) fn check(options: &Options) -> Result<()> {
 
 fn test_on_arm64() -> Result<()> {
     let _emulation = Emulation::start()?;
-    let mut test = cargo(["test", "--no-fail-fast", "--tests"]);
+    let mut test = cargo(["test", "--no-fail-fast"]);
     test.args(
         ["mingle", "mingle-store", "mingle-council", "mingle-services"]
             .map(|it| format!("-p={it}")),
