@@ -59,7 +59,6 @@ mingle services add web:8081,check=none
 shows 'curl -s localhost:8080' 'from the instance'
 
 recipe 'A mirror'
-echo 'include /etc/nginx/shared/*.conf;' > /etc/nginx/conf.d/shared.conf
 mingle kv put nginx/shop.conf 'server { listen 8082; return 200 "from the store"; }'
 shows 'curl -s localhost:8082' 'from the store'
 
@@ -72,6 +71,20 @@ shows 'mingle council status' 'report .*succeeded'
 shows 'systemctl is-active mingle-job@report' '^inactive'
 systemctl start --wait mingle-job@report
 test "$(cat /var/lib/mingle-job/report/runs)" = ran
+
+# With a token, the mirror goes on, and a job waits for an agent that is down.
+recipe 'A token instead'
+shows 'env -u MINGLE_HTTP_TOKEN_FILE mingle members' 'name its file with'
+systemctl reload mingle
+mingle kv put nginx/shop.conf 'server { listen 8082; return 200 "with a token"; }'
+shows 'curl -s localhost:8082' 'with a token'
+mingle council forget report
+systemctl stop mingle
+shows 'mingle members' 'systemctl status mingle'
+systemctl start --no-block mingle-job@report
+shows 'journalctl --unit mingle-job@report' 'no agent answers'
+systemctl start mingle
+shows 'wc --lines /var/lib/mingle-job/report/runs' '^2 '
 
 recipe 'DNS on port 53'
 shows 'dig @127.0.0.1 +short web.service.mingle' '^127.0.0.1$'
