@@ -36,7 +36,7 @@ use crate::chaos::{
     ChaosOptions, CouncilOptions, Length, MemberOptions, run_chaos, run_councils, run_member,
     unmet_needs,
 };
-use crate::peers::{Peers, Transport, crowds, install, install_released};
+use crate::peers::{Peers, Transport, crowds, install, install_released, last_release};
 use crate::runner::{LogKeeping, RunOptions, run};
 use crate::scenarios::{MOVES, RELEASED, SCENARIOS};
 use crate::soak::{CountOptions, SoakOptions, run_count, run_soak};
@@ -57,6 +57,8 @@ enum Command {
     /// Compile the Go memberlist programs for `cargo xtask bench peers`, and print a line of JSON
     /// for each.
     Crowds,
+    /// Compile the last release of mingle, and print the paths of its agent and its source.
+    LastRelease,
     /// List the scenarios.
     List,
     /// Run scenarios.
@@ -137,6 +139,10 @@ fn perform(command: Command) -> Result<ExitCode> {
     match command {
         Command::Install => install_and_show()?,
         Command::Crowds => build_crowds_and_show()?,
+        Command::LastRelease => {
+            let (agent, source) = last_release(&Peers::from_env())?;
+            println!("{}\n{}", agent.display(), source.display());
+        }
         Command::List => list(),
         Command::Run { filter, keep_logs, jobs, released } => {
             let logs = keep_logs.map_or(LogKeeping::Discard, LogKeeping::In);

@@ -79,7 +79,7 @@ spec:
             timeoutSeconds: 5
             failureThreshold: 30
           # Ready means that a voter may stop, because all of them vote. So a wrong key, a lost volume
-          # or a crashed node stops rollouts and drains within seconds.
+          # or a crashed node stops their rollouts and drains within seconds.
           readinessProbe:
             exec:
               command: ["/usr/bin/mingle", "info", "--ready", "--all-voters"]

@@ -10,10 +10,9 @@ patches:
     target: {kind: StatefulSet, name: mingle}
   - path: networkpolicy.yaml
     target: {kind: NetworkPolicy, name: mingle}
-# The file has a line for each token, with its scope in front.
+# The file has a line for each token, with its scope in front. The secret's name changes with it,
+# so new tokens come with new pods. In a running pod, the probes would send one before the agent knows it.
 secretGenerator:
   - name: mingle-token
     files:
       - token
-    options:
-      disableNameSuffixHash: true

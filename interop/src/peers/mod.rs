@@ -31,7 +31,7 @@ pub(crate) use node::{Ack, MingleNode, NodeMessage, NodeOptions, UserState, Way}
 pub(crate) use ports::{free_address, loopback_v4, loopback_v6};
 pub(crate) use process::Process;
 pub(crate) use process::run_to_end;
-pub(crate) use released::{Release, install_released};
+pub(crate) use released::{Release, install_released, last_release};
 pub(crate) use serf::{SerfAgent, SerfOptions};
 pub(crate) use transport::Transport;
 

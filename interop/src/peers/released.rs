@@ -2,7 +2,7 @@
 
 use std::env;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
@@ -24,6 +24,8 @@ pub(crate) enum Release {
 }
 
 impl Release {
+    const ALL: [Self; 3] = [Self::V0_1, Self::V0_2, Self::V0_3];
+
     pub(super) fn commit(self) -> &'static str {
         match self {
             Self::V0_1 => "99f560c0c1adf8509189c4d541d53bc51ea7c668",
@@ -40,11 +42,18 @@ impl Release {
 ///
 /// Fails if the repository's history does not contain a release, or if it does not compile.
 pub(crate) fn install_released(peers: &Peers) -> Result<()> {
-    installing(peers, |_| {
-        [Release::V0_1, Release::V0_2, Release::V0_3]
-            .into_iter()
-            .try_for_each(|release| compile(peers, release))
-    })
+    installing(peers, |_| Release::ALL.into_iter().try_for_each(|release| compile(peers, release)))
+}
+
+/// Compiles only the last release, and returns the paths of its agent and its source.
+///
+/// # Errors
+///
+/// Fails like [`install_released`].
+pub(crate) fn last_release(peers: &Peers) -> Result<(PathBuf, PathBuf)> {
+    let [.., last] = Release::ALL;
+    installing(peers, |_| compile(peers, last))?;
+    Ok((peers.released_agent(last), peers.released_folder(last).join("source")))
 }
 
 fn compile(peers: &Peers, release: Release) -> Result<()> {

@@ -61,6 +61,11 @@ pub(super) fn image() -> Result<PathBuf> {
     Ok(folder)
 }
 
+/// Returns the ids of the image's user and group, with a colon between them.
+pub(super) fn user() -> Result<String> {
+    Ok(Image::parse(&fs::read_to_string(container_file())?)?.user)
+}
+
 /// Returns all open ports in the agent's network namespace, for example `7946/tcp`.
 fn open_ports(agent: &Agent) -> Result<BTreeSet<String>> {
     let sockets = ["ss", "--no-header", "--listening", "--numeric", "--tcp", "--udp"];

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use anyhow::{Result, ensure};
 
-use super::{container_file, folder, fresh, kubernetes};
+use super::{container, container_file, folder, fresh, kubernetes};
 use crate::shell::{output, root, run as shell};
 
 /// The oldest and the newest version of Kubernetes that are still maintained.
@@ -20,6 +20,11 @@ const VERSIONS: [&str; 2] = ["1.35", "1.37"];
 pub(super) fn check() -> Result<()> {
     let tools = tools()?;
     let built = built()?;
+    let user = container::user()?;
+    for (field, id) in ["runAsUser: ", "runAsGroup: "].into_iter().zip(user.split(':')) {
+        let mut ids = built.lines().filter_map(|line| line.trim().strip_prefix(field)).peekable();
+        ensure!(ids.peek().is_some() && ids.all(|it| it == id), "{field}differs from USER {user}");
+    }
     for version in VERSIONS {
         let validate = |text: &str| {
             let file = folder().join("manifests.yaml");

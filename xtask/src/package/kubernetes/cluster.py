@@ -1,9 +1,9 @@
 """Applies the manifests to a real control plane, and takes real agents through failures and rollouts.
 
-usage: cluster.py MANIFESTS RELEASED IMAGE FOLDER
+usage: cluster.py MANIFESTS RELEASED IMAGES FOLDER
 
-RELEASED has the manifests of the last release, and IMAGE the files of the container image. FOLDER gets the logs. Run it
-as root, in new network, mount and process namespaces.
+RELEASED has the manifests of the last release, and IMAGES a folder with the files of each image, named like its tag.
+FOLDER gets the logs. Run it as root, in new network, mount and process namespaces.
 """
 
 import json
@@ -24,13 +24,17 @@ OFFER = {"name": "web", "port": 8080, "checks": [{"http": "/", "remove_after": "
 
 
 class Cluster:
-    def __init__(self, manifests: Path, image: Path, folder: Path) -> None:
+    def __init__(self, manifests: Path, images: Path, folder: Path) -> None:
         self.plane = Plane(folder)
-        self.kubelet, self.kubectl = Kubelet(self.plane, image), self.plane.kubectl
+        self.kubelet, self.kubectl = Kubelet(self.plane, images), self.plane.kubectl
         self.manifests = shutil.copytree(manifests, folder / "manifests")
-        self.tokens = {scope: run("chroot", image, "/usr/bin/mingle", "keygen").strip() for scope in ("admin", "write", "read")}
+        self.keygen = (max(images.iterdir()) / "usr/bin/mingle", "keygen")
+        self.renew_tokens()
+        (self.manifests / "agents/keys.json").write_text(json.dumps([run(*self.keygen).strip()]))
+
+    def renew_tokens(self) -> None:
+        self.tokens = {scope: run(*self.keygen).strip() for scope in ("admin", "write", "read")}
         (self.manifests / "http/token").write_text("".join(f"{scope} {token}\n" for scope, token in self.tokens.items()))
-        (self.manifests / "agents/keys.json").write_text(json.dumps([run("chroot", image, "/usr/bin/mingle", "keygen").strip()]))
 
     def apply(self, folder: Path) -> None:
         self.kubectl("apply", "--warnings-as-errors", "--kustomize", folder)
@@ -64,6 +68,16 @@ class Cluster:
     def await_founder(self) -> None:
         self.kubectl("wait", "job/mingle-founder", "--for=condition=Complete", "--timeout=120s")
 
+    def await_joined(self, name: str) -> None:
+        until(f"{name} is in the cluster", lambda: name in self.kubelet.pods and self.kubelet.pods[name].starts and self.mingle(name, "info", "--ready"))
+
+    def add_voter(self, through: str, name: str) -> None:
+        until(f"{through} knows {name}", lambda: self.kubelet.pods[name].containers[-1].address in self.mingle(through, "members", "--state", "alive"))
+        self.mingle(through, "council", "add", name)
+
+    def lock(self, pod: str) -> None:
+        self.mingle(pod, "lock", "probe", "--", "/usr/bin/mingle", "version")
+
     def runs(self) -> list[str]:
         return [self.kubelet.pods[name].uid for name in VOTERS]
 
@@ -85,11 +99,18 @@ class Cluster:
         self.kubectl("rollout", "restart", "statefulset/mingle")
         until("the rollout is refused", lambda: "a voter does not vote" in self.kubectl("describe", "statefulset/mingle"))
 
-    def wipe(self, name: str) -> None:
-        """Replaces a voter that is down, and its volume."""
-        until(f"{name} is down", lambda: not self.kubelet.pods[name].containers[-1].runs())
-        shutil.rmtree(self.kubelet.claim(f"state-{name}"))
-        self.kubectl("delete", "pod", name)
+    def wipe(self, *names: str) -> None:
+        """Kills voters at once, and replaces them and their volumes."""
+        self.kubelet.down.update(names)
+        for name in names:
+            old = self.kubelet.pods[name]
+            until(f"{name} is down", lambda: not old.containers[-1].runs())
+            shutil.rmtree(self.kubelet.claim(f"state-{name}"))
+            self.kubectl("delete", f"pvc/state-{name}", f"pod/{name}")
+            until(f"{name} is replaced", lambda: self.kubelet.pods[name] is not old)
+        self.kubelet.down.clear()
+        for name in names:
+            self.await_joined(name)
 
 
 def refusal(cluster: Cluster, pod: str, *words: str) -> str:
@@ -144,7 +165,7 @@ def a_rollout_and_a_drain_wait_for_a_voter_that_is_down(cluster: Cluster) -> Non
     def lock() -> None:
         while not is_over.wait(1):
             try:
-                cluster.mingle(cluster.node_agent(), "lock", "probe", "--", "/usr/bin/mingle", "version")
+                cluster.lock(cluster.node_agent())
             except ChildProcessError as error:
                 failures.append(error)
 
@@ -171,14 +192,45 @@ def a_rollout_replaces_a_voter_that_is_down_itself(cluster: Cluster) -> None:
     cluster.await_rollout("statefulset/mingle")
 
 
+def new_tokens_come_with_new_pods(cluster: Cluster) -> None:
+    before, agent = cluster.runs(), cluster.node_agent()
+    cluster.renew_tokens()
+    cluster.apply(cluster.manifests / "nodes")
+    for thing in ("statefulset/mingle", "daemonset/mingle-node"):
+        cluster.await_rollout(thing)
+    assert not set(cluster.runs()) & set(before) and cluster.node_agent() != agent
+    cluster.lock(cluster.node_agent())
+
+
 def a_voter_with_a_new_volume_is_not_ready_until_it_is_added(cluster: Cluster) -> None:
-    cluster.kubelet.down.add("mingle-1")
     cluster.wipe("mingle-1")
-    cluster.kubelet.down.clear()
-    until("it is in the cluster", lambda: cluster.kubelet.pods["mingle-1"].starts and cluster.mingle("mingle-1", "info", "--ready"))
     until("it names the remedy", lambda: "mingle council add" in refusal(cluster, "mingle-1", "info", "--ready", "--all-voters"))
     assert not cluster.kubelet.pods["mingle-1"].is_ready
-    cluster.mingle("mingle-0", "council", "add", "mingle-1")
+    cluster.add_voter("mingle-0", "mingle-1")
+    cluster.await_available(3)
+
+
+def the_third_voter_recovers_the_council_after_two_volumes_are_lost(cluster: Cluster) -> None:
+    cluster.wipe(*VOTERS[:2])
+    until("the doctor says so", lambda: "critical council_without_majority" in refusal(cluster, "mingle-2", "doctor"))
+    cluster.mingle("mingle-2", "council", "recover", "--accept-loss")
+    for name in VOTERS[:2]:
+        cluster.add_voter("mingle-2", name)
+    cluster.await_available(3)
+    cluster.lock(cluster.node_agent())
+
+
+def the_council_grows_to_five_voters_and_shrinks_again(cluster: Cluster) -> None:
+    added = ["mingle-3", "mingle-4"]
+    cluster.kubectl("scale", "statefulset/mingle", "--replicas=5")
+    for name in added:
+        cluster.await_joined(name)
+        cluster.add_voter("mingle-0", name)
+    cluster.await_available(5)
+    for name in added:
+        cluster.mingle("mingle-0", "council", "remove", name)
+    cluster.kubectl("scale", "statefulset/mingle", "--replicas=3")
+    until("they are gone", lambda: cluster.status("statefulset/mingle")["replicas"] == 3)
     cluster.await_available(3)
 
 
@@ -190,13 +242,9 @@ def the_council_is_never_founded_twice(cluster: Cluster) -> None:
 
     cluster.kubectl("delete", "daemonset/mingle-node", "--cascade=foreground")
     founders = sum("founder" in name for name in list(cluster.kubelet.pods))
-    cluster.kubelet.down.update(VOTERS)
-    for name in VOTERS:
-        cluster.wipe(name)
-    cluster.kubelet.down.clear()
+    cluster.wipe(*VOTERS)
     cluster.apply(cluster.manifests / "http")
     for name in VOTERS:
-        until(f"{name} is in the cluster", lambda: cluster.kubelet.pods[name].starts and cluster.mingle(name, "info", "--ready"))
         assert "mingle council init" in refusal(cluster, name, "info", "--ready", "--all-voters")
     assert founders == sum("founder" in name for name in list(cluster.kubelet.pods))
 
@@ -204,12 +252,19 @@ def the_council_is_never_founded_twice(cluster: Cluster) -> None:
 def the_manifests_replace_those_of_the_last_release(cluster: Cluster, released: Path) -> None:
     cluster.kubectl("delete", "--kustomize", cluster.manifests / "agents")
     shutil.rmtree(cluster.kubelet.claim(""))
-    shutil.copy(cluster.manifests / "agents/keys.json", released / "agents")
-    cluster.apply(released / "agents")
+    old = shutil.copytree(released / "agents", cluster.plane.folder / "released")
+    shutil.copy(cluster.manifests / "agents/keys.json", old)
+    cluster.apply(old)
     cluster.await_available(3)
+    version = cluster.mingle("mingle-0", "--version")
+    cluster.mingle("mingle-0", "kv", "put", "kept", "yes")
     cluster.apply(cluster.manifests / "agents")
     cluster.await_founder()
     cluster.await_rollout("statefulset/mingle")
+    for name in VOTERS:
+        assert cluster.mingle(name, "--version") != version
+        assert cluster.mingle(name, "kv", "get", "kept").strip() == "yes"
+        cluster.lock(name)
 
 
 def without_the_policy_a_rollout_stops_a_second_voter(cluster: Cluster) -> None:
@@ -222,12 +277,12 @@ def without_the_policy_a_rollout_stops_a_second_voter(cluster: Cluster) -> None:
 
 
 def main() -> None:
-    manifests, released, image, folder = map(Path, sys.argv[1:])
+    manifests, released, images, folder = map(Path, sys.argv[1:])
     threading.excepthook = lambda failure: abort(failure.exc_value)
     # `ip netns` keeps its files in these.
     for place in ("/run", "/etc/netns"):
         run("mount", "--mkdir", "--types", "tmpfs", "tmpfs", place)
-    cluster = Cluster(manifests, image, folder)
+    cluster = Cluster(manifests, images, folder)
     ports = [{"name": it.lower(), "port": 53, "protocol": it} for it in ("UDP", "TCP")]
     service = {"metadata": {"name": "kube-dns"}, "spec": {"clusterIP": NAME_SERVER, "selector": {"app": "coredns"}, "ports": ports}}
     cluster.start_coredns()
@@ -237,7 +292,10 @@ def main() -> None:
         an_application_offers_a_service_that_coredns_finds,
         a_rollout_and_a_drain_wait_for_a_voter_that_is_down,
         a_rollout_replaces_a_voter_that_is_down_itself,
+        new_tokens_come_with_new_pods,
         a_voter_with_a_new_volume_is_not_ready_until_it_is_added,
+        the_third_voter_recovers_the_council_after_two_volumes_are_lost,
+        the_council_grows_to_five_voters_and_shrinks_again,
         the_council_is_never_founded_twice,
     ):
         print(test.__name__.replace("_", " "), flush=True)

@@ -14,7 +14,7 @@ HOST_IMAGE = "host"
 
 
 class Container:
-    def __init__(self, pod: Json, spec: Json, image: Path, folder: Path, volumes: dict[str, Path]) -> None:
+    def __init__(self, pod: Json, spec: Json, images: Path, folder: Path, volumes: dict[str, Path]) -> None:
         self.spec, self.address, self.log = spec, pod["status"]["podIP"], folder / f"{spec['name']}.log"
         self.variables = {it["name"]: value(it, pod) for it in spec.get("env", [])} | {"PATH": os.environ["PATH"]}
         self.process: subprocess.Popen[bytes] | None = None
@@ -28,7 +28,7 @@ class Container:
             self.enter = ["ip", "netns", "exec", self.address]
             return
         root, context = folder / spec["name"], pod["spec"]["securityContext"]
-        run("cp", "--archive", "--link", image, root)
+        run("cp", "--archive", "--link", images / spec["image"].rpartition(":")[2], root)
         (root / "etc").mkdir(exist_ok=True)
         (root / "etc/resolv.conf").write_text(resolver)
         run("mount", "--bind", root, root)

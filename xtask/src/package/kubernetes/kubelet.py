@@ -14,8 +14,8 @@ TICK = 0.25
 
 
 class Kubelet:
-    def __init__(self, plane: Plane, image: Path) -> None:
-        self.plane, self.image, self.network = plane, image, Network(plane)
+    def __init__(self, plane: Plane, images: Path) -> None:
+        self.plane, self.images, self.network = plane, images, Network(plane)
         # The newest pod with each name.
         self.pods: dict[str, Pod] = {}
         # The names of the pods that are killed, and do not start.
@@ -56,7 +56,7 @@ class Pod:
         self.folder.mkdir(parents=True)
         volumes = {it["name"]: self.volume(it) for it in spec.get("volumes", [])}
         specs = spec.get("initContainers", []) + spec["containers"]
-        self.containers = [Container(self.pod, it, self.kubelet.image, self.folder, volumes) for it in specs]
+        self.containers = [Container(self.pod, it, self.kubelet.images, self.folder, volumes) for it in specs]
         has_succeeded = self.supervise()
         for container in reversed(self.containers):
             container.stop(spec["terminationGracePeriodSeconds"])
