@@ -65,6 +65,8 @@ pub(crate) struct State {
     pub(super) disk_error: Option<io::ErrorKind>,
     /// The number of writes to the file that failed.
     pub(super) disk_errors: u64,
+    /// The start of the write to the file that is in progress.
+    pub(super) saving_since: Option<Instant>,
     pub(super) watchers: Watchers,
 }
 
@@ -96,6 +98,7 @@ impl Core {
             lost: 0,
             disk_error: None,
             disk_errors: 0,
+            saving_since: None,
             watchers: Watchers::default(),
         });
         let (name, stopped, changed) = (name.to_owned(), Flag::new(), Arc::default());

@@ -51,7 +51,8 @@ pub enum HoldError {
     /// Too few members confirmed it in time.
     #[error(
         "only {} of {wanted} members confirmed the write in time: {holders:?}; it continues to \
-         spread, so check that enough members are alive and have the same store", .holders.len()
+         spread, so check that enough members are alive and have the same store, and that their disks \
+         work", .holders.len()
     )]
     TooFew {
         /// The members that have it.

@@ -1,9 +1,13 @@
 use std::io;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use mingle_reconcile::MAX_WRITERS;
 
 use super::{Core, Counters};
+
+/// The time after which a write to the file counts as stuck.
+const STUCK: Duration = Duration::from_secs(10);
 
 /// The size and the condition of a replica on this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,7 +43,7 @@ pub struct Status {
     pub counters: Counters,
     /// The file, if there is a state folder.
     pub file: Option<PathBuf>,
-    /// The error of the last write to the file.
+    /// The error of the last write to the file; `TimedOut` while one takes more than 10 s.
     pub disk_error: Option<io::ErrorKind>,
     /// The number of writes to the file that failed.
     pub disk_errors: u64,
@@ -51,6 +55,7 @@ impl Status {
     pub(crate) fn of(core: &Core) -> Self {
         let state = core.lock();
         let replica = state.machine.replica();
+        let is_stuck = state.saving_since.is_some_and(|since| since.elapsed() > STUCK);
         Self {
             name: core.name.clone(),
             items: replica.count(),
@@ -66,7 +71,7 @@ impl Status {
             refused: state.refused,
             counters: state.machine.counters(),
             file: core.file.clone(),
-            disk_error: state.disk_error,
+            disk_error: is_stuck.then_some(io::ErrorKind::TimedOut).or(state.disk_error),
             disk_errors: state.disk_errors,
             damaged: core.damaged.clone(),
         }
@@ -93,9 +98,13 @@ impl Status {
                 )
             }),
             Fault::Unwritable => self.file.as_ref().zip(self.disk_error).map(|(file, kind)| {
+                let remedy = match kind {
+                    io::ErrorKind::TimedOut => "check the disk, and the kernel's log",
+                    _ => "free disk space, and make sure that it may write there",
+                };
                 format!(
                     "{file:?} can't be written ({kind}), so this node confirms no writes and delivers \
-                     no kept messages: free disk space, and make sure that it may write there"
+                     no kept messages: {remedy}"
                 )
             }),
             Fault::Damaged => self.damaged.as_ref().map(|file| {

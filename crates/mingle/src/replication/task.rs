@@ -152,9 +152,11 @@ async fn save_changes(core: &Arc<Core>) {
 
 async fn save(core: &Core, save: SharedSave) -> io::Result<()> {
     let path = core.file.clone().expect("only a machine with a file saves");
+    core.lock().saving_since = Some(Instant::now());
     let written = host::blocking(move || file::save(&path, &save)).await;
     let result = written.unwrap_or_else(|error| Err(error.into()));
     let mut state = core.input();
+    state.saving_since = None;
     state.machine.handle_saved(&result);
     state.disk_errors += u64::from(result.is_err());
     state.disk_error = result.as_ref().err().map(io::Error::kind);
