@@ -193,7 +193,8 @@ pub enum Problem {
     NoStateFolder,
     /// It is a voter by name, but does not have that voter's file.
     #[error(
-        "has lost its council file, so it does not vote; replace it with \"mingle council add\""
+        "has lost its council file, so it does not vote; replace it with \"mingle council add \
+         NAME\" while the others have a majority"
     )]
     LostDisk,
     /// It has this file from another council.
@@ -206,8 +207,8 @@ pub enum Problem {
     Namesake(std::net::SocketAddr),
     /// It can't read or write its file, for this reason.
     #[error(
-        "can't use its council file: {0}; free disk space, or move a damaged file away and run \
-         \"mingle council add\""
+        "can't use its council file: {0}; check the disk and its free space. Only if the file is \
+         damaged, move it away and run \"mingle council add NAME\""
     )]
     Disk(String),
 }

@@ -53,6 +53,7 @@ impl Held {
 /// The part of the status that needs no request: [`Council::local`](crate::Council::local).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub struct LocalStatus {
     /// The names of the voters; empty if this node knows no council.
     pub voters: Vec<String>,
@@ -64,6 +65,8 @@ pub struct LocalStatus {
     pub leads: bool,
     /// `true` if this node votes, and has had no leader for longer than an election takes.
     pub lacks_leader: bool,
+    /// `true` if the last call of this node has found no majority, and was within the last minute.
+    pub has_missed_majority: bool,
     /// The number of locks and elections with a holder; 0 unless this node votes.
     pub holders: usize,
     /// The number of waiters; 0 unless this node votes.

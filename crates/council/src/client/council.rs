@@ -268,6 +268,8 @@ impl Council {
             }
             status.voters.push(VoterStatus { name, problem: condition.err() });
         }
+        let able = status.voters.iter().filter(|voter| voter.problem.is_none()).count();
+        node.locator.note_majority(2 * able > status.voters.len());
         status.voters.sort_by(|one, other| one.name.cmp(&other.name));
         Ok((status, next))
     }
@@ -280,6 +282,7 @@ impl Council {
         if let Err(error @ Error::SeveralCouncils { .. }) = node.rosters.current() {
             status.warnings.push(error.to_string());
         }
+        status.has_missed_majority = node.locator.has_missed_majority();
         match self.seat().voter() {
             Ok(voter) => {
                 (status.votes, status.leads) = (true, voter.leads());

@@ -120,6 +120,7 @@ async fn attempt<T>(
             if let Ok(Response::Failed(error)) = response {
                 return Some(Err(error));
             } else if let Some(result) = response.ok().and_then(expected) {
+                node.locator.note_majority(true);
                 return Some(Ok((leader, result)));
             }
             node.locator.forget(&leader);
@@ -152,7 +153,10 @@ async fn give_up(node: &Node) -> Error {
         });
         match reached {
             Ok(()) => (since, rounds) = (Instant::now(), 0),
-            Err(error) if rounds + 1 == PATIENCE => return error,
+            Err(error) if rounds + 1 == PATIENCE => {
+                node.locator.note_majority(!matches!(error, Error::NoMajority { .. }));
+                return error;
+            }
             Err(_) => rounds += 1,
         }
     }

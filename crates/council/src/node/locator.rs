@@ -15,12 +15,17 @@ use crate::roster::{Roster, names};
 /// The pause between rounds of the search.
 pub(crate) const ROUND: Duration = Duration::from_millis(40);
 
+/// The time for which a missing majority is reported, unless a leader answers before.
+const REMEMBERED: Duration = Duration::from_secs(60);
+
 #[derive(Default)]
 pub(crate) struct Locator {
     /// The last voter that claimed to lead.
     pub(super) leader: watch::Sender<Option<String>>,
     /// The time of the last answer of each voter that is able to vote.
     answered: Mutex<BTreeMap<String, Instant>>,
+    /// The time of the last call, if that has found no majority.
+    missed: Mutex<Option<Instant>>,
     wanted: Notify,
 }
 
@@ -33,6 +38,14 @@ impl Locator {
     /// Forgets a leader that has failed to answer.
     pub(super) fn forget(&self, name: &str) {
         self.leader.send_if_modified(|leader| leader.take_if(|it| it == name).is_some());
+    }
+
+    pub(crate) fn note_majority(&self, has_answered: bool) {
+        *lock(&self.missed) = (!has_answered).then(Instant::now);
+    }
+
+    pub(crate) fn has_missed_majority(&self) -> bool {
+        lock(&self.missed).is_some_and(|at| at.elapsed() < REMEMBERED)
     }
 
     /// Returns the voters that have not answered since this time.
