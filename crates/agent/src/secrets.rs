@@ -15,14 +15,15 @@ pub(crate) const VARIABLES: [&str; 5] = [
     "MINGLE_WEBSOCKET_PROXY",
 ];
 
-/// Replaces everything in a message that looks like a key from `mingle keygen`, or like a part of
-/// one.
+/// Replaces everything in a message that looks like a key from `mingle keygen`, like a part of
+/// one, or like the user and the password of a URL.
 pub(crate) fn hide(text: &str) -> Cow<'_, str> {
     // Keep the characters of names and paths in one word, so that a part of a path is not taken for
     // a key.
     let is_of_word = |c: char| c.is_alphanumeric() || "+/=-_.".contains(c);
     let mut hidden = String::new();
-    let mut rest = text;
+    let without_users = without_users(text);
+    let mut rest = &*without_users;
     while let Some(start) = rest.find(is_of_word) {
         let word = &rest[start..];
         let word = &word[..word.find(|c| !is_of_word(c)).unwrap_or(word.len())];
@@ -32,6 +33,18 @@ pub(crate) fn hide(text: &str) -> Cow<'_, str> {
     }
     hidden.push_str(rest);
     if hidden == text { text.into() } else { hidden.into() }
+}
+
+fn without_users(text: &str) -> String {
+    let mut parts = text.split("://");
+    let first = parts.next().unwrap_or_default().to_owned();
+    parts.fold(first, |hidden, part| {
+        let authority = part.split(['/', ' ']).next().unwrap_or_default();
+        match authority.rfind('@') {
+            Some(at) => hidden + "://(hidden)" + &part[at..],
+            None => hidden + "://" + part,
+        }
+    })
 }
 
 /// Replaces a word that is a key, or the key after a `=` as in `--bind=KEY`.
@@ -128,6 +141,12 @@ mod tests {
                 assert_eq!(hide(&text.replace("KEY", key)), expected, "{key}");
             }
         }
+    }
+
+    #[test]
+    fn the_password_of_a_url_is_hidden() {
+        let text = r#""http://ann:p@ss@a:81/g" and wss://b/x@y, not ann@c"#;
+        assert_eq!(hide(text), r#""http://(hidden)@a:81/g" and wss://b/x@y, not ann@c"#);
     }
 
     #[test]

@@ -72,7 +72,10 @@ pub(crate) async fn force_leave(
 ) -> Result<ForceLeaveAnswer, Error> {
     if cluster.member(&name).is_none() {
         let census = Census::take(cluster).await.unwrap_or_else(|_| Census::local(cluster));
-        census.missing().find(|&missing| missing == name).ok_or_else(|| members::unknown(&name))?;
+        census
+            .missing()
+            .find(|&missing| missing == name)
+            .ok_or_else(|| members::unknown(cluster, &name))?;
     }
     let pruned = if prune {
         let receipt = cluster.forget(&name).await.map_err(conflict)?;

@@ -9,12 +9,19 @@ use tokio::sync::{Semaphore, oneshot};
 use crate::error::{Code, Error};
 
 pub(crate) fn find(cluster: &Cluster, name: &str) -> Result<Arc<Member>, Error> {
-    cluster.member(name).ok_or_else(|| unknown(name))
+    cluster.member(name).ok_or_else(|| unknown(cluster, name))
 }
 
 /// Returns the error for a name that the agent does not know.
-pub(super) fn unknown(name: &str) -> Error {
-    let detail = format!("nothing is known of {name:?}; see the names in \"mingle members\"");
+pub(super) fn unknown(cluster: &Cluster, name: &str) -> Error {
+    let detail = if Census::local(cluster).absent.iter().any(|absent| **absent == *name) {
+        format!(
+            "{name:?} belongs to the cluster, but was last heard of before this agent started, or \
+             before its --reap-time; start it, or run \"mingle force-leave\" if it is gone for good"
+        )
+    } else {
+        format!("nothing is known of {name:?}; see the names in \"mingle members\"")
+    };
     Error::new(Code::UnknownMember, detail)
 }
 

@@ -36,7 +36,7 @@ pub(crate) mod why;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::{Instant, SystemTime};
 
 use mingle::Cluster;
@@ -117,6 +117,7 @@ pub(crate) struct Agent {
     pub(crate) own_ip: Option<IpAddr>,
     /// The state for changing settings and keys at run time. Lock it during each change.
     pub(crate) changing: tokio::sync::Mutex<Changing>,
+    pub(crate) has_reload_failed: AtomicBool,
     /// Requests to leave the cluster. Each is answered when the agent has left.
     pub(crate) leave: mpsc::Sender<oneshot::Sender<LeaveAnswer>>,
 }
@@ -197,6 +198,7 @@ impl Agent {
             tags_file: None,
             own_ip: None,
             changing: tokio::sync::Mutex::default(),
+            has_reload_failed: AtomicBool::new(false),
             leave,
         }
     }

@@ -73,7 +73,11 @@ pub(crate) struct Changing {
 pub(crate) async fn reload(agent: &Arc<Agent>) -> Result<ReloadAnswer, Error> {
     agent.handlers.forget_failures();
     let agent = Arc::clone(agent);
-    let work = async move { apply(&agent).await.inspect_err(|_| agent.access.await_certificate()) };
+    let work = async move {
+        let result = apply(&agent).await.inspect_err(|_| agent.access.await_certificate());
+        agent.has_reload_failed.store(result.is_err(), Ordering::Relaxed);
+        result
+    };
     let reloading = spawn(work.instrument(info_span!(target: TARGET, "reload")));
     Ok(reloading.await.expect("a reload does not panic")?)
 }

@@ -14,7 +14,7 @@ use crate::output::timestamp_millis;
 
 /// Explains why a member is in its state, even if the agent has only events about it.
 pub(crate) fn explain(cluster: &Cluster, journal: &Journal, name: &str) -> Result<WhyView, Error> {
-    let mut why = of_node(cluster, name).ok_or_else(|| members::unknown(name))?;
+    let mut why = of_node(cluster, name).ok_or_else(|| members::unknown(cluster, name))?;
     let is_about = |entry: &DecisionView| match &entry.details {
         Some(Details::UserEvent(sent) | Details::EventDropped(sent)) if sent.from == name => true,
         Some(Details::UserEvent(_) | Details::Query(_)) => false,

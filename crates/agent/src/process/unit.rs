@@ -1,13 +1,21 @@
 //! The limits and the rights that commands inherit from the agent.
 
+use std::path::Path;
 use std::sync::LazyLock;
 
 /// The variables that are only for the main process. With them, each `systemctl` would cause a line in the journal.
 pub(super) const VARIABLES: [&str; 3] = ["NOTIFY_SOCKET", "WATCHDOG_PID", "WATCHDOG_USEC"];
 
 /// Returns `true` if this is the main process of a systemd unit. Shells inherit the variable too.
-fn is_unit() -> bool {
+pub(crate) fn is_unit() -> bool {
     std::env::var("SYSTEMD_EXEC_PID").is_ok_and(|id| id == std::process::id().to_string())
+}
+
+/// Returns `true` if this machine has the agent's unit.
+pub(crate) fn is_installed() -> bool {
+    ["/usr/lib", "/etc"]
+        .iter()
+        .any(|it| Path::new(it).join("systemd/system/mingle.service").exists())
 }
 
 /// Returns an addition to the reason of a failure, if the error messages point to a limit of the unit.
@@ -25,10 +33,12 @@ pub(crate) fn hint(errors: &[u8]) -> &'static str {
         "transport endpoint is not connected",
     ];
     let errors = String::from_utf8_lossy(errors).to_lowercase();
-    if is_unit() && SIGNS.iter().any(|sign| errors.contains(sign)) {
-        "; the systemd unit may forbid this, see docs/operating/systemd-recipes.md"
-    } else {
+    if !is_unit() || !SIGNS.iter().any(|sign| errors.contains(sign)) {
         ""
+    } else if Path::new("/usr/share/doc/mingle/systemd-recipes.md").exists() {
+        "; the systemd unit may forbid this, see /usr/share/doc/mingle/systemd-recipes.md"
+    } else {
+        "; the systemd unit may forbid this, see docs/operating/systemd-recipes.md"
     }
 }
 

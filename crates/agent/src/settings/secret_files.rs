@@ -18,7 +18,11 @@ fn unreadable(what: &str, path: &Path, error: &io::Error) -> Failure {
     let is_secret = secrets::is_no_path(&path.display().to_string());
     let name = if is_secret { "(not a path)".to_owned() } else { shown(path) };
     let reason = output::reason(error);
-    Failure::Invalid(format!("the {what} file {name} can't be read: {reason}; check its path"))
+    let remedy = match error.kind() {
+        io::ErrorKind::PermissionDenied => "give it to the user that needs it, with \"chown\"",
+        _ => "check its path",
+    };
+    Failure::Invalid(format!("the {what} file {name} can't be read: {reason}; {remedy}"))
 }
 
 /// Reads a secret file. Refuses one that every user can read.

@@ -51,6 +51,24 @@ fn a_member_that_reaches_no_voter_does_not_blame_the_council() {
 }
 
 #[test]
+fn voters_that_are_alive_but_elect_no_leader() {
+    run("others; start c; whole; mingle council init a b c; is_well
+         lose ip saddr 127.0.0.1-127.0.0.3 ip daddr 127.0.0.1-127.0.0.3 meta l4proto tcp
+         until_it 'at b doctor --local' '^critical council_without_majority: a, b, c$'");
+}
+
+#[test]
+fn voters_that_have_lost_their_files() {
+    run("others; start c; whole; mingle council init a b c; is_well
+         for name in b c; do crash $name; wait $(cat $name.pid) || rm $name/council.redb; start $name; done
+         mingle lock job -- true && exit 1
+         until_it 'mingle doctor --local' '^critical council_without_majority: e$'
+         names 'council_without_majority: b, c 1 of 3 .*recover.*has lost its council file'
+         grep '2 of 3' found && exit 1
+         at a council recover --accept-loss; at a council add b; at a council add c; is_well");
+}
+
+#[test]
 fn a_job_that_is_overdue() {
     run("others; start c; whole; mingle council init a b d
          at c lock report --once-per 1s -- true; names 'job_overdue: c .*forget report'
@@ -63,8 +81,31 @@ fn a_disk_that_fills_up_or_fails() {
          head -c 4000k /dev/zero >c/filler; names 'disk_nearly_full: c '
          cat /dev/zero >>c/filler || true; names 'disk_failing: c .*is full'
          rm c/filler; is_well
+         mount -t tmpfs -o ro none c; names 'disk_failing: c .*is read-only'; umount c; is_well
          chmod 500 c; mount -t tmpfs -o ro none c; mingle kv put key value
          names 'disk_failing: c .*be written'");
+}
+
+#[test]
+fn a_write_that_hangs() {
+    run("others; start c; whole; at c kv put key 1
+         rm c/store.default.replica; mkfifo c/store.default.replica; mingle kv put key 2
+         names 'disk_failing: c .*timed out'");
+}
+
+#[test]
+fn a_known_member_that_returns_with_a_wrong_address() {
+    run("others; start c; whole
+         for name in a b d e; do until_it 'at $name members' '^c .* ms$'; done
+         at c leave; wait $(cat c.pid)
+         start c --advertise 127.0.0.99; names 'wrong_address: c .*--advertise 127.0.0.3'");
+}
+
+#[test]
+fn settings_that_would_fail_at_the_next_start() {
+    run(": >c.toml; others; start c --config c.toml; whole
+         echo nonsense >c.toml; kill -HUP $(cat c.pid); names 'reload_failed: c '
+         : >c.toml; at c reload; is_well");
 }
 
 #[test]
@@ -138,6 +179,8 @@ fn a_handler_that_keeps_failing_or_that_every_user_can_trigger() {
          for _ in 1 2 3; do mingle event deploy; done
          names 'handler_failing: c the handler for user:deploy keeps failing'
          touch mended; mingle event deploy; is_well
+         rm mended; for _ in 1 2 3; do mingle event deploy; done
+         names 'handler_failing: c '; at c reload; is_well
          at c leave; wait $(cat c.pid)
          HTTP=127.0.0.1:7374 start c --on user=true; names 'open_handlers: c handlers run as root'",
     );

@@ -2,12 +2,13 @@
 
 mod compare;
 mod diagnostics;
+mod evidence;
 mod failure;
 mod paths;
 mod questions;
 mod report;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -17,12 +18,13 @@ use mingle::{Answer, Target};
 use mingle_council::{Problem, Status, VoterStatus};
 
 pub(crate) use self::diagnostics::of as diagnostics;
+use self::evidence::Evidence;
 use self::failure::{Failure, parse};
 use self::questions::Examine;
 pub(crate) use self::questions::Questions;
 use self::report::{Received, Reports};
 use super::Agent;
-use super::findings::{self, Kind, LastTest, names};
+use super::findings::{self, Kind, names};
 use crate::api::MissingMember;
 use crate::api::findings::{DoctorView, Finding};
 
@@ -46,50 +48,25 @@ pub(crate) async fn examine(agent: &Agent) -> DoctorView {
     let census = Census::take(cluster).await.unwrap_or_else(|_| Census::local(cluster));
     let (reports, failures) = ask(agent, &census).await;
     let of_council = council(agent).await;
-    let mut own = agent.findings(&cluster.stats().await).await;
+    // Reports have limits, and the own one is missing if the agent rests.
+    let own = agent.findings(&cluster.stats().await).await;
     let mut found = compare::findings(&reports);
     let tests: Vec<_> = reports.iter().map(|(name, it)| (&**name, &it.report.paths)).collect();
     found.extend(paths::findings(&tests));
+    found.extend(unanswered(&failures));
     let examined = reports.keys().cloned().collect();
-    // Reports have limits, and the own one is missing if the agent rests.
     let others = reports.into_iter().filter(|(name, _)| name != cluster.name());
-    let has_majority = !own.iter().chain(&of_council).any(lacks_majority);
-    for (name, Received { report, .. }) in others {
-        own.extend(report.findings.into_iter().map(|finding| {
-            if has_majority && lacks_majority(&finding) { without_leader(&name) } else { finding }
-        }));
-    }
-    // A test names the direction and a comparison the seconds, so they replace what an agent sees alone.
-    own.retain(|finding| !LastTest::is_source_of(finding));
-    own.retain(|finding| !found.iter().any(|precise| overlap(precise, finding)));
-    found.append(&mut own);
-    let of_council = of_council.filter(|new| !found.iter().any(|known| overlap(known, new)));
-    found.extend(of_council.into_iter().chain(unanswered(&failures)));
-    // Members can die while the agent waits for them.
-    let dead = found.iter().filter(|finding| finding.kind == Kind::MemberDead.name());
-    let dead: BTreeSet<_> = dead.flat_map(|finding| finding.members.clone()).collect();
-    let is_dead = |finding: &Finding| finding.members.iter().all(|name| dead.contains(name));
-    found.retain(|finding| finding.kind != Kind::MemberUnreachable.name() || !is_dead(finding));
+    let others = others.map(|(name, it)| (name, it.report.findings)).collect();
+    let findings = Evidence { asker: &cluster.local(), own, others, found, of_council }.weigh();
 
-    let dead = census.missing().map(|name| (name.to_owned(), "it counts as dead".to_owned()));
+    let dead = census.missing().map(|name| {
+        let place = cluster.member(name).map(|it| format!(" at {}", it.address()));
+        (name.to_owned(), format!("it counts as dead{}", place.unwrap_or_default()))
+    });
     let failed = failures.into_iter().map(|(name, failure)| (name, failure.reason()));
     let unexamined = BTreeMap::from_iter(dead.chain(failed)).into_iter();
     let unexamined = unexamined.map(|(name, error)| MissingMember { name, error }).collect();
-    DoctorView { findings: merge(found), examined, unexamined }
-}
-
-fn overlap(one: &Finding, other: &Finding) -> bool {
-    one.kind == other.kind && one.members.iter().any(|name| other.members.contains(name))
-}
-
-fn lacks_majority(finding: &Finding) -> bool {
-    finding.kind == Kind::CouncilWithoutMajority.name()
-}
-
-fn without_leader(member: &str) -> Finding {
-    let text = "the council works for others, but this member reaches no majority of it: run \"mingle \
-                council status\" there, and check its network to the voters";
-    Kind::VoterMissing.about([member], text)
+    DoctorView { findings, examined, unexamined }
 }
 
 async fn ask(agent: &Agent, census: &Census) -> (Reports, BTreeMap<String, Failure>) {
@@ -165,21 +142,3 @@ async fn council(Agent { cluster, council, .. }: &Agent) -> Option<Finding> {
 }
 
 const ELECTION: Duration = Duration::from_secs(1);
-
-/// Unites the findings that several members have, and puts the worst first.
-fn merge(findings: Vec<Finding>) -> Vec<Finding> {
-    let mut merged = BTreeMap::<_, BTreeSet<String>>::new();
-    for Finding { kind, severity, members, text } in findings {
-        merged.entry((kind, severity, text)).or_default().extend(members);
-    }
-    let finding = |((kind, severity, text), members)| Finding {
-        kind,
-        severity,
-        members: Vec::from_iter(members),
-        text,
-    };
-    let mut merged: Vec<_> = merged.into_iter().map(finding).collect();
-    merged.sort_by(|one, other| one.members.cmp(&other.members));
-    findings::sort(&mut merged);
-    merged
-}

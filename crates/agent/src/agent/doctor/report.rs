@@ -10,6 +10,7 @@ use mingle::Config;
 use mingle::messaging::Call;
 use mingle::monitoring::Path;
 use serde::{Deserialize, Serialize};
+use tokio::time::timeout;
 
 use super::paths::{self, Tests};
 use super::questions::Examine;
@@ -100,7 +101,15 @@ pub(super) async fn answer(agent: &Agent, call: Call<Examine>) {
         (name, if is_stuck { Path::LongPacketsLost } else { path })
     };
     let peers = paths::peers(&agent.cluster, call.seed);
-    let paths = join_all(peers.into_iter().map(test)).await.into_iter().collect();
+    // The majority may be back since the last call.
+    let council = async {
+        if agent.council.local().has_missed_majority {
+            drop(timeout(connection_time(agent), agent.council.status_in_pages()).await);
+        }
+    };
+    let (paths, (), ()) =
+        tokio::join!(join_all(peers.into_iter().map(test)), council, agent.inspect_files());
+    let paths = paths.into_iter().collect();
     agent.last_test.set(paths::findings(&[(agent.cluster.name(), &paths)]));
     let mut report = Report {
         findings: agent.findings(&agent.cluster.stats().await).await,

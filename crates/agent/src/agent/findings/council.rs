@@ -1,7 +1,7 @@
 //! Findings about the council and its jobs.
 
 use mingle::Cluster;
-use mingle_council::{Council, JobStatus, LocalStatus};
+use mingle_council::{Council, JobStatus, LocalStatus, Problem};
 
 use super::Kind;
 use super::words::{argument, names};
@@ -10,20 +10,31 @@ use crate::api::findings::Finding;
 pub(super) fn of_itself(council: &Council) -> Vec<Finding> {
     let LocalStatus { mut warnings, problem, .. } = council.local();
     // The problem of the own seat comes last.
-    let own = problem.and_then(|_| warnings.pop()).map(|text| Kind::VoterMissing.here(text));
+    let own = problem.and_then(|problem| {
+        let is_disk = matches!(problem, Problem::Disk(_));
+        Some(if is_disk { Kind::DiskFailing } else { Kind::VoterMissing }.here(warnings.pop()?))
+    });
     warnings.into_iter().map(|text| Kind::SeveralCouncils.here(text)).chain(own).collect()
 }
 
 pub(super) fn of_all(cluster: &Cluster, council: &Council) -> Vec<Finding> {
-    let LocalStatus { voters, problem, lacks_leader, .. } = council.local();
+    let LocalStatus { voters, votes, problem, lacks_leader, has_missed_majority, .. } =
+        council.local();
     let is_missing = |name: &&String| {
         (*name == cluster.name() && problem.is_some())
             || !cluster.member(name).is_some_and(|member| member.state.is_live())
     };
     let missing: Vec<_> = voters.iter().filter(is_missing).cloned().collect();
-    let mut findings = Vec::from_iter(of_voters(&voters, &missing, !lacks_leader));
-    findings.extend(jobs(&council.local_jobs()));
-    findings
+    let mut verdict = of_voters(&voters, &missing, !lacks_leader);
+    let is_known = votes || verdict.as_ref().is_some_and(|it| Kind::CouncilWithoutMajority.is(it));
+    // Otherwise only a call shows that voters are alive and do not vote.
+    if has_missed_majority && !is_known {
+        verdict = Some(Kind::CouncilWithoutMajority.here(
+            "in the last minute, this member has found no majority of the council, so it gets no \
+             lock: run \"mingle doctor\" for the cause",
+        ));
+    }
+    verdict.into_iter().chain(jobs(&council.local_jobs())).collect()
 }
 
 /// Judges a council by its voters, and by those of them that do not vote.
@@ -43,8 +54,13 @@ pub(in crate::agent) fn of_voters(
             "the voters are alive, but have no leader, so no lock is granted: see \"mingle council \
              status\" on each, and check their disks and the network between them",
         ),
-        _ if voting < needed || !has_leader => Kind::CouncilWithoutMajority
-            .about(missing, format!("{count}, so no lock is granted: {remedy}")),
+        _ if voting < needed || !has_leader => Kind::CouncilWithoutMajority.about(
+            missing,
+            format!(
+                "{count}, so no lock is granted: {remedy}, or see \"mingle council recover --help\" \
+                 if they are lost for good"
+            ),
+        ),
         [] if voting == needed => Kind::NoSpareVoter.about(
             voters,
             "the council has fewer than three voters, so one failure stops all locks: run \"mingle \

@@ -44,7 +44,7 @@ pub(super) fn services(agent: &Agent) -> impl Iterator<Item = Finding> {
         Kind::ServiceDown.about(
             down.values().flat_map(|all| all.iter().map(|instance| &instance.member)),
             format!(
-                "no instance of {} is healthy: \"mingle why {}\" shows the output of the checks",
+                "no instance of {} is healthy: \"mingle why {}\" has the reasons",
                 names(down.keys()),
                 argument(first)
             ),

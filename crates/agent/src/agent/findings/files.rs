@@ -1,5 +1,7 @@
 //! Findings that need the file system, which may hang.
 
+use std::fs;
+use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -26,11 +28,11 @@ struct State {
 }
 
 /// The time for which a result is reused.
-const FRESH: Duration = Duration::from_secs(1);
+pub(super) const FRESH: Duration = Duration::from_secs(1);
 /// The time that a caller waits for a new result.
 const PATIENCE: Duration = Duration::from_millis(250);
 /// The time after which an inspection counts as stuck.
-const STUCK: Duration = Duration::from_secs(10);
+const STUCK: Duration = Duration::from_secs(2);
 
 impl Files {
     pub(super) async fn findings(
@@ -59,6 +61,12 @@ impl Files {
         }
         state.findings.clone()
     }
+
+    /// Returns `true` while an inspection has neither ended nor been reported as stuck.
+    pub(super) async fn is_undecided(&self) -> bool {
+        let State { asked, running, .. } = &*self.0.lock().await;
+        running.as_ref().zip(*asked).is_some_and(|((began, _), asked)| asked < *began + STUCK)
+    }
 }
 
 fn inspect(
@@ -68,9 +76,26 @@ fn inspect(
 ) -> JoinHandle<Vec<Finding>> {
     spawn_blocking(move || {
         let unused = access.unused_certificate().into_iter().chain(transport.unused_certificate());
-        let space = state_file.and_then(|file| space(mingle::durable::folder_of(&file.path)));
-        unused.map(|text| Kind::CertificateNotRenewed.here(text)).chain(space).collect()
+        let disk = state_file.and_then(|StateFile { path, error, .. }| {
+            let folder = mingle::durable::folder_of(&path);
+            // A write that has failed has a finding of its own.
+            error.is_none().then(|| unwritable(folder)).flatten().or_else(|| space(folder))
+        });
+        unused.map(|text| Kind::CertificateNotRenewed.here(text)).chain(disk).collect()
     })
+}
+
+/// Finds a folder that takes no writes, without writing to the disk. Linux asks the file system for
+/// write access before it looks for the name, so this also hangs while that is frozen.
+fn unwritable(folder: &Path) -> Option<Finding> {
+    let (state, remedy) = match fs::remove_dir(folder.join(".no-such-folder")).err()?.kind() {
+        ErrorKind::ReadOnlyFilesystem => ("is read-only", "check the disk, and the kernel's log"),
+        _ if folder.try_exists().is_ok_and(|exists| !exists) => {
+            ("is gone", "mount it again, or restart the agent to create a new one")
+        }
+        _ => return None,
+    };
+    Some(Kind::DiskFailing.here(format!("the state folder {folder:?} {state}: {remedy}")))
 }
 
 /// Finds a full disk before the next write fails.

@@ -55,6 +55,7 @@ kinds! {
         StoreWriters = "store_writers",
         CertificateNotRenewed = "certificate_not_renewed",
         CertificateExpires = "certificate_expires",
+        ReloadFailed = "reload_failed",
         SeedUnresolved = "seed_unresolved",
         SeedMissing = "seed_missing",
         LimitReached = "limit_reached",
@@ -66,6 +67,10 @@ kinds! {
 impl Kind {
     pub(crate) const fn name(self) -> &'static str {
         KINDS[self as usize].0
+    }
+
+    pub(crate) fn is(self, finding: &Finding) -> bool {
+        finding.kind == self.name()
     }
 
     /// Creates a finding about this agent, whose name [`Agent::findings`](crate::agent::Agent::findings) adds.

@@ -16,7 +16,7 @@ const LASTS: Duration = Duration::from_secs(300);
 impl LastTest {
     /// Returns `true` for the findings that only a test can have.
     pub(crate) fn is_source_of(finding: &Finding) -> bool {
-        [Kind::TcpBlocked, Kind::SmallMtu].map(Kind::name).contains(&&*finding.kind)
+        Kind::TcpBlocked.is(finding) || Kind::SmallMtu.is(finding)
     }
 
     pub(crate) fn set(&self, mut findings: Vec<Finding>) {

@@ -1,5 +1,6 @@
 //! Findings about the agent's machine and its settings.
 
+use std::sync::atomic::Ordering;
 use std::time::SystemTime;
 
 use mingle::StateFile;
@@ -33,6 +34,16 @@ pub(super) fn findings(agent: &Agent) -> Vec<Finding> {
         if has_passed { Kind::CertificateExpired } else { Kind::CertificateExpires }.here(warning)
     });
     conflict.into_iter().chain(unwritten).chain(moved).chain(certificates).collect()
+}
+
+/// The reason stays on this machine, because it can quote the settings.
+pub(super) fn failed_reload(agent: &Agent) -> Option<Finding> {
+    agent.has_reload_failed.load(Ordering::Relaxed).then(|| {
+        Kind::ReloadFailed.here(
+            "the last reload has failed, so the next start may fail too: run \"mingle reload\" on \
+             this machine, and correct what it names",
+        )
+    })
 }
 
 pub(super) fn open_gossip(agent: &Agent) -> Option<Finding> {

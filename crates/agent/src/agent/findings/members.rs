@@ -31,9 +31,11 @@ fn refused(cluster: &Cluster) -> Vec<Finding> {
     for refused in cluster.refused() {
         hosts.entry(refused.remedy).or_default().push(refused.from.to_canonical());
     }
-    let finding = |(remedy, hosts): (_, Vec<IpAddr>)| {
+    let finding = |(remedy, hosts): (&str, Vec<IpAddr>)| {
         let mut members = cluster.members();
-        members.retain(|member| hosts.contains(&member.address().ip()));
+        // Then the fault is here, and not at those hosts.
+        let is_own = remedy.contains("this node's certificate");
+        members.retain(|member| !is_own && hosts.contains(&member.address().ip()));
         // Several members can share an address.
         if members.iter().any(|member| member.state != State::Alive) {
             members.retain(|member| member.state != State::Alive);
@@ -96,7 +98,7 @@ fn dead(census: &Census) -> impl Iterator<Item = Finding> {
     dead.sort_unstable();
     let dead = dead.first().map(|first| {
         let text = format!(
-            "members have failed without leaving ({}): see \"mingle why {first}\", and start them \
+            "members are down, and are not known to have left ({}): see \"mingle why {first}\", and start them \
              again, or run \"mingle force-leave {first}\" for each that is gone for good",
             names(&dead),
             first = argument(first)

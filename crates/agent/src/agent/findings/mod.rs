@@ -14,7 +14,7 @@ mod words;
 use std::sync::Arc;
 
 use mingle::Stats;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 pub(super) use self::council::of_voters;
 pub(crate) use self::counters::Counters;
@@ -31,6 +31,7 @@ impl Agent {
         let mut findings = self.findings_at_start();
         findings.extend(self.of_files().await);
         findings.extend(machine::open_handlers(self));
+        findings.extend(machine::failed_reload(self));
         findings
             .extend(self.handlers.failing().into_iter().map(|it| Kind::HandlerFailing.here(it)));
         findings.extend(self.last_test.findings());
@@ -43,6 +44,15 @@ impl Agent {
         }
         sort(&mut findings);
         findings
+    }
+
+    /// Waits until a file system that hangs is among the findings.
+    pub(crate) async fn inspect_files(&self) {
+        self.of_files().await;
+        while self.files.is_undecided().await {
+            sleep(files::FRESH).await;
+            self.of_files().await;
+        }
     }
 
     async fn of_files(&self) -> Vec<Finding> {
@@ -71,7 +81,7 @@ pub(super) async fn sample(agent: Arc<Agent>) {
     while timeout(counters::INTERVAL, agent.cluster.stopped()).await.is_err() {
         agent.counters.note(&agent.cluster.stats().await);
         // A disk that hangs must be known before the first caller asks.
-        agent.of_files().await;
+        agent.inspect_files().await;
     }
 }
 

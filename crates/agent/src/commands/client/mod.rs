@@ -21,6 +21,7 @@ pub(crate) use self::follow::{Step, gap_json, gap_line};
 pub(crate) use self::streams::read_ahead;
 use crate::api::Problem;
 use crate::exit::Failure;
+use crate::process::unit;
 use crate::settings::access;
 use crate::settings::cli::AgentAddress;
 use crate::settings::endpoint::{Plaintext, Target};
@@ -261,6 +262,11 @@ impl Client {
             return Ok(response);
         }
         Err(match serde_json::from_slice::<Problem>(&self.body(response)?) {
+            Ok(problem) if problem.status == 401 => {
+                let detail = "the token is missing or wrong; name its file with --http-token-file \
+                              or MINGLE_HTTP_TOKEN_FILE";
+                Problem { detail: detail.to_owned(), ..problem }.into()
+            }
             Ok(problem) => problem.into(),
             Err(_) if (502..=504).contains(&status.as_u16()) => Failure::Unreachable(format!(
                 "the proxy at {} does not reach an agent ({status}): see the logs of both",
@@ -312,11 +318,20 @@ impl Client {
             _ if *target != Target::Socket(UNIT_SOCKET.into())
                 && Path::new(UNIT_SOCKET).exists() =>
             {
+                let variable = format!("MINGLE_HTTP=unix:{UNIT_SOCKET}");
+                let remedy = if unit::is_unit() {
+                    format!("put {variable} into /etc/default/mingle, and restart this unit")
+                } else {
+                    format!("run \"export {variable}\"")
+                };
                 format!(
-                    "no agent answers at {target}, but the systemd service has a socket: run \
-                     \"export MINGLE_HTTP=unix:{UNIT_SOCKET}\""
+                    "no agent answers at {target}, but the systemd service has a socket: {remedy}"
                 )
             }
+            _ if unit::is_installed() => format!(
+                "no agent answers at {target}: \
+                 see \"systemctl status mingle\", or name one with --http or MINGLE_HTTP"
+            ),
             _ => format!(
                 "no agent answers at {target}: \
                  start one with \"mingle agent\", or name it with --http or MINGLE_HTTP"
