@@ -43,8 +43,8 @@ impl Node {
     pub(super) fn note_origin(&mut self, key: MemberKey, from: SocketAddr) {
         let (slot, ip) = (self.members.get(key), from.ip().to_canonical());
         let is_stated = slot.profile.address().socket_addr().ip() == ip;
-        // An ack proves that the advertised address works.
-        if is_stated || slot.last_ack_age(self.now).is_some() {
+        // A round trip proves that the advertised address works. An ack may be from before a move.
+        if is_stated || slot.rtt.smoothed().is_some() {
             self.origins.remove(&key);
         } else if let Some(origin) = self.origins.get_mut(&key) {
             origin.ip = ip;
