@@ -39,8 +39,9 @@ fn without_users(text: &str) -> String {
     let mut parts = text.split("://");
     let first = parts.next().unwrap_or_default().to_owned();
     parts.fold(first, |hidden, part| {
-        let authority = part.split(['/', ' ']).next().unwrap_or_default();
-        match authority.rfind('@') {
+        // A password may have a slash, which would end the host.
+        let url = part.split(char::is_whitespace).next().unwrap_or_default();
+        match url.rfind('@') {
             Some(at) => hidden + "://(hidden)" + &part[at..],
             None => hidden + "://" + part,
         }
@@ -145,8 +146,8 @@ mod tests {
 
     #[test]
     fn the_password_of_a_url_is_hidden() {
-        let text = r#""http://ann:p@ss@a:81/g" and wss://b/x@y, not ann@c"#;
-        assert_eq!(hide(text), r#""http://(hidden)@a:81/g" and wss://b/x@y, not ann@c"#);
+        let text = r#""http://ann:p@s/s@a:81/g" and wss://b/x, not ann@c"#;
+        assert_eq!(hide(text), r#""http://(hidden)@a:81/g" and wss://b/x, not ann@c"#);
     }
 
     #[test]

@@ -74,8 +74,9 @@ pub(crate) async fn reload(agent: &Arc<Agent>) -> Result<ReloadAnswer, Error> {
     agent.handlers.forget_failures();
     let agent = Arc::clone(agent);
     let work = async move {
-        let result = apply(&agent).await.inspect_err(|_| agent.access.await_certificate());
-        agent.has_reload_failed.store(result.is_err(), Ordering::Relaxed);
+        let result = apply(&agent).await;
+        let lasts = result.is_err() && !agent.access.await_certificate();
+        agent.has_reload_failed.store(lasts, Ordering::Relaxed);
         result
     };
     let reloading = spawn(work.instrument(info_span!(target: TARGET, "reload")));

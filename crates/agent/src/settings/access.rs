@@ -196,16 +196,19 @@ impl Access {
     }
 
     /// Arranges for a certificate to be used later, if a reload has refused it only because it is not
-    /// valid yet. The clock of its issuer may be ahead, and nobody would repeat the reload.
-    pub(crate) fn await_certificate(&self) {
+    /// valid yet. The clock of its issuer may be ahead, and nobody would repeat the reload. Returns
+    /// `true` in that case.
+    pub(crate) fn await_certificate(&self) -> bool {
         let Some(Identity { files: [cert, key], .. }) = self.identity(SystemTime::now()) else {
-            return;
+            return false;
         };
         let upcoming = Identity::read(&cert, &key, |chain| chain.dates().0).ok();
         let upcoming = upcoming.filter(|it| it.chain.dates().0 > SystemTime::now());
-        if upcoming.is_some() {
+        let is_upcoming = upcoming.is_some();
+        if is_upcoming {
             self.secrets.write().unwrap_or_else(PoisonError::into_inner).upcoming = upcoming;
         }
+        is_upcoming
     }
 
     /// Returns the certificate to show at this time.

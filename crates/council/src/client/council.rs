@@ -268,8 +268,12 @@ impl Council {
             }
             status.voters.push(VoterStatus { name, problem: condition.err() });
         }
-        let able = status.voters.iter().filter(|voter| voter.problem.is_none()).count();
-        node.locator.note_majority(2 * able > status.voters.len());
+        // One round without an answer proves nothing, because this process may have been paused.
+        let problems = status.voters.iter().filter_map(|voter| voter.problem.as_ref());
+        let unable = problems.filter(|it| !matches!(it, Problem::Unreachable(_))).count();
+        if status.leader.is_some() || 2 * unable >= status.voters.len() {
+            node.locator.note_majority(status.leader.is_some());
+        }
         status.voters.sort_by(|one, other| one.name.cmp(&other.name));
         Ok((status, next))
     }

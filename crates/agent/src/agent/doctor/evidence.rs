@@ -22,11 +22,13 @@ pub(super) struct Evidence<'a> {
 
 impl Evidence<'_> {
     pub(super) fn weigh(self) -> Vec<Finding> {
-        let Self { asker, mut own, others, mut found, of_council } = self;
+        let Self { asker, own, others, mut found, of_council } = self;
         let lacks_majority = |finding: &Finding| Kind::CouncilWithoutMajority.is(finding);
-        let has_majority = !own.iter().chain(&of_council).any(lacks_majority);
-        for (name, findings) in others {
-            own.extend(findings.into_iter().map(|finding| {
+        let has_majority =
+            !of_council.as_ref().map_or_else(|| own.iter().any(lacks_majority), lacks_majority);
+        let mut listed = Vec::new();
+        for (name, findings) in others.into_iter().chain([(asker.name().to_owned(), own)]) {
+            listed.extend(findings.into_iter().map(|finding| {
                 if has_majority && lacks_majority(&finding) {
                     without_leader(&name)
                 } else if Kind::MemberDead.is(&finding) && finding.members == [asker.name()] {
@@ -37,13 +39,11 @@ impl Evidence<'_> {
             }));
         }
         // Each member counts only the voters that it knows to be missing.
-        if of_council.is_some() {
-            own.retain(|finding| !lacks_majority(finding) && !Kind::NoSpareVoter.is(finding));
-        }
-        found.extend(of_council);
+        listed.retain(|finding| of_council.is_none() || !findings::counts_voters(finding));
         // A test names the direction and a comparison the seconds, so they replace what an agent sees alone.
-        own.retain(|it| !LastTest::is_source_of(it) && !found.iter().any(|new| replaces(new, it)));
-        found.append(&mut own);
+        listed
+            .retain(|it| !LastTest::is_source_of(it) && !found.iter().any(|new| overlap(new, it)));
+        found.extend(listed.into_iter().chain(of_council));
         // Members can die while the agent waits for them.
         let dead = found.iter().filter(|finding| Kind::MemberDead.is(finding));
         let dead: BTreeSet<_> = dead.flat_map(|finding| finding.members.clone()).collect();
@@ -53,11 +53,8 @@ impl Evidence<'_> {
     }
 }
 
-/// Only a voter knows why it does not vote, so nothing replaces that.
-fn replaces(precise: &Finding, vague: &Finding) -> bool {
-    precise.kind == vague.kind
-        && !Kind::VoterMissing.is(vague)
-        && precise.members.iter().any(|name| vague.members.contains(name))
+fn overlap(one: &Finding, other: &Finding) -> bool {
+    one.kind == other.kind && one.members.iter().any(|name| other.members.contains(name))
 }
 
 fn without_leader(member: &str) -> Finding {
@@ -68,11 +65,11 @@ fn without_leader(member: &str) -> Finding {
 
 fn unreached(member: &Member) -> Finding {
     let text = format!(
-        "this member runs, but others count it as dead: check that they can reach {}, or correct \
-         its --advertise",
+        "this member runs, but others count it as dead: if that lasts, check that they can reach {}, \
+         or correct its --advertise",
         member.address()
     );
-    Kind::WrongAddress.about([member.name()], text)
+    Kind::MemberDead.about([member.name()], text)
 }
 
 /// Unites the findings that several members have, and puts the worst first.
@@ -91,4 +88,35 @@ fn merge(findings: Vec<Finding>) -> Vec<Finding> {
     merged.sort_by(|one, other| one.members.cmp(&other.members));
     findings::sort(&mut merged);
     merged
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    async fn weighed(other: Vec<Finding>, of_council: Option<Finding>) -> Vec<Finding> {
+        let node = mingle::Cluster::builder("a").bind("127.0.0.1:0").start().await.unwrap();
+        let others = vec![("b".to_owned(), other)];
+        Evidence { asker: &node.local(), own: vec![], others, found: vec![], of_council }.weigh()
+    }
+
+    #[tokio::test]
+    async fn the_answers_of_the_voters_replace_counts_but_not_reasons() {
+        let voters = ["a", "b", "c", "d", "e"].map(str::to_owned);
+        let count =
+            |missing, has_leader| findings::of_voters(&voters, &voters[missing..], has_leader);
+        let reason = Kind::VoterMissing.about(["d"], "this member has lost its council file");
+        let other = [count(4, true), count(5, false), Some(reason.clone())];
+        let expected = [count(3, true).unwrap(), without_leader("b"), reason];
+        assert_eq!(weighed(other.into_iter().flatten().collect(), count(3, true)).await, expected);
+    }
+
+    #[tokio::test]
+    async fn the_asker_is_not_told_to_start_itself() {
+        let found = weighed(vec![Kind::MemberDead.about(["a"], "start it")], None).await;
+        assert!(
+            matches!(&found[..], [only] if only.text.contains("can reach 127.0.0.1:")),
+            "{found:?}"
+        );
+    }
 }

@@ -45,7 +45,7 @@ pub(in crate::agent) fn of_voters(
 ) -> Option<Finding> {
     let (all, needed) = (voters.len(), voters.len() / 2 + 1);
     let voting = all - missing.len();
-    let count = format!("{voting} of {all} voters vote, without {}", names(missing));
+    let count = format!("{voting} of {all} {VOTE_WITHOUT} {}", names(missing));
     let remedy = "\"mingle council status\" has the reasons; start or repair the missing voters";
     Some(match missing {
         _ if voters.is_empty() => return None,
@@ -72,6 +72,15 @@ pub(in crate::agent) fn of_voters(
         _ => Kind::VoterMissing.about(missing, format!("{count}: {remedy}")),
     })
 }
+
+/// Returns `true` for the findings of [`of_voters`], and `false` for what a voter says of its own seat.
+pub(in crate::agent) fn counts_voters(finding: &Finding) -> bool {
+    Kind::CouncilWithoutMajority.is(finding)
+        || Kind::NoSpareVoter.is(finding)
+        || (Kind::VoterMissing.is(finding) && finding.text.contains(VOTE_WITHOUT))
+}
+
+const VOTE_WITHOUT: &str = "voters vote, without";
 
 fn jobs(all: &[JobStatus]) -> impl Iterator<Item = Finding> {
     let finding = |kind: Kind, what: &str, is_one: fn(&JobStatus) -> bool| {

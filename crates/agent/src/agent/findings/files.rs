@@ -24,15 +24,16 @@ pub(crate) struct Files(Mutex<State>);
 struct State {
     findings: Vec<Finding>,
     asked: Option<Instant>,
-    running: Option<(Instant, JoinHandle<Vec<Finding>>)>,
+    /// The inspection, and the number of callers that it has missed.
+    running: Option<(u8, JoinHandle<Vec<Finding>>)>,
 }
 
 /// The time for which a result is reused.
 pub(super) const FRESH: Duration = Duration::from_secs(1);
 /// The time that a caller waits for a new result.
 const PATIENCE: Duration = Duration::from_millis(250);
-/// The time after which an inspection counts as stuck.
-const STUCK: Duration = Duration::from_secs(2);
+/// The misses after which an inspection counts as stuck. A time would also count a pause of the agent.
+const STUCK: u8 = 3;
 
 impl Files {
     pub(super) async fn findings(
@@ -48,11 +49,11 @@ impl Files {
             if let Some((_, late)) = state.running.take_if(|(_, it)| it.is_finished()) {
                 state.findings = late.await.unwrap_or_default();
             }
-            let (began, inspection) =
-                state.running.get_or_insert_with(|| (Instant::now(), inspect()));
+            let (misses, inspection) = state.running.get_or_insert_with(|| (0, inspect()));
+            *misses = misses.saturating_add(1);
             if let Ok(findings) = timeout(PATIENCE, inspection).await {
                 (state.findings, state.running) = (findings.unwrap_or_default(), None);
-            } else if began.elapsed() >= STUCK {
+            } else if *misses >= STUCK {
                 let text = "the file system with the state folder or the certificates does not \
                             respond: check the disk, and the kernel's log";
                 state.findings = vec![Kind::DiskFailing.here(text)];
@@ -64,8 +65,7 @@ impl Files {
 
     /// Returns `true` while an inspection has neither ended nor been reported as stuck.
     pub(super) async fn is_undecided(&self) -> bool {
-        let State { asked, running, .. } = &*self.0.lock().await;
-        running.as_ref().zip(*asked).is_some_and(|((began, _), asked)| asked < *began + STUCK)
+        self.0.lock().await.running.as_ref().is_some_and(|(misses, _)| *misses < STUCK)
     }
 }
 

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use mingle::Stats;
 use tokio::time::{sleep, timeout};
 
-pub(super) use self::council::of_voters;
+pub(super) use self::council::{counts_voters, of_voters};
 pub(crate) use self::counters::Counters;
 pub(crate) use self::files::Files;
 pub(crate) use self::kind::{KINDS, Kind, sort};

@@ -24,7 +24,7 @@ use crate::exit::Failure;
 use crate::process::unit;
 use crate::settings::access;
 use crate::settings::cli::AgentAddress;
-use crate::settings::endpoint::{Plaintext, Target};
+use crate::settings::endpoint::{self, Plaintext, Target};
 use crate::settings::tokens::Tokens;
 
 /// The socket of the recipes for systemd.
@@ -291,6 +291,10 @@ impl Client {
             Error::Timeout(ureq::Timeout::Global) => format!("within {:?}", self.timeout),
             _ => format!("within {:?}", self.pause()),
         };
+        let is_of_unit = match target {
+            Target::Url(url) => url.ends_with(endpoint::DEFAULT),
+            Target::Socket(path) => path == Path::new(UNIT_SOCKET),
+        };
         Failure::Unreachable(match error {
             Error::Timeout(_) => format!(
                 "the agent at {target} did not answer {within}, and may still carry out a change: \
@@ -328,7 +332,7 @@ impl Client {
                     "no agent answers at {target}, but the systemd service has a socket: {remedy}"
                 )
             }
-            _ if unit::is_installed() => format!(
+            _ if is_of_unit && unit::is_installed() => format!(
                 "no agent answers at {target}: \
                  see \"systemctl status mingle\", or name one with --http or MINGLE_HTTP"
             ),
