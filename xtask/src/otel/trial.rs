@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 
 use super::collector::{Collector, URL};
-use super::received::{Samples, page};
+use super::received::{Message, Samples, page};
 use crate::agent::loopback::{Agent, Place, get};
 use crate::shell::output;
 use crate::wait::until;
@@ -33,10 +33,7 @@ pub(super) fn run(program: &Path, collector: &Path, folder: &Path) -> Result<()>
     logged(folder, A, GONE, 1)?;
     let b = Agent::start(program, folder, B, &["--join", &A.gossip().to_string()])?;
     until("a has seen b join", || Ok(a.metrics()?.contains("members{state=\"alive\"} 2")))?;
-    until(
-        "some exports have been due",
-        || Ok(page(&a.metrics()?)["mingle_uptime_seconds"] >= 2.0),
-    )?;
+    until("some exports have been due", || Ok(page(&a.metrics()?)[UPTIME] >= 2.0))?;
     logged(folder, A, GONE, 1)?;
     println!("without a collector, the agent logs that once");
 
@@ -145,22 +142,33 @@ fn wrong_endpoints(program: &Path, folder: &Path) -> Result<()> {
 fn agree(agent: &Agent, collector: &Collector) -> Result<usize> {
     let mut differ = String::new();
     let mut values = 0;
+    // A gauge can rise and fall again between the two requests.
     let agreed = until("values agree", || {
-        let seen = collector.received()?.metrics.len();
         let before = page(&agent.metrics()?);
-        // The next message may contain values from before the first request.
-        until("metrics arrive", || Ok(collector.received()?.metrics.len() > seen + 2))?;
-        let after = page(&agent.metrics()?);
-        let received = collector.received()?;
-        let message = &received.metrics[seen + 1];
-        about(&message.resource)?;
-        values = message.samples.len();
-        differ = difference(&before, &message.samples, &after).unwrap_or_default();
+        let Message { resource, samples } = next_export(collector, &before)?;
+        about(&resource)?;
+        values = samples.len();
+        differ = difference(&before, &samples, &page(&agent.metrics()?)).unwrap_or_default();
         Ok(differ.is_empty())
     });
     agreed.with_context(|| differ)?;
     Ok(values)
 }
+
+/// The collector prints with a delay, so only its uptime shows that a message is newer.
+fn next_export(collector: &Collector, before: &Samples) -> Result<Message> {
+    let mut newer = None;
+    until("newer metrics arrive", || {
+        let mut messages = collector.received()?.metrics;
+        // The last one may be incomplete.
+        messages.pop();
+        newer = messages.into_iter().find(|it| it.samples.get(UPTIME) > before.get(UPTIME));
+        Ok(newer.is_some())
+    })?;
+    newer.context("there are no metrics")
+}
+
+const UPTIME: &str = "mingle_uptime_seconds";
 
 fn about(resource: &[String]) -> Result<()> {
     for wanted in
@@ -177,7 +185,10 @@ fn difference(before: &Samples, received: &Samples, after: &Samples) -> Option<S
     if let Some(name) = names(before).symmetric_difference(&names(received)).next() {
         return Some(format!("{name} is missing on one side"));
     }
-    let differs = received.iter().find(|(name, value)| {
+    // These also count the request or the export that reads them.
+    let counts_reader = |name: &str| name.starts_with("mingle_heap_") || name == "mingle_tasks";
+    let mut comparable = received.iter().filter(|(name, _)| !counts_reader(name));
+    let differs = comparable.find(|(name, value)| {
         let (one, other) = (before[*name], after.get(*name).copied().unwrap_or(f64::NAN));
         !(one.min(other)..=one.max(other)).contains(value)
     });
