@@ -33,7 +33,7 @@ pub(super) const FRESH: Duration = Duration::from_secs(1);
 /// The time that a caller waits for a new result.
 const PATIENCE: Duration = Duration::from_millis(250);
 /// The misses after which an inspection counts as stuck. A time would also count a pause of the agent.
-const STUCK: u8 = 3;
+pub(super) const STUCK: u8 = 3;
 
 impl Files {
     pub(super) async fn findings(

@@ -49,7 +49,11 @@ impl Agent {
     /// Waits until a file system that hangs is among the findings.
     pub(crate) async fn inspect_files(&self) {
         self.of_files().await;
-        while self.files.is_undecided().await {
+        // On a disk that is only slow, some inspection is always undecided.
+        for _ in 1..files::STUCK {
+            if !self.files.is_undecided().await {
+                return;
+            }
             sleep(files::FRESH).await;
             self.of_files().await;
         }
