@@ -62,10 +62,14 @@ fn voters_that_have_lost_their_files() {
     run("others; start c; whole; mingle council init a b c; is_well
          for name in b c; do crash $name; wait $(cat $name.pid) || rm $name/council.redb; start $name; done
          mingle lock job -- true && exit 1
+         until_it 'at d council status; at d doctor --local' '^critical council_without_majority: d$'
          until_it 'mingle doctor --local' '^critical council_without_majority: e$'
          names 'council_without_majority: b, c 1 of 3 .*recover.*has lost its council file'
          grep '2 of 3' found && exit 1
-         at a council recover --accept-loss; at a council add b; at a council add c; is_well");
+         at a council recover --accept-loss; at a council add b; at a council add c
+         # d must look again when it is examined, and not wait until it has forgotten.
+         for _ in 1 2 3 4 5; do mingle doctor | grep '^warning voter_missing: d$' || { is_well; exit; }; done
+         exit 1");
 }
 
 #[test]
