@@ -1,6 +1,8 @@
 import asyncio
 import inspect
 import json
+import os
+import signal
 import time
 
 import pytest
@@ -15,6 +17,12 @@ def eventually(condition):
         assert time.monotonic() < end, "not within a minute"
         time.sleep(0.02)
     return result
+
+
+def freeze(agent):
+    """Waits for the effect, because threads can answer a request for a moment after the signal."""
+    agent.process.send_signal(signal.SIGSTOP)
+    os.waitid(os.P_PID, agent.process.pid, os.WSTOPPED | os.WNOWAIT)
 
 
 def held(agent):

@@ -1,10 +1,10 @@
 import pickle
-import signal
 import subprocess
 
 import httpx
 import pytest
 
+from conftest import freeze
 from mingle_client import Client, Refused, Unavailable, Unreachable, errors
 from mingle_client._endpoint import Endpoint
 from mingle_client.testing import Agent
@@ -28,7 +28,7 @@ def test_each_code_of_the_agent_has_a_class(mingle_agent):
 
 def test_an_agent_that_is_frozen_or_missing_is_named(mingle_agent, connect):
     client = connect(timeout=0.3)
-    mingle_agent.process.send_signal(signal.SIGSTOP)
+    freeze(mingle_agent)
     with pytest.raises(Unreachable, match="sent nothing for"):
         client.members()
     mingle_agent.kill()

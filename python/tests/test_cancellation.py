@@ -3,7 +3,7 @@ import signal
 
 import anyio
 import pytest
-from conftest import eventually, held, outcomes, until
+from conftest import eventually, freeze, held, outcomes, until
 
 from mingle_client import AsyncClient
 from mingle_client._http import Call
@@ -103,7 +103,7 @@ def test_a_frozen_agent_does_not_prevent_a_cancellation(mingle_agent, run, befor
         async with AsyncClient(timeout=TTL) as client, client.lock("job"):
             pass
 
-    mingle_agent.process.send_signal(signal.SIGSTOP)
+    freeze(mingle_agent)
     run(work)
 
 

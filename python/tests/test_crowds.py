@@ -1,5 +1,4 @@
 import asyncio
-import signal
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
@@ -7,7 +6,7 @@ from contextlib import ExitStack
 
 import httpcore
 import pytest
-from conftest import eventually, held, until
+from conftest import eventually, freeze, held, until
 
 from mingle_client import AsyncClient, LockHeld, Unreachable
 
@@ -57,7 +56,7 @@ def test_a_frozen_agent_fails_the_whole_line_with_one_request(mingle_agent, call
         async with AsyncClient(timeout=0.3) as client:
             return await asyncio.gather(*(hold(client) for _ in range(50)), return_exceptions=True)
 
-    mingle_agent.process.send_signal(signal.SIGSTOP)
+    freeze(mingle_agent)
     assert {type(error) for error in asyncio.run(main())} == {Unreachable}
     assert len(calls) == 1
 

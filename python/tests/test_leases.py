@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 
 import pytest
-from conftest import eventually, held
+from conftest import eventually, freeze, held
 
 from mingle_client import AsyncClient, Client, Gap, Holder, LeaseLost, LockHeld, Unavailable
 from mingle_client.testing import Agent
@@ -44,7 +44,7 @@ def test_a_holder_and_a_waiter_outlast_a_restart_of_their_agent(mingle_agent, mi
 
 def test_a_lease_ends_in_time_while_its_agent_is_frozen(mingle_agent, client):
     lease = client.lock("job", ttl=1).__enter__()
-    mingle_agent.process.send_signal(signal.SIGSTOP)
+    freeze(mingle_agent)
     assert lease.wait(1)
     mingle_agent.process.send_signal(signal.SIGCONT)
     with pytest.raises(LeaseLost):
@@ -57,7 +57,7 @@ def test_a_holder_and_its_waiters_outlast_a_short_loss_of_the_majority(mingle_ag
         with ThreadPoolExecutor() as pool, client.lock("job", ttl=15) as lease:
             waiters = [pool.submit(hold, client, ttl=60) for _ in range(2)]
             eventually(lambda: held(mingle_agent)[0]["waiters"])
-            mingle_agent.process.send_signal(signal.SIGSTOP)
+            freeze(mingle_agent)
             # At the usual interval, the lease would end before the fourth renewal.
             eventually(lambda: lease.lost or sum(call.method == "PUT" for call in calls) >= 4)
             mingle_agent.process.send_signal(signal.SIGCONT)

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use mingle::sync::lock;
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 
 use crate::poll::{Attempt, wait_until};
 
@@ -70,13 +70,17 @@ impl Process {
         Ok(())
     }
 
-    /// Freezes the program (SIGSTOP).
+    /// Freezes the program (SIGSTOP), and waits until its last thread has stopped.
     ///
     /// # Errors
     ///
     /// Fails if the program has exited or cannot be signalled.
     pub(crate) fn pause(&self) -> Result<()> {
-        self.signal(Signal::STOP)
+        self.signal(Signal::STOP)?;
+        let process = WaitId::Pid(Pid::from_child(&self.child()));
+        let options = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
+        waitid(process, options).with_context(|| format!("waiting for {} to stop", self.name))?;
+        Ok(())
     }
 
     /// Resumes a frozen program (SIGCONT).
