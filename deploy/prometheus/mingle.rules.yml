@@ -416,7 +416,7 @@ groups:
       # is reported after the time that a restart or a renewal may take.
       - alert: MingleProblem
         expr: |
-          mingle_findings{kind!~"council_without_majority|cut_off|job_.*|limit_reached|member_dead|name_conflict|no_spare_voter|not_joined|open_port|overloaded|peer_refused|resting|seed_missing|service_.*|store_behind|store_nearly_full|udp_blocked|voter_missing"} > 0
+          mingle_findings{kind!~"council_without_majority|cut_off|job_.*|limit_reached|member_dead|name_conflict|no_spare_voter|not_joined|open_port|overloaded|peer_refused|resting|seed_missing|service_.*|store_behind|store_nearly_full|udp_blocked|voter_.*"} > 0
         for: 5m
         labels:
           severity: warning

@@ -35,6 +35,9 @@ pub struct Refused {
     pub from: IpAddr,
     /// The reason and what to change, as one sentence without a full stop.
     pub remedy: &'static str,
+    /// Whether the host has ended the handshake because of this node's certificate. The remedy
+    /// then applies to this node.
+    pub is_own_fault: bool,
 }
 
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
@@ -107,7 +110,7 @@ impl Refusals {
         let now = Instant::now();
         let seen = lock(&self.seen);
         let recent = seen.iter().filter(|(_, seen)| now.duration_since(seen.last) < RECENT);
-        recent.map(|(&(remedy, from), _)| Refused { from, remedy }).collect()
+        recent.map(|(&(remedy, from), _)| Refused { from, remedy, is_own_fault: false }).collect()
     }
 
     /// Notes a refusal, and returns `true` if it is time to log it.

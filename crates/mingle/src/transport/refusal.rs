@@ -17,17 +17,25 @@ pub struct Explained {
     remedy: &'static str,
     /// The whole message, if it has more details.
     text: Option<String>,
+    /// See [`Refused::is_own_fault`].
+    is_own_fault: bool,
 }
 
 impl Explained {
     pub(crate) const fn new(remedy: &'static str) -> Self {
-        Self { remedy, text: None }
+        Self { remedy, text: None, is_own_fault: false }
+    }
+
+    /// Creates an error for a peer that refuses this node's certificate.
+    #[cfg(feature = "tls")]
+    pub(super) const fn own_fault(remedy: &'static str) -> Self {
+        Self { remedy, text: None, is_own_fault: true }
     }
 
     /// Creates an error whose message has details about one peer.
     #[cfg(feature = "tls")]
     pub(super) const fn with_text(remedy: &'static str, text: String) -> Self {
-        Self { remedy, text: Some(text) }
+        Self { remedy, text: Some(text), is_own_fault: false }
     }
 
     /// Wraps the words in an error of this kind.
@@ -79,6 +87,8 @@ pub(super) struct Failures {
     refused: AtomicU64,
     /// The hosts that this node has refused.
     hosts: Refusals,
+    /// The hosts that have dialled, and then refused this node's certificate.
+    refusers: Refusals,
     /// All other causes. They are logged without regard to the peer, because a fault of this node
     /// fails the connections to all members.
     others: Refusals,
@@ -88,8 +98,11 @@ impl Failures {
     /// Notes a connection that a peer opened, and that did not become part of the cluster.
     pub(super) fn refuse(&self, from: SocketAddr, error: &io::Error) {
         self.refused.fetch_add(1, Ordering::Relaxed);
-        let (limit, ip) = (from.ip().is_unspecified().then_some(&self.others), from.ip());
-        let is_due = |it: &Explained| limit.unwrap_or(&self.hosts).should_log(it.remedy, ip);
+        let is_due = |it: &Explained| {
+            let hosts = if it.is_own_fault { &self.refusers } else { &self.hosts };
+            let list = if from.ip().is_unspecified() { &self.others } else { hosts };
+            list.should_log(it.remedy, from.ip())
+        };
         if Explained::of(error).is_some_and(is_due) {
             warn!(target: TARGET, %from, reason = "handshake", "streams are refused: {error}");
         } else {
@@ -115,6 +128,8 @@ impl Failures {
 
     /// See [`Transport::refused`](super::Transport::refused).
     pub(super) fn hosts(&self) -> Vec<Refused> {
-        self.hosts.recent()
+        let refusers = self.refusers.recent().into_iter();
+        let refusers = refusers.map(|host| Refused { is_own_fault: true, ..host });
+        self.hosts.recent().into_iter().chain(refusers).collect()
     }
 }

@@ -28,29 +28,35 @@ impl Evidence<'_> {
             !of_council.as_ref().map_or_else(|| own.iter().any(lacks_majority), lacks_majority);
         let mut listed = Vec::new();
         for (name, findings) in others.into_iter().chain([(asker.name().to_owned(), own)]) {
-            listed.extend(findings.into_iter().map(|finding| {
+            listed.extend(findings.into_iter().filter_map(|finding| {
                 if has_majority && lacks_majority(&finding) {
-                    without_leader(&name)
+                    Some(without_leader(&name))
                 } else if Kind::MemberDead.is(&finding) && finding.members == [asker.name()] {
-                    unreached(asker)
+                    Some(unreached(asker))
                 } else {
-                    finding
+                    // Each member counts only the voters that it knows to be missing.
+                    (of_council.is_none() || !findings::counts_voters(&finding)).then_some(finding)
                 }
             }));
         }
-        // Each member counts only the voters that it knows to be missing.
-        listed.retain(|finding| of_council.is_none() || !findings::counts_voters(finding));
         // A test names the direction and a comparison the seconds, so they replace what an agent sees alone.
         listed
             .retain(|it| !LastTest::is_source_of(it) && !found.iter().any(|new| overlap(new, it)));
         found.extend(listed.into_iter().chain(of_council));
         // Members can die while the agent waits for them.
-        let dead = found.iter().filter(|finding| Kind::MemberDead.is(finding));
-        let dead: BTreeSet<_> = dead.flat_map(|finding| finding.members.clone()).collect();
-        let is_dead = |finding: &Finding| finding.members.iter().all(|name| dead.contains(name));
-        found.retain(|finding| !Kind::MemberUnreachable.is(finding) || !is_dead(finding));
+        drop_symptoms(&mut found, Kind::MemberUnreachable, Kind::MemberDead);
+        // With TLS, a stream that is refused looks like one that is blocked.
+        drop_symptoms(&mut found, Kind::TcpBlocked, Kind::CertificateExpired);
         merge(found)
     }
+}
+
+/// Removes the findings of one kind if all their members have the cause.
+fn drop_symptoms(findings: &mut Vec<Finding>, symptom: Kind, cause: Kind) {
+    let causes = findings.iter().filter(|finding| cause.is(finding));
+    let explained: BTreeSet<_> = causes.flat_map(|finding| finding.members.clone()).collect();
+    findings
+        .retain(|it| !symptom.is(it) || !it.members.iter().all(|name| explained.contains(name)));
 }
 
 fn overlap(one: &Finding, other: &Finding) -> bool {
@@ -105,10 +111,21 @@ mod tests {
         let voters = ["a", "b", "c", "d", "e"].map(str::to_owned);
         let count =
             |missing, has_leader| findings::of_voters(&voters, &voters[missing..], has_leader);
-        let reason = Kind::VoterMissing.about(["d"], "this member has lost its council file");
+        let reason = Kind::VoterFailing.about(["d"], "this member has lost its council file");
         let other = [count(4, true), count(5, false), Some(reason.clone())];
-        let expected = [count(3, true).unwrap(), without_leader("b"), reason];
+        let expected = [count(3, true).unwrap(), reason, without_leader("b")];
         assert_eq!(weighed(other.into_iter().flatten().collect(), count(3, true)).await, expected);
+    }
+
+    #[tokio::test]
+    async fn a_firewall_is_not_blamed_for_an_expired_certificate() {
+        let expired = Kind::CertificateExpired.about(["b"], "renew it");
+        let [symptom, other] = ["b", "c"].map(|name| Kind::TcpBlocked.about([name], name));
+        let mut found = vec![expired.clone(), symptom, other.clone()];
+        let node = mingle::Cluster::builder("a").bind("127.0.0.1:0").start().await.unwrap();
+        let (own, others) = (found.drain(..1).collect(), vec![]);
+        let evidence = Evidence { asker: &node.local(), own, others, found, of_council: None };
+        assert_eq!(evidence.weigh(), [expired, other]);
     }
 
     #[tokio::test]

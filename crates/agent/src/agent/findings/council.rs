@@ -12,7 +12,7 @@ pub(super) fn of_itself(council: &Council) -> Vec<Finding> {
     // The problem of the own seat comes last.
     let own = problem.and_then(|problem| {
         let is_disk = matches!(problem, Problem::Disk(_));
-        Some(if is_disk { Kind::DiskFailing } else { Kind::VoterMissing }.here(warnings.pop()?))
+        Some(if is_disk { Kind::DiskFailing } else { Kind::VoterFailing }.here(warnings.pop()?))
     });
     warnings.into_iter().map(|text| Kind::SeveralCouncils.here(text)).chain(own).collect()
 }
@@ -45,7 +45,7 @@ pub(in crate::agent) fn of_voters(
 ) -> Option<Finding> {
     let (all, needed) = (voters.len(), voters.len() / 2 + 1);
     let voting = all - missing.len();
-    let count = format!("{voting} of {all} {VOTE_WITHOUT} {}", names(missing));
+    let count = format!("{voting} of {all} voters vote, without {}", names(missing));
     let remedy = "\"mingle council status\" has the reasons; start or repair the missing voters";
     Some(match missing {
         _ if voters.is_empty() => return None,
@@ -73,14 +73,11 @@ pub(in crate::agent) fn of_voters(
     })
 }
 
-/// Returns `true` for the findings of [`of_voters`], and `false` for what a voter says of its own seat.
+/// Returns `true` for the kinds of [`of_voters`].
 pub(in crate::agent) fn counts_voters(finding: &Finding) -> bool {
-    Kind::CouncilWithoutMajority.is(finding)
-        || Kind::NoSpareVoter.is(finding)
-        || (Kind::VoterMissing.is(finding) && finding.text.contains(VOTE_WITHOUT))
+    let kinds = [Kind::CouncilWithoutMajority, Kind::NoSpareVoter, Kind::VoterMissing];
+    kinds.iter().any(|kind| kind.is(finding))
 }
-
-const VOTE_WITHOUT: &str = "voters vote, without";
 
 fn jobs(all: &[JobStatus]) -> impl Iterator<Item = Finding> {
     let finding = |kind: Kind, what: &str, is_one: fn(&JobStatus) -> bool| {

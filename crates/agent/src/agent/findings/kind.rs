@@ -43,6 +43,7 @@ kinds! {
         DiskNearlyFull = "disk_nearly_full",
         FileDamaged = "file_damaged",
         NoSpareVoter = "no_spare_voter",
+        VoterFailing = "voter_failing",
         VoterMissing = "voter_missing",
         MemberDead = "member_dead",
         HandlerFailing = "handler_failing",

@@ -29,13 +29,14 @@ pub(super) fn of_itself(cluster: &Cluster) -> Vec<Finding> {
 fn refused(cluster: &Cluster) -> Vec<Finding> {
     let mut hosts = BTreeMap::<_, Vec<_>>::new();
     for refused in cluster.refused() {
-        hosts.entry(refused.remedy).or_default().push(refused.from.to_canonical());
+        hosts
+            .entry((refused.remedy, refused.is_own_fault))
+            .or_default()
+            .push(refused.from.to_canonical());
     }
-    let finding = |(remedy, hosts): (&str, Vec<IpAddr>)| {
+    let finding = |((remedy, is_own_fault), hosts): ((&str, bool), Vec<IpAddr>)| {
         let mut members = cluster.members();
-        // Then the fault is here, and not at those hosts.
-        let is_own = remedy.contains("this node's certificate");
-        members.retain(|member| !is_own && hosts.contains(&member.address().ip()));
+        members.retain(|member| !is_own_fault && hosts.contains(&member.address().ip()));
         // Several members can share an address.
         if members.iter().any(|member| member.state != State::Alive) {
             members.retain(|member| member.state != State::Alive);

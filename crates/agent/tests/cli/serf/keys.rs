@@ -205,6 +205,7 @@ fn an_agent_that_is_alone_does_not_speak_for_its_cluster() {
     };
     restart(&mut a);
     assert_missing(&a, "b: ");
+    assert!(failed(&a, &["why", "b"]).contains("belongs to the cluster"));
     assert!(failed(&a, &["council", "init", "a"]).contains(r#"["b"] count as dead"#));
     assert_eq!(rings.saved()[0], [&*rings.key]);
     a.ask(&["force-leave", "b"]);

@@ -42,7 +42,7 @@ const BROKEN: &str = "TLS has failed; check that the address leads to a member, 
 
 /// Explains an alert that the peer has sent.
 pub(in crate::transport) fn by_peer(alert: Alert) -> Explained {
-    Explained::new(match alert {
+    Explained::own_fault(match alert {
         Alert::CertificateExpired => {
             "the peer refuses this node's certificate, because it or an intermediate one has \
              expired or is not valid yet; renew it, or correct the peer's clock"
@@ -66,11 +66,13 @@ pub(in crate::transport) fn by_peer(alert: Alert) -> Explained {
             "the peer requires a certificate, and this node has none; give it one of the peer's \
              authority"
         }
-        Alert::UnrecognisedName => "the peer has no certificate for this host; check the URL",
+        Alert::UnrecognisedName => {
+            return Explained::new("the peer has no certificate for this host; check the URL");
+        }
         Alert::HandshakeFailure
         | Alert::ProtocolVersion
         | Alert::InsufficientSecurity
-        | Alert::NoApplicationProtocol => INCOMPATIBLE,
+        | Alert::NoApplicationProtocol => return Explained::new(INCOMPATIBLE),
         other => return detailed(BROKEN, &format!("the peer sent the alert {other:?}")),
     })
 }
