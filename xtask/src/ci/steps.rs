@@ -157,9 +157,11 @@ pub(super) const RELEASE: &[Step] = &[
     step("replicas", "cargo run --release -p mingle-sim -- replicas --seeds 1000000", &[]),
     step("services", "cargo run --release -p mingle-sim -- services --seeds 10000", &[]),
     step("leases", "cargo run --release -p mingle-sim -- leases --seeds 100000", &[]),
+    // The test measures the heap of its process, so each core needs its own.
     step(
         "long-swarm",
-        "MINGLE_SEED=0..10000 cargo test --release -p mingle-test --test swarm -- --nocapture",
+        "seq 0 100 9900 | xargs -P$(nproc) -I% sh -c 'MINGLE_SEED=%..$((% + 100)) \
+         cargo test --profile swarm -p mingle-test --test swarm -- --nocapture'",
         &[],
     ),
     step("kills", "KILLS=1000 cargo test --workspace --test store kills", &[]),
