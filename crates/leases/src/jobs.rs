@@ -140,10 +140,12 @@ impl Call<'_> {
 
 impl Job {
     fn demand(&self, Call { asked, present, schedule, .. }: Call<'_>) -> Demand {
+        // If the clocks have gone back since the caller asked, its run would still count for that slot.
+        let end = present.end().max(asked.end());
         // The clocks may have stepped back a little. A run far ahead had a wrong time, and must not
         // stop the job until then.
-        let covering = asked.start..=present.end();
-        let waited = asked.start..present.end();
+        let covering = asked.start..=end;
+        let waited = asked.start..end;
         // While crontabs change from `1d` to `day`, callers have slots with different edges.
         let has_calendar = schedule.is_some() || self.note.schedule.is_some();
         let began = self.last_success().filter(|_| has_calendar);
@@ -361,6 +363,16 @@ mod tests {
         let is_done = |&hours: &u32| jobs.by_name["a"].demand(hourly(hours * HOUR)) == Demand::Done;
         assert_eq!((19..30).filter(is_done).collect::<Vec<_>>(), [20, 21, 22]);
         assert_eq!(jobs.by_name["a"].note.others.len(), MAX_OTHERS);
+    }
+
+    #[test]
+    fn a_slot_stays_done_for_a_caller_that_waits_while_the_clocks_return() {
+        let mut jobs = Jobs::default();
+        let late = Call::with_period(Slot::at(20 * HOUR, HOUR), 10 * HOUR);
+        for hours in [20, 10] {
+            succeed(&mut jobs, "a", hours * HOUR);
+            assert_eq!(jobs.by_name["a"].demand(late), Demand::Done, "after hour {hours}");
+        }
     }
 
     #[test]
