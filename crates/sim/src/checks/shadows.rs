@@ -63,6 +63,8 @@ pub(super) struct Shadows {
     occasion: Occasion,
     /// The member that answered an inquiry on a stream in this step.
     answered_on_stream: Option<NameId>,
+    /// `true` if the input of this step is a refused connection.
+    is_refused: bool,
     /// The addresses of all processes so far. Packets from other addresses are forged.
     addresses: BTreeSet<SocketAddr>,
     has_forgers: bool,
@@ -165,9 +167,7 @@ impl Shadows {
         let view = self.views.get(host as usize).and_then(Option::as_ref);
         self.transmits.before(input, view.is_some_and(|view| view.live_others() == 0));
         self.silences.before(host, input);
-        if let Input::ConnectionRefused { .. } = input {
-            self.verdicts.refused(host);
-        }
+        self.is_refused = matches!(input, Input::ConnectionRefused { .. });
         if let Input::Packet { from, received, body } = *input {
             return self.packet(host, (from, received), body);
         }
@@ -332,6 +332,9 @@ impl Shadows {
         let score = self.scores.get_mut(host as usize);
         let score = score.map_or(0, |score| std::mem::replace(score, node.health()));
         let step = Handled { host, shown, is_woken, lag, score, node };
+        if self.is_refused {
+            self.verdicts.refused(host, shown);
+        }
         if let Some(about) = self.answered_on_stream.take() {
             self.answers.inquiry_answered((host, about), shown);
             self.deadlines.answered(host, about, shown);

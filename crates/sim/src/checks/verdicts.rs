@@ -34,8 +34,8 @@ struct Running {
     /// The cluster size from which the observer computed the timeout.
     count: usize,
     first: NameId,
-    /// `true` if a machine has refused a connection of the observer since then.
-    refused: bool,
+    /// The last time since then at which a machine refused a connection of the observer.
+    refused: Option<Instant>,
 }
 
 /// An event about a member, and its context.
@@ -66,9 +66,9 @@ impl Verdicts {
     }
 
     /// Notes that a machine refused a connection of this node.
-    pub(super) fn refused(&mut self, host: u32) {
+    pub(super) fn refused(&mut self, host: u32, shown: Instant) {
         let of_host = self.running.iter_mut().filter(|((of, _), _)| *of == host);
-        of_host.for_each(|(_, running)| running.refused = true);
+        of_host.for_each(|(_, running)| running.refused = Some(shown));
     }
 
     /// Records an accusation that a node has sent.
@@ -130,7 +130,7 @@ impl Verdicts {
                 _ => case.me,
             };
             let (since, incarnation) = (case.shown, case.member.incarnation);
-            let running = Running { since, incarnation, count: case.count, first, refused: false };
+            let running = Running { since, incarnation, count: case.count, first, refused: None };
             self.running.insert(key, running);
         }
     }
@@ -207,7 +207,10 @@ impl Verdicts {
         let bounds = Bounds::of(config, running.count);
         let confirmed = u32::try_from(accusers.len()).unwrap_or(u32::MAX).saturating_sub(1);
         let usual = bounds.least(confirmed);
-        let least = if running.refused { config.restart_grace.min(usual) } else { usual };
+        // An earlier refusal proves nothing, because the process may have started again.
+        let last_ping = config.probe_timeout + evidence.lag;
+        let is_closed = running.refused.is_some_and(|time| shown.since(time) <= last_ping);
+        let least = if is_closed { config.restart_grace.min(usual) } else { usual };
         let least = case.silence.map_or(least, |silence| silence.min(least));
         let long_enough = confirmed <= bounds.wanted && ran + ROUNDING >= least;
         results.check(Checker::Verdicts, long_enough, || {

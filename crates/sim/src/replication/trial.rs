@@ -83,7 +83,9 @@ impl Trial {
     fn pause(&mut self) -> Duration {
         let longest = match self.world.rng.below(10_000) {
             0 => HOUR / 4,
-            1..400 => Duration::from_secs(3),
+            // The checker is only certain of an expiry after the longest way.
+            1..30 => 3 * LONGEST_WAY,
+            30..400 => Duration::from_secs(3),
             _ => Duration::from_millis(50),
         };
         self.world.rng.time_within(Duration::ZERO, longest)
