@@ -62,6 +62,9 @@ pub(super) fn follow(tree: &Tree, from: &str, target: &str) -> Result<(), String
             let found = prose(page.text()).any(|(_, line)| slug(line).as_deref() == Some(heading));
             found.then_some(()).ok_or_else(|| format!("{path} has no heading #{heading}"))
         }
+        None if from.starts_with("docs/") => {
+            Err(format!("{path} is a folder, which the book lacks"))
+        }
         _ => Ok(()),
     }
 }
@@ -104,7 +107,7 @@ mod tests {
             ("docs/http.md", ""),
             ("README.md", "# The way: in\n# `The` way in\n"),
         ]);
-        let lines = [1, 2, 7, 7, 9].map(|line| format!("docs/a.md:{line}"));
+        let lines = [1, 2, 7, 7, 7, 9].map(|line| format!("docs/a.md:{line}"));
         assert_eq!(places(&resolve(&tree)), lines);
     }
 
