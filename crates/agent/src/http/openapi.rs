@@ -4,7 +4,8 @@
 use std::sync::LazyLock;
 
 use axum::response::Response;
-use utoipa::openapi::schema::{Components, Schema};
+use utoipa::openapi::path::{PathItem, Paths};
+use utoipa::openapi::schema::{Components, Schema, Type};
 use utoipa::openapi::security::{Http, HttpAuthScheme, SecurityRequirement, SecurityScheme};
 use utoipa::openapi::{self, InfoBuilder, RefOr};
 use utoipa::{Modify, OpenApi};
@@ -126,6 +127,7 @@ impl Modify for About {
             .build();
         document.servers = None;
         flatten_details(document.components.get_or_insert_default());
+        allow_empty_flags(&mut document.paths);
         let schemes = [("bearer", HttpAuthScheme::Bearer), ("password", HttpAuthScheme::Basic)];
         let components = document.components.get_or_insert_default();
         for (name, scheme) in schemes {
@@ -135,6 +137,21 @@ impl Modify for About {
         // The empty requirement is for agents without a token.
         let none = SecurityRequirement::default();
         document.security = Some(vec![none, needed("bearer"), needed("password")]);
+    }
+}
+
+/// Describes what [`flag`](super::parameters::flag) accepts besides `true` and `false`.
+fn allow_empty_flags(paths: &mut Paths) {
+    let operations = paths.paths.values_mut();
+    let operations =
+        operations.flat_map(|PathItem { get, put, post, delete, .. }| [get, put, post, delete]);
+    for parameter in operations.flatten().flat_map(|it| it.parameters.iter_mut().flatten()) {
+        if let Some(RefOr::T(Schema::Object(schema))) = &parameter.schema
+            && schema.schema_type == Type::Boolean.into()
+        {
+            // utoipa has no field for it.
+            parameter.extensions = Some([("allowEmptyValue", true)].into_iter().collect());
+        }
     }
 }
 
@@ -196,6 +213,14 @@ mod tests {
             .collect();
         let described: BTreeSet<_> = DOCUMENT.paths.paths.keys().cloned().collect();
         assert_eq!(routes, described);
+    }
+
+    #[test]
+    fn only_a_flag_may_be_empty() {
+        let targets = serde_json::to_value(&DOCUMENT.paths.paths["/v1/targets"]).unwrap();
+        let all = targets["get"]["parameters"].as_array().unwrap().iter();
+        let flags = all.filter(|it| it["allowEmptyValue"] == true).map(|it| &it["name"]);
+        assert_eq!(Vec::from_iter(flags), ["healthy"]);
     }
 
     /// Returns every value of `$ref` in a document.
