@@ -52,13 +52,12 @@ fn press(stage: &mut Stage) -> Result<()> {
     let begin = Instant::now();
     let mut most = before;
     thread::scope(|scope| -> Result<()> {
-        let readers: Vec<_> =
-            watchers.iter().step_by(2).map(|stream| scope.spawn(|| snapshot(stream))).collect();
-        while readers.iter().any(|reader| !reader.is_finished()) || begin.elapsed() < TIME {
+        let reader = scope.spawn(|| snapshots(watchers.iter().step_by(2)));
+        while !reader.is_finished() || begin.elapsed() < TIME {
             most = most.max(memory_kib(stage.process())?);
             thread::sleep(Duration::from_millis(100));
         }
-        readers.into_iter().try_for_each(|reader| reader.join().expect("it does not panic"))
+        reader.join().expect("it does not panic")
     })?;
     let cost = most.saturating_sub(before);
     println!("watchers: {} MiB at most, {} MiB without them", most / 1024, before / 1024);
@@ -73,15 +72,18 @@ fn watch(server: SocketAddr) -> Result<TcpStream> {
     Ok(stream)
 }
 
-/// Reads until all members have arrived. It does not store them, because many clients run at once.
-fn snapshot(stream: &TcpStream) -> Result<()> {
-    let mut stream = BufReader::new(stream);
-    let (mut piece, mut members) = (Vec::new(), 0);
-    while members < MEMBERS {
-        piece.clear();
-        let length = stream.read_until(b'}', &mut piece)?;
-        ensure!(length > 0, "the stream ended after {members} members");
-        members += u64::from(piece.windows(FIELD.len()).any(|bytes| bytes == FIELD));
+/// Reads all members from these streams in turn. With a thread for each, the agent would wait for a core.
+fn snapshots<'a>(streams: impl Iterator<Item = &'a TcpStream>) -> Result<()> {
+    let (mut streams, mut piece) = (Vec::from_iter(streams.map(BufReader::new)), Vec::new());
+    for members in 0..MEMBERS {
+        for stream in &mut streams {
+            while !piece.windows(FIELD.len()).any(|bytes| bytes == FIELD) {
+                piece.clear();
+                let length = stream.read_until(b'}', &mut piece)?;
+                ensure!(length > 0, "a stream ended after {members} members");
+            }
+            piece.clear();
+        }
     }
     Ok(())
 }
