@@ -3,8 +3,8 @@ import subprocess
 
 import httpx
 import pytest
-
 from conftest import freeze
+
 from mingle_client import Client, Refused, Unavailable, Unreachable, errors
 from mingle_client._endpoint import Endpoint
 from mingle_client.testing import Agent

@@ -172,11 +172,15 @@ async fn an_expired_certificate_ends_its_connections_and_joins_in_no_direction()
             .is_refused(&short.seed, "the peer's certificate or an intermediate one has expired")
             .await;
         valid.has_refused("has expired").await;
-        short.has_refused("the peer refuses this node's certificate").await;
-        for refused in valid.node.refused().into_iter().chain(short.node.refused()) {
-            let is_own = refused.remedy.contains("this node's certificate");
-            assert_eq!(refused.is_own_fault, is_own, "{refused:?}");
-        }
+        let is_at_fault = |node: &Cluster| node.refused().iter().any(|it| it.is_own_fault);
+        // The end of a connection can overtake its alert.
+        soon(async {
+            while !is_at_fault(&short.node) {
+                assert!(!valid.node.join([&*short.seed]).await.succeeded());
+            }
+        })
+        .await;
+        assert!(!is_at_fault(&valid.node));
     };
     tokio::join!(
         Box::pin(expires("tls")),

@@ -121,9 +121,8 @@ mod tests {
     async fn a_firewall_is_not_blamed_for_an_expired_certificate() {
         let expired = Kind::CertificateExpired.about(["b"], "renew it");
         let [symptom, other] = ["b", "c"].map(|name| Kind::TcpBlocked.about([name], name));
-        let mut found = vec![expired.clone(), symptom, other.clone()];
+        let (own, others, found) = (vec![expired.clone()], vec![], vec![symptom, other.clone()]);
         let node = mingle::Cluster::builder("a").bind("127.0.0.1:0").start().await.unwrap();
-        let (own, others) = (found.drain(..1).collect(), vec![]);
         let evidence = Evidence { asker: &node.local(), own, others, found, of_council: None };
         assert_eq!(evidence.weigh(), [expired, other]);
     }

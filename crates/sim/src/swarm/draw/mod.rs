@@ -46,7 +46,7 @@ pub fn draw(seed: u64) -> Scenario {
     // Neighbours only matter in a cluster that has more members than those.
     let streams = Chance::of(if nodes > 13 { 0.33 } else { 0.125 });
     scenario.network.streams = Rng::new(seed ^ 0x57_4ea).chance(streams);
-    // The checker only misses the probe of a neighbour after 260 others. Large worlds would take too long.
+    // A neighbour only counts as neglected after 260 pings to others. Large worlds would take too long.
     if scenario.network.streams && (14..=20).contains(&nodes) {
         scenario.duration = scenario.duration.max(Duration::from_secs(300));
     }
