@@ -102,6 +102,11 @@ impl Answers {
         self.is_refused = false;
     }
 
+    /// Returns `true` if the input of this step is a refused connection.
+    pub(super) const fn is_refused(&self) -> bool {
+        self.is_refused
+    }
+
     /// Handles a received packet. An ack or nack is always the `first` message of its packet.
     pub(super) fn packet(&mut self, host: u32, received: Instant, first: &Message<'_>) {
         let Some(here) = self.hosts.get_mut(host as usize) else { return };

@@ -63,8 +63,6 @@ pub(super) struct Shadows {
     occasion: Occasion,
     /// The member that answered an inquiry on a stream in this step.
     answered_on_stream: Option<NameId>,
-    /// `true` if the input of this step is a refused connection.
-    is_refused: bool,
     /// The addresses of all processes so far. Packets from other addresses are forged.
     addresses: BTreeSet<SocketAddr>,
     has_forgers: bool,
@@ -167,7 +165,6 @@ impl Shadows {
         let view = self.views.get(host as usize).and_then(Option::as_ref);
         self.transmits.before(input, view.is_some_and(|view| view.live_others() == 0));
         self.silences.before(host, input);
-        self.is_refused = matches!(input, Input::ConnectionRefused { .. });
         if let Input::Packet { from, received, body } = *input {
             return self.packet(host, (from, received), body);
         }
@@ -332,7 +329,7 @@ impl Shadows {
         let score = self.scores.get_mut(host as usize);
         let score = score.map_or(0, |score| std::mem::replace(score, node.health()));
         let step = Handled { host, shown, is_woken, lag, score, node };
-        if self.is_refused {
+        if self.answers.is_refused() {
             self.verdicts.refused(host, shown);
         }
         if let Some(about) = self.answered_on_stream.take() {
@@ -342,7 +339,8 @@ impl Shadows {
         let Some(view) = self.views.get_mut(host as usize).and_then(Option::as_mut) else { return };
         let config = node.config();
         let (was_resting, is_resting) = (self.rests.is_resting(host), node.rest().is_some());
-        if is_resting && !was_resting {
+        // A node that changes its tags during a rest repeats its withdrawal at the new incarnation.
+        if is_resting {
             self.verdicts.withdrew(&mut self.names, view.me(), node.local_incarnation());
         }
         let size = view.size(config, shown);
