@@ -35,7 +35,7 @@ pub struct Refused {
     pub from: IpAddr,
     /// The reason and what to change, as one sentence without a full stop.
     pub remedy: &'static str,
-    /// Whether the host has ended the handshake because of this node's certificate. The remedy
+    /// `true` if the host has ended the handshake because of this node's certificate. The remedy
     /// then applies to this node.
     pub is_own_fault: bool,
 }

@@ -340,7 +340,7 @@ impl Transport {
         }
     }
 
-    fn identity(&self) -> Option<&Identity> {
+    pub(crate) fn identity(&self) -> Option<&Identity> {
         match self {
             Self::Udp | Self::IoUring | Self::Tcp => None,
             Self::Tls(certified) | Self::Quic(certified) => Some(&certified.identity),

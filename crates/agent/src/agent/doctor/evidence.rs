@@ -18,11 +18,13 @@ pub(super) struct Evidence<'a> {
     pub(super) found: Vec<Finding>,
     /// The result of asking the voters.
     pub(super) of_council: Option<Finding>,
+    /// `true` if the streams between members need certificates.
+    pub(super) has_tls: bool,
 }
 
 impl Evidence<'_> {
     pub(super) fn weigh(self) -> Vec<Finding> {
-        let Self { asker, own, others, mut found, of_council } = self;
+        let Self { asker, own, others, mut found, of_council, has_tls } = self;
         let lacks_majority = |finding: &Finding| Kind::CouncilWithoutMajority.is(finding);
         let has_majority =
             !of_council.as_ref().map_or_else(|| own.iter().any(lacks_majority), lacks_majority);
@@ -45,8 +47,10 @@ impl Evidence<'_> {
         found.extend(listed.into_iter().chain(of_council));
         // Members can die while the agent waits for them.
         drop_symptoms(&mut found, Kind::MemberUnreachable, Kind::MemberDead);
-        // With TLS, a stream that is refused looks like one that is blocked.
-        drop_symptoms(&mut found, Kind::TcpBlocked, Kind::CertificateExpired);
+        if has_tls {
+            // A stream that is refused looks like one that is blocked.
+            drop_symptoms(&mut found, Kind::TcpBlocked, Kind::CertificateExpired);
+        }
         merge(found)
     }
 }
@@ -103,7 +107,8 @@ mod tests {
     async fn weighed(other: Vec<Finding>, of_council: Option<Finding>) -> Vec<Finding> {
         let node = mingle::Cluster::builder("a").bind("127.0.0.1:0").start().await.unwrap();
         let others = vec![("b".to_owned(), other)];
-        Evidence { asker: &node.local(), own: vec![], others, found: vec![], of_council }.weigh()
+        let (own, found) = Default::default();
+        Evidence { asker: &node.local(), own, others, found, of_council, has_tls: false }.weigh()
     }
 
     #[tokio::test]
@@ -118,13 +123,17 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_firewall_is_not_blamed_for_an_expired_certificate() {
+    async fn an_expired_certificate_explains_blocked_streams_only_with_tls() {
         let expired = Kind::CertificateExpired.about(["b"], "renew it");
         let [symptom, other] = ["b", "c"].map(|name| Kind::TcpBlocked.about([name], name));
-        let (own, others, found) = (vec![expired.clone()], vec![], vec![symptom, other.clone()]);
         let node = mingle::Cluster::builder("a").bind("127.0.0.1:0").start().await.unwrap();
-        let evidence = Evidence { asker: &node.local(), own, others, found, of_council: None };
-        assert_eq!(evidence.weigh(), [expired, other]);
+        let weighed = |has_tls| {
+            let (own, found) = (vec![expired.clone()], vec![symptom.clone(), other.clone()]);
+            Evidence { asker: &node.local(), own, others: vec![], found, of_council: None, has_tls }
+                .weigh()
+        };
+        assert!(weighed(false).contains(&symptom));
+        assert_eq!(weighed(true), [expired.clone(), other.clone()]);
     }
 
     #[tokio::test]

@@ -57,7 +57,8 @@ pub(crate) async fn examine(agent: &Agent) -> DoctorView {
     let examined = reports.keys().cloned().collect();
     let others = reports.into_iter().filter(|(name, _)| name != cluster.name());
     let others = others.map(|(name, it)| (name, it.report.findings)).collect();
-    let findings = Evidence { asker: &cluster.local(), own, others, found, of_council }.weigh();
+    let (asker, has_tls) = (&cluster.local(), agent.transport.identity().is_some());
+    let findings = Evidence { asker, own, others, found, of_council, has_tls }.weigh();
 
     let dead = census.missing().map(|name| {
         let place = cluster.member(name).map(|it| format!(" at {}", it.address()));
