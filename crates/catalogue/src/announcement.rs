@@ -1,15 +1,21 @@
-//! The text of a member's tag: the hash of its definitions, a dot, and a letter for each status.
+//! The text of a member's tag: the hash of its definitions, a letter for each status of a service, and
+//! a digit for every three statuses of checks, with dots between them.
 
 use std::fmt;
 
-use crate::{Hash, MAX_SERVICES, Status};
+use crate::{Hash, MAX_CHECKS, MAX_SERVICES, Status};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Announcement {
     pub(crate) hash: Hash,
     /// The status of each service, in the order of the definitions.
     pub(crate) statuses: Box<[Status]>,
+    /// The same for the checks. A tag may have two more than there are checks.
+    pub(crate) checks: Box<[Status]>,
 }
+
+/// The digits of base64url. Each has three places in [`Status::ALL`], the first in its lowest bits.
+const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
 
 impl Announcement {
     /// Reads a tag. Later versions may add parts after another dot, and letters, which count as critical.
@@ -18,14 +24,27 @@ impl Announcement {
         let hash = Hash(u64::from_str_radix(parts.next()?, 16).ok()?);
         let status = |given| Status::ALL.into_iter().find(|&status| letter(status) == given);
         let statuses = parts.next()?.chars().map(|given| status(given).unwrap_or(Status::Critical));
-        Some(Self { hash, statuses: statuses.take(MAX_SERVICES).collect() })
+        let checks = parts.next().unwrap_or_default().bytes().flat_map(|given| {
+            let bits = DIGITS.iter().position(|&digit| digit == given).unwrap_or(usize::MAX);
+            [0, 2, 4].map(|shift| Status::ALL[(bits >> shift) & 3])
+        });
+        Some(Self {
+            hash,
+            statuses: statuses.take(MAX_SERVICES).collect(),
+            checks: checks.take(MAX_CHECKS).collect(),
+        })
     }
 }
 
 impl fmt::Display for Announcement {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:016x}.", self.hash.0)?;
-        self.statuses.iter().try_for_each(|&status| write!(f, "{}", letter(status)))
+        self.statuses.iter().try_for_each(|&status| write!(f, "{}", letter(status)))?;
+        f.write_str(if self.checks.is_empty() { "" } else { "." })?;
+        self.checks.chunks(3).try_for_each(|three| {
+            let bits = three.iter().rev().fold(0, |bits, &status| (bits << 2) | status as usize);
+            write!(f, "{}", char::from(DIGITS[bits]))
+        })
     }
 }
 

@@ -11,8 +11,8 @@ use crate::fetches::{Fetch, Fetches, MAX_HASHES};
 use crate::index::Index;
 use crate::isolation::{CutOff, Isolation};
 use crate::offer::{Announcer, Offer};
-use crate::record::{Member, Presence, Record};
-use crate::{Hash, Instance, Instances, Status};
+use crate::record::{Member, Presence, Record, Shown};
+use crate::{Checks, Hash, Instance, Instances, Status};
 
 /// All instances as one node sees them.
 ///
@@ -136,8 +136,8 @@ impl Catalogue {
                 (record.presence, record.since) = (presence, now);
             }
             // These statuses are only shown until other definitions arrive, and are those of a dead process.
-            if let Some((_, statuses)) = record.shown.as_mut().filter(|_| was_dead) {
-                statuses.fill(Status::Critical);
+            if let Some(shown) = record.shown.as_mut().filter(|_| was_dead) {
+                shown.statuses.fill(Status::Critical);
             }
             if presence.answers() {
                 record.is_leaving = presence == Presence::Leaving;
@@ -164,7 +164,7 @@ impl Catalogue {
     /// [`Catalogue::remove_member`], so that a restart causes no requests.
     pub fn handle_goodbye(&mut self, now: Duration, name: &str) {
         let Some((name, record)) = self.members.get_key_value(name) else { return };
-        let (name, list) = (Arc::clone(name), record.shown.as_ref().map(|it| Arc::clone(&it.0)));
+        let (name, list) = (Arc::clone(name), record.shown.as_ref().map(|it| Arc::clone(&it.list)));
         self.remove_member(now, &name);
         if let Some(list) = list.filter(|_| name != self.local) {
             self.definitions.hold(&list);
@@ -277,18 +277,36 @@ impl Catalogue {
         self.index.take_changed()
     }
 
-    /// Returns the instances of the service with this name in lower case.
+    /// Returns the instances of the service with this name in lower case, except those with a host name.
     #[must_use]
     pub fn instances(&self, name: &str) -> &Instances {
-        self.index.get(name)
+        self.index.get(name).with_ip()
     }
 
-    /// Returns all services that have instances, ordered by name.
+    /// Returns all services that have such instances, ordered by name.
     pub fn services(&self) -> impl Iterator<Item = (&Arc<str>, &Instances)> {
-        self.index.iter()
+        let all = self.index.iter().map(|(name, entry)| (name, entry.with_ip()));
+        all.filter(|(_, instances)| !instances.is_empty())
     }
 
-    /// Returns the version of the last change of any service.
+    /// Returns all instances of the service with this name in lower case.
+    #[must_use]
+    pub fn instances_with_hosts(&self, name: &str) -> &Instances {
+        &self.index.get(name).all
+    }
+
+    /// Returns all services that have any instances, ordered by name.
+    pub fn services_with_hosts(&self) -> impl Iterator<Item = (&Arc<str>, &Instances)> {
+        self.index.iter().map(|(name, entry)| (name, &entry.all))
+    }
+
+    /// Returns the checks that a member lists.
+    #[must_use]
+    pub fn checks(&self, member: &str) -> Option<&Checks> {
+        self.members.get(member)?.checks()
+    }
+
+    /// Returns the version of the last change of any service or check.
     #[must_use]
     pub const fn version(&self) -> u64 {
         self.index.version()
@@ -352,17 +370,21 @@ impl Catalogue {
     fn change(&mut self, now: Duration, name: &Arc<str>, change: impl FnOnce(&mut Record)) {
         let Some(record) = self.members.get_mut(name) else { return };
         record.deadlines().for_each(|at| _ = self.deadlines.remove(&(at, Arc::clone(name))));
-        let (was_missing, old) = (record.missing(), record.shown.as_ref().map(|it| it.0.clone()));
+        let old = record.shown.as_ref().map(|it| Arc::clone(&it.list));
+        let (was_missing, old_checks) = (record.missing(), record.checks().cloned());
         change(record);
-        let shown = record.announced.as_ref().map(|Announcement { hash, statuses }| {
-            self.definitions.get(*hash).map(|list| (Arc::clone(list), statuses.clone()))
+        let shown = record.announced.as_ref().map(|announced| {
+            self.definitions.get(announced.hash).map(|list| Shown::new(list, announced))
         });
         if let Some(None) = shown {
             record.behind_since.get_or_insert(now);
         } else {
             (record.shown, record.behind_since) = (shown.flatten(), None);
-            record.shown.iter().for_each(|(list, _)| self.definitions.hold(list));
+            record.shown.iter().for_each(|shown| self.definitions.hold(&shown.list));
             old.iter().for_each(|list| self.definitions.release(list.hash));
+        }
+        if record.checks() != old_checks.as_ref() {
+            self.index.note_change();
         }
         if record.missing() != was_missing {
             was_missing.into_iter().for_each(|hash| self.fetches.forget(hash, name));

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
-use crate::{MAX_BYTES, MAX_SERVICES, Service};
+use crate::{Check, MAX_BYTES, MAX_CHECKS, MAX_SERVICES, Service};
 
 /// The first eight bytes of the SHA-256 of a member's encoded definitions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -28,43 +28,68 @@ pub(crate) struct List {
     pub(crate) bytes: Box<[u8]>,
     /// `None` for a definition that is invalid here. It keeps its place among the statuses.
     pub(crate) services: Box<[Option<Arc<Service>>]>,
+    /// `None` if the member lists no checks, which does not mean that it has none.
+    pub(crate) checks: Option<Arc<[Check]>>,
 }
 
 impl List {
     /// Encodes each service with its length, so that it can get new fields.
     pub(crate) fn encode(services: Vec<Service>) -> Self {
-        let infallible = "a vector grows, and each length is known";
-        let encode = |service: &Service| match &service.spelling {
-            Some(spelling) => postcard::to_stdvec(&(service, spelling)).expect(infallible),
-            None => postcard::to_stdvec(service).expect(infallible),
+        let one = |service: &Service| match &service.extras {
+            Some(extras) => encoded(&(service, extras)),
+            None => encoded(service),
         };
-        let each = Vec::from_iter(services.iter().map(encode));
-        let bytes = postcard::to_stdvec(&each).expect(infallible);
+        let bytes = encoded(&Vec::from_iter(services.iter().map(one)));
         let services = services.into_iter().map(|service| Some(Arc::new(service))).collect();
-        Self { hash: Hash::of(&bytes), bytes: bytes.into(), services }
+        Self { hash: Hash::of(&bytes), bytes: bytes.into(), services, checks: None }
+    }
+
+    /// Puts checks behind the services, where mingle 0.3 ignores them.
+    pub(crate) fn with_checks(&self, checks: Vec<Check>) -> Self {
+        let (_, old) = postcard::take_from_bytes::<Vec<&[u8]>>(&self.bytes).unwrap_or_default();
+        let mut bytes = self.bytes[..self.bytes.len() - old.len()].to_vec();
+        bytes.extend(encoded(&Vec::from_iter(checks.iter().map(encoded))));
+        let (services, checks) = (self.services.clone(), Some(checks.into()));
+        Self { hash: Hash::of(&bytes), bytes: bytes.into(), services, checks }
     }
 
     /// Decodes the bytes of a peer. Unreadable ones give a list with one invalid definition, because
     /// fetching them again would not help.
     pub(crate) fn decode(bytes: Vec<u8>) -> Self {
-        let each = postcard::from_bytes::<Vec<&[u8]>>(&bytes[..bytes.len().min(MAX_BYTES)]).ok();
-        let each = each.filter(|each| each.len() <= MAX_SERVICES).unwrap_or_else(|| vec![&[]]);
+        let (each, rest) =
+            parts(&bytes[..bytes.len().min(MAX_BYTES)], MAX_SERVICES).unwrap_or((vec![&[]], &[]));
         let mut services: Vec<Option<Arc<Service>>> = Vec::with_capacity(each.len());
         for one in each {
             let is_new = |new: &Service| services.iter().flatten().all(|known| known.id != new.id);
-            let service = postcard::take_from_bytes::<Service>(one).ok();
-            let service = service
-                .map(|(it, rest)| it.spelled(postcard::from_bytes(rest).unwrap_or_default()));
+            let service = postcard::take_from_bytes::<Service>(one).ok().map(|(service, rest)| {
+                service.with_extras(|it| *it = postcard::from_bytes(rest).unwrap_or_default())
+            });
             services.push(service.filter(|it| it.flaw().is_none() && is_new(it)).map(Arc::new));
         }
-        Self { hash: Hash::of(&bytes), bytes: bytes.into(), services: services.into() }
+        let checks = parts(rest, MAX_CHECKS).and_then(|(each, _)| {
+            each.into_iter().map(|one| postcard::from_bytes(one).ok()).collect()
+        });
+        Self { hash: Hash::of(&bytes), bytes: bytes.into(), services: services.into(), checks }
     }
 
     /// Returns about the memory that it takes, in bytes.
     fn cost(&self) -> usize {
-        let one = |service: &Arc<Service>| 256 + 64 * (service.tags.len() + 2 * service.meta.len());
-        2 * self.bytes.len() + self.services.iter().flatten().map(one).sum::<usize>()
+        let one = |service: &Arc<Service>| {
+            let pairs = service.meta.len() + service.consul_fields().tagged_addresses.len();
+            256 + 64 * (service.tags.len() + 2 * pairs)
+        };
+        let checks = self.checks.as_ref().map_or(0, |all| 256 * all.len());
+        2 * self.bytes.len() + self.services.iter().flatten().map(one).sum::<usize>() + checks
     }
+}
+
+fn encoded(value: &impl Serialize) -> Vec<u8> {
+    postcard::to_stdvec(value).expect("a vector grows, and each length is known")
+}
+
+/// Reads a list of up to `most` encoded parts. Returns the bytes behind it too.
+fn parts(bytes: &[u8], most: usize) -> Option<(Vec<&[u8]>, &[u8])> {
+    postcard::take_from_bytes::<Vec<_>>(bytes).ok().filter(|(each, _)| each.len() <= most)
 }
 
 /// The lists that are in use.

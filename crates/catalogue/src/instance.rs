@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::Service;
+use crate::{Check, Checks, Endpoint, Service};
 
 /// The health of an instance. A greater value is worse.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -88,7 +88,7 @@ impl fmt::Display for Doubt {
 }
 
 /// One member's offer of a service.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Eq)]
 #[non_exhaustive]
 pub struct Instance {
     /// The name of the member. Peers choose it, so escape it before you show it.
@@ -103,13 +103,39 @@ pub struct Instance {
     pub reported: Status,
     /// The reason why that may no longer be true.
     pub doubt: Option<Doubt>,
+    /// All checks of the member, which its instances share.
+    pub(crate) checks: Option<Checks>,
+}
+
+/// The checks of the member's other services do not count, so that those wake no watcher of this one.
+impl PartialEq for Instance {
+    fn eq(&self, other: &Self) -> bool {
+        let Self { member, member_ip, member_tags, service, reported, doubt, checks } = self;
+        (member, member_ip, member_tags) == (&other.member, &other.member_ip, &other.member_tags)
+            && (service, reported, doubt) == (&other.service, &other.reported, &other.doubt)
+            && checks.is_some() == other.checks.is_some()
+            && self.checks().into_iter().flatten().eq(other.checks().into_iter().flatten())
+    }
 }
 
 impl Instance {
-    /// Returns the address to which clients connect.
+    /// Returns the address to which clients connect. If you have asked for instances with a
+    /// [host name](Service::host), use [`Instance::endpoint`] instead.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         SocketAddr::new(self.service.address.unwrap_or(self.member_ip), self.service.port)
+    }
+
+    /// Returns the host name or the IP address to which clients connect, with the port.
+    #[must_use]
+    pub fn endpoint(&self) -> Endpoint {
+        self.service.endpoint(self.member_ip)
+    }
+
+    /// Returns the checks of its member and then its own, or `None` if the member lists no checks.
+    #[must_use]
+    pub fn checks(&self) -> Option<impl Iterator<Item = (&Check, Status)>> {
+        self.checks.as_ref().map(|all| all.of(None).chain(all.of(Some(&self.service.id))))
     }
 
     /// Returns the status, with what this node knows about the member.

@@ -25,7 +25,10 @@
 
 mod announcement;
 mod catalogue;
+mod checks;
 mod definitions;
+mod endpoint;
+mod extras;
 mod fetches;
 mod index;
 mod instance;
@@ -35,7 +38,10 @@ mod record;
 mod service;
 
 pub use catalogue::{Catalogue, Counters, Output};
+pub use checks::{Check, Checks, MAX_CHECKS};
 pub use definitions::Hash;
+pub use endpoint::Endpoint;
+pub use extras::ConsulFields;
 pub use fetches::Fetch;
 pub use instance::{Doubt, Instance, Instances, Status};
 pub use isolation::{CutOff, MAX_CUT_OFF};

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::announcement::Announcement;
 use crate::definitions::List;
-use crate::{Service, Status};
+use crate::{Check, MAX_CHECKS, Service, Status};
 
 /// The most services of one member.
 pub const MAX_SERVICES: usize = 64;
@@ -17,6 +17,8 @@ pub const MAX_BYTES: usize = 64 << 10;
 pub struct Offer {
     pub(crate) list: Arc<List>,
     statuses: Box<[Status]>,
+    /// The statuses of its checks.
+    checks: Box<[Status]>,
 }
 
 /// The reason why a member cannot offer these services.
@@ -40,6 +42,9 @@ pub enum OfferError {
          tags and metadata"
     )]
     TooLong(usize),
+    /// There are more than [`MAX_CHECKS`].
+    #[error("a member can list {MAX_CHECKS} checks, and these are {0}; remove some")]
+    TooManyChecks(usize),
 }
 
 impl Offer {
@@ -63,14 +68,36 @@ impl Offer {
             }
         }
         let (services, statuses): (Vec<_>, Vec<_>) = all.into_iter().unzip();
-        let list = List::encode(services);
+        Self::of(List::encode(services), statuses.into(), Box::default())
+    }
+
+    /// Lists all checks of the services and of the member. They only explain the statuses of the services,
+    /// and do not change them.
+    ///
+    /// # Errors
+    ///
+    /// Fails if they exceed a limit.
+    pub fn with_checks(
+        self,
+        checks: impl IntoIterator<Item = (Check, Status)>,
+    ) -> Result<Self, OfferError> {
+        let mut all = Vec::from_iter(checks);
+        if all.len() > MAX_CHECKS {
+            return Err(OfferError::TooManyChecks(all.len()));
+        }
+        all.sort_by(|(one, _), (other, _)| one.id.cmp(&other.id));
+        let (checks, statuses): (Vec<_>, Vec<_>) = all.into_iter().unzip();
+        Self::of(self.list.with_checks(checks), self.statuses, statuses.into())
+    }
+
+    fn of(list: List, statuses: Box<[Status]>, checks: Box<[Status]>) -> Result<Self, OfferError> {
         if list.bytes.len() > MAX_BYTES {
             return Err(OfferError::TooLong(list.bytes.len()));
         }
-        Ok(Self { list: Arc::new(list), statuses: statuses.into() })
+        Ok(Self { list: Arc::new(list), statuses, checks })
     }
 
-    /// Returns the tag that announces it, or `None` if it has no services.
+    /// Returns the tag that announces it, or `None` if it has no services and no checks.
     #[must_use]
     pub fn tag(&self) -> Option<String> {
         self.announcement().map(|announcement| announcement.to_string())
@@ -82,9 +109,12 @@ impl Offer {
     }
 
     pub(crate) fn announcement(&self) -> Option<Announcement> {
-        let announcement =
-            || Announcement { hash: self.list.hash, statuses: self.statuses.clone() };
-        (!self.statuses.is_empty()).then(announcement)
+        let Self { list, statuses, checks } = self.clone();
+        (statuses.len() + checks.len() > 0).then_some(Announcement {
+            hash: list.hash,
+            statuses,
+            checks,
+        })
     }
 }
 

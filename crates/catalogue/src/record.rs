@@ -8,7 +8,7 @@ use std::time::Duration;
 use crate::announcement::Announcement;
 use crate::definitions::List;
 use crate::isolation::PATIENCE;
-use crate::{Doubt, Hash, Instance, Status};
+use crate::{Checks, Doubt, Hash, Instance, Status};
 
 /// A member as membership sees it now.
 #[derive(Clone, Debug)]
@@ -73,9 +73,23 @@ pub(crate) struct Record {
     pub(crate) since: Duration,
     pub(crate) announced: Option<Announcement>,
     /// The last announcement whose definitions are here. It stays until those of the next arrive.
-    pub(crate) shown: Option<(Arc<List>, Box<[Status]>)>,
+    pub(crate) shown: Option<Shown>,
     /// The time since which `shown` differs from `announced`.
     pub(crate) behind_since: Option<Duration>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Shown {
+    pub(crate) list: Arc<List>,
+    pub(crate) statuses: Box<[Status]>,
+    pub(crate) checks: Option<Checks>,
+}
+
+impl Shown {
+    pub(crate) fn new(list: &Arc<List>, announced: &Announcement) -> Self {
+        let checks = list.checks.as_ref().map(|all| Checks::new(all, &announced.checks));
+        Self { list: Arc::clone(list), statuses: announced.statuses.clone(), checks }
+    }
 }
 
 impl Record {
@@ -116,13 +130,18 @@ impl Record {
         }
     }
 
+    pub(crate) fn checks(&self) -> Option<&Checks> {
+        self.shown.as_ref()?.checks.as_ref()
+    }
+
     pub(crate) fn instances(&self, member: &Arc<str>, doubt: Option<Doubt>) -> Vec<Instance> {
-        let Some((list, statuses)) = &self.shown else { return Vec::new() };
+        let Some(Shown { list, statuses, checks }) = &self.shown else { return Vec::new() };
         let statuses = statuses.iter().copied().chain(std::iter::repeat(Status::Critical));
         let instance = |(service, reported): (&Option<_>, _)| {
             let (member, service) = (Arc::clone(member), Arc::clone(service.as_ref()?));
             let member_tags = self.tags.clone().unwrap_or_default();
-            Some(Instance { member, member_ip: self.ip, member_tags, service, reported, doubt })
+            let (member_ip, checks) = (self.ip, checks.clone());
+            Some(Instance { member, member_ip, member_tags, service, reported, doubt, checks })
         };
         list.services.iter().zip(statuses).filter_map(instance).collect()
     }

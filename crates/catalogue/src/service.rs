@@ -1,8 +1,11 @@
 //! The definition of a service, and the rules for its text.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use serde::{Deserialize, Serialize};
+
+use crate::endpoint::{Endpoint, is_host_name};
+use crate::extras::{self, ConsulFields, Extras};
 
 /// Something that a member offers to others, such as a web server.
 ///
@@ -10,7 +13,6 @@ use serde::{Deserialize, Serialize};
 /// # use mingle_catalogue::Service;
 /// let web = Service::new("web", 8080).tag("canary").meta("version", "2.1").weight(5);
 /// ```
-// New fields go to the end, where older nodes ignore them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Service {
@@ -20,7 +22,7 @@ pub struct Service {
     pub id: String,
     /// The port, or 0 if it has none.
     pub port: u16,
-    /// The IP address; `None` for that of the member.
+    /// The IP address; `None` for that of the member, and `0.0.0.0` with a [host name](Service::host).
     pub address: Option<IpAddr>,
     /// Words by which clients select instances.
     pub tags: Vec<String>,
@@ -29,10 +31,8 @@ pub struct Service {
     pub meta: Vec<(String, String)>,
     /// Its share of the traffic, relative to other instances. By default it is 1.
     pub weight: u16,
-    /// The name with its capitals, if it has any. It follows the other fields only then, so that the hashes
-    /// of other definitions stay as they are.
     #[serde(skip)]
-    pub(crate) spelling: Option<Box<str>>,
+    pub(crate) extras: Option<Box<Extras>>,
 }
 
 /// The most tags of a service, and the most entries of its metadata.
@@ -54,7 +54,7 @@ impl Service {
             tags: Vec::new(),
             meta: Vec::new(),
             weight: 1,
-            spelling: None,
+            extras: None,
         }
     }
 
@@ -62,13 +62,14 @@ impl Service {
     #[must_use]
     pub fn spelled(self, name: &str) -> Self {
         let has_capitals = name != self.name && name.eq_ignore_ascii_case(&self.name);
-        Self { spelling: has_capitals.then(|| name.into()), ..self }
+        self.with_extras(|extras| extras.spelling = has_capitals.then(|| name.into()))
     }
 
     /// Returns the name with the capitals of [`Service::spelled`].
     #[must_use]
     pub fn spelling(&self) -> &str {
-        self.spelling
+        self.extras()
+            .spelling
             .as_deref()
             .filter(|it| it.eq_ignore_ascii_case(&self.name))
             .unwrap_or(&self.name)
@@ -83,7 +84,52 @@ impl Service {
     /// Sets an address other than that of the member.
     #[must_use]
     pub fn address(self, address: IpAddr) -> Self {
-        Self { address: Some(address), ..self }
+        Self { address: Some(address), ..self }.with_extras(|extras| extras.host = None)
+    }
+
+    /// Sets a host name instead of an IP address. Only readers that ask for such instances get them.
+    #[must_use]
+    pub fn host(self, name: &str) -> Self {
+        // mingle 0.3 skips a service with this address. Without one, it would use that of the member.
+        Self { address: Some(Ipv4Addr::UNSPECIFIED.into()), ..self }
+            .with_extras(|extras| extras.host = Some(name.into()))
+    }
+
+    /// Returns the name of [`Service::host`].
+    #[must_use]
+    pub fn host_name(&self) -> Option<&str> {
+        self.extras().host.as_deref().filter(|_| self.address.is_some_and(|ip| ip.is_unspecified()))
+    }
+
+    /// Returns the place to which clients connect, if its member has this address.
+    #[must_use]
+    pub fn endpoint(&self, member: IpAddr) -> Endpoint {
+        match self.host_name() {
+            Some(name) => Endpoint::Host(name.to_owned(), self.port),
+            None => Endpoint::Ip(SocketAddr::new(self.address.unwrap_or(member), self.port)),
+        }
+    }
+
+    /// Sets the fields for Consul's clients.
+    #[must_use]
+    pub fn consul(self, fields: ConsulFields) -> Self {
+        self.with_extras(|extras| extras.consul = fields)
+    }
+
+    /// Returns the fields of [`Service::consul`].
+    #[must_use]
+    pub fn consul_fields(&self) -> &ConsulFields {
+        &self.extras().consul
+    }
+
+    fn extras(&self) -> &Extras {
+        self.extras.as_deref().unwrap_or(&extras::NONE)
+    }
+
+    pub(crate) fn with_extras(mut self, change: impl FnOnce(&mut Extras)) -> Self {
+        let mut extras = self.extras.take().map(|it| *it).unwrap_or_default();
+        change(&mut extras);
+        Self { extras: (extras != extras::NONE).then(|| extras.into()), ..self }
     }
 
     /// Adds a tag.
@@ -159,7 +205,12 @@ impl Service {
                 "the keys of its metadata are out of order; add them with Service::meta".to_owned()
             } else if *weight == 0 {
                 "its weight is 0; use 1 or more, or drain it to send it no traffic".to_owned()
-            } else if address.is_some_and(|ip| ip.is_unspecified()) {
+            } else if let Some(host) = self.host_name().filter(|it| !is_host_name(it)) {
+                format!(
+                    "{host:?} is no IP address and no host name; write one such as db.example.org, \
+                     without a port"
+                )
+            } else if address.is_some_and(|ip| ip.is_unspecified()) && self.host_name().is_none() {
                 "no client can connect to its address; leave it out to use that of the member"
                     .to_owned()
             } else {

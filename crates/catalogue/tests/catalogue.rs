@@ -8,7 +8,7 @@ use std::time::Duration;
 use mingle_catalogue::Presence::{Alive, Ended, Leaving, Silent, Suspect};
 use mingle_catalogue::Status::{Critical, Passing};
 use mingle_catalogue::{
-    Catalogue, Fetch, Member, Offer, OfferError, Output, Presence, Service, Status,
+    Catalogue, Check, Fetch, Member, Offer, OfferError, Output, Presence, Service, Status,
 };
 
 const IP: IpAddr = IpAddr::V4(Ipv4Addr::new(10, 0, 0, 1));
@@ -436,4 +436,54 @@ fn a_new_member_fetches_thousands_of_definitions_at_once() {
     script.owners = vec![seed];
     script.wait(0);
     assert_eq!(script.statuses().len(), 3000);
+}
+
+#[test]
+fn instances_with_a_host_name_are_listed_only_on_request() {
+    let mut script = Script::new(2);
+    let named = |name| (Service::new(name, 80).host("db.example.org"), Passing);
+    let offer = Offer::new([named("web"), named("db")]).unwrap();
+    script.publish(&offer);
+    let version = script.here.instances("web").version();
+    script.announce(2, Alive, &offer);
+    assert_eq!(
+        (script.statuses().as_str(), script.here.instances("web").version()),
+        ("pp", version)
+    );
+    assert_eq!((script.here.services().count(), script.here.services_with_hosts().count()), (1, 2));
+    script.set(0, Ended);
+    assert_eq!(script.statuses(), "cp");
+    let all = script.here.instances_with_hosts("web").healthy();
+    let all = Vec::from_iter(all.map(|it| it.endpoint().to_string()));
+    assert_eq!(all, ["10.0.0.1:80", "db.example.org:80"]);
+    script.set(2, Alive);
+    assert_eq!(script.statuses(), "cpp");
+    for name in ["a b", "a\n", "$(a)", "a;", "-a", "a..b", ".", "127.1", &"a.".repeat(128)] {
+        assert!(Offer::new([(Service::new("web", 80).host(name), Passing)]).is_err(), "{name}");
+    }
+}
+
+#[test]
+fn the_statuses_of_checks_travel_in_the_tag_and_change_only_their_instances() {
+    let mut script = Script::new(0);
+    let offer = |statuses: [Status; 4]| {
+        let services = ["db", "web"].map(|name| (Service::new(name, 80), Critical));
+        let owners = [("a", Some("db")), ("b", Some("web")), ("c", Some("web")), ("d", None)];
+        let checks = owners.map(|(id, service)| Check::new(id, service, "ttl"));
+        Offer::new(services).unwrap().with_checks(checks.into_iter().zip(statuses)).unwrap()
+    };
+    let listed = |script: &Script| {
+        let checks = script.here.instances("web")[0].checks().unwrap();
+        Vec::from_iter(checks.map(|(check, status)| format!("{} {status}", check.id))).join(", ")
+    };
+    let [a, b, c, d] = Status::ALL;
+    script.publish(&offer([a, b, c, d]));
+    script.announce(0, Alive, &offer([a, b, c, d]));
+    assert_eq!(listed(&script), "d critical, b warning, c draining");
+    let version = script.here.instances("web").version();
+    script.announce(0, Alive, &offer([d, b, c, d]));
+    assert_eq!(script.here.instances("web").version(), version);
+    script.announce(0, Alive, &offer([d, a, d, b]));
+    assert_eq!(listed(&script), "d warning, b passing, c critical");
+    assert_eq!(script.fetches.len(), 1);
 }

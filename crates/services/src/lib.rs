@@ -38,7 +38,7 @@
 //! This crate runs no health checks: a program knows its own health, and calls
 //! [`Services::set_status`]. Agents run checks, and share the catalogue with programs.
 //!
-//! The services of a member take up to 100 bytes of its tags. Serf agents and nodes before mingle 0.3 see
+//! The services of a member take up to 100 bytes of its tags, and one more for every three checks that it lists. Serf agents and nodes before mingle 0.3 see
 //! the tag `mingle._svc`, and an update of the member for each change.
 
 mod services;
@@ -48,8 +48,8 @@ mod watch;
 mod zones;
 
 pub use mingle_catalogue::{
-    Counters, CutOff, Doubt, Instance, Instances, MAX_BYTES, MAX_CUT_OFF, MAX_SERVICES, OfferError,
-    Service, Status,
+    Check, Checks, ConsulFields, Counters, CutOff, Doubt, Endpoint, Instance, Instances, MAX_BYTES,
+    MAX_CHECKS, MAX_CUT_OFF, MAX_SERVICES, OfferError, Service, Status,
 };
 pub use services::{Error, Services};
 pub use watch::{Changes, Watch};

@@ -12,7 +12,10 @@ use tokio::sync::oneshot;
 use crate::shared::{Shared, State};
 use crate::task::Task;
 use crate::zones;
-use crate::{Changes, Counters, CutOff, Instance, Instances, OfferError, Service, Status, Watch};
+use crate::{
+    Changes, Check, Checks, Counters, CutOff, Instance, Instances, OfferError, Service, Status,
+    Watch,
+};
 
 /// The handle of a node's catalogue. It is cheap to clone, and works from any thread.
 ///
@@ -20,6 +23,8 @@ use crate::{Changes, Counters, CutOff, Instance, Instances, OfferError, Service,
 #[derive(Clone, Debug)]
 pub struct Services {
     shared: Arc<Shared>,
+    /// `true` if it lists instances with a host name.
+    has_hosts: bool,
     _open: Arc<oneshot::Sender<()>>,
 }
 
@@ -51,7 +56,29 @@ impl Services {
     pub fn open(cluster: &Cluster) -> Self {
         let (shared, (open, closed)) = (Arc::new(Shared::new(cluster)), oneshot::channel());
         tokio::spawn(Task::new(&shared).run(closed));
-        Self { shared, _open: Arc::new(open) }
+        Self { shared, has_hosts: false, _open: Arc::new(open) }
+    }
+
+    /// Returns a handle that also lists, watches and picks instances with a [host name](Service::host).
+    /// Other handles leave those out, because they have no [`Instance::address`].
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # use mingle_services::{Service, Services, Status};
+    /// # let cluster = mingle::Cluster::builder("a").bind("127.0.0.1:0").start().await?;
+    /// let services = Services::open(&cluster);
+    /// services.offer(Service::new("db", 5432).host("db.example.org"), Status::Passing)?;
+    /// assert!(services.pick("db").is_none());
+    ///
+    /// let instance = services.with_hosts().pick("db").ok_or("no db is healthy")?;
+    /// assert_eq!(instance.endpoint().to_string(), "db.example.org:5432");
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn with_hosts(&self) -> Self {
+        Self { has_hosts: true, ..self.clone() }
     }
 
     /// Checks services without offering them.
@@ -85,11 +112,22 @@ impl Services {
         services: impl IntoIterator<Item = (Service, Status)>,
     ) -> Result<(), Error> {
         let services = Vec::from_iter(services);
-        Offer::new(services.iter().cloned())?;
-        self.change(|own| {
-            *own = services.into_iter().map(|it| (it.0.id.clone(), it)).collect();
-            Ok(())
-        })
+        self.replace(Offer::new(services.iter().cloned())?, services)
+    }
+
+    /// Replaces all services of this node, and lists the checks that explain their statuses. Any other
+    /// change of its services ends that list.
+    ///
+    /// # Errors
+    ///
+    /// Fails like [`Services::offer_only`], or if the checks exceed a limit. Nothing changes then.
+    pub fn offer_with_checks(
+        &self,
+        services: impl IntoIterator<Item = (Service, Status)>,
+        checks: impl IntoIterator<Item = (Check, Status)>,
+    ) -> Result<(), Error> {
+        let services = Vec::from_iter(services);
+        self.replace(Offer::new(services.iter().cloned())?.with_checks(checks)?, services)
     }
 
     /// Reports the health of a service of this node.
@@ -141,17 +179,28 @@ impl Services {
     /// Returns all instances of a service, also those that are not [healthy](Instances::healthy).
     #[must_use]
     pub fn instances(&self, name: &str) -> Instances {
-        self.shared.lock().catalogue.instances(&name.to_ascii_lowercase()).clone()
+        self.shared.lock().instances(&name.to_ascii_lowercase(), self.has_hosts)
     }
 
     /// Returns all services that have instances, by name.
     #[must_use]
     pub fn all(&self) -> BTreeMap<Arc<str>, Instances> {
         let state = self.shared.lock();
-        state.catalogue.services().map(|(name, all)| (Arc::clone(name), all.clone())).collect()
+        let owned = |(name, all): (&Arc<str>, &Instances)| (Arc::clone(name), all.clone());
+        if self.has_hosts {
+            state.catalogue.services_with_hosts().map(owned).collect()
+        } else {
+            state.catalogue.services().map(owned).collect()
+        }
     }
 
-    /// Returns the version of the last change of any service.
+    /// Returns the checks that a member lists, also if it has no service.
+    #[must_use]
+    pub fn checks(&self, member: &str) -> Option<Checks> {
+        self.shared.lock().catalogue.checks(member).cloned()
+    }
+
+    /// Returns the version of the last change of any service or check.
     #[must_use]
     pub fn version(&self) -> u64 {
         self.shared.lock().catalogue.version()
@@ -234,7 +283,7 @@ impl Services {
     /// Follows the instances of a service.
     #[must_use]
     pub fn watch(&self, name: &str) -> Watch {
-        Watch::new(&self.shared, name.to_ascii_lowercase().into())
+        Watch::new(&self.shared, name.to_ascii_lowercase().into(), self.has_hosts)
     }
 
     /// Follows the changes of all services.
@@ -262,12 +311,19 @@ impl Services {
         let mut state = self.shared.lock();
         let mut own = state.own.clone();
         change(&mut own)?;
-        self.replace(&mut state, own)
+        let offer = Offer::new(own.values().cloned())?;
+        self.set(&mut state, offer, own)
     }
 
-    fn replace(
+    fn replace(&self, offer: Offer, services: Vec<(Service, Status)>) -> Result<(), Error> {
+        let own = services.into_iter().map(|it| (it.0.id.clone(), it)).collect();
+        self.set(&mut self.shared.lock(), offer, own)
+    }
+
+    fn set(
         &self,
         state: &mut State,
+        offer: Offer,
         own: BTreeMap<String, (Service, Status)>,
     ) -> Result<(), Error> {
         let shared = &self.shared;
@@ -275,9 +331,9 @@ impl Services {
         if let Some((id, _)) = unreachable.filter(|_| shared.cluster.local().url().is_some()) {
             return Err(Error::NoAddress(id.clone()));
         }
-        let offer = Offer::new(own.values().cloned())?;
         // Only a longer tag can fail to fit. A status must change even if the tags are full.
-        if let Some(tag) = offer.tag().filter(|_| own.len() > state.own.len()) {
+        let length = state.wanted.as_ref().map_or(0, String::len);
+        if let Some(tag) = offer.tag().filter(|tag| tag.len() > length) {
             shared.tag.check(&shared.cluster, &tag)?;
         }
         (state.own, state.wanted) = (own, offer.tag());

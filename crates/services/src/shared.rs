@@ -9,7 +9,7 @@ use mingle::error::MetaError;
 use mingle::sync::lock;
 use mingle::tags::HiddenTag;
 use mingle::{Cluster, Member, State as Belief};
-use mingle_catalogue::{Catalogue, Presence, Service, Status};
+use mingle_catalogue::{Catalogue, Instances, Presence, Service, Status};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
@@ -42,8 +42,8 @@ pub(crate) struct State {
     watchers: Option<BTreeMap<Option<Arc<str>>, watch::Sender<()>>>,
 }
 
-/// The locked state. It wakes the watchers of changed services when it is dropped.
-pub(crate) struct Guard<'a>(MutexGuard<'a, State>);
+/// The locked state, and the version that it had. It wakes the watchers of changes when it is dropped.
+pub(crate) struct Guard<'a>(MutexGuard<'a, State>, u64);
 
 impl Shared {
     pub(crate) fn new(cluster: &Cluster) -> Self {
@@ -72,7 +72,9 @@ impl Shared {
     }
 
     pub(crate) fn lock(&self) -> Guard<'_> {
-        Guard(lock(&self.state))
+        let state = lock(&self.state);
+        let version = state.catalogue.version();
+        Guard(state, version)
     }
 
     pub(crate) fn now(&self) -> Duration {
@@ -127,6 +129,12 @@ fn presence(member: &Member) -> Option<Presence> {
 }
 
 impl State {
+    /// Returns the instances of the service with this name in lower case.
+    pub(crate) fn instances(&self, name: &str, has_hosts: bool) -> Instances {
+        let read = if has_hosts { Catalogue::instances_with_hosts } else { Catalogue::instances };
+        read(&self.catalogue, name).clone()
+    }
+
     /// Returns a receiver that wakes after each change of a service, or of any. It closes at the end.
     pub(crate) fn subscribe(&mut self, name: Option<Arc<str>>) -> watch::Receiver<()> {
         let Some(watchers) = &mut self.watchers else { return watch::channel(()).1 };
@@ -166,8 +174,8 @@ impl DerefMut for Guard<'_> {
 
 impl Drop for Guard<'_> {
     fn drop(&mut self) {
-        let changed = self.catalogue.take_changed();
-        let Some(watchers) = self.watchers.as_ref().filter(|_| !changed.is_empty()) else { return };
+        let (changed, is_new) = (self.catalogue.take_changed(), self.catalogue.version() != self.1);
+        let Some(watchers) = self.watchers.as_ref().filter(|_| is_new) else { return };
         let names = changed.into_iter().map(Some).chain([None]);
         names.filter_map(|name| watchers.get(&name)).for_each(|sender| sender.send_replace(()));
     }

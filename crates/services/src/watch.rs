@@ -75,12 +75,14 @@ impl Drop for Changes {
 pub struct Watch {
     changes: Changes,
     name: Arc<str>,
+    has_hosts: bool,
     version: Option<u64>,
 }
 
 impl Watch {
-    pub(crate) fn new(shared: &Arc<Shared>, name: Arc<str>) -> Self {
-        Self { changes: Changes::new(shared, Some(Arc::clone(&name))), name, version: None }
+    pub(crate) fn new(shared: &Arc<Shared>, name: Arc<str>, has_hosts: bool) -> Self {
+        let changes = Changes::new(shared, Some(Arc::clone(&name)));
+        Self { changes, name, has_hosts, version: None }
     }
 
     /// Returns the present instances the first time, and then waits until they have changed. Returns
@@ -97,7 +99,7 @@ impl Stream for Watch {
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         while ready!(Pin::new(&mut self.changes).poll_next(context)).is_some() {
-            let instances = self.changes.shared.lock().catalogue.instances(&self.name).clone();
+            let instances = self.changes.shared.lock().instances(&self.name, self.has_hosts);
             if self.version.replace(instances.version()) != Some(instances.version()) {
                 return Poll::Ready(Some(instances));
             }

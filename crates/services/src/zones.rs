@@ -7,10 +7,12 @@ use crate::{Instance, Instances, Status};
 /// Returns the owners of all keys among the instances of a service, by their weights and their members' zones.
 ///
 /// An instance with a warning keeps its keys, and a draining or critical one has none. The instances of a
-/// member without a zone count as one zone, so that copies go to different machines.
+/// member without a zone count as one zone, so that copies go to different machines. An instance with
+/// a host name has no keys, because not all programs list it.
 #[must_use]
 pub fn placement(instances: &Instances) -> Placement<Instance> {
-    Placement::new(instances.iter().filter(|it| it.status() <= Status::Warning).map(|instance| {
+    let owns = |it: &&Instance| it.status() <= Status::Warning && it.service.host_name().is_none();
+    Placement::new(instances.iter().filter(owns).map(|instance| {
         let Instance { member, member_tags, service, .. } = instance;
         // No zone begins with a space.
         let machine = format!(" {member}");

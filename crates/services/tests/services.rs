@@ -12,7 +12,7 @@ use futures_core::Stream;
 use mingle::error::MetaError;
 use mingle::transport::MemoryNetwork;
 use mingle::{Change, Cluster, Config, EventKind, Member, State};
-use mingle_services::{Error, Service, Services, Status};
+use mingle_services::{Check, Error, Service, Services, Status};
 use tokio::time::timeout;
 
 fn address(number: u8) -> SocketAddr {
@@ -189,4 +189,17 @@ async fn picks_stay_in_the_preferred_zone_and_owners_leave_with_their_member() {
     until(services, "wdp").await;
     assert_ne!(&*services.pick("web").unwrap().member, "n1");
     assert_eq!(services.owners("web", "key", 5).len(), 2);
+}
+
+#[tokio::test]
+async fn a_check_of_a_member_without_services_reaches_the_others() {
+    let nodes = start(&MemoryNetwork::new(), 2).await;
+    let (own, other) = (&nodes[0].1, &nodes[1].1);
+    for status in [Status::Passing, Status::Critical] {
+        let mut changes = other.changes();
+        own.offer_with_checks([], [(Check::new("disk", None, "ttl"), status)]).unwrap();
+        let seen = || other.checks("n0")?.of(None).next().map(|(_, status)| status);
+        let waiting = async { while changes.next().await.is_some() && seen() != Some(status) {} };
+        timeout(Duration::from_secs(60), waiting).await.unwrap();
+    }
 }
