@@ -141,7 +141,7 @@ function trouble({ passing, warning, critical }) {
  */
 async function instancesOf(name, signal) {
   try {
-    return await getJson(`/v1/services/${encodeURIComponent(name)}/why`, { signal });
+    return await getJson(`/v1/services/${encodeURIComponent(name)}/why?hosts`, { signal });
   } catch (error) {
     if (error instanceof Refusal && error.status === 404) return [];
     throw error;

@@ -109,9 +109,15 @@ impl<'c> Cluster<'c> {
         })
     }
 
-    /// Each agent registers an instance with capitals. All must list those of all rounds as healthy.
+    /// Each agent registers an instance with capitals. All must list those of all rounds as healthy, and none
+    /// may take an instance with a host name for one with an IP address.
     fn share_services(&self, round: usize) -> Result<()> {
-        for consul in &self.consul {
+        for (name, consul) in NAMES.iter().zip(&self.consul) {
+            if ROUNDS[round].contains(name) {
+                let service = json!({ "Name": "Shop", "ID": "named", "Address": "shop.invalid" });
+                ureq::put(format!("http://{consul}/v1/agent/service/register"))
+                    .send(service.to_string())?;
+            }
             let check =
                 json!({ "HTTP": format!("http://{consul}/v1/status/leader"), "Interval": "1s" });
             let service = json!({ "Name": "Shop", "ID": format!("shop-{round}"), "Port": 80, "Check": check });

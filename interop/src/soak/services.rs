@@ -29,11 +29,14 @@ pub(super) fn run(agent: &MingleAgent, number: usize) -> Result<()> {
     match number % 16 {
         // A removal waits for its announcement, so there are few.
         0 if number.is_multiple_of(64) => {
-            let checks =
-                json!([{ "ttl": "1h" }, { "http": format!("http://{}/healthz", agent.http()) }]);
-            let job = json!({ "name": name, "address": address, "checks": checks });
+            let checks = json!([{ "ttl": "1h" }, { "http": format!("http://{}/healthz", agent.http()) }, { "grpc": agent.http() }]);
+            let job =
+                json!({ "name": name, "address": format!("{name}.invalid"), "checks": checks });
+            let of_node = json!({ "name": name, "ttl": "1h", "status": "passing" });
+            request(agent, "PUT /v1/agent/check/register", &of_node.to_string())?;
             request(agent, "PUT /v1/agent/service/register", &job.to_string())?;
             request(agent, &format!("PUT /v1/agent/check/pass/service:{name}:1"), "")?;
+            request(agent, &format!("PUT /v1/agent/check/deregister/{name}"), "")?;
             request(agent, &format!("PUT /v1/agent/service/deregister/{name}"), "")
         }
         0 => {
@@ -49,7 +52,12 @@ pub(super) fn run(agent: &MingleAgent, number: usize) -> Result<()> {
         }
         2 => agent.text("/v1/services/agent/why").map(drop),
         3..6 => agent.text("/v1/targets").map(drop),
-        6..11 => request(agent, &format!("GET /v1/health/service/{name}?index=1"), ""),
+        6 => request(
+            agent,
+            &format!("GET /v1/catalog/services?filter=Node+matches+%22{name}%22"),
+            "",
+        ),
+        7..11 => request(agent, &format!("GET /v1/health/service/{name}?index=1"), ""),
         _ => look_up(agent),
     }
 }

@@ -1,9 +1,9 @@
 //! Services, their instances and their checks.
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 
-use mingle_services::Status;
+use mingle_services::{ConsulFields, Status};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -17,9 +17,8 @@ pub(crate) struct ServiceDefinition {
     pub(crate) port: u16,
     /// The name of this instance on its agent. By default it is `name`.
     pub(crate) id: Option<String>,
-    /// Its IP address. By default it is the one that the agent advertises.
-    #[schema(value_type = Option<String>)]
-    pub(crate) address: Option<IpAddr>,
+    /// Its IP address or host name. By default it is the address that the agent advertises.
+    pub(crate) address: Option<String>,
     /// Words by which clients select instances.
     #[serde(default)]
     pub(crate) tags: Vec<String>,
@@ -28,10 +27,12 @@ pub(crate) struct ServiceDefinition {
     pub(crate) meta: BTreeMap<String, String>,
     /// Its share of the traffic, from 1, which is the default.
     pub(crate) weight: Option<u16>,
-    /// Up to four checks, of which the worst counts. By default the agent connects to the port.
+    /// Up to 16 checks, of which the worst counts. By default the agent connects to the port.
     pub(crate) checks: Option<Vec<CheckDefinition>>,
     #[serde(skip)]
     pub(crate) form: Form,
+    #[serde(skip)]
+    pub(crate) consul: ConsulFields,
 }
 
 /// The form in which a service was defined, whose rules its checks follow.
@@ -42,7 +43,7 @@ pub(crate) enum Form {
     Consul,
 }
 
-/// A check of a service. It has one of `http`, `tcp`, `ttl` and `command`.
+/// A check of a service. It has one of `http`, `tcp`, `grpc`, `ttl` and `command`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct CheckDefinition {
@@ -52,6 +53,13 @@ pub(crate) struct CheckDefinition {
     pub(crate) http: Option<String>,
     /// `HOST:PORT` to connect to, or an empty text for the address of the service.
     pub(crate) tcp: Option<String>,
+    /// `HOST:PORT/SERVICE` for the health service of gRPC. Without `HOST:PORT` it is the address of the
+    /// service, and without `/SERVICE` the whole server.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) grpc: Option<String>,
+    /// `true` to use TLS for `grpc`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) grpc_use_tls: bool,
     /// The time within which the application reports again, such as `30s`.
     pub(crate) ttl: Option<String>,
     /// A command for `/bin/sh`. Only the settings of the agent can have one.
@@ -73,10 +81,18 @@ pub(crate) struct CheckDefinition {
     pub(crate) method: Option<String>,
     /// The headers of `http`.
     pub(crate) headers: BTreeMap<String, String>,
-    /// `true` to accept any certificate for `http`.
+    /// `true` to accept any certificate for `http` or `grpc`.
     pub(crate) tls_skip_verify: bool,
-    /// `true` if `http` follows redirects, which only Consul's form does.
     #[serde(skip)]
+    pub(crate) consul: ConsulCheck,
+}
+
+/// The fields of a check that only Consul's form has.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct ConsulCheck {
+    pub(crate) name: String,
+    pub(crate) notes: String,
     pub(crate) follows_redirects: bool,
 }
 
@@ -127,9 +143,8 @@ pub(crate) struct InstanceView {
     pub(crate) id: String,
     /// The name of the member.
     pub(crate) member: String,
-    /// The address to which clients connect, as `ip:port`.
-    #[schema(value_type = String)]
-    pub(crate) address: SocketAddr,
+    /// The address to which clients connect, as `ip:port`. With the parameter `hosts` it can be `host:port`.
+    pub(crate) address: String,
     /// `passing`, `warning`, `draining` or `critical`.
     pub(crate) status: String,
     /// A sentence, if the status depends on the member and not only on the checks.
@@ -151,8 +166,11 @@ pub(crate) struct InstanceView {
 pub(crate) struct CheckView {
     /// Its name on its agent.
     pub(crate) id: String,
-    /// `http`, `tcp`, `ttl` or `command`.
+    /// `http`, `tcp`, `grpc`, `ttl` or `command`, or `maintenance` if a client of Consul has asked for that.
     pub(crate) kind: String,
+    /// `true` for a check of the whole node, which counts for all its services.
+    #[serde(default)]
+    pub(crate) of_node: bool,
     /// `passing`, `warning` or `critical`.
     pub(crate) status: String,
     /// The time at which it got this status, by the clock of its agent.
@@ -179,17 +197,27 @@ pub(crate) struct OfferView {
     pub(crate) service: String,
     /// The name of the instance.
     pub(crate) id: String,
-    /// The address to which clients connect, as `ip:port`.
+    /// The address to which clients connect, as `ip:port`. With `host`, the IP is `0.0.0.0`.
     #[schema(value_type = String)]
     pub(crate) address: SocketAddr,
+    /// The host name that it has instead of an IP address.
+    pub(crate) host: Option<String>,
     /// `passing`, `warning`, `draining` or `critical`.
     pub(crate) status: String,
     /// `settings`, or `request` if it was added while the agent ran.
     pub(crate) source: String,
     /// `true` if a restart would keep it, and would keep it drained or not.
     pub(crate) saved: bool,
-    /// Its checks.
+    /// Its checks, and then those of the node.
     pub(crate) checks: Vec<CheckView>,
+}
+
+impl OfferView {
+    /// Returns the host name or the IP address, with the port.
+    pub(crate) fn endpoint(&self) -> String {
+        let named = |host| format!("{host}:{}", self.address.port());
+        self.host.as_ref().map_or_else(|| self.address.to_string(), named)
+    }
 }
 
 /// A group of targets for the HTTP service discovery of Prometheus.

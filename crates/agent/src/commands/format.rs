@@ -1,7 +1,6 @@
 //! The templates of `--format`.
 
 use std::marker::PhantomData;
-use std::net::SocketAddr;
 
 use serde::Serialize;
 use serde_json::Value;
@@ -11,7 +10,8 @@ use utoipa::openapi::{RefOr, Schema};
 use crate::exit::Failure;
 use crate::output::printable;
 
-/// A line with the fields of a `T` in braces, as its JSON has them. An `address` also gives `ip` and `port`.
+/// A line with the fields of a `T` in braces, as its JSON has them. An `address` also gives `ip` and `port`,
+/// where a host name takes the place of the IP.
 pub(super) struct Template<T> {
     /// Each text, with the field after it and the key within that.
     parts: Vec<(String, String, Option<String>)>,
@@ -64,9 +64,11 @@ impl<T: Serialize + PartialSchema> Template<T> {
     /// Returns the line for an item. No field can break it, because control characters are escaped.
     pub(super) fn line(&self, item: &T) -> String {
         let mut item = serde_json::to_value(item).unwrap_or_default();
-        if let Some(address) = item["address"].as_str().and_then(|it| it.parse::<SocketAddr>().ok())
+        if let Some((host, port)) = item["address"].as_str().and_then(|it| it.rsplit_once(':'))
+            && let Ok(port) = port.parse::<u16>()
         {
-            (item["ip"], item["port"]) = (address.ip().to_string().into(), address.port().into());
+            let ip = host.trim_matches(['[', ']']).split('%').next();
+            (item["ip"], item["port"]) = (ip.into(), port.into());
         }
         let part = |(plain, field, key): &(String, String, Option<String>)| {
             format!("{plain}{}", text(key.iter().fold(&item[field], |value, key| &value[key])))

@@ -20,14 +20,22 @@ use crate::settings::services::arguments::{
 
 /// Runs `mingle services`.
 pub(crate) fn services(args: ServicesArgs) -> Result<(), Failure> {
-    let ServicesArgs { command: None, name, healthy, tag, format, watch, reconnect, of } = &args
-    else {
-        return args.command.map_or(Ok(()), own);
-    };
+    if let Some(command) = args.command {
+        return own(command);
+    }
+    match list(&args, "&hosts") {
+        // An agent of mingle 0.3 refuses the parameter.
+        Err(Failure::Refused { status: 400, .. }) => list(&args, ""),
+        result => result,
+    }
+}
+
+fn list(args: &ServicesArgs, hosts: &str) -> Result<(), Failure> {
+    let ServicesArgs { name, healthy, tag, format, watch, reconnect, of, .. } = args;
     let mut path = "services".to_owned();
     if let Some(name) = name {
         let tag = tag.as_ref().map(|tag| format!("&tag={}", encode(tag))).unwrap_or_default();
-        let _ = write!(path, "/{name}?healthy={healthy}{tag}");
+        let _ = write!(path, "/{name}?healthy={healthy}{tag}{hosts}");
     }
     let client = Client::new(&of.agent, TIMEOUT)?.reconnecting(reconnect);
     if *watch {
@@ -110,9 +118,9 @@ fn own(command: ServicesCommand) -> Result<(), Failure> {
             let before: Vec<OfferView> = client(&of)?.get("/v1/offers")?;
             let offer: OfferView = client(&of)?.post("/v1/offers", &service.given)?;
             if let Some(old) =
-                before.iter().find(|it| it.id == offer.id && it.address != offer.address)
+                before.iter().find(|it| it.id == offer.id && it.endpoint() != offer.endpoint())
             {
-                let (id, old) = (cell(&old.id), old.address);
+                let (id, old) = (cell(&old.id), old.endpoint());
                 output::warn(&format!(
                     "this replaces {id} at {old}; to offer both, give one an id="
                 ));
@@ -186,14 +194,7 @@ fn instances_table(
 ) -> String {
     let row = |it: &InstanceView| {
         let InstanceView { address, status, member, id, weight, .. } = it;
-        vec![
-            address.to_string(),
-            cell(status),
-            cell(member),
-            cell(id),
-            weight.to_string(),
-            last(it),
-        ]
+        vec![cell(address), cell(status), cell(member), cell(id), weight.to_string(), last(it)]
     };
     let header = ["ADDRESS", "STATUS", "MEMBER", "ID", "WEIGHT", heading].map(str::to_owned);
     let note = if all.iter().any(|it| it.last_known) { CUT_OFF } else { "" };
@@ -209,7 +210,7 @@ fn tags(tags: &[String]) -> String {
 }
 
 fn offer_text(offer: &OfferView) -> String {
-    let OfferView { id, address, status, checks, .. } = offer;
+    let (OfferView { id, status, checks, .. }, address) = (offer, offer.endpoint());
     format!("{} at {address} is {}\n{}", cell(id), printable(status), checks_text(checks))
 }
 
@@ -238,8 +239,10 @@ fn checks_text(checks: &[CheckView]) -> String {
     /// The most lines to show of an output. JSON has all.
     const LINES: usize = 5;
     let mut text = if checks.is_empty() { "  it has no check\n".to_owned() } else { String::new() };
-    for CheckView { kind, status, since, output, .. } in checks {
-        let _ = writeln!(text, "  {}", printable(&format!("{kind} check: {status} since {since}")));
+    for CheckView { id, kind, of_node, status, since, output } in checks {
+        let whose = if *of_node { format!(" {id} of the node") } else { String::new() };
+        let line = format!("{kind} check{whose}: {status} since {since}");
+        let _ = writeln!(text, "  {}", printable(&line));
         for line in output.lines().take(LINES) {
             let _ = writeln!(text, "    {}", output::without_end(&printable(line), 200));
         }

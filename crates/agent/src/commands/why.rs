@@ -18,7 +18,8 @@ pub(crate) fn why(args: &WhyArgs) -> Result<(), Failure> {
         Some(name) => name.clone(),
         None => client.get::<SelfView>("/v1/self")?.name,
     };
-    let service = || client.get::<Vec<CheckedView>>(&format!("/v1/services/{}/why", encode(&name)));
+    let service =
+        || client.get::<Vec<CheckedView>>(&format!("/v1/services/{}/why?hosts", encode(&name)));
     let print =
         |all: Vec<_>| output::print(&if args.json { output::json(&all) } else { why_text(&all) });
     if args.service {

@@ -24,15 +24,16 @@ impl Consul {
         Ok(services.instances(name))
     }
 
-    /// Waits for a change of the names and tags of services. Returns the index.
+    /// Waits for a change of the names and tags of services, or with a filter of anything in them. Returns the index.
     pub(super) async fn names(&self, asked: &Parameters) -> Result<(&Services, u64), Error> {
         let services = self.agent.catalogue.read().await?;
         let mut changes = services.changes();
+        let index = if asked.has_filter() { Services::version } else { Services::tags_version };
         self.block(asked, async {
-            while changes.next().await.is_some() && Some(services.tags_version()) == asked.index {}
+            while changes.next().await.is_some() && Some(index(services)) == asked.index {}
         })
         .await;
-        Ok((services, services.tags_version()))
+        Ok((services, index(services)))
     }
 
     /// Waits for a change of any member or service. Returns the index.

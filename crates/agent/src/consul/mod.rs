@@ -3,6 +3,8 @@
 //! A request that mingle cannot answer as Consul would gets an error, and never a result that is wrong.
 
 mod blocking;
+mod checks;
+mod filter;
 mod guard;
 mod parameters;
 mod reading;
@@ -46,6 +48,8 @@ pub(crate) async fn serve(
 ) {
     let consul = Arc::new(Consul { agent, datacenter });
     let router = Router::new()
+        // Checks use this to see that the agent runs.
+        .route("/", get(async || "mingle's routes for Consul's clients\n"))
         .route("/v1/catalog/services", get(reading::services))
         .route("/v1/catalog/service/{name}", get(reading::service))
         .route("/v1/catalog/nodes", get(reading::nodes))
@@ -64,6 +68,7 @@ pub(crate) async fn serve(
         .route("/v1/agent/service/register", put(registering::register))
         .route("/v1/agent/service/deregister/{*id}", put(registering::deregister))
         .route("/v1/agent/service/maintenance/{*id}", put(registering::maintenance))
+        .route("/v1/agent/maintenance", put(registering::node_maintenance))
         .route("/v1/agent/check/register", put(registering::register_check))
         .route("/v1/agent/check/deregister/{*id}", put(registering::deregister_check))
         .route(REPORT, put(registering::report))

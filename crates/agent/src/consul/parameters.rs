@@ -7,11 +7,17 @@ use axum::extract::Query;
 use axum::http::Uri;
 use mingle_services::{Instance, Status};
 
+use super::filter::Filter;
+use super::filter::shapes::Shape;
 use crate::error::Error;
 use crate::settings::timing::time;
+use crate::text::truncated;
 
 /// The longest time for which a blocking query waits.
 pub(crate) const LONGEST_WAIT: Duration = Duration::from_secs(600);
+
+/// The most bytes to keep of the reason for maintenance.
+const MAX_REASON: usize = 1 << 10;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Parameters {
@@ -21,9 +27,11 @@ pub(super) struct Parameters {
     tags: Vec<String>,
     node_meta: Vec<(String, String)>,
     is_passing: bool,
+    filter: String,
     /// `true` to sort by the round trip from this agent.
     pub(super) is_near: bool,
-    pub(super) enable: Option<bool>,
+    enable: Option<bool>,
+    reason: String,
     pub(super) note: String,
     pub(super) replaces_checks: bool,
 }
@@ -52,8 +60,11 @@ impl Parameters {
                     "cannot be met, because each agent answers from its own view; remove it".into(),
                 );
             }
-            // Every answer is local.
-            ("token" | "stale" | "cached" | "consistent" | "pretty" | "reason", _)
+            // Every answer is local, and there is no central configuration.
+            (
+                "token" | "stale" | "cached" | "consistent" | "pretty" | "merge-central-config",
+                _,
+            )
             | ("ns" | "partition", "default")
             | ("segment", "_all")
             | ("wan" | "index", "0")
@@ -68,6 +79,9 @@ impl Parameters {
                 self.node_meta.push((key.to_owned(), value.to_owned()));
             }
             ("near", "_agent") => self.is_near = true,
+            ("filter", _) if self.filter.is_empty() => value.clone_into(&mut self.filter),
+            ("filter", _) => return Err("is the second filter; join both with and".into()),
+            ("reason", _) => truncated(value.trim(), MAX_REASON).clone_into(&mut self.reason),
             ("note", _) => value.clone_into(&mut self.note),
             ("dc", _) if value.eq_ignore_ascii_case(datacenter) => {}
             ("dc", _) => {
@@ -77,7 +91,8 @@ impl Parameters {
             }
             _ => {
                 return Err(
-                    "is not supported by mingle; select with tag, node-meta and passing".into()
+                    "is not supported by mingle; select with tag, node-meta, passing and filter"
+                        .into(),
                 );
             }
         }
@@ -88,11 +103,32 @@ impl Parameters {
         self.wait.filter(|wait| !wait.is_zero()).unwrap_or(LONGEST_WAIT / 2).min(LONGEST_WAIT)
     }
 
-    /// Returns `true` if a member has all tags of `node-meta`.
+    /// Returns the reason for maintenance, or `None` to end that.
+    pub(super) fn maintenance(&self) -> Result<Option<&str>, Error> {
+        let enable =
+            self.enable.ok_or_else(|| Error::invalid("add enable=true or enable=false"))?;
+        Ok(enable.then_some(if self.reason.is_empty() {
+            "no reason was given"
+        } else {
+            &self.reason
+        }))
+    }
+
+    /// Returns the filter for items of this shape.
+    pub(super) fn filter(&self, shape: &'static Shape) -> Result<Filter, Error> {
+        Filter::new(&self.filter, shape)
+            .map_err(|why| Error::invalid(format!("the filter is invalid: {why}")))
+    }
+
+    pub(super) fn has_filter(&self) -> bool {
+        !self.filter.is_empty()
+    }
+
     pub(super) fn selects_all_nodes(&self) -> bool {
         self.node_meta.is_empty()
     }
 
+    /// Returns `true` if a member has all tags of `node-meta`.
     pub(super) fn selects_node(&self, tags: &BTreeMap<String, String>) -> bool {
         self.node_meta.iter().all(|(key, value)| tags.get(key) == Some(value))
     }

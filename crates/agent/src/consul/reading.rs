@@ -6,13 +6,14 @@ use std::sync::Arc;
 use axum::extract::{Extension, Path, State};
 use axum::response::Response;
 use mingle::Member;
-use mingle_services::{Instance, Instances, Services};
+use mingle_services::Instance;
 use serde_json::{Value, json};
 
+use super::filter::shapes::{self, Shape};
 use super::parameters::Parameters;
 use super::response::{indexed, json, list, object};
-use super::views::{self, Check, Node};
-use super::{Answer, Consul};
+use super::views::{self, Node};
+use super::{Answer, Consul, checks};
 use crate::agent::services::summaries::tags_by_spelling;
 use crate::error::Error;
 
@@ -21,17 +22,22 @@ type Asked = Extension<Parameters>;
 
 /// Lists the tags of all instances, because Traefik decides from them which services to read.
 pub(super) async fn services(State(consul): Shared, Extension(asked): Asked) -> Answer {
+    let filter = asked.filter(&shapes::ENTRY)?;
     let (services, index) = consul.names(&asked).await?;
-    let names = if asked.selects_all_nodes() {
-        Vec::from_iter(
-            consul.agent.catalogue.summaries().iter().flat_map(|it| it.spellings.clone()),
-        )
+    let mut names = Vec::new();
+    if asked.selects_all_nodes() && !asked.has_filter() {
+        names.extend(consul.agent.catalogue.summaries().iter().flat_map(|it| it.spellings.clone()));
     } else {
-        let selected = |all: &Instances| {
-            tags_by_spelling(all.iter().filter(|it| asked.selects_node(&it.member_tags)))
+        let selects = |it: &&Instance| {
+            asked.selects_node(&it.member_tags)
+                && (!asked.has_filter() || filter.selects(&views::entry(it, &consul.datacenter, 1)))
         };
-        services.all().values().flat_map(selected).collect()
-    };
+        for all in services.all().values() {
+            names.extend(tags_by_spelling(all.iter().filter(selects)));
+            // Other requests get their turn.
+            tokio::task::yield_now().await;
+        }
+    }
     Ok(indexed(index, object(names.into_iter().map(|(name, tags)| (name, json!(tags))))))
 }
 
@@ -40,7 +46,8 @@ pub(super) async fn service(
     Path(name): Path<String>,
     Extension(asked): Asked,
 ) -> Answer {
-    each_instance(&consul, &name, &asked, views::entry).await
+    let view = |it: &Instance, datacenter: &str, index| vec![views::entry(it, datacenter, index)];
+    each_instance(&consul, &name, &asked, &shapes::ENTRY, view).await
 }
 
 pub(super) async fn health(
@@ -49,14 +56,17 @@ pub(super) async fn health(
     Extension(asked): Asked,
 ) -> Answer {
     let view = |instance: &Instance, datacenter: &str, index| {
-        let checks = [Check::of_its_member(instance), Check::of_service(instance)];
-        json!({
-            "Node": Node::of(instance).view(datacenter, index),
-            "Service": views::service(&instance.service),
-            "Checks": checks.map(|check| check.view(index)),
-        })
+        let mut all = checks::of_its_node(instance, index);
+        all.extend(checks::of_service(instance, index));
+        let node = Node::of(instance).view(datacenter, index);
+        let parts = [
+            ("Node", node),
+            ("Service", views::service(&instance.service)),
+            ("Checks", all.into()),
+        ];
+        vec![parts.into_iter().collect()]
     };
-    each_instance(&consul, &name, &asked, view).await
+    each_instance(&consul, &name, &asked, &shapes::HEALTH, view).await
 }
 
 pub(super) async fn checks_of_service(
@@ -64,15 +74,18 @@ pub(super) async fn checks_of_service(
     Path(name): Path<String>,
     Extension(asked): Asked,
 ) -> Answer {
-    each_instance(&consul, &name, &asked, |it, _, index| Check::of_service(it).view(index)).await
+    let view = |it: &Instance, _: &str, index| checks::of_service(it, index);
+    each_instance(&consul, &name, &asked, &shapes::CHECK, view).await
 }
 
 async fn each_instance(
     consul: &Consul,
     name: &str,
     asked: &Parameters,
-    view: fn(&Instance, &str, u64) -> Value,
+    shape: &'static Shape,
+    view: fn(&Instance, &str, u64) -> Vec<Value>,
 ) -> Answer {
+    let filter = asked.filter(shape)?;
     let all = consul.instances(name, asked).await?;
     let mut selected: Vec<_> = (0..all.len()).filter(|&place| asked.selects(&all[place])).collect();
     if asked.is_near {
@@ -80,20 +93,19 @@ async fn each_instance(
         selected.sort_by_cached_key(|&place| services.distance(&all[place]));
     }
     let (index, datacenter) = (all.version(), consul.datacenter.clone());
-    Ok(indexed(
-        index,
-        list(selected.into_iter().map(move |place| view(&all[place], &datacenter, index))),
-    ))
+    let items = selected.into_iter().flat_map(move |place| view(&all[place], &datacenter, index));
+    Ok(indexed(index, list(items, filter)))
 }
 
 pub(super) async fn nodes(State(consul): Shared, Extension(asked): Asked) -> Answer {
+    let filter = asked.filter(&shapes::NODE)?;
     let (_, index) = consul.anything(&asked).await?;
     let mut members = members_of(&consul, &asked, None);
     if asked.is_near {
         let is_other = |member: &Member| member.name() != consul.agent.cluster.name();
         members.sort_by_cached_key(|it| (is_other(it), it.rtt().is_none(), it.rtt()));
     }
-    Ok(indexed(index, list(members.into_iter().map(move |member| node_view(&consul, &member)))))
+    Ok(indexed(index, list(members.into_iter().map(move |it| node_view(&consul, &it)), filter)))
 }
 
 pub(super) async fn node(
@@ -101,12 +113,12 @@ pub(super) async fn node(
     Path(name): Path<String>,
     Extension(asked): Asked,
 ) -> Answer {
+    let filter = asked.filter(&shapes::SERVICE)?;
     let (services, index) = consul.anything(&asked).await?;
     let view = |member: &Arc<Member>| {
         let all = services.all();
         let own = all.values().flat_map(|all| all.iter()).filter(|it| *it.member == name);
-        let own: Value =
-            own.map(|it| (it.service.id.clone(), views::service(&it.service))).collect();
+        let own = views::services(own.map(|it| &*it.service), &filter);
         json!({"Node": node_view(&consul, member), "Services": own})
     };
     Ok(indexed(index, json(&members_of(&consul, &asked, Some(&name)).first().map(view).into())))
@@ -117,8 +129,7 @@ pub(super) async fn checks_of_node(
     Path(name): Path<String>,
     Extension(asked): Asked,
 ) -> Answer {
-    let (services, index) = consul.anything(&asked).await?;
-    Ok(indexed(index, checks(services, members_of(&consul, &asked, Some(&name)), "any")))
+    checks_of_members(&consul, &asked, Some(&name), "any".to_owned()).await
 }
 
 pub(super) async fn checks_in_state(
@@ -126,36 +137,47 @@ pub(super) async fn checks_in_state(
     Path(state): Path<String>,
     Extension(asked): Asked,
 ) -> Answer {
-    if !["any", "passing", "warning", "critical"].contains(&state.as_str()) {
+    // No check is ever unknown, but clients ask for it.
+    if !["any", "passing", "warning", "critical", "unknown"].contains(&state.as_str()) {
         let detail = format!("{state:?} is no state; use any, passing, warning or critical");
         return Err(Error::invalid(detail).into());
     }
-    let (services, index) = consul.anything(&asked).await?;
-    Ok(indexed(index, checks(services, members_of(&consul, &asked, None), &state)))
+    checks_of_members(&consul, &asked, None, state).await
 }
 
-/// Returns the checks of these members and their instances. Each has the index of its service, because
+/// Answers with the checks of members and their instances. Each has the index of its service, because
 /// Traefik's watch fires only if the body changes.
-fn checks(services: &Services, members: Vec<Arc<Member>>, state: &str) -> Response {
-    let (all, state) = (Vec::from_iter(services.all().into_values()), state.to_owned());
+async fn checks_of_members(
+    consul: &Consul,
+    asked: &Parameters,
+    name: Option<&str>,
+    state: String,
+) -> Answer {
+    let filter = asked.filter(&shapes::CHECK)?;
+    let (services, index) = consul.anything(asked).await?;
+    let (all, services) = (Vec::from_iter(services.all().into_values()), services.clone());
     let mut places = BTreeMap::<_, Vec<_>>::new();
     for (service, instances) in all.iter().enumerate() {
         for (place, instance) in instances.iter().enumerate() {
             places.entry(Arc::clone(&instance.member)).or_default().push((service, place));
         }
     }
-    list(members.into_iter().flat_map(move |member| {
+    let items = members_of(consul, asked, name).into_iter().flat_map(move |member| {
         let own = places.remove(member.name()).unwrap_or_default().into_iter();
         let mut own =
             own.map(|(service, place)| (&all[service][place], all[service].version())).peekable();
-        let first =
-            own.peek().map_or_else(|| Check::of_member(&member), |it| Check::of_its_member(it.0));
-        let checks = [(first, 1)]
-            .into_iter()
-            .chain(own.map(|(instance, index)| (Check::of_service(instance), index)));
-        let selected = checks.filter(|(check, _)| ["any", check.status].contains(&&*state));
-        selected.map(|(check, index)| check.view(index)).collect::<Vec<_>>()
-    }))
+        let mut checks = match own.peek() {
+            Some((instance, _)) => checks::of_its_node(instance, 1),
+            None => {
+                let listed = services.checks(member.name());
+                checks::of_node(&member, listed.iter().flat_map(|it| it.of(None)))
+            }
+        };
+        checks.extend(own.flat_map(|(instance, index)| checks::of_service(instance, index)));
+        checks.retain(|check| state == "any" || check["Status"] == state);
+        checks
+    });
+    Ok(indexed(index, list(items, filter)))
 }
 
 /// Returns the selected members that have not left.
@@ -194,13 +216,7 @@ pub(super) async fn itself(State(consul): Shared) -> Response {
     }))
 }
 
-pub(super) async fn members(State(consul): Shared) -> Response {
-    list(
-        consul
-            .agent
-            .cluster
-            .members()
-            .into_iter()
-            .map(move |it| views::member(&it, &consul.datacenter)),
-    )
+pub(super) async fn members(State(consul): Shared, Extension(asked): Asked) -> Answer {
+    let (members, filter) = (consul.agent.cluster.members(), asked.filter(&shapes::MEMBER)?);
+    Ok(list(members.into_iter().map(move |it| views::member(&it, &consul.datacenter)), filter))
 }

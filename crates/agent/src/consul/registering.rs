@@ -4,53 +4,50 @@ use std::sync::Arc;
 
 use axum::body::Bytes;
 use axum::extract::{Extension, Path, State};
-use axum::response::{IntoResponse as _, Response};
+use axum::response::IntoResponse as _;
 use mingle_services::Status;
 use serde_json::Value;
 
+use super::checks::Outcome;
+use super::filter::shapes;
 use super::parameters::Parameters;
 use super::response::json;
-use super::views::{self, Check};
-use super::{Answer, Consul};
-use crate::api::services::CheckDefinition;
+use super::{Answer, Consul, views};
+use crate::agent::services::OwnCheck;
 use crate::error::{Code, Error};
+use crate::settings::services::Source;
 use crate::settings::services::consul::{self, Fields};
 
 type Shared = State<Arc<Consul>>;
+type Asked = Extension<Parameters>;
 
-pub(super) async fn services(State(consul): Shared) -> Response {
-    let all = consul.agent.offers.services();
-    json(&all.iter().map(|(service, _)| (service.id.clone(), views::service(service))).collect())
+pub(super) async fn services(State(consul): Shared, Extension(asked): Asked) -> Answer {
+    let filter = asked.filter(&shapes::SERVICE)?;
+    Ok(json(&views::services(consul.agent.offers.services().iter(), &filter)))
 }
 
 pub(super) async fn service(State(consul): Shared, Path(id): Path<String>) -> Answer {
-    let found = consul.agent.offers.services().into_iter().find(|(service, _)| service.id == id);
+    let found = consul.agent.offers.services().into_iter().find(|service| service.id == id);
     let unknown = || Error::new(Code::UnknownService, format!("this agent has no service {id:?}"));
-    Ok(json(&views::service(&found.ok_or_else(unknown)?.0)))
+    Ok(json(&views::service(&found.ok_or_else(unknown)?)))
 }
 
-pub(super) async fn checks(State(consul): Shared) -> Response {
-    let (node, all) = (consul.agent.cluster.name(), consul.agent.offers.services());
-    let checks = all.iter().flat_map(|(service, offer)| {
-        let is_drained = offer.status == Status::Draining.as_str();
-        let own = offer.checks.iter().map(move |it| Check {
-            node,
-            id: it.id.clone(),
-            status: &it.status,
-            output: it.output.clone(),
-            service: Some(service),
-        });
-        own.chain(is_drained.then(|| Check::maintenance(node, service)))
-    });
-    json(&checks.map(|check| (check.id.clone(), check.view(0))).collect())
+pub(super) async fn checks(State(consul): Shared, Extension(asked): Asked) -> Answer {
+    let (filter, offers) = (asked.filter(&shapes::CHECK)?, &consul.agent.offers);
+    let (node, services) = (consul.agent.cluster.name(), offers.services());
+    let view = |OwnCheck { check, status, output }: &OwnCheck| {
+        let service = services.iter().find(|it| Some(&it.id) == check.service.as_ref());
+        (check.id.clone(), Outcome { node, service, check, status: *status, output }.view(0))
+    };
+    Ok(json(&offers.checks().iter().map(view).filter(|(_, it)| filter.selects(it)).collect()))
 }
 
 pub(super) async fn register(
     State(consul): Shared,
-    Extension(asked): Extension<Parameters>,
+    Extension(asked): Asked,
     body: Bytes,
 ) -> Answer {
-    let given = consul::service(parse(&body)?).map_err(Error::invalid)?;
+    let given = consul::service(parse(&body)?, Source::Request).map_err(Error::invalid)?;
     let offers = &consul.agent.offers;
     done(if asked.replaces_checks {
         offers.add(given).await
@@ -71,31 +68,46 @@ pub(super) async fn deregister(State(consul): Shared, Path(id): Path<String>) ->
 pub(super) async fn maintenance(
     State(consul): Shared,
     Path(id): Path<String>,
-    Extension(asked): Extension<Parameters>,
+    Extension(asked): Asked,
 ) -> Answer {
-    let enable = asked.enable.ok_or_else(|| Error::invalid("add enable=true or enable=false"))?;
-    consul.agent.offers.drain(&id, enable).await?;
-    done(if enable { consul.agent.offers.announced().await } else { Ok(()) })
+    let (offers, reason) = (&consul.agent.offers, asked.maintenance()?);
+    offers.drain(&id, reason).await?;
+    done(if reason.is_some() { offers.announced().await } else { Ok(()) })
+}
+
+pub(super) async fn node_maintenance(State(consul): Shared, Extension(asked): Asked) -> Answer {
+    let (offers, reason) = (&consul.agent.offers, asked.maintenance()?);
+    offers.drain_node(reason).await?;
+    done(if reason.is_some() { offers.announced().await } else { Ok(()) })
 }
 
 pub(super) async fn register_check(State(consul): Shared, body: Bytes) -> Answer {
-    let (service, check) = consul::check_of_service(parse(&body)?).map_err(Error::invalid)?;
-    let replace = |all: &mut Vec<_>| {
-        all.retain(|known: &CheckDefinition| known.id != check.id);
-        all.push(check);
-    };
-    done(consul.agent.offers.change_checks(&service, replace).await)
+    let (service, check) = consul::single_check(parse(&body)?).map_err(Error::invalid)?;
+    let (offers, id) = (&consul.agent.offers, check.id.clone().unwrap_or_default());
+    done(match service {
+        Some(service) => offers.set_check(&service, &id, Some(check)).await,
+        None => offers.set_node_check(&id, Some(check)).await,
+    })
 }
 
+/// Succeeds for an unknown check, so that a client can repeat it.
 pub(super) async fn deregister_check(State(consul): Shared, Path(id): Path<String>) -> Answer {
-    let (offers, service) = (&consul.agent.offers, owner(&consul, &id)?);
-    done(offers.change_checks(&service, |all| all.retain(|it| it.id.as_ref() != Some(&id))).await)
+    let offers = &consul.agent.offers;
+    let Some(own) = offers.checks().into_iter().find(|it| it.check.id == id) else {
+        return done(Ok(()));
+    };
+    done(match (own.check.service, own.status) {
+        (Some(service), Status::Draining) => offers.drain(&service, None).await.map(drop),
+        (Some(service), _) => offers.set_check(&service, &id, None).await,
+        (None, Status::Draining) => offers.drain_node(None).await,
+        (None, _) => offers.set_node_check(&id, None).await,
+    })
 }
 
 pub(super) async fn report(
     State(consul): Shared,
     Path((verb, id)): Path<(String, String)>,
-    Extension(asked): Extension<Parameters>,
+    Extension(asked): Asked,
     body: Bytes,
 ) -> Answer {
     let (status, output) = match verb.as_str() {
@@ -110,31 +122,13 @@ pub(super) async fn report(
             .into());
         }
     };
-    done(consul.agent.offers.report((&owner(&consul, &id)?, Some(&id)), status, &output).await)
+    done(consul.agent.offers.report_to_check(&id, status, &output).await)
 }
 
 fn update(body: Value) -> Result<(Status, String), String> {
     let mut fields = Fields::of(body)?;
     let status = fields.take("status")?.ok_or("the update has no Status; give it one")?;
     Ok((status, fields.take("output")?.unwrap_or_default()))
-}
-
-/// Returns the id of the service that has this check.
-fn owner(consul: &Consul, check: &str) -> Result<String, Error> {
-    let offer = consul
-        .agent
-        .offers
-        .views()
-        .into_iter()
-        .find(|it| it.checks.iter().any(|it| it.id == check));
-    // Clients look for these words, and then register again.
-    let unknown = || {
-        Error::new(
-            Code::UnknownService,
-            format!("Unknown check ID {check:?}; register its service"),
-        )
-    };
-    Ok(offer.ok_or_else(unknown)?.id)
 }
 
 /// Parses a body, whatever its content type is. py-consul sends none.

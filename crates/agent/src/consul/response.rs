@@ -5,6 +5,7 @@ use std::iter::once;
 use axum::response::{IntoResponse as _, Response};
 use serde_json::Value;
 
+use super::filter::Filter;
 use crate::listener::pieces::{self, JSON, Text};
 use crate::output;
 
@@ -12,8 +13,11 @@ pub(super) fn json(body: &Value) -> Response {
     ([JSON], output::json_line(body)).into_response()
 }
 
-pub(super) fn list(items: impl Iterator<Item = Value> + Send + 'static) -> Response {
-    enclosed("[", items.map(|item| text(&item)), "]\n")
+pub(super) fn list(
+    items: impl Iterator<Item = Value> + Send + 'static,
+    filter: Filter,
+) -> Response {
+    enclosed("[", items.filter(move |item| filter.selects(item)).map(|item| text(&item)), "]\n")
 }
 
 pub(super) fn object(fields: impl Iterator<Item = (String, Value)> + Send + 'static) -> Response {

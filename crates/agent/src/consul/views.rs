@@ -1,13 +1,15 @@
-//! Members, services and checks in Consul's JSON.
+//! Members and services in Consul's JSON.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use mingle::Member;
 use mingle::serf::MemberStatus;
-use mingle_services::{Doubt, Instance, Service, Status};
+use mingle_services::{Instance, Service};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
+
+use super::filter::Filter;
 
 /// A member, which Consul calls a node.
 pub(super) struct Node<'a> {
@@ -23,9 +25,10 @@ impl<'a> Node<'a> {
 
     pub(super) fn view(&self, datacenter: &str, index: u64) -> Value {
         let Self { name, ip, tags } = self;
+        let tagged = ["lan", "wan"].into_iter().chain(tags_of(*ip)).map(|tag| (tag, ip));
         json!({
             "ID": node_id(name), "Node": name, "Address": ip, "Datacenter": datacenter,
-            "TaggedAddresses": {"lan": ip, "wan": ip}, "Meta": tags,
+            "TaggedAddresses": BTreeMap::from_iter(tagged), "Meta": tags,
             "CreateIndex": 1, "ModifyIndex": index,
         })
     }
@@ -40,13 +43,33 @@ pub(super) fn node_id(name: &str) -> String {
 }
 
 pub(super) fn service(service: &Service) -> Value {
-    let address = service.address.map(|ip| ip.to_string()).unwrap_or_default();
-    json!({
+    let (host, more) = (service.host_name(), service.consul_fields());
+    let ip = service.address.filter(|_| host.is_none());
+    let address = ip.map_or_else(|| host.unwrap_or_default().to_owned(), |ip| ip.to_string());
+    let place = |address: &str, port| json!({"Address": address, "Port": port});
+    let own = ip.into_iter().flat_map(tags_of).map(|tag| (tag, place(&address, service.port)));
+    let given = more.tagged_addresses.iter().map(|(tag, it)| (&**tag, place(&it.0, it.1)));
+    let tagged: Value = own.chain(given).collect();
+    let mut view = json!({
         "ID": service.id, "Service": service.spelling(), "Tags": service.tags, "Address": address,
         "Meta": BTreeMap::from_iter(service.meta.iter().cloned()),
-        "Port": service.port, "EnableTagOverride": false,
-        "Weights": {"Passing": service.weight, "Warning": 1},
-    })
+        "Port": service.port, "EnableTagOverride": more.enable_tag_override,
+        "Weights": {"Passing": service.weight, "Warning": more.warning_weight.unwrap_or(service.weight)},
+    });
+    if tagged != json!({}) {
+        view["TaggedAddresses"] = tagged;
+    }
+    view
+}
+
+/// Returns the selected services by their id.
+pub(super) fn services<'a>(all: impl Iterator<Item = &'a Service>, filter: &Filter) -> Value {
+    all.map(|it| (it.id.clone(), service(it))).filter(|(_, view)| filter.selects(view)).collect()
+}
+
+/// Returns the tags under which Consul repeats an IP address.
+const fn tags_of(ip: IpAddr) -> [&'static str; 2] {
+    if ip.is_ipv4() { ["lan_ipv4", "wan_ipv4"] } else { ["lan_ipv6", "wan_ipv6"] }
 }
 
 /// Returns an instance in the flat form of `catalog/service`.
@@ -60,70 +83,6 @@ pub(super) fn entry(instance: &Instance, datacenter: &str, index: u64) -> Value 
         fields.insert(format!("Service{key}"), value.clone());
     }
     entry
-}
-
-/// A check of a node or a service.
-pub(super) struct Check<'a> {
-    pub(super) node: &'a str,
-    pub(super) id: String,
-    pub(super) status: &'a str,
-    pub(super) output: String,
-    pub(super) service: Option<&'a Service>,
-}
-
-impl<'a> Check<'a> {
-    fn serf(node: &'a str, status: Status, output: String) -> Self {
-        Self { node, id: "serfHealth".to_owned(), status: status.as_str(), output, service: None }
-    }
-
-    /// Returns the check of an instance's member, as far as it counts for the instance.
-    pub(super) fn of_its_member(instance: &'a Instance) -> Self {
-        let doubt =
-            instance.doubt.filter(|it| matches!(it, Doubt::Suspect | Doubt::Dead | Doubt::CutOff));
-        let output = doubt.map_or_else(|| "its member is alive".to_owned(), |it| it.to_string());
-        Self::serf(&instance.member, doubt.map_or(Status::Passing, Doubt::status), output)
-    }
-
-    /// Returns the check of a member that offers no service.
-    pub(super) fn of_member(member: &'a Member) -> Self {
-        let status = if member.state.is_live() { Status::Passing } else { Status::Critical };
-        Self::serf(member.name(), status, format!("the member is {}", member.state))
-    }
-
-    /// Returns one check for all that an instance has. Their number and their output do not travel.
-    pub(super) fn of_service(instance: &'a Instance) -> Self {
-        let doubt = instance.doubt.filter(|it| matches!(it, Doubt::Leaving | Doubt::Outdated));
-        let status = doubt.map_or(instance.reported, |it| instance.reported.max(it.status()));
-        let (node, service) = (&*instance.member, &*instance.service);
-        if status == Status::Draining {
-            return Self::maintenance(node, service);
-        }
-        let output = format!("see \"mingle why --service {}\"", service.name);
-        Self {
-            node,
-            id: format!("service:{}", service.id),
-            status: status.as_str(),
-            output,
-            service: Some(service),
-        }
-    }
-
-    pub(super) fn maintenance(node: &'a str, service: &'a Service) -> Self {
-        let (id, output) =
-            (format!("_service_maintenance:{}", service.id), "it is draining".to_owned());
-        Self { node, id, status: Status::Critical.as_str(), output, service: Some(service) }
-    }
-
-    pub(super) fn view(&self, index: u64) -> Value {
-        let Self { node, id, status, output, service } = self;
-        let (service_id, name, tags) =
-            service.map_or(("", "", &[][..]), |it| (&*it.id, it.spelling(), &*it.tags));
-        json!({
-            "Node": node, "CheckID": id, "Name": id, "Status": status, "Notes": "", "Output": output,
-            "ServiceID": service_id, "ServiceName": name, "ServiceTags": tags,
-            "CreateIndex": 1, "ModifyIndex": index,
-        })
-    }
 }
 
 /// Returns a member as `consul members` reads it.

@@ -77,7 +77,7 @@ pub(crate) fn text(agent: &Agent) -> String {
         let _ = writeln!(text, "  Serf    {address} (its RPC)");
     }
     for offer in agent.offers.views() {
-        let _ = writeln!(text, "  service {} at {}", offer.id, offer.address);
+        let _ = writeln!(text, "  service {} at {}", offer.id, offer.endpoint());
     }
     if let Some(file) = cluster.state_file() {
         let path = escape(&file.path.to_string_lossy());

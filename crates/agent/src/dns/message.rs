@@ -7,10 +7,10 @@ use hickory_proto::ProtoError;
 use hickory_proto::op::{
     Edns, Header, Message, MessageType, Metadata, OpCode, ResponseCode, emit_message_parts,
 };
-use hickory_proto::rr::{DNSClass, RData, RecordType};
+use hickory_proto::rr::{DNSClass, Name, RData, RecordType};
 use hickory_proto::serialize::binary::{BinDecodable as _, BinEncodable, BinEncoder};
 
-use super::records::{Found, Zone};
+use super::records::{Found, Records, Zone};
 use crate::agent::Agent;
 
 /// The way on which a question has come.
@@ -63,16 +63,16 @@ pub(super) async fn answer(
         response.edns = question.edns.map(|_| Edns::new().set_max_payload(1232).clone());
         response.queries = question.queries.into_iter().take(1).collect();
     }
-    let code = result.as_ref().err().copied().unwrap_or(ResponseCode::NoError);
-    let found = result.unwrap_or_default();
+    let records = result.unwrap_or_else(|code| Records { error: Some(code), ..Records::default() });
+    let code = records.error.unwrap_or(ResponseCode::NoError);
     response.metadata.response_code = code;
     response.metadata.authoritative =
         [ResponseCode::NoError, ResponseCode::NXDomain].contains(&code);
-    if response.metadata.authoritative && found.is_empty() {
+    if response.metadata.authoritative && records.found.is_empty() && records.aliases.is_empty() {
         response.authorities.push(zone.authority());
     }
-    let has_addresses = matches!(found.first(), Some(Found::Address(_)));
-    let mut bytes = fill(&mut response, zone, found, room.into());
+    let has_addresses = matches!(records.found.first(), Some(Found::Address(_)));
+    let mut bytes = fill(&mut response, zone, records, room.into());
     // A client without EDNS may lack TCP too, and dnsmasq removes all records from an answer with the flag.
     if let Some(bytes) = bytes.as_mut().filter(|_| has_addresses && response.edns.is_none()) {
         bytes[2] &= !TRUNCATED;
@@ -88,7 +88,7 @@ pub(super) async fn answer(
     bytes
 }
 
-async fn find(agent: &Agent, zone: &Zone, question: &Message) -> Result<Vec<Found>, ResponseCode> {
+async fn find(agent: &Agent, zone: &Zone, question: &Message) -> Result<Records, ResponseCode> {
     match &question.queries[..] {
         _ if question.metadata.op_code != OpCode::Query => Err(ResponseCode::NotImp),
         _ if question.version() > 0 => Err(ResponseCode::BADVERS),
@@ -102,18 +102,23 @@ async fn find(agent: &Agent, zone: &Zone, question: &Message) -> Result<Vec<Foun
 }
 
 /// Encodes the response with as many records as fit, in random order. Each SRV record comes with its
-/// address, because HAProxy drops a server without one.
+/// address if that is known, because HAProxy drops a server without one.
 fn fill(
     response: &mut Message,
     zone: &Zone,
-    mut found: Vec<Found>,
+    Records { aliases, mut found, .. }: Records,
     room: usize,
 ) -> Option<Vec<u8>> {
     fastrand::shuffle(&mut found);
+    found.splice(..0, aliases.iter().cloned().map(Found::Alias));
     let mut count = found.len().min(room / SHORTEST);
     loop {
-        let answer = |&found| Answer { data: zone.data(found), ttl: zone.ttl };
-        let answers = Vec::from_iter(found[..count].iter().map(answer));
+        // Each alias is the name of the next record, and the last one that of all others.
+        let answer = |(place, found): (usize, _)| {
+            let name = aliases[..place.min(aliases.len())].last().map(|name| &**name);
+            Answer { name, data: zone.data(found), ttl: zone.ttl }
+        };
+        let answers = Vec::from_iter(found[..count].iter().enumerate().map(answer));
         let target =
             |found: &Found| if let Found::Server { ip, .. } = *found { Some(ip) } else { None };
         let targets = BTreeSet::from_iter(found[..count].iter().filter_map(target));
@@ -141,17 +146,22 @@ fn fill(
     }
 }
 
-/// A record for the name in the question. hickory compresses only the first 120 names of a message,
-/// which would halve the number of addresses in a long one.
-struct Answer {
+/// A record. hickory compresses only the first 120 names of a message, which would halve the number of
+/// addresses in a long one.
+struct Answer<'a> {
+    /// `None` for the name in the question.
+    name: Option<&'a Name>,
     data: RData,
     ttl: u32,
 }
 
-impl BinEncodable for Answer {
+impl BinEncodable for Answer<'_> {
     fn emit(&self, encoder: &mut BinEncoder<'_>) -> Result<(), ProtoError> {
-        // A pointer to the end of the header, where the question begins.
-        encoder.emit_u16(0xc000 | 12)?;
+        match self.name {
+            Some(name) => name.emit(encoder)?,
+            // A pointer to the end of the header, where the question begins.
+            None => encoder.emit_u16(0xc000 | 12)?,
+        }
         self.data.record_type().emit(encoder)?;
         DNSClass::IN.emit(encoder)?;
         encoder.emit_u32(self.ttl)?;
@@ -179,7 +189,8 @@ mod tests {
         let mut response = Message::response(0, OpCode::Query);
         response.add_query(Query::query("web.service.mingle.".parse().unwrap(), kind));
         let zone = Zone::new("mingle", "dc1", 0);
-        let bytes = fill(&mut response, &zone, found.collect(), u16::MAX.into());
+        let records = Records { found: found.collect(), ..Records::default() };
+        let bytes = fill(&mut response, &zone, records, u16::MAX.into());
         Message::from_vec(&bytes.unwrap()).unwrap()
     }
 

@@ -57,7 +57,7 @@ pub(super) async fn withdraw(State(agent): AgentState, id: Name) -> Result<Respo
     responses((status = 200, description = "The service", body = OfferView), Problems)
 )]
 pub(super) async fn drain(State(agent): AgentState, id: Name) -> Result<Response, Error> {
-    announced(&agent, agent.offers.drain(&agent.offers.id(named(id)?), true).await?).await
+    announced(&agent, agent.offers.drain(&agent.offers.id(named(id)?), Some("")).await?).await
 }
 
 /// Ends the draining of a service.
@@ -68,7 +68,7 @@ pub(super) async fn drain(State(agent): AgentState, id: Name) -> Result<Response
     responses((status = 200, description = "The service", body = OfferView), Problems)
 )]
 pub(super) async fn resume(State(agent): AgentState, id: Name) -> Result<Response, Error> {
-    announced(&agent, agent.offers.drain(&agent.offers.id(named(id)?), false).await?).await
+    announced(&agent, agent.offers.drain(&agent.offers.id(named(id)?), None).await?).await
 }
 
 /// Reports the health of a service to its checks with `ttl`. It is answered at once.
@@ -86,7 +86,7 @@ pub(super) async fn report(
 ) -> Result<Response, Error> {
     let ReportRequest { status, output } = body.explain(r#"{"status": "passing"}"#)?;
     let (id, status) = (agent.offers.id(named(id)?), status.unwrap_or(Status::Passing));
-    Ok(json(&agent.offers.report((&id, None), status, &output).await?))
+    Ok(json(&agent.offers.report(&id, status, &output).await?))
 }
 
 /// Answers when the change is on its way, with the results that its checks have by then.

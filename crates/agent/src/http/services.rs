@@ -52,6 +52,7 @@ fn service_views(catalogue: &Catalogue) -> Vec<ServiceView> {
         ("name" = String, Path, description = "The name of the service, in any case"),
         ("healthy" = Option<bool>, Query, description = "Only the passing ones, or else those with a warning"),
         ("tag" = Option<String>, Query, description = "Only those with this tag"),
+        ("hosts" = Option<bool>, Query, description = "Also those with a host name as their address"),
     ),
     responses((status = 200, description = "The instances", body = [InstanceView]), Problems)
 )]
@@ -71,7 +72,7 @@ pub(super) async fn instances(
 /// Lists the instances that own a key, the first owner first.
 ///
 /// They are chosen by weight, and in different zones where possible. Draining and critical instances own
-/// nothing. The list is shorter than `count` if there are too few others. While the agent is cut off, all
+/// nothing, nor do those with a host name. The list is shorter than `count` if there are too few others. While the agent is cut off, all
 /// have `last_known`, because the other agents may have chosen new owners.
 #[utoipa::path(
     get,
@@ -107,11 +108,20 @@ pub(super) async fn owners(
 #[utoipa::path(
     get,
     path = "/v1/services/{name}/why",
-    params(("name" = String, Path, description = "The name of the service")),
+    params(
+        ("name" = String, Path, description = "The name of the service"),
+        ("hosts" = Option<bool>, Query, description = "Also those with a host name as their address"),
+    ),
     responses((status = 200, description = "The instances", body = [CheckedView]), Problems)
 )]
-pub(super) async fn explain(State(agent): AgentState, name: Name) -> Result<Response, Error> {
-    Ok(json(&why::explain(&agent.cluster, &agent.catalogue, &named(name)?).await?))
+pub(super) async fn explain(
+    State(agent): AgentState,
+    name: Name,
+    query: Pairs,
+) -> Result<Response, Error> {
+    let [hosts] = parameters::read(query, ["hosts"])?;
+    let has_hosts = parameters::flag("hosts", hosts.as_deref())?;
+    Ok(json(&why::explain(&agent.cluster, &agent.catalogue, &named(name)?, has_hosts).await?))
 }
 
 /// Streams the list of services as server-sent events.
@@ -146,6 +156,7 @@ pub(super) async fn watch_services(
         ("name" = String, Path, description = "The name of the service"),
         ("healthy" = Option<bool>, Query, description = "Only the passing ones, or else those with a warning"),
         ("tag" = Option<String>, Query, description = "Only those with this tag"),
+        ("hosts" = Option<bool>, Query, description = "Also those with a host name as their address"),
     ),
     responses(
         (status = 200, description = "The events", body = String, content_type = "text/event-stream"),
@@ -182,7 +193,8 @@ pub(super) async fn watch_instances(
 )]
 pub(super) async fn targets(State(agent): AgentState, query: Pairs) -> Result<Response, Error> {
     let [name, healthy, tag] = parameters::read(query, ["service", "healthy", "tag"])?;
-    let filter = Filter { is_healthy: parameters::flag("healthy", healthy.as_deref())?, tag };
+    let is_healthy = parameters::flag("healthy", healthy.as_deref())?;
+    let filter = Filter { is_healthy, tag, has_hosts: true };
     let services = agent.catalogue.read().await?;
     let all = match name {
         Some(name) => vec![services.instances(&services::name(&name).map_err(Error::invalid)?)],
@@ -200,8 +212,9 @@ fn service(name: Name) -> Result<String, Error> {
 }
 
 fn filter(query: Pairs) -> Result<Filter, Error> {
-    let [healthy, tag] = parameters::read(query, ["healthy", "tag"])?;
-    Ok(Filter { is_healthy: parameters::flag("healthy", healthy.as_deref())?, tag })
+    let [healthy, tag, hosts] = parameters::read(query, ["healthy", "tag", "hosts"])?;
+    let is_healthy = parameters::flag("healthy", healthy.as_deref())?;
+    Ok(Filter { is_healthy, tag, has_hosts: parameters::flag("hosts", hosts.as_deref())? })
 }
 
 /// Streams lists, except those that equal the one before.

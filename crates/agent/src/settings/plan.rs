@@ -22,7 +22,7 @@ use crate::settings::handlers::HandlerArgs;
 use crate::settings::keys::{self, KeySource};
 use crate::settings::otel::Collector;
 use crate::settings::serf::{self, SerfArgs};
-use crate::settings::services::{Definition, ServiceArgs};
+use crate::settings::services::{Definitions, ServiceArgs};
 use crate::settings::stores::StoreArgs;
 use crate::settings::timing::Timing;
 use crate::settings::transport::Transport;
@@ -64,7 +64,7 @@ pub(crate) struct Plan {
     pub(crate) serf: SerfArgs,
     pub(crate) snapshot: Snapshot,
     /// The services of the flags and of their files.
-    pub(crate) offers: Vec<Definition>,
+    pub(crate) offers: Definitions,
     /// The commands that react to events.
     pub(crate) handlers: HandlerArgs,
     /// The receiver of metrics and spans.
@@ -354,9 +354,10 @@ fn zone(args: &AgentArgs, advertised: &Advertised) -> Result<Option<String>, Fai
     Err(Failure::Invalid(problem.to_owned()))
 }
 
-fn offers(args: &AgentArgs) -> Result<Vec<Definition>, Failure> {
+fn offers(args: &AgentArgs) -> Result<Definitions, Failure> {
     let offers = args.services.definitions()?;
-    if !offers.is_empty() && args.delegate == Application::None {
+    let is_empty = offers.services.is_empty() && offers.node_checks.is_empty();
+    if !is_empty && args.delegate == Application::None {
         return Err(Failure::Invalid(
             "services are announced in a tag, so they need --delegate serf; remove --delegate none"
                 .to_owned(),

@@ -36,7 +36,7 @@ impl<'a> Occasion<'a> {
             // Only the member's name is unchecked.
             format!(
                 "{}\t{weight}\t{}\t{id}\t{}\n",
-                it.address(),
+                it.endpoint(),
                 escape(&it.member),
                 tags.join(",")
             )

@@ -1,16 +1,15 @@
 //! One run of a check: a request, a connection or a command.
 
 use std::future::pending;
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use hyper::{Response, StatusCode, header};
-use mingle_services::Status;
+use mingle_services::{Endpoint, Status};
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::request;
+use super::{grpc, request};
 use crate::process::{self, Captured, End, Spec, capture};
-use crate::settings::services::check::Http;
+use crate::settings::services::check::{Grpc, Http};
 use crate::{output, secrets};
 
 /// The most bytes to keep of what a service or a command writes.
@@ -28,7 +27,7 @@ pub(super) async fn tcp(to: &str, limit: Duration) -> Outcome {
     (Status::Critical, format!("can't connect to {to}: {failure}"))
 }
 
-pub(super) async fn http(check: &Http, service: SocketAddr, limit: Duration) -> Outcome {
+pub(super) async fn http(check: &Http, service: &str, limit: Duration) -> Outcome {
     let target = &check.target;
     let url = if target.host().is_some() {
         target.to_string()
@@ -47,12 +46,25 @@ pub(super) async fn http(check: &Http, service: SocketAddr, limit: Duration) -> 
     (status, format!("{what}: {text}"))
 }
 
+pub(super) async fn grpc(check: &Grpc, service: &str, limit: Duration) -> Outcome {
+    let to = check.to.as_deref().unwrap_or(service);
+    let (status, text) = match timeout(limit, Box::pin(grpc::ask(check, to))).await {
+        Ok(Ok(())) => (Status::Passing, "it is serving".to_owned()),
+        Ok(Err(error)) => (Status::Critical, with_hint(output::reason(&error))),
+        Err(_) => (Status::Critical, format!("no answer within {limit:?}")),
+    };
+    (status, format!("gRPC {to}/{}: {text}", check.service))
+}
+
 /// Adds the remedy for the errors of TLS whose names mean nothing to an operator.
 fn with_hint(error: String) -> String {
     let hints = [
         ("CaUsedAsEndEntity", "; issue the certificate with CA:FALSE, or set tls_skip_verify"),
         ("UnknownIssuer", "; name its authority in SSL_CERT_FILE, or set tls_skip_verify"),
-        ("InvalidContentType", "; the service does not use TLS, so write http://"),
+        (
+            "InvalidContentType",
+            "; the service does not use TLS, so write http://, or remove grpc_use_tls",
+        ),
     ];
     let hint = hints.into_iter().find(|(name, _)| error.contains(name));
     error + hint.map_or("", |(_, hint)| hint)
@@ -80,10 +92,17 @@ fn judge(response: &Response<String>) -> Outcome {
 }
 
 /// Runs a command with the exit codes of Nagios.
-pub(super) async fn command(command: &str, service: SocketAddr, limit: Duration) -> Outcome {
-    let variables =
-        [("SERVICE_IP", service.ip().to_string()), ("SERVICE_PORT", service.port().to_string())];
-    let variables = variables.map(|(name, value)| (name.to_owned(), Some(value.into())));
+pub(super) async fn command(command: &str, service: &Endpoint, limit: Duration) -> Outcome {
+    let (ip, host, port) = match service {
+        Endpoint::Ip(at) => (Some(at.ip().to_string()), at.ip().to_string(), at.port()),
+        Endpoint::Host(name, port) => (None, name.clone(), *port),
+    };
+    let variables = [
+        ("SERVICE_IP", ip),
+        ("SERVICE_HOST", Some(host)),
+        ("SERVICE_PORT", Some(port.to_string())),
+    ];
+    let variables = variables.map(|(name, value)| (name.to_owned(), value.map(Into::into)));
     let spec = Spec::shell(command, variables.into(), limit);
     let Captured { end, mut output, errors, .. } = capture(spec, &[], MAX_OUTPUT, pending()).await;
     output.push(&errors.bytes, MAX_OUTPUT);

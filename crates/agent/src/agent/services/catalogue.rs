@@ -44,7 +44,7 @@ const REJOIN: Duration = Duration::from_secs(10);
 impl Catalogue {
     pub(crate) fn open(cluster: &Cluster) -> Self {
         let (has_seeds, is_complete, prefers_zone, summaries, dns) = Default::default();
-        let (cluster, services) = (cluster.clone(), Services::open(cluster));
+        let (cluster, services) = (cluster.clone(), Services::open(cluster).with_hosts());
         Self { cluster, services, has_seeds, is_complete, prefers_zone, summaries, dns }
     }
 

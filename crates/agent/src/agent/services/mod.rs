@@ -2,6 +2,7 @@
 
 mod attempts;
 mod catalogue;
+mod grpc;
 mod monitor;
 mod offers;
 mod redirect;
@@ -9,11 +10,13 @@ mod request;
 mod results;
 mod saved;
 pub(crate) mod summaries;
+mod table;
 pub(crate) mod views;
 pub(crate) mod why;
 
 pub(crate) use self::catalogue::{Catalogue, DnsCounters};
 pub(crate) use self::offers::Offers;
+pub(crate) use self::table::OwnCheck;
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.
 const TARGET: &str = "mingle::services";

@@ -1,11 +1,10 @@
 //! Runs one check again and again, and derives its status from the results.
 
-use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, SystemTime};
 
 use mingle::sync::lock;
-use mingle_services::Status;
+use mingle_services::{Endpoint, Status};
 use sha2::{Digest as _, Sha256};
 use tokio::sync::Notify;
 use tokio::task::AbortHandle;
@@ -29,7 +28,7 @@ pub(super) struct Monitor {
 struct Shared {
     check: Check,
     /// The address of the service.
-    address: SocketAddr,
+    address: Endpoint,
     health: Mutex<Health>,
     /// Wakes the owner after a change of the status.
     changed: Arc<Notify>,
@@ -59,13 +58,13 @@ impl Monitor {
     /// Starts a check. Until its first result it has the status from before a restart, or else `first`.
     pub(super) fn start(
         check: Check,
-        address: SocketAddr,
+        address: Endpoint,
         first: Status,
         last: Option<LastResult>,
         changed: &Arc<Notify>,
     ) -> Self {
         let mut health = Health::new(first);
-        if let Some(last) = last.filter(|last| last.subject == subject(&check.kind, address)) {
+        if let Some(last) = last.filter(|last| last.subject == subject(&check.kind, &address)) {
             health.restore(last, &check.kind);
         }
         // Consul waits for the end of the first time to live.
@@ -94,7 +93,7 @@ impl Monitor {
         let Health { status, output, heard, .. } = &*self.shared.health();
         let at = if self.check().takes_reports() { heard.1 } else { SystemTime::now() };
         LastResult {
-            subject: subject(&self.check().kind, self.shared.address),
+            subject: subject(&self.check().kind, &self.shared.address),
             status: *status,
             output: output.clone(),
             at,
@@ -119,13 +118,21 @@ impl Monitor {
     }
 
     /// Returns `true` if it runs this check already, so that its status can stay.
-    pub(super) fn runs(&self, check: &Check, address: SocketAddr) -> bool {
-        self.shared.address == address
+    pub(super) fn runs(&self, check: &Check, address: &Endpoint) -> bool {
+        self.shared.address == *address
             && *self.check() == Check { first: self.check().first, ..check.clone() }
     }
 
     pub(super) fn status(&self) -> Status {
         self.shared.health().status
+    }
+
+    pub(super) fn stop(&self) {
+        self.task.abort();
+    }
+
+    pub(super) fn output(&self) -> String {
+        self.shared.health().output.clone()
     }
 
     /// Takes the report of an application, which counts at once.
@@ -139,11 +146,12 @@ impl Monitor {
         Some(self.shared.health().failing_since? + self.check().remove_after?)
     }
 
-    pub(super) fn view(&self) -> CheckView {
+    pub(super) fn view(&self, of_node: bool) -> CheckView {
         let Health { status, since, output, .. } = &*self.shared.health();
         CheckView {
             id: self.check().id.clone(),
             kind: self.check().kind.as_str().to_owned(),
+            of_node,
             status: status.to_string(),
             since: output::timestamp(since.1),
             output: output.clone(),
@@ -153,11 +161,11 @@ impl Monitor {
 
 impl Drop for Monitor {
     fn drop(&mut self) {
-        self.task.abort();
+        self.stop();
     }
 }
 
-fn subject(kind: &Kind, address: SocketAddr) -> String {
+fn subject(kind: &Kind, address: &Endpoint) -> String {
     if matches!(kind, Kind::Ttl(_)) {
         return kind.as_str().to_owned();
     }
@@ -172,9 +180,10 @@ impl Shared {
         loop {
             let began = Instant::now();
             let outcome = match kind {
-                Kind::Http(http) => attempts::http(http, self.address, *timeout).await,
+                Kind::Http(http) => attempts::http(http, &own, *timeout).await,
                 Kind::Tcp(to) => attempts::tcp(to.as_ref().unwrap_or(&own), *timeout).await,
-                Kind::Command(command) => attempts::command(command, self.address, *timeout).await,
+                Kind::Grpc(grpc) => attempts::grpc(grpc, &own, *timeout).await,
+                Kind::Command(command) => attempts::command(command, &self.address, *timeout).await,
                 Kind::Ttl(ttl) => return self.expire_reports(*ttl).await,
             };
             // Consul counts a warning as a success, so it changes between that and passing at once.

@@ -1,30 +1,30 @@
 //! The services that this agent offers: those of its settings, and those that requests have added.
 
-use std::collections::BTreeMap;
 use std::future::pending;
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use mingle::Cluster;
 use mingle::error::MetaError;
 use mingle::sync::lock;
-use mingle_services::{Service, Services, Status};
+use mingle_services::{Endpoint, Service, Services, Status};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tracing::{info, warn};
 
 use super::monitor::Monitor;
-use super::results::{ResultFile, Results};
+use super::results::ResultFile;
 use super::saved::{self, Saved};
+use super::table::{Drain, NodeMonitor, Offer, OwnCheck, Table};
 use super::{Catalogue, TARGET};
 use crate::api::services::{CheckDefinition, Form, OfferView, ServiceDefinition};
 use crate::error::{Code, Error};
 use crate::exit::Failure;
 use crate::output;
-use crate::settings::services::Definition;
-use crate::settings::services::check;
+use crate::settings::services::{Definition, Definitions, NodeCheck, Source, check};
 
 pub(crate) struct Offers {
     cluster: Cluster,
@@ -39,53 +39,14 @@ pub(crate) struct Offers {
     /// The reason why the file lacks the last changes.
     unsaved: Mutex<Option<String>>,
     results: Option<ResultFile>,
+    /// `true` while the list of checks does not fit beside the services.
+    lacks_room: AtomicBool,
 }
 
 /// The time after which a write that has failed is repeated.
 const RETRY: Duration = Duration::from_secs(2);
 /// The longest time for which a starting agent waits for the first results of its checks.
 const FIRST_RESULTS: Duration = Duration::from_millis(500);
-
-/// The services by id.
-type Table = BTreeMap<String, Offer>;
-
-#[derive(Clone)]
-struct Offer {
-    definition: Arc<Definition>,
-    source: Source,
-    is_drained: bool,
-    address: SocketAddr,
-    monitors: Vec<Arc<Monitor>>,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Source {
-    Settings,
-    Request,
-}
-
-impl Offer {
-    fn status(&self) -> Status {
-        if self.is_drained { Status::Draining } else { self.health() }
-    }
-
-    fn health(&self) -> Status {
-        self.monitors.iter().map(|monitor| monitor.status()).max().unwrap_or(Status::Passing)
-    }
-
-    /// Returns the status with which a new check begins. If that were critical, an edit on all machines
-    /// would empty the load balancers for a moment.
-    fn inherited(&self, check: &check::Check) -> Option<Status> {
-        let same = self.monitors.iter().find(|it| it.check().id == check.id).map(|it| it.status());
-        // A report may not come for a long time, and Consul knows a check only by its id.
-        if check.takes_reports() || check.form == Form::Consul { same } else { Some(self.health()) }
-    }
-
-    fn removal(&self) -> Option<Instant> {
-        let first = self.monitors.iter().filter_map(|monitor| monitor.removal()).min();
-        first.filter(|_| self.source == Source::Request && !self.is_drained)
-    }
-}
 
 impl Offers {
     pub(crate) fn new(cluster: &Cluster, catalogue: &Catalogue) -> Arc<Self> {
@@ -103,11 +64,12 @@ impl Offers {
             written: Mutex::default(),
             unsaved: Mutex::default(),
             results,
+            lacks_room: AtomicBool::new(false),
         })
     }
 
     /// Offers the services of the settings and of the last run, in one change.
-    pub(crate) fn open(&self, settings: &[Definition]) -> Result<(), Failure> {
+    pub(crate) fn open(&self, settings: &Definitions) -> Result<(), Failure> {
         let path = self.file.as_ref().map(|file| lock(file).clone()).unwrap_or_default();
         let saved = self.file.as_ref().map(|_| Saved::read(&path)).transpose()?.unwrap_or_default();
         let restored = |mut given: ServiceDefinition| {
@@ -117,12 +79,19 @@ impl Offers {
         };
         let added = saved.services.into_iter().map(restored).collect::<Result<Vec<_>, _>>();
         let added = added.map_err(|error| saved::refusal(&path, &error.detail))?;
-        let has_added = !added.is_empty();
+        let restored = |given| requested_check(CheckDefinition { status: None, ..given });
+        let checks = saved.node_checks.into_iter().map(restored).collect::<Result<Vec<_>, _>>();
+        let checks = checks.map_err(|error| saved::refusal(&path, &error.detail))?;
+        let has_added = !added.is_empty() || !checks.is_empty();
         let result = self.change(|table| {
             added.into_iter().for_each(|it| self.insert(table, it, Source::Request));
+            checks.into_iter().for_each(|it| self.insert_node_check(table, it, Source::Request));
             self.insert_settings(table, settings);
-            table.iter_mut().for_each(|(id, offer)| offer.is_drained = saved.drained.contains(id));
-            *lock(&self.written) = to_save(table);
+            for (id, offer) in &mut table.services {
+                offer.drain = saved.drained.get(id).map(|reason| Drain::new(reason));
+            }
+            table.maintenance = saved.maintenance.as_deref().map(Drain::new);
+            *lock(&self.written) = table.to_save();
             Ok(())
         });
         result.map_err(|Error { detail, .. }| {
@@ -132,8 +101,7 @@ impl Offers {
 
     /// Waits a moment for the first results, and until the node's tag has them.
     pub(crate) async fn settle(&self) {
-        let is_pending =
-            || lock(&self.table).values().flat_map(|it| &it.monitors).any(|it| it.is_pending());
+        let is_pending = || lock(&self.table).monitors().any(|it| it.is_pending());
         let first_results = async {
             while is_pending() {
                 self.changed.notified().await;
@@ -148,7 +116,7 @@ impl Offers {
     /// Announces the results of checks, and removes services that stay critical, until the node stops.
     pub(crate) async fn run(self: Arc<Self>) {
         loop {
-            let due = lock(&self.table).values().filter_map(Offer::removal).min();
+            let due = lock(&self.table).services.values().filter_map(Offer::removal).min();
             tokio::select! {
                 () = self.changed.notified() => self.announce(),
                 () = async { match due { Some(due) => sleep_until(due).await, None => pending().await } } => {
@@ -156,7 +124,7 @@ impl Offers {
                 }
                 () = sleep(RETRY), if self.warning().is_some() => drop(self.save().await),
                 () = self.cluster.stopped() => {
-                    return lock(&self.table).values_mut().for_each(|offer| offer.monitors.clear());
+                    return lock(&self.table).monitors().for_each(|monitor| monitor.stop());
                 }
             }
         }
@@ -167,13 +135,14 @@ impl Offers {
         if let Some(file) = &self.results {
             // If the agent has not left, other members go on using all statuses.
             let has_stayed = self.cluster.local().state.is_live();
-            file.set(results(&lock(&self.table), |it| {
-                it.check().takes_reports() || has_stayed && !it.is_pending()
-            }));
+            file.set(
+                lock(&self.table)
+                    .results(|it| it.check().takes_reports() || has_stayed && !it.is_pending()),
+            );
             file.flush().await;
         }
         if self.warning().is_some() && self.save().await.is_err() {
-            let wanted = to_save(&lock(&self.table));
+            let wanted = lock(&self.table).to_save();
             let ids = lock(&self.written).differences(&wanted).join(" ");
             warn!(target: TARGET, ids, "the last changes of these services are lost, because they can't be saved; repeat them after the next start");
         }
@@ -186,17 +155,20 @@ impl Offers {
     /// Returns the id of a service as a user has typed it: in any case, if only one service matches.
     pub(crate) fn id(&self, typed: String) -> String {
         let table = lock(&self.table);
-        match Vec::from_iter(table.keys().filter(|id| id.eq_ignore_ascii_case(&typed)))[..] {
+        match Vec::from_iter(table.services.keys().filter(|id| id.eq_ignore_ascii_case(&typed)))[..]
+        {
             [only] => only.clone(),
             _ => typed,
         }
     }
 
     /// Replaces the services of the settings. Returns `true` if they differ from those before.
-    pub(crate) async fn reload(self: &Arc<Self>, settings: &[Definition]) -> Result<bool, Failure> {
+    pub(crate) async fn reload(self: &Arc<Self>, settings: &Definitions) -> Result<bool, Failure> {
         let of_settings = |table: &Table| {
-            let own = table.values().filter(|offer| offer.source == Source::Settings);
-            Vec::from_iter(own.map(|offer| Arc::clone(&offer.definition)))
+            let services = table.services.values().filter(|it| it.source == Source::Settings);
+            let checks = table.node_checks.values().filter(|it| it.source == Source::Settings);
+            let services = Vec::from_iter(services.map(|it| Arc::clone(&it.definition)));
+            (services, Vec::from_iter(checks.map(|it| Arc::clone(&it.definition))))
         };
         let has_changed = self.change(|table| {
             let before = of_settings(table);
@@ -218,7 +190,16 @@ impl Offers {
     ) -> Result<OfferView, Error> {
         let definition = requested(given)?;
         let id = definition.service.id.clone();
-        self.edit(&id, |table| self.register(table, definition.clone(), &definition.checks)).await
+        self.edit(&id, |table| {
+            self.register(table, definition.clone(), &definition.checks)?;
+            let offer = find(table, &id)?;
+            // To Consul, maintenance is one of the checks that this replaces.
+            if definition.given.form == Form::Consul && offer.maintenance().is_some() {
+                offer.drain = None;
+            }
+            Ok(())
+        })
+        .await
     }
 
     /// Adds a service as Consul does, which keeps the checks that the new definition does not name.
@@ -228,7 +209,8 @@ impl Offers {
     ) -> Result<OfferView, Error> {
         let new = requested(given)?;
         self.edit(&new.service.id, |table| {
-            let old = table.get(&new.service.id).filter(|old| old.source == Source::Request);
+            let old =
+                table.services.get(&new.service.id).filter(|old| old.source == Source::Request);
             let mut checks = new.named_checks();
             for check in old.into_iter().flat_map(|old| old.definition.named_checks()) {
                 if checks.iter().all(|named| named.id != check.id) {
@@ -253,7 +235,7 @@ impl Offers {
         definition: Definition,
         named: &[check::Check],
     ) -> Result<(), Error> {
-        if let Some(old) = table.get(&definition.service.id) {
+        if let Some(old) = table.services.get(&definition.service.id) {
             changeable(old)?;
             old.monitors.iter().for_each(|monitor| monitor.begin_again());
             for check in named.iter().filter(|check| check.form == Form::Consul) {
@@ -267,68 +249,123 @@ impl Offers {
         Ok(())
     }
 
-    /// Changes the checks of a service that a request has added, for a client of Consul.
-    pub(crate) async fn change_checks(
+    /// Adds or replaces a check of a service for a client of Consul, or removes it with `None`.
+    pub(crate) async fn set_check(
         self: &Arc<Self>,
+        service: &str,
         id: &str,
-        change: impl FnOnce(&mut Vec<CheckDefinition>),
-    ) -> Result<OfferView, Error> {
-        self.edit(id, |table| {
-            let offer = find(table, id)?;
+        given: Option<CheckDefinition>,
+    ) -> Result<(), Error> {
+        let change = |table: &mut Table| {
+            let offer = find(table, service)?;
             changeable(offer)?;
-            let (given, mut all) = (&offer.definition.given, offer.definition.named_checks());
-            change(&mut all);
-            let definition = requested(ServiceDefinition {
-                checks: Some(all),
-                form: Form::Consul,
-                ..given.clone()
-            })?;
+            offer.monitors.iter().filter(|it| it.check().id == id).for_each(|it| it.renew());
+            let mut all = offer.definition.named_checks();
+            all.retain(|known| known.id.as_deref() != Some(id));
+            all.extend(given);
+            let (checks, old) = (Some(all), offer.definition.given.clone());
+            let definition = requested(ServiceDefinition { checks, form: Form::Consul, ..old })?;
             self.insert(table, definition, Source::Request);
             Ok(())
-        })
-        .await
+        };
+        self.edit(service, change).await.map(drop)
     }
 
     pub(crate) async fn remove(self: &Arc<Self>, id: &str) -> Result<OfferView, Error> {
         self.edit(id, |table| {
             changeable(find(table, id)?)?;
-            table.remove(id);
+            table.services.remove(id);
             Ok(())
         })
         .await
     }
 
+    /// Drains a service, or ends that with `None`. The reason is empty unless a client of Consul asks.
     pub(crate) async fn drain(
         self: &Arc<Self>,
         id: &str,
-        is_drained: bool,
+        reason: Option<&str>,
     ) -> Result<OfferView, Error> {
-        self.edit(id, |table| find(table, id).map(|offer| offer.is_drained = is_drained)).await
+        self.edit(id, |table| find(table, id).map(|offer| Drain::set(&mut offer.drain, reason)))
+            .await
     }
 
-    /// Passes a report to the checks with a time to live of a service, or only to the one with this id.
+    /// Drains all services, also later ones, or ends that with `None`.
+    pub(crate) async fn drain_node(self: &Arc<Self>, reason: Option<&str>) -> Result<(), Error> {
+        self.change(|table| {
+            Drain::set(&mut table.maintenance, reason);
+            Ok(())
+        })?;
+        info!(target: TARGET, enabled = reason.is_some(), "a request has set the maintenance of the node");
+        self.commit().await
+    }
+
+    /// Adds or replaces the check of the node with this id, or removes it with `None`.
+    pub(crate) async fn set_node_check(
+        self: &Arc<Self>,
+        id: &str,
+        given: Option<CheckDefinition>,
+    ) -> Result<(), Error> {
+        let new = given.map(requested_check).transpose()?;
+        self.change(|table| {
+            if let Some(old) = table.node_checks.get(id) {
+                if old.source == Source::Settings {
+                    return Err(of_settings(&format!("the check {id:?}"), ""));
+                }
+                old.monitor.renew();
+            }
+            match new {
+                Some(new) => self.insert_node_check(table, new, Source::Request),
+                None => drop(table.node_checks.remove(id)),
+            }
+            Ok(())
+        })?;
+        self.commit().await
+    }
+
+    /// Passes a report to the checks with a time to live of a service.
     pub(crate) async fn report(
         &self,
-        (id, check): (&str, Option<&str>),
+        id: &str,
         status: Status,
         output: &str,
     ) -> Result<OfferView, Error> {
-        let status = check::result(status).map_err(Error::invalid)?;
         let offer = find(&mut lock(&self.table), id)?.clone();
-        let takes_it = |monitor: &&Arc<Monitor>| {
-            let own = monitor.check();
-            own.takes_reports() && check.is_none_or(|check| check == own.id)
-        };
-        if offer.monitors.iter().filter(takes_it).inspect(|it| it.report(status, output)).count()
-            == 0
-        {
-            let detail =
-                format!("the service {id:?} takes no reports; give it a check such as ttl=30s");
-            return Err(Error::new(Code::Conflict, detail));
+        let refusal =
+            format!("the service {id:?} takes no reports; give it a check such as ttl=30s");
+        self.report_to(&offer.monitors, (status, output), refusal).await?;
+        Ok(self.view(&lock(&self.table), &offer))
+    }
+
+    /// Passes a report to one check of a service or of the node.
+    pub(crate) async fn report_to_check(
+        &self,
+        id: &str,
+        status: Status,
+        output: &str,
+    ) -> Result<(), Error> {
+        let monitor = lock(&self.table).monitors().find(|it| it.check().id == id).cloned();
+        // Consul's clients look for these words, and then register again.
+        let unknown = format!("Unknown check ID {id:?}; register its service");
+        let monitor = monitor.ok_or_else(|| Error::new(Code::UnknownService, unknown))?;
+        let refusal = format!("the check {id:?} takes no reports; register it with a TTL");
+        self.report_to(&[monitor], (status, output), refusal).await
+    }
+
+    async fn report_to(
+        &self,
+        monitors: &[Arc<Monitor>],
+        (status, output): (Status, &str),
+        refusal: String,
+    ) -> Result<(), Error> {
+        let status = check::result(status).map_err(Error::invalid)?;
+        let takers = monitors.iter().filter(|monitor| monitor.check().takes_reports());
+        if takers.inspect(|it| it.report(status, output)).count() == 0 {
+            return Err(Error::new(Code::Conflict, refusal));
         }
-        let view = self.change(|_| Ok(self.view(&offer)))?;
+        self.offer(&lock(&self.table))?;
         self.flush_results().await;
-        Ok(view)
+        Ok(())
     }
 
     async fn flush_results(&self) {
@@ -343,31 +380,34 @@ impl Offers {
     }
 
     pub(crate) fn views(&self) -> Vec<OfferView> {
-        lock(&self.table).values().map(|offer| self.view(offer)).collect()
+        let table = lock(&self.table);
+        table.services.values().map(|offer| self.view(&table, offer)).collect()
     }
 
-    /// Returns each service with its state.
-    pub(crate) fn services(&self) -> Vec<(Service, OfferView)> {
-        lock(&self.table)
-            .values()
-            .map(|it| (it.definition.service.clone(), self.view(it)))
-            .collect()
+    pub(crate) fn services(&self) -> Vec<Service> {
+        lock(&self.table).services.values().map(|it| it.definition.service.clone()).collect()
     }
 
-    fn view(&self, offer: &Offer) -> OfferView {
+    pub(crate) fn checks(&self) -> Vec<OwnCheck> {
+        lock(&self.table).checks()
+    }
+
+    fn view(&self, table: &Table, offer: &Offer) -> OfferView {
         let is_of_settings = offer.source == Source::Settings;
         let (written, Definition { service, given, .. }) =
             (lock(&self.written), &*offer.definition);
         let saved = (is_of_settings || written.services.contains(given))
-            && written.drained.contains(&service.id) == offer.is_drained;
+            && written.drained.contains_key(&service.id) == offer.drain.is_some();
+        let ip = service.address.unwrap_or_else(|| self.cluster.local().address().ip());
         OfferView {
             service: service.name.clone(),
             id: service.id.clone(),
-            address: offer.address,
-            status: offer.status().to_string(),
+            address: SocketAddr::new(ip, service.port),
+            host: service.host_name().map(str::to_owned),
+            status: table.status(offer).to_string(),
             source: if is_of_settings { "settings" } else { "request" }.to_owned(),
             saved,
-            checks: offer.monitors.iter().map(|monitor| monitor.view()).collect(),
+            checks: table.views(offer),
         }
     }
 
@@ -379,21 +419,28 @@ impl Offers {
         change: impl FnOnce(&mut Table) -> Result<(), Error>,
     ) -> Result<OfferView, Error> {
         let (offer, is_new) = self.change(|table| {
-            let before = table.get(id).cloned();
+            let before = table.services.get(id).cloned();
             change(table)?;
-            let kept = |offer: &Offer| (Arc::clone(&offer.definition), offer.is_drained);
-            let is_new = before.as_ref().map(kept) != table.get(id).map(kept);
-            Ok((table.get(id).cloned().or(before).expect("it was added or found"), is_new))
+            let kept = |offer: &Offer| (Arc::clone(&offer.definition), offer.drain.is_some());
+            let is_new = before.as_ref().map(kept) != table.services.get(id).map(kept);
+            Ok((table.services.get(id).cloned().or(before).expect("it was added or found"), is_new))
         })?;
         if is_new {
-            let what = if lock(&self.table).contains_key(id) { "changed" } else { "removed" };
-            info!(target: TARGET, id, drained = offer.is_drained, "a request has {what} a service");
+            let what =
+                if lock(&self.table).services.contains_key(id) { "changed" } else { "removed" };
+            info!(target: TARGET, id, drained = offer.drain.is_some(), "a request has {what} a service");
         }
+        self.commit().await?;
+        Ok(self.view(&lock(&self.table), &offer))
+    }
+
+    /// Saves a change that a request has made.
+    async fn commit(self: &Arc<Self>) -> Result<(), Error> {
         // The time of a removal may have changed.
         self.changed.notify_one();
         self.save().await?;
         self.flush_results().await;
-        Ok(self.view(&offer))
+        Ok(())
     }
 
     /// Offers the same services again, with the latest results of their checks.
@@ -413,51 +460,77 @@ impl Offers {
     }
 
     fn offer(&self, table: &Table) -> Result<(), Error> {
-        Definition::check_together(table.values().map(|it| &*it.definition))
-            .map_err(Error::invalid)?;
-        self.services
-            .offer_only(table.values().map(|it| (it.definition.service.clone(), it.status())))?;
+        table.check().map_err(Error::invalid)?;
+        let listed = self.services.offer_with_checks(table.statuses(), table.listed_checks());
+        if let Err(error) = &listed {
+            // A status must change even if the checks that explain it do not fit.
+            self.services.offer_only(table.statuses())?;
+            if !self.lacks_room.load(Ordering::Relaxed) {
+                warn!(target: TARGET, %error, "other members get the statuses of services, but not those of single checks");
+            }
+        }
+        self.lacks_room.store(listed.is_err(), Ordering::Relaxed);
         if let Some(file) = &self.results {
-            file.set(results(table, |monitor| monitor.check().takes_reports()));
+            file.set(table.results(|monitor| monitor.check().takes_reports()));
         }
         Ok(())
     }
 
     /// Adds or replaces a service. Checks that stay the same keep their status.
     fn insert(&self, table: &mut Table, definition: Definition, source: Source) {
-        let service = &definition.service;
-        let ip = service.address.unwrap_or_else(|| self.cluster.local().address().ip());
-        let (address, old) = (SocketAddr::new(ip, service.port), table.remove(&service.id));
+        let (id, ip) = (definition.service.id.clone(), self.cluster.local().address().ip());
+        let (address, old) = (definition.service.endpoint(ip), table.services.remove(&id));
         let monitor = |check: &check::Check| {
-            let kept = old.iter().flat_map(|old| &old.monitors).find(|it| it.runs(check, address));
-            kept.cloned().unwrap_or_else(|| {
-                let here = old.as_ref().filter(|old| old.address == address);
-                let first = here.and_then(|old| old.inherited(check)).unwrap_or(check.first);
-                let last = self
-                    .results
-                    .as_ref()
-                    .filter(|_| old.is_none())
-                    .and_then(|file| file.get(&check.id));
-                Monitor::start(check.clone(), address, first, last, &self.changed).into()
-            })
+            let kept = old.iter().flat_map(|old| &old.monitors).find(|it| it.runs(check, &address));
+            let inherited = old.as_ref().map(|old| old.inherited(check, &address));
+            let first = inherited.map(|status| status.unwrap_or(check.first));
+            kept.cloned().unwrap_or_else(|| self.start(check, &address, first))
         };
         let monitors = definition.checks.iter().map(monitor).collect();
-        let (id, is_drained) = (service.id.clone(), old.is_some_and(|old| old.is_drained));
-        table.insert(
-            id,
-            Offer { definition: definition.into(), source, is_drained, address, monitors },
-        );
+        let (definition, drain) = (definition.into(), old.and_then(|old| old.drain));
+        table.services.insert(id, Offer { definition, source, drain, address, monitors });
     }
 
-    fn insert_settings(&self, table: &mut Table, settings: &[Definition]) {
-        let is_set = |id: &String| settings.iter().any(|it| it.service.id == *id);
-        table.retain(|id, offer| offer.source == Source::Request || is_set(id));
-        for definition in settings {
+    /// Adds or replaces a check of the node. It keeps the status of one with its id.
+    fn insert_node_check(&self, table: &mut Table, definition: NodeCheck, source: Source) {
+        let address = Endpoint::Ip((self.cluster.local().address().ip(), 0).into());
+        let (check, id) = (&definition.check, definition.check.id.clone());
+        let monitor = match table.node_checks.remove(&id) {
+            Some(old) if old.monitor.runs(check, &address) => old.monitor,
+            old => self.start(check, &address, old.map(|old| old.monitor.status())),
+        };
+        table
+            .node_checks
+            .insert(id, NodeMonitor { definition: definition.into(), source, monitor });
+    }
+
+    /// Starts a check with this status, or else with its result from before a restart.
+    fn start(
+        &self,
+        check: &check::Check,
+        address: &Endpoint,
+        first: Option<Status>,
+    ) -> Arc<Monitor> {
+        let last =
+            self.results.as_ref().filter(|_| first.is_none()).and_then(|it| it.get(&check.id));
+        let first = first.unwrap_or(check.first);
+        Monitor::start(check.clone(), address.clone(), first, last, &self.changed).into()
+    }
+
+    fn insert_settings(&self, table: &mut Table, settings: &Definitions) {
+        let is_set = |id: &String| settings.services.iter().any(|it| it.service.id == *id);
+        table.services.retain(|id, offer| offer.source == Source::Request || is_set(id));
+        for definition in &settings.services {
             let id = &definition.service.id;
-            if table.get(id).is_some_and(|offer| offer.source == Source::Request) {
+            if table.services.get(id).is_some_and(|offer| offer.source == Source::Request) {
                 warn!(target: TARGET, id, "the settings replace a service that a request had added");
             }
             self.insert(table, definition.clone(), Source::Settings);
+        }
+        let is_set = |id: &String| settings.node_checks.iter().any(|it| it.check.id == *id);
+        table.node_checks.retain(|id, check| check.source == Source::Request || is_set(id));
+        for check in &settings.node_checks {
+            self.insert_node_check(table, check.clone(), Source::Settings);
         }
     }
 
@@ -466,7 +539,8 @@ impl Offers {
             |(_, offer): &(String, Offer)| offer.removal().is_some_and(|at| at <= Instant::now());
         let removed = self.change(|table| {
             let due;
-            (due, *table) = std::mem::take(table).into_iter().partition(is_due);
+            (due, table.services) =
+                std::mem::take(&mut table.services).into_iter().partition(is_due);
             Ok(due)
         });
         for (id, _) in removed.expect("fewer services fit too") {
@@ -481,7 +555,7 @@ impl Offers {
         let this = Arc::clone(self);
         let writing = tokio::task::spawn_blocking(move || {
             let Some(path) = this.file.as_ref().map(lock) else { return Ok(()) };
-            let saved = to_save(&lock(&this.table));
+            let saved = lock(&this.table).to_save();
             let failure = saved.write(&path).map(|()| *lock(&this.written) = saved).err().map(|error| {
                 let is_full = error.kind() == std::io::ErrorKind::StorageFull;
                 format!(
@@ -504,43 +578,49 @@ impl Offers {
     }
 }
 
-fn results(table: &Table, is_kept: impl Fn(&Monitor) -> bool) -> Results {
-    let monitors =
-        table.values().flat_map(|offer| &offer.monitors).filter(|monitor| is_kept(monitor));
-    monitors.map(|monitor| (monitor.check().id.clone(), monitor.last_result())).collect()
-}
-
-fn to_save(table: &Table) -> Saved {
-    let added = table.values().filter(|offer| offer.source == Source::Request);
-    let drained = table.iter().filter(|(_, offer)| offer.is_drained).map(|it| it.0.clone());
-    Saved::new(added.map(|offer| offer.definition.given.clone()).collect(), drained.collect())
-}
-
-/// Checks a definition from a request. A command in it would let any client run code as the agent's user.
 fn requested(given: ServiceDefinition) -> Result<Definition, Error> {
     let definition = Definition::new(given).map_err(Error::invalid)?;
-    if definition.has_command() {
+    definition.checks.iter().try_for_each(refuse_command).map(|()| definition)
+}
+
+fn requested_check(given: CheckDefinition) -> Result<NodeCheck, Error> {
+    let definition = NodeCheck::new(given).map_err(Error::invalid)?;
+    refuse_command(&definition.check).map(|()| definition)
+}
+
+/// A command in a request would let any client run code as the agent's user.
+fn refuse_command(check: &check::Check) -> Result<(), Error> {
+    if matches!(check.kind, check::Kind::Command(_)) {
         return Err(Error::invalid(
-            "a request cannot make the agent run a command; put the service into its settings, or use \
-             a check with http, tcp or ttl",
+            "a request cannot make the agent run a command; put the check into its settings, or use \
+             one with http, tcp, grpc or ttl",
         ));
     }
-    Ok(definition)
+    Ok(())
 }
 
 fn find<'a>(table: &'a mut Table, id: &str) -> Result<&'a mut Offer, Error> {
     let detail =
         format!("this agent has no service with the id {id:?}; see \"mingle services own\"");
-    table.get_mut(id).ok_or_else(|| Error::new(Code::UnknownService, detail))
+    table.services.get_mut(id).ok_or_else(|| Error::new(Code::UnknownService, detail))
 }
 
 fn changeable(offer: &Offer) -> Result<(), Error> {
-    let detail = format!(
-        "the service {:?} comes from the agent's settings; change it there and run \"mingle reload\", \
-         or drain it",
-        offer.definition.service.id
-    );
-    if offer.source == Source::Settings { Err(Error::new(Code::Conflict, detail)) } else { Ok(()) }
+    match offer.source {
+        Source::Request => Ok(()),
+        Source::Settings => Err(of_settings(
+            &format!("the service {:?}", offer.definition.service.id),
+            ", or drain it",
+        )),
+    }
+}
+
+fn of_settings(what: &str, alternative: &str) -> Error {
+    let remedy = "change it there and run \"mingle reload\"";
+    Error::new(
+        Code::Conflict,
+        format!("{what} comes from the agent's settings; {remedy}{alternative}"),
+    )
 }
 
 impl From<mingle_services::Error> for Error {

@@ -107,14 +107,18 @@ async fn send_one(check: &Http) -> io::Result<Answer> {
     let request = request(check, url).map_err(io::Error::other)?;
     let (host, is_secure) = (url.host().unwrap_or_default(), url.scheme_str() == Some("https"));
     let port = url.port_u16().unwrap_or(if is_secure { 443 } else { 80 });
-    let stream = connect(&format!("{host}:{port}")).await?;
+    let tls = is_secure.then(|| tls(check.skips_verification));
+    exchange(open(&format!("{host}:{port}"), tls).await?, request).await
+}
+
+/// Opens a stream to `HOST:PORT`.
+pub(super) async fn open(to: &str, tls: Option<ClientConfig>) -> io::Result<Box<dyn Stream>> {
+    let stream = connect(to).await?;
     stream.set_nodelay(true)?;
-    if !is_secure {
-        return exchange(Box::new(stream), request).await;
-    }
-    let name =
-        ServerName::try_from(host.trim_matches(['[', ']']).to_owned()).map_err(io::Error::other)?;
-    exchange(Box::new(connector(check).connect(name, stream).await?), request).await
+    let Some(config) = tls else { return Ok(Box::new(stream)) };
+    let host = to.rsplit_once(':').map_or(to, |(host, _)| host).trim_matches(['[', ']']);
+    let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
+    Ok(Box::new(TlsConnector::from(Arc::new(config)).connect(name, stream).await?))
 }
 
 fn request(check: &Http, url: &Uri) -> hyper::http::Result<Request<String>> {
@@ -144,7 +148,7 @@ fn request(check: &Http, url: &Uri) -> hyper::http::Result<Request<String>> {
     Ok(request)
 }
 
-trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
@@ -203,7 +207,7 @@ impl AsyncWrite for WriteFirst {
     }
 }
 
-fn connector(check: &Http) -> TlsConnector {
+pub(super) fn tls(skips_verification: bool) -> ClientConfig {
     /// The authorities that the system trusts.
     static ROOTS: LazyLock<Arc<RootCertStore>> = LazyLock::new(|| {
         let mut roots = RootCertStore::empty();
@@ -213,14 +217,14 @@ fn connector(check: &Http) -> TlsConnector {
     let builder = ClientConfig::builder_with_provider(provider().into())
         .with_safe_default_protocol_versions();
     let builder = builder.expect("the provider has the default versions");
-    let builder = if check.skips_verification {
+    let builder = if skips_verification {
         builder.dangerous().with_custom_certificate_verifier(Arc::new(AnyServer))
     } else {
         builder.with_root_certificates(Arc::clone(&ROOTS))
     };
     let mut config = builder.with_no_client_auth();
     config.resumption = Resumption::disabled();
-    Arc::new(config).into()
+    config
 }
 
 /// The verifier of `tls_skip_verify`.

@@ -4,39 +4,50 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::{fs, io};
 
+use mingle_services::ConsulFields;
 use serde::{Deserialize, Serialize};
 
-use crate::api::services::{Form, ServiceDefinition};
+use crate::api::services::{CheckDefinition, ConsulCheck, Form, ServiceDefinition};
 use crate::exit::Failure;
 use crate::output;
 
 const VERSION: u32 = 1;
 
-#[derive(Default, Serialize, Deserialize)]
+#[derive(Default)]
 pub(super) struct Saved {
-    version: u32,
     /// The services that requests have added.
     pub(super) services: Vec<ServiceDefinition>,
-    /// The ids of the services that are drained, also of those from the settings.
-    pub(super) drained: BTreeSet<String>,
-    /// The ids of the services in Consul's form, and whether each of their checks follows redirects. mingle 0.3
-    /// ignores this field, but no new one in a service.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    consul: BTreeMap<String, Vec<bool>>,
+    /// The reasons of the services that are drained by their id, also of those from the settings.
+    pub(super) drained: BTreeMap<String, String>,
+    /// The checks of the node that requests have added.
+    pub(super) node_checks: Vec<CheckDefinition>,
+    /// The reason for the maintenance of the node.
+    pub(super) maintenance: Option<String>,
+}
+
+/// mingle 0.3 reads the first three fields. It ignores others here, but no new one in a service.
+#[derive(Serialize, Deserialize)]
+struct File {
+    version: u32,
+    services: Vec<ServiceDefinition>,
+    drained: BTreeSet<String>,
+    #[serde(flatten)]
+    newer: Newer,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Newer {
+    /// The services with which mingle 0.3 would refuse to start.
+    newer_services: Vec<ServiceDefinition>,
+    /// The other fields of the services in Consul's form and of their checks, by id.
+    consul: BTreeMap<String, (ConsulFields, Vec<ConsulCheck>)>,
+    reasons: BTreeMap<String, String>,
+    node_checks: Vec<(CheckDefinition, ConsulCheck)>,
+    maintenance: Option<String>,
 }
 
 impl Saved {
-    pub(super) fn new(services: Vec<ServiceDefinition>, drained: BTreeSet<String>) -> Self {
-        let note = |service: &ServiceDefinition| {
-            (
-                id_of(service),
-                service.checks.iter().flatten().map(|check| check.follows_redirects).collect(),
-            )
-        };
-        let consul = services.iter().filter(|it| it.form == Form::Consul).map(note).collect();
-        Self { version: VERSION, services, drained, consul }
-    }
-
     /// Reads the file. A missing one has no services.
     pub(super) fn read(path: &Path) -> Result<Self, Failure> {
         let content = match fs::read(path) {
@@ -44,33 +55,68 @@ impl Saved {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Self::default()),
             Err(error) => return Err(refusal(path, &output::reason(&error))),
         };
-        let mut saved: Self =
+        let File { version, mut services, drained, mut newer } =
             serde_json::from_slice(&content).map_err(|it| refusal(path, &it.to_string()))?;
-        if saved.version != VERSION {
+        if version != VERSION {
             return Err(refusal(path, "a newer version of mingle has written it"));
         }
-        for service in &mut saved.services {
-            let Some(redirects) = saved.consul.get(&id_of(service)) else { continue };
-            service.form = Form::Consul;
-            for (check, &follows) in service.checks.iter_mut().flatten().zip(redirects) {
-                check.follows_redirects = follows;
-            }
+        services.extend(newer.newer_services);
+        for service in &mut services {
+            let Some((fields, checks)) = newer.consul.remove(&id_of(service)) else { continue };
+            (service.form, service.consul) = (Form::Consul, fields);
+            service.checks.iter_mut().flatten().zip(checks).for_each(|(it, more)| it.consul = more);
         }
-        Ok(saved)
+        let with_reason = |id: String| (id.clone(), newer.reasons.remove(&id).unwrap_or_default());
+        let whole = |(check, consul)| CheckDefinition { consul, ..check };
+        Ok(Self {
+            services,
+            drained: drained.into_iter().map(with_reason).collect(),
+            node_checks: newer.node_checks.into_iter().map(whole).collect(),
+            maintenance: newer.maintenance,
+        })
     }
 
-    /// Returns the ids of the services that are not the same in both.
+    /// Returns the ids of the services that are not the same in both, and a word for the node if that is not.
     pub(super) fn differences(&self, other: &Self) -> Vec<String> {
         let is_shared =
             |it: &&ServiceDefinition| self.services.contains(it) && other.services.contains(it);
         let defined = self.services.iter().chain(&other.services).filter(|it| !is_shared(it));
-        let drained = self.drained.symmetric_difference(&other.drained).cloned();
-        Vec::from_iter(BTreeSet::from_iter(defined.map(id_of).chain(drained)))
+        let ids = self.drained.keys().chain(other.drained.keys());
+        let drained = ids.filter(|&id| self.drained.get(id) != other.drained.get(id)).cloned();
+        let is_same =
+            self.node_checks == other.node_checks && self.maintenance == other.maintenance;
+        let node = (!is_same).then(|| "(node)".to_owned());
+        Vec::from_iter(BTreeSet::from_iter(defined.map(id_of).chain(drained).chain(node)))
     }
 
     pub(super) fn write(&self, path: &Path) -> io::Result<()> {
-        mingle::durable::replace(path, output::json(self).as_bytes())
+        let fields = |service: &ServiceDefinition| {
+            let checks = service.checks.iter().flatten().map(|check| check.consul.clone());
+            (id_of(service), (service.consul.clone(), checks.collect()))
+        };
+        let (services, newer_services) = self.services.iter().cloned().partition(is_for_0_3);
+        let newer = Newer {
+            newer_services,
+            consul: self.services.iter().filter(|it| it.form == Form::Consul).map(fields).collect(),
+            reasons: self.drained.clone(),
+            node_checks: self
+                .node_checks
+                .iter()
+                .map(|it| (it.clone(), it.consul.clone()))
+                .collect(),
+            maintenance: self.maintenance.clone(),
+        };
+        let drained = self.drained.keys().cloned().collect();
+        let file = File { version: VERSION, services, drained, newer };
+        mingle::durable::replace(path, output::json(&file).as_bytes())
     }
+}
+
+fn is_for_0_3(service: &ServiceDefinition) -> bool {
+    let checks = service.checks.as_deref().unwrap_or_default();
+    service.address.as_ref().is_none_or(|it| it.parse::<std::net::IpAddr>().is_ok())
+        && checks.len() <= 4
+        && checks.iter().all(|check| check.grpc.is_none())
 }
 
 fn id_of(service: &ServiceDefinition) -> String {

@@ -11,15 +11,20 @@ use crate::api::services::{InstanceView, TargetGroup};
 pub(crate) struct Filter {
     pub(crate) is_healthy: bool,
     pub(crate) tag: Option<String>,
+    /// `true` if the client can use a host name. Those of mingle 0.3 expect an IP address.
+    pub(crate) has_hosts: bool,
 }
 
 impl Filter {
     pub(crate) fn select<'a>(&self, all: &'a Instances) -> Vec<&'a Instance> {
-        let has_tag = |it: &Instance| self.tag.as_ref().is_none_or(|tag| it.service.has_tag(tag));
+        let is_wanted = |Instance { service, .. }: &Instance| {
+            self.tag.as_ref().is_none_or(|tag| service.has_tag(tag))
+                && (self.has_hosts || service.host_name().is_none())
+        };
         if self.is_healthy {
-            all.healthy_among(has_tag).collect()
+            all.healthy_among(is_wanted).collect()
         } else {
-            all.iter().filter(|it| has_tag(it)).collect()
+            all.iter().filter(|it| is_wanted(it)).collect()
         }
     }
 }
@@ -30,7 +35,7 @@ pub(crate) fn instance(instance: &Instance) -> InstanceView {
         service: service.name.clone(),
         id: service.id.clone(),
         member: instance.member.to_string(),
-        address: instance.address(),
+        address: instance.endpoint().to_string(),
         status: instance.status().to_string(),
         reason: instance.doubt.map(|doubt| doubt.to_string()),
         last_known: instance.doubt == Some(Doubt::CutOff),
@@ -62,7 +67,7 @@ pub(crate) fn target(instance: &Instance) -> TargetGroup {
         .chain(prefixed("meta", &service.meta.iter().cloned().collect()))
         .chain(prefixed("member_tag", &instance.member_tags));
     TargetGroup {
-        targets: vec![instance.address().to_string()],
+        targets: vec![instance.endpoint().to_string()],
         labels: labels.map(|(name, value)| (format!("__meta_mingle_{name}"), value)).collect(),
     }
 }

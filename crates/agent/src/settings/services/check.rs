@@ -22,6 +22,9 @@ pub(crate) struct Check {
     pub(crate) first: Status,
     pub(crate) remove_after: Option<Duration>,
     pub(crate) form: Form,
+    /// The texts for people that Consul's form has.
+    pub(crate) name: String,
+    pub(crate) notes: String,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,6 +32,7 @@ pub(crate) enum Kind {
     Http(Box<Http>),
     /// `None` for the address of the service.
     Tcp(Option<String>),
+    Grpc(Box<Grpc>),
     Ttl(Duration),
     Command(String),
 }
@@ -45,6 +49,16 @@ pub(crate) struct Http {
     pub(crate) placeholder: Option<String>,
 }
 
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Grpc {
+    /// `HOST:PORT`; `None` for the address of the service.
+    pub(crate) to: Option<String>,
+    /// The name to ask for. An empty one means the whole server.
+    pub(crate) service: String,
+    pub(crate) uses_tls: bool,
+    pub(crate) skips_verification: bool,
+}
+
 const DEFAULT_TIME: Duration = Duration::from_secs(2);
 /// One lost packet or one slow answer must not reload every load balancer.
 const DEFAULT_IN_A_ROW: u8 = 2;
@@ -59,8 +73,7 @@ impl Check {
     ) -> Result<Self, String> {
         let kind = Kind::new(given, form)?;
         let span = |name, text| span(name, text, form);
-        let is_path = matches!(&kind, Kind::Http(http) if http.target.host().is_none());
-        if port == 0 && (is_path || kind == Kind::Tcp(None)) {
+        if port == 0 && kind.uses_own_address() {
             return Err("it has no port to check; give it one, or another check".to_owned());
         }
         let id = given.id.as_deref().unwrap_or(id);
@@ -77,6 +90,8 @@ impl Check {
             first: result(given.status.unwrap_or(Status::Critical))?,
             remove_after: span("remove_after", given.remove_after.as_deref())?,
             form,
+            name: given.consul.name.clone(),
+            notes: given.consul.notes.clone(),
         })
     }
 
@@ -93,27 +108,38 @@ pub(crate) fn result(status: Status) -> Result<Status, String> {
 
 impl Kind {
     fn new(given: &CheckDefinition, form: Form) -> Result<Self, String> {
-        let CheckDefinition { http, tcp, ttl, command, method, headers, tls_skip_verify, .. } =
-            given;
-        if http.is_none() && (method.is_some() || !headers.is_empty() || *tls_skip_verify) {
-            return Err("method, headers and tls_skip_verify are only for http; remove them".into());
+        let CheckDefinition { http, tcp, grpc, ttl, command, method, headers, .. } = given;
+        if http.is_none() && (method.is_some() || !headers.is_empty()) {
+            return Err("method and headers are only for http; remove them".into());
         }
-        let ttl = span("ttl", ttl.as_deref(), form)?;
-        match (http, tcp.as_deref().map(str::trim), ttl, command) {
-            (Some(target), None, None, None) => Ok(Self::Http(Http::new(target, given)?.into())),
-            (None, Some(""), None, None) => Ok(Self::Tcp(None)),
-            (None, Some(to), None, None) => match to.rsplit_once(':') {
-                Some((host, port)) if port.parse::<u16>().is_ok() => {
-                    let host = if host.is_empty() { "localhost" } else { host };
-                    Ok(Self::Tcp(Some(format!("{host}:{port}"))))
-                }
-                _ => Err(format!("{to:?} is no address to connect to; write HOST:PORT")),
-            },
-            (None, None, Some(ttl), None) => Ok(Self::Ttl(ttl)),
-            (None, None, None, Some(command)) if !command.trim().is_empty() => {
+        if given.grpc_use_tls && grpc.is_none() {
+            return Err("grpc_use_tls is only for grpc; remove it".into());
+        }
+        if given.tls_skip_verify && http.is_none() && !given.grpc_use_tls {
+            return Err("tls_skip_verify is only for http and grpc_use_tls; remove it".into());
+        }
+        match (http, tcp, grpc, span("ttl", ttl.as_deref(), form)?, command) {
+            (Some(target), None, None, None, None) => {
+                Ok(Self::Http(Http::new(target, given)?.into()))
+            }
+            (None, Some(to), None, None, None) => place(to).map(Self::Tcp),
+            (None, None, Some(target), None, None) => {
+                Ok(Self::Grpc(Grpc::new(target, given)?.into()))
+            }
+            (None, None, None, Some(ttl), None) => Ok(Self::Ttl(ttl)),
+            (None, None, None, None, Some(command)) if !command.trim().is_empty() => {
                 Ok(Self::Command(command.clone()))
             }
-            _ => Err("a check needs exactly one of http, tcp, ttl and command".to_owned()),
+            _ => Err("a check needs exactly one of http, tcp, grpc, ttl and command".to_owned()),
+        }
+    }
+
+    fn uses_own_address(&self) -> bool {
+        match self {
+            Self::Http(http) => http.target.host().is_none(),
+            Self::Tcp(to) => to.is_none(),
+            Self::Grpc(grpc) => grpc.to.is_none(),
+            Self::Ttl(_) | Self::Command(_) => false,
         }
     }
 
@@ -121,6 +147,7 @@ impl Kind {
         match self {
             Self::Http(_) => "http",
             Self::Tcp(_) => "tcp",
+            Self::Grpc(_) => "grpc",
             Self::Ttl(_) => "ttl",
             Self::Command(_) => "command",
         }
@@ -152,8 +179,33 @@ impl Http {
             method,
             headers,
             skips_verification: given.tls_skip_verify,
-            follows_redirects: given.follows_redirects,
+            follows_redirects: given.consul.follows_redirects,
         })
+    }
+}
+
+impl Grpc {
+    fn new(text: &str, given: &CheckDefinition) -> Result<Self, String> {
+        let (to, service) = text.trim().split_once('/').unwrap_or((text, ""));
+        if service.len() > MAX_GRPC_SERVICE {
+            return Err(format!("the name of a gRPC service has up to {MAX_GRPC_SERVICE} bytes"));
+        }
+        let (uses_tls, skips_verification) = (given.grpc_use_tls, given.tls_skip_verify);
+        Ok(Self { to: place(to)?, service: service.to_owned(), uses_tls, skips_verification })
+    }
+}
+
+const MAX_GRPC_SERVICE: usize = 1024;
+
+/// Parses `HOST:PORT`. An empty text means the address of the service.
+fn place(text: &str) -> Result<Option<String>, String> {
+    let to = text.trim();
+    match to.rsplit_once(':') {
+        _ if to.is_empty() => Ok(None),
+        Some((host, port)) if port.parse::<u16>().is_ok() => {
+            Ok(Some(format!("{}:{port}", if host.is_empty() { "localhost" } else { host })))
+        }
+        _ => Err(format!("{to:?} is no address to connect to; write HOST:PORT")),
     }
 }
 

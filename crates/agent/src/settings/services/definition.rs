@@ -1,17 +1,65 @@
 //! A service with its checks, after everything in it was checked.
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::str::FromStr;
 
 use mingle_services::{Service, Services};
 
-use super::check::{Check, Kind};
+use super::check::Check;
 use super::shorthand;
-use crate::api::services::{CheckDefinition, ServiceDefinition};
+use crate::api::services::{CheckDefinition, Form, ServiceDefinition};
 use crate::secrets;
 
 /// The most checks of a service.
-const MAX_CHECKS: usize = 4;
+const MAX_CHECKS: usize = 16;
+/// The most checks of an agent. The catalogue has room for these and for all maintenance.
+const MAX_ALL_CHECKS: usize = 256;
+
+/// The place from which a definition comes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Source {
+    Settings,
+    Request,
+}
+
+/// Everything that the settings of an agent offer.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Definitions {
+    pub(crate) services: Vec<Definition>,
+    pub(crate) node_checks: Vec<NodeCheck>,
+}
+
+/// A check that counts for all services of the agent.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct NodeCheck {
+    pub(crate) check: Check,
+    pub(crate) given: CheckDefinition,
+}
+
+impl NodeCheck {
+    pub(crate) fn new(given: CheckDefinition) -> Result<Self, String> {
+        let invalid = |flaw| format!("a check of the node is invalid: {flaw}");
+        Ok(Self { check: Check::new(&given, "", 0, Form::Consul).map_err(invalid)?, given })
+    }
+}
+
+/// Checks the limits for all services of an agent, and that their ids and those of all checks differ.
+pub(crate) fn check_together<'a>(
+    services: impl Iterator<Item = &'a Definition> + Clone,
+    node_checks: impl Iterator<Item = &'a NodeCheck>,
+) -> Result<(), String> {
+    Services::check(services.clone().map(|it| it.service.clone())).map_err(|it| it.to_string())?;
+    let mut ids = BTreeSet::new();
+    let mut checks = services.flat_map(|it| &it.checks).chain(node_checks.map(|it| &it.check));
+    match checks.find(|check| !ids.insert(&check.id)) {
+        Some(Check { id, .. }) => Err(format!("two checks have the id {id:?}; rename one")),
+        None if ids.len() > MAX_ALL_CHECKS => {
+            Err(format!("an agent can have {MAX_ALL_CHECKS} checks; remove some"))
+        }
+        None => Ok(()),
+    }
+}
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Definition {
@@ -23,10 +71,17 @@ pub(crate) struct Definition {
 
 impl Definition {
     /// Returns the cause and the remedy if the definition is invalid.
-    pub(crate) fn new(given: ServiceDefinition) -> Result<Self, String> {
+    pub(crate) fn new(mut given: ServiceDefinition) -> Result<Self, String> {
         let mut service = Service::new(given.name.trim(), given.port).spelled(given.name.trim());
+        service = service.consul(given.consul.clone()).weight(given.weight.unwrap_or(1));
         service.id = given.id.clone().unwrap_or(service.id);
-        (service.address, service.weight) = (given.address, given.weight.unwrap_or(1));
+        if let Some(text) = &mut given.address {
+            match text.trim().trim_matches(['[', ']']).parse::<IpAddr>() {
+                // mingle 0.3 reads it from the saved file only in this form.
+                Ok(ip) => (service, *text) = (service.address(ip), ip.to_string()),
+                Err(_) => service = service.host(text.trim()),
+            }
+        }
         (service.tags, service.meta) = (given.tags.clone(), Vec::from_iter(given.meta.clone()));
         Services::check([service.clone()]).map_err(|error| error.to_string())?;
         let connect = [CheckDefinition::connect()];
@@ -42,19 +97,6 @@ impl Definition {
         };
         let checks = (1..).zip(all).map(check).collect::<Result<_, _>>().map_err(invalid)?;
         Ok(Self { service, checks, given })
-    }
-
-    /// Checks the limits for all services of an agent, and that their ids and those of their checks differ.
-    pub(crate) fn check_together<'a>(
-        all: impl IntoIterator<Item = &'a Self> + Clone,
-    ) -> Result<(), String> {
-        let services = all.clone().into_iter().map(|it| it.service.clone());
-        Services::check(services).map_err(|error| error.to_string())?;
-        let mut ids = BTreeSet::new();
-        match all.into_iter().flat_map(|it| &it.checks).find(|check| !ids.insert(&check.id)) {
-            Some(Check { id, .. }) => Err(format!("two checks have the id {id:?}; rename one")),
-            None => Ok(()),
-        }
     }
 
     /// Returns the given checks with their ids, which would otherwise change with their number.
@@ -79,10 +121,6 @@ impl Definition {
         }
         format!("{}:{},(hidden, because its checks may have secrets)", given.name, given.port)
     }
-
-    pub(crate) fn has_command(&self) -> bool {
-        self.checks.iter().any(|check| matches!(check.kind, Kind::Command(_)))
-    }
 }
 
 /// Parses the short form, or JSON. A table in a file of settings arrives as that.
@@ -95,8 +133,9 @@ impl FromStr for Definition {
         }
         let value: serde_json::Value = serde_json::from_str(text).map_err(|it| it.to_string())?;
         let name = value["name"].as_str().map(|name| format!(" {name:?}")).unwrap_or_default();
-        let is_check =
-            ["http", "tcp", "ttl", "command", "check"].iter().any(|key| value.get(key).is_some());
+        let is_check = ["http", "tcp", "grpc", "ttl", "command", "check"]
+            .iter()
+            .any(|key| value.get(key).is_some());
         let hint = if is_check { r#"; write checks = [{ http = "/healthz" }]"# } else { "" };
         // An error about a value has no line and column, which would be wrong for a table.
         let given =
@@ -110,6 +149,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
+    use crate::settings::services::check::Kind;
 
     fn parse(text: &str) -> Definition {
         text.parse().unwrap()
@@ -132,6 +172,7 @@ mod tests {
         assert_eq!(kinds("web:80"), ["tcp"]);
         assert_eq!(kinds("web:80,interval=9s"), ["tcp"]);
         assert_eq!(kinds("web:80,http=/a?b=c,ttl=1m"), ["http", "ttl"]);
+        assert_eq!(kinds("web:80,grpc,address=db"), ["grpc"]);
         assert_eq!(kinds("web:80,check=none"), [""; 0]);
         let Definition { service, checks, .. } =
             parse(" Web:80 , TAG=a,tag=b, meta.Zone=x,weight=3,id=w1,interval=1m,command=a, b=c");
@@ -159,7 +200,11 @@ mod tests {
             ("web:80,http=healthz", "write a path"),
             ("web:80,http=ftp://a/", "write a path"),
             ("web:80,tcp=db", "HOST:PORT"),
-            ("web:80,address=db.example.org", "no IP address"),
+            ("web:80,address=db:80", "no IP address and no host name"),
+            ("web:80,address=10.0.0.256", "no IP address and no host name"),
+            ("web:80,address=-rf", "no IP address and no host name"),
+            ("web:80,address=", "no IP address and no host name"),
+            ("web:80,grpc=db", "HOST:PORT"),
             ("web:80,interval=1ms", "100ms to 1day"),
             ("web:80,ttl=soon", "write it as 250ms"),
             ("web:80,weight=0", "1 or more"),

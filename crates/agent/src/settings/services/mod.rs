@@ -4,6 +4,7 @@ pub(crate) mod arguments;
 pub(crate) mod check;
 pub(crate) mod consul;
 mod definition;
+mod files;
 mod shorthand;
 
 use std::net::SocketAddr;
@@ -13,7 +14,7 @@ use std::time::Duration;
 use clap::Args;
 use mingle_services::Service;
 
-pub(crate) use self::definition::Definition;
+pub(crate) use self::definition::{Definition, Definitions, NodeCheck, Source, check_together};
 use crate::exit::Failure;
 use crate::settings::timing::time;
 use crate::settings::{endpoint, heading};
@@ -24,9 +25,9 @@ pub(crate) struct ServiceArgs {
     /// Offer a service, such as web:8080 (repeatable)
     ///
     /// The agent checks it every 2s, by default with a connection to its port. Options follow after
-    /// commas, as in web:8080,http=/healthz. They are http=PATH or URL, tcp=HOST:PORT, ttl=TIME,
+    /// commas, as in web:8080,http=/healthz. They are http=PATH or URL, tcp=HOST:PORT, grpc, ttl=TIME,
     /// command=COMMAND (as the last one), check=none, interval=TIME, timeout=TIME, tag=WORD,
-    /// meta.KEY=VALUE, weight=NUMBER, address=IP and id=ID. A file has a list of such texts, or tables
+    /// meta.KEY=VALUE, weight=NUMBER, address=IP or HOST, and id=ID. A file has a list of such texts, or tables
     /// [[service]].
     #[arg(long, value_name = "NAME:PORT", env = "MINGLE_SERVICE", hide_env_values = true, help_heading = heading::SERVICES)]
     pub(crate) service: Vec<Definition>,
@@ -132,19 +133,10 @@ impl ServiceArgs {
     }
 
     /// Returns the services of the flags and of the files, checked as a whole.
-    pub(crate) fn definitions(&self) -> Result<Vec<Definition>, Failure> {
-        let mut all = self.service.clone();
-        for path in &self.service_file {
-            let services = consul::read(path)?;
-            // A folder may also have files with only the settings of Consul's agent.
-            if services.is_empty() && !path.is_dir() {
-                return Err(Failure::Invalid(format!(
-                    "--service-file {path:?} has no service; write it under the key \"service\""
-                )));
-            }
-            all.extend(services);
-        }
-        Definition::check_together(&all).map_err(Failure::Invalid)?;
+    pub(crate) fn definitions(&self) -> Result<Definitions, Failure> {
+        let mut all = files::read(&self.service_file)?;
+        all.services.splice(..0, self.service.clone());
+        check_together(all.services.iter(), all.node_checks.iter()).map_err(Failure::Invalid)?;
         Ok(all)
     }
 }

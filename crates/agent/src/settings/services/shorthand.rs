@@ -23,9 +23,9 @@ pub(super) fn parse(text: &str) -> Result<ServiceDefinition, String> {
     options.finish()
 }
 
-const OPTIONS: [&str; 12] = [
-    "http", "tcp", "ttl", "command", "check", "interval", "timeout", "tag", "meta.KEY", "weight",
-    "address", "id",
+const OPTIONS: [&str; 13] = [
+    "http", "tcp", "grpc", "ttl", "command", "check", "interval", "timeout", "tag", "meta.KEY",
+    "weight", "address", "id",
 ];
 
 fn is_option(text: &str) -> bool {
@@ -52,6 +52,7 @@ impl Options {
         match key.as_str() {
             "http" => self.checks.push(CheckDefinition { http: text, ..none }),
             "tcp" => self.checks.push(CheckDefinition { tcp: text, ..none }),
+            "grpc" => self.checks.push(CheckDefinition { grpc: text, ..none }),
             "ttl" => self.checks.push(CheckDefinition { ttl: text, ..none }),
             "command" if value.split(',').skip(1).any(is_option) => {
                 return Err(
@@ -75,7 +76,7 @@ impl Options {
                 let invalid = |_| format!("the weight {value:?} is no number from 1 to 65535");
                 service.weight = Some(value.parse().map_err(invalid)?);
             }
-            "address" => service.address = Some(ip(value)?),
+            "address" => service.address = text,
             _ if key.starts_with("meta.") => {
                 service.meta.insert(given["meta.".len()..].to_owned(), value.to_owned());
             }
@@ -105,11 +106,4 @@ impl Options {
         }
         Ok(ServiceDefinition { checks: Some(checks), ..service })
     }
-}
-
-/// Parses the address of a service.
-pub(super) fn ip(text: &str) -> Result<std::net::IpAddr, String> {
-    text.trim_matches(['[', ']']).parse().map_err(|_| {
-        format!("{text:?} is no IP address; write one, or leave it out to use that of the agent")
-    })
 }

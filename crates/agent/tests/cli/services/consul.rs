@@ -5,7 +5,7 @@ use std::net::TcpStream;
 
 use serde_json::Value;
 
-use super::until;
+use super::{get, until};
 use crate::process::{Agent, DEADLINE, cluster, free, run_refused, write_secret};
 
 struct Answer {
@@ -81,7 +81,9 @@ fn requests_that_would_get_a_wrong_result_are_refused() {
     for (request, body, status, expected) in [
         ("GET /v1/kv/leader?recurse=1", "", 501, "only Consul's routes for discovery"),
         ("PUT /v1/session/create", "", 501, "does not have /v1/session/create"),
-        ("GET /v1/health/service/web?filter=a", "", 400, "is not supported"),
+        ("GET /v1/health/service/web?peer=a", "", 400, "is not supported"),
+        ("GET /v1/health/service/web?filter=Port==1", "", 400, "use one of Node, Service"),
+        ("GET /v1/agent/members?filter=a", "", 400, "no selector"),
         ("GET /v1/health/service/web?consistent", "", 400, "its own view"),
         ("GET /v1/health/service/web?dc=dc2", "", 400, "--consul-datacenter"),
         ("GET /v1/health/service/web?index=x", "", 400, "is no number"),
@@ -91,7 +93,7 @@ fn requests_that_would_get_a_wrong_result_are_refused() {
         (register, r#"{"name": "a", "check": {"args": ["true"]}}"#, 400, "run a command"),
         (register, r#"{"name": "a.b"}"#, 400, "DNS cannot carry"),
         (register, "name = 1", 400, "not JSON"),
-        ("PUT /v1/agent/check/register", r#"{"name": "a", "ttl": "1s"}"#, 400, "not nodes"),
+        ("PUT /v1/agent/check/register", r#"{"name": "a", "args": ["x"]}"#, 400, "run a command"),
         ("PUT /v1/agent/check/pass/a", "", 404, "Unknown check"),
     ] {
         let answer = call(&agent, request, body);
@@ -199,4 +201,110 @@ fn a_second_registration_renews_only_the_time_to_live_that_it_names() {
     register("named");
     crate::process::wait("it is renewed", || since("named") != named);
     assert_eq!(since("kept"), kept);
+}
+
+/// Returns `ID/NAME/NOTES=STATUS` for each check below `/v1/health`.
+fn health(agent: &Agent, path: &str) -> String {
+    let all: Vec<Value> =
+        serde_json::from_str(&call(agent, &format!("GET /v1/health/{path}"), "").body).unwrap();
+    let text =
+        |it: &Value| format!("{}/{}/{}={}", it["CheckID"], it["Name"], it["Notes"], it["Status"]);
+    Vec::from_iter(all.iter().map(text)).join(" ").replace('"', "")
+}
+
+#[test]
+fn the_checks_and_the_maintenance_of_a_node_count_for_its_services_also_after_a_restart() {
+    let state = tempfile::tempdir().unwrap();
+    let flags =
+        ["--consul-api=0", "--service=web:1,check=none", "--state", state.path().to_str().unwrap()];
+    let [mut a, b] = cluster([&flags, &flags[..1]]);
+    let put = |agent: &Agent, path: &str, body| {
+        assert_eq!(call(agent, &format!("PUT /v1/agent/{path}"), body).status, 200, "{path}");
+    };
+    put(&a, "check/register", r#"{"ID": "d", "Name": "disk", "Notes": "sda", "TTL": "1h"}"#);
+    until(&b, "web", "a/web=critical");
+    assert!(b.ask(&["why", "web"]).contains("ttl check d of the node: critical"));
+    put(&a, "check/warn/d", "");
+    put(&a, "maintenance?enable=true&reason=kernel", "");
+    until(&b, "web", "a/web=draining");
+    let expected = "serfHealth/Serf Health Status/=passing \
+                    _node_maintenance/Node Maintenance Mode/kernel=critical d/disk/sda=warning";
+    assert_eq!(health(&b, "node/a"), expected);
+    crate::process::wait("the report is saved", || {
+        std::fs::read_to_string(state.path().join("a.checks"))
+            .is_ok_and(|it| it.contains("warning"))
+    });
+    a.kill();
+
+    let a = Agent::start("a", &flags);
+    assert!(a.ask(&["services", "resume", "web"]).contains("consul maint -disable"));
+    assert!(call(&a, "GET /v1/agent/checks", "").body.contains(r#""Notes":"kernel""#));
+    put(&a, "maintenance?enable=false", "");
+    assert!(a.ask(&["services", "own"]).contains("is warning"));
+    put(&a, "check/deregister/d", "");
+    assert!(a.ask(&["services", "own"]).contains("is passing"));
+}
+
+#[test]
+fn a_status_changes_even_if_the_tags_have_no_room_for_its_checks() {
+    let agent = Agent::start("a", &["--consul-api=0", "--service=web:1,check=none"]);
+    let fits = |length| {
+        let tag = format!("x={}", "x".repeat(length));
+        crate::process::run(&["tags", "--set", &tag, "--http", &agent.http]).status.success()
+    };
+    assert!((400..512).rev().step_by(2).any(fits));
+    assert_eq!(call(&agent, "PUT /v1/agent/maintenance?enable=true", "").status, 200);
+    agent.wait_for_log("but not those of single checks");
+    assert!(health(&agent, "checks/web").ends_with("=critical"));
+}
+
+#[test]
+fn a_host_name_is_checked_and_reaches_all_clients_except_those_that_expect_an_ip() {
+    let (state, port) = (tempfile::tempdir().unwrap(), super::checks::server());
+    let flags = ["--consul-api", "0", "--state", state.path().to_str().unwrap()];
+    let mut agent = Agent::start("a", &flags);
+    agent.ask(&["services", "add", &format!("web:{port},address=localhost,http=/200")]);
+    agent.kill();
+    let input = state.path().join("input");
+    let handler = format!("--on=service:web=cat > {}", input.display());
+    let agent = Agent::start("a", &[&flags[..], &[&handler]].concat());
+    until(&agent, "web", "a/web=passing");
+    let endpoint = format!("localhost:{port}");
+    crate::process::wait("the handler has run", || {
+        std::fs::read_to_string(&input).is_ok_and(|text| text.starts_with(&endpoint))
+    });
+    assert!(agent.ask(&["why", "web"]).contains(&format!("GET http://{endpoint}/200")));
+    assert_eq!(agent.ask(&["services", "web", "--format={ip}:{port}"]).trim(), endpoint);
+    assert!(
+        call(&agent, "GET /v1/health/service/web", "").body.contains(r#""Address":"localhost""#)
+    );
+    for (path, has_it) in [
+        ("targets", true),
+        ("services/web?hosts", true),
+        ("services/web", false),
+        ("services/web/why", false),
+        ("services/web/owners?key=k", false),
+    ] {
+        let answer = get(&agent, &format!("/v1/{path}"));
+        assert_eq!(answer.contains(&format!("\"{endpoint}\"")), has_it, "{path}: {answer}");
+    }
+}
+
+#[test]
+fn a_filter_of_a_megabyte_is_refused_and_one_that_blocks_wakes_for_metadata() {
+    let agent = Agent::start("a", &["--consul-api", "0"]);
+    let mut stream = TcpStream::connect(agent.ready["consul_api"].as_str().unwrap()).unwrap();
+    // The agent may close the connection before it has read all.
+    let _ = write!(stream, "GET /v1/catalog/nodes?filter={} HTTP/1.1\r\n\r\n", "a".repeat(1 << 20));
+    let mut start = [0; 12];
+    stream.read_exact(&mut start).unwrap();
+    assert_eq!(&start, b"HTTP/1.1 431");
+    let register = |body| call(&agent, "PUT /v1/agent/service/register", body);
+    register(r#"{"Name": "web"}"#);
+    let path = "GET /v1/catalog/services?filter=ServiceMeta.v==2";
+    let none = call(&agent, path, "");
+    assert_eq!(none.body, "{}\n");
+    let waiting = send(&agent, &format!("{path}&index={}", none.index), "");
+    register(r#"{"Name": "web", "Meta": {"v": "2"}}"#);
+    assert_eq!(receive(waiting).body, "{\"web\":[]}\n");
 }

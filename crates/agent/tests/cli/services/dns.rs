@@ -116,3 +116,46 @@ fn bad_messages_are_counted_and_an_agent_that_has_not_joined_fails() {
         get(&agent, "/metrics").contains("mingle_dns_questions_total{result=\"refused\"} 12\n")
     );
 }
+
+#[test]
+fn host_names_are_aliases_and_those_in_the_own_domain_are_followed() {
+    let instances = [
+        ("db", "DB.example.org."),
+        ("mixed", "db.example.org"),
+        ("mixed", "10.0.0.1"),
+        ("far", "db.service.mingle"),
+        ("near", "a.node.mingle"),
+        ("near", "none.node.mingle"),
+        ("lost", "none.service.mingle"),
+        ("own", "own.service.mingle"),
+        ("ping", "pong.service.mingle"),
+        ("pong", "ping.service.mingle"),
+    ];
+    let flags = instances.iter().enumerate().map(|(id, (name, address))| {
+        format!("--service={name}:80,check=none,id={id},address={address}")
+    });
+    let flags = Vec::from_iter(flags.chain(["--dns=0".to_owned()]));
+    let agent = Agent::start("a", &Vec::from_iter(flags.iter().map(String::as_str)));
+    for (name, kind, expected) in [
+        ("db", A, "DB.example.org."),
+        ("db", SRV, "1 1 80 DB.example.org."),
+        ("mixed", A, "10.0.0.1"),
+        ("far", AAAA, "db.service.mingle. DB.example.org."),
+        ("near", A, "a.node.mingle. 127.0.0.1"),
+        ("lost", A, "none.service.mingle."),
+        ("own", A, "127.0.0.1"),
+        ("ping", A, "pong.service.mingle. 127.0.0.1"),
+    ] {
+        let mut owner = format!("{name}.service.mingle.");
+        let (answer, _) = by_udp(&agent, &[&question(&owner, kind, None)]);
+        let mut data = Vec::new();
+        for record in &answer.answers {
+            assert_eq!(record.name.to_ascii(), owner);
+            owner = record.data.to_string();
+            data.push(owner.to_ascii_lowercase());
+        }
+        assert_eq!(data.join(" "), expected.to_ascii_lowercase(), "{name}");
+        assert_eq!(answer.metadata.response_code == ResponseCode::NXDomain, name == "lost");
+    }
+    assert!(get(&agent, "/metrics").contains(r#"mingle_dns_questions_total{result="unknown"} 1"#));
+}
