@@ -14,6 +14,8 @@ from typing import Any
 AGENT = os.environ["MINGLE_AGENT"]
 EXAMPLES = Path(__file__).resolve().parents[2] / "deploy/services"
 DEADLINE = 60
+# The tests name each difference from Consul that they meet with words of this page.
+DIFFERENCES = (Path(__file__).resolve().parents[2] / "docs/reference/consul.md").read_text()
 
 
 def request(url: str, method: str = "GET", body: object = None) -> str:
@@ -49,12 +51,21 @@ class Stage(unittest.TestCase):
         (self.folder / name).write_text(text)
         return str(self.folder / name)
 
-    def agent(self, number: int, *flags: str, env: Mapping[str, str] = {}) -> "subprocess.Popen[bytes]":
+    def agent(self, number: int, *flags: str, seed: int | None = 1, env: Mapping[str, str] = {}) -> "subprocess.Popen[bytes]":
         ip = f"127.0.0.{number}"
         places = [f"--{flag}={ip}" for flag in ["bind", "http", "dns", "consul-api"]]
-        seed = ["--join=127.0.0.1"] if number > 1 else []
-        process = self.start(AGENT, "agent", f"--name=n{number}", *places, *seed, *flags, env=env)
+        join = [] if seed in (None, number) else [f"--join=127.0.0.{seed}"]
+        process = self.start(AGENT, "agent", f"--name=n{number}", *places, *join, *flags, env=env)
         self.until(lambda: request(f"http://{ip}:7374/readyz") != "", True)
+        return process
+
+    def consul(self, number: int, *flags: str) -> "subprocess.Popen[bytes]":
+        """Starts a Consul of one server, with the name and the IP of an agent."""
+        ip = f"127.0.0.{number}"
+        places = [f"-node=n{number}", f"-bind={ip}", f"-client={ip}", "-grpc-port=-1", *flags]
+        process = self.start("consul", "agent", "-dev", "-log-level=err", "-hcl=disable_update_check=true", *places)
+        port = dict(flag.split("=", 1) for flag in flags).get("-http-port", "8500")
+        self.until(lambda: [it["Node"]["TaggedAddresses"] is not None for it in get(f"http://{ip}:{port}/v1/health/service/consul")], [True])
         return process
 
     def until(self, look: Callable[[], object], expected: object) -> None:

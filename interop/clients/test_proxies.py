@@ -148,6 +148,11 @@ class Upstreams(Stage):
         self.assertEqual(self.write(*refused), EMPTY)
         self.assertEqual(self.write(), EMPTY)
 
+    def test_a_host_name_is_resolved_and_one_that_is_not_fails_without_the_others(self):
+        self.assertRaises(subprocess.CalledProcessError, self.write, "none.invalid:80", "localhost:81")
+        self.assertEqual((self.folder / "web.conf").read_text(), self.write("localhost:81"))
+        self.assertIn("    server 127.0.0.1:81 weight=1;\n", self.write("localhost:81"))
+
     def test_other_users_can_read_the_file(self):
         self.write()
         self.assertEqual((self.folder / "web.conf").stat().st_mode & 0o777, 0o644)

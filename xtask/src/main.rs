@@ -56,7 +56,7 @@ enum Command {
     Chaos(interop::Options),
     /// Test services with HAProxy, nginx, Traefik, Prometheus, dnsmasq and Consul's clients, and compare
     /// answers with Consul's; needs root and micromamba.
-    Clients,
+    Clients(clients::Options),
     /// Check the Python client with ruff and mypy, and test it with real agents.
     Python,
     /// Check the locks of real processes that are killed, paused and cut off; needs root. `--release`
@@ -143,7 +143,7 @@ fn perform(command: Command) -> Result<ExitCode> {
         Command::Book(options) => book::run(&options),
         Command::E2e(options) => e2e::run(&options),
         Command::Types => types::check(),
-        Command::Clients => clients::run(),
+        Command::Clients(options) => clients::run(&options),
         Command::Python => python::check(),
         Command::Bench(options) => bench::run(&options),
         Command::Ci(options) => ci::run(&options, ci::Scope::Change),

@@ -8,11 +8,12 @@ use crate::shell::{root, run as shell, target_folder};
 use crate::{e2e, tools};
 
 /// The Python programs that have type annotations. Each new one belongs here.
-const PYTHON: [&str; 6] = [
+const PYTHON: [&str; 7] = [
     "bench/agents.py",
     "bench/glue.py",
     "bench/serf.py",
     "bench/services.py",
+    "interop/clients/sequences.py",
     "interop/clients/stage.py",
     "xtask/src/package/kubernetes",
 ];

@@ -70,7 +70,12 @@ const LIVE: &[Step] = &[
     step(
         "clients",
         "cargo xtask clients",
-        &[CRATES, NO_TESTS, NO_SIMULATOR, &["*.py", "interop/clients", "deploy/services"]],
+        &[
+            CRATES,
+            NO_TESTS,
+            NO_SIMULATOR,
+            &["*.py", "interop/clients", "deploy/services", "docs/reference/consul.md"],
+        ],
     ),
     step("api", "cargo xtask api", &[CRATES, NO_TESTS, NO_SIMULATOR]),
 ];
@@ -172,6 +177,7 @@ pub(super) const RELEASE: &[Step] = &[
     ),
     step("long-count", "cargo xtask soak --count", &[]),
     step("long-api", "cargo xtask api --examples 300", &[]),
+    step("long-clients", "cargo xtask clients --sequences 1000 test_differences", &[]),
     step("long-chaos", "cargo xtask chaos --long", &[]),
     step("long-council", "cargo xtask council --release --runs 1000 --jobs 16", &[]),
     step("long-soak", "cargo xtask soak", &[]),
