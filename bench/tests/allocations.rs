@@ -4,7 +4,7 @@ use allocation_counter::measure;
 use std::time::Duration;
 
 use mingle_bench::{CLAIMS, META, Ours, Subject, chosen};
-use mingle_catalogue::{Catalogue, Member, Offer, Presence, Service, Status};
+use mingle_catalogue::{Catalogue, Check, Member, Offer, Presence, Service, Status};
 use mingle_proto::{
     Command, Config, Event, ExchangeId, Input, Instant, Local, Node, Output, RequestId, Room, Rules,
 };
@@ -170,7 +170,12 @@ fn a_catalogue_of_50_000_instances_needs_less_than_30_mb() {
                     let service = Service::new(&name, 8000).tag("primary");
                     (service.meta("build", (member % kinds).to_string()), Status::Passing)
                 };
-                let offer = Offer::new((0..10).map(service)).expect("it is valid");
+                let check = |(Service { id, .. }, status)| {
+                    (Check::new(&format!("service:{id}"), Some(&id), "tcp"), status)
+                };
+                let offer = Offer::new((0..10).map(service))
+                    .and_then(|offer| offer.with_checks((0..10).map(service).map(check)))
+                    .expect("it is valid");
                 let (name, tag) = (format!("node-{member}"), offer.tag());
                 let mut owner = Catalogue::new(&name, ip, 1);
                 owner.offer(now, offer);

@@ -16,22 +16,22 @@ pub const MAX_CHECKS: usize = 384;
 #[non_exhaustive]
 pub struct Check {
     /// Its name on its member.
-    pub id: String,
+    pub id: Box<str>,
     /// The id of its service; `None` for a check of the member.
-    pub service: Option<String>,
+    pub service: Option<Box<str>>,
     /// Its method, such as `http`.
-    pub kind: String,
+    pub kind: Box<str>,
     /// Its name for people; empty if it has none.
-    pub name: String,
+    pub name: Box<str>,
     /// Further text for people.
-    pub notes: String,
+    pub notes: Box<str>,
 }
 
 impl Check {
     /// Returns a check without texts for people.
     #[must_use]
     pub fn new(id: &str, service: Option<&str>, kind: &str) -> Self {
-        let (id, service, kind) = (id.to_owned(), service.map(str::to_owned), kind.to_owned());
+        let (id, service, kind) = (id.into(), service.map(Box::from), kind.into());
         Self { id, service, kind, ..Self::default() }
     }
 }

@@ -25,13 +25,13 @@ impl Outcome<'_> {
         let name = match (status, service) {
             (Status::Draining, Some(_)) => "Service Maintenance Mode".to_owned(),
             (Status::Draining, None) => "Node Maintenance Mode".to_owned(),
-            _ if !name.is_empty() => name.clone(),
+            _ if !name.is_empty() => name.to_string(),
             (_, Some(_)) => format!("Service '{service_name}' check"),
-            (_, None) => id.clone(),
+            (_, None) => id.to_string(),
         };
         json!({
             "Node": node, "CheckID": id, "Name": name, "Status": word(*status), "Notes": notes,
-            "Output": output, "Type": if kind == "command" { "script" } else { kind },
+            "Output": output, "Type": if &**kind == "command" { "script" } else { kind },
             "ServiceID": service_id, "ServiceName": service_name, "ServiceTags": tags,
             "CreateIndex": 1, "ModifyIndex": index,
         })
@@ -68,7 +68,7 @@ fn node<'a>(
     index: u64,
 ) -> Vec<Value> {
     let mut membership = Check::new(MEMBER_CHECK, None, "");
-    "Serf Health Status".clone_into(&mut membership.name);
+    membership.name = "Serf Health Status".into();
     let first = Outcome { node, service: None, check: &membership, status, output }.view(index);
     let output = "see /v1/agent/checks on its member";
     let view = |(check, status)| Outcome { node, service: None, check, status, output }.view(index);

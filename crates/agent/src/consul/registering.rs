@@ -36,8 +36,8 @@ pub(super) async fn checks(State(consul): Shared, Extension(asked): Asked) -> An
     let (filter, offers) = (asked.filter(&shapes::CHECK)?, &consul.agent.offers);
     let (node, services) = (consul.agent.cluster.name(), offers.services());
     let view = |OwnCheck { check, status, output }: &OwnCheck| {
-        let service = services.iter().find(|it| Some(&it.id) == check.service.as_ref());
-        (check.id.clone(), Outcome { node, service, check, status: *status, output }.view(0))
+        let service = services.iter().find(|it| Some(&*it.id) == check.service.as_deref());
+        (check.id.to_string(), Outcome { node, service, check, status: *status, output }.view(0))
     };
     Ok(json(&offers.checks().iter().map(view).filter(|(_, it)| filter.selects(it)).collect()))
 }
@@ -93,7 +93,7 @@ pub(super) async fn register_check(State(consul): Shared, body: Bytes) -> Answer
 /// Succeeds for an unknown check, so that a client can repeat it.
 pub(super) async fn deregister_check(State(consul): Shared, Path(id): Path<String>) -> Answer {
     let offers = &consul.agent.offers;
-    let Some(own) = offers.checks().into_iter().find(|it| it.check.id == id) else {
+    let Some(own) = offers.checks().into_iter().find(|it| *it.check.id == id) else {
         return done(Ok(()));
     };
     done(match (own.check.service, own.status) {

@@ -63,8 +63,10 @@ pub(crate) fn start(
 fn events_up_to(level: LogLevel) -> FilterFn<impl Fn(&Metadata<'_>) -> bool> {
     let level = filter(level);
     // openraft logs an error for each message to a voter that is down. The council has its own lines.
-    let is_wanted =
-        move |target: &str| level == LevelFilter::TRACE || !target.starts_with("openraft");
+    // h2 logs each frame of each check.
+    let is_wanted = move |target: &str| {
+        level == LevelFilter::TRACE || !["openraft", "h2::"].iter().any(|it| target.starts_with(it))
+    };
     filter_fn(move |it| it.is_event() && *it.level() <= level && is_wanted(it.target()))
         .with_max_level_hint(level)
 }

@@ -129,7 +129,7 @@ impl Table {
 fn own(monitor: &Monitor, service: Option<&str>) -> OwnCheck {
     let check::Check { id, kind, name, notes, .. } = monitor.check();
     let mut check = Check::new(id, service, kind.as_str());
-    (check.name, check.notes) = (name.clone(), notes.clone());
+    (check.name, check.notes) = (name.as_str().into(), notes.as_str().into());
     OwnCheck { check, status: monitor.status(), output: monitor.output() }
 }
 
@@ -175,7 +175,7 @@ impl Drain {
 
     fn as_check(&self, service: Option<&str>) -> OwnCheck {
         let mut check = Check::new(&id(service), service, MAINTENANCE);
-        check.notes.clone_from(&self.reason);
+        check.notes = self.reason.as_str().into();
         OwnCheck { check, status: Status::Draining, output: String::new() }
     }
 

@@ -119,8 +119,10 @@ fn bad_messages_are_counted_and_an_agent_that_has_not_joined_fails() {
 
 #[test]
 fn host_names_are_aliases_and_those_in_the_own_domain_are_followed() {
+    let longest = &format!("{}a.", "a.".repeat(126));
     let instances = [
         ("db", "DB.example.org."),
+        ("long", longest),
         ("mixed", "db.example.org"),
         ("mixed", "10.0.0.1"),
         ("far", "db.service.mingle"),
@@ -139,6 +141,7 @@ fn host_names_are_aliases_and_those_in_the_own_domain_are_followed() {
     for (name, kind, expected) in [
         ("db", A, "DB.example.org."),
         ("db", SRV, "1 1 80 DB.example.org."),
+        ("long", A, longest),
         ("mixed", A, "10.0.0.1"),
         ("far", AAAA, "db.service.mingle. DB.example.org."),
         ("near", A, "a.node.mingle. 127.0.0.1"),
