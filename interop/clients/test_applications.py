@@ -11,7 +11,7 @@ from urllib.parse import quote
 
 import grpc
 from grpc_health.v1 import health, health_pb2, health_pb2_grpc
-from stage import Stage, get, request, run
+from stage import AGENT, Stage, get, request, run
 
 API = "http://127.0.0.1:8500/v1"
 NGINX = """
@@ -126,6 +126,20 @@ class Grpc(Stage):
         self.until(passing, {"server", "service", "long", "tls", "service:own"})
         servicer.set("shop.Cart", statuses.NOT_SERVING)
         self.until(passing, {"server", "long", "tls"})
+
+
+class Resolver(Stage):
+    def test_names_that_get_no_answer_do_not_delay_the_others(self):
+        self.enterContext(socket.socket(type=socket.SOCK_DGRAM)).bind(("127.0.0.1", 53))
+        server = self.enterContext(socket.create_server(("127.0.0.1", 9001)))
+        server.settimeout(20)
+        settings = self.file("resolv.conf", "nameserver 127.0.0.1\noptions timeout:30\n")
+        services = [f"--service=s{n}:80,address=s{n}.test,interval=100ms,timeout=100ms" for n in range(40)]
+        self.start("unshare", "--mount", "sh", "-c", 'mount --bind "$0" /etc/resolv.conf && exec "$@"', settings, AGENT, "agent",
+                   "--bind=127.0.0.1", "--consul-api=8500", "--service=web:9001,address=localhost,interval=100ms", *services)
+        for _ in range(30):
+            server.accept()[0].close()
+        self.until(lambda: "the resolver has not answered" in get(f"{API}/agent/checks")["service:s0"]["Output"], True)
 
 
 class Frameworks(Stage):

@@ -39,7 +39,7 @@ pub enum OfferError {
     /// The definitions take more than [`MAX_BYTES`].
     #[error(
         "the services of a member may take {MAX_BYTES} bytes, and these take {0}; shorten their \
-         tags and metadata"
+         tags and metadata, and the notes of their checks"
     )]
     TooLong(usize),
     /// There are more than [`MAX_CHECKS`].

@@ -90,7 +90,7 @@ pub(crate) fn owner(args: &OwnerArgs) -> Result<(), Failure> {
     let remedy = format!("see \"mingle services {service}\"");
     if owners.is_empty() {
         return Err(Failure::Failed(format!(
-            "{service} has no healthy instance, or does not exist; {remedy}"
+            "{service} has no healthy instance with an IP address, or does not exist; {remedy}"
         )));
     }
     if owners.len() < usize::from(*count) {

@@ -91,7 +91,9 @@ pub(super) fn member(member: &Member, datacenter: &str) -> Value {
         if member.is_leaving() { MemberStatus::Leaving } else { member.state.into() } as u8;
     let mut tags = member.tags();
     tags.extend(
-        [("role", "node"), ("dc", datacenter)].map(|(key, it)| (key.to_owned(), it.to_owned())),
+        // Without a build, `consul members` shows "< 0.3", which looks like a version of mingle.
+        [("role", "node"), ("dc", datacenter), ("build", "mingle")]
+            .map(|(key, it)| (key.to_owned(), it.to_owned())),
     );
     let (name, address) = (member.name(), member.address());
     json!({"Name": name, "Addr": address.ip(), "Port": address.port(), "Tags": tags, "Status": status})

@@ -141,13 +141,18 @@ impl Search<'_> {
         fastrand::shuffle(&mut hosts);
         let (depth, mut result) = (self.aliases.len(), Err(ResponseCode::ServFail));
         // A name that leads nowhere must not hide the other instances.
-        while let Some(host) =
-            hosts.pop().filter(|_| result.is_err() && self.followed < MAX_FOLLOWED)
-        {
+        for host in hosts {
             self.followed += 1;
+            if self.followed > MAX_FOLLOWED {
+                break;
+            }
             self.aliases.splice(depth.., [Arc::clone(&host)]);
-            result =
-                if self.zone.domain.zone_of(&host) { self.follow(&host) } else { Ok(Vec::new()) };
+            let is_own = self.zone.domain.zone_of(&host);
+            result = if is_own { self.follow(&host) } else { Ok(Vec::new()) };
+            let leads_out = self.aliases.last().is_some_and(|it| !self.zone.domain.zone_of(it));
+            if leads_out || result.as_ref().is_ok_and(|found| !found.is_empty()) {
+                break;
+            }
         }
         result
     }

@@ -12,6 +12,7 @@ pub(super) fn of_itself(agent: &Agent) -> Vec<Finding> {
     let mut findings: Vec<_> = agent.cluster.replicas().iter().flat_map(replica).collect();
     findings.extend(agent.catalogue.findings());
     findings.extend(agent.offers.warning().map(|text| Kind::DiskFailing.here(text)));
+    findings.extend(agent.offers.unlisted().map(|text| Kind::ServicesIncomplete.here(text)));
     findings
 }
 

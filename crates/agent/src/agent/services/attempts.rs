@@ -3,11 +3,11 @@
 use std::future::pending;
 use std::time::Duration;
 
-use hyper::{Response, StatusCode, header};
+use hyper::{Response, StatusCode, Uri, header};
 use mingle_services::{Endpoint, Status};
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::{grpc, request};
+use super::{grpc, lookup, request};
 use crate::process::{self, Captured, End, Spec, capture};
 use crate::settings::services::check::{Grpc, Http};
 use crate::{output, secrets};
@@ -22,7 +22,7 @@ pub(super) async fn tcp(to: &str, limit: Duration) -> Outcome {
     let failure = match timeout(limit, request::connect(to)).await {
         Ok(Ok(_)) => return (Status::Passing, format!("{to} accepts connections")),
         Ok(Err(error)) => output::reason(&error),
-        Err(_) => format!("no answer within {limit:?}"),
+        Err(_) => late(to, limit),
     };
     (Status::Critical, format!("can't connect to {to}: {failure}"))
 }
@@ -41,7 +41,7 @@ pub(super) async fn http(check: &Http, service: &str, limit: Duration) -> Outcom
     let (status, text) = match timeout_at(end, Box::pin(request::send(check, &url))).await {
         Ok(Ok(answer)) => judge(&answer.read(MAX_OUTPUT, end).await),
         Ok(Err(error)) => (Status::Critical, with_hint(output::reason(&error))),
-        Err(_) => (Status::Critical, format!("no answer within {limit:?}")),
+        Err(_) => (Status::Critical, late(&url, limit)),
     };
     (status, format!("{what}: {text}"))
 }
@@ -51,9 +51,17 @@ pub(super) async fn grpc(check: &Grpc, service: &str, limit: Duration) -> Outcom
     let (status, text) = match timeout(limit, Box::pin(grpc::ask(check, to))).await {
         Ok(Ok(())) => (Status::Passing, "it is serving".to_owned()),
         Ok(Err(error)) => (Status::Critical, with_hint(output::reason(&error))),
-        Err(_) => (Status::Critical, format!("no answer within {limit:?}")),
+        Err(_) => (Status::Critical, late(to, limit)),
     };
     (status, format!("gRPC {to}/{}: {text}", check.service))
+}
+
+/// Says who has not answered. `target` is a URL or `HOST:PORT`.
+fn late(target: &str, limit: Duration) -> String {
+    if target.parse::<Uri>().is_ok_and(|it| it.host().is_some_and(lookup::is_running)) {
+        return format!("the resolver has not answered within {limit:?}; check /etc/resolv.conf");
+    }
+    format!("no answer within {limit:?}")
 }
 
 /// Adds the remedy for the errors of TLS whose names mean nothing to an operator.

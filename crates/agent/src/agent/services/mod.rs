@@ -3,6 +3,7 @@
 mod attempts;
 mod catalogue;
 mod grpc;
+mod lookup;
 mod monitor;
 mod offers;
 mod redirect;

@@ -3,7 +3,6 @@
 use std::future::pending;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -39,8 +38,8 @@ pub(crate) struct Offers {
     /// The reason why the file lacks the last changes.
     unsaved: Mutex<Option<String>>,
     results: Option<ResultFile>,
-    /// `true` while the list of checks does not fit beside the services.
-    lacks_room: AtomicBool,
+    /// The reason why the list of checks does not fit beside the services.
+    unlisted: Mutex<Option<String>>,
 }
 
 /// The time after which a write that has failed is repeated.
@@ -64,7 +63,7 @@ impl Offers {
             written: Mutex::default(),
             unsaved: Mutex::default(),
             results,
-            lacks_room: AtomicBool::new(false),
+            unlisted: Mutex::default(),
         })
     }
 
@@ -150,6 +149,10 @@ impl Offers {
 
     pub(crate) fn warning(&self) -> Option<String> {
         lock(&self.unsaved).clone()
+    }
+
+    pub(crate) fn unlisted(&self) -> Option<String> {
+        lock(&self.unlisted).clone()
     }
 
     /// Returns the id of a service as a user has typed it: in any case, if only one service matches.
@@ -462,14 +465,20 @@ impl Offers {
     fn offer(&self, table: &Table) -> Result<(), Error> {
         table.check().map_err(Error::invalid)?;
         let listed = self.services.offer_with_checks(table.statuses(), table.listed_checks());
-        if let Err(error) = &listed {
+        if listed.is_err() {
             // A status must change even if the checks that explain it do not fit.
             self.services.offer_only(table.statuses())?;
-            if !self.lacks_room.load(Ordering::Relaxed) {
-                warn!(target: TARGET, %error, "other members get the statuses of services, but not those of single checks");
-            }
         }
-        self.lacks_room.store(listed.is_err(), Ordering::Relaxed);
+        let unlisted = listed.err().map(|error| {
+            format!(
+                "Consul's clients get the statuses of services, but not those of single checks or of \
+                 the node, because {error}"
+            )
+        });
+        let before = std::mem::replace(&mut *lock(&self.unlisted), unlisted.clone());
+        if let (None, Some(text)) = (before, unlisted) {
+            warn!(target: TARGET, "{text}");
+        }
         if let Some(file) = &self.results {
             file.set(table.results(|monitor| monitor.check().takes_reports()));
         }
@@ -530,6 +539,10 @@ impl Offers {
         let is_set = |id: &String| settings.node_checks.iter().any(|it| it.check.id == *id);
         table.node_checks.retain(|id, check| check.source == Source::Request || is_set(id));
         for check in &settings.node_checks {
+            let id = &check.check.id;
+            if table.node_checks.get(id).is_some_and(|check| check.source == Source::Request) {
+                warn!(target: TARGET, id, "the settings replace a check that a request had added");
+            }
             self.insert_node_check(table, check.clone(), Source::Settings);
         }
     }

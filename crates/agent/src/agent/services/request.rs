@@ -1,7 +1,7 @@
 //! The connections and requests of checks. They end with their future, and take no thread that the disk needs.
 
 use std::io;
-use std::net::{SocketAddr, ToSocketAddrs as _};
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::{Arc, LazyLock};
 use std::task::{Context, Poll};
@@ -19,7 +19,6 @@ use mingle::transport::unstable::provider;
 use percent_encoding::percent_decode_str;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
-use tokio::sync::{Semaphore, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_rustls::TlsConnector;
@@ -32,7 +31,7 @@ use tokio_rustls::rustls::{
     ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
 };
 
-use super::redirect;
+use super::{lookup, redirect};
 use crate::settings::services::check::Http;
 
 /// Connects to `HOST:PORT`, at the first of its addresses that accepts.
@@ -48,22 +47,11 @@ pub(super) async fn connect(to: &str) -> io::Result<TcpStream> {
             TcpStream::connect(address).await
         })
     };
-    match look_up(to.to_owned()).await? {
+    let (host, port) = to.rsplit_once(':').unwrap_or_default();
+    match lookup::addresses(host, port.parse().map_err(io::Error::other)?).await? {
         none if none.is_empty() => Err(io::Error::other("the name has no address")),
         addresses => Ok(select_ok(addresses.into_iter().zip(0..).map(attempt)).await?.0),
     }
-}
-
-/// Asks the system's resolver on a thread of its own, because that cannot be interrupted.
-async fn look_up(name: String) -> io::Result<Vec<SocketAddr>> {
-    static THREADS: Semaphore = Semaphore::const_new(256);
-    let permit = THREADS.acquire().await.expect("the semaphore is never closed");
-    let (reply, found) = oneshot::channel();
-    std::thread::Builder::new().name("mingle lookup".to_owned()).spawn(move || {
-        let _permit = permit;
-        let _ = reply.send(name.to_socket_addrs().map(Iterator::collect));
-    })?;
-    found.await.map_err(io::Error::other)?
 }
 
 /// A response whose body has not been read.

@@ -126,8 +126,8 @@ fn id_of(service: &ServiceDefinition) -> String {
 /// Returns the failure for a file whose services cannot be offered.
 pub(super) fn refusal(path: &Path, why: &str) -> Failure {
     Failure::Invalid(format!(
-        "the services in {path:?} can't be restored: {}; correct the file, or delete it and add them \
-         again",
+        "the services in {path:?} can't be restored: {}; correct the settings or the file, or delete it \
+         and add them again",
         output::printable(why)
     ))
 }

@@ -170,7 +170,8 @@ impl Drain {
 
     /// Begins a drain with a reason, or ends it. One that has begun keeps its first reason.
     pub(super) fn set(drain: &mut Option<Self>, reason: Option<&str>) {
-        *drain = reason.map(|reason| drain.take().unwrap_or_else(|| Self::new(reason)));
+        let kept = drain.take().filter(|it| !it.reason.is_empty());
+        *drain = reason.map(|reason| kept.unwrap_or_else(|| Self::new(reason)));
     }
 
     fn as_check(&self, service: Option<&str>) -> OwnCheck {

@@ -51,11 +51,11 @@ pub(crate) async fn explain(
     has_hosts: bool,
 ) -> Result<Vec<CheckedView>, Error> {
     let mut all = catalogue.read().await?.instances(name).to_vec();
+    all.retain(|instance| has_hosts || instance.service.host_name().is_none());
     let Some(name) = all.first().map(|it| it.service.name.clone()) else {
         let detail = format!("no member offers the service {name:?}; see \"mingle services\"");
         return Err(Error::new(Code::UnknownService, detail));
     };
-    all.retain(|instance| has_hosts || instance.service.host_name().is_none());
     all.sort_by_key(|instance| std::cmp::Reverse(instance.status()));
     let is_dead = |instance: &Instance| instance.doubt == Some(Doubt::Dead);
     let mut members: Vec<&str> = Vec::new();

@@ -74,7 +74,9 @@ impl Check {
         let kind = Kind::new(given, form)?;
         let span = |name, text| span(name, text, form);
         if port == 0 && kind.uses_own_address() {
-            return Err("it has no port to check; give it one, or another check".to_owned());
+            return Err(
+                "it has no port to check; give it one, or the check a whole address".to_owned()
+            );
         }
         let id = given.id.as_deref().unwrap_or(id);
         if !(1..=256).contains(&id.len()) || id.contains(char::is_control) {

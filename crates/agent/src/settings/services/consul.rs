@@ -1,6 +1,7 @@
 //! Definitions of services in Consul's JSON, from files and from its clients.
 
 use std::collections::BTreeMap;
+use std::net::{Ipv4Addr, Ipv6Addr};
 use std::time::Duration;
 
 use mingle_services::ConsulFields;
@@ -37,10 +38,21 @@ pub(crate) fn service(value: Value, source: Source) -> Result<ServiceDefinition,
     let mut consul = ConsulFields::default();
     consul.warning_weight = Some(warning_weight).filter(|&it| it != weight.unwrap_or(1));
     consul.enable_tag_override = fields.take("enabletagoverride")?.unwrap_or(false);
-    for (tag, place) in fields.take::<BTreeMap<_, _>>("taggedaddresses")?.unwrap_or_default() {
+    for (tag, place) in fields.take::<BTreeMap<String, _>>("taggedaddresses")?.unwrap_or_default() {
         let mut place = Fields::of(place)?;
         let (address, port) = (place.take("address")?, place.take("port")?);
-        consul.tagged_addresses.insert(tag, (address.unwrap_or_default(), port.unwrap_or(0)));
+        let address: String = address.unwrap_or_default();
+        let fits = match tag.as_str() {
+            "lan_ipv4" | "wan_ipv4" => address.parse::<Ipv4Addr>().is_ok(),
+            "lan_ipv6" | "wan_ipv6" => address.parse::<Ipv6Addr>().is_ok(),
+            _ => true,
+        };
+        if !fits {
+            return Err(format!(
+                "{address:?} is not the kind of address that {tag} names; correct it"
+            ));
+        }
+        consul.tagged_addresses.insert(tag, (address, port.unwrap_or(0)));
         place.finish("a tagged address")?;
     }
     let service = ServiceDefinition {

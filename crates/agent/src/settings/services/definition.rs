@@ -1,6 +1,6 @@
 //! A service with its checks, after everything in it was checked.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::str::FromStr;
 
@@ -50,15 +50,23 @@ pub(crate) fn check_together<'a>(
     node_checks: impl Iterator<Item = &'a NodeCheck>,
 ) -> Result<(), String> {
     Services::check(services.clone().map(|it| it.service.clone())).map_err(|it| it.to_string())?;
-    let mut ids = BTreeSet::new();
-    let mut checks = services.flat_map(|it| &it.checks).chain(node_checks.map(|it| &it.check));
-    match checks.find(|check| !ids.insert(&check.id)) {
-        Some(Check { id, .. }) => Err(format!("two checks have the id {id:?}; rename one")),
-        None if ids.len() > MAX_ALL_CHECKS => {
-            Err(format!("an agent can have {MAX_ALL_CHECKS} checks; remove some"))
+    let of_services =
+        services.flat_map(|it| it.checks.iter().map(|check| (check, Some(&it.service.id))));
+    let name =
+        |owner: Option<_>| owner.map_or_else(|| "the node".to_owned(), |id| format!("{id:?}"));
+    let mut owners = BTreeMap::new();
+    for (Check { id, .. }, owner) in of_services.chain(node_checks.map(|it| (&it.check, None))) {
+        if let Some(other) = owners.insert(id, owner) {
+            let (one, other) = (name(other), name(owner));
+            return Err(format!(
+                "two checks have the id {id:?}, of {one} and of {other}; rename one"
+            ));
         }
-        None => Ok(()),
     }
+    if owners.len() > MAX_ALL_CHECKS {
+        return Err(format!("an agent can have {MAX_ALL_CHECKS} checks; remove some"));
+    }
+    Ok(())
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

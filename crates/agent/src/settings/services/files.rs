@@ -172,6 +172,10 @@ mod tests {
             (r#"{"check": {"name": "a", "ttl": "1s", "service_id": "b"}}"#, "which no file has"),
             (r#"{"service": {"name": "a", "connect": {"sidecar_service": {}}}}"#, r#""connect""#),
             (r#"{"name": "a"}"#, r#"under "service""#),
+            (
+                r#"{"service": {"name": "a", "tagged_addresses": {"lan_ipv4": {"address": "::1"}}}}"#,
+                "that lan_ipv4 names",
+            ),
             ("[]", "an object"),
             (
                 r#"{"service": {"name": "a", "check": {"http": "/", "header": {"Key": "x"}}}}"#,

@@ -243,6 +243,9 @@ fn the_checks_and_the_maintenance_of_a_node_count_for_its_services_also_after_a_
     assert!(a.ask(&["services", "own"]).contains("is warning"));
     put(&a, "check/deregister/d", "");
     assert!(a.ask(&["services", "own"]).contains("is passing"));
+    a.ask(&["services", "drain", "web"]);
+    put(&a, "service/maintenance/web?enable=true&reason=ticket", "");
+    assert!(call(&a, "GET /v1/agent/checks", "").body.contains(r#""Notes":"ticket""#));
 }
 
 #[test]
@@ -254,7 +257,7 @@ fn a_status_changes_even_if_the_tags_have_no_room_for_its_checks() {
     };
     assert!((400..512).rev().step_by(2).any(fits));
     assert_eq!(call(&agent, "PUT /v1/agent/maintenance?enable=true", "").status, 200);
-    agent.wait_for_log("but not those of single checks");
+    assert!(agent.ask(&["info"]).contains("but not those of single checks"));
     assert!(health(&agent, "checks/web").ends_with("=critical"));
 }
 

@@ -128,6 +128,7 @@ fn host_names_are_aliases_and_those_in_the_own_domain_are_followed() {
         ("far", "db.service.mingle"),
         ("near", "a.node.mingle"),
         ("near", "none.node.mingle"),
+        ("near", "service.mingle"),
         ("lost", "none.service.mingle"),
         ("own", "own.service.mingle"),
         ("ping", "pong.service.mingle"),
