@@ -24,11 +24,11 @@ FAILING = {
 }
 
 
-def py_consul(system):
+def py_consul():
     """Returns the names of the tests that pass, and of the others, and the whole output."""
     tests = [f"tests/api/test_{name}.py" for name in ["agent", "catalog", "health"]]
     line = [sys.executable, "-B", "-m", "pytest", "-c/dev/null", "--rootdir=.", "-pno:cacheprovider", "-ppy_consul_fixtures", "-rA", *tests]
-    env = {**os.environ, "SYSTEM": system, "PYTHONPATH": str(HERE)}
+    env = {**os.environ, "PYTHONPATH": str(HERE)}
     output = subprocess.run(line, cwd=LIBRARIES, env=env, stdout=subprocess.PIPE, text=True, timeout=600).stdout
     return *(set(re.findall(rf"^(?:{result}) \S+::test_(\w+)", output, re.M)) for result in ["PASSED", "FAILED|ERROR"]), output
 
@@ -36,7 +36,7 @@ def py_consul(system):
 class Libraries(Stage):
     def test_py_consul_fails_only_where_the_manual_says_so(self):
         self.assertEqual([words for words in FAILING if words not in DIFFERENCES], [])
-        passed, failed, output = py_consul("mingle")
+        passed, failed, output = py_consul()
         self.assertEqual(failed, set(" ".join(FAILING.values()).split()), output)
         self.assertEqual(len(passed) + len(failed), 41, output)
 
