@@ -95,7 +95,13 @@ impl Table {
     /// definitions.
     pub(super) fn listed_checks(&self) -> impl Iterator<Item = (Check, Status)> {
         let is_listed = |it: &OwnCheck| it.status != Status::Draining || !it.check.notes.is_empty();
-        self.checks().into_iter().filter(is_listed).map(|it| (it.check, it.status))
+        let listed = self.checks().into_iter().filter(is_listed).map(|it| (it.check, it.status));
+        // Traefik watches checks, and would miss a new instance that has none. Consul's form follows Consul.
+        let unchecked = self.services.iter().filter(|(_, offer)| {
+            offer.monitors.is_empty() && offer.definition.given.form == Form::Native
+        });
+        let stand_in = |id| (Check::new(&format!("service:{id}"), Some(id), ""), Status::Passing);
+        listed.chain(unchecked.map(move |(id, _)| stand_in(id.as_str())))
     }
 
     /// Returns everything that decides the status of a service.
