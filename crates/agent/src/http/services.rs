@@ -2,7 +2,7 @@
 
 use std::future::ready;
 use std::iter;
-use std::num::NonZeroU32;
+use std::num::NonZeroU16;
 use std::sync::Arc;
 
 use axum::extract::State;
@@ -80,7 +80,7 @@ pub(super) async fn instances(
     params(
         ("name" = String, Path, description = "The name of the service, in any case"),
         ("key" = String, Query, description = "The key, which is not empty"),
-        ("count" = Option<u32>, Query, description = "The number of owners, from 1, which is the default", minimum = 1),
+        ("count" = Option<u16>, Query, description = "The number of owners, from 1, which is the default", minimum = 1, maximum = 65535),
     ),
     responses((status = 200, description = "The owners", body = [InstanceView]), Problems)
 )]
@@ -92,10 +92,11 @@ pub(super) async fn owners(
     let (name, [key, count]) = (service(name)?, parameters::read(query, ["key", "count"])?);
     let no_key = || Error::invalid("the parameter key is missing or empty; add ?key=KEY");
     let key = key.filter(|key| !key.is_empty()).ok_or_else(no_key)?;
-    let count = count.as_deref().unwrap_or("1").parse::<NonZeroU32>();
-    let count = count.map_err(|_| Error::invalid("count must be a whole number, from 1"))?;
+    let count = count.as_deref().unwrap_or("1").parse::<NonZeroU16>();
+    let count =
+        count.map_err(|_| Error::invalid("count must be a whole number from 1 to 65535"))?;
     let services = agent.catalogue.read().await?;
-    let owners = services.owners(&name, key, count.get() as usize);
+    let owners = services.owners(&name, key, count.get().into());
     let last_known = services.cut_off().is_some();
     Ok(pieces::json(pieces::list(owners.into_iter(), move |it, list| {
         iter::once(list.item(&InstanceView { last_known, ..views::instance(&it) }))

@@ -67,7 +67,7 @@ fn all_agents_name_the_same_owners_in_different_zones() {
     assert!(String::from_utf8(output.stderr).unwrap().contains("only 2 of 3 owners"));
     assert!(refused(&a, &["owner", "db", "1"], 1).contains("no healthy instance"));
     assert!(refused(&a, &["owner", "web", &"k".repeat(70_000)], 2).contains("too long"));
-    for query in ["", "?key=", "?key=1&count=0", "?key=1&count=many"] {
+    for query in ["", "?key=", "?key=1&count=0", "?key=1&count=65536", "?key=1&count=many"] {
         assert!(get(&a, &format!("/v1/services/web/owners{query}")).starts_with("HTTP/1.1 400"));
     }
 }
