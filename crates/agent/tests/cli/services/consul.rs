@@ -228,7 +228,8 @@ fn the_checks_and_the_maintenance_of_a_node_count_for_its_services_also_after_a_
     put(&a, "maintenance?enable=true&reason=kernel", "");
     until(&b, "web", "a/web=draining");
     let expected = "serfHealth/Serf Health Status/=passing \
-                    _node_maintenance/Node Maintenance Mode/kernel=critical d/disk/sda=warning";
+                    _node_maintenance/Node Maintenance Mode/kernel=critical d/disk/sda=warning \
+                    service:web/Service 'web' check/=passing";
     assert_eq!(health(&b, "node/a"), expected);
     crate::process::wait("the report is saved", || {
         std::fs::read_to_string(state.path().join("a.checks"))
@@ -256,6 +257,10 @@ fn a_status_changes_even_if_the_tags_have_no_room_for_its_checks() {
         crate::process::run(&["tags", "--set", &tag, "--http", &agent.http]).status.success()
     };
     assert!((400..512).rev().step_by(2).any(fits));
+    for name in 0..6 {
+        let check = format!(r#"{{"Name": "{name}", "TTL": "1h", "Status": "passing"}}"#);
+        assert_eq!(call(&agent, "PUT /v1/agent/check/register", &check).status, 200);
+    }
     assert_eq!(call(&agent, "PUT /v1/agent/maintenance?enable=true", "").status, 200);
     assert!(agent.ask(&["info"]).contains("but not those of single checks"));
     assert!(health(&agent, "checks/web").ends_with("=critical"));
