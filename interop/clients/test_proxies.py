@@ -153,6 +153,12 @@ class Upstreams(Stage):
         self.assertEqual((self.folder / "web.conf").read_text(), self.write("localhost:81"))
         self.assertIn("    server 127.0.0.1:81 weight=1;\n", self.write("localhost:81"))
 
+    def test_a_run_that_fails_again_for_a_name_does_not_reload_nginx(self):
+        self.assertRaises(subprocess.CalledProcessError, self.write, "none.invalid:80")
+        written = (self.folder / "web.conf").stat().st_ino
+        self.assertRaises(subprocess.CalledProcessError, self.write, "none.invalid:80")
+        self.assertEqual((self.folder / "web.conf").stat().st_ino, written)
+
     def test_other_users_can_read_the_file(self):
         self.write()
         self.assertEqual((self.folder / "web.conf").stat().st_mode & 0o777, 0o644)
