@@ -41,7 +41,7 @@ pub(super) struct NodeMonitor {
     pub(super) monitor: Arc<Monitor>,
 }
 
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone)]
 pub(super) struct Drain {
     /// Empty unless it is the maintenance of a client of Consul.
     pub(super) reason: String,
