@@ -1,5 +1,7 @@
 //! Published messages of all sizes, between real nodes.
 
+use std::future::poll_fn;
+use std::task::Poll;
 use std::time::Duration;
 
 use mingle::transport::MemoryNetwork;
@@ -176,4 +178,34 @@ async fn no_message_overtakes_those_that_wait_for_a_slow_subscriber() {
             }
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_that_is_out_only_during_the_broadcast_gets_the_message() {
+    let network = MemoryNetwork::new();
+    let nodes = cluster(&network, 2).await;
+    // The full queue of its own subscriber stops the publisher after it has selected the members.
+    let mut own = nodes[0].subscribe::<News>();
+    for number in 0..1024 {
+        assert!(nodes[0].publish("node-1", &news(number, 1)).await.unwrap().is_complete());
+    }
+    let sent = news(1024, 1);
+    let mut publishing = nodes[0].publish(Target::all(), &sent).into_future();
+    let mut step = async || {
+        let result = poll_fn(|context| Poll::Ready(publishing.as_mut().poll(context))).await;
+        assert!(result.is_pending(), "{result:?}");
+    };
+    step().await;
+    nodes[1].leave().await.unwrap();
+    eventually("it has left", || nodes[0].select(&Target::others()).is_empty()).await;
+    while next(&mut own).await != sent {}
+    step().await;
+
+    nodes[1].stop().await;
+    let returned = in_memory(&network, 2);
+    let mut subscriber = returned.subscribe::<News>();
+    assert!(returned.join([memory_address(1)]).await.succeeded());
+    eventually("it is back", || nodes[0].select(&Target::others()).len() == 1).await;
+    assert_eq!(publishing.await.unwrap().reached, ["node-1".into(), "node-2".into()]);
+    assert_eq!(next(&mut subscriber).await, sent);
 }

@@ -179,12 +179,13 @@ async fn spread(
     Ok(())
 }
 
-/// Returns `true` if the target still consists of these members, besides this node.
+/// Returns `true` if the target still consists of these members, besides this node, and none of them
+/// can have been out meanwhile.
 fn is_still(dispatch: &Dispatch, members: &[Arc<Member>]) -> bool {
     let now = dispatch.messaging.select(&dispatch.target);
     let is_remote = |member: &&Arc<Member>| member.name() != dispatch.node.shared.published.name;
     let now = now.iter().filter(is_remote).filter(|member| dispatch.check_version(member).is_ok());
-    now.map(|member| member.name()).eq(members.iter().map(|member| member.name()))
+    now.map(|member| member.episode()).eq(members.iter().map(|member| member.episode()))
 }
 
 /// Sends a short message to everybody in packets. Returns `true` if all members have it.
