@@ -90,7 +90,7 @@ impl Discovery {
         let about = [
             RData::SRV(SRV::new(10, 1, address.port(), instance.clone())),
             RData::from(address.ip()),
-            RData::TXT(TXT::new(vec![format!("Serf '{}' cluster", self.cluster)])),
+            RData::TXT(TXT::try_from(format!("Serf '{}' cluster", self.cluster)).ok()?),
         ];
         let mut answer = Message::new(question.metadata.id, MessageType::Response, OpCode::Query);
         answer.metadata.authoritative = true;

@@ -1,195 +1,110 @@
-//! Asks DNS servers for what the system's resolver cannot look up.
+//! Queries DNS servers for records that the system's resolver does not return.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::path::Path;
 
-use domain::base::iana::Rtype;
-use domain::base::{Name, ParsedName};
-use domain::rdata::{A, Aaaa, Srv};
-use domain::resolv::stub::conf::{ResolvConf, ServerConf, Transport};
-use domain::resolv::stub::{Answer, StubResolver};
+use hickory_resolver::TokioResolver;
+use hickory_resolver::config::{NameServerConfig, ResolverConfig, ResolverOpts};
+use hickory_resolver::net::runtime::TokioRuntimeProvider;
+use hickory_resolver::net::{DnsError, NetError};
+use hickory_resolver::proto::op::ResponseCode;
+use hickory_resolver::proto::rr::{Name, RData};
+use hickory_resolver::system_conf;
 
-use crate::host::files;
-
-/// DNS servers, and the domains in which to search for incomplete names.
-pub(super) struct NameServers(ResolvConf);
+/// DNS servers, and the search domains for relative names.
+pub(super) struct NameServers {
+    config: ResolverConfig,
+    options: ResolverOpts,
+}
 
 impl NameServers {
     pub(super) fn at(address: SocketAddr) -> Self {
-        let servers = vec![ServerConf::new(address, Transport::UdpTcp)];
-        Self(ResolvConf { servers, ..ResolvConf::new() })
+        let mut server = NameServerConfig::udp_and_tcp(address.ip());
+        for connection in &mut server.connections {
+            connection.port = address.port();
+        }
+        let config = ResolverConfig::from_name_servers(vec![server]);
+        Self { config, options: ResolverOpts::default() }
     }
 
     pub(super) fn of_system() -> io::Result<Self> {
-        const PATH: &str = "/etc/resolv.conf";
-        let named = |error| io::Error::other(format!("can't read {PATH}: {error}"));
-        Ok(Self::parse(&read_text(PATH).map_err(named)?))
+        let (config, mut options) = system_settings().map_err(|error| {
+            io::Error::other(format!("can't read the DNS settings of this machine: {error}"))
+        })?;
+        let (domain, search, servers) = config.into_parts();
+        // A search list replaces the domain of the hostname (resolv.conf(5)), but hickory tries both.
+        let domain = domain.filter(|_| search.is_empty());
+        // By default, two servers that are down use up the timeout before the third is queried.
+        options.num_concurrent_reqs = servers.len();
+        Ok(Self { config: ResolverConfig::from_parts(domain, search, servers), options })
     }
 
-    fn parse(resolv_conf: &str) -> Self {
-        let mut settings = ResolvConf::new();
-        // The parser stops at an unknown keyword or a comment after a value. The C library goes on.
-        for line in without_comments(resolv_conf) {
-            let _ = settings.parse(&mut line.as_bytes());
-        }
-        settings.finalize();
-        Self(settings)
-    }
-
-    /// Returns the addresses of a host with a complete name. `/etc/hosts` takes precedence.
+    /// Returns the addresses of a host. `/etc/hosts` takes precedence.
     pub(super) async fn host(&self, name: &str) -> io::Result<Vec<IpAddr>> {
-        let mut found = listed(&read_text("/etc/hosts").unwrap_or_default(), name);
-        if !found.is_empty() {
-            return Ok(found);
-        }
-        let (v6, v4) = tokio::join!(self.ask(name, Rtype::AAAA), self.ask(name, Rtype::A));
-        for records in v6.iter().chain(&v4).flat_map(|answer| answer.answer()) {
-            let v6 = records.limit_to::<Aaaa>().flatten();
-            found.extend(v6.map(|record| IpAddr::V6(record.data().addr())));
-            let v4 = records.limit_to::<A>().flatten();
-            found.extend(v4.map(|record| IpAddr::V4(record.data().addr())));
-        }
-        // Some servers fail for one of the two types.
-        if found.is_empty() {
-            v4.and(v6)?;
-        }
-        Ok(found)
+        let found = self.query(name, |client, name| async move { client.lookup_ip(name).await });
+        Ok(found.await?.map(|found| found.iter().collect()).unwrap_or_default())
     }
 
     /// Returns the hosts and ports of a service by priority.
     pub(super) async fn service(&self, name: &str) -> io::Result<Vec<(String, u16)>> {
-        let mut otherwise = Ok(Vec::new());
-        for name in self.completions(name) {
-            match self.ask(&name, Rtype::SRV).await.map(|answer| targets(&answer)) {
-                Ok(found) if found.is_empty() => {}
-                Ok(found) => return Ok(found),
-                Err(error) => otherwise = Err(error),
-            }
-        }
-        otherwise
-    }
-
-    /// Returns the names to try, in the order of resolv.conf(5).
-    fn completions(&self, name: &str) -> Vec<String> {
-        let domains = self.0.options.search.as_slice().iter();
-        let domains = domains.filter(|domain| !domain.is_root() && !name.ends_with('.'));
-        let mut names: Vec<_> = domains.map(|domain| format!("{name}.{domain}")).collect();
-        let looks_complete = name.matches('.').count() >= self.0.options.ndots;
-        names.insert(if looks_complete { 0 } else { names.len() }, name.to_owned());
-        names
-    }
-
-    /// Asks one server after the other. A `StubResolver` with all of them would return the first
-    /// failure.
-    async fn ask(&self, name: &str, kind: Rtype) -> io::Result<Answer> {
-        let name: Name<Vec<u8>> = name.parse().map_err(io::Error::other)?;
-        let ResolvConf { servers, options } = &self.0;
-        let mut failure = String::new();
-        for server in servers.iter().cycle().take(servers.len() * options.attempts.clamp(1, 5)) {
-            let alone = ResolvConf { servers: vec![server.clone()], options: options.clone() };
-            let problem = match StubResolver::from_conf(alone).query((&name, kind)).await {
-                Ok(answer) if answer.is_final() => return Ok(answer),
-                Ok(answer) => format!("answers {}", answer.header().rcode()),
-                Err(error) => format!("does not answer: {error}"),
-            };
-            failure = format!("the name server {} {problem}", server.addr);
-        }
-        Err(io::Error::other(failure))
-    }
-}
-
-fn targets(answer: &Answer) -> Vec<(String, u16)> {
-    let Ok(records) = answer.answer() else { return Vec::new() };
-    let records = records.limit_to::<Srv<ParsedName<_>>>().flatten();
-    let mut services: Vec<_> = records.map(|record| record.into_data()).collect();
-    services.sort_by_key(Srv::priority);
-    // The final full stop keeps the system from adding its search domains.
-    let complete = |host: String| format!("{}.", host.trim_end_matches('.'));
-    services
-        .iter()
-        .map(|service| (complete(service.target().to_string()), service.port()))
-        .collect()
-}
-
-/// Returns the addresses that a file like `/etc/hosts` has for a name.
-fn listed(hosts: &str, name: &str) -> Vec<IpAddr> {
-    let address = |line: &str| {
-        let mut words = line.split_whitespace();
-        let address = words.next()?.parse().ok()?;
-        words.any(|word| word.eq_ignore_ascii_case(name.trim_end_matches('.'))).then_some(address)
-    };
-    without_comments(hosts).filter_map(address).collect()
-}
-
-fn without_comments(text: &str) -> impl Iterator<Item = &str> {
-    text.lines().filter_map(|line| line.split(['#', ';']).next())
-}
-
-fn read_text(path: &str) -> io::Result<String> {
-    Ok(String::from_utf8_lossy(&files::read(Path::new(path), u64::MAX)?).into_owned())
-}
-
-#[cfg(test)]
-mod tests {
-    use hickory_proto::op::{Message, ResponseCode};
-    use hickory_proto::rr::rdata::SRV;
-    use hickory_proto::rr::{RData, Record};
-    use tokio::net::UdpSocket;
-
-    use super::*;
-
-    #[test]
-    fn comments_and_unknown_lines_hide_no_setting() {
-        let text = "  # by hand\r\nlookup file\nnameserver 10.0.0.1 # office\nnameserver ::1\n\
-                    search a.test b.test ; both\noptions trust-ad ndots:2";
-        let servers = NameServers::parse(text);
-        assert_eq!(servers.0.servers.len(), 2);
-        assert_eq!(servers.completions("x.y"), ["x.y.a.test", "x.y.b.test", "x.y"]);
-        assert_eq!(servers.completions("x.y.z"), ["x.y.z", "x.y.z.a.test", "x.y.z.b.test"]);
-        assert_eq!(servers.completions("x."), ["x."]);
-    }
-
-    #[test]
-    fn a_host_is_listed_under_any_of_its_names() {
-        let hosts = "10.0.0.1 db Web\n10.0.0.2 other # web\n";
-        assert_eq!(listed(hosts, "web."), [IpAddr::from([10, 0, 0, 1])]);
-    }
-
-    /// Starts a server that answers with this code, and has a record only for `web.b.test`.
-    async fn server(code: ResponseCode) -> ServerConf {
-        let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
-        let server = ServerConf::new(socket.local_addr().unwrap(), Transport::UdpTcp);
-        tokio::spawn(async move {
-            let mut buffer = [0; 512];
-            while let Ok((length, from)) = socket.recv_from(&mut buffer).await {
-                let mut answer = Message::from_vec(&buffer[..length]).unwrap().into_response();
-                answer.metadata.response_code = code;
-                let name = answer.queries[0].name().clone();
-                if name.to_ascii() == "web.b.test." {
-                    let data = RData::SRV(SRV::new(1, 1, 80, name.clone()));
-                    answer.add_answer(Record::from_rdata(name, 0, data));
-                }
-                socket.send_to(&answer.to_vec().unwrap(), from).await.unwrap();
-            }
+        let found = self.query(name, |client, name| async move { client.srv_lookup(name).await });
+        let Some(found) = found.await? else { return Ok(Vec::new()) };
+        let services = found.answers().iter().filter_map(|record| match &record.data {
+            RData::SRV(service) => Some(service),
+            _ => None,
         });
-        server
+        let mut services: Vec<_> = services.collect();
+        services.sort_by_key(|service| service.priority);
+        // The system's resolver and certificates need international names in their ASCII form.
+        Ok(services.iter().map(|service| (service.target.to_ascii(), service.port)).collect())
     }
 
-    #[tokio::test]
-    async fn a_service_is_found_behind_failing_servers_and_in_a_later_domain() {
-        let mut servers = NameServers::parse("search a.test b.test\noptions timeout:1 attempts:1");
-        let closed = ServerConf::new(([127, 0, 0, 1], 1).into(), Transport::UdpTcp);
-        servers.0.servers = vec![closed, server(ResponseCode::ServFail).await];
-        let error = servers.service("web").await.unwrap_err().to_string();
-        assert!(error.ends_with("answers SERVFAIL"), "{error}");
-        servers.0.servers.push(server(ResponseCode::NoError).await);
-        assert_eq!(servers.service("web").await.unwrap(), [("web.b.test.".to_owned(), 80)]);
-        // Each lookup starts tasks. Only those of the two servers may stay.
-        let tasks = || tokio::runtime::Handle::current().metrics().num_alive_tasks();
-        for _ in 0..100 {
-            tokio::task::yield_now().await;
+    /// Runs a lookup, and returns `None` if the name has no such records.
+    async fn query<T, F: Future<Output = Result<T, NetError>>>(
+        &self,
+        name: &str,
+        lookup: impl Fn(TokioResolver, Name) -> F,
+    ) -> io::Result<Option<T>> {
+        // The strict parser rejects names such as `web_1`.
+        let name = Name::from_str_relaxed(name).map_err(io::Error::other)?;
+        let mut options = self.options.clone();
+        loop {
+            match lookup(self.client(&options)?, name.clone()).await {
+                Ok(found) => return Ok(Some(found)),
+                Err(error) if error.is_no_records_found() => return Ok(None),
+                // A server without EDNS responds with FORMERR (RFC 6891, section 7).
+                Err(NetError::Dns(DnsError::ResponseCode(ResponseCode::FormErr)))
+                    if options.edns0 =>
+                {
+                    options.edns0 = false;
+                }
+                Err(error) => return Err(io::Error::other(error)),
+            }
         }
-        assert_eq!(tasks(), 2);
     }
+
+    fn client(&self, options: &ResolverOpts) -> io::Result<TokioResolver> {
+        TokioResolver::builder_with_config(self.config.clone(), TokioRuntimeProvider::default())
+            .with_options(options.clone())
+            .build()
+            .map_err(io::Error::other)
+    }
+}
+
+#[cfg(target_os = "linux")]
+fn system_settings() -> io::Result<(ResolverConfig, ResolverOpts)> {
+    let text = match crate::host::files::read("/etc/resolv.conf".as_ref(), u64::MAX) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+        read => read?,
+    };
+    // Without a listed server, resolv.conf(5) selects the local machine, but hickory fails.
+    let with_default = [&text[..], b"\nnameserver 127.0.0.1"].concat();
+    system_conf::parse_resolv_conf(text)
+        .or_else(|_| system_conf::parse_resolv_conf(with_default))
+        .map_err(io::Error::other)
+}
+
+#[cfg(not(target_os = "linux"))]
+fn system_settings() -> io::Result<(ResolverConfig, ResolverOpts)> {
+    system_conf::read_system_conf().map_err(io::Error::other)
 }

@@ -58,6 +58,12 @@ fn answer(records: &[Record], question: &[u8]) -> Vec<u8> {
     if named.is_empty() {
         answer.metadata.response_code = ResponseCode::NXDomain;
     }
+    // This name stands for a server that predates EDNS.
+    if question.edns.is_some() && query.name().to_ascii().contains("no-edns") {
+        answer.metadata.response_code = ResponseCode::FormErr;
+        answer.add_query(query);
+        return answer.to_vec().unwrap();
+    }
     answer.add_answers(
         named.into_iter().filter(|it| it.record_type() == query.query_type()).cloned(),
     );
@@ -92,6 +98,17 @@ async fn a_service_resolves_to_all_addresses_of_its_hosts_by_priority() {
     assert_eq!(found.pop().as_deref(), Some("10.0.0.3:7001"));
     found.sort();
     assert_eq!(found, ["10.0.0.1:7946", "10.0.0.2:7946", "[fd00::1]:7946"]);
+}
+
+#[tokio::test]
+async fn unusual_host_names_and_a_server_without_edns_resolve() {
+    let dns = NameServer::start().await;
+    for (port, host) in (1..).zip(["web_1", "xn--bcher-kva", "no-edns"]) {
+        dns.host(&format!("{host}.example.test."), "10.0.0.1");
+        dns.service(port, port, &format!("{host}.example.test."));
+    }
+    let found = resolve(&format!("srv+{SERVICE}"), &dns.resolver).await.unwrap();
+    assert_eq!(found, ["10.0.0.1:1", "10.0.0.1:2", "10.0.0.1:3"]);
 }
 
 #[tokio::test]
