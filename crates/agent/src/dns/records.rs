@@ -83,7 +83,11 @@ impl Zone {
             Search { zone: self, cluster, services, query, aliases: Vec::new(), followed: 0 };
         let result = search.follow(&query.name);
         let error = result.as_ref().err().copied();
-        Ok(Records { aliases: search.aliases, found: result.unwrap_or_default(), error })
+        let mut found = result.unwrap_or_default();
+        found.retain(|record| record.answers(query.query_type));
+        found.sort_unstable();
+        found.dedup();
+        Ok(Records { aliases: search.aliases, found, error })
     }
 
     pub(super) fn data(&self, found: &Found) -> RData {
@@ -124,22 +128,23 @@ impl Zone {
 }
 
 impl Search<'_> {
-    /// Returns the records of a name. A CNAME excludes all others, so a host name counts only without those.
+    /// Returns the records of a name, of any type, or those of the host that the name is an alias for.
     fn follow(&mut self, name: &Name) -> Result<Vec<Found>, ResponseCode> {
-        let (mut found, mut hosts) = (self.at(name)?, Vec::new());
-        found.retain(|it| {
-            if let Found::Alias(host) = it {
-                hosts.push(Arc::clone(host));
+        let (mut found, mut hosts) = (Vec::new(), Vec::new());
+        for record in self.at(name)? {
+            match record {
+                Found::Alias(host) => hosts.push(host),
+                record => found.push(record),
             }
-            it.answers(self.query.query_type)
-        });
+        }
+        // Caches apply a CNAME to queries of every type (RFC 1034, section 3.6.2). A CNAME in the
+        // response for AAAA would therefore hide all A records.
         if !found.is_empty() || hosts.is_empty() {
-            found.sort_unstable();
-            found.dedup();
             return Ok(found);
         }
         fastrand::shuffle(&mut hosts);
         let (depth, mut result) = (self.aliases.len(), Err(ResponseCode::ServFail));
+        let mut other_type = None;
         // A name that leads nowhere must not hide the other instances.
         for host in hosts {
             self.followed += 1;
@@ -150,11 +155,18 @@ impl Search<'_> {
             let is_own = self.zone.domain.zone_of(&host);
             result = if is_own { self.follow(&host) } else { Ok(Vec::new()) };
             let leads_out = self.aliases.last().is_some_and(|it| !self.zone.domain.zone_of(it));
-            if leads_out || result.as_ref().is_ok_and(|found| !found.is_empty()) {
-                break;
+            let found = result.as_deref().unwrap_or_default();
+            if leads_out || found.iter().any(|record| record.answers(self.query.query_type)) {
+                return result;
+            }
+            if !found.is_empty() {
+                other_type = Some((self.aliases.clone(), found.to_vec()));
             }
         }
-        result
+        // For the same reason, a host with the other IP version is better than a missing host.
+        let Some((aliases, found)) = other_type else { return result };
+        self.aliases = aliases;
+        Ok(found)
     }
 
     /// Returns the records of a name in the domain, of any type.
@@ -208,7 +220,10 @@ impl Search<'_> {
             (None, Some(host)) if asked == RecordType::SRV => {
                 return Found::NamedServer { host, port, weight };
             }
-            (None, Some(host)) => return Found::Alias(host),
+            // A tagged address of the other IP version rules out a CNAME too.
+            (None, Some(host)) => {
+                return tagged(service, RecordType::ANY).map_or(Found::Alias(host), Found::Address);
+            }
         };
         let ip = ip.to_canonical();
         if asked == RecordType::SRV {

@@ -5,7 +5,7 @@ use std::io::{Read as _, Write as _};
 use std::net::{TcpStream, UdpSocket};
 
 use hickory_proto::op::{Edns, Message, Query, ResponseCode};
-use hickory_proto::rr::RecordType::{A, AAAA, AXFR, SRV};
+use hickory_proto::rr::RecordType::{A, AAAA, AXFR, SRV, TXT};
 use hickory_proto::rr::{Name, RecordType};
 
 use super::get;
@@ -125,6 +125,8 @@ fn host_names_are_aliases_and_those_in_the_own_domain_are_followed() {
         ("long", longest),
         ("mixed", "db.example.org"),
         ("mixed", "10.0.0.1"),
+        ("gone", "none.node.mingle"),
+        ("gone", "10.0.0.2"),
         ("far", "db.service.mingle"),
         ("near", "a.node.mingle"),
         ("near", "none.node.mingle"),
@@ -137,13 +139,24 @@ fn host_names_are_aliases_and_those_in_the_own_domain_are_followed() {
     let flags = instances.iter().enumerate().map(|(id, (name, address))| {
         format!("--service={name}:80,check=none,id={id},address={address}")
     });
-    let flags = Vec::from_iter(flags.chain(["--dns=0".to_owned()]));
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("tagged.json");
+    let tagged = r#"{"service": {"name": "tagged", "port": 80, "address": "db.example.org",
+        "tagged_addresses": {"lan_ipv4": {"address": "10.0.0.3", "port": 80}}}}"#;
+    std::fs::write(&file, tagged).unwrap();
+    let more = ["--dns=0".to_owned(), format!("--service-file={}", file.display())];
+    let flags: Vec<_> = flags.chain(more).collect();
     let agent = Agent::start("a", &Vec::from_iter(flags.iter().map(String::as_str)));
     for (name, kind, expected) in [
         ("db", A, "DB.example.org."),
         ("db", SRV, "1 1 80 DB.example.org."),
         ("long", A, longest),
         ("mixed", A, "10.0.0.1"),
+        ("mixed", AAAA, ""),
+        ("mixed", TXT, ""),
+        ("gone", AAAA, ""),
+        ("tagged", A, "10.0.0.3"),
+        ("tagged", AAAA, ""),
         ("far", AAAA, "db.service.mingle. DB.example.org."),
         ("near", A, "a.node.mingle. 127.0.0.1"),
         ("lost", A, "none.service.mingle."),
@@ -160,6 +173,11 @@ fn host_names_are_aliases_and_those_in_the_own_domain_are_followed() {
         }
         assert_eq!(data.join(" "), expected.to_ascii_lowercase(), "{name}");
         assert_eq!(answer.metadata.response_code == ResponseCode::NXDomain, name == "lost");
+    }
+    // The hosts are tried in random order. A cache would apply a missing host to A queries too.
+    for _ in 0..20 {
+        let (answer, _) = by_udp(&agent, &[&question("near.service.mingle.", AAAA, None)]);
+        assert_eq!(answer.answers[0].data.to_string(), "a.node.mingle.");
     }
     assert!(get(&agent, "/metrics").contains(r#"mingle_dns_questions_total{result="unknown"} 1"#));
 }
