@@ -13,7 +13,7 @@ use crate::settings::services::check::Grpc;
 use crate::text::truncated;
 
 /// The most bytes in the headers of an answer.
-const MAX_HEADERS: u32 = 16 << 10;
+const MAX_HEADERS: u32 = 256 << 10;
 
 /// Succeeds if the server says that the service is serving.
 pub(super) async fn ask(check: &Grpc, to: &str) -> io::Result<()> {

@@ -141,13 +141,19 @@ pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
 async fn exchange(stream: Box<dyn Stream>, request: Request<String>) -> io::Result<Answer> {
+    /// Pages with many cookies or preload links exceed hyper's default of 100.
+    const MAX_HEADERS: usize = 2000;
     let with_cause = |error: hyper::Error| match std::error::Error::source(&error) {
         Some(cause) => io::Error::other(format!("{error}: {cause}")),
         None => io::Error::other(error),
     };
     let stream = TokioIo::new(WriteFirst { stream, has_written: false });
+    let mut client = hyper::client::conn::http1::Builder::new();
+    // Consul's client accepts these forms too (RFC 9112, sections 5.1 and 5.2).
+    client.allow_spaces_after_header_name_in_responses(true);
+    client.allow_obsolete_multiline_headers_in_responses(true);
     let (mut sender, connection) =
-        hyper::client::conn::http1::handshake(stream).await.map_err(with_cause)?;
+        client.max_headers(MAX_HEADERS).handshake(stream).await.map_err(with_cause)?;
     let (response, _connection) = (sender.send_request(request), JoinSet::from_iter([connection]));
     Ok(Answer { response: response.await.map_err(with_cause)?, _connection })
 }

@@ -28,6 +28,10 @@ fn answer(mut stream: TcpStream) -> std::io::Result<()> {
                 stream.write_all(&[b'x'; 1 << 16])?;
             }
         }
+        "/links" => {
+            write!(stream, "HTTP/1.1 200 OK\r\n{}\r\nlinks", "Link: </a>\r\n".repeat(2000))?
+        }
+        "/folded" => write!(stream, "HTTP/1.1 200 OK\r\nA: 1,\r\n 2\r\nB : 3\r\n\r\nunfolded")?,
         "/secret" if head.starts_with("POST") && head.contains("x-key: 7") => {
             write!(stream, "HTTP/1.1 204 OK\r\n\r\n")?;
         }
@@ -50,6 +54,8 @@ fn each_check_has_a_status_and_another_agent_shows_its_output() {
     );
     let table = [
         ("http=/200", "passing", "200 OK"),
+        ("http=/links", "passing", "200 OK"),
+        ("http=/folded", "passing", "unfolded"),
         ("http=/429", "warning", "429"),
         ("http=/500", "critical", r"the \u{1b}[2Jdisk"),
         ("http=/302", "critical", "to /200; checks follow no redirects"),
