@@ -113,28 +113,46 @@ impl File {
         }
     }
 
-    /// Takes the mode, the owner and the group of another file. Returns `false` if this process may
-    /// not set the owner or the group.
+    /// Takes the mode, the owner, the group and the ACL of another file. Returns `false` if this
+    /// process may not set one of the last three.
     pub(crate) fn copy_rights(&self, from: &Path) -> io::Result<bool> {
         let Self::Real(file) = self else { return Ok(true) };
-        from.symlink_metadata().map_or(Ok(true), |old| copy_rights(&old, file))
+        from.symlink_metadata().map_or(Ok(true), |old| copy_rights(from, &old, file))
     }
 }
 
 #[cfg(unix)]
-fn copy_rights(old: &fs::Metadata, file: &fs::File) -> io::Result<bool> {
+#[cfg_attr(
+    not(target_os = "linux"),
+    expect(unused_variables, reason = "ACLs are read only on Linux")
+)]
+fn copy_rights(from: &Path, old: &fs::Metadata, file: &fs::File) -> io::Result<bool> {
     let new = file.metadata()?;
     let has_group = new.gid() == old.gid() || fchown(file, None, Some(old.gid())).is_ok();
-    // Another group must not get more than everybody has.
-    let mode = if has_group { old.mode() } else { old.mode() & !0o070 | (old.mode() & 0o007) << 3 };
+    #[cfg(target_os = "linux")]
+    let has_acl = match super::acl::read(from) {
+        // An ACL has an entry for the owning group, which must not apply to another group.
+        Ok(acl) if has_group || acl.is_none() => super::acl::write(file, acl.as_deref()).is_ok(),
+        Ok(_) | Err(_) => false,
+    };
+    #[cfg(not(target_os = "linux"))]
+    let has_acl = true;
+    let mode = match (has_acl, has_group) {
+        (true, true) => old.mode(),
+        // Another group must not get more than everybody has.
+        (true, false) => old.mode() & !0o070 | (old.mode() & 0o007) << 3,
+        // The ACL may have denied users what the mode alone would grant them.
+        (false, _) => old.mode() & !0o077,
+    };
     if mode != new.mode() {
         file.set_permissions(fs::Permissions::from_mode(mode & 0o777))?;
     }
-    Ok((new.uid() == old.uid() || fchown(file, Some(old.uid()), None).is_ok()) && has_group)
+    let has_owner = new.uid() == old.uid() || fchown(file, Some(old.uid()), None).is_ok();
+    Ok(has_owner && has_group && has_acl)
 }
 
 #[cfg(not(unix))]
-fn copy_rights(old: &fs::Metadata, file: &fs::File) -> io::Result<bool> {
+fn copy_rights(_: &Path, old: &fs::Metadata, file: &fs::File) -> io::Result<bool> {
     file.set_permissions(old.permissions()).map(|()| true)
 }
 

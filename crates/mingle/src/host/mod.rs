@@ -3,6 +3,8 @@
 //! The crate `mingle-test` replaces that machine with a [`Simulation`]. The other crates of mingle
 //! use this module too. It may change with any version.
 
+#[cfg(target_os = "linux")]
+mod acl;
 mod clock;
 pub mod files;
 mod simulation;
