@@ -63,6 +63,9 @@ pub(crate) fn warn(text: &str) {
 
 /// Returns the failure for a new file that could not be created.
 pub(crate) fn not_made(name: &str, error: &io::Error) -> Failure {
+    if mingle::durable::is_unsynced(error) {
+        return Failure::Failed(format!("{name} was created, but {error}"));
+    }
     Failure::Invalid(match error.kind() {
         io::ErrorKind::AlreadyExists => {
             format!("{name} already exists; choose another path, or remove it")

@@ -35,10 +35,10 @@ pub fn create(target: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
         linked => linked?,
     }
     drop(draft);
-    sync_folder(folder_of(target))
+    sync_folder(folder_of(target)).map_err(unsynced)
 }
 
-/// The next content of a file, with the mode, the owner and the group of the present one. Dropping it removes it.
+/// The next content of a file, with the mode, the owner, the group and the ACL of the present one. Dropping it removes it.
 #[derive(Debug)]
 pub struct Draft {
     file: File,
@@ -98,7 +98,7 @@ impl Draft {
     /// Returns a sentence if the present owner or group of the target will lose their rights.
     pub fn warning(&self) -> Option<String> {
         (!self.keeps_owner).then(|| {
-            format!("{:?} loses its owner or group, because this user may not set them; change them back, or run as root", self.target)
+            format!("{:?} loses its owner or group, or its ACL, because this user may not set them; change them back, or run as root", self.target)
         })
     }
 
@@ -143,9 +143,31 @@ pub fn rename_all(moves: impl IntoIterator<Item = (PathBuf, PathBuf)>) -> io::Re
     let mut folders = BTreeSet::new();
     let renamed = moves.into_iter().try_for_each(|(from, to)| {
         folders.insert(folder_of(&to).to_owned());
-        files::rename(&from, &to)
+        files::rename(&from, &to).map_err(|error| match error.kind() {
+            // Writing to the file in place would work, but a crash could then leave half of it.
+            kind @ io::ErrorKind::ResourceBusy => io::Error::new(
+                kind,
+                format!("{to:?} is a mount point, so it can't be replaced atomically; mount its directory instead"),
+            ),
+            _ => error,
+        })
     });
-    renamed.and(folders.iter().try_for_each(|folder| sync_folder(folder)))
+    renamed.and(folders.iter().try_for_each(|folder| sync_folder(folder)).map_err(unsynced))
+}
+
+/// Returns `true` if an error came after the new content had become visible under the target's name.
+pub fn is_unsynced(error: &io::Error) -> bool {
+    error.get_ref().is_some_and(|cause| cause.is::<Unsynced>())
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "a power failure may undo the write, because its directory can't be synced: {0}; check the disk"
+)]
+struct Unsynced(io::Error);
+
+fn unsynced(error: io::Error) -> io::Error {
+    io::Error::new(error.kind(), Unsynced(error))
 }
 
 /// Creates a folder and its parents unless they exist, and waits until they are on the disk.

@@ -193,6 +193,9 @@ pub(super) const TOOLS: &[(&str, &str)] = &[
     ("curl", "curl"),
     ("openssl", "openssl"),
     ("pkill", "procps"),
+    ("strace", "strace"),
+    ("python3", "python3"),
+    ("/usr/share/zoneinfo/Europe/Berlin", "tzdata"),
     ("nginx", "nginx"),
     ("haproxy", "haproxy"),
 ];

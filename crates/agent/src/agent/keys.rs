@@ -11,6 +11,7 @@ use crate::api::{KeyView, KeysRequest, KeysView};
 use crate::error::Error;
 use crate::exit::Failure;
 use crate::settings::keys::{self, KeySource, TARGET, fingerprint, fingerprints};
+use crate::settings::saving::Saved;
 use crate::task::spawn;
 
 /// Returns the keys of an agent as fingerprints.
@@ -119,13 +120,16 @@ async fn apply(agent: &Agent, request: &KeyRequest) -> Result<(), Failure> {
     let held = Keyring::new(agent.cluster.list_keys());
     let mut ring = held.clone();
     request.apply(&mut ring).map_err(|error| Failure::Failed(error.to_string()))?;
-    if let KeySource::KeyringFile(path) = changing.key_source.clone() {
+    let saved = if let KeySource::KeyringFile(path) = changing.key_source.clone() {
         let new = ring.clone();
         let writing = tokio::task::spawn_blocking(move || keys::replace(&path, &held, &new));
-        writing.await.expect("writing the file does not panic")?;
-    }
+        writing.await.expect("writing the file does not panic")?
+    } else {
+        Saved::Durable
+    };
     info!(target: TARGET, keys = fingerprints(&ring), "the keys have changed");
-    agent.cluster.set_keyring(ring).map_err(|error| Failure::Failed(error.to_string()))
+    agent.cluster.set_keyring(ring).map_err(|error| Failure::Failed(error.to_string()))?;
+    saved.confirm()
 }
 
 /// Refuses a request that is invalid whatever keys the agent has.

@@ -28,10 +28,13 @@ impl Agent {
         if let Some(path) = self.tags_file.clone() {
             let new = tags.clone();
             let writing = tokio::task::spawn_blocking(move || serf::write_tags(&path, &new));
-            if let Err(failure) = writing.await.expect("writing the file does not panic") {
-                // They have fitted before, so this fails only if the node has stopped.
-                let _ = self.cluster.set_tags(before).await;
-                return Err(failure.into());
+            match writing.await.expect("writing the file does not panic") {
+                Ok(saved) => saved.confirm()?,
+                Err(failure) => {
+                    // They have fitted before, so this fails only if the node has stopped.
+                    let _ = self.cluster.set_tags(before).await;
+                    return Err(failure.into());
+                }
             }
         }
         Ok(TagsAnswer { tags, resting: self.cluster.resting().is_some() })

@@ -7,6 +7,7 @@ use base64::engine::general_purpose::{GeneralPurpose, GeneralPurposeConfig, STAN
 use mingle::{Key, Keyring, durable};
 use serde_json::Value;
 
+use super::saving::{self, Saved};
 use crate::exit::Failure;
 use crate::output;
 use crate::settings::agent::AgentArgs;
@@ -102,7 +103,7 @@ fn keyring(text: &str) -> Result<Keyring, String> {
 
 /// Writes new keys to the keyring file. Refuses to overwrite a file whose keys differ from the
 /// agent's.
-pub(crate) fn replace(path: &Path, held: &Keyring, new: &Keyring) -> Result<(), Failure> {
+pub(crate) fn replace(path: &Path, held: &Keyring, new: &Keyring) -> Result<Saved, Failure> {
     let path = durable::behind_links(path);
     let name = output::escape(&path.display().to_string());
     if path.exists() && read(&path)? != *held {
@@ -111,18 +112,7 @@ pub(crate) fn replace(path: &Path, held: &Keyring, new: &Keyring) -> Result<(), 
              first"
         )));
     }
-    durable::replace(&path, spell(new).as_bytes()).map_err(|error| {
-        let remedy = match error.kind() {
-            std::io::ErrorKind::StorageFull | std::io::ErrorKind::QuotaExceeded => {
-                "free some disk space"
-            }
-            _ => "the agent needs write access to its folder",
-        };
-        Failure::Failed(format!(
-            "the keyring file {name} can't be written: {}; {remedy}",
-            output::reason(&error)
-        ))
-    })
+    saving::replace("keyring", &path, &spell(new))
 }
 
 /// Formats keys as the content of a keyring file.

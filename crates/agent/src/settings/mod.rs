@@ -25,6 +25,7 @@ pub(crate) mod period;
 pub(crate) mod plan;
 pub(crate) mod reconnect;
 pub(crate) mod rights;
+pub(crate) mod saving;
 pub(crate) mod secret_files;
 pub(crate) mod serf;
 pub(crate) mod services;

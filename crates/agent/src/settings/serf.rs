@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use mingle::serf::Snapshot;
 
+use super::saving::{self, Saved};
 use crate::exit::Failure;
 use crate::output;
 use crate::settings::access::Access;
@@ -155,12 +156,6 @@ pub(super) fn read_tags(path: &Path) -> Result<BTreeMap<String, String>, Failure
     Ok(tags.unwrap_or_default())
 }
 
-pub(crate) fn write_tags(path: &Path, tags: &BTreeMap<String, String>) -> Result<(), Failure> {
-    let path = mingle::durable::behind_links(path);
-    mingle::durable::replace(&path, output::json(tags).as_bytes()).map_err(|error| {
-        let (name, reason) = (shown(&path), output::reason(&error));
-        Failure::Failed(format!(
-            "the tags file {name} can't be written: {reason}; the agent needs free space and write access to its folder"
-        ))
-    })
+pub(crate) fn write_tags(path: &Path, tags: &BTreeMap<String, String>) -> Result<Saved, Failure> {
+    saving::replace("tags", path, &output::json(tags))
 }

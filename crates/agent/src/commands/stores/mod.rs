@@ -115,11 +115,12 @@ fn list_as(format: &str, query: &str, of: &KvArgs) -> Result<(), Failure> {
 /// Returns the reason why a file cannot be written, with its remedy.
 fn explain(error: &io::Error) -> String {
     match error.kind() {
+        _ if mingle::durable::is_unsynced(error) => output::reason(error),
         kind @ (io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) => {
             format!("{kind}; free some disk space")
         }
         io::ErrorKind::BrokenPipe => "its reader has ended early; check that program".to_owned(),
-        io::ErrorKind::Other => output::reason(error),
+        io::ErrorKind::Other | io::ErrorKind::ResourceBusy => output::reason(error),
         io::ErrorKind::NotFound => "there is no such folder; create it".to_owned(),
         kind => format!("{kind}; check the path and its rights"),
     }

@@ -1,0 +1,42 @@
+//! Files that the agent and its commands can't replace in the usual way.
+
+use super::{UNTIL, in_own_network};
+
+fn run(script: &str) -> String {
+    in_own_network(&format!(
+        "{UNTIL}
+         mount -t tmpfs -o mode=700 none /mnt; cd /mnt; mkdir etc
+         mingle keygen --keyring-file etc/keys.json >/dev/null; echo '{{}}' >etc/tags.json
+         agent='mingle agent --name a --keyring-file etc/keys.json --tags-file etc/tags.json'
+         fails() {{ if \"$@\" 2>&1; then exit 1; fi; }}
+         {script}"
+    ))
+}
+
+#[test]
+fn the_agent_agrees_with_its_files_if_only_the_directory_sync_fails() {
+    let out = run(
+        "broken='strace -f --seccomp-bpf -o /dev/null -P /mnt/etc -e trace=fsync -e inject=fsync:error=EIO'
+         $broken $agent >/dev/null 2>&1 &
+         until_it 'mingle members' alive
+         mingle keygen | fails mingle keys install -
+         test $(grep -c = etc/keys.json) = 2; test $(mingle keys list | grep -c bits) = 2
+         fails mingle tags --set role=web
+         grep -q web etc/tags.json; mingle members | grep -q role=web
+         fails $broken mingle kv export etc/backup.json
+         fails $broken mingle keygen --keyring-file etc/new.json",
+    );
+    assert_eq!(out.matches("a power failure may undo the write").count(), 4, "{out}");
+}
+
+#[test]
+fn the_error_for_a_file_that_is_a_mount_point_names_the_mount() {
+    let out = run("touch etc/backup.json; for file in etc/*; do mount --bind $file $file; done
+         $agent >/dev/null 2>&1 &
+         until_it 'mingle kv put key value' written
+         mingle keygen | fails mingle keys install -
+         fails mingle tags --set role=web
+         fails mingle kv export etc/backup.json
+         test $(mingle keys list | grep -c bits) = 1; mingle members | fails grep role=web");
+    assert_eq!(out.matches("mount its directory instead\n").count(), 3, "{out}");
+}
