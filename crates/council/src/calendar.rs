@@ -1,10 +1,14 @@
 //! The slots of jobs that follow the calendar of a time zone.
 
+use std::io::Read as _;
+use std::path::Path;
 use std::time::Duration;
 
-use jiff::civil::Date;
-use jiff::tz::TimeZone;
+use jiff::civil::{Date, date};
+use jiff::tz::{TimeZone, TimeZoneDatabase};
 use jiff::{Timestamp, ToSpan as _};
+use mingle::durable::behind_links;
+use mingle::host::files::{File, Open};
 use mingle_leases::{Schedule, Slot, Unit};
 
 /// The hours, days, weeks or months of a time zone: [`Council::slot_in`](crate::Council::slot_in).
@@ -21,7 +25,8 @@ pub enum ZoneError {
     /// The machine has no rules for a zone with this name.
     #[error("the time zone {0:?} is unknown; use a name such as Europe/Berlin or UTC")]
     Unknown(String),
-    /// Neither `TZ` nor a link at `/etc/localtime` names the zone of the machine.
+    /// Neither `TZ` nor a link at `/etc/localtime` names the zone of the machine, or the file behind
+    /// that name contains the rules of another zone.
     #[error(
         "the time zone of this machine has no known name; give the job one, such as Europe/Berlin or UTC"
     )]
@@ -30,6 +35,7 @@ pub enum ZoneError {
 
 /// The name under which each machine has its own zone.
 const LOCAL: &str = "localtime";
+const LOCAL_FILE: &str = "/etc/localtime";
 
 impl Calendar {
     /// Creates the calendar of a zone such as `Europe/Berlin`.
@@ -38,7 +44,7 @@ impl Calendar {
     ///
     /// Fails if the zone is unknown.
     pub fn new(unit: Unit, zone: &str) -> Result<Self, ZoneError> {
-        let found = TimeZone::get(zone.trim()).ok().and_then(|zone| Self::named(unit, zone));
+        let found = find(zone.trim()).and_then(|zone| Self::named(unit, zone));
         found.ok_or_else(|| ZoneError::Unknown(zone.to_owned()))
     }
 
@@ -48,14 +54,26 @@ impl Calendar {
     ///
     /// Fails if its zone has no name that other callers could compare.
     pub fn local(unit: Unit) -> Result<Self, ZoneError> {
-        // The C library takes a machine without a zone for UTC too.
-        let zone = match (TimeZone::try_system(), std::env::var("TZ")) {
-            (Err(_), Ok(name)) if !name.contains(LOCAL) => return Err(ZoneError::Unknown(name)),
-            (zone, _) => zone.unwrap_or(TimeZone::UTC),
+        let variable = std::env::var("TZ").ok().filter(|name| !name.contains(LOCAL));
+        let zone = match (TimeZone::try_system(), &variable) {
+            (Ok(zone), _) => zone,
+            (Err(_), Some(name)) => {
+                find_path(name).ok_or_else(|| ZoneError::Unknown(name.clone()))?
+            }
+            // The C library takes a machine without a zone for UTC too.
+            (Err(_), None) => find_path(&behind_links(Path::new(LOCAL_FILE)).to_string_lossy())
+                .unwrap_or(TimeZone::UTC),
         };
         let now = Timestamp::try_from(mingle::host::wall_clock()).unwrap_or_default();
-        let is_utc = zone.iana_name().is_none() && have_same_rules(&zone, &TimeZone::UTC, now);
-        Self::named(unit, if is_utc { TimeZone::UTC } else { zone }).ok_or(ZoneError::Unnamed)
+        let named = match zone.iana_name() {
+            Some(name) => find(name),
+            None => have_same_rules(&zone, &TimeZone::UTC, now).then_some(TimeZone::UTC),
+        };
+        // Mounting or copying a file to /etc/localtime follows the link there. The link then still
+        // has its old name, while the clock shows the time of another zone.
+        let clock = variable.is_none().then(read_local_file).flatten().unwrap_or(zone);
+        let named = named.filter(|named| have_same_history(named, &clock));
+        named.and_then(|zone| Self::named(unit, zone)).ok_or(ZoneError::Unnamed)
     }
 
     fn named(unit: Unit, zone: TimeZone) -> Option<Self> {
@@ -103,8 +121,40 @@ impl Calendar {
 
     /// Returns `true` if a zone is this one by another name, as `Etc/UTC` is for `UTC`.
     pub(crate) fn is_also_named(&self, zone: &str, now: Duration) -> bool {
-        TimeZone::get(zone).is_ok_and(|other| have_same_rules(&self.zone, &other, timestamp(now)))
+        find(zone).is_some_and(|other| have_same_rules(&self.zone, &other, timestamp(now)))
     }
+}
+
+/// Looks up a zone in the machine's tzdata, which may be newer than the copy in the program. That
+/// copy takes over if the machine lacks the zone, or has overwritten its file with another zone.
+fn find(name: &str) -> Option<TimeZone> {
+    // A program that does not bundle any zones still knows the usual target of /etc/localtime.
+    let utc = || name.eq_ignore_ascii_case("Etc/UTC").then_some(TimeZone::UTC);
+    match (TimeZone::get(name).ok(), TimeZoneDatabase::bundled().get(name).ok().or_else(utc)) {
+        (Some(installed), Some(bundled)) if !have_same_history(&installed, &bundled) => {
+            Some(bundled)
+        }
+        (installed, bundled) => installed.or(bundled),
+    }
+}
+
+/// Looks up a zone by a value of `TZ` or by the path of its file.
+fn find_path(path: &str) -> Option<TimeZone> {
+    find(path.trim_start_matches(':').rsplit("zoneinfo/").next()?)
+}
+
+fn read_local_file() -> Option<TimeZone> {
+    let (file, mut bytes) = (File::open(Path::new(LOCAL_FILE), Open::Read).ok()?, Vec::new());
+    (&file).read_to_end(&mut bytes).ok()?;
+    TimeZone::tzif(LOCAL, &bytes).ok()
+}
+
+/// Compares the offsets in winter and summer of past years. Releases of tzdata agree on those,
+/// whereas they may disagree on the present rules of the same zone.
+fn have_same_history(one: &TimeZone, other: &TimeZone) -> bool {
+    let dates = (2012..2020).flat_map(|year| [1, 7].map(|month| date(year, month, 15)));
+    let mut times = dates.filter_map(|date| TimeZone::UTC.to_timestamp(date.into()).ok());
+    times.all(|time| one.to_offset(time) == other.to_offset(time))
 }
 
 /// Compares the offsets, and their next few changes.
