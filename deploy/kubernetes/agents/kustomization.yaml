@@ -11,6 +11,18 @@ resources:
   - poddisruptionbudget.yaml
   - rollouts.yaml
   - networkpolicy.yaml
+configurations:
+  - policy-namespace.yaml
+# Names the admission policy NAMESPACE-rollouts, so that each installation has its own.
+replacements:
+  - source: {kind: Namespace, fieldPath: metadata.name}
+    targets:
+      - select: {kind: ValidatingAdmissionPolicy}
+        fieldPaths: [metadata.name]
+        options: {delimiter: "-"}
+      - select: {kind: ValidatingAdmissionPolicyBinding}
+        fieldPaths: [metadata.name, spec.policyName]
+        options: {delimiter: "-"}
 # Create the file with "mingle keygen". The manifests cannot be applied without it.
 secretGenerator:
   - name: mingle-keys

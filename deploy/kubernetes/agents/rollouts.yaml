@@ -4,6 +4,8 @@
 #
 # The policy reads only the pod. One with the StatefulSet as its parameter silently stops working in
 # Kubernetes 1.34 once it has been deleted and created again.
+#
+# Both objects are cluster-scoped. kustomization.yaml limits them to the namespace, and names them after it.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -15,6 +17,9 @@ spec:
         apiVersions: ["v1"]
         resources: ["pods"]
         operations: ["DELETE"]
+    namespaceSelector:
+      matchLabels:
+        kubernetes.io/metadata.name: mingle
     objectSelector:
       matchLabels:
         app.kubernetes.io/name: mingle
@@ -25,6 +30,12 @@ spec:
       expression: request.userInfo.username == "system:serviceaccount:kube-system:statefulset-controller"
     - name: running
       expression: oldObject.status.?containerStatuses.orValue([]).exists(it, has(it.state.running))
+    # A new version that runs but does not vote never becomes ready, and "kubectl rollout undo" must be
+    # able to replace its pod. The kubelet sets both times in its first report about a pod.
+    - name: was-ready
+      expression: >-
+        has(oldObject.status.startTime) && oldObject.status.conditions.exists(it, it.type == "Ready" &&
+        timestamp(it.lastTransitionTime) > timestamp(oldObject.status.startTime))
   validations:
     - expression: oldObject.status.conditions.exists(it, it.type == "Ready" && it.status == "True")
       message: a voter does not vote, so the council could lose its majority; see "mingle council status"

@@ -19,7 +19,8 @@ const VERSIONS: [&str; 2] = ["1.35", "1.37"];
 /// Fails if a check reports an error, or if a tool cannot be installed.
 pub(super) fn check() -> Result<()> {
     let tools = tools()?;
-    let built = built()?;
+    let built = build("mingle")?;
+    check_policy_of_second_installation()?;
     let user = container::user()?;
     for (field, id) in ["runAsUser: ", "runAsGroup: "].into_iter().zip(user.split(':')) {
         let mut ids = built.lines().filter_map(|line| line.trim().strip_prefix(field)).peekable();
@@ -45,14 +46,29 @@ pub(super) fn check() -> Result<()> {
     shell(Command::new(tools.join("hadolint")).arg(container_file()))
 }
 
-/// Returns all manifests as kustomize builds them, with made-up secrets.
-fn built() -> Result<String> {
+/// Checks that an installation in another namespace shares no admission policy with the default one.
+fn check_policy_of_second_installation() -> Result<()> {
+    let built = build("our-staging")?;
+    let is_renamed = built.matches(" our-staging-rollouts\n").count() == 3;
+    ensure!(is_renamed && !built.contains("mingle-rollouts"), "the policy keeps its name");
+    let selector = "kubernetes.io/metadata.name: our-staging\n";
+    ensure!(built.contains(selector), "the policy selects another namespace");
+    Ok(())
+}
+
+/// Returns all manifests as kustomize builds them for a namespace, with made-up secrets.
+fn build(namespace: &str) -> Result<String> {
     let copy = fresh("manifests")?;
     shell(
         Command::new("cp").arg("--recursive").arg(root().join("deploy/kubernetes/.")).arg(&copy),
     )?;
     for secret in ["agents/keys.json", "http/token"] {
         fs::write(copy.join(secret), "made up")?;
+    }
+    for layer in ["agents", "http", "nodes"] {
+        let file = copy.join(layer).join("kustomization.yaml");
+        let line = format!("\nnamespace: {namespace}\n");
+        fs::write(&file, fs::read_to_string(&file)?.replace("\nnamespace: mingle\n", &line))?;
     }
     output(
         Command::new(kubernetes::programs()?.join("kubectl"))

@@ -192,6 +192,36 @@ def a_rollout_replaces_a_voter_that_is_down_itself(cluster: Cluster) -> None:
     cluster.await_rollout("statefulset/mingle")
 
 
+def undoing_a_rollout_replaces_a_voter_that_runs_but_does_not_vote(cluster: Cluster) -> None:
+    before = cluster.runs()
+    cluster.kubectl("set", "env", "statefulset/mingle", "MINGLE_LABEL=another-cluster")
+    until("the new pod runs", lambda: cluster.runs() != before and cluster.kubelet.pods["mingle-2"].is_running)
+    cluster.await_available(0)
+    cluster.kubectl("rollout", "undo", "statefulset/mingle")
+    cluster.await_rollout("statefulset/mingle")
+    cluster.await_available(3)
+    assert cluster.runs()[:2] == before[:2]
+
+
+def the_policy_leaves_other_namespaces_alone(cluster: Cluster) -> None:
+    cluster.kubectl("create", "namespace", "other")
+    switch = cluster.plane.folder / "is-ready"
+    switch.touch()
+    probe = {"exec": {"command": ["test", "-e", str(switch)]}, "periodSeconds": 1, "failureThreshold": 3}
+    container = {"name": "it", "image": HOST_IMAGE, "command": ["sleep", "600"], "readinessProbe": probe}
+    labels = {"app.kubernetes.io/name": "mingle"}
+    template = {"metadata": {"labels": labels}, "spec": {"containers": [container], "automountServiceAccountToken": False}}
+    spec = {"podManagementPolicy": "Parallel", "selector": {"matchLabels": labels}, "template": template}
+    cluster.plane.call("POST", "/apis/apps/v1/namespaces/other/statefulsets", {"metadata": {"name": "other"}, "spec": spec})
+    until("its pod is ready", lambda: "other-0" in cluster.kubelet.pods and cluster.kubelet.pods["other-0"].is_ready)
+    old = cluster.kubelet.pods["other-0"]
+    switch.unlink()
+    cluster.kubectl("--namespace=other", "wait", "pod/other-0", "--for=condition=Ready=false")
+    cluster.kubectl("--namespace=other", "rollout", "restart", "statefulset/other")
+    until("its pod is replaced", lambda: old.is_deleted)
+    cluster.kubectl("delete", "--wait=false", "namespace", "other")
+
+
 def new_tokens_come_with_new_pods(cluster: Cluster) -> None:
     before, agent = cluster.runs(), cluster.node_agent()
     cluster.renew_tokens()
@@ -292,6 +322,8 @@ def main() -> None:
         an_application_offers_a_service_that_coredns_finds,
         a_rollout_and_a_drain_wait_for_a_voter_that_is_down,
         a_rollout_replaces_a_voter_that_is_down_itself,
+        undoing_a_rollout_replaces_a_voter_that_runs_but_does_not_vote,
+        the_policy_leaves_other_namespaces_alone,
         new_tokens_come_with_new_pods,
         a_voter_with_a_new_volume_is_not_ready_until_it_is_added,
         the_third_voter_recovers_the_council_after_two_volumes_are_lost,

@@ -109,7 +109,12 @@ class Pod:
 
     def report(self, phase: str, **more: object) -> None:
         now = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
+        # The admission policy compares these times, so they change only when a real kubelet changes them.
+        self.pod["status"].setdefault("startTime", now)
         ready = {"type": "Ready", "status": str(self.is_ready), "lastTransitionTime": now}
+        for earlier in self.pod["status"].get("conditions", []):
+            if (earlier["type"], earlier["status"]) == ("Ready", ready["status"]):
+                ready = earlier
         main = {"name": self.pod["spec"]["containers"][-1]["name"], "state": {"running" if self.is_running else "waiting": {}}}
         self.pod["status"] |= more | {"phase": phase, "conditions": [ready], "containerStatuses": [main]}
         self.unless_gone("PATCH", f"{self.path}/status", {"metadata": {"uid": self.uid}, "status": self.pod["status"]})
