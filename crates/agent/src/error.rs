@@ -124,6 +124,8 @@ codes! {
     StoreBehind = "store_behind",
     /// The agent kept failing and returning, and stays out of the cluster until its network works.
     Resting = "resting",
+    /// The machine no longer has the address that the agent advertises.
+    AddressLost = "address_lost",
     /// The agent is leaving or stopping.
     Stopping = "stopping",
     /// Too many requests or streams of this kind are in progress.

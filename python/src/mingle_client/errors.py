@@ -178,6 +178,10 @@ class Resting(Unavailable):
     """The agent kept failing and returning, and stays out of the cluster until its network works."""
 
 
+class AddressLost(Unavailable):
+    """The machine no longer has the address that the agent advertises."""
+
+
 class Stopping(Unavailable):
     """The agent is leaving or stopping."""
 

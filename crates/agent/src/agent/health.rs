@@ -6,7 +6,7 @@ use futures_util::FutureExt;
 use mingle::Cluster;
 use tokio::sync::Mutex;
 
-use super::Agent;
+use super::{Agent, moved};
 use crate::error::{Code, Error};
 
 /// The timeout for the node's answer: a little less than the second that Kubernetes waits by
@@ -42,11 +42,14 @@ impl HealthCheck {
 }
 
 impl Agent {
-    /// Fails unless the agent is in the cluster and its stores are current.
+    /// Fails unless the agent is in the cluster, its machine has its address, and its stores are current.
     pub(crate) fn check_ready(&self) -> Result<(), Error> {
         let local = self.cluster.local();
         if !local.state.is_live() || local.is_leaving() {
             return Err(Error::new(Code::Stopping, "the agent is leaving"));
+        }
+        if let Some(ip) = self.own_ip.filter(|&ip| moved::is_gone(ip)) {
+            return Err(Error::new(Code::AddressLost, moved::warning(ip)));
         }
         if let Some(detail) = resting(&self.cluster) {
             return Err(Error::new(Code::Resting, detail));

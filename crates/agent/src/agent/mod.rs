@@ -113,7 +113,7 @@ pub(crate) struct Agent {
     pub(crate) advertises_tags: bool,
     /// The file that stores each change of them.
     pub(crate) tags_file: Option<PathBuf>,
-    /// The advertised IP, if the agent took it from this machine instead of its settings.
+    /// The advertised IP, if this machine had it at startup. A NAT address is never local.
     pub(crate) own_ip: Option<IpAddr>,
     /// The state for changing settings and keys at run time. Lock it during each change.
     pub(crate) changing: tokio::sync::Mutex<Changing>,

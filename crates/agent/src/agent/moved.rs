@@ -17,14 +17,18 @@ const INTERVAL: Duration = Duration::from_secs(30);
 
 /// Returns `true` if this machine lacks the address.
 pub(crate) fn is_gone(ip: IpAddr) -> bool {
-    // Only addresses of this machine can be bound. Binding sends nothing.
-    UdpSocket::bind((ip, 0)).is_err_and(|error| error.kind() == ErrorKind::AddrNotAvailable)
+    // Only addresses of this machine can be bound. With `net.ipv4.ip_nonlocal_bind`, any address
+    // can, but connecting from it still fails. Neither call sends a packet.
+    let tried = UdpSocket::bind((ip, 0)).and_then(|socket| socket.connect(socket.local_addr()?));
+    tried.is_err_and(|error| {
+        matches!(error.kind(), ErrorKind::AddrNotAvailable | ErrorKind::NetworkUnreachable)
+    })
 }
 
 pub(crate) fn warning(ip: IpAddr) -> String {
     format!(
         "this machine no longer has the address {ip}, which other members use for this agent: \
-         restart the agent, so that it advertises its new address"
+         restore the address, or restart the agent so that it advertises a current one"
     )
 }
 

@@ -147,7 +147,9 @@ async fn open(
     contact: mpsc::UnboundedSender<ContactRequest>,
 ) -> Result<Agent, Failure> {
     let security = security(plan, cluster.local_addr());
-    let has_own_ip = plan.advertise.is_none() && plan.transport.directory().is_none();
+    let ip = cluster.local().address().ip();
+    let is_local = plan.advertise.is_none() || !moved::is_gone(ip);
+    let has_own_ip = is_local && plan.transport.directory().is_none();
     let council = Council::join(&cluster).await?;
     let base = Agent::new(cluster.clone(), council, http, plan.profile, security);
     base.catalogue.has_seeds.store(plan.has_seeds(), Ordering::Relaxed);
@@ -169,7 +171,7 @@ async fn open(
         recording: plan.recording.clone(),
         advertises_tags: matches!(plan.advertised, Advertised::Serf(_)),
         tags_file: plan.serf.tags_file.clone(),
-        own_ip: has_own_ip.then(|| cluster.local().address().ip()),
+        own_ip: has_own_ip.then_some(ip),
         stores,
         access: Arc::clone(&plan.access),
         ..base

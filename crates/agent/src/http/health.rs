@@ -23,7 +23,8 @@ pub(super) async fn alive(State(agent): AgentState) -> Result<&'static str, Erro
 /// Checks that the agent is in the cluster.
 ///
 /// Succeeds once a node has answered a join, or at once without `--join` and `--retry-join`. Fails
-/// with 503 before that, while a store is behind because of its size, and when the agent leaves.
+/// with 503 before that, while a store is behind because of its size, while the machine lacks an
+/// advertised address that it had at startup, and when the agent leaves.
 #[utoipa::path(
     get,
     path = "/readyz",

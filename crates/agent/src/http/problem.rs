@@ -64,6 +64,7 @@ const fn status(code: Code) -> StatusCode {
         | Code::NotJoined
         | Code::StoreBehind
         | Code::Resting
+        | Code::AddressLost
         | Code::Stopping
         | Code::TooManyRequests
         | Code::NoCouncil

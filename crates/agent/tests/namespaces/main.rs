@@ -1,12 +1,16 @@
 //! Agents on machines with particular addresses, name servers and disks.
 //!
-//! Each machine is a set of namespaces, so these tests need `unshare`, `ip` and `nft`, and root or user
+//! Each machine is a set of namespaces, so these tests need `unshare`, `ip`, `nft`, `strace` and Python, and root or user
 //! namespaces. `cargo xtask ci` runs them.
 
 #![cfg(target_os = "linux")]
 #![expect(clippy::unwrap_used, reason = "a test that panics has failed, as it should")]
 
 mod doctor;
+mod files;
+mod srv;
+mod systemd;
+mod time_zones;
 
 /// Runs a shell script in a new network namespace, which has only the loopback interface. The
 /// program is in the path. Returns the output.
@@ -114,14 +118,35 @@ fn the_command_that_an_ipv6_agent_prints_joins_it_from_another_machine() {
 }
 
 #[test]
-fn the_loss_of_the_advertised_address_is_reported() {
-    let out = in_own_network(&format!(
-        "{UNTIL}
-         {LINK}
-         mingle agent --name a --bind 0.0.0.0 >/dev/null 2>&1 &
-         until_it 'mingle info --ready' ready; ip addr del 10.77.0.1/24 dev d0; mingle info; mingle leave"
-    ));
-    assert!(out.contains("no longer has the address 10.77.0.1"), "{out}");
+fn an_agent_is_not_ready_while_its_machine_lacks_the_advertised_address() {
+    for (flags, nonlocal_bind) in
+        [("0.0.0.0", 0), ("10.77.0.1", 0), ("0.0.0.0 --advertise 10.77.0.1", 0), ("0.0.0.0", 1)]
+    {
+        let out = in_own_network(&format!(
+            "{UNTIL}
+             {LINK}; echo {nonlocal_bind} >/proc/sys/net/ipv4/ip_nonlocal_bind
+             mingle agent --name a --bind {flags} >/dev/null 2>&1 &
+             until_it 'mingle info --ready && echo exit 0' '^exit 0'
+             ip addr del 10.77.0.1/24 dev d0
+             mingle info; mingle info --ready 2>&1 || curl -s 127.0.0.1:7374/readyz
+             ip addr add 10.77.0.1/24 dev d0
+             mingle info --ready"
+        ));
+        assert_eq!(out.matches("no longer has the address 10.77.0.1").count(), 3, "{out}");
+        assert!(out.contains(r#""address_lost""#), "{out}");
+    }
+}
+
+#[test]
+fn an_agent_that_advertises_a_nat_address_is_ready() {
+    for nonlocal_bind in [0, 1] {
+        in_own_network(&format!(
+            "{UNTIL}
+             {LINK}; echo {nonlocal_bind} >/proc/sys/net/ipv4/ip_nonlocal_bind
+             mingle agent --name a --bind 0.0.0.0 --advertise 10.88.0.1 >/dev/null 2>&1 &
+             until_it 'mingle members' alive; mingle info --ready"
+        ));
+    }
 }
 
 #[test]
