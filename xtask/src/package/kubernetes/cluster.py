@@ -194,8 +194,9 @@ def a_rollout_replaces_a_voter_that_is_down_itself(cluster: Cluster) -> None:
 
 def undoing_a_rollout_replaces_a_voter_that_runs_but_does_not_vote(cluster: Cluster) -> None:
     before = cluster.runs()
-    cluster.kubectl("set", "env", "statefulset/mingle", "MINGLE_LABEL=another-cluster")
+    cluster.kubectl("set", "env", "statefulset/mingle", "MINGLE_STATE=/var/lib/mingle/empty")
     until("the new pod runs", lambda: cluster.runs() != before and cluster.kubelet.pods["mingle-2"].is_running)
+    until("it does not vote", lambda: "mingle council add" in refusal(cluster, "mingle-2", "info", "--ready", "--all-voters"))
     cluster.await_available(0)
     cluster.kubectl("rollout", "undo", "statefulset/mingle")
     cluster.await_rollout("statefulset/mingle")
@@ -208,7 +209,7 @@ def the_policy_leaves_other_namespaces_alone(cluster: Cluster) -> None:
     switch = cluster.plane.folder / "is-ready"
     switch.touch()
     probe = {"exec": {"command": ["test", "-e", str(switch)]}, "periodSeconds": 1, "failureThreshold": 3}
-    container = {"name": "it", "image": HOST_IMAGE, "command": ["sleep", "600"], "readinessProbe": probe}
+    container = {"name": "it", "image": HOST_IMAGE, "command": ["sleep", "infinity"], "readinessProbe": probe}
     labels = {"app.kubernetes.io/name": "mingle"}
     template = {"metadata": {"labels": labels}, "spec": {"containers": [container], "automountServiceAccountToken": False}}
     spec = {"podManagementPolicy": "Parallel", "selector": {"matchLabels": labels}, "template": template}
@@ -219,7 +220,6 @@ def the_policy_leaves_other_namespaces_alone(cluster: Cluster) -> None:
     cluster.kubectl("--namespace=other", "wait", "pod/other-0", "--for=condition=Ready=false")
     cluster.kubectl("--namespace=other", "rollout", "restart", "statefulset/other")
     until("its pod is replaced", lambda: old.is_deleted)
-    cluster.kubectl("delete", "--wait=false", "namespace", "other")
 
 
 def new_tokens_come_with_new_pods(cluster: Cluster) -> None:
