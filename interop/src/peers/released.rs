@@ -21,16 +21,19 @@ pub(crate) enum Release {
     V0_2,
     /// 0.3.0, which also has services, jobs and key rotations.
     V0_3,
+    /// 0.4.0, which also has the census, calendars and host names.
+    V0_4,
 }
 
 impl Release {
-    const ALL: [Self; 3] = [Self::V0_1, Self::V0_2, Self::V0_3];
+    const ALL: [Self; 4] = [Self::V0_1, Self::V0_2, Self::V0_3, Self::V0_4];
 
     pub(super) fn commit(self) -> &'static str {
         match self {
             Self::V0_1 => "99f560c0c1adf8509189c4d541d53bc51ea7c668",
             Self::V0_2 => "205985bf78b51cdaba673d1bee380061bfe973ee",
             Self::V0_3 => "c63f2fa2263697e34aadb40ea0e6487a1ffa5e55",
+            Self::V0_4 => "9f1ece09f41c043e1a23256210f7f193676aff0d",
         }
     }
 }

@@ -268,9 +268,19 @@ pub(crate) const RELEASED: &[Scenario] = &[
         run: |context| released::live(context, Setting::ALL_AT_ONCE, Release::V0_3),
     },
     Scenario {
-        name: "released-rollback",
+        name: "released-0.4-sealed",
+        shows: "the same with nodes of mingle 0.4",
+        run: |context| released::live(context, Setting::ALL_AT_ONCE, Release::V0_4),
+    },
+    Scenario {
+        name: "released-rollback-0.3",
         shows: "services, jobs and key rotations work during an upgrade from 0.3, and on the way back",
-        run: rollback::live,
+        run: |context| rollback::live(context, Release::V0_3),
+    },
+    Scenario {
+        name: "released-rollback-0.4",
+        shows: "the same with mingle 0.4",
+        run: |context| rollback::live(context, Release::V0_4),
     },
     Scenario {
         name: "released-upgrade",

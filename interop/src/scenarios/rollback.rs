@@ -1,4 +1,4 @@
-//! Three voters with services and jobs go from mingle 0.3 to this version, and back.
+//! Three voters with services and jobs go from a released version to this version, and back.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -21,8 +21,8 @@ const NAMES: [&str; 3] = ["a", "b", "c"];
 /// The agents that run this version in each round. The last one has only what they have stored.
 const ROUNDS: [&str; 7] = ["", "a", "ab", "abc", "bc", "abc", ""];
 
-pub(super) fn live(context: &Context) -> Result<()> {
-    let mut cluster = context.step("start", || Cluster::start(context))?;
+pub(super) fn live(context: &Context, release: Release) -> Result<()> {
+    let mut cluster = context.step("start", || Cluster::start(context, release))?;
     for (round, upgraded) in ROUNDS.into_iter().enumerate() {
         context.step(&format!("restarts for [{upgraded}]"), || cluster.change(round))?;
         let step = |what: &str, run: &dyn Fn() -> Result<()>| {
@@ -39,15 +39,16 @@ pub(super) fn live(context: &Context) -> Result<()> {
 
 struct Cluster<'c> {
     context: &'c Context,
+    release: Release,
     agents: Vec<MingleAgent>,
     options: Vec<MingleOptions>,
     consul: Vec<SocketAddr>,
 }
 
 impl<'c> Cluster<'c> {
-    fn start(context: &'c Context) -> Result<Self> {
+    fn start(context: &'c Context, release: Release) -> Result<Self> {
         let mut cluster =
-            Self { context, agents: Vec::new(), options: Vec::new(), consul: Vec::new() };
+            Self { context, release, agents: Vec::new(), options: Vec::new(), consul: Vec::new() };
         for name in NAMES {
             let (keyring, consul) = (cluster.file(name, "keys"), loopback_v4()?);
             Key::write_keyring(&keyring, &[Key::of_32_bytes(1)])?;
@@ -81,7 +82,7 @@ impl<'c> Cluster<'c> {
         if ROUNDS[round].contains(name) {
             mingle_program()
         } else {
-            Ok(self.context.peers().released_agent(Release::V0_3))
+            Ok(self.context.peers().released_agent(self.release))
         }
     }
 
@@ -113,7 +114,7 @@ impl<'c> Cluster<'c> {
     /// may take an instance with a host name for one with an IP address.
     fn share_services(&self, round: usize) -> Result<()> {
         for (name, consul) in NAMES.iter().zip(&self.consul) {
-            if ROUNDS[round].contains(name) {
+            if self.release == Release::V0_3 && ROUNDS[round].contains(name) {
                 let service = json!({ "Name": "Shop", "ID": "named", "Address": "shop.invalid" });
                 ureq::put(format!("http://{consul}/v1/agent/service/register"))
                     .send(service.to_string())?;
@@ -167,7 +168,8 @@ impl<'c> Cluster<'c> {
             for job in 0..=round {
                 runs += &call(agent, job, "366d")?;
             }
-            if ROUNDS[round].contains(agent.name()) && ROUNDS[round].len() < NAMES.len() {
+            let lacks_calendar = self.release == Release::V0_3 && ROUNDS[round].len() < NAMES.len();
+            if lacks_calendar && ROUNDS[round].contains(agent.name()) {
                 let answer = call(agent, round, "day").map_err(|error| format!("{error:#}"));
                 ensure!(
                     answer.as_ref().is_err_and(|why| why.contains("0.4")),
