@@ -37,10 +37,7 @@ impl Layers {
         let replicas = Arc::new(ReplicaSet::new(
             replicas,
             Box::new(move |core, packets| {
-                replication::spawn(
-                    core,
-                    ClusterLink::new(&of_node, &of_links, &core.name, packets),
-                );
+                replication::spawn(core, ClusterLink::new(&of_node, &of_links, core, packets));
             }),
         ));
         let messaging =
@@ -57,7 +54,7 @@ impl Hooks for Layers {
     fn on_replica_packet(&self, packet: Replicated<'_>) {
         let Shared { published, traffic, .. } = &*self.messaging.shared;
         let sender = published.timeline.member(packet.sender);
-        if sender.and_then(|sender| self.replicas.deliver(sender.address(), packet)).is_none() {
+        if sender.and_then(|sender| self.replicas.deliver(sender, packet)).is_none() {
             traffic.tallies.count(Tally::ReplicaPacketsIgnored);
         }
     }

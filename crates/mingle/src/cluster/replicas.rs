@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use mingle_rumor::{Machine, Pieces};
 use mingle_wire::Checksum;
@@ -15,11 +15,10 @@ use tokio::sync::{Semaphore, mpsc};
 use super::Cluster;
 use crate::events::Events;
 use crate::history::event::EventKind;
-use crate::history::member::Member;
 use crate::messaging::{self, ByteStream, ByteStreams, supports_messages};
 use crate::queues::work::WorkQueues;
 use crate::replication::{
-    Core, Link, OpenError, Packet, Replicator, Server, check_name, read_all, read_request,
+    Core, Link, Listed, OpenError, Packet, Replicator, Server, check_name, read_all, read_request,
     write_all,
 };
 use crate::shared::Shared;
@@ -55,18 +54,18 @@ pub(super) struct ClusterLink {
     name: String,
     packets: tokio::sync::Mutex<mpsc::Receiver<Packet>>,
     /// The other live members that run mingle.
-    listed: Mutex<BTreeMap<SocketAddr, Arc<Member>>>,
+    listed: Arc<Listed>,
 }
 
 impl ClusterLink {
     pub(super) fn new(
         shared: &Arc<Shared>,
         streams: &Arc<WorkQueues<ByteStream>>,
-        name: &str,
+        core: &Core,
         packets: mpsc::Receiver<Packet>,
     ) -> Self {
-        let (shared, streams, name) = (Arc::clone(shared), Arc::clone(streams), name.to_owned());
-        Self { shared, streams, name, packets: packets.into(), listed: Mutex::default() }
+        let (shared, streams, name) = (Arc::clone(shared), Arc::clone(streams), core.name.clone());
+        Self { shared, streams, name, packets: packets.into(), listed: Arc::clone(&core.listed) }
     }
 
     fn stream_name(&self) -> String {
@@ -85,14 +84,38 @@ impl ClusterLink {
         };
         let machine = &mut core.input().machine;
         for name in names.into_iter().filter(|name| *name != self.shared.published.name) {
-            self.update(name, addresses, machine);
+            self.update(name, Evidence::View, addresses, machine);
         }
+        self.update_tree(addresses, machine);
+    }
+
+    /// Passes a packet to the machine, which knows peers only by their addresses. Two members can have
+    /// one address until the older one is declared dead, so the sender takes that place first.
+    fn on_packet(&self, (sender, bytes): &Packet, addresses: &mut Addresses, core: &Core) {
+        let (machine, from) = (&mut core.input().machine, sender.address());
+        let is_listed = || lock(&self.listed).get(&from).map(|there| there.name() == sender.name());
+        if is_listed() != Some(true) && sender.name() != self.shared.published.name {
+            self.update(sender.name().to_owned(), Evidence::Packet, addresses, machine);
+            self.update_tree(addresses, machine);
+        }
+        if is_listed() != Some(false) {
+            machine.handle_packet(from, bytes);
+        }
+    }
+
+    fn update_tree(&self, addresses: &Addresses, machine: &mut Machine) {
         let all_push = addresses.without_pushes.is_empty();
         let local = self.shared.published.timeline.member(&self.shared.published.name);
         machine.set_tree(local.filter(|_| all_push).map(|local| local.address()));
     }
 
-    fn update(&self, name: String, addresses: &mut Addresses, machine: &mut Machine) {
+    fn update(
+        &self,
+        name: String,
+        evidence: Evidence,
+        addresses: &mut Addresses,
+        machine: &mut Machine,
+    ) {
         let member = self.shared.published.timeline.member(&name);
         let member = member.filter(|member| member.state.is_live() && supports_messages(member));
         let mut listed = lock(&self.listed);
@@ -108,8 +131,13 @@ impl ClusterLink {
         let Some(member) = member else { return };
         let address = member.address();
         // A suspect must not displace the member that now answers at its address.
-        if member.state == State::Alive || !listed.contains_key(&address) {
-            listed.insert(address, member);
+        let is_there = member.state == State::Alive || evidence == Evidence::Packet;
+        if is_there || !listed.contains_key(&address) {
+            let previous = listed.insert(address, member);
+            if previous.is_some_and(|previous| previous.name() != name) {
+                // The new member has confirmed nothing yet.
+                machine.remove_peer(address);
+            }
         }
         addresses.by_name.insert(name, address);
         let dialect = listed[&address].versions().dialect();
@@ -124,6 +152,13 @@ impl ClusterLink {
             machine.add_old_peer(address);
         }
     }
+}
+
+/// The reason to believe that a member is at its address.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Evidence {
+    View,
+    Packet,
 }
 
 /// The addresses of the listed members.
@@ -167,9 +202,7 @@ impl Link for ClusterLink {
                     let transfers = Arc::clone(&server.transfers);
                     server.serve(core, answer(Arc::clone(core), from, stream, transfers));
                 }
-                Some((from, bytes)) = packets.recv() => {
-                    core.input().machine.handle_packet(from, &bytes);
-                }
+                Some(packet) = packets.recv() => self.on_packet(&packet, &mut addresses, core),
             }
         }
     }

@@ -1,5 +1,6 @@
 //! The state machine of one replica, shared by its handles and its task.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddr;
 use std::ops::{Deref, DerefMut};
@@ -19,6 +20,7 @@ use tracing::warn;
 use super::watchers::Watchers;
 use super::{HoldError, file, writers};
 use crate::error::StartError;
+use crate::history::member::Member;
 use crate::host::Clock;
 use crate::queues::fanout::Item;
 use crate::random::entropy;
@@ -37,8 +39,14 @@ pub(crate) struct Core {
     pub(super) changed: Arc<Notify>,
     /// Notified when there are outputs, but nothing that other tasks need to see.
     pub(super) outputs: Notify,
+    /// The member that each listed peer of the machine stands for. It changes only while the state is
+    /// locked, together with that peer's confirmations.
+    pub(crate) listed: Arc<Listed>,
     state: Mutex<State>,
 }
+
+/// Members by their addresses.
+pub(crate) type Listed = Mutex<BTreeMap<SocketAddr, Arc<Member>>>;
 
 /// The settings of a [`Core`].
 pub(crate) struct Settings<'a> {
@@ -102,7 +110,8 @@ impl Core {
             watchers: Watchers::default(),
         });
         let (name, stopped, changed) = (name.to_owned(), Flag::new(), Arc::default());
-        Ok(Self { name, file, damaged, clock, stopped, changed, outputs: Notify::new(), state })
+        let (outputs, listed) = (Notify::new(), Arc::default());
+        Ok(Self { name, file, damaged, clock, stopped, changed, outputs, listed, state })
     }
 
     /// Locks the state, and sets its time.
@@ -185,6 +194,13 @@ impl Core {
             }
             pause = (pause * 2).min(LONGEST_RETRY);
         }
+    }
+
+    /// Returns the names of the other members that have confirmed a write. `machine` is the one of
+    /// this replica, and proves that it is locked.
+    pub(crate) fn holders(&self, machine: &Machine, id: Id) -> BTreeSet<Arc<str>> {
+        let listed = lock(&self.listed);
+        machine.holders(id).filter_map(|peer| Some(listed.get(&peer)?.name().into())).collect()
     }
 
     /// Gives peers a moment to pull this node's last writes, before an orderly end.

@@ -46,7 +46,7 @@ pub use mingle_rumor::Counters;
 pub use replicator::{Locked, Replicator, check_name};
 pub use status::{Fault, Status};
 
-pub(crate) use self::core::{Core, Reader, Settings};
+pub(crate) use self::core::{Core, Listed, Reader, Settings};
 pub(crate) use replica_set::{Packet, Plan, ReplicaSet};
 pub(crate) use task::{Link, Server, read_all, read_request, spawn, write_all};
 

@@ -1,7 +1,6 @@
 //! The replicas of one node.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
@@ -15,6 +14,7 @@ use tokio::time::Instant;
 use super::core::HANDOVER;
 use super::{Core, DEFAULT_LIMIT, OpenError, Settings, Status};
 use crate::error::StartError;
+use crate::history::member::Member;
 use crate::host;
 use crate::sync::lock;
 
@@ -25,8 +25,8 @@ const MAX_PACKETS: usize = 1024;
 /// The longest time that a stopping node waits for the disk.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A packet with the address of its sender.
-pub(crate) type Packet = (SocketAddr, Vec<u8>);
+/// A packet with its sender.
+pub(crate) type Packet = (Arc<Member>, Vec<u8>);
 
 /// The settings of all replicas of a node, and the kept messages from its last run.
 pub(crate) struct Plan {
@@ -127,7 +127,7 @@ impl ReplicaSet {
 
     /// Passes a packet to the task of its replica, without waiting. Returns `None` if there is no such
     /// task, or if its queue is full.
-    pub(crate) fn deliver(&self, from: SocketAddr, packet: Replicated<'_>) -> Option<()> {
+    pub(crate) fn deliver(&self, from: Arc<Member>, packet: Replicated<'_>) -> Option<()> {
         if packet.replica == KEPT {
             self.start_kept();
         }

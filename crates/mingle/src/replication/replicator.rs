@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mingle_rumor::Machine;
-use mingle_wire::State;
 use tokio::time::{Instant, timeout};
 
 use super::core::{Guard, HANDOVER};
@@ -81,20 +80,12 @@ impl Replicator {
     /// Returns the names of the members that have confirmed a write, sorted.
     fn holders(&self, id: Id) -> Vec<Arc<str>> {
         let Some(node) = &self.node else { return Vec::new() };
-        let published = &node.shared.published;
         let state = self.core().lock();
-        let (is_here, peers) =
-            (state.machine.is_stored(id), Vec::from_iter(state.machine.holders(id)));
-        drop(state);
-        let members = if peers.is_empty() { Vec::new() } else { published.live_others() };
-        let name_at = |&peer: &SocketAddr| {
-            let there = members.iter().filter(|member| member.address() == peer);
-            there.min_by_key(|member| member.state != State::Alive).map(|it| it.name())
-        };
-        let names = peers.iter().filter_map(name_at).chain(is_here.then_some(&*published.name));
-        let mut names: Vec<Arc<str>> = names.map(Arc::from).collect();
-        names.sort();
-        names
+        let mut names = self.core().holders(&state.machine, id);
+        if state.machine.is_stored(id) {
+            names.insert(node.shared.published.name.as_str().into());
+        }
+        names.into_iter().collect()
     }
 
     /// Waits until a peer has answered, and this node has pulled what its peers announced. Returns

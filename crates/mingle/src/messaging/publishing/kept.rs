@@ -10,7 +10,6 @@ use tokio::time::timeout;
 
 use super::receipt::{Receipt, recipients};
 use super::topics::TopicMessage;
-use crate::history::member::Member;
 use crate::messaging::Target;
 use crate::messaging::dispatch::Dispatch;
 use crate::messaging::error::{CallError, NotSent, Unclear};
@@ -35,19 +34,20 @@ pub(crate) async fn publish(dispatch: Dispatch, keep: Duration) -> Result<Receip
     let (published, mut receipt) = (&dispatch.node.shared.published, Receipt::default());
     let core = &dispatch.messaging.replicas.kept;
     let (local, others) = recipients(&dispatch, &mut receipt);
-    let is_in = |holders: &[SocketAddr], it: &Member| holders.binary_search(&it.address()).is_ok();
-    let missing = |_: &Machine, holders: &[SocketAddr]| {
-        let missing = others.iter().filter(|member| !is_in(holders, member));
-        let live = missing.filter(|member| published.live_member(member.name()).is_some());
+    let missing = |machine: &Machine, _: &[SocketAddr]| {
+        let holders = core.holders(machine, id);
+        let missing = others.iter().filter(|member| !holders.contains(member.name()));
+        let live = missing.filter_map(|member| published.live_member(member.name()));
         Some(live.map(|member| member.address()).collect()).filter(|it: &Vec<_>| !it.is_empty())
     };
     // The receipt shows which of both did not finish.
     let both = async { tokio::join!(core.stored(id), core.confirm(id, missing)) };
     let _ = timeout(dispatch.within, both).await;
     let state = core.lock();
-    let holders = Vec::from_iter(state.machine.holders(id));
+    let holders = core.holders(&state.machine, id);
     let local = local.iter().map(|member| (member.name(), state.machine.is_stored(id)));
-    for (name, has_it) in local.chain(others.iter().map(|it| (it.name(), is_in(&holders, it)))) {
+    let others = others.iter().map(|member| (member.name(), holders.contains(member.name())));
+    for (name, has_it) in local.chain(others) {
         receipt.note(
             name,
             has_it.then_some(()).ok_or_else(|| CallError::unclear(name, Unclear::Kept)),
