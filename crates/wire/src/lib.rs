@@ -43,6 +43,7 @@ pub mod msgpack;
 pub mod native;
 mod opinion;
 mod reader;
+mod receivers;
 mod stream;
 mod versions;
 
@@ -60,6 +61,7 @@ pub use message::{
     SeqNo, Source, State, StreamMessage, Suspect,
 };
 pub use opinion::Opinion;
+pub use receivers::Receivers;
 pub use stream::{MAX_DECOMPRESSED, MAX_FRAME, Polled, StreamDecoder, StreamError};
 pub use versions::{Capabilities, Delegate, Mark, Versions};
 

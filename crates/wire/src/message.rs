@@ -226,6 +226,8 @@ pub struct PushPull<'a> {
     pub nodes: u32,
     /// The encoded step of an exchange of differences, or nothing.
     pub(crate) differences: &'a [u8],
+    /// See [`PushPull::node`].
+    pub(crate) node: Option<&'a str>,
     /// The encoded records. Only their structure has been checked.
     pub(crate) records: &'a [u8],
     /// The application's state.
@@ -243,6 +245,16 @@ impl<'a> PushPull<'a> {
     #[must_use]
     pub fn differences(&self) -> Option<Result<Differences, DecodeError>> {
         (!self.differences.is_empty()).then(|| Differences::decode(self.differences))
+    }
+
+    /// Returns the name in the head, which nodes write since version 4 of the second dialect.
+    ///
+    /// In a request, it is the member that the sender expects at this address, or empty if the sender
+    /// expects any member of its own cluster. In a response, it is the name of a node that has not
+    /// merged the request, because it knows none of its members.
+    #[must_use]
+    pub const fn node(&self) -> Option<&'a str> {
+        self.node
     }
 
     /// Copies the encoded records, so that they can be decoded later.

@@ -86,6 +86,12 @@ pub(crate) struct Parts<'a> {
 
 impl Parts<'_> {
     const NONE: Self = Self { lengths: &[], rest: &[], headless: false };
+
+    /// Returns the number of bytes after the last part.
+    pub(super) fn trailing_bytes(mut self) -> usize {
+        self.by_ref().for_each(drop);
+        self.rest.len()
+    }
 }
 
 impl<'a> Iterator for Parts<'a> {
@@ -149,8 +155,10 @@ pub fn append_part(packet: &mut Vec<u8>, part: &[u8]) {
 fn append_to_compound(packet: &mut Vec<u8>, part: &[u8]) {
     let count = part_count(packet);
     let end_of_lengths = COMPOUND_OVERHEAD + PART_OVERHEAD * count;
+    // The mark of a recipient stays behind the last part.
+    let end = packet.len() - parts(packet.get(1..).unwrap_or_default()).trailing_bytes();
+    packet.splice(end..end, part.iter().copied());
     packet.splice(end_of_lengths..end_of_lengths, part_length(part));
-    packet.extend_from_slice(part);
     let new_count = u8::try_from(count + 1).expect("at most 255 parts");
     if let Some(place) = packet.get_mut(1) {
         *place = new_count;

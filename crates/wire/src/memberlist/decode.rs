@@ -391,8 +391,8 @@ fn push_pull(mut reader: Reader<'_>) -> Result<PushPull<'_>, DecodeError> {
     let tail = reader.rest();
     let records = start.get(..start.len() - tail.len()).ok_or(DecodeError::Truncated)?;
     let user_state = tail.get(..head.user_state).ok_or(DecodeError::Truncated)?;
-    let PushPullHead { join, nodes, differences, .. } = head;
-    Ok(PushPull { join, nodes, differences, records, user_state })
+    let PushPullHead { join, nodes, differences, node, .. } = head;
+    Ok(PushPull { join, nodes, differences, node, records, user_state })
 }
 
 /// The head of a push/pull (memberlist's `pushPullHeader`), within `MAX_NODES` and
@@ -402,16 +402,19 @@ pub(super) struct PushPullHead<'a> {
     pub(super) nodes: u32,
     pub(super) user_state: usize,
     differences: &'a [u8],
+    node: Option<&'a str>,
 }
 
 pub(super) fn push_pull_head<'a>(reader: &mut Reader<'a>) -> Result<PushPullHead<'a>, DecodeError> {
-    let mut head = PushPullHead { join: false, nodes: 0, user_state: 0, differences: &[] };
+    let mut head =
+        PushPullHead { join: false, nodes: 0, user_state: 0, differences: &[], node: None };
     reader.structure(&["Nodes", "UserStateLen", "Join"], |reader, field| {
         match field {
             b"Nodes" => head.nodes = node_count(reader)?,
             b"UserStateLen" => head.user_state = length(reader, MAX_USER_STATE)?,
             b"Join" => head.join = reader.bool()?,
             b"Differences" => head.differences = reader.bytes()?,
+            b"Node" => head.node = Some(name(reader)?),
             _ => reader.skip()?,
         }
         Ok::<_, DecodeError>(())

@@ -152,10 +152,10 @@ impl PushPull<'_> {
     fn encode(&self, out: &mut Vec<u8>) {
         let nodes = self.records().filter(Result::is_ok).count();
         let mut writer = start(out, kind::PUSH_PULL);
-        writer.map(3 + usize::from(!self.differences.is_empty()));
+        writer.map(3 + optional_fields(self.differences, self.node));
         writer.str("Join").bool(self.join).str("Nodes").u64(nodes as u64);
         writer.str("UserStateLen").u64(self.user_state.len() as u64);
-        write_differences(self.differences, &mut writer);
+        write_optional_fields(self.differences, self.node, &mut writer);
         for record in self.records().flatten() {
             record.encode(&mut writer);
         }
@@ -163,10 +163,22 @@ impl PushPull<'_> {
     }
 }
 
-/// Writes the last field in the head of a push/pull, unless it is empty.
-pub(super) fn write_differences(differences: &[u8], writer: &mut Writer<'_>) {
+/// Returns the number of fields that [`write_optional_fields`] writes.
+pub(super) fn optional_fields(differences: &[u8], node: Option<&str>) -> usize {
+    usize::from(!differences.is_empty()) + usize::from(node.is_some())
+}
+
+/// Writes the last fields in the head of a push/pull, which only mingle nodes read.
+pub(super) fn write_optional_fields(
+    differences: &[u8],
+    node: Option<&str>,
+    writer: &mut Writer<'_>,
+) {
     if !differences.is_empty() {
         writer.str("Differences").bytes(differences);
+    }
+    if let Some(node) = node {
+        writer.str("Node").str(node);
     }
 }
 

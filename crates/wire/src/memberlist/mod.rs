@@ -9,6 +9,7 @@ mod encode;
 mod error;
 mod note;
 mod push_pull;
+mod recipient;
 mod scan;
 mod short;
 pub mod tags;
@@ -25,6 +26,7 @@ pub use error::DecodeError;
 pub use note::ViewNote;
 pub(crate) use push_pull::records;
 pub use push_pull::{PushPullWriter, Records, append_user_state};
+pub use recipient::{RECIPIENT_OVERHEAD, is_marked_for_another, mark_recipient};
 pub(crate) use scan::{Progress, Scan};
 pub use short::is_short;
 
@@ -52,8 +54,9 @@ pub(crate) mod kind {
     pub(crate) const NACK: u8 = 11;
     pub(crate) const CHECKSUM: u8 = 12;
     pub(crate) const ERROR: u8 = 13;
-    /// This and the next one belong to the second dialect.
+    /// This and the next two belong to the second dialect.
     pub(crate) const SHORT_PING: u8 = 0xd4;
     pub(crate) const SHORT_ACK: u8 = 0xd5;
+    pub(crate) const RECIPIENT: u8 = 0xd6;
     pub(crate) const LABEL: u8 = 244;
 }

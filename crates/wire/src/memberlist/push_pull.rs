@@ -1,7 +1,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::decode::node_state;
-use super::encode::{start, write_differences};
+use super::encode::{optional_fields, start, write_optional_fields};
 use super::kind;
 use crate::differences::Differences;
 use crate::msgpack::{Reader, Writer};
@@ -66,21 +66,31 @@ impl<'a> PushPullWriter<'a> {
     /// Begins a message with `nodes` records at the end of `out`.
     #[must_use]
     pub fn new(out: &'a mut Vec<u8>, join: bool, nodes: u32) -> Self {
-        Self::with_head(out, join, nodes, &[])
+        Self::with_head(out, join, None, None, nodes)
     }
 
     /// Begins a step of an exchange of differences, with `nodes` records.
     #[must_use]
     pub fn of_differences(out: &'a mut Vec<u8>, differences: &Differences, nodes: u32) -> Self {
-        Self::with_head(out, false, nodes, &differences.encode())
+        Self::with_head(out, false, Some(differences), None, nodes)
     }
 
-    fn with_head(out: &'a mut Vec<u8>, join: bool, nodes: u32, differences: &[u8]) -> Self {
+    /// Begins a message with any of the fields of the second dialect: a step of an exchange of
+    /// differences, and the name for [`crate::PushPull::node`].
+    #[must_use]
+    pub fn with_head(
+        out: &'a mut Vec<u8>,
+        join: bool,
+        differences: Option<&Differences>,
+        node: Option<&str>,
+        nodes: u32,
+    ) -> Self {
+        let differences = differences.map(Differences::encode).unwrap_or_default();
         let mut writer = start(out, kind::PUSH_PULL);
-        writer.map(3 + usize::from(!differences.is_empty()));
+        writer.map(3 + optional_fields(&differences, node));
         writer.str("Join").bool(join).str("Nodes").u64(nodes.into());
         writer.str("UserStateLen").raw(&[FIXED_U32]).raw(&[0; 4]);
-        write_differences(differences, &mut writer);
+        write_optional_fields(&differences, node, &mut writer);
         Self { writer, missing: nodes }
     }
 
