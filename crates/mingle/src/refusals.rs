@@ -137,8 +137,9 @@ impl Refusals {
     }
 }
 
-const ENCRYPTED: &str = "the peer seems to encrypt and this node has no key; \
-                         give this node the cluster's key, or keep the peer out of this cluster";
+const ENCRYPTED: &str = "the peer seems to encrypt and this node has no key; if the peer belongs to \
+                         another cluster that once used this address, force-leave the old member \
+                         there; only if both belong to one cluster, give this node its key";
 
 const CIPHER: &str = "the peer encrypts with a cipher that this node does not accept; give all nodes \
                       the same --cipher or Builder::ciphers, and note that Serf, memberlist and \
@@ -147,19 +148,24 @@ const CIPHER: &str = "the peer encrypts with a cipher that this node does not ac
 /// Returns what the operator can change; `None` if only the authors of the peer's program can help.
 fn remedy(reason: OpenError) -> Option<&'static str> {
     match reason {
-        OpenError::LabelMismatch => {
-            Some("the peer has another label; give the same one to all nodes of a cluster")
-        }
+        OpenError::LabelMismatch => Some(
+            "the peer has another label; if it belongs to another cluster that once used this \
+             address, force-leave the old member there; only if both belong to one cluster, give \
+             them the same label",
+        ),
         OpenError::LabelUnexpected => {
             Some("a proxy should have removed the peer's label; check the proxy's settings")
         }
         OpenError::NotEncrypted => Some(
-            "the peer does not encrypt and this node requires it; give the peer the cluster's key, \
-             or, in a program, turn Builder::verify_incoming off while encryption is rolled out",
+            "the peer does not encrypt and this node requires it; if it belongs to another cluster \
+             that once used this address, force-leave the old member there; only if both belong to \
+             one cluster, give the peer its key, or, in a program, \
+             turn Builder::verify_incoming off while encryption is rolled out",
         ),
         OpenError::Decrypt => Some(
-            "no key of this node decrypts them; compare the keys, passphrases, labels and ciphers of \
-             both nodes, and install the missing key",
+            "no key of this node decrypts them; if the peer belongs to another cluster that once \
+             used this address, force-leave the old member there; only if both belong to one \
+             cluster, compare their keys, passphrases, labels and ciphers",
         ),
         OpenError::Empty
         | OpenError::LabelMalformed

@@ -5,7 +5,7 @@ use crate::node::Edition;
 use crate::{Cidr, Detection, Node};
 
 /// The start of every checkpoint: three fixed bytes, and the version of the encoding.
-const MAGIC: [u8; 4] = *b"mgl\x07";
+const MAGIC: [u8; 4] = *b"mgl\x08";
 /// The version of mingle 0.1.
 const OLDEST: u8 = 5;
 
@@ -43,6 +43,9 @@ impl Node {
             state.extend(postcard::to_stdvec(&(part, &self.flapping, &self.rests))?);
             state.extend(postcard::to_stdvec(&self.neighbours)?);
         }
+        if version >= 8 {
+            state.extend(postcard::to_stdvec(&(&self.remembered, &self.receipts))?);
+        }
         Ok(state)
     }
 
@@ -55,7 +58,10 @@ impl Node {
         if version >= 7 {
             (((node.surprises, node.silences, node.wellness), node.flapping, node.rests), rest) =
                 postcard::take_from_bytes(rest)?;
-            node.neighbours = postcard::from_bytes(rest)?;
+            (node.neighbours, rest) = postcard::take_from_bytes(rest)?;
+        }
+        if version >= 8 {
+            (node.remembered, node.receipts) = postcard::from_bytes(rest)?;
         }
         Ok(node)
     }

@@ -151,6 +151,12 @@ counters! {
     MachinesSilent = "machines_silent",
     /// Times when this node began to rest, because it kept failing and returning.
     Rests = "rests",
+    /// Packets and claims ignored because they may be meant for a previous owner of this address.
+    Misaddressed = "misaddressed",
+    /// Push/pulls not merged because they came from another cluster.
+    StrangersRejected = "strangers_rejected",
+    /// Push/pulls that reached a node of another cluster at the address of a member.
+    StrangersReached = "strangers_reached",
 }
 
 /// The value of each [`Counter`], and the number of refused messages for each reason.

@@ -213,6 +213,14 @@ pub enum Command<'a> {
     KeepNeighbours,
     /// Broadcast this node's present meta, so that members have it long before gossip brings it.
     SpreadMeta,
+    /// Look for a member from before the restart. Pass the most promising members first. Unlike with
+    /// [`SeedKind::Remembered`] alone, the node does not merge with another cluster at the address.
+    Remember {
+        /// The member's name.
+        name: &'a str,
+        /// The member's last address.
+        address: SocketAddr,
+    },
 }
 
 /// The recipient of a user message.
@@ -249,6 +257,11 @@ impl Room {
     /// Returns `None` if a recording contains an invalid size.
     pub(crate) fn checked(self) -> Option<Self> {
         (self.packet as usize >= Self::LEAST).then_some(self)
+    }
+
+    /// Reserves a few bytes. The longest claim still fits.
+    pub(crate) fn without(self, bytes: usize) -> Self {
+        Self { packet: self.packet.saturating_sub(u32::try_from(bytes).unwrap_or(u32::MAX)) }
     }
 
     /// Returns the space for a packet body to this destination, in bytes.

@@ -41,6 +41,8 @@ enum Found {
     /// A node that is not known as a member at this address answered at this time.
     Somebody(Instant),
     Ourselves,
+    /// The seed was configured, and has not been dialled since.
+    Untried,
 }
 
 impl Seeds {
@@ -66,13 +68,34 @@ impl Seeds {
 
     /// Removes an address from before the restart. A configured seed stays.
     pub(crate) fn remove_remembered(&mut self, address: SocketAddr) {
-        if self.0.get(&address).is_some_and(|seed| seed.kind == SeedKind::Remembered) {
+        if self.is_remembered(address) {
             self.remove(address);
         }
     }
 
     pub(crate) fn contains(&self, address: SocketAddr) -> bool {
         self.0.contains_key(&address)
+    }
+
+    /// Returns whether an address from before the restart is still missing.
+    pub(crate) fn is_remembered(&self, address: SocketAddr) -> bool {
+        self.0.get(&address).is_some_and(|seed| seed.kind == SeedKind::Remembered)
+    }
+
+    /// Records that a configured seed is new.
+    pub(crate) fn note_untried(&mut self, address: SocketAddr) {
+        self.note(address, Found::Untried);
+    }
+
+    /// Records an attempt to reach this address.
+    pub(crate) fn note_dial(&mut self, address: SocketAddr) {
+        if self.0.get(&address).is_some_and(|seed| seed.found == Found::Untried) {
+            self.note(address, Found::Nobody);
+        }
+    }
+
+    pub(crate) fn untried(&self) -> impl Iterator<Item = SocketAddr> {
+        self.0.iter().filter(|(_, seed)| seed.found == Found::Untried).map(|(&address, _)| address)
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -99,7 +122,7 @@ impl Seeds {
     pub(crate) fn next_expiry(&self, now: Instant) -> Option<Instant> {
         let expiries = self.0.values().filter_map(|seed| match seed.found {
             Found::Somebody(answered) => Some(answered + SATISFIED),
-            Found::Nobody | Found::Member(_) | Found::Ourselves => None,
+            Found::Nobody | Found::Member(_) | Found::Ourselves | Found::Untried => None,
         });
         expiries.filter(|&expiry| expiry > now).min()
     }
@@ -138,7 +161,7 @@ impl Seeds {
     ) -> impl Iterator<Item = SocketAddr> {
         let missing = move |&(&address, seed): &(&SocketAddr, &Seed)| match seed.found {
             _ if seed.kind != kind => false,
-            Found::Nobody => true,
+            Found::Nobody | Found::Untried => true,
             Found::Member(key) => !lives(key, address),
             Found::Somebody(answered) => now.since(answered) >= SATISFIED,
             Found::Ourselves => false,

@@ -275,6 +275,15 @@ fn about_attempts(why: &Why, suspected: Option<&MemberChange>, hints: &mut Vec<S
         EventKind::Reconnect(attempt) => Some(attempt),
         _ => None,
     });
+    if let Some(attempt) = last.filter(|_| is_dead)
+        && let Some(JoinError::Stranger { name }) = &attempt.error
+    {
+        hints.push(format!(
+            "The address {} now belongs to {name:?}, a node of another cluster. The clusters stay \
+             separate. If the member is gone for good, remove it with \"mingle force-leave\".",
+            attempt.to
+        ));
+    }
     let refused = JoinError::Unreachable { kind: io::ErrorKind::ConnectionRefused };
     if let Some(attempt) = last
         && attempt.error.as_ref() == Some(&refused)

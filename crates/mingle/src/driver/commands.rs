@@ -6,13 +6,13 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use mingle_proto::{Command as Order, Input, Node, RequestError, RequestId, SeedKind};
-use mingle_wire::Capabilities;
+use mingle_wire::{Capabilities, Receivers};
 use tokio::sync::{mpsc, oneshot};
 
 use super::extension::Departure;
 use super::replies::Waiting;
 use super::{Driver, MAX_REMEMBERED, Reply, feed};
-use crate::history::roll::Entries;
+use crate::history::roll::{Entries, Entry};
 use crate::stats::Stats;
 use crate::streams::lanes::{self, Lane, Peer, Streams};
 use crate::user_messages::{BroadcastReceipt, Recipient};
@@ -53,6 +53,11 @@ pub(crate) enum Command {
     Broadcast {
         payload: Vec<u8>,
         reply: Reply<BroadcastReceipt>,
+    },
+    /// Broadcasts a published message.
+    Publish {
+        payload: Vec<u8>,
+        reply: Reply<Receivers>,
     },
     /// Requests the lane to a member, or to the mingle node at an address; `None` if no such node
     /// is there.
@@ -112,6 +117,10 @@ impl Driver {
             Command::Broadcast { payload, reply } => {
                 let order = |request| Order::Broadcast { request, payload: &payload };
                 self.submit(Waiting::Broadcast(reply), order);
+            }
+            Command::Publish { payload, reply } => {
+                let order = |request| Order::Broadcast { request, payload: &payload };
+                self.submit(Waiting::Publication(reply), order);
             }
             // The caller may be gone, so errors of its channel do not matter.
             Command::Lane { to, reply } => drop(reply.send(self.lane(to))),
@@ -224,13 +233,12 @@ impl Driver {
         }
     }
 
-    /// Adds the members from before the restart as seeds, the most promising first.
-    pub(super) fn remember(&mut self) {
-        let kind = SeedKind::Remembered;
+    /// Passes the members from before the restart to the node, the most promising first.
+    pub(super) fn remember(&mut self, members: Vec<(String, Entry)>) {
         self.remembered.truncate(MAX_REMEMBERED);
         self.remembered.shrink_to_fit();
-        for address in self.remembered.clone() {
-            let order = Order::AddSeed { address, kind };
+        for (name, Entry { address, .. }) in members.into_iter().take(MAX_REMEMBERED) {
+            let order = Order::Remember { name: &name, address };
             self.handle(self.clock.now(), Input::Command(order));
         }
     }

@@ -88,6 +88,9 @@ pub(crate) async fn join_seeds(
 
 impl From<Failed> for JoinError {
     fn from(failed: Failed) -> Self {
+        if let Some(name) = failed.error.stranger() {
+            return Self::Stranger { name: name.into() };
+        }
         match (failed.error, failed.detail) {
             (RequestError::Exchange { end: ExchangeEnd::Unreachable, .. }, Detail::Io(kind)) => {
                 Self::Unreachable { kind }

@@ -121,6 +121,6 @@ pub(crate) fn launch<H: Hooks>(
         nonces: Nonces::default(),
     });
     let on_end = OnEnd { shared: Arc::clone(&shared), hooks: Arc::clone(&driver.hooks) };
-    tokio::spawn(driver.run(launch.hold, on_end));
+    tokio::spawn(driver.run(launch.hold, launch.remembered, on_end));
     (Handle { commands: sender, shared }, hooks)
 }

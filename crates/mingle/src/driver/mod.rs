@@ -37,6 +37,7 @@ use crate::disk::recorder::Recorder;
 use crate::disk::state::{self, StateSaver};
 use crate::history::conflicts::NatMember;
 use crate::history::event::{Attempt, EventKind};
+use crate::history::roll::Entry;
 use crate::host::Clock;
 use crate::join::report::JoinError;
 use crate::packets::buffers::{Inbox, Outbox};
@@ -98,6 +99,8 @@ struct Driver {
 struct Reported {
     /// The number of failed attempts to reach missing members and seeds.
     attempts: u64,
+    /// The number of those attempts that reached a node of another cluster.
+    strangers: u64,
     /// The addresses of each configured seed.
     seeds: Vec<BTreeSet<SocketAddr>>,
     /// The address of another node with this node's name.
@@ -139,12 +142,17 @@ const MAX_REMEMBERED: usize = 1024;
 const MAX_ROUNDS: usize = 4;
 
 impl Driver {
-    async fn run(mut self: Box<Self>, hold: Option<watch::Receiver<()>>, on_end: OnEnd) {
+    async fn run(
+        mut self: Box<Self>,
+        hold: Option<watch::Receiver<()>>,
+        remembered: Vec<(String, Entry)>,
+        on_end: OnEnd,
+    ) {
         self.request_neighbours();
         if let Some(released) = hold {
             self.hold(released).await;
         }
-        self.remember();
+        self.remember(remembered);
         self.drain();
         self.serve().await;
         self.hooks.save().await;
@@ -291,7 +299,12 @@ impl Driver {
         let sought = sought.as_str();
         self.reported.attempts += 1;
         let alone = self.node.live_count() <= 1;
-        if alone && self.reported.attempts.is_power_of_two() {
+        if let JoinError::Stranger { .. } = error {
+            self.reported.strangers += 1;
+            if self.reported.strangers.is_power_of_two() {
+                warn!(%to, sought, %error, "another cluster uses the address of a missing member");
+            }
+        } else if alone && self.reported.attempts.is_power_of_two() {
             let attempt = self.reported.attempts;
             warn!(attempt, %to, sought, %error, "no member could be joined yet; still trying");
         } else {
@@ -558,7 +571,7 @@ impl Driver {
                     self.shared.lifetime.joined.settle(true);
                 }
                 if let Some(waiting) = self.requests.remove(&request) {
-                    waiting.complete(result, self.detail.clone());
+                    waiting.complete(result, self.detail.clone(), self.node.receivers(request));
                 }
             }
             Event::Reconnect { to, sought, result } => self.on_reconnect(to, sought, result),

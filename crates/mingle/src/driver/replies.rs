@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use mingle_proto::{Done, RequestError};
+use mingle_wire::Receivers;
 use tokio::sync::oneshot;
 use tracing::error;
 
@@ -26,19 +27,29 @@ pub(super) enum Waiting {
     /// Expects the members that acknowledged the leave.
     Leave(Reply<Vec<Arc<str>>>),
     Broadcast(Reply<BroadcastReceipt>),
+    /// Expects the members that have confirmed a published message.
+    Publication(Reply<Receivers>),
     /// Expects no value.
     Done(Reply<()>),
 }
 
 impl Waiting {
     /// Sends the result. The caller may be gone.
-    pub(super) fn complete(self, result: Result<Done, RequestError>, detail: Detail) {
+    pub(super) fn complete(
+        self,
+        result: Result<Done, RequestError>,
+        detail: Detail,
+        receivers: Option<Receivers>,
+    ) {
         let result = result.map_err(|error| Failed { error, detail });
         match (self, result) {
             (Self::Join(reply), Ok(Done::Joined { members })) => drop(reply.send(Ok(members))),
             (Self::Leave(reply), Ok(Done::Left { confirmed })) => drop(reply.send(Ok(confirmed))),
             (Self::Broadcast(reply), Ok(Done::Broadcast { reached, of })) => {
                 drop(reply.send(Ok(BroadcastReceipt { reached, of })));
+            }
+            (Self::Publication(reply), result) => {
+                drop(reply.send(result.map(|_| receivers.unwrap_or_default())));
             }
             (Self::Done(reply), Ok(Done::MetaSet | Done::Sent | Done::ForcedOut)) => {
                 drop(reply.send(Ok(())));

@@ -251,11 +251,6 @@ impl Member {
         self.link.store(link.map_or(0, DegradedLink::to_bits), Ordering::Relaxed);
     }
 
-    /// Returns the name, and a number that changes with the state: also if that changes back.
-    pub(crate) fn episode(&self) -> (&str, u64) {
-        (self.name(), self.version)
-    }
-
     /// Returns the event that led to the member's state; `None` for the local node until it leaves.
     pub(crate) fn reason(self: &Arc<Self>) -> Option<Event> {
         let evidence = self.evidence()?;

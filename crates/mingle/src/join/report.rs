@@ -57,7 +57,7 @@ pub enum JoinError {
     },
     /// The peer closed the stream instead of answering.
     #[error(
-        "it closed the stream without an answer; compare the keys, ciphers, labels and transports of both nodes"
+        "it closed the stream without an answer; a node of another cluster may have this address, and otherwise compare the keys, ciphers, labels and transports of both nodes"
     )]
     Unanswered,
     /// The peer answered with an error.
@@ -78,6 +78,15 @@ pub enum JoinError {
     /// The node has stopped.
     #[error("the node has stopped")]
     Stopped,
+    /// A node of another cluster is at the last address of a missing member. Only automatic
+    /// reconnection reports this, because a join merges the clusters.
+    #[error(
+        "the address now belongs to {name:?}, a node of another cluster, so the clusters stay separate; if the member is gone for good, remove it with force-leave"
+    )]
+    Stranger {
+        /// The name of that node.
+        name: Arc<str>,
+    },
 }
 
 /// The most bytes to store of a peer's error message.
@@ -96,6 +105,7 @@ impl JoinError {
             | Self::Unanswered
             | Self::Refused { .. }
             | Self::Request(_)
+            | Self::Stranger { .. }
             | Self::Stopped => self.clone(),
         }
     }

@@ -32,6 +32,7 @@ mod outages;
 #[cfg(unix)]
 mod processes;
 mod publish;
+mod receipts;
 mod recording;
 mod registry;
 mod released;
@@ -43,6 +44,7 @@ mod serf;
 mod sharded_cache;
 mod sidecar;
 mod state;
+mod strangers;
 mod streams;
 mod subscribers;
 mod transports;

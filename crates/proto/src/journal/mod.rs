@@ -31,7 +31,7 @@ pub use write::Journal;
 /// The first bytes of every segment.
 const MARK: [u8; 4] = *b"mglr";
 /// The version of the format. Raise it when the format changes, or the decisions of nodes do.
-const VERSION: u8 = 7;
+const VERSION: u8 = 8;
 
 /// Returns the node behaviour that replays a recording of this version, or `None` if this program
 /// cannot replay it.
@@ -40,7 +40,8 @@ const fn edition(version: u8) -> Option<Edition> {
         4 => Some(Edition::V4),
         5 => Some(Edition::V5),
         6 => Some(Edition::V6),
-        VERSION => Some(Edition::V7),
+        7 => Some(Edition::V7),
+        VERSION => Some(Edition::V8),
         _ => None,
     }
 }

@@ -35,6 +35,7 @@ impl Node {
             Command::AllowRest(is_allowed) => self.allow_rest(is_allowed),
             Command::KeepNeighbours => self.keep_neighbours(),
             Command::SpreadMeta => self.spread_meta(),
+            Command::Remember { name, address } => self.remember(name, address),
         }
     }
 

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mingle_wire::{Alive, Dead, Message, State, Suspect};
+use mingle_wire::{Alive, Dead, Message, State, Suspect, memberlist};
 use serde::{Deserialize, Serialize};
 
 use super::writing::Intent;
@@ -54,7 +54,7 @@ impl Node {
         }
     }
 
-    /// Sends a node the claim that we believe about it, so that it can refute it. The packet is
+    /// Sends a node the claim that we believe about it, so that it can refute it. The claim is
     /// never longer than the node's own claim, because its address is not verified. `profile` is
     /// `None` if the member is no longer in the table.
     pub(super) fn send_correction(
@@ -89,6 +89,9 @@ impl Node {
         if claim.len() <= received.len() {
             self.corrections.record(node, self.now);
             self.counters.count(Counter::Corrections);
+            if self.marks_recipient(alive.versions) {
+                memberlist::mark_recipient(&mut claim, node);
+            }
             self.intents.push_back(Intent::Correction { to, claim });
         }
     }

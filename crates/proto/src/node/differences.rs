@@ -122,7 +122,12 @@ impl Node {
     }
 
     /// Writes a step that this node dials.
-    pub(super) fn write_request(&mut self, request: Request, out: &mut Vec<u8>) -> Content {
+    pub(super) fn write_request(
+        &mut self,
+        request: Request,
+        expected: Option<&str>,
+        out: &mut Vec<u8>,
+    ) -> Content {
         let Request { action, ranges, dead_there } = request;
         let step = match action {
             Action::Compare => Step::Compare(self.members.sums(&ranges)),
@@ -131,7 +136,7 @@ impl Node {
         let mut head = Differences::new(step, ranges, Vec::new());
         head.dead = self.dead_to_list(&head);
         let content = content_of(&head);
-        self.write_view(false, None, Some(&Excerpt::new(head, dead_there)), out);
+        self.write_view(false, expected, None, Some(&Excerpt::new(head, dead_there)), out);
         content
     }
 
@@ -167,7 +172,8 @@ impl Node {
         self.counters.count(Counter::PushPullsReceived);
         let head = Differences::new(step, ranges, self.dead_to_list(&request));
         let (mut message, content) = (Vec::new(), content_of(&request));
-        self.write_view(false, Some(view), Some(&Excerpt::new(head, request.dead)), &mut message);
+        let excerpt = Excerpt::new(head, request.dead);
+        self.write_view(false, None, Some(view), Some(&excerpt), &mut message);
         self.intents.push_back(Intent::Reply { exchange, message, content });
         self.merge_view(from, view, None);
     }

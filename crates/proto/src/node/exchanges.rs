@@ -76,6 +76,25 @@ pub(super) enum Purpose {
     },
 }
 
+impl Purpose {
+    /// Returns whether the exchange is a push/pull that only a node of our cluster may merge.
+    pub(super) const fn may_be_rejected(self) -> bool {
+        match self {
+            Self::Reconnect { sought: Sought::Remembered | Sought::Failed, .. }
+            | Self::PushPull { .. }
+            | Self::Sums { .. }
+            | Self::Goodbye { .. } => true,
+            Self::Join { .. }
+            | Self::Reconnect { sought: Sought::Seed, .. }
+            | Self::Ping { .. }
+            | Self::Inquiry { .. }
+            | Self::User { .. }
+            | Self::Path { .. }
+            | Self::Compared { .. } => false,
+        }
+    }
+}
+
 /// The live members in a view, apart from this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Others {
@@ -104,7 +123,11 @@ impl Node {
     pub(super) fn on_exchange(&mut self, exchange: ExchangeId, from: SocketAddr, body: &[u8]) {
         match memberlist::decode_stream(body) {
             Ok(StreamMessage::Ping(ping)) => self.answer_ping(exchange, &ping),
-            Ok(StreamMessage::PushPull(view)) => self.on_view_request(exchange, from, &view),
+            Ok(StreamMessage::PushPull(view)) => {
+                if !self.reject_stranger(exchange, &view) {
+                    self.on_view_request(exchange, from, &view);
+                }
+            }
             Ok(StreamMessage::Numbered { .. }) if self.names_another(body) => {
                 self.counters.count(Counter::ExchangesRefused);
             }
@@ -151,7 +174,7 @@ impl Node {
     ) {
         self.counters.count(Counter::PushPullsReceived);
         let mut message = Vec::new();
-        self.write_view(view.join, Some(view), None, &mut message);
+        self.write_view(view.join, None, Some(view), None, &mut message);
         let content = Content::PushPull { join: view.join };
         self.intents.push_back(Intent::Reply { exchange, message, content });
         // An incompatible view is only counted, because the peer finds the same problem in ours.
@@ -166,6 +189,12 @@ impl Node {
         let message = memberlist::decode_stream(body);
         if let Err(reason) = message {
             self.counters.refuse(reason);
+        }
+        if let Ok(StreamMessage::PushPull(view)) = message
+            && let Some(name) = view.node().filter(|_| self.checks_recipients())
+            && purpose.may_be_rejected()
+        {
+            return self.on_rejected(exchange, purpose, name, &view);
         }
         match (purpose, message) {
             (
@@ -382,10 +411,11 @@ impl Node {
 
     /// Writes our view: this node unless it rests, live members, those that died or left recently,
     /// all others that the peer's view still lists as alive, and old goodbyes. An excerpt leaves out
-    /// the other members that it does not cover.
+    /// the other members that it does not cover. `node` is the name for [`PushPull::node`].
     pub(super) fn write_view(
         &self,
         join: bool,
+        node: Option<&str>,
         answered: Option<&PushPull<'_>>,
         excerpt: Option<&Excerpt>,
         out: &mut Vec<u8>,
@@ -407,10 +437,8 @@ impl Node {
         };
         let included = self.members.entries().filter(is_included);
         let count = u32::try_from(included.clone().count()).unwrap_or(u32::MAX);
-        let mut writer = match excerpt {
-            Some(excerpt) => PushPullWriter::of_differences(out, &excerpt.head, count),
-            None => PushPullWriter::new(out, join, count),
-        };
+        let differences = excerpt.map(|excerpt| &excerpt.head);
+        let mut writer = PushPullWriter::with_head(out, join, differences, node, count);
         for (key, slot) in included {
             let alive = slot.profile.alive(slot.incarnation);
             let is_doubted = slot.state == State::Left && self.may_be_back(key, slot);

@@ -87,6 +87,11 @@ impl Node {
         Some(seq)
     }
 
+    /// Returns the member that an open inquiry is about.
+    pub(super) fn inquired(&self, seq: SeqNo) -> Option<MemberKey> {
+        self.inquiries.get(&seq).map(|inquiry| inquiry.about)
+    }
+
     fn is_asked(&self, about: MemberKey, alike: impl Fn(&Question) -> bool) -> bool {
         self.inquiries.values().any(|inquiry| inquiry.about == about && alike(&inquiry.question))
     }

@@ -21,10 +21,13 @@ mod opinions;
 mod origins;
 mod packets;
 mod probing;
+mod receipts;
 mod reconnecting;
+mod remembered;
 mod resting;
 mod silences;
 mod spreading;
+mod strangers;
 mod surprises;
 mod urgent;
 mod views;
@@ -66,6 +69,8 @@ use observers::Observing;
 use opinions::Wellness;
 use origins::Origin;
 use packets::Relay;
+use receipts::Receipts;
+use remembered::Remembered;
 use resting::Rests;
 use silences::Silences;
 use spreading::Spreading;
@@ -153,7 +158,7 @@ pub struct Node {
     /// `true` once a peer has sent application state along with its view.
     user_states: bool,
     spreading: Spreading,
-    /// Checkpoints append this and the fields up to `rests` separately.
+    /// Checkpoints append this and the fields up to `receipts` separately.
     #[serde(skip)]
     pub(crate) observing: Observing,
     #[serde(skip)]
@@ -177,6 +182,10 @@ pub struct Node {
     pub(crate) flapping: Flapping,
     #[serde(skip)]
     pub(crate) rests: Rests,
+    #[serde(skip)]
+    pub(crate) remembered: Remembered,
+    #[serde(skip)]
+    pub(crate) receipts: Receipts,
     /// Always empty when a checkpoint is taken.
     #[serde(skip)]
     intents: VecDeque<Intent>,
@@ -200,9 +209,11 @@ pub(crate) enum Edition {
     /// Mingle 0.3.0. Only a delay of a whole probe interval has an effect, and a new node gossips
     /// about the members of its first view, unless they are thousands.
     V6,
+    /// Mingle 0.4.0. A node merges with any node that it finds at the address of a member.
+    V7,
     /// The current version.
     #[default]
-    V7,
+    V8,
 }
 
 /// Buffers that are reused to save allocations.
@@ -277,6 +288,8 @@ impl Node {
             wellness: Wellness::default(),
             flapping: Flapping::default(),
             rests: Rests::default(),
+            remembered: Remembered::default(),
+            receipts: Receipts::default(),
             intents: VecDeque::new(),
             edition: Edition::default(),
             view_version: 0,
@@ -386,6 +399,7 @@ impl Node {
     /// Advances the time, and excludes members that died or left long ago from the cluster size.
     fn advance(&mut self, now: Instant) {
         self.now = self.now.max(now);
+        self.forget_reported_receivers();
         if self.edition >= Edition::V5 {
             self.members.expire_recent(self.now, self.config.gossip_to_the_dead_time);
         }

@@ -32,6 +32,14 @@ impl Node {
         if body.first() == Some(&SECOND_DIALECT) {
             return self.on_native(from, body);
         }
+        // A bare message is either a claim, or has none with it.
+        let is_checked = memberlist::part_count(body) > 1 && self.checks_recipients();
+        if memberlist::is_marked_for_another(body, self.members.local().profile.name())
+            && self.checks_recipients()
+        {
+            return self.counters.count(Counter::Misaddressed);
+        }
+        let mut may_introduce = true;
         for part in memberlist::split(body) {
             if part.is_ok_and(|part| self.is_duplicate(from, part)) {
                 continue;
@@ -42,7 +50,13 @@ impl Node {
                 continue;
             }
             match part.and_then(memberlist::decode_message) {
-                Ok(message) => self.on_message(from, received, message, form),
+                Ok(message) if !may_introduce && self.introduces(&message) => {
+                    self.counters.count(Counter::Misaddressed);
+                }
+                Ok(message) => {
+                    may_introduce &= !is_checked || self.may_introduce(from, &message);
+                    self.on_message(from, received, message, form);
+                }
                 Err(reason) => self.counters.refuse(reason),
             }
         }
@@ -174,7 +188,7 @@ impl Node {
         } else if let Some(relay) = self.relays.remove(&ack.seq) {
             self.timers.cancel(Timer::Relay(ack.seq));
             self.intents.push_back(Intent::RelayAck { to: relay.requester, seq: relay.seq });
-        } else {
+        } else if !self.on_remembered_ack(ack.seq) {
             self.counters.count(Counter::AnswersUnasked);
         }
     }

@@ -5,8 +5,10 @@
 //! or fewer if many other members can make them too. The pauses double up to `reconnect_interval`.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use super::exchanges::Purpose;
+use super::remembered::Remembered;
 use super::writing::Intent;
 use super::{Edition, Leaving, Node};
 use crate::members::MemberKey;
@@ -16,6 +18,9 @@ use crate::{Counter, Done, Event, Missing, Reconnects, RequestError, SeedKind, S
 /// The maximum number of attempts at once. Those for remembered members are counted apart.
 /// One without any response lasts for `tcp_timeout`.
 const MAX_ATTEMPTS: usize = 3;
+/// The longest time for which a restarted node waits for its first attempt, before it looks for all
+/// remembered members. The first pause of slow profiles would be too long.
+const FIRST_ATTEMPT: Duration = Duration::from_secs(1);
 
 impl Node {
     /// Returns how many members and seeds are missing.
@@ -47,7 +52,9 @@ impl Node {
 
     pub(super) fn add_seed(&mut self, address: SocketAddr, kind: SeedKind) {
         let address = SocketAddr::new(address.ip().to_canonical(), address.port());
-        let is_new = kind == SeedKind::Configured && !self.seeds.contains(address);
+        let was_remembered = self.edition >= Edition::V8 && self.seeds.is_remembered(address);
+        let is_new =
+            kind == SeedKind::Configured && (was_remembered || !self.seeds.contains(address));
         if !self.seeds.add(address, kind) {
             self.counters.count(Counter::SeedsRefused);
             return;
@@ -60,6 +67,11 @@ impl Node {
             // Members that have long been missing may be there, so do not wait for the pause to
             // end.
             self.timers.cancel(Timer::Reconnect);
+            self.start_reconnecting();
+            if self.edition >= Edition::V8 && self.timers.deadline(Timer::Reconnect).is_some() {
+                self.seeds.note_untried(address);
+                self.timers.set(Timer::Reconnect, self.now);
+            }
         }
         self.start_reconnecting();
     }
@@ -106,19 +118,33 @@ impl Node {
     pub(super) fn on_reconnect_tick(&mut self) {
         let Missing { failed, seeds, remembered } = self.missing();
         let missing = failed + seeds + remembered;
+        if remembered == 0 {
+            self.remembered = Remembered::default();
+        }
         if missing == 0 || self.leaving != Leaving::No {
             return;
         }
+        let has_dialled = self.dial_new_seed();
+        if has_dialled && self.seeds.untried().next().is_some() {
+            // If this seed responds, its view probably has the others.
+            return self.timers.set(Timer::Reconnect, self.now + self.config.gossip_interval);
+        }
         let is_first = self.is_first_attempt();
         let seeds_first = is_first && self.edition >= Edition::V5;
-        let at = self.after_reconnect_pause();
+        let mut at = self.after_reconnect_pause();
+        if is_first && !self.remembered.is_empty() {
+            at = at.min(self.now + FIRST_ATTEMPT);
+        }
         self.timers.set(Timer::Reconnect, at);
         let longest = self.config.reconnect_interval;
         self.reconnect_pause = self.reconnect_pause.saturating_mul(2).min(longest);
         let others = self.members.live_others();
         // All live members are looking, so each of them makes only its share of the attempts.
-        if others > missing && self.rng.index(others) >= missing {
+        if has_dialled || others > missing && self.rng.index(others) >= missing {
             return;
+        }
+        if !is_first {
+            self.ping_remembered();
         }
         // This comes first, because a random pick may spend an attempt on an address that has one.
         if others == 0 && !is_first && self.edition >= Edition::V6 {
@@ -129,16 +155,36 @@ impl Node {
         }
     }
 
+    /// Dials a seed that was never dialled, and returns whether it did. Attempts to reach older
+    /// seeds leave room for that.
+    fn dial_new_seed(&mut self) -> bool {
+        let untried = Vec::from_iter(self.seeds.untried());
+        if untried.is_empty() || self.attempts_beside(Sought::Seed) >= 2 * MAX_ATTEMPTS {
+            return false;
+        }
+        let to = untried[self.rng.index(untried.len())];
+        self.dial_missing(to, Sought::Seed);
+        true
+    }
+
+    pub(super) fn is_reconnecting_to(&self, address: SocketAddr) -> bool {
+        let is_attempt =
+            |it: &Purpose| matches!(it, Purpose::Reconnect { to, .. } if *to == address);
+        self.exchanges.values().any(is_attempt)
+    }
+
     /// Dials several different members from before the restart. Single random attempts can miss
     /// the only live one until the pauses are long.
     fn try_more_remembered(&mut self) {
-        let is_dialled = |address| {
-            self.exchanges
-                .values()
-                .any(|it| matches!(it, Purpose::Reconnect { to, .. } if *to == address))
-        };
-        let mut idle =
-            Vec::from_iter(self.missing_at(SeedKind::Remembered).filter(|&it| !is_dialled(it)));
+        if !self.remembered.is_empty() {
+            for _ in self.attempts_beside(Sought::Remembered)..MAX_ATTEMPTS {
+                let Some(to) = self.next_remembered() else { break };
+                self.dial_missing(to, Sought::Remembered);
+            }
+            return;
+        }
+        let missing = self.missing_at(SeedKind::Remembered);
+        let mut idle = Vec::from_iter(missing.filter(|&it| !self.is_reconnecting_to(it)));
         for _ in 0..MAX_ATTEMPTS.min(idle.len()) {
             let to = idle.swap_remove(self.rng.index(idle.len()));
             self.reconnect(to, Sought::Remembered);
@@ -158,10 +204,18 @@ impl Node {
         kinds.into_iter().find_map(|sought| {
             let to = match sought {
                 Sought::Seed => self.pick_seed(SeedKind::Configured),
-                Sought::Remembered => self.pick_seed(SeedKind::Remembered),
+                Sought::Remembered if self.remembered.is_empty() => {
+                    self.pick_seed(SeedKind::Remembered)
+                }
+                Sought::Remembered if self.attempts_beside(sought) >= MAX_ATTEMPTS => None,
+                Sought::Remembered => self.next_remembered(),
                 Sought::Failed => {
                     let key = self.members.pick_dead(&mut self.rng);
-                    key.map(|key| self.members.get(key).profile.address().socket_addr())
+                    let to = key.map(|key| self.members.get(key).profile.address().socket_addr());
+                    // If another member has taken over the address, the failed one is not there.
+                    to.filter(|&to| {
+                        self.edition < Edition::V8 || self.members.find_live_at(to).is_none()
+                    })
                 }
             };
             to.map(|to| (to, sought))
@@ -173,13 +227,22 @@ impl Node {
         (!missing.is_empty()).then(|| missing[self.rng.index(missing.len())])
     }
 
-    fn reconnect(&mut self, to: SocketAddr, sought: Sought) {
+    /// Returns the number of open attempts that share their limit with one of this kind.
+    fn attempts_beside(&self, sought: Sought) -> usize {
         // Remembered members that are silent must not keep the node from its seeds.
         let share = |sought| self.edition >= Edition::V6 && sought == Sought::Remembered;
         let is_attempt = |purpose: &&Purpose| matches!(purpose, Purpose::Reconnect { sought: other, .. } if share(*other) == share(sought));
-        if self.exchanges.values().filter(is_attempt).count() >= MAX_ATTEMPTS {
-            return;
+        self.exchanges.values().filter(is_attempt).count()
+    }
+
+    fn reconnect(&mut self, to: SocketAddr, sought: Sought) {
+        if self.attempts_beside(sought) < MAX_ATTEMPTS {
+            self.dial_missing(to, sought);
         }
+    }
+
+    pub(super) fn dial_missing(&mut self, to: SocketAddr, sought: Sought) {
+        self.seeds.note_dial(to);
         if let Some(exchange) = self.open(Purpose::Reconnect { to, sought }) {
             self.counters.count(Counter::Reconnects);
             self.intents.push_back(Intent::PushPull { exchange, to, join: true });

@@ -9,9 +9,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mingle_wire::DecodeError;
 use mingle_wire::messaging::Publication;
 use mingle_wire::native::{Forget, Native, Part, SPREAD_OVERHEAD, Spread, UrgentClaim};
+use mingle_wire::{DecodeError, Receivers};
 use serde::{Deserialize, Serialize};
 
 use super::writing::Intent;
@@ -54,7 +54,7 @@ pub(super) struct Spreading {
 
 /// The origin of a request to pass on a broadcast.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-enum Requester {
+pub(super) enum Requester {
     /// The local application.
     Local(RequestId),
     /// A peer, which gets an answer with this ticket.
@@ -189,7 +189,9 @@ impl Node {
         match Native::decode(body) {
             Ok(Native::Spread(spread)) => self.on_spread(from, &spread),
             Ok(Native::Taken { ticket }) => self.on_taken(ticket),
-            Ok(Native::Through { ticket, reached }) => self.on_through(ticket, reached),
+            Ok(Native::Through { ticket, reached }) => {
+                self.on_through(ticket, reached, Receivers::read(body));
+            }
             Ok(Native::Doubt(doubt)) => self.on_doubt(from, &doubt),
             Err(DecodeError::UnsupportedType) if self.edition >= Edition::V6 => {
                 self.on_opinion(from, body);
@@ -201,6 +203,9 @@ impl Node {
     fn on_spread(&mut self, from: SocketAddr, spread: &Spread<'_>) {
         self.counters.count(Counter::BroadcastsReceived);
         let &Spread { ticket, part, origin, number, payload } = spread;
+        if self.is_part_of_another(part) {
+            return self.counters.count(Counter::Misaddressed);
+        }
         let requester = Requester::Peer { at: from, ticket };
         if self.spreading.deliveries.contains_key(&requester) {
             // The peer has repeated the request, so our confirmation was probably lost.
@@ -300,12 +305,13 @@ impl Node {
         self.timers.set(Timer::Spread(ticket), at);
     }
 
-    fn on_through(&mut self, ticket: u32, reached: u32) {
+    fn on_through(&mut self, ticket: u32, reached: u32, receivers: Receivers) {
         let Some(assignment) = self.spreading.assignments.remove(&ticket) else {
             return self.counters.count(Counter::AnswersUnasked);
         };
         self.timers.cancel(Timer::Spread(ticket));
         if let Some(requester) = assignment.requester {
+            self.receipts.add(requester, receivers);
             self.finish_share(requester, reached.min(assignment.count));
         }
     }
@@ -317,7 +323,7 @@ impl Node {
         // A slow member still passes its share on, so each substitute doubles the work below it. Gossip
         // carries the claim too.
         if is_overloaded && UrgentClaim::of_broadcast(&assignment.broadcast.payload).is_some() {
-            return self.on_through(ticket, 0);
+            return self.on_through(ticket, 0, Receivers::default());
         }
         let Assignment { to, part, tries, is_accepted, .. } = *assignment;
         if !is_accepted && tries < TRIES_BEFORE_REROUTE {
@@ -371,21 +377,27 @@ impl Node {
         if !self.spreading.deliveries.get(&requester).is_some_and(is_done) {
             return;
         }
-        let Some(Delivery { reached, of, .. }) = self.spreading.deliveries.remove(&requester)
+        let Some(Delivery { broadcast, reached, of, .. }) =
+            self.spreading.deliveries.remove(&requester)
         else {
             return;
         };
+        let mut receivers = self.receipts.take(requester);
         match requester {
             Requester::Local(request) => {
                 // Members that joined meanwhile may have received it too.
                 let of = of.max(reached);
+                self.receipts.report(request, receivers);
                 self.complete(request, Ok(Done::Broadcast { reached, of }));
             }
             Requester::Peer { at, ticket } => {
-                self.send_native(
-                    at,
-                    Native::Through { ticket, reached: reached.saturating_add(1) },
-                );
+                let mut body = Vec::new();
+                Native::Through { ticket, reached: reached.saturating_add(1) }.encode(&mut body);
+                if self.reports_receivers(&broadcast.payload) {
+                    receivers += Receivers::of(self.members.local().profile.name());
+                    receivers.append(&mut body);
+                }
+                self.intents.push_back(Intent::Native { to: at, body });
             }
             Requester::Node(_) => {}
         }

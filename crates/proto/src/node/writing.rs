@@ -1,8 +1,9 @@
 //! Writes packets and stream messages when the driver is ready to send them.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 
-use mingle_wire::memberlist::{self, COMPOUND_OVERHEAD, PART_OVERHEAD};
+use mingle_wire::memberlist::{self, COMPOUND_OVERHEAD, PART_OVERHEAD, RECIPIENT_OVERHEAD};
 use mingle_wire::{
     Ack, Checksum, Dead, Incarnation, IndirectPing, Message, Nack, Ping, SeqNo, Source, State,
     StreamMessage, Suspect,
@@ -41,6 +42,12 @@ pub(super) enum Intent {
         to: SocketAddr,
         seq: SeqNo,
         node: Box<str>,
+    },
+    /// A ping without claims, for a node that is not known as a member.
+    BarePing {
+        to: SocketAddr,
+        seq: SeqNo,
+        node: Arc<str>,
     },
     IndirectPing {
         helper: MemberKey,
@@ -145,6 +152,7 @@ impl Intent {
             | Self::Verdict { to, .. }
             | Self::Goodbye { to, .. } => [Some(to), None],
             Self::RelayPing { .. }
+            | Self::BarePing { .. }
             | Self::Ack { .. }
             | Self::RelayAck { .. }
             | Self::Nack { .. }
@@ -180,6 +188,11 @@ impl Node {
                     let ping = Ping { seq, node: &node, source: local.source() };
                     Message::Ping(ping).encode(out);
                 }))
+            }
+            Intent::BarePing { to, seq, node } => {
+                buffer.clear();
+                Message::Ping(Ping { seq, node: &node, source: self.source() }).encode(buffer);
+                Some(self.packet(to, Checksum::Omit, 0))
             }
             Intent::IndirectPing { helper, target, seq, nack } => {
                 Some(self.write_indirect_ping(helper, target, seq, nack, room, buffer))
@@ -240,13 +253,15 @@ impl Node {
         buffer.clear();
         match intent {
             Intent::PushPull { exchange, to, join } => {
-                self.write_view(join, None, None, buffer);
+                let expected = self.expected_at(to, exchange);
+                self.write_view(join, expected.as_deref(), None, None, buffer);
                 let deadline = self.now + self.config.tcp_timeout;
                 let content = Content::PushPull { join };
                 self.dial(exchange, to, deadline, Answer::Expected, content)
             }
             Intent::Differences { exchange, to, request } => {
-                let content = self.write_request(*request, buffer);
+                let expected = self.expected_at(to, exchange);
+                let content = self.write_request(*request, expected.as_deref(), buffer);
                 let deadline = self.now + self.config.tcp_timeout;
                 self.dial(exchange, to, deadline, Answer::Expected, content)
             }
@@ -411,12 +426,29 @@ impl Node {
         buffer: &mut Vec<u8>,
     ) -> Output {
         let to = self.members.get(helper).profile.address().socket_addr();
-        self.write_with_claims(to, room, buffer, |node, out| {
+        let room = self.room_before_mark(helper, room);
+        let output = self.write_with_claims(to, room, buffer, |node, out| {
             let profile = &node.members.get(target).profile;
             let (target, name, source) = (profile.address(), profile.name(), node.source());
             let ping = IndirectPing { seq, target, node: name, nack, source };
             Message::IndirectPing(ping).encode(out);
-        })
+        });
+        self.mark_for(helper, buffer);
+        output
+    }
+
+    /// Returns the room that is left for messages if the packet is marked with its recipient.
+    fn room_before_mark(&self, recipient: MemberKey, room: Room) -> Room {
+        let is_marked = self.marks_recipient(self.members.get(recipient).profile.versions());
+        if is_marked { room.without(RECIPIENT_OVERHEAD) } else { room }
+    }
+
+    /// Marks a packet with its recipient, if that understands the mark.
+    fn mark_for(&self, recipient: MemberKey, buffer: &mut Vec<u8>) {
+        let profile = &self.members.get(recipient).profile;
+        if self.marks_recipient(profile.versions()) {
+            memberlist::mark_recipient(buffer, profile.name());
+        }
     }
 
     /// Writes the message from `encode`, and fills the packet with queued claims.
@@ -458,16 +490,17 @@ impl Node {
 
     fn write_gossip(
         &mut self,
-        to: MemberKey,
+        recipient: MemberKey,
         small: bool,
         room: Room,
         buffer: &mut Vec<u8>,
     ) -> Option<Output> {
-        let profile = &self.members.get(to).profile;
+        let profile = &self.members.get(recipient).profile;
         let (to, checksum) = (profile.address().socket_addr(), checksum_for(profile.versions()));
-        let most = room.to(to);
+        let most = self.room_before_mark(recipient, room).to(to);
         if small {
-            self.broadcasts.take(SMALL_PACKET - COMPOUND_OVERHEAD, PART_OVERHEAD, MAX_PARTS);
+            let left = SMALL_PACKET - COMPOUND_OVERHEAD - (room.to(to) - most);
+            self.broadcasts.take(left, PART_OVERHEAD, MAX_PARTS);
         }
         // If no claim is short enough, a large packet is better than none.
         if self.broadcasts.taken_count() == 0 {
@@ -480,6 +513,7 @@ impl Node {
         memberlist::write_packet(parts, buffer);
         self.finish_claims();
         let used = buffer.len() + COMPOUND_OVERHEAD + PART_OVERHEAD;
+        self.mark_for(recipient, buffer);
         Some(self.packet(to, checksum, most.saturating_sub(used)))
     }
 

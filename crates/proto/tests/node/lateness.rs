@@ -94,7 +94,8 @@ fn an_overloaded_node_repeats_the_broadcasts_of_applications_but_no_claims() {
     {
         let (mut world, mut body) = (with_score(score), Vec::new());
         world.up[1..].fill(false);
-        let part = Part { first: 1, last: 0 };
+        let first = Part::place_of(&name(0));
+        let part = Part { first, last: first.wrapping_sub(1) };
         Native::Spread(Spread { ticket: 1, part, origin: &name(1), number: 1, payload })
             .encode(&mut body);
         world.inject(0, address(1), &body);

@@ -144,7 +144,8 @@ fn the_longest_broadcast_fits_into_the_smallest_packet() {
 fn a_leaving_node_receives_broadcasts_but_does_not_forward_them() {
     let mut world = World::joined(3, &Config::lan());
     world.command(1, Command::Leave { request: RequestId(1) });
-    let everybody = Part { first: 1, last: 0 };
+    let first = Part::place_of("n1");
+    let everybody = Part { first, last: first.wrapping_sub(1) };
     let spread = Spread { ticket: 9, part: everybody, origin: "n0", number: 4, payload: b"x" };
     let mut body = Vec::new();
     Native::Spread(spread).encode(&mut body);

@@ -65,6 +65,7 @@ impl Requests {
             }
             Command::SetAckPayload(_)
             | Command::AddSeed { .. }
+            | Command::Remember { .. }
             | Command::RemoveSeed { .. }
             | Command::AllowRest(_)
             | Command::KeepNeighbours

@@ -287,6 +287,9 @@ impl Description {
                 SeedKind::Configured => format!("add seed {address}"),
                 SeedKind::Remembered => format!("add remembered member at {address}"),
             }),
+            Command::Remember { name, address } => {
+                self.say("remember").name(name).say(format!("at {address}"))
+            }
             Command::RemoveSeed { address } => self.say(format!("remove seed {address}")),
             Command::Send { request, to, payload } => {
                 self.say(format!("{}: send {} to", request.0, bytes(payload))).recipient(to)

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mingle_proto::RequestError;
+use mingle_wire::Receivers;
 use mingle_wire::messaging::{Audience, Body, Publication, Purpose};
 use tokio::time::Instant;
 
@@ -152,12 +153,7 @@ async fn spread(
     let body = Body { length, plain: payload.plain, codec: payload.codec };
     let publisher: Arc<str> = shared.published.name.as_str().into();
     let id = Id { publisher, run, audience, number, name: Arc::clone(&dispatch.name) };
-    // The broadcast counts the members. With other members than before, the count says nothing
-    // about each of them.
-    if is_for_all
-        && broadcast(node, &id.publication(body), &payload.bytes).await?
-        && is_still(dispatch, members)
-    {
+    if is_for_all && broadcast(node, &id.publication(body), &payload.bytes, members).await? {
         receipt.reached.extend(members.iter().map(|member| Arc::from(member.name())));
         return Ok(());
     }
@@ -179,28 +175,23 @@ async fn spread(
     Ok(())
 }
 
-/// Returns `true` if the target still consists of these members, besides this node, and none of them
-/// can have been out meanwhile.
-fn is_still(dispatch: &Dispatch, members: &[Arc<Member>]) -> bool {
-    let now = dispatch.messaging.select(&dispatch.target);
-    let is_remote = |member: &&Arc<Member>| member.name() != dispatch.node.shared.published.name;
-    let now = now.iter().filter(is_remote).filter(|member| dispatch.check_version(member).is_ok());
-    now.map(|member| member.episode()).eq(members.iter().map(|member| member.episode()))
-}
-
-/// Sends a short message to everybody in packets. Returns `true` if all members have it.
+/// Sends a short message to everybody in packets. Returns `true` if exactly these members have
+/// confirmed it.
 async fn broadcast(
     node: &Handle,
     publication: &Publication<'_>,
     message: &[u8],
+    members: &[Arc<Member>],
 ) -> Result<bool, CallError> {
     if message.len() > MAX_IN_PACKET {
         return Ok(false);
     }
     let payload = publication.to_broadcast(message);
-    let command = |reply| Command::Broadcast { payload, reply };
+    let command = |reply| Command::Publish { payload, reply };
     match node.order(command).await {
-        Some(Ok(receipt)) => Ok(receipt.reached == receipt.of),
+        Some(Ok(receivers)) => {
+            Ok(receivers == members.iter().map(|member| Receivers::of(member.name())).sum())
+        }
         Some(Err(RequestError::Leaving)) | None => {
             Err(CallError::NotSent { member: None, why: NotSent::Stopped })
         }
