@@ -8,7 +8,6 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::exchanges::Purpose;
-use super::remembered::Remembered;
 use super::writing::Intent;
 use super::{Edition, Leaving, Node};
 use crate::members::MemberKey;
@@ -78,6 +77,7 @@ impl Node {
 
     pub(super) fn remove_seed(&mut self, address: SocketAddr) {
         self.seeds.remove(SocketAddr::new(address.ip().to_canonical(), address.port()));
+        self.drop_found_remembered();
     }
 
     /// Updates the seeds after a member came to life or moved.
@@ -118,9 +118,7 @@ impl Node {
     pub(super) fn on_reconnect_tick(&mut self) {
         let Missing { failed, seeds, remembered } = self.missing();
         let missing = failed + seeds + remembered;
-        if remembered == 0 {
-            self.remembered = Remembered::default();
-        }
+        self.drop_found_remembered();
         if missing == 0 || self.leaving != Leaving::No {
             return;
         }

@@ -1,4 +1,4 @@
-//! Looks for the members from before a restart, most of which may be gone.
+//! Looks for the members from before a restart, or that have expired. Most of them may be gone.
 //!
 //! An attempt to connect to a vanished machine lasts for `tcp_timeout`. So the node also pings the
 //! members, which costs little, and dials the first one that responds.
@@ -66,6 +66,14 @@ impl Node {
         let address = SocketAddr::new(address.ip().to_canonical(), address.port());
         self.remembered.members.push(Entry { name: name.into(), address, ping: None });
         self.add_seed(address, SeedKind::Remembered);
+    }
+
+    /// Drops the members whose addresses are no longer missing.
+    pub(super) fn drop_found_remembered(&mut self) {
+        let Remembered { members, next_dial, next_ping, .. } = &mut self.remembered;
+        members.retain(|entry| self.seeds.is_remembered(entry.address));
+        members.shrink_to_fit();
+        (*next_dial, *next_ping) = (members.len().min(*next_dial), members.len().min(*next_ping));
     }
 
     /// Returns the next address that is still missing and is not being dialled.
