@@ -1,10 +1,14 @@
-"""A name server on 127.0.0.1 without EDNS, which returns a CNAME without the records of its target."""
+"""A name server on 127.0.0.1 without EDNS, which returns a CNAME without the records of its target.
 
+A second one on 127.0.0.2 refuses every query.
+"""
+
+import select
 import socket
 import struct
 
 A, CNAME, SRV = 1, 5, 33
-NOERROR, FORMERR, NXDOMAIN = 0, 1, 3
+NOERROR, FORMERR, NXDOMAIN, REFUSED = 0, 1, 3, 5
 
 
 def encode(name: str) -> bytes:
@@ -24,12 +28,14 @@ ZONE = {
 }
 
 
-def respond(query: bytes) -> bytes:
+def respond(query: bytes, refuses: bool) -> bytes:
     name = query[12:].partition(b"\0")[0] + b"\0"
     question = query[12 : 12 + len(name) + 4]
     wanted, _ = struct.unpack("!HH", question[-4:])
     code, record = NOERROR, b""
-    if len(query) > 12 + len(question):
+    if refuses:
+        code = REFUSED
+    elif len(query) > 12 + len(question):
         code = FORMERR
     elif name.lower() not in ZONE:
         code = NXDOMAIN
@@ -39,11 +45,14 @@ def respond(query: bytes) -> bytes:
 
 
 def main() -> None:
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as server:
-        server.bind(("127.0.0.1", 53))
-        while True:
+    servers = [socket.socket(socket.AF_INET, socket.SOCK_DGRAM) for _ in range(2)]
+    refusing, serving = servers
+    refusing.bind(("127.0.0.2", 53))
+    serving.bind(("127.0.0.1", 53))
+    while True:
+        for server in select.select(servers, [], [])[0]:
             query, client = server.recvfrom(512)
-            server.sendto(respond(query), client)
+            server.sendto(respond(query, server is refusing), client)
 
 
 main()

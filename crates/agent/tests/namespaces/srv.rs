@@ -42,6 +42,11 @@ fn servers_that_are_down_do_not_delay_a_lookup() {
 }
 
 #[test]
+fn a_server_that_refuses_queries_does_not_hide_the_others() {
+    joins("nameserver 127.0.0.2\nnameserver 127.0.0.1", "b", "_gossip._tcp.example.test");
+}
+
+#[test]
 fn comments_and_unknown_lines_hide_no_setting_and_the_default_server_is_local() {
     joins("lookup file\noptions unknown\nsearch example.test # office", "b", "_gossip._tcp");
 }

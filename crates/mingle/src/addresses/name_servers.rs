@@ -68,8 +68,10 @@ impl NameServers {
         // The strict parser rejects names such as `web_1`.
         let name = Name::from_str_relaxed(name).map_err(io::Error::other)?;
         let mut options = self.options.clone();
+        let all = self.config.name_servers();
+        let (mut servers, mut each) = (all, all.chunks(1));
         loop {
-            match lookup(self.client(&options)?, name.clone()).await {
+            match lookup(self.client(servers, &options)?, name.clone()).await {
                 Ok(found) => return Ok(Some(found)),
                 Err(error) if error.is_no_records_found() => return Ok(None),
                 // A server without EDNS responds with FORMERR (RFC 6891, section 7).
@@ -78,13 +80,30 @@ impl NameServers {
                 {
                     options.edns0 = false;
                 }
-                Err(error) => return Err(io::Error::other(error)),
+                // Hickory gives up if the fastest server refuses the query, although another may respond.
+                Err(error) => {
+                    let is_refused = matches!(
+                        error,
+                        NetError::Dns(DnsError::ResponseCode(ResponseCode::Refused))
+                    );
+                    let may_continue = is_refused && all.len() > 1 || servers.len() < all.len();
+                    servers = each
+                        .next()
+                        .filter(|_| may_continue)
+                        .ok_or_else(|| io::Error::other(error))?;
+                }
             }
         }
     }
 
-    fn client(&self, options: &ResolverOpts) -> io::Result<TokioResolver> {
-        TokioResolver::builder_with_config(self.config.clone(), TokioRuntimeProvider::default())
+    fn client(
+        &self,
+        servers: &[NameServerConfig],
+        options: &ResolverOpts,
+    ) -> io::Result<TokioResolver> {
+        let (domain, search, _) = self.config.clone().into_parts();
+        let config = ResolverConfig::from_parts(domain, search, servers.to_vec());
+        TokioResolver::builder_with_config(config, TokioRuntimeProvider::default())
             .with_options(options.clone())
             .build()
             .map_err(io::Error::other)
