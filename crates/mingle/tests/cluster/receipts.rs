@@ -8,9 +8,11 @@ use std::time::Duration;
 
 use mingle::replication::{HoldError, Replicator};
 use mingle::serf::Serf;
-use mingle::{Cluster, Item, StartError, Target};
+use mingle::{CallError, Cluster, Item, StartError, Target};
 use mingle_test::{Host, Machine, World, for_seeds};
 use tokio::task::spawn_local;
+
+use crate::common::{patient, simulated};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -96,6 +98,29 @@ fn a_confirmation_does_not_pass_to_the_new_owner_of_an_address() {
             panic!("{holders:?}");
         };
         assert!(!holders.contains(&"new".into()), "it has never opened the replica");
+    });
+}
+
+#[test]
+fn a_publisher_that_stops_does_not_report_a_delivered_message_as_not_sent() {
+    for_seeds(0..1, |world| async move {
+        let hosts = simulated(&world, 3, patient()).await;
+        let mut news = hosts[1].run(async |node| node.raw("news").subscribe()).await;
+        hosts[2].power_cut().await;
+        let publish = async |node: &Cluster| {
+            let stop = async {
+                tokio::time::sleep(SECOND / 20).await;
+                node.stop().await;
+            };
+            tokio::join!(node.raw("news").publish(Target::others(), "x").into_future(), stop).0
+        };
+        let receipt = hosts[0].run(publish).await.unwrap();
+        assert!(matches!(
+            hosts[1].run(async move |_| news.next().await).await,
+            Some(Item::Item(_))
+        ));
+        let is_unclear = |error: &CallError| matches!(error, CallError::Unclear { .. });
+        assert_eq!(receipt.missing.iter().filter(|error| is_unclear(error)).count(), 2);
     });
 }
 

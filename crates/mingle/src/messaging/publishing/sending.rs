@@ -109,10 +109,24 @@ pub(crate) async fn publish(dispatch: Dispatch) -> Result<Receipt, CallError> {
     let short = payload.bytes.len() <= MAX_DIRECT_BYTES;
     if others.len() <= MAX_DIRECT && short && !target.is_everybody() {
         send_to_each(&dispatch, &others, &payload, &mut receipt).await;
-    } else {
-        spread(&dispatch, &others, payload, &mut receipt).await?;
+    } else if let Err(stop) = spread(&dispatch, &others, payload, &mut receipt).await {
+        // An error would tell the caller that sending the message again is safe.
+        if stop == Stop::BeforeSending && receipt.reached.is_empty() {
+            return Err(CallError::NotSent { member: None, why: NotSent::Stopped });
+        }
+        receipt.missing.extend(others.iter().map(|member| match stop {
+            Stop::BeforeSending => CallError::not_sent(member.name(), NotSent::Stopped),
+            Stop::WhileSending => CallError::unclear(member.name(), Unclear::Stopped),
+        }));
     }
     Ok(receipt)
+}
+
+/// The moment at which this node left or stopped.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stop {
+    BeforeSending,
+    WhileSending,
 }
 
 /// Sends the message to each member on its session.
@@ -142,8 +156,11 @@ async fn spread(
     members: &[Arc<Member>],
     payload: Payload,
     receipt: &mut Receipt,
-) -> Result<(), CallError> {
+) -> Result<(), Stop> {
     let node = &dispatch.node;
+    if node.commands.is_closed() {
+        return Err(Stop::BeforeSending);
+    }
     let shared = &node.shared;
     let is_for_all = dispatch.target.is_everybody();
     let audience = if is_for_all { Audience::All } else { Audience::Selected };
@@ -162,8 +179,7 @@ async fn spread(
     let copy = Arc::new(LocalCopy::whole(body, payload.bytes));
     let deadline = Instant::now() + dispatch.within;
     let work = transfer::pass_on(Arc::clone(shared), Arc::new(id), copy, receivers, Some(deadline));
-    let missing = node.run(work).await;
-    let missing = missing.ok_or(CallError::NotSent { member: None, why: NotSent::Stopped })?;
+    let missing = node.run(work).await.ok_or(Stop::WhileSending)?;
     let missing: BTreeSet<Arc<str>> = missing.into_iter().collect();
     let is_late = Instant::now() >= deadline;
     let why = || if is_late { Unclear::TimedOut } else { Unclear::Disconnected };
@@ -182,7 +198,7 @@ async fn broadcast(
     publication: &Publication<'_>,
     message: &[u8],
     members: &[Arc<Member>],
-) -> Result<bool, CallError> {
+) -> Result<bool, Stop> {
     if message.len() > MAX_IN_PACKET {
         return Ok(false);
     }
@@ -192,9 +208,8 @@ async fn broadcast(
         Some(Ok(receivers)) => {
             Ok(receivers == members.iter().map(|member| Receivers::of(member.name())).sum())
         }
-        Some(Err(RequestError::Leaving)) | None => {
-            Err(CallError::NotSent { member: None, why: NotSent::Stopped })
-        }
+        Some(Err(RequestError::Leaving)) => Err(Stop::BeforeSending),
+        None => Err(Stop::WhileSending),
         // It is too long with the names, or there are too many broadcasts.
         Some(Err(_)) => Ok(false),
     }
