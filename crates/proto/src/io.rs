@@ -221,6 +221,27 @@ pub enum Command<'a> {
         /// The member's last address.
         address: SocketAddr,
     },
+    /// Remove a dead or left member from this node's table now, and keep its tombstone. Other
+    /// members are not told.
+    Expire {
+        /// The member's name.
+        name: &'a str,
+    },
+    /// Apply a departure that this node has missed, or knew before a restart. It has no effect on a
+    /// live member, or on a later incarnation.
+    RecallDeparture {
+        /// The member's name.
+        name: &'a str,
+        /// The incarnation at which it left.
+        incarnation: Incarnation,
+    },
+    /// Drop a tombstone early, unless it belongs to a later incarnation.
+    DropTombstone {
+        /// The member's name.
+        name: &'a str,
+        /// The incarnation at which it was removed.
+        incarnation: Incarnation,
+    },
 }
 
 /// The recipient of a user message.

@@ -36,6 +36,11 @@ impl Node {
             Command::KeepNeighbours => self.keep_neighbours(),
             Command::SpreadMeta => self.spread_meta(),
             Command::Remember { name, address } => self.remember(name, address),
+            Command::Expire { name } => self.expire(name),
+            Command::RecallDeparture { name, incarnation } => {
+                self.recall_departure(name, incarnation);
+            }
+            Command::DropTombstone { name, incarnation } => self.drop_tombstone(name, incarnation),
         }
     }
 

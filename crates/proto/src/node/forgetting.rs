@@ -6,10 +6,11 @@
 use std::net::SocketAddr;
 
 use mingle_wire::native::Forget;
-use mingle_wire::{Dead, Message, State};
+use mingle_wire::{Dead, Incarnation, Message, State};
 
 use super::Node;
 use super::writing::Intent;
+use crate::law::Belief;
 use crate::members::MemberKey;
 use crate::{Cause, Event, RequestError, RequestId, Via};
 
@@ -72,6 +73,28 @@ impl Node {
         self.seeds.remove_remembered(forget.address);
         if let Some(key) = self.find_gone(forget.node).ok().filter(|&key| key != MemberKey::LOCAL) {
             self.reap(key, Cause::Forced);
+        }
+    }
+
+    pub(super) fn expire(&mut self, name: &str) {
+        if let Some(key) = self.find_gone(name).ok().filter(|&key| key != MemberKey::LOCAL) {
+            self.reap(key, Cause::Expired);
+        }
+    }
+
+    pub(super) fn recall_departure(&mut self, name: &str, incarnation: Incarnation) {
+        match self.members.find(name) {
+            None => self.add_tombstone(name, Belief { incarnation, state: State::Left }),
+            Some(key) if self.members.get(key).state == State::Dead => {
+                self.on_dead(&Dead { incarnation, node: name, from: name }, Via::Own);
+            }
+            Some(_) => {}
+        }
+    }
+
+    pub(super) fn drop_tombstone(&mut self, name: &str, incarnation: Incarnation) {
+        if self.tombstones.get(name).is_some_and(|held| held.belief.incarnation <= incarnation) {
+            self.tombstones.remove(name);
         }
     }
 }

@@ -69,6 +69,9 @@ impl Requests {
             | Command::RemoveSeed { .. }
             | Command::AllowRest(_)
             | Command::KeepNeighbours
+            | Command::Expire { .. }
+            | Command::RecallDeparture { .. }
+            | Command::DropTombstone { .. }
             | Command::SpreadMeta => {}
         }
     }

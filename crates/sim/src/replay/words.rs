@@ -313,6 +313,9 @@ impl Description {
             Command::AllowRest(false) => self.say("forbid the node to rest"),
             Command::KeepNeighbours => self.say("keep neighbours"),
             Command::SpreadMeta => self.say("broadcast the meta"),
+            Command::Expire { name } => self.say("expire").name(name),
+            Command::RecallDeparture { name, .. } => self.say("recall the departure of").name(name),
+            Command::DropTombstone { name, .. } => self.say("drop the tombstone of").name(name),
         }
     }
 
