@@ -17,6 +17,7 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use mingle_proto::ConfigError;
 pub use mingle_proto::{ExchangeEnd, RequestError};
@@ -259,6 +260,21 @@ pub enum StartError {
     /// The value of [`Builder::metadata`](crate::Builder::metadata) cannot be stored as tags.
     #[error(transparent)]
     Metadata(MetadataError),
+    /// The grace period of [`Builder::ephemeral`](crate::Builder::ephemeral) is out of range.
+    #[error(
+        "the grace period of an ephemeral member is {}; use between 1s and 30days",
+        humantime::format_duration(*.grace)
+    )]
+    GracePeriod {
+        /// The grace period that was given.
+        grace: Duration,
+    },
+    /// An ephemeral member has opaque meta instead of tags.
+    #[error(
+        "an ephemeral member announces its grace period in a tag, but this one has opaque meta; \
+         use Serf's delegate versions without meta, or make it permanent"
+    )]
+    EphemeralWithoutTags,
 }
 
 impl StartError {
@@ -320,6 +336,21 @@ pub enum SendError {
     /// The node has stopped.
     #[error("the node has stopped")]
     Stopped,
+    /// [`Cluster::force_leave`](crate::Cluster::force_leave) took effect, but is not on the disk.
+    #[error(transparent)]
+    NotSaved(NotSaved),
+}
+
+/// A member was removed, but the node could not write that to its state directory. It keeps trying.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "the member was removed, but a restart may undo that, because the state directory can't be \
+     written: {kind}; check the disk and its free space"
+)]
+#[non_exhaustive]
+pub struct NotSaved {
+    /// The system's error, or [`io::ErrorKind::TimedOut`] if the disk is too slow.
+    pub kind: io::ErrorKind,
 }
 
 fn answers(found: Option<&str>) -> String {
@@ -421,6 +452,9 @@ pub enum ForgetError {
     /// The node has stopped.
     #[error("the node has stopped")]
     Stopped,
+    /// The member is forgotten, but that is not on the disk.
+    #[error(transparent)]
+    NotSaved(NotSaved),
 }
 
 /// The reason leaving failed, or was not confirmed.

@@ -40,6 +40,14 @@ pub struct Refused {
     pub is_own_fault: bool,
 }
 
+impl Refused {
+    /// Returns `true` if the host encrypts with a key that this node does not have.
+    #[must_use]
+    pub fn is_key_mismatch(&self) -> bool {
+        remedy(OpenError::Decrypt) == Some(self.remedy)
+    }
+}
+
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// The time for which a refusal or a name conflict is reported as current. The nodes in question
 /// try again more often than this.

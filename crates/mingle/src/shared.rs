@@ -111,7 +111,10 @@ impl Published {
             name: local.name().to_owned(),
             local_addr: transport.local_addr(),
             receive_buffer: transport.receive_buffer(),
-            timeline: Timeline::new(Member::new(local, clock.system_time(local.since))),
+            timeline: Timeline::new(
+                Member::new(local, clock.system_time(local.since)),
+                clock.clone(),
+            ),
             conflicts: Conflicts::default(),
             rests: Rests::default(),
             messages: Topic::new(),

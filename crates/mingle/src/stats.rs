@@ -349,7 +349,7 @@ impl Stats {
         let is_missing = |addresses: &&BTreeSet<_>| addresses.is_subset(&missing_seeds);
         let help = "Configured seeds without a live member at any of their addresses.";
         self.gauge("missing_seeds", help, size(seeds.iter().filter(is_missing).count()));
-        let help = "Members from before the restart that have not answered yet.";
+        let help = "Members from before the restart, and expired ephemeral members, that the node still dials.";
         self.gauge("missing_remembered", help, size(missing.remembered));
         self.gauge("claims_queued", "Claims waiting to be gossiped.", size(node.queued()));
         self.add_counters(node.counters());

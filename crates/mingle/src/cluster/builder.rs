@@ -26,12 +26,13 @@ use crate::driver::{self, Launch};
 #[cfg(feature = "passphrase")]
 use crate::encryption::{EmptyPassphrase, Passphrase};
 use crate::error::{MetadataError, StartError};
-use crate::history::roll::Entry;
+use crate::history::roll::{Entries, Entry};
 use crate::host::{self, Clock};
 use crate::join::admission::{self, AppVersion};
 use crate::join::advertise::{self, Advertise};
 use crate::join::hold::Hold;
 use crate::messaging::Compression;
+use crate::meta::EPHEMERAL;
 use crate::packets::PACKET_SIZE;
 use crate::packets::sealer::Sealer;
 use crate::random::entropy;
@@ -65,6 +66,7 @@ pub struct Builder {
     metadata: Option<Result<Fields, MetadataError>>,
     app: Option<AppVersion>,
     meta: Option<Vec<u8>>,
+    grace: Option<Duration>,
     label: String,
     /// Everything about the envelope except its label, its ciphers and the keys of passphrases.
     envelope: Envelope,
@@ -96,6 +98,9 @@ struct Record {
 const MAX_PACKET_SIZE: usize = 65_507;
 /// The default of [`Builder::retry_interval`].
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
+/// The range of [`Builder::ephemeral`].
+const GRACE_PERIODS: RangeInclusive<Duration> =
+    Duration::from_secs(1)..=Duration::from_secs(30 * 24 * 60 * 60);
 /// 2020-01-01 00:00 UTC in Unix seconds. First incarnations are counted from there.
 const YEAR_2020: u64 = 1_577_836_800;
 
@@ -113,6 +118,7 @@ impl Builder {
             metadata: None,
             app: None,
             meta: None,
+            grace: None,
             label: String::new(),
             envelope: Envelope { compress: false, ..Envelope::default() },
             ciphers: None,
@@ -231,6 +237,34 @@ impl Builder {
     /// [`Delegate::NONE`]; otherwise members decode them as tags.
     pub fn meta(mut self, meta: impl Into<Vec<u8>>) -> Self {
         self.meta = Some(meta.into());
+        self
+    }
+
+    /// Declares that this node may vanish for good, as a spot instance does. Default: it is permanent,
+    /// so commands for [all members](crate::join::Census) wait for it until an operator removes it.
+    ///
+    /// Once the node has been dead for `grace`, each member drops it from its own view and stops waiting
+    /// for it. A node that was only partitioned rejoins, unless it has missed a key rotation.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// use std::time::Duration;
+    /// use mingle::Cluster;
+    ///
+    /// let grace = Duration::from_secs(300);
+    /// let db = Cluster::builder("db-1").bind("127.0.0.1:0").start().await?;
+    /// let worker = Cluster::builder_unnamed().bind("127.0.0.1:0").ephemeral(grace).start().await?;
+    /// assert!(db.join([worker.local_addr()]).await.succeeded());
+    /// assert_eq!(db.member(worker.name()).unwrap().grace_period(), Some(grace));
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// The grace period is between 1 s and 30 days, rounded up to seconds. It takes about 25 bytes of
+    /// the tags. An ephemeral node cannot be a voter, and mingle 0.4 or older treats it as permanent.
+    pub fn ephemeral(mut self, grace: Duration) -> Self {
+        self.grace = Some(grace);
         self
     }
 
@@ -368,8 +402,8 @@ impl Builder {
     ///
     /// A restarted node continues above its last incarnation, keeps its generated name, and rejoins
     /// the members it knew, even without [`Builder::seeds`]. It remembers up to 10,000 members,
-    /// live ones first, but none that left before this node did. Stores and kept messages are saved
-    /// in the same folder.
+    /// live ones first, and as many that have left. Stores and kept messages are saved in the same
+    /// folder.
     ///
     /// The folder is created if it is missing. It belongs to one node, which locks it while it
     /// runs. The file is replaced atomically: before the start, when the incarnation rises, and at
@@ -510,6 +544,7 @@ impl Builder {
             let versions = Versions::current(self.delegate, self.mark);
             metadata.clone().and(tags::require(versions)).map_err(StartError::Metadata)?;
         }
+        self.check_ephemeral()?;
         self.meta_bytes()?;
         if let Some(AppVersion { versions, .. }) = &self.app
             && versions.is_empty()
@@ -539,6 +574,15 @@ impl Builder {
             });
         }
         Ok(sealer)
+    }
+
+    fn check_ephemeral(&self) -> Result<(), StartError> {
+        let Some(grace) = self.grace else { return Ok(()) };
+        if !GRACE_PERIODS.contains(&grace) {
+            return Err(StartError::GracePeriod { grace });
+        }
+        let has_tags = tags::require(Versions::current(self.delegate, self.mark)).is_ok();
+        if has_tags && self.meta.is_none() { Ok(()) } else { Err(StartError::EphemeralWithoutTags) }
     }
 
     #[cfg(feature = "passphrase")]
@@ -582,15 +626,7 @@ impl Builder {
         let (clock_file, resumed) = opened
             .map_or_else(|| (None, clocks::resume(None, inherited)), |(file, it)| (Some(file), it));
         let serf = Serf::new(&node, resumed, seed);
-        let mut remembered = state.as_ref().map(Plan::remembered).unwrap_or_default();
-        if remembered.is_empty() {
-            self.snapshot.members.remove(&name);
-            // In a later run, the snapshot would bring back members that have left since.
-            let entry =
-                |address| Entry { address, incarnation: Incarnation::FIRST, has_left: has_run };
-            remembered
-                .extend(self.snapshot.members.iter().map(|(name, &at)| (name.clone(), entry(at))));
-        }
+        let (remembered, roll) = self.recall(state.as_ref(), &name, has_run);
         let room = self.packet_size - sealer.largest_overhead();
         let replicas = replication::Plan::new(&name, room, self.state.clone())?;
         // Nothing can fail after this, so a failed start leaves no empty recording.
@@ -610,6 +646,7 @@ impl Builder {
                 retry_interval: self.retry_interval,
                 record,
                 remembered,
+                roll,
                 hold: self.hold,
                 state,
             },
@@ -619,6 +656,30 @@ impl Builder {
             },
         );
         Ok(Cluster { node, layers, state_file, metadata, changing_meta: Arc::default() })
+    }
+
+    /// Returns the members to dial, and all members that the node knew before this run.
+    fn recall(
+        &self,
+        state: Option<&Plan>,
+        name: &str,
+        has_run: bool,
+    ) -> (Vec<(String, Entry)>, Entries) {
+        let mut remembered = state.map(Plan::remembered).unwrap_or_default();
+        let mut roll = state.map(Plan::roll).unwrap_or_default();
+        if remembered.is_empty() {
+            let inherited = self.snapshot.members.iter().filter(|(member, _)| *member != name);
+            remembered.extend(
+                inherited.map(|(member, &at)| (member.clone(), Entry::new(at, Incarnation::FIRST))),
+            );
+            // In a later run, the snapshot would bring back members that have left since.
+            if !has_run {
+                roll.extend(
+                    remembered.iter().map(|(member, entry)| (member.as_str().into(), *entry)),
+                );
+            }
+        }
+        (remembered, roll)
     }
 
     fn open_state(&self) -> Result<Option<Opened>, StartError> {
@@ -649,6 +710,9 @@ impl Builder {
     fn meta_bytes(&self) -> Result<Vec<u8>, StartError> {
         let mut tags = self.tags.clone();
         self.compression.announce(&mut tags);
+        if let Some(grace) = self.grace {
+            tags.insert(EPHEMERAL.to_owned(), grace.as_nanos().div_ceil(1_000_000_000).to_string());
+        }
         match &self.meta {
             Some(_) if !tags.is_empty() => Err(StartError::TagsAndMeta),
             Some(meta) if meta.len() > MAX_META => {

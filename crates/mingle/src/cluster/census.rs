@@ -1,5 +1,7 @@
 //! The one definition of everybody.
 
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,6 +17,7 @@ use crate::messaging::{CodecRequest, OnlyPostcard, Requests, Target};
 use crate::random::entropy;
 
 /// Everybody: all members that have joined, until they leave or an operator [removes](Cluster::force_leave) them.
+/// An [ephemeral](crate::Builder::ephemeral) member also stops counting once it has been dead for its grace period.
 ///
 /// [`Cluster::members`] can be fewer, because it starts empty in each run and drops dead members after a while.
 ///
@@ -38,6 +41,11 @@ pub struct Census {
     pub dead: Vec<Arc<Member>>,
     /// The names of those that are not in the view, whose tags are therefore unknown.
     pub absent: Vec<Arc<str>>,
+    /// The names of up to 1,024 ephemeral members whose grace period has ended within the last day.
+    /// They no longer count, although they may only be partitioned.
+    pub expired: Vec<Arc<str>>,
+    /// The dead and the absent members.
+    missing: BTreeMap<Arc<str>, Entry>,
 }
 
 /// The node has seeds and has met no member, so it does not know who is in its cluster.
@@ -48,14 +56,32 @@ pub struct Census {
 #[non_exhaustive]
 pub struct NotJoined;
 
-/// Asks for all members that a peer knows, unless they have this checksum. Since dialect 3.
+/// Asks for all members that a peer knows. If they have this checksum, it sends only the missing ones,
+/// whose downtime may be news. Since dialect 4.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct RollCall(u32);
 
 impl CodecRequest for RollCall {
-    const NAME: &'static str = "mingle/census";
+    const NAME: &'static str = "mingle/census/2";
     type Response = Entries;
     type Codec = OnlyPostcard;
+}
+
+/// The [`RollCall`] of dialect 3, which knows no ephemeral members and sends nothing for the same checksum.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct OldRollCall(u32);
+
+impl CodecRequest for OldRollCall {
+    const NAME: &'static str = "mingle/census";
+    type Response = Vec<(Arc<str>, OldEntry)>;
+    type Codec = OnlyPostcard;
+}
+
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(crate) struct OldEntry {
+    address: SocketAddr,
+    incarnation: Incarnation,
+    has_left: bool,
 }
 
 const WITHIN: Duration = Duration::from_secs(2);
@@ -66,14 +92,16 @@ impl Census {
     /// Returns what this node knows, also from its [state folder](crate::Builder::state).
     #[must_use]
     pub fn local(cluster: &Cluster) -> Self {
-        let (view, roll) = cluster.node.shared.published.timeline.everybody();
-        let (live, dead) = view
-            .into_iter()
-            .filter(|member| member.state != State::Left)
-            .partition(|member| member.state.is_live());
-        let absent =
-            roll.into_iter().filter(|(_, entry)| !entry.has_left).map(|(name, _)| name).collect();
-        Self { live, dead, absent }
+        let (view, gone) = cluster.node.shared.published.timeline.everybody();
+        let expired = gone.iter().filter(|(_, entry)| entry.has_expired());
+        let expired = expired.map(|(name, _)| Arc::clone(name)).collect();
+        let missing: BTreeMap<_, _> = gone.into_iter().filter(|(_, it)| it.counts()).collect();
+        let is_in_view = |name: &str| view.binary_search_by(|it| it.name().cmp(name)).is_ok();
+        let absent = missing.keys().filter(|name| !is_in_view(name)).cloned().collect();
+        let (live, mut dead): (Vec<_>, Vec<_>) =
+            view.into_iter().partition(|member| member.state.is_live());
+        dead.retain(|member| missing.contains_key(member.name()));
+        Self { live, dead, absent, expired, missing }
     }
 
     /// Adds what up to 16 other members know, which takes at most 2 s. Agents answer, and so do programs
@@ -98,16 +126,33 @@ impl Census {
         able.rotate_left(start);
         // Neighbours by name are often of the same age.
         let asked = able.iter().step_by((able.len() / members.max(1)).max(1)).take(members);
-        let to = Target::members(asked.map(|member| member.name()));
-        let mut answers =
-            cluster.request_all(to, &RollCall(checksum(&entries(cluster)))).within(WITHIN);
-        // A node that has stopped takes no commands, and fails whatever the caller does next.
-        while let Some(answer) = answers.next().await {
-            let mut entries = answer.result.unwrap_or_default();
-            entries.retain(|(name, entry)| is_valid(name, entry) && cluster.member(name).is_none());
-            entries.truncate(2 * MAX_ENTRIES);
-            let _ = cluster.node.command(Command::Enrol(entries)).await;
-        }
+        let (current, old): (Vec<_>, Vec<_>) =
+            asked.partition(|member| member.versions().dialect() >= Some(4));
+        let named =
+            |members: Vec<&Arc<Member>>| Target::members(members.iter().map(|it| it.name()));
+        let (current, old) = (named(current), named(old));
+        let known = entries(cluster);
+        let (call, old_call) = (RollCall(checksum(&known)), OldRollCall(old_checksum(&known)));
+        drop(known);
+        let from_current = async {
+            let mut answers = cluster.request_all(current, &call).within(WITHIN);
+            while let Some(answer) = answers.next().await {
+                enrol(cluster, answer.result.unwrap_or_default()).await;
+            }
+        };
+        let from_old = async {
+            let mut answers = cluster.request_all(old, &old_call).within(WITHIN);
+            while let Some(answer) = answers.next().await {
+                let entries = answer.result.unwrap_or_default().into_iter().map(|(name, it)| {
+                    (
+                        name,
+                        Entry { has_left: it.has_left, ..Entry::new(it.address, it.incarnation) },
+                    )
+                });
+                enrol(cluster, entries.collect()).await;
+            }
+        };
+        tokio::join!(from_current, from_old);
         let (reply, awaits_seeds) = oneshot::channel();
         let _ = cluster.node.command(Command::AwaitsSeeds(reply)).await;
         if awaits_seeds.await == Ok(true) { Err(NotJoined) } else { Ok(Self::local(cluster)) }
@@ -117,23 +162,61 @@ impl Census {
     pub fn missing(&self) -> impl Iterator<Item = &str> {
         self.dead.iter().map(|member| member.name()).chain(self.absent.iter().map(|name| &**name))
     }
+
+    /// Returns how long a dead or absent member is known to have been down; `None` for other names.
+    /// If no member has seen it die, the time counts from the restart after which it was missing.
+    #[must_use]
+    pub fn downtime(&self, name: &str) -> Option<Duration> {
+        self.missing.get(name).map(|entry| entry.downtime)
+    }
+
+    /// Returns the names of the dead and the absent members that are not [ephemeral](crate::Builder::ephemeral),
+    /// in order.
+    pub fn missing_permanent(&self) -> impl Iterator<Item = &str> {
+        self.missing.iter().filter(|(_, entry)| entry.grace.is_none()).map(|(name, _)| &**name)
+    }
 }
 
-/// Returns all members that the node knows, including those that have left.
-fn entries(cluster: &Cluster) -> Entries {
-    let (view, roll) = cluster.node.shared.published.timeline.everybody();
-    view.iter().map(|member| (member.name().into(), Entry::of(member))).chain(roll).collect()
-}
-
-/// Those that have left count too. The state file lacks them, so a node must learn them again after a restart.
-fn checksum(entries: &Entries) -> u32 {
-    let sum = |(name, entry): &(Arc<str>, Entry)| {
-        let mut hasher = crc32fast::Hasher::new_with_initial(entry.has_left.into());
-        hasher.update(name.as_bytes());
-        // The sums of similar names would cancel each other out.
-        hasher.finalize().wrapping_mul(0x9e37_79b1).swap_bytes()
+/// Passes the response of a peer to the driver.
+async fn enrol(cluster: &Cluster, mut entries: Entries) {
+    let is_news = |name: &str, entry: &Entry| {
+        cluster.member(name).is_none_or(|member| entry.has_left && member.state == State::Dead)
     };
-    entries.iter().map(sum).fold(0, u32::wrapping_add)
+    entries.retain(|(name, entry)| is_valid(name, entry) && is_news(name, entry));
+    // The limit must not cut off permanent members.
+    entries.sort_by_key(|(_, entry)| entry.grace.is_some());
+    entries.truncate(3 * MAX_ENTRIES);
+    // A node that has stopped takes no commands, and fails whatever the caller does next.
+    let _ = cluster.node.command(Command::Enrol(entries)).await;
+}
+
+/// Returns all members that the node knows, including those that have left or expired.
+fn entries(cluster: &Cluster) -> Entries {
+    let (view, gone) = cluster.node.shared.published.timeline.everybody();
+    let live = view.iter().filter(|member| member.state.is_live());
+    live.map(|member| (member.name().into(), Entry::of(member, Duration::ZERO)))
+        .chain(gone)
+        .collect()
+}
+
+fn checksum(entries: &Entries) -> u32 {
+    let hash = |(name, entry): &(Arc<str>, Entry)| {
+        let flags = [entry.has_expired(), entry.grace.is_some(), entry.has_left];
+        hash(name, flags.into_iter().fold(0, |bits, flag| bits << 1 | u32::from(flag)))
+    };
+    entries.iter().map(hash).fold(0, u32::wrapping_add)
+}
+
+/// Returns the checksum of dialect 3.
+fn old_checksum(entries: &Entries) -> u32 {
+    entries.iter().map(|(name, it)| hash(name, it.has_left.into())).fold(0, u32::wrapping_add)
+}
+
+fn hash(name: &str, flags: u32) -> u32 {
+    let mut hasher = crc32fast::Hasher::new_with_initial(flags);
+    hasher.update(name.as_bytes());
+    // The sums of similar names would cancel each other out.
+    hasher.finalize().wrapping_mul(0x9e37_79b1).swap_bytes()
 }
 
 /// Returns `false` for an entry that would make the state file invalid.
@@ -143,13 +226,44 @@ fn is_valid(name: &str, entry: &Entry) -> bool {
 }
 
 /// Answers other members until the node stops.
-pub(crate) async fn answer(cluster: Cluster, mut calls: Requests<RollCall>) {
-    while let Some(call) = calls.next().await {
-        let mut entries = entries(&cluster);
-        if call.0 == checksum(&entries) {
-            entries.clear();
+pub(crate) async fn answer(
+    cluster: Cluster,
+    mut calls: Requests<RollCall>,
+    mut old_calls: Requests<OldRollCall>,
+) {
+    loop {
+        // Responding fails if the member has stopped waiting.
+        tokio::select! {
+            Some(call) = calls.next() => {
+                let response = response(&cluster, call.0);
+                let _ = call.respond(&response);
+            }
+            Some(call) = old_calls.next() => {
+                let response = old_response(&cluster, call.0);
+                let _ = call.respond(&response);
+            }
+            else => return,
         }
-        // This fails if the member has stopped waiting.
-        let _ = call.respond(&entries);
     }
+}
+
+fn response(cluster: &Cluster, known: u32) -> Entries {
+    let mut entries = entries(cluster);
+    if known == checksum(&entries) {
+        entries.retain(|(_, entry)| entry.counts() && !entry.downtime.is_zero());
+    }
+    entries
+}
+
+fn old_response(cluster: &Cluster, known: u32) -> Vec<(Arc<str>, OldEntry)> {
+    let entries = entries(cluster);
+    if known == old_checksum(&entries) {
+        return Vec::new();
+    }
+    // The caller would wait for an expired member for ever, and expiry must not be reported as a leave.
+    let entries = entries.into_iter().filter(|(_, entry)| !entry.has_expired());
+    let convert = |(name, Entry { address, incarnation, has_left, .. })| {
+        (name, OldEntry { address, incarnation, has_left })
+    };
+    entries.map(convert).collect()
 }

@@ -1,16 +1,18 @@
+use std::io;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use mingle_proto::RequestError;
+use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use super::Cluster;
 use super::builder::Builder;
 use crate::addresses::join_address::ResolveError;
 use crate::driver::{Command, join_attempts};
-use crate::error::{ForgetError, LeaveError, SendError};
+use crate::error::{ForgetError, LeaveError, NotSaved, SendError};
 use crate::events::{Events, Why};
 use crate::history::member::Member;
 use crate::history::recent::History;
@@ -248,11 +250,12 @@ impl Cluster {
     /// can still come back. Has no effect on a member that has left already.
     ///
     /// Members that run memberlist keep it as dead until they forget it. An [absent](crate::join::Census::absent) member is
-    /// [forgotten](Cluster::forget).
+    /// [forgotten](Cluster::forget). With [`Builder::state`], the departure is on this node's disk when the call returns.
     ///
     /// # Errors
     ///
-    /// Fails if the member is alive, suspect or unknown, or if this node has left or stopped.
+    /// Fails if the member is alive, suspect or unknown, if this node has left or stopped, or if it can't
+    /// write its state.
     pub async fn force_leave(&self, name: impl Into<String>) -> Result<(), SendError> {
         let name = name.into();
         if self.node.shared.published.timeline.absent(&name).is_some() {
@@ -260,17 +263,28 @@ impl Cluster {
                 .order(|reply| Command::Forget { name, reply })
                 .await
                 .ok_or(SendError::Stopped)??;
-            return Ok(());
+        } else {
+            let command = |reply| Command::ForceLeave { name, reply };
+            self.node.order(command).await.ok_or(SendError::Stopped)??;
         }
-        let command = |reply| Command::ForceLeave { name, reply };
-        Ok(self.node.order(command).await.ok_or(SendError::Stopped)??)
+        self.save_members().await.ok_or(SendError::Stopped)?.map_err(SendError::NotSaved)
+    }
+
+    /// Waits until the known members are on the disk; `None` if the node has stopped.
+    async fn save_members(&self) -> Option<Result<(), NotSaved>> {
+        let (reply, saved) = oneshot::channel();
+        self.node.command(Command::SaveMembers(reply)).await.ok()?;
+        // The caller's runtime may have no timers.
+        let saved = self.node.run(async { timeout(SAVE_TIMEOUT, saved).await }).await?;
+        let result = saved.unwrap_or(Ok(Err(io::ErrorKind::TimedOut))).ok()?;
+        Some(result.map_err(|kind| NotSaved { kind }))
     }
 
     /// Removes a dead or left member from the views of all members now, instead of after
     /// `reap_time`. They no longer try to reach it, unless it is one of their seeds, and remove it from
     /// their state files.
     ///
-    /// Each keeps a tombstone, so old gossip does not bring the member back, but a restart does.
+    /// Each keeps a tombstone, so old gossip does not bring the member back, but a restart of the member does.
     /// The receipt counts the live members of mingle 0.3 or above that have confirmed it. Serf agents
     /// are asked to prune the member. Older mingle nodes mark it as left, and a member that is cut
     /// off now keeps it as it is.
@@ -294,15 +308,18 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// Fails if the member is alive, suspect or unknown, or if this node has left or stopped.
+    /// Fails like [`Cluster::force_leave`].
     pub async fn forget(&self, name: impl Into<String>) -> Result<BroadcastReceipt, ForgetError> {
         let name = name.into();
         let command = |reply| Command::Forget { name, reply };
-        self.node.order(command).await.ok_or(ForgetError::Stopped)?.map_err(|error| match error {
+        let result = self.node.order(command).await.ok_or(ForgetError::Stopped)?;
+        let receipt = result.map_err(|error| match error {
             RequestError::NotDead { name, state: Some(state) } => ForgetError::Live { name, state },
             RequestError::NotDead { name, state: None } => ForgetError::Unknown { name },
             error => ForgetError::Request(error),
-        })
+        })?;
+        self.save_members().await.ok_or(ForgetError::Stopped)?.map_err(ForgetError::NotSaved)?;
+        Ok(receipt)
     }
 
     /// Stops the node, and returns when all its tasks have ended and its sockets are closed.
@@ -317,6 +334,8 @@ impl Cluster {
     }
 }
 
+/// The longest wait for the disk after a member was removed.
+const SAVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The longest delay of a goodbye without an announcement. One would not be earlier by enough to help.
 const QUICK_HANDOVER: Duration = Duration::from_millis(100);
 

@@ -5,22 +5,48 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use mingle_proto::Command as Order;
+use mingle_wire::State;
 use mingle_wire::native::Forget;
 
 use super::extension::Departure;
 use super::replies::Waiting;
 use super::{Driver, Reply};
-use crate::history::roll::Entry;
+use crate::disk::state::SaveReply;
+use crate::history::roll::{Class, Entry};
 use crate::user_messages::BroadcastReceipt;
 
 impl Driver {
-    pub(super) fn enrol(&self, entries: &[(Arc<str>, Entry)]) {
+    pub(super) fn enrol(&mut self, entries: &[(Arc<str>, Entry)]) {
         for (name, entry) in entries {
-            if self.shared.published.timeline.enrol(name, *entry)
-                && let Some(state_saver) = &self.state_saver
-            {
-                state_saver.save_soon();
+            // A node that was partitioned during a departure has declared the member dead instead.
+            if entry.has_left && self.node.member(name).is_some_and(|it| it.state == State::Dead) {
+                self.order(Order::RecallDeparture { name, incarnation: entry.incarnation });
             }
+            self.enrol_one(name, *entry);
+        }
+    }
+
+    fn enrol_one(&self, name: &str, entry: Entry) {
+        if self.shared.published.timeline.enrol(name, entry)
+            && let Some(state_saver) = &self.state_saver
+        {
+            state_saver.save_soon();
+        }
+    }
+
+    /// Restores the tombstones of departed members, because a machine that was suspended still lists them as alive.
+    pub(super) fn recall_departures(&mut self) {
+        for (name, entry) in self.shared.published.timeline.everybody().1 {
+            if entry.class() == Class::Departed {
+                self.order(Order::RecallDeparture { name: &name, incarnation: entry.incarnation });
+            }
+        }
+    }
+
+    pub(super) fn save_members(&self, reply: SaveReply) {
+        match &self.state_saver {
+            Some(state_saver) => state_saver.save_now(reply),
+            None => drop(reply.send(Ok(()))),
         }
     }
 
@@ -42,10 +68,9 @@ impl Driver {
         let known = self.shared.published.timeline.absent(forget.node);
         let incarnation =
             known.map_or(forget.incarnation, |it| it.incarnation.max(forget.incarnation));
-        self.enrol(&[(
-            forget.node.into(),
-            Entry { address: forget.address, incarnation, has_left: true },
-        )]);
+        let (entry, grace) =
+            (Entry::new(forget.address, incarnation), known.and_then(|it| it.grace));
+        self.enrol_one(forget.node, Entry { has_left: true, grace, ..entry });
         if origin == self.shared.published.name {
             self.extension.on_departure(&self.node, Departure::Forgotten(forget));
         }
@@ -58,7 +83,10 @@ impl Driver {
         }
         let mut strangers: BTreeSet<SocketAddr> = self.node.missing_seeds().collect();
         for (_, entry) in self.shared.published.timeline.everybody().1 {
-            strangers.remove(&entry.address);
+            // Only a member that still counts keeps commands from succeeding on this node alone.
+            if entry.counts() {
+                strangers.remove(&entry.address);
+            }
         }
         let resolved = self.reported.seeds.iter().filter(|addresses| !addresses.is_empty()).count();
         resolved < self.shared.lifetime.seeds.texts().0.len() || !strangers.is_empty()

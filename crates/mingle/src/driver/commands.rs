@@ -12,6 +12,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::extension::Departure;
 use super::replies::Waiting;
 use super::{Driver, MAX_REMEMBERED, Reply, feed};
+use crate::disk::state::SaveReply;
 use crate::history::roll::{Entries, Entry};
 use crate::stats::Stats;
 use crate::streams::lanes::{self, Lane, Peer, Streams};
@@ -41,6 +42,8 @@ pub(crate) enum Command {
     /// Takes the members that a peer knows.
     Enrol(Entries),
     AwaitsSeeds(oneshot::Sender<bool>),
+    /// Writes the known members to the state directory now.
+    SaveMembers(SaveReply),
     SetAckPayload(Vec<u8>),
     SetUserState(Vec<u8>),
     /// The addresses that each seed resolves to now.
@@ -125,6 +128,7 @@ impl Driver {
             // The caller may be gone, so errors of its channel do not matter.
             Command::Lane { to, reply } => drop(reply.send(self.lane(to))),
             Command::AwaitsSeeds(reply) => drop(reply.send(self.awaits_seeds())),
+            Command::SaveMembers(reply) => self.save_members(reply),
             Command::Enrol(entries) => self.enrol(&entries),
             Command::Run(task) => self.help(task),
             Command::Stats(reply) => drop(reply.send(self.stats())),

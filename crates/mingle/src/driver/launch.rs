@@ -6,11 +6,12 @@ use mingle_proto::Node;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
+use super::ephemeral::Ephemerals;
 use super::seeds::{LocalAddresses, Seeds};
 use super::{Driver, Handle, Hooks, Reported};
 use crate::disk::recorder::{self, Recorder};
 use crate::disk::state::{self, StateSaver};
-use crate::history::roll::Entry;
+use crate::history::roll::{Entries, Entry};
 use crate::host::Clock;
 use crate::join::admission::{Admission, AppVersion};
 use crate::packets::nonces::Nonces;
@@ -33,6 +34,8 @@ pub(crate) struct Launch {
     pub(crate) state: Option<state::Plan>,
     /// The members from before the restart, the most promising first.
     pub(crate) remembered: Vec<(String, Entry)>,
+    /// All members from before the restart, including departed and expired ones.
+    pub(crate) roll: Entries,
     /// The node is silent until this closes.
     pub(crate) hold: Option<watch::Receiver<()>>,
 }
@@ -72,7 +75,7 @@ pub(crate) fn launch<H: Hooks>(
     let transport = Arc::new(transport);
     let given = Arc::new(launch.seeds);
     let published = Published::new(&transport, &local, &clock);
-    for (name, entry) in launch.remembered.iter().rev() {
+    for (name, entry) in &launch.roll {
         published.timeline.enrol(name, *entry);
     }
     let remembered: Vec<_> = launch.remembered.iter().map(|(_, entry)| entry.address).collect();
@@ -94,6 +97,7 @@ pub(crate) fn launch<H: Hooks>(
     let driver = Box::new(Driver {
         recorder: record.map(start),
         remembered,
+        ephemerals: Ephemerals::default(),
         reported: Reported::default(),
         state_file: state.as_ref().map(state::Plan::status),
         state_saver: state.map(|plan| StateSaver::start(plan, &shared)),

@@ -3,6 +3,7 @@
 
 mod absent;
 mod commands;
+mod ephemeral;
 pub(crate) mod extension;
 mod gate;
 mod handle;
@@ -67,6 +68,7 @@ struct Driver {
     recorder: Option<Recorder>,
     /// The addresses of members from before the restart.
     remembered: Vec<SocketAddr>,
+    ephemerals: ephemeral::Ephemerals,
     reported: Reported,
     state_saver: Option<StateSaver>,
     state_file: Option<Arc<state::Status>>,
@@ -137,7 +139,7 @@ const STEPS_AT_ONCE: usize = 256;
 /// A delay after which packets may be waiting unnoticed. tokio's timers are up to 2 ms late.
 const LATE: Duration = Duration::from_millis(5);
 /// The most members from before a restart to look for. It leaves room for configured seeds.
-const MAX_REMEMBERED: usize = 1024;
+const MAX_REMEMBERED: usize = state::MAX_DIALLED;
 /// The most rounds of outputs in a row, each due to failures in the last. The rest waits.
 const MAX_ROUNDS: usize = 4;
 
@@ -149,6 +151,7 @@ impl Driver {
         on_end: OnEnd,
     ) {
         self.request_neighbours();
+        self.recall_departures();
         if let Some(released) = hold {
             self.hold(released).await;
         }
@@ -180,6 +183,7 @@ impl Driver {
     /// Does what is due after any wake-up.
     async fn catch_up(&mut self) {
         self.fire().await;
+        self.expire_members();
         self.serve_extension();
         self.report_neighbours();
         if let Some(recorder) = &mut self.recorder {
@@ -582,6 +586,7 @@ impl Driver {
                     return self.on_forgotten(origin, &forget);
                 }
                 self.extension.on_event(&self.node, &event);
+                self.ephemerals.on_event(&event, &self.clock);
                 let machines = (&self.node, &*self.extension);
                 let found = match &event {
                     Event::Member { change: Change::Joined, member, .. }
@@ -605,6 +610,7 @@ impl Driver {
     fn stats(&self) -> Stats {
         let mut stats = Stats::default();
         stats.add_node(&self.node, &self.reported.seeds);
+        self.ephemerals.add_to(&mut stats, &self.node);
         stats.add_driver(&self.shared.traffic.tallies);
         self.shared.traffic.sealer.add_to(&mut stats);
         self.extension.add_to(&mut stats);

@@ -124,7 +124,8 @@ impl Driver {
     fn arm(&self, mut timer: Pin<&mut Sleep>, armed: &mut Option<Instant>) {
         let until_tick = self.recorder.as_ref().and_then(Recorder::until_tick);
         let tick = until_tick.map(|until_tick| self.clock.now() + until_tick);
-        let due = [self.node.poll_timeout(), self.extension.poll_timeout(), tick];
+        let expiry = self.ephemerals.next_deadline();
+        let due = [self.node.poll_timeout(), self.extension.poll_timeout(), tick, expiry];
         let due = due.into_iter().flatten().min();
         if due.is_none() || due != *armed {
             *armed = due;

@@ -10,7 +10,7 @@ use mingle_wire::{Capabilities, Checksum, Incarnation, State, Versions, memberli
 use crate::history::event::{Event, EventKind, MemberChange};
 use crate::history::log_limit::LogLimit;
 use crate::history::reason::Reason;
-use crate::meta::{HIDDEN, visible_tags};
+use crate::meta::{HIDDEN, grace_period, visible_tags};
 
 /// A member of the cluster, as this node sees it. This node is itself a member.
 ///
@@ -174,6 +174,13 @@ impl Member {
     #[must_use]
     pub fn has_withdrawn(&self) -> bool {
         self.intent == Some(Intent::Rest)
+    }
+
+    /// Returns the grace period of an [ephemeral](crate::Builder::ephemeral) member; `None` for a
+    /// permanent member.
+    #[must_use]
+    pub fn grace_period(&self) -> Option<Duration> {
+        grace_period(self.meta())
     }
 
     /// Returns the round trip time of the last direct ping; `None` before the first answer, and for

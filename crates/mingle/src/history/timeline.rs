@@ -1,15 +1,16 @@
 use std::borrow::Borrow;
 use std::cmp::Ordering;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::SystemTime;
 
-use mingle_proto::Change;
+use mingle_proto::{Change, Instant};
 
 use crate::history::event::{Event, EventKind, MemberChange};
 use crate::history::member::Member;
 use crate::history::recent::{History, Recent};
 use crate::history::roll::{Entries, Entry, Roll};
+use crate::host::Clock;
 use crate::queues::fanout::{Covered, Queue, Queued, Topic};
 use crate::stats::{Tallies, Tally};
 
@@ -21,6 +22,7 @@ use crate::stats::{Tallies, Tally};
 pub(crate) struct Timeline {
     now: RwLock<Now>,
     subscribers: Topic<Event>,
+    clock: Clock,
 }
 
 #[derive(Debug)]
@@ -28,7 +30,10 @@ struct Now {
     /// The number of membership changes so far.
     version: u64,
     members: BTreeSet<ByName>,
-    /// No member is in both.
+    /// The time when each dead or left member of the view was last live. Unlike [`Member::since`], it
+    /// does not depend on the wall clock.
+    gone_since: BTreeMap<Arc<str>, Instant>,
+    /// The members that are not in the view.
     roll: Roll,
     recent: Recent,
     health: u32,
@@ -46,23 +51,24 @@ pub struct Snapshot {
 
 impl Timeline {
     #[expect(clippy::mutable_key_type, reason = "the order depends on names, which never change")]
-    pub(crate) fn new(local: Member) -> Self {
+    pub(crate) fn new(local: Member, clock: Clock) -> Self {
         let members = BTreeSet::from([ByName(Arc::new(local))]);
         let now = Now {
             version: 0,
             members,
+            gone_since: BTreeMap::new(),
             roll: Roll::default(),
             recent: Recent::default(),
             health: 0,
         };
-        Self { now: RwLock::new(now), subscribers: Topic::new() }
+        Self { now: RwLock::new(now), subscribers: Topic::new(), clock }
     }
 
     /// Applies an event to the members, stores it, and sends it to all subscribers.
     pub(crate) fn publish(&self, tallies: &Tallies, at: SystemTime, kind: EventKind) {
         let mut now = self.write();
         let is_hidden = now.is_hidden(&kind);
-        now.apply(&kind);
+        now.apply(&kind, &self.clock);
         let version = now.version;
         let event = now.recent.merge(kind, at, version);
         self.subscribers.publish(tallies, event.kind.bytes(), || event.clone());
@@ -89,21 +95,26 @@ impl Timeline {
         self.read().members.get(name.as_bytes()).map(|ByName(member)| Arc::clone(member))
     }
 
-    /// Returns the view, and the members beyond it, at one moment.
+    /// Returns the view, and all members that are not live, whether they are in the view or not.
     pub(crate) fn everybody(&self) -> (Vec<Arc<Member>>, Entries) {
-        let now = self.read();
-        (now.members(), now.roll.iter().map(|(name, entry)| (Arc::clone(name), *entry)).collect())
+        let (now, time) = (self.read(), self.clock.now());
+        let in_view = now.gone_since.iter().filter_map(|(name, since)| {
+            let ByName(member) = now.members.get(name.as_bytes())?;
+            Some((name, Entry::of(member, time.since(*since))))
+        });
+        let gone = in_view.chain(now.roll.iter(time));
+        (now.members(), gone.map(|(name, entry)| (Arc::clone(name), entry)).collect())
     }
 
-    /// Returns a member that has not left, and is not in the view.
+    /// Returns a member that has not left, and is not in the view. It may have expired.
     pub(crate) fn absent(&self, name: &str) -> Option<Entry> {
-        self.read().roll.get(name).filter(|entry| !entry.has_left)
+        self.read().roll.get(name, self.clock.now()).filter(|entry| !entry.has_left)
     }
 
     /// Notes a member, unless it is in the view. Returns `true` if that is news.
     pub(crate) fn enrol(&self, name: &str, entry: Entry) -> bool {
         let mut now = self.write();
-        !now.members.contains(name.as_bytes()) && now.roll.merge(name, entry)
+        !now.members.contains(name.as_bytes()) && now.roll.merge(name, entry, self.clock.now())
     }
 
     pub(crate) fn history(&self) -> History {
@@ -153,15 +164,24 @@ impl Now {
         self.members.get(member.name_bytes()).is_some_and(|known| known.0.meta() != member.meta())
     }
 
-    fn apply(&mut self, kind: &EventKind) {
+    fn apply(&mut self, kind: &EventKind, clock: &Clock) {
         match kind {
             EventKind::Member(MemberChange { change, member, .. }) => {
                 self.version += 1;
                 if *change == Change::Reaped {
                     self.members.remove(member.name_bytes());
-                    self.roll.merge(member.name(), Entry::of(member));
-                } else if self.members.replace(ByName(Arc::clone(member))).is_none() {
+                    let now = clock.now();
+                    let since = self.gone_since.remove(member.name()).unwrap_or(now);
+                    self.roll.merge(member.name(), Entry::of(member, now.since(since)), now);
+                    return;
+                }
+                if self.members.replace(ByName(Arc::clone(member))).is_none() {
                     self.roll.remove(member.name());
+                }
+                if member.state.is_live() {
+                    self.gone_since.remove(member.name());
+                } else {
+                    self.gone_since.entry(member.name().into()).or_insert_with(|| clock.now());
                 }
             }
             EventKind::Health { score, .. } => self.health = *score,

@@ -9,6 +9,7 @@
 //! | take the seeds from a file or from my own inventory | a [`registry`](crate::registry) |
 //! | rejoin the members from before a restart | [`Builder::state`] |
 //! | be sure that a change misses no member | [`Census`] |
+//! | run nodes that may vanish for good, such as spot instances | [`Builder::ephemeral`] |
 //! | be reachable behind NAT, or on a machine with several addresses | [`Builder::advertise`] |
 //! | look up names in my own directory | [`Builder::resolver`] |
 //!
@@ -61,6 +62,7 @@
 //!
 //! [`Builder::advertise`]: crate::Builder::advertise
 //! [`Builder::application`]: crate::Builder::application
+//! [`Builder::ephemeral`]: crate::Builder::ephemeral
 //! [`Builder::resolver`]: crate::Builder::resolver
 //! [`Builder::seeds`]: crate::Builder::seeds
 //! [`Builder::state`]: crate::Builder::state

@@ -98,7 +98,7 @@ impl Serf {
         let (sending, questions) = (Arc::clone(&core), (cluster.requests(), cluster.subscribe()));
         tasks.spawn(async move { sending.outbox.run(&sending.cluster, queued, questions).await });
         tasks.spawn(coordinates::answer(cluster.clone(), cluster.requests()));
-        tasks.spawn(census::answer(cluster.clone(), cluster.requests()));
+        tasks.spawn(census::answer(cluster.clone(), cluster.requests(), cluster.requests()));
         let owner = Arc::new(Owner { core, tasks: Mutex::new(tasks), flushes: OnceLock::new() });
         let weak: std::sync::Weak<Owner> = Arc::downgrade(&owner);
         *slot = Some(weak);

@@ -56,7 +56,7 @@ impl Serf {
         is_asked: impl Fn(&str) -> bool,
     ) -> Result<KeyReports, MessageError> {
         let (mut reports, mut waiting) = (KeyReports::new(), Vec::new());
-        let Census { live, dead, absent } = Census::local(&self.0.core.cluster);
+        let Census { live, dead, absent, .. } = Census::local(&self.0.core.cluster);
         reports.extend(
             absent
                 .into_iter()

@@ -89,6 +89,13 @@ impl Rotation {
         &self.missing
     }
 
+    /// Returns the [expired](Census::expired) ephemeral members, which the rotation skips. Any of them
+    /// that was only partitioned is locked out afterwards.
+    #[must_use]
+    pub fn skipped(&self) -> Vec<Arc<str>> {
+        Census::local(&self.serf.0.core.cluster).expired
+    }
+
     /// Carries out the next step, and returns it with the number of members. Returns `None` when all have only
     /// the new key.
     ///

@@ -18,6 +18,7 @@ mod departures;
 mod deprecated;
 #[cfg(all(feature = "passphrase", feature = "xchacha"))]
 mod encryption;
+mod ephemeral;
 mod examples;
 mod failures;
 mod identity;

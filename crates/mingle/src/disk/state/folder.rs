@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use tracing::warn;
 
 use super::saved::{Saved, Unreadable, VERSION};
+use super::supplement::Supplement;
 use crate::disk::files::{
     FileLock, check_file, create_folder, lock_file, refused, replace, set_aside, stem,
 };
@@ -22,6 +23,8 @@ pub(crate) struct Folder {
 
 /// The extension of state files.
 const SUFFIX: &str = ".state";
+/// The extension of the file with the [`Supplement`].
+const SUPPLEMENT_SUFFIX: &str = ".members";
 /// The new state file, until it is complete and replaces the old one.
 const DRAFT: &str = "draft.tmp";
 /// The file whose lock protects the folder.
@@ -104,6 +107,40 @@ impl Folder {
         let bytes = saved.encode();
         let written = replace(&self.file(&saved.name), &self.path.join(DRAFT), &bytes);
         written.map(|()| u64::try_from(bytes.len()).unwrap_or(u64::MAX))
+    }
+
+    fn supplement_file(&self, name: &str) -> PathBuf {
+        self.path.join(stem(name) + SUPPLEMENT_SUFFIX)
+    }
+
+    /// Reads the departed and ephemeral members. A corrupt file is ignored with a warning.
+    pub(super) fn load_supplement(&self, name: &str) -> Result<Supplement, StartError> {
+        let file = self.supplement_file(name);
+        check_file(&file)?;
+        let bytes = match files::read(&file, MAX_BYTES) {
+            Ok(bytes) => bytes,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                return Ok(Supplement::default());
+            }
+            Err(error) => return Err(refused(&self.path, &error)),
+        };
+        Ok(Supplement::decode(&bytes).unwrap_or_else(|| {
+            warn!(
+                target: TARGET,
+                ?file,
+                "the list of departed and ephemeral members is corrupt; the node starts without it"
+            );
+            Supplement::default()
+        }))
+    }
+
+    /// Replaces the departed and ephemeral members. Creates no file while there are no such members.
+    pub(super) fn write_supplement(&self, name: &str, supplement: &Supplement) -> io::Result<()> {
+        let file = self.supplement_file(name);
+        if supplement.is_empty() && !files::exists(&file)? {
+            return Ok(());
+        }
+        replace(&file, &self.path.join(DRAFT), &supplement.encode())
     }
 
     /// Locks the folder again, because it may have been replaced by another one.

@@ -3,6 +3,7 @@
 
 mod folder;
 mod saved;
+mod supplement;
 mod writer;
 
 use std::io;
@@ -17,10 +18,11 @@ use tokio::time::Instant;
 use tracing::{debug, warn};
 
 use self::folder::Folder;
-use self::saved::Saved;
+use self::saved::{Saved, unix_seconds};
+use self::supplement::Supplement;
 use self::writer::{Changes, Members, Retry, Writer};
 use crate::error::StartError;
-use crate::history::roll::Entry;
+use crate::history::roll::{Entries, Entry};
 use crate::host::{self, files};
 use crate::shared::Shared;
 use crate::stats::{Stats, Tally};
@@ -63,11 +65,19 @@ impl Opened {
         incarnation: Incarnation,
     ) -> Result<Plan, StartError> {
         let Self { folder, saved } = self;
+        let is_fresh = saved.is_none();
+        let supplement =
+            if is_fresh { Supplement::default() } else { folder.load_supplement(name)? };
         let (members, urls) = saved.map(|saved| (saved.members, saved.urls)).unwrap_or_default();
         let (name, label) = (name.to_owned(), label.to_owned());
         let saved = Saved { name, label, incarnation, members, urls };
-        let (path, remembered) = (folder.file(&saved.name), saved.members.len());
-        let file = match folder.write(&saved) {
+        let now = unix_seconds(host::wall_clock());
+        let ephemeral = supplement.entries(now).filter(|(_, entry)| entry.counts()).count();
+        let (path, remembered) = (folder.file(&saved.name), saved.members.len() + ephemeral);
+        // Deleting the state file resets a node, so the other file must not outlive it.
+        let reset =
+            if is_fresh { folder.write_supplement(&saved.name, &supplement) } else { Ok(()) };
+        let file = match reset.and_then(|()| folder.write(&saved)) {
             Ok(bytes) => StateFile {
                 path,
                 bytes,
@@ -90,7 +100,7 @@ impl Opened {
             target: TARGET,
             file = ?file.path, bytes = file.bytes, members = saved.members.len(), "the state folder is open"
         );
-        Ok(Plan { folder, saved, status: Arc::new(Status(Mutex::new(file))) })
+        Ok(Plan { folder, saved, supplement, status: Arc::new(Status(Mutex::new(file))) })
     }
 }
 
@@ -103,6 +113,7 @@ fn is_full(error: &io::Error) -> bool {
 pub(crate) struct Plan {
     folder: Folder,
     saved: Saved,
+    supplement: Supplement,
     status: Arc<Status>,
 }
 
@@ -115,7 +126,21 @@ impl Plan {
     /// Returns the members that the node knew, the most promising first. The node
     /// uses some thousands of them, in random order.
     pub(crate) fn remembered(&self) -> Vec<(String, Entry)> {
-        self.saved.entries()
+        let now = unix_seconds(host::wall_clock());
+        let mut members = self.saved.entries(now);
+        let room = MAX_DIALLED.saturating_sub(members.len()).min(MAX_EPHEMERAL_DIALLED);
+        let ephemeral = self.supplement.entries(now).filter(|(_, entry)| !entry.has_left);
+        members.extend(ephemeral.take(room).map(|(name, entry)| (name.to_owned(), entry)));
+        members.sort_by_key(|(_, entry)| entry.downtime);
+        members
+    }
+
+    /// Returns all members that the node knew. A name occurs twice after a crash between the writes of
+    /// the two files, or after a rollback.
+    pub(crate) fn roll(&self) -> Entries {
+        let now = unix_seconds(host::wall_clock());
+        let permanent = self.saved.entries(now).into_iter().map(|(name, it)| (name.into(), it));
+        permanent.chain(self.supplement.entries(now).map(|(name, it)| (name.into(), it))).collect()
     }
 
     /// Passes the URLs of these members to the directory of the transport.
@@ -125,8 +150,19 @@ impl Plan {
                 directory.learn(member.address, name, Some(url), false);
             }
         }
+        for (name, entry) in self.remembered().iter().filter(|(_, entry)| entry.grace.is_some()) {
+            directory.learn(entry.address, name, self.supplement.url(name), false);
+        }
     }
 }
+
+/// The most members that a node dials after a restart. Permanent members take precedence.
+pub(crate) const MAX_DIALLED: usize = 1024;
+/// The most ephemeral members among them.
+const MAX_EPHEMERAL_DIALLED: usize = 64;
+
+/// The channel for the result of [`StateSaver::save_now`].
+pub(crate) type SaveReply = oneshot::Sender<Result<(), io::ErrorKind>>;
 
 /// The file in which a node stores its state, and its condition. Returned by
 /// [`crate::Cluster::state_file`].
@@ -206,7 +242,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 impl StateSaver {
     /// Starts the thread.
     pub(crate) fn start(plan: Plan, shared: &Arc<Shared>) -> Self {
-        let Plan { folder, saved, status } = plan;
+        let Plan { folder, saved, supplement, status } = plan;
         let error = status.get().error;
         let incarnation = saved.incarnation;
         let changes = Arc::new(Changes::new(incarnation));
@@ -216,6 +252,7 @@ impl StateSaver {
         let writer = Writer {
             folder,
             saved,
+            supplement,
             changes: Arc::clone(&changes),
             shared: Arc::clone(shared),
             status: Arc::clone(&status),
@@ -255,6 +292,11 @@ impl StateSaver {
     /// Notes that a member has come or gone for good, which a crash should not undo.
     pub(crate) fn save_soon(&self) {
         self.changes.members_changed(Members::AddedOrRemoved);
+    }
+
+    /// Writes the members immediately, and replies when they are on the disk.
+    pub(crate) fn save_now(&self, reply: SaveReply) {
+        self.changes.await_write(reply);
     }
 
     /// Writes the last changes, and unlocks the folder.

@@ -1,13 +1,13 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use mingle_wire::{Incarnation, State};
 use serde::{Deserialize, Serialize};
 
 use crate::history::member::Member;
-use crate::history::roll::{Entry, MAX_ENTRIES};
+use crate::history::roll::{Class, Entry, MAX_ENTRIES};
 
 /// The content of a state file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -15,7 +15,7 @@ pub(crate) struct Saved {
     pub(crate) name: String,
     pub(crate) label: String,
     pub(crate) incarnation: Incarnation,
-    /// All other members by name.
+    /// All other permanent members by name.
     pub(crate) members: BTreeMap<String, Remembered>,
     /// The URLs of members that are not reached by their IP addresses, by name.
     #[serde(skip)]
@@ -69,18 +69,12 @@ impl Saved {
         if version == VERSION {
             rest = postcard::to_extend(&self.urls, rest).expect("text can be encoded");
         }
-        let sum = crc32fast::hash(&rest).to_le_bytes();
-        [&MAGIC[..], &sum[..], &rest[..]].concat()
+        seal(MAGIC, &rest)
     }
 
     /// Decodes the whole content of a file.
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, Unreadable> {
-        let rest = bytes.strip_prefix(&MAGIC).ok_or(Unreadable::Damaged)?;
-        let (sum, rest) = rest.split_first_chunk().ok_or(Unreadable::Damaged)?;
-        if u32::from_le_bytes(*sum) != crc32fast::hash(rest) {
-            return Err(Unreadable::Damaged);
-        }
-        match rest.split_first() {
+        match unseal(MAGIC, bytes).ok_or(Unreadable::Damaged)?.split_first() {
             Some((&version @ (WITHOUT_URLS | VERSION), body)) => Self::decode_body(version, body),
             Some((&version, _)) if version > VERSION => Err(Unreadable::Newer { version }),
             Some(_) | None => Err(Unreadable::Damaged),
@@ -109,12 +103,14 @@ impl Saved {
         let before = std::mem::take(&mut self.members);
         let ours = view.iter().find(|member| member.name() == self.name);
         let has_urls = ours.is_some_and(|ours| ours.url().is_some());
-        let left_at = ours.filter(|ours| ours.state == State::Left).map(|ours| ours.since);
-        for member in view.iter().filter(|member| member.name() != self.name) {
+        let permanent = view.iter().filter(|member| member.grace_period().is_none());
+        for member in permanent.filter(|member| member.name() != self.name) {
             let presence = match member.state {
                 State::Alive | State::Suspect => Presence::Live,
                 State::Dead => Presence::Gone,
-                State::Left if left_at.is_some_and(|at| member.since >= at) => Presence::Live,
+                State::Left if ours.is_some_and(|ours| stopped_with(ours, member)) => {
+                    Presence::Live
+                }
                 State::Left => continue,
             };
             if let Some(url) = has_urls.then(|| member.url()).flatten() {
@@ -148,29 +144,30 @@ impl Saved {
         self.members = members.into_iter().collect();
     }
 
-    /// Adds the absent members that the file lacks, and removes those that have left.
-    pub(super) fn enrol(&mut self, roll: &[(Arc<str>, Entry)], now: u64) {
-        for &(ref name, Entry { address, incarnation, has_left }) in roll {
-            if has_left {
+    /// Records the absent members, and removes those that have left or are ephemeral.
+    pub(super) fn enrol(&mut self, gone: &[(Arc<str>, Entry)], now: u64) {
+        for (name, entry) in gone {
+            let Entry { address, incarnation, downtime, .. } = *entry;
+            if entry.class() == Class::Absent {
+                let (presence, since) = (Presence::Gone, now.saturating_sub(downtime.as_secs()));
+                let remembered = Remembered { address, incarnation, presence, since };
+                self.members.insert(name.to_string(), remembered);
+            } else {
                 self.members.remove(&**name);
-            } else if self.members.get(&**name).is_none_or(|known| known.incarnation < incarnation)
-            {
-                self.members.insert(
-                    name.to_string(),
-                    Remembered { address, incarnation, presence: Presence::Gone, since: now },
-                );
             }
         }
     }
 
-    /// Returns the members, the most promising first.
-    pub(super) fn entries(&self) -> Vec<(String, Entry)> {
+    /// Returns the members, the most promising first. `now` is in seconds since 1970.
+    pub(super) fn entries(&self, now: u64) -> Vec<(String, Entry)> {
         let mut members: Vec<_> = self.members.iter().collect();
         members.sort_by_key(|(_, remembered)| remembered.sort_key());
-        let entry = |&Remembered { address, incarnation, .. }| Entry {
-            address,
-            incarnation,
-            has_left: false,
+        let entry = |&Remembered { address, incarnation, presence, since }| {
+            let downtime = match presence {
+                Presence::Live => Duration::ZERO,
+                Presence::Gone => Duration::from_secs(now.saturating_sub(since)),
+            };
+            Entry { downtime, ..Entry::new(address, incarnation) }
         };
         members.into_iter().map(|(name, remembered)| (name.clone(), entry(remembered))).collect()
     }
@@ -196,14 +193,28 @@ impl Remembered {
     }
 }
 
+/// Returns `true` if a member left after the local one did, as happens when a whole cluster is stopped.
+pub(super) fn stopped_with(ours: &Member, member: &Member) -> bool {
+    ours.state == State::Left && member.state == State::Left && member.since >= ours.since
+}
+
+/// Prepends a file's first bytes, and the checksum of its content.
+pub(super) fn seal(magic: [u8; 8], content: &[u8]) -> Vec<u8> {
+    [&magic[..], &crc32fast::hash(content).to_le_bytes(), content].concat()
+}
+
+/// Returns the content of a file if its checksum is right.
+pub(super) fn unseal(magic: [u8; 8], bytes: &[u8]) -> Option<&[u8]> {
+    let (sum, content) = bytes.strip_prefix(&magic)?.split_first_chunk()?;
+    (u32::from_le_bytes(*sum) == crc32fast::hash(content)).then_some(content)
+}
+
 pub(super) fn unix_seconds(moment: SystemTime) -> u64 {
     moment.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs())
 }
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     fn incarnation(number: u32) -> Incarnation {
@@ -350,7 +361,8 @@ mod tests {
             ("live-long", Presence::Live, 20),
             ("live-new", Presence::Live, 50),
         ]);
-        let ports: Vec<_> = saved.entries().iter().map(|(_, entry)| entry.address.port()).collect();
+        let ports: Vec<_> =
+            saved.entries(99).iter().map(|(_, entry)| entry.address.port()).collect();
         assert_eq!(ports, [20, 50, 60, 10]);
     }
 }

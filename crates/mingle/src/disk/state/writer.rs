@@ -7,9 +7,10 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 use tracing::{info, warn};
 
-use super::Status;
 use super::folder::Folder;
 use super::saved::{Saved, unix_seconds};
+use super::supplement::Supplement;
+use super::{SaveReply, Status};
 use crate::host;
 use crate::shared::Shared;
 use crate::stats::Tally;
@@ -22,6 +23,8 @@ const TARGET: &str = "mingle::state::writer";
 #[derive(Debug)]
 pub(super) struct Changes {
     pending: Mutex<Pending>,
+    /// The callers that wait for the next write of the members.
+    waiting: Mutex<Vec<SaveReply>>,
     changed: Notify,
 }
 
@@ -40,6 +43,8 @@ pub(super) enum Members {
     Written,
     Changed,
     AddedOrRemoved,
+    /// A caller waits for the write.
+    Awaited,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,7 +56,7 @@ enum Next {
 impl Changes {
     pub(super) fn new(incarnation: Incarnation) -> Self {
         let pending = Pending { incarnation, members: Members::Written, next: Next::Continue };
-        Self { pending: Mutex::new(pending), changed: Notify::new() }
+        Self { pending: Mutex::new(pending), waiting: Mutex::default(), changed: Notify::new() }
     }
 
     pub(super) fn raise(&self, incarnation: Incarnation) {
@@ -65,6 +70,15 @@ impl Changes {
             pending.members = how;
             self.changed.notify_one();
         }
+    }
+
+    pub(super) fn await_write(&self, reply: SaveReply) {
+        let mut waiting = lock(&self.waiting);
+        // Callers give up on a disk that hangs.
+        waiting.retain(|reply| !reply.is_closed());
+        waiting.push(reply);
+        drop(waiting);
+        self.members_changed(Members::Awaited);
     }
 
     pub(super) fn stop(&self) {
@@ -98,6 +112,7 @@ pub(super) struct Writer {
     pub(super) folder: Folder,
     /// The content of the file, or the content that it should have if writing failed.
     pub(super) saved: Saved,
+    pub(super) supplement: Supplement,
     pub(super) changes: Arc<Changes>,
     pub(super) shared: Arc<Shared>,
     pub(super) status: Arc<Status>,
@@ -148,6 +163,9 @@ impl Writer {
 
     /// Returns the time of the next write; `None` if the file is up to date.
     fn due(&self, pending: &Pending) -> Option<Instant> {
+        if pending.members == Members::Awaited {
+            return Some(self.tried);
+        }
         if let Some(retry) = self.retry {
             return Some(retry.at);
         }
@@ -158,9 +176,9 @@ impl Writer {
             Members::Written => return None,
             Members::Changed => MEMBERS_INTERVAL,
             // In a large cluster the file is long, and other members remember too.
-            Members::AddedOrRemoved => {
-                let count = u32::try_from(self.saved.members.len().max(1)).unwrap_or(u32::MAX);
-                MEMBERS_INTERVAL.min(MIN_INTERVAL * count)
+            Members::AddedOrRemoved | Members::Awaited => {
+                let count = self.saved.members.len() + self.supplement.len();
+                MEMBERS_INTERVAL.min(MIN_INTERVAL * u32::try_from(count.max(1)).unwrap_or(u32::MAX))
             }
         };
         Some(self.members_written.map_or(self.tried + MIN_INTERVAL, |written| written + interval))
@@ -168,17 +186,30 @@ impl Writer {
 
     async fn write(&mut self, pending: Pending) {
         self.saved.incarnation = pending.incarnation;
-        let (view, roll) = self.shared.published.timeline.everybody();
+        // These callers made their changes before the members are read.
+        let waiting = std::mem::take(&mut *lock(&self.changes.waiting));
+        let has_members_changed =
+            pending.members != Members::Written || self.retry.is_some() || !waiting.is_empty();
+        let (view, gone) = self.shared.published.timeline.everybody();
         let now = unix_seconds(host::wall_clock());
-        self.saved.enrol(&roll, now);
+        self.saved.enrol(&gone, now);
         self.saved.update(&view, now);
         let written = host::blocking_here(|| {
             if self.retry.is_some() {
                 self.folder.relock()?;
             }
+            // This file comes first. After a crash in between, a departure then overrides the old state.
+            if has_members_changed {
+                self.supplement.update(&self.saved.name, &view, &gone, now);
+                self.folder.write_supplement(&self.saved.name, &self.supplement)?;
+            }
             self.folder.write(&self.saved)
         })
         .await;
+        for reply in waiting {
+            // The caller may have given up.
+            let _ = reply.send(written.as_ref().map(drop).map_err(io::Error::kind));
+        }
         self.tried = Instant::now();
         match written {
             Ok(bytes) => self.on_written(bytes),

@@ -91,7 +91,7 @@ const fn would_fail_again(error: &SendError) -> bool {
         SendError::Request(RequestError::Exchange { end, .. }) => {
             matches!(end, ExchangeEnd::Unreachable | ExchangeEnd::TimedOut)
         }
-        SendError::Request(_) | SendError::Stopped => false,
+        SendError::Request(_) | SendError::Stopped | SendError::NotSaved(_) => false,
     }
 }
 
