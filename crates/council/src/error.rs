@@ -157,7 +157,7 @@ pub enum Error {
         "this member has not joined its cluster yet, which may have a council; wait until one of its seeds answers"
     )]
     NotJoined,
-    /// A council cannot be founded, because half of the members or more count as dead.
+    /// A council cannot be founded, because half of the permanent members or more count as dead.
     #[error(
         "the members {missing:?} count as dead, and may have a council; start them, or mark them as left with \
          \"mingle force-leave\""
@@ -211,6 +211,12 @@ pub enum Problem {
          damaged, move it away and run \"mingle council add NAME\""
     )]
     Disk(String),
+    /// It is [ephemeral](mingle::Builder::ephemeral).
+    #[error(
+        "is ephemeral, and only permanent members can vote; restart it without --ephemeral or \
+         `Builder::ephemeral`, or choose another voter"
+    )]
+    Ephemeral,
 }
 
 impl Problem {

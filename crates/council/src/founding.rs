@@ -2,10 +2,10 @@
 
 use std::sync::{Arc, Mutex};
 
-use mingle::Target;
 use mingle::host::random;
 use mingle::join::Census;
 use mingle::sync::lock;
+use mingle::{Member, Target};
 use mingle_leases::Table;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
@@ -23,6 +23,7 @@ pub(crate) async fn create(node: &Arc<Node>, voters: Vec<String>) -> Result<(), 
     // All founders reserve voters in the same order, so that they never wait for each other in a circle.
     let voters = sorted(voters)?;
     check_no_council(node).await?;
+    check_permanent(node, &voters)?;
     check_reach(node).await?;
     for name in &voters {
         node.order(name, Request::Inspect).await?;
@@ -49,11 +50,30 @@ pub(crate) async fn create(node: &Arc<Node>, voters: Vec<String>) -> Result<(), 
     }
 }
 
-/// Fails unless most members are here, because the others could have a council, or found one too.
+/// Rejects ephemeral voters before [`check_reach`] can blame missing members.
+fn check_permanent(node: &Node, voters: &[String]) -> Result<(), Error> {
+    let is_ephemeral =
+        |name: &&String| node.cluster.member(name).is_some_and(|it| it.grace_period().is_some());
+    voters.iter().find(is_ephemeral).map_or(Ok(()), |name| Err(Problem::Ephemeral.of(name)))
+}
+
+/// Fails unless most permanent members are here, because the others could have a council, or found one too.
+///
+/// Live ephemeral members do not count either. Each side of a partition expires those of the other side, so
+/// counting its own would give both sides a majority.
 async fn check_reach(node: &Node) -> Result<(), Error> {
     let census = Census::take(&node.cluster).await.map_err(|_| Error::NotJoined)?;
-    let missing: Vec<_> = census.missing().map(str::to_owned).collect();
-    if missing.len() < census.live.len() { Ok(()) } else { Err(Error::MembersMissing { missing }) }
+    let missing: Vec<_> = census.missing_permanent().map(str::to_owned).collect();
+    let live = census.live.iter().filter(|member| member.grace_period().is_none()).count();
+    // mingle 0.4 or older does count ephemeral members, so its side must be the minority by that count too.
+    let is_old = |member: &Arc<Member>| member.versions().dialect().is_some_and(|it| it < 4);
+    let may_be_outnumbered = census.dead.iter().any(is_old)
+        && census.missing().count() + census.expired.len() >= census.live.len();
+    if missing.len() < live && !may_be_outnumbered {
+        Ok(())
+    } else {
+        Err(Error::MembersMissing { missing })
+    }
 }
 
 pub(crate) fn sorted(mut voters: Vec<String>) -> Result<Vec<String>, Error> {

@@ -135,11 +135,19 @@ impl Server {
     }
 }
 
-/// Replaces an error that mingle 0.3 could not decode.
+/// Replaces an error that an older member could not decode.
 fn readable_for(node: &Node, member: &str, response: Response) -> Response {
     match response {
         Response::Failed(error @ Error::ClocksDisagree { .. }) if node.lacks(member, 3) => {
             Response::Failed(Problem::Unreachable(error.to_string()).of(node.cluster.name()))
+        }
+        Response::Failed(Error::Member { name, problem: problem @ Problem::Ephemeral })
+            if node.lacks(member, 4) =>
+        {
+            Response::Failed(Problem::Unreachable(format!("it {problem}")).of(&name))
+        }
+        Response::Hello(Err(problem @ Problem::Ephemeral)) if node.lacks(member, 4) => {
+            Response::Hello(Err(Problem::Unreachable(format!("it {problem}"))))
         }
         other => other,
     }

@@ -126,7 +126,7 @@ impl Council {
 
 /// The commands of operators.
 impl Council {
-    /// Founds the council. The voters must be alive, have a state folder, and have called
+    /// Founds the council. The voters must be alive and permanent, have a state folder, and have called
     /// [`Council::join`].
     ///
     /// Do not call this at each start. Voters that are cut off and have lost their disks would
@@ -134,7 +134,7 @@ impl Council {
     ///
     /// # Errors
     ///
-    /// Fails if there is a council, unless most of [everybody](mingle::join::Census) is alive, and
+    /// Fails if there is a council, unless most [permanent members](mingle::join::Census) are alive, and
     /// unless there are 3 or 5 suitable voters, or 1 for tests.
     pub async fn create(
         &self,

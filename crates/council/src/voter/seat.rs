@@ -92,7 +92,7 @@ impl Seat {
             Some(it) if it.version > header.since && !it.voters.contains_key(&header.id) => {
                 Err(self.absence(node))
             }
-            Some(_) | None => Ok(()),
+            Some(_) | None => check_permanent(node),
         }
     }
 
@@ -100,7 +100,7 @@ impl Seat {
     fn absence(&self, node: &Node) -> Problem {
         let rosters = node.rosters.all();
         let mut names = rosters.iter().flat_map(|roster| roster.voters.values());
-        match (names.any(|name| name == node.cluster.name()), check_name(node)) {
+        match (names.any(|name| name == node.cluster.name()), check_eligible(node)) {
             (false, _) => Problem::NotAVoter,
             (true, Err(problem)) => problem,
             (true, Ok(())) => self.file().err().unwrap_or(Problem::LostDisk),
@@ -140,7 +140,7 @@ impl Seat {
     }
 
     async fn check_file(&self, node: &Node, council: Option<u64>) -> Result<(), Problem> {
-        check_name(node)?;
+        check_eligible(node)?;
         let running = lock(&self.voter).clone();
         let used_by = match running {
             Ok(voter) => (!voter.log.is_unused()).then_some(voter.header.council),
@@ -171,7 +171,7 @@ impl Seat {
     /// Replaces the file by that of a new council, which starts with the leases of the old file.
     pub(crate) async fn refound(&self, node: &Node) -> Result<Header, Problem> {
         let _changing = self.changing.lock().await;
-        check_name(node)?;
+        check_eligible(node)?;
         self.set(Err(Problem::NotAVoter)).await;
         // A header has no room for the extension of the table, so the runs of jobs are forgotten.
         let table = self.read().await?.map(Contents::into_table).unwrap_or_default();
@@ -184,6 +184,15 @@ impl Seat {
         let _changing = self.changing.lock().await;
         self.set(Err(Problem::NotAVoter)).await;
     }
+}
+
+fn check_eligible(node: &Node) -> Result<(), Problem> {
+    check_name(node).and_then(|()| check_permanent(node))
+}
+
+/// Rejects an ephemeral node, because the others stop waiting for it when they bootstrap a council or rotate keys.
+fn check_permanent(node: &Node) -> Result<(), Problem> {
+    node.cluster.local().grace_period().map_or(Ok(()), |_| Err(Problem::Ephemeral))
 }
 
 /// Refuses while another node has this name, because it may have a copy of the file.
