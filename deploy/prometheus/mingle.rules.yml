@@ -60,9 +60,10 @@ groups:
           runbook_url: docs/operating/troubleshooting/members.md#agents-see-different-members
 
       # A machine that reboots is back within 15 minutes. One that does not return counts as missing
-      # until it is marked as left, or until `reap_time` has passed.
+      # until it is marked as left, or until `reap_time` has passed. A busy fleet always has some dead
+      # ephemeral members, and agents before 0.5 lack their metric.
       - alert: MingleMemberMissing
-        expr: max without (instance) (mingle_missing_failed) > 0
+        expr: max without (instance) ((mingle_missing_failed - mingle_missing_ephemeral) or mingle_missing_failed) > 0
         for: 15m
         labels:
           severity: warning

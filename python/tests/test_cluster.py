@@ -12,10 +12,11 @@ from mingle_client.testing import Agent
 def test_members_and_their_changes(mingle_agent, client, tmp_path):
     with client.watch_members() as changes:
         assert [it.name for it in next(changes).members] == ["test"]
-        with Agent(tmp_path, "--join", mingle_agent.gossip, "--tag", "role=web", name="b") as other:
+        with Agent(tmp_path, "--join", mingle_agent.gossip, "--tag", "role=web", "--ephemeral=1h", name="b") as other:
             assert next(changes).kind == "joined"
             [member] = client.members(state="alive", tags={"role": "w.*"})
             assert (member.name, f"{member.ip}:{member.port}", member.tags) == ("b", other.gossip, {"role": "web"})
+            assert [it.grace_period for it in client.members()] == [3600, None]
         assert next(it for it in changes if it.kind == "failed").member.state == "dead"
     assert client.event("any").skipped == ["b"]
 

@@ -4,6 +4,7 @@
 //! fields and those with `#[serde(default)]` may be missing in responses of older agents.
 
 pub(crate) mod council;
+pub(crate) mod departures;
 mod events;
 pub(crate) mod findings;
 pub(crate) mod keys;
@@ -54,6 +55,8 @@ pub(crate) struct MemberView {
     /// process ends meanwhile.
     #[serde(default)]
     pub(crate) withdrawn: bool,
+    /// The grace period of an ephemeral member, in milliseconds; `null` for a permanent member.
+    pub(crate) grace_period_ms: Option<u64>,
     /// The tags, by key. Empty for nodes without Serf's tags, such as plain memberlist nodes.
     pub(crate) tags: BTreeMap<String, String>,
     /// The highest known incarnation. Only the member itself raises it, to refute a false
@@ -219,7 +222,8 @@ pub(crate) struct MissingView {
     /// The number of seeds (`--join` and `--retry-join`) without a live member at any of their
     /// addresses.
     pub(crate) seeds: u64,
-    /// The number of member addresses from before a restart that have not answered yet.
+    /// The number of addresses that the agent still dials because they belonged to a member before a
+    /// restart, or to an ephemeral member that has expired.
     pub(crate) remembered: u64,
 }
 
@@ -662,7 +666,7 @@ pub(crate) struct ReconnectView {
     /// The address that was tried, as `ip:port`.
     #[schema(value_type = String)]
     pub(crate) to: SocketAddr,
-    /// `seed` (a configured seed), `remembered` (a member from before a restart) or `failed` (a
+    /// `seed` (a configured seed), `remembered` (an expired member, or one from before a restart) or `failed` (a
     /// dead member).
     pub(crate) sought: String,
     /// The reason for the failure; `null` if a node answered.

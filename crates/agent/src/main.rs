@@ -68,7 +68,7 @@ fn run(Parsed { cli, settings }: Parsed, line: Vec<OsString>) -> Result<ExitCode
         Command::Council(command) => council::council(command)?,
         Command::Join(args) => commands::join(args)?,
         Command::Leave(args) => commands::leave(&args)?,
-        Command::ForceLeave(args) => commands::force_leave(args)?,
+        Command::ForceLeave(args) => commands::force_leave::run(&args)?,
         Command::Doctor(args) => doctor::doctor(&args)?,
         Command::Info(args) => commands::info(&args)?,
         Command::Why(args) => why::why(&args)?,

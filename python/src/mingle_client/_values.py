@@ -21,6 +21,8 @@ class Member:
     since: datetime
     leaving: bool
     """True while it is on its way out, and should get no new work."""
+    grace_period: float | None = None
+    """For an ephemeral member, the seconds after its death until the others stop waiting for it."""
 
 
 @dataclass(frozen=True)
@@ -169,7 +171,9 @@ def _place(address: str) -> tuple[str, int]:
 
 
 def member(it: Json) -> Member:
-    return Member(it["name"], it["state"], *_place(it["address"]), it["tags"], _time(it["since"]), it.get("leaving", False))
+    grace = None if it.get("grace_period_ms") is None else it["grace_period_ms"] / 1000
+    place = _place(it["address"])
+    return Member(it["name"], it["state"], *place, it["tags"], _time(it["since"]), it.get("leaving", False), grace)
 
 
 def entry(it: Json) -> Entry:

@@ -128,6 +128,7 @@ async fn run(
     };
     let left = cluster.members().into_iter().filter(|member| member.state == State::Left);
     last.left = left.map(|member| member.name().to_owned()).collect();
+    last.skipped = rotation.skipped().iter().map(ToString::to_string).collect();
     let missing = rotation.missing().iter();
     last.missing = missing
         .map(|(name, why)| MissingMember { name: name.to_string(), error: why.clone() })
@@ -136,7 +137,7 @@ async fn run(
     if let Some(why) = &error {
         warn!(target: TARGET, why, ?missing, "the keys of the cluster were not replaced");
     } else if missing.is_empty() {
-        info!(target: TARGET, key = last.key, "replaced the keys of the cluster");
+        info!(target: TARGET, key = last.key, skipped = last.skipped.len(), "replaced the keys of the cluster");
     } else {
         warn!(target: TARGET, key = last.key, ?missing, "replaced the keys, and locked members out");
     }

@@ -1,13 +1,19 @@
 //! Joins a cluster, leaves it, and marks dead members as left or removes them.
 
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures_util::{StreamExt as _, stream};
+use mingle::error::{ForgetError, SendError};
 use mingle::join::Census;
 use mingle::{Cluster, JoinReport, ResolveError, State};
 use tokio::sync::oneshot;
 
 use super::{Agent, members, views};
+use crate::api::departures::{ForceLeaveBatchAnswer, ForceLeaveBatchRequest, MAX_NAMES};
 use crate::api::{
     Attempt, ForceLeaveAnswer, ForceLeaveRequest, JoinAnswer, LeaveAnswer, MAX_JOIN, MemberView,
-    PrunedView,
+    MissingMember, PrunedView,
 };
 use crate::error::{Code, Error};
 use crate::secrets;
@@ -70,18 +76,76 @@ pub(crate) async fn force_leave(
     cluster: &Cluster,
     ForceLeaveRequest { name, prune }: ForceLeaveRequest,
 ) -> Result<ForceLeaveAnswer, Error> {
-    if cluster.member(&name).is_none() {
-        let census = Census::take(cluster).await.unwrap_or_else(|_| Census::local(cluster));
-        census
-            .missing()
-            .find(|&missing| missing == name)
-            .ok_or_else(|| members::unknown(cluster, &name))?;
+    let census = match cluster.member(&name) {
+        Some(_) => Census::local(cluster),
+        None => Census::take(cluster).await.unwrap_or_else(|_| Census::local(cluster)),
+    };
+    remove(cluster, &census, name, prune).await
+}
+
+/// The most members that are removed concurrently. They share writes to the disk.
+const CONCURRENT_REMOVALS: usize = 256;
+
+/// Does the same for several members. A failure for one does not affect the others.
+pub(crate) async fn force_leave_batch(
+    cluster: &Cluster,
+    ForceLeaveBatchRequest { names, dead_for_ms, prune }: ForceLeaveBatchRequest,
+) -> Result<ForceLeaveBatchAnswer, Error> {
+    if names.is_empty() == dead_for_ms.is_none() || names.len() > MAX_NAMES {
+        return Err(Error::invalid(format!("send either 1 to {MAX_NAMES} names, or dead_for_ms")));
+    }
+    let census = match Census::take(cluster).await {
+        // An agent that has not joined would wrongly report that no member is dead.
+        Err(error) if names.is_empty() => return Err(error.into()),
+        result => result.unwrap_or_else(|_| Census::local(cluster)),
+    };
+    let names: BTreeSet<String> = match dead_for_ms.map(Duration::from_millis) {
+        Some(time) => {
+            let dead = census.missing().filter(|name| census.downtime(name) >= Some(time));
+            dead.map(str::to_owned).collect()
+        }
+        None => names.into_iter().collect(),
+    };
+    let census = &census;
+    let mut results = stream::iter(names)
+        .map(|name| async move { (name.clone(), remove(cluster, census, name, prune).await) })
+        .buffered(CONCURRENT_REMOVALS);
+    let mut answer = ForceLeaveBatchAnswer::default();
+    while let Some((name, result)) = results.next().await {
+        match result {
+            Ok(left) => answer.left.push(left),
+            Err(error) => {
+                // A mistyped command can put a key among the names.
+                let [name, error] = [name, error.detail].map(|it| secrets::hide(&it).into_owned());
+                answer.failed.push(MissingMember { name, error });
+            }
+        }
+    }
+    Ok(answer)
+}
+
+async fn remove(
+    cluster: &Cluster,
+    census: &Census,
+    name: String,
+    prune: bool,
+) -> Result<ForceLeaveAnswer, Error> {
+    // A script that runs when a machine is terminated should succeed even if the member has expired.
+    let has_expired = || census.expired.iter().any(|expired| **expired == *name);
+    if cluster.member(&name).is_none() && census.downtime(&name).is_none() && !has_expired() {
+        return Err(members::unknown(cluster, &name));
     }
     let pruned = if prune {
-        let receipt = cluster.forget(&name).await.map_err(conflict)?;
+        let receipt = cluster.forget(&name).await.map_err(|error| match error {
+            ForgetError::NotSaved(_) => Error::new(Code::DiskFailed, error.to_string()),
+            _ => conflict(error),
+        })?;
         Some(PrunedView { asked: receipt.of, confirmed: receipt.reached })
     } else {
-        cluster.force_leave(&name).await.map_err(conflict)?;
+        cluster.force_leave(&name).await.map_err(|error| match error {
+            SendError::NotSaved(_) => Error::new(Code::DiskFailed, error.to_string()),
+            _ => conflict(error),
+        })?;
         None
     };
     Ok(ForceLeaveAnswer { name, state: State::Left.as_str().to_owned(), pruned })

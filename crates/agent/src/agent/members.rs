@@ -1,10 +1,12 @@
 //! Finds members by name, and selects them by state, name and tags.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use mingle::join::{Census, NotJoined};
 use mingle::{Cluster, Member, Selection};
 use tokio::sync::{Semaphore, oneshot};
+use tokio::time::timeout;
 
 use crate::error::{Code, Error};
 
@@ -14,11 +16,14 @@ pub(crate) fn find(cluster: &Cluster, name: &str) -> Result<Arc<Member>, Error> 
 
 /// Returns the error for a name that the agent does not know.
 pub(super) fn unknown(cluster: &Cluster, name: &str) -> Error {
-    let detail = if Census::local(cluster).absent.iter().any(|absent| **absent == *name) {
+    let census = Census::local(cluster);
+    let detail = if census.absent.iter().any(|absent| **absent == *name) {
         format!(
             "{name:?} belongs to the cluster, but was last heard of before this agent started, or \
              before its --reap-time; start it, or run \"mingle force-leave\" if it is gone for good"
         )
+    } else if census.expired.iter().any(|expired| **expired == *name) {
+        format!("{name:?} was ephemeral, and has been dead for longer than its grace period")
     } else {
         format!("nothing is known of {name:?}; see the names in \"mingle members\"")
     };
@@ -37,11 +42,22 @@ pub(super) async fn inherit(cluster: Cluster) {
     let mut events = cluster.events();
     while events.next().await.is_some() {
         if Census::local(&cluster).live.len() > 1 {
-            drop(events);
-            return drop(Census::take_from(&cluster, 2).await);
+            break;
         }
     }
+    drop(events);
+    // The members that were asked may have restarted too, and missed a departure that others have saved.
+    let mut pause = FIRST_PAUSE;
+    while !Census::take_from(&cluster, 2).await.is_ok_and(|census| census.absent.is_empty())
+        && timeout(pause, cluster.stopped()).await.is_err()
+    {
+        pause = MAX_PAUSE.min(2 * pause);
+    }
 }
+
+/// The pauses of [`inherit`] while members are absent.
+const FIRST_PAUSE: Duration = Duration::from_secs(2);
+const MAX_PAUSE: Duration = Duration::from_secs(600);
 
 /// Limits the selections that are evaluated at the same time. Others wait.
 static SELECTING: Semaphore = Semaphore::const_new(2);

@@ -21,6 +21,7 @@ pub(crate) fn member(member: &Member) -> MemberView {
         state: member.state.as_str().to_owned(),
         leaving: member.is_leaving(),
         withdrawn: member.has_withdrawn(),
+        grace_period_ms: member.grace_period().map(|grace| grace.as_secs() * 1000),
         tags: member.tags(),
         incarnation: member.incarnation.get(),
         since: output::timestamp(member.since),

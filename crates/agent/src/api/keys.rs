@@ -95,6 +95,10 @@ pub(crate) struct RotationStep {
     pub(crate) missing: Vec<MissingMember>,
     /// The names of the members that have left, and need the new key to come back. Only in the result.
     pub(crate) left: Vec<String>,
+    /// The names of the ephemeral members that were skipped because their grace period has ended: up to
+    /// 1,024 from the last day. Any that still runs is locked out. Only in the result.
+    #[serde(default)]
+    pub(crate) skipped: Vec<String>,
     /// The reason why it has stopped; `null` otherwise.
     pub(crate) error: Option<String>,
 }

@@ -122,7 +122,9 @@ fn rotate(args: &RotateArgs) -> Result<(), Failure> {
     ))
 }
 
-fn step_text(RotationStep { step, key, members, missing, left, .. }: &RotationStep) -> String {
+fn step_text(
+    RotationStep { step, key, members, missing, left, skipped, .. }: &RotationStep,
+) -> String {
     let (key, members, is_done) = (escape(key), members_text(*members), step == "done");
     let mut text = match step.as_str() {
         "install" => format!("installed {key} on {members}\n"),
@@ -137,6 +139,11 @@ fn step_text(RotationStep { step, key, members, missing, left, .. }: &RotationSt
     }
     for name in left.iter().filter(|_| is_done) {
         let _ = writeln!(text, "{}: it has left, and needs the new key to come back", escape(name));
+    }
+    if is_done && !skipped.is_empty() {
+        let count = members_text(skipped.len()).replace(' ', " expired ephemeral ");
+        let names = output::list(skipped.iter().map(|name| escape(name)), 3);
+        let _ = writeln!(text, "skipped {count} ({names}); any that still runs needs the new key");
     }
     text
 }

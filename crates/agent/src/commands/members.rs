@@ -291,6 +291,7 @@ mod tests {
             state: "alive".to_owned(),
             leaving: false,
             withdrawn: false,
+            grace_period_ms: None,
             tags: BTreeMap::from([("ro\nle".to_owned(), "w\u{202e}eb".to_owned())]),
             incarnation: 7,
             since: "2025-01-01T00:00:00Z".to_owned(),

@@ -5,6 +5,7 @@ pub(crate) mod client;
 pub(crate) mod council;
 pub(crate) mod doctor;
 mod files;
+pub(crate) mod force_leave;
 mod format;
 pub(crate) mod keys;
 pub(crate) mod lock;
@@ -23,14 +24,14 @@ use std::io::Read;
 use std::time::Duration;
 
 use crate::api::{
-    Attempt, ForceLeaveAnswer, ForceLeaveRequest, JoinAnswer, JoinRequest, LeaveAnswer, Listening,
-    MemberView, MissingView, PrunedView, ReceiveBufferView, ReloadAnswer, SelfView, SettingChange,
-    StateFileView, StoreView, TagsAnswer, TagsRequest, ViewSummary, place,
+    Attempt, JoinAnswer, JoinRequest, LeaveAnswer, Listening, MemberView, MissingView,
+    ReceiveBufferView, ReloadAnswer, SelfView, SettingChange, StateFileView, StoreView, TagsAnswer,
+    TagsRequest, ViewSummary, place,
 };
 use crate::commands::client::Client;
 use crate::exit::Failure;
 use crate::output::{self, escape, printable};
-use crate::settings::cli::{ForceLeaveArgs, InfoArgs, JoinArgs, LeaveArgs, ReloadArgs, TagsArgs};
+use crate::settings::cli::{InfoArgs, JoinArgs, LeaveArgs, ReloadArgs, TagsArgs};
 use crate::settings::plan;
 use crate::settings::size;
 
@@ -139,27 +140,6 @@ pub(crate) fn leave(args: &LeaveArgs) -> Result<(), Failure> {
             format!("left, as {} confirmed\n", names.join(", "))
         }
     })
-}
-
-/// Runs `mingle force-leave`.
-pub(crate) fn force_leave(args: ForceLeaveArgs) -> Result<(), Failure> {
-    let client = Client::new(&args.agent, if args.prune { LONG_TIMEOUT } else { TIMEOUT })?;
-    let request = ForceLeaveRequest { name: args.name, prune: args.prune };
-    let answer: ForceLeaveAnswer = client.post("/v1/force-leave", request)?;
-    let name = escape(&answer.name);
-    output::print(&match answer.pruned {
-        _ if args.json => output::json(&answer),
-        Some(PrunedView { asked, confirmed }) => {
-            format!("{name} is removed here, and at {confirmed} of {asked} other members\n")
-        }
-        None => format!("{name} is marked as left; other members will learn this by gossip\n"),
-    })?;
-    if answer.pruned.is_some_and(|pruned| pruned.confirmed < pruned.asked) {
-        return Err(Failure::Failed(format!(
-            "not all members confirmed it in time; if one still lists {name}, run the command again there"
-        )));
-    }
-    Ok(())
 }
 
 /// Runs `mingle reload`.

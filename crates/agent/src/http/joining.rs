@@ -8,6 +8,7 @@ use super::parameters::AgentState;
 use super::problem::Problems;
 use super::response::json;
 use crate::agent::joining;
+use crate::api::departures::{ForceLeaveBatchAnswer, ForceLeaveBatchRequest};
 use crate::api::{
     ForceLeaveAnswer, ForceLeaveRequest, JoinAnswer, JoinRequest, LeaveAnswer, MemberView, Nothing,
 };
@@ -76,7 +77,8 @@ pub(super) async fn announce_leaving(
 /// Use it for a machine that will not come back. If the member is still alive after all, it rejoins
 /// as soon as it learns of this. Members that run memberlist or Serf keep it as failed until they
 /// forget it. Fails with 404 if the member is unknown, and with 409 if it is alive or suspect. Has
-/// no effect on a member that has left.
+/// no effect on a member that has left. If the agent has a state directory, the change is on its disk
+/// when it responds.
 ///
 /// With `prune`, all members also remove a dead or left member from their lists, and so do Serf
 /// agents. The response waits until they have confirmed it, or were given up.
@@ -95,4 +97,28 @@ pub(super) async fn force_leave(State(agent): AgentState, body: Body) -> Result<
          {\"name\": \"db-3\", \"prune\": true}",
     )?;
     Ok(json(&joining::force_leave(&agent.cluster, request).await?))
+}
+
+/// Marks several dead members as left, chosen by name or by how long they have been dead.
+///
+/// Each member is handled as by `POST /v1/force-leave`. The status is 200 even if that fails for some
+/// of them, so check `failed`.
+#[utoipa::path(
+    post,
+    path = "/v1/force-leave/batch",
+    request_body = ForceLeaveBatchRequest,
+    responses(
+        (status = 200, description = "The result for each member", body = ForceLeaveBatchAnswer),
+        Problems
+    )
+)]
+pub(super) async fn force_leave_batch(
+    State(agent): AgentState,
+    body: Body,
+) -> Result<Response, Error> {
+    let request: ForceLeaveBatchRequest = body.read(
+        "the body has an invalid field; send {\"names\": [\"db-3\", \"db-4\"]} or \
+         {\"dead_for_ms\": 3600000}",
+    )?;
+    Ok(json(&joining::force_leave_batch(&agent.cluster, request).await?))
 }

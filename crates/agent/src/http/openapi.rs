@@ -83,6 +83,7 @@ use crate::settings::choices::LogLevel;
         joining::leave,
         joining::announce_leaving,
         joining::force_leave,
+        joining::force_leave_batch,
         settings::keys,
         settings::change_keys,
         cluster_keys::list,

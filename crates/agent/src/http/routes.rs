@@ -74,6 +74,7 @@ pub(super) fn router(agent: Arc<Agent>) -> Router {
         .route("/v1/leave", post(joining::leave))
         .route("/v1/leaving", post(joining::announce_leaving))
         .route("/v1/force-leave", post(joining::force_leave))
+        .route("/v1/force-leave/batch", post(joining::force_leave_batch))
         .route("/v1/keys", get(settings::keys).post(settings::change_keys))
         .route("/v1/cluster/keys", get(cluster_keys::list).post(cluster_keys::change))
         .route("/v1/cluster/keys/rotate", post(cluster_keys::rotate))

@@ -64,6 +64,7 @@ pub(super) fn of(method: &Method, route: &str) -> Option<Scope> {
         | "/v1/leave"
         | "/v1/leaving"
         | "/v1/force-leave"
+        | "/v1/force-leave/batch"
         | "/v1/council/recover"
         | "/v1/council/voters/{name}" => Scope::Admin,
         _ => return None,

@@ -1,4 +1,5 @@
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::{ArgAction, Args};
 
@@ -11,7 +12,7 @@ use crate::settings::serf::SerfArgs;
 use crate::settings::services::ServiceArgs;
 use crate::settings::size;
 use crate::settings::stores::StoreArgs;
-use crate::settings::timing::Timing;
+use crate::settings::timing::{Timing, time_without_months};
 use crate::settings::transport::TransportArgs;
 
 /// Arguments of `mingle agent`.
@@ -54,6 +55,24 @@ pub(crate) struct AgentArgs {
     /// traffic in this one.
     #[arg(long, value_name = "NAME", env = "MINGLE_ZONE", help_heading = heading::MEMBER, hide_short_help = true)]
     pub(crate) zone: Option<String>,
+    /// Make this member ephemeral: the others stop waiting for it once it has been dead for this time
+    ///
+    /// Use it on machines that can vanish for good, such as spot instances. After this grace period, a
+    /// dead member no longer blocks "mingle keys rotate" or "mingle event --all", and "mingle doctor"
+    /// no longer reports it. A member that was only partitioned rejoins, unless it has missed a key
+    /// rotation. An ephemeral member cannot be a voter.
+    ///
+    /// Between 1s and 30days, such as 10m. By default a member is permanent, and the others wait for it
+    /// until it returns or you run "mingle force-leave".
+    #[arg(
+        long,
+        value_name = "TIME",
+        env = "MINGLE_EPHEMERAL",
+        value_parser = time_without_months,
+        help_heading = heading::MEMBER,
+        hide_short_help = true
+    )]
+    pub(crate) ephemeral: Option<Duration>,
     /// Add tags that describe this machine: os, arch, cpus, and on Linux memory in MiB
     ///
     /// A --tag with the same key takes precedence.

@@ -353,11 +353,29 @@ pub(crate) struct LeaveArgs {
 #[command(after_help = "\
 Examples:
   mingle force-leave db-3
-  mingle force-leave --prune db-3")]
+  mingle force-leave --prune db-3 db-4
+  mingle force-leave --dead-for 1h")]
 pub(crate) struct ForceLeaveArgs {
     /// Name of the dead member
-    #[arg(allow_hyphen_values = true, value_parser = NonEmptyStringValueParser::new())]
-    pub(crate) name: String,
+    #[arg(
+        allow_hyphen_values = true,
+        required_unless_present = "dead_for",
+        value_parser = NonEmptyStringValueParser::new()
+    )]
+    pub(crate) name: Option<String>,
+    /// Names of further dead members
+    ///
+    /// If the command fails for one member, it still handles the others, and exits with 1.
+    // A list that allowed hyphens would swallow the flags after it.
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
+    pub(crate) more: Vec<String>,
+    /// Instead of names, select all members that have been dead for at least this time
+    ///
+    /// This includes dead members that "mingle members" no longer lists. A partitioned member looks
+    /// dead too, so choose a time that is longer than any outage you expect. It is not an error if
+    /// no member matches.
+    #[arg(long, value_name = "TIME", conflicts_with = "name", value_parser = super::timing::time_without_months)]
+    pub(crate) dead_for: Option<Duration>,
     /// Also remove it from the lists of all members now; works for a member that has left too
     ///
     /// Serf agents remove it as well, and agents of mingle 0.2 or older show it as left. The exit code

@@ -157,11 +157,14 @@ pub(crate) enum Command {
     ///
     /// The other members then see that it left, and do not declare it dead.
     Leave(LeaveArgs),
-    /// Mark a dead member as left, because it will not come back
+    /// Mark dead members as left, because they will not come back
     ///
-    /// All agents stop trying to reach it, and no longer count it as failed. If the member is alive
-    /// after all, it rejoins as soon as it learns of this. Members that run memberlist or Serf show
-    /// it as failed until they forget it.
+    /// All agents stop trying to reach such a member, and no longer count it as failed. If the member
+    /// is alive after all, it rejoins as soon as it learns of this. Members that run memberlist or Serf
+    /// show it as failed until they forget it.
+    ///
+    /// If the agent has --state, the change is on its disk when the command succeeds. Machines that
+    /// are replaced regularly need no command if they run with --ephemeral.
     ForceLeave(ForceLeaveArgs),
     /// Show or change the agent's own tags
     ///

@@ -1,6 +1,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use mingle::encryption::Ciphers;
 use mingle::placement;
@@ -44,6 +45,8 @@ pub(crate) struct Plan {
     pub(crate) advertised: Advertised,
     /// The value of `--zone`. A reload leaves it alone, so it is not among the advertised tags.
     zone: Option<String>,
+    /// The grace period of `--ephemeral`.
+    ephemeral: Option<Duration>,
     /// `true` to add the tags that describe this machine.
     pub(crate) host_tags: bool,
     pub(crate) keyring: Option<Keyring>,
@@ -153,6 +156,7 @@ impl Plan {
             retry_join_file: args.retry_join_file.clone(),
             zone: zone(args, &advertised)?,
             advertised,
+            ephemeral: args.ephemeral,
             host_tags: args.host_tags,
             keyring,
             key_source,
@@ -208,6 +212,10 @@ impl Plan {
             Advertised::Bare(meta) => builder.delegate(Delegate::NONE).meta(meta.as_slice()),
         };
         let builder = builder.tags(self.zone.iter().map(|zone| (placement::ZONE, zone)));
+        let builder = match self.ephemeral {
+            Some(grace) => builder.ephemeral(grace),
+            None => builder,
+        };
         let builder = match &self.retry_join_file {
             Some(path) => builder.registry(PeerFile::new(path)),
             None => builder,
@@ -325,6 +333,10 @@ fn advertised(args: &AgentArgs) -> Result<Advertised, Failure> {
         )),
         (Application::None, _) if args.host_tags => Err(Failure::Invalid(
             "--host-tags works only with --delegate serf; remove it, or --delegate none".to_owned(),
+        )),
+        (Application::None, _) if args.ephemeral.is_some() => Err(Failure::Invalid(
+            "--ephemeral sets a tag, so it needs --delegate serf; remove --delegate none"
+                .to_owned(),
         )),
         (Application::None, meta) => {
             Ok(Advertised::Bare(hex(meta.as_deref().unwrap_or_default())?))

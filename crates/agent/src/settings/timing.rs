@@ -125,8 +125,8 @@ pub(crate) struct Timing {
     pub(crate) rest_time: Option<Duration>,
     /// Time for which dead and left members stay in the list [default: 1day]
     ///
-    /// The agent tries to reach dead members for as long. Lower it if members come and go under new
-    /// names. A partition that lasts longer heals only through seeds, such as those of --retry-join.
+    /// The agent tries to reach dead members for as long. For machines that come and go under new
+    /// names, use --ephemeral. A partition that lasts longer heals only through seeds, such as those of --retry-join.
     /// With 0s, a member is forgotten as soon as it is gone.
     #[arg(
         long,
@@ -144,13 +144,18 @@ pub(crate) fn time(text: &str) -> Result<Duration, String> {
     humantime::parse_duration(text).map_err(|error| format!("{error}; write it as 250ms or 2s"))
 }
 
-/// Parses a duration for which `0s` has the effect `off`. No such setting takes months, so that unit
-/// is a slip of the shift key.
-fn switchable(text: &str, off: &str) -> Result<Duration, String> {
+/// Parses a duration for a setting where months are more likely a slip of the shift key.
+pub(crate) fn time_without_months(text: &str) -> Result<Duration, String> {
     if text.contains('M') && time(text).is_ok() {
         return Err("a capital M means months; write minutes as 1m".to_owned());
     }
-    time(text).map_err(|error| format!("{error}, or as 0s to {off}"))
+    humantime::parse_duration(text).map_err(|error| format!("{error}; write it as 10m or 1h"))
+}
+
+/// Parses a duration for which `0s` has the effect `off`.
+fn switchable(text: &str, off: &str) -> Result<Duration, String> {
+    time(text).map_err(|error| format!("{error}, or as 0s to {off}"))?;
+    time_without_months(text)
 }
 
 impl Timing {

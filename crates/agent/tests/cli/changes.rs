@@ -4,7 +4,9 @@ use std::io::Write;
 use std::path::Path;
 use std::process::Stdio;
 
-use crate::process::{Agent, mingle, run_fine, run_refused, wait, write_secret};
+use serde_json::json;
+
+use crate::process::{Agent, cluster, mingle, run, run_fine, run_refused, wait, write_secret};
 
 fn refused(agent: &Agent, args: &[&str]) -> String {
     run_refused(&[args, &["--http", &agent.http]].concat(), 1)
@@ -37,6 +39,41 @@ fn force_leave_marks_dead_members_as_left_but_not_live_ones() {
     // A member that was marked as left can come back.
     let _again = Agent::start("c", &["--join", &a.gossip()]);
     b.wait_for_state("c", "alive");
+}
+
+#[test]
+fn force_leave_takes_several_names_or_a_minimum_downtime() {
+    // Agent a drops dead members from its list immediately, so it must find them elsewhere.
+    let [a, b, mut c, mut d, mut e] = cluster([&["--reap-time", "0s"], &[], &[], &[], &[]]);
+    for (name, agent) in [("c", &mut c), ("d", &mut d), ("e", &mut e)] {
+        agent.kill();
+        b.wait_for_state(name, "dead");
+        wait("a has dropped it", || a.state_of(name).is_none());
+    }
+    assert_eq!(a.ask(&["force-leave", "--dead-for", "1h"]), "no member has been dead for 1h\n");
+
+    let partly = run(&["force-leave", "c", "b", "typo", "c", "--json", "--http", &a.http]);
+    assert_eq!(partly.status.code(), Some(1));
+    assert!(String::from_utf8(partly.stderr).unwrap().contains("failed for 2 members: b, typo"));
+    let answer: serde_json::Value = serde_json::from_slice(&partly.stdout).unwrap();
+    assert_eq!(answer["left"], json!([{ "name": "c", "state": "left", "pruned": null }]));
+    assert!(answer["failed"][0]["error"].as_str().unwrap().contains("is alive"), "{answer}");
+
+    let rest = a.ask(&["force-leave", "--dead-for", "1ms", "--prune"]);
+    let names: Vec<_> = rest.lines().filter_map(|line| line.split_once(" is removed")).collect();
+    assert!(matches!(names[..], [("d", _), ("e", _)]), "{rest}");
+    b.ask(&["reachability"]);
+
+    let mistakes: [(&[&str], &str); 3] = [
+        (&["force-leave", "c", "--dead-for", "1h"], "cannot be used with"),
+        (&["force-leave", "--dead-for", "5M"], "means months"),
+        (&["force-leave"], "required"),
+    ];
+    for (args, expected) in mistakes {
+        let output = run(args);
+        assert_eq!(output.status.code(), Some(2), "{args:?}");
+        assert!(String::from_utf8(output.stderr).unwrap().contains(expected), "{args:?}");
+    }
 }
 
 #[test]

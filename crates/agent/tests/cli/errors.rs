@@ -30,6 +30,13 @@ fn each_error_has_its_status_and_a_documented_code() {
         ("POST /v1/events", r#"{"name": "q", "tags": ["a=b"]}"#, 404, "no_matching_member"),
         ("GET /v1/leave", "", 405, "method_not_allowed"),
         ("POST /v1/force-leave", r#"{"name": "a"}"#, 409, "conflict"),
+        ("POST /v1/force-leave/batch", "{}", 400, "invalid_request"),
+        (
+            "POST /v1/force-leave/batch",
+            r#"{"names": ["a"], "dead_for_ms": 1}"#,
+            400,
+            "invalid_request",
+        ),
         ("POST /v1/tags", "{}", 409, "tags_disabled"),
         ("POST /v1/answers", r#"{"id": 1}"#, 409, "query_closed"),
         ("POST /v1/council", r#"{"voters": ["a"]}"#, 503, "not_joined"),

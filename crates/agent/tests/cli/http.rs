@@ -97,6 +97,7 @@ fn members_have_the_documented_fields() {
     let promised = [
         "address",
         "degraded",
+        "grace_period_ms",
         "incarnation",
         "leaving",
         "name",

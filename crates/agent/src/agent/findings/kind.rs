@@ -26,6 +26,7 @@ kinds! {
         AddressLost = "address_lost",
         OpenPort = "open_port",
         OpenHandlers = "open_handlers",
+        LockedOut = "locked_out",
         NotJoined = "not_joined",
         CutOff = "cut_off",
         StoreBehind = "store_behind",

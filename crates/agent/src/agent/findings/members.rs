@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use mingle::join::Census;
+use mingle::monitoring::Refused;
 use mingle::{Cluster, Conflict, EventKind, State, Stats};
 
 use super::Kind;
@@ -80,7 +81,12 @@ pub(super) fn missing(agent: &Agent, stats: &Stats) -> Vec<Finding> {
     let alone = agent.catalogue.check_joined().err().map(|error| {
         Kind::NotJoined.here(error.detail + &last_attempt(&agent.cluster).unwrap_or_default())
     });
-    let mut findings = Vec::from_iter(alone.into_iter().chain(dead(&census)));
+    let mut findings = Vec::from_iter(alone);
+    match locked_out(&agent.cluster, &census) {
+        // The others only look dead from here, so the advice to remove them would be harmful.
+        Some(finding) => findings.push(finding),
+        None => findings.extend(dead(&census)),
+    }
     // Otherwise the seed is probably one of the members that those findings name.
     if findings.is_empty() {
         findings.extend(missing_seed(&agent.cluster, stats));
@@ -90,13 +96,37 @@ pub(super) fn missing(agent: &Agent, stats: &Stats) -> Vec<Finding> {
     findings
 }
 
+/// Explains why an ephemeral member that has missed a key rotation cannot return.
+fn locked_out(cluster: &Cluster, census: &Census) -> Option<Finding> {
+    // The side that rotated also fails to decrypt, but it has all permanent members.
+    let is_outside = census.live.iter().all(|member| member.grace_period().is_some())
+        && (census.live.len() == 1 || census.missing_permanent().next().is_some());
+    (is_outside && cluster.refused().iter().any(Refused::is_key_mismatch)).then(|| {
+        Kind::LockedOut.here(
+            "this ephemeral member cannot decrypt the cluster's messages, probably because it missed a key \
+             rotation while it was unreachable: copy the keyring file of a live member over its own and \
+             run \"mingle reload\", or replace the machine",
+        )
+    })
+}
+
 fn dead(census: &Census) -> impl Iterator<Item = Finding> {
     let resting = census.dead.iter().filter(|it| it.has_withdrawn()).map(|it| it.name());
     let mut resting: Vec<_> = resting.collect();
     resting.sort_unstable();
-    let mut dead: Vec<_> =
-        census.missing().filter(|it| resting.binary_search(it).is_err()).collect();
-    dead.sort_unstable();
+    let is_down = |name: &&str| resting.binary_search(name).is_err();
+    let dead: Vec<_> = census.missing_permanent().filter(is_down).collect();
+    let mut expiring: Vec<_> = census.missing().filter(is_down).collect();
+    expiring.retain(|name| dead.binary_search(name).is_err());
+    expiring.sort_unstable();
+    let expiring = (!expiring.is_empty()).then(|| {
+        let text = format!(
+            "ephemeral members are down ({}): each stops counting when its grace period ends, so no \
+             cleanup is needed",
+            names(&expiring)
+        );
+        Kind::MemberDead.about(&expiring, text)
+    });
     let dead = dead.first().map(|first| {
         let text = format!(
             "members are down, and are not known to have left ({}): see \"mingle why {first}\", and start them \
@@ -114,7 +144,7 @@ fn dead(census: &Census) -> impl Iterator<Item = Finding> {
         );
         Kind::Resting.about(&resting, text)
     });
-    dead.into_iter().chain(resting)
+    dead.into_iter().chain(expiring).chain(resting)
 }
 
 /// Finds members that answer probes only on streams or through helpers.

@@ -147,6 +147,7 @@ fn example(arg: &Arg, id: &str) -> String {
         ("restart_grace", _) => "\"1s\"".to_owned(),
         ("silence_tolerance", _) => "\"2500ms\"".to_owned(),
         ("rest_time", _) => "\"1m\"".to_owned(),
+        ("ephemeral", _) => "\"10m\"".to_owned(),
         ("reap_time", _) => "\"1day\"".to_owned(),
         ("on", _) => "[\"user:deploy=/usr/local/bin/deploy\"]".to_owned(),
         ("service", _) => "[\"web:8080,http=/healthz\"]".to_owned(),

@@ -5,7 +5,7 @@ use std::net::TcpStream;
 
 use tempfile::TempDir;
 
-use crate::process::{Agent, cluster, free, run, run_fine, run_refused, write_secret};
+use crate::process::{Agent, cluster, free, run, run_fine, run_refused, wait, write_secret};
 
 struct Rings {
     _folder: TempDir,
@@ -211,4 +211,35 @@ fn an_agent_that_is_alone_does_not_speak_for_its_cluster() {
     a.ask(&["force-leave", "b"]);
     restart(&mut a);
     a.ask(&["keys", "rotate"]);
+}
+
+#[test]
+fn an_expired_member_blocks_nothing_and_says_why_it_is_locked_out() {
+    let (rings, state) = (Rings::new(), tempfile::tempdir().unwrap());
+    let [a, _b, c] = cluster([
+        &["--keyring-file", &rings.files[0], "--state", state.path().to_str().unwrap()],
+        &["--keyring-file", &rings.files[1]],
+        &["--keyring-file", &rings.files[2], "--ephemeral", "1s"],
+    ]);
+    assert!(a.ask(&["members", "--name", "c", "--json"]).contains(r#""grace_period_ms": 1000"#));
+    assert!(failed(&a, &["council", "init", "c"]).contains("\"c\" is ephemeral"));
+    c.signal("-STOP");
+    wait("c has expired on all agents", || {
+        !String::from_utf8(run(&["doctor", "--http", &a.http]).stdout)
+            .unwrap()
+            .contains("member_dead")
+            && a.state_of("c").is_none()
+    });
+    a.ask(&["event", "--all", "e"]);
+    a.ask(&["reachability"]);
+    a.ask(&["council", "init", "a"]);
+    assert!(a.ask(&["keys", "rotate"]).contains("skipped 1 expired ephemeral member (c)"));
+
+    c.signal("-CONT");
+    wait("c says why", || c.ask(&["info"]).contains("missed a key rotation"));
+    assert!(!a.ask(&["info"]).contains("missed a key rotation"));
+    std::fs::copy(&rings.files[0], &rings.files[2]).unwrap();
+    c.ask(&["reload"]);
+    a.wait_for_state("c", "alive");
+    wait("c is content", || !c.ask(&["info"]).contains("missed a key rotation"));
 }

@@ -1,0 +1,33 @@
+//! Removing several dead members in one request.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::{ForceLeaveAnswer, MissingMember};
+
+/// The most names in one request.
+pub(crate) const MAX_NAMES: usize = 1000;
+
+/// A request to mark several dead members as left. It needs either `names` or `dead_for_ms`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ForceLeaveBatchRequest {
+    /// The names of up to 1,000 members.
+    #[serde(default)]
+    pub(crate) names: Vec<String>,
+    /// Selects all members that have been dead for at least this many milliseconds, including those that
+    /// the agent no longer lists.
+    pub(crate) dead_for_ms: Option<u64>,
+    /// `true` to also remove the members from the lists of all members.
+    #[serde(default)]
+    pub(crate) prune: bool,
+}
+
+/// The result for each member, ordered by name.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub(crate) struct ForceLeaveBatchAnswer {
+    /// The members that were marked as left.
+    pub(crate) left: Vec<ForceLeaveAnswer>,
+    /// The members for which that failed, for example because they are alive.
+    pub(crate) failed: Vec<MissingMember>,
+}
