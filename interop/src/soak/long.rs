@@ -1,5 +1,5 @@
 //! The long form: a cluster on each transport works for an hour, with restarts, failovers, rests and clients that
-//! vanish. So does one with Serf agents.
+//! vanish. So do one with Serf agents, and an autoscaling fleet.
 
 use std::collections::VecDeque;
 use std::thread;
@@ -15,7 +15,7 @@ use super::pace::{self, ROUND};
 use super::programs::Programs;
 use super::record::{Record, data};
 use super::stage::{End, RESTARTED, Stage, VISITOR};
-use super::{doctor, flapping, mixed};
+use super::{churn, doctor, flapping, mixed};
 use crate::interrupt;
 use crate::peers::Transport;
 use crate::view::View as _;
@@ -27,9 +27,12 @@ pub(crate) struct SoakOptions {
     #[arg(long, default_value = "1h", value_parser = humantime::parse_duration)]
     time: Duration,
     /// Run only on this transport. By default a cluster on each transport runs at the same time. The one with
-    /// Serf agents uses UDP.
+    /// Serf agents and the autoscaling fleet use UDP.
     #[arg(long, value_enum)]
     transport: Option<Transport>,
+    /// Run only the autoscaling fleet, which replaces an ephemeral worker every two seconds.
+    #[arg(long, conflicts_with = "transport")]
+    churn: bool,
 }
 
 /// The number of clients that stay connected without reading.
@@ -43,14 +46,18 @@ const STALLED: usize = 10;
 pub(crate) fn run_soak(options: &SoakOptions) -> Result<()> {
     interrupt::install_handlers()?;
     ensure!(options.time >= ROUND * 12, "a soak needs at least 3 minutes to see a trend");
-    let is_wanted =
-        |transport: &&Transport| options.transport.is_none_or(|only| only == **transport);
+    let is_wanted = |transport: &&Transport| {
+        !options.churn && options.transport.is_none_or(|only| only == **transport)
+    };
     let results: Vec<_> = thread::scope(|scope| {
         let start = |&it: &Transport| (it.to_string(), scope.spawn(move || soak(it, options.time)));
         let mut runs: Vec<_> =
             Transport::value_variants().iter().filter(is_wanted).map(start).collect();
         if is_wanted(&&Transport::Udp) {
             runs.push(("with serf".to_owned(), scope.spawn(|| mixed::soak(options.time))));
+        }
+        if options.churn || is_wanted(&&Transport::Udp) {
+            runs.push(("churn".to_owned(), scope.spawn(|| churn::soak(options.time))));
         }
         runs.into_iter().map(|(of, run)| (of, run.join().expect("a soak does not panic"))).collect()
     });

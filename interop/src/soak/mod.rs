@@ -3,6 +3,7 @@
 //! The long form runs for a time, and fits a line to the costs of each agent. The short
 //! form counts allocations, so its result does not depend on the speed of the machine.
 
+mod churn;
 mod count;
 mod doctor;
 mod failover;
