@@ -108,3 +108,20 @@ tests:
             value: 1
           - labels: ALERTS{alertname="MingleMemberMissing", alertstate="firing", severity="warning"}
             value: 1
+
+  # Dead ephemeral members raise no alert, until a permanent member dies too.
+  - interval: 1h
+    input_series:
+      - series: mingle_missing_failed{instance="a"}
+        values: 5x10 6x20
+      - series: mingle_missing_ephemeral{instance="a"}
+        values: 5x31
+    promql_expr_test:
+      - expr: ALERTS
+        eval_time: 10h
+        exp_samples: []
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 20h
+        exp_samples:
+          - labels: ALERTS{alertname="MingleMemberMissing", alertstate="firing", severity="warning"}
+            value: 1
