@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use mingle_proto::{RequestError, Via};
 use mingle_wire::{OpenError, StreamError};
+use tokio::sync::watch;
 
 use crate::error::SendError;
 use crate::history::conflicts::Conflicts;
@@ -49,6 +50,8 @@ pub(crate) struct Published {
     pub(crate) timeline: Timeline,
     pub(crate) conflicts: Conflicts,
     pub(crate) rests: Rests,
+    /// `true` while no member responds to the node.
+    pub(crate) isolation: watch::Sender<bool>,
     pub(crate) messages: Topic<Message>,
     pub(crate) broadcasts: Topic<Broadcast>,
     pub(crate) user_states: Topic<PeerState>,
@@ -117,6 +120,7 @@ impl Published {
             ),
             conflicts: Conflicts::default(),
             rests: Rests::default(),
+            isolation: watch::Sender::new(false),
             messages: Topic::new(),
             broadcasts: Topic::new(),
             user_states: Topic::new(),

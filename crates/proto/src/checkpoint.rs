@@ -45,6 +45,7 @@ impl Node {
         }
         if version >= 8 {
             state.extend(postcard::to_stdvec(&(&self.remembered, &self.receipts))?);
+            state.extend(postcard::to_stdvec(&(&self.surveys, &self.clones))?);
         }
         Ok(state)
     }
@@ -61,7 +62,8 @@ impl Node {
             (node.neighbours, rest) = postcard::take_from_bytes(rest)?;
         }
         if version >= 8 {
-            (node.remembered, node.receipts) = postcard::from_bytes(rest)?;
+            ((node.remembered, node.receipts), rest) = postcard::take_from_bytes(rest)?;
+            (node.surveys, node.clones) = postcard::from_bytes(rest)?;
         }
         Ok(node)
     }

@@ -45,6 +45,8 @@ pub(crate) enum Timer {
     Silence(MemberKey),
     /// A consultation ends, or a resting node asks the next member.
     Rest,
+    /// A round of the survey ends.
+    Survey,
 }
 
 /// A group of timers, to model processes that run each group on a thread of its own.
@@ -69,7 +71,9 @@ impl Activity {
 
     fn of(timer: Timer) -> Self {
         match timer {
-            Timer::Probe | Timer::ProbeTimeout | Timer::ProbeDeadline => Self::Probing,
+            Timer::Probe | Timer::ProbeTimeout | Timer::ProbeDeadline | Timer::Survey => {
+                Self::Probing
+            }
             Timer::Gossip => Self::Gossiping,
             Timer::PushPull | Timer::View => Self::Exchanging,
             Timer::Suspicion(_) | Timer::Silence(_) => Self::Suspecting,
@@ -131,6 +135,7 @@ fn place(timer: Timer) -> Option<usize> {
         | Timer::View
         | Timer::Seeds
         | Timer::Silence(_)
+        | Timer::Survey
         | Timer::Rest => return None,
     })
 }

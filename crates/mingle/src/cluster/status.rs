@@ -1,7 +1,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 
 use super::Cluster;
@@ -38,6 +38,14 @@ impl Cluster {
     #[must_use]
     pub fn conflicting_node(&self) -> Option<SocketAddr> {
         self.node.shared.published.conflicts.conflicting_node()
+    }
+
+    /// Follows whether a probe has failed and no member has responded since. `mingle-services` uses
+    /// this to fail open. It may change with any version.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn isolation(&self) -> watch::Receiver<bool> {
+        self.node.shared.published.isolation.subscribe()
     }
 
     /// Returns the present rest, if this node stays out of the cluster because it kept failing and
@@ -97,7 +105,8 @@ impl Cluster {
         self.node.shared.lifetime.seeds.unresolved()
     }
 
-    /// Returns up to 64 names that two nodes claimed within the last five minutes.
+    /// Returns up to 64 names that two nodes claimed within the last five minutes. A conflict ends
+    /// sooner if the port of the second node is closed.
     #[must_use]
     pub fn conflicts(&self) -> Vec<Conflict> {
         self.node.shared.published.conflicts.recent(Instant::now())

@@ -107,6 +107,7 @@ struct Reported {
     seeds: Vec<BTreeSet<SocketAddr>>,
     /// The address of another node with this node's name.
     conflicting_node: Option<SocketAddr>,
+    is_isolated: bool,
     /// The version of the view whose neighbours the transport has.
     neighbours: Option<u64>,
     /// Members behind NAT.
@@ -446,6 +447,14 @@ impl Driver {
         if conflicting_node != self.reported.conflicting_node {
             self.reported.conflicting_node = conflicting_node;
             self.shared.published.conflicts.set_conflicting_node(conflicting_node);
+        }
+        for (name, at) in self.node.stopped_clones() {
+            self.shared.published.conflicts.end(name, at);
+        }
+        // This comes before the events, so that their readers know why a member is suspected.
+        if self.node.is_isolated() != self.reported.is_isolated {
+            self.reported.is_isolated = self.node.is_isolated();
+            self.shared.published.isolation.send_replace(self.reported.is_isolated);
         }
         self.report_behind_nat();
         self.apply_rest_guards();

@@ -49,8 +49,8 @@ struct Seen {
     logged: Instant,
     /// The number of conflicts since then.
     unlogged: u64,
-    /// The last conflict, and its time.
-    last: (Instant, Conflict),
+    /// The last conflict and its time, unless the second node has stopped.
+    last: Option<(Instant, Conflict)>,
 }
 
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
@@ -80,7 +80,7 @@ impl Conflicts {
         let mut seen = lock(&self.seen);
         let is_due = |seen: &Seen| now.duration_since(seen.logged) >= LOG_INTERVAL;
         if let Some(last) = seen.get_mut(&*conflict.name) {
-            last.last = (now, conflict.clone());
+            last.last = Some((now, conflict.clone()));
             last.unlogged += 1;
             if !is_due(last) {
                 return None;
@@ -94,15 +94,22 @@ impl Conflicts {
         if seen.len() >= MAX_NAMES {
             return None;
         }
-        let last = (now, conflict.clone());
+        let last = Some((now, conflict.clone()));
         seen.insert(conflict.name.to_string(), Seen { logged: now, unlogged: 0, last });
         Some(1)
+    }
+
+    /// Ends the conflict with the node at this address, which has stopped.
+    pub(crate) fn end(&self, name: &str, claimed: SocketAddr) {
+        if let Some(seen) = lock(&self.seen).get_mut(name) {
+            seen.last.take_if(|(_, conflict)| conflict.claimed == claimed);
+        }
     }
 
     /// Returns the last conflict of each name that had one within [`RECENT`].
     pub(crate) fn recent(&self, now: Instant) -> Vec<Conflict> {
         let seen = lock(&self.seen);
-        let lasts = seen.values().map(|seen| &seen.last);
+        let lasts = seen.values().filter_map(|seen| seen.last.as_ref());
         let recent = lasts.filter(|(at, _)| now.duration_since(*at) < RECENT);
         recent.map(|(_, conflict)| conflict.clone()).collect()
     }

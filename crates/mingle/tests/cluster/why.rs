@@ -151,3 +151,24 @@ async fn a_name_conflict_is_an_event_of_the_member() {
     twin.stop().await;
     stop_all(&nodes).await;
 }
+
+#[test]
+fn a_name_conflict_ends_on_all_members_when_the_clone_has_stopped() {
+    mingle_test::for_seeds(0..3, |world| async move {
+        let hosts = world.hosts(3, |host| host.builder().start());
+        world.sleep(Duration::from_secs(10)).await;
+        let clone =
+            world.hosts(1, |host| host.adapt(Cluster::builder("host-1")).seeds(["host-0"]).start());
+        let is_known = || {
+            hosts[1].output().conflicting_node().is_some()
+                && !hosts[0].output().conflicts().is_empty()
+        };
+        world.until("the conflict is known", is_known).await;
+        clone[0].kill().await;
+        world.sleep(Duration::from_secs(10)).await;
+        assert_eq!(hosts[1].output().conflicting_node(), None);
+        for host in &hosts {
+            assert!(host.output().conflicts().is_empty(), "{}", host.name());
+        }
+    });
+}

@@ -178,6 +178,7 @@ impl Node {
 
     pub(super) fn conflict_with(&mut self, key: MemberKey, other: mingle_wire::Address) {
         self.counters.count(Counter::Conflicts);
+        self.note_clone(key, other.socket_addr());
         let member = self.members.member(key);
         self.emit(Event::Conflict { member, other });
     }
@@ -574,6 +575,9 @@ impl Node {
                 let evidence = self.evidence(key, incarnation, cause_of(state, from), via);
                 if port_closed {
                     self.closed_ports.note_ended(key);
+                } else if from == Self::WITHDRAWN && self.checks_concurrently() {
+                    // A resting node ends connections without an ack, although its port is open.
+                    self.closed_ports.forget_ended(key);
                 }
                 self.declare(key, state, incarnation, from, evidence);
             }

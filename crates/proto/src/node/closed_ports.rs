@@ -2,6 +2,9 @@
 //! accept connections, is refused to two observers, and answers no packet, has ended. It only gets
 //! the time for a restart. A paused process is not affected, because its machine still accepts
 //! connections for it.
+//!
+//! A port counts as closed too if another node has taken the address. That node ends a connection
+//! without an ack, because the ping names another member, or because it cannot decrypt the ping.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -13,14 +16,13 @@ use serde::{Deserialize, Serialize};
 
 use super::Node;
 use super::exchanges::Purpose;
-use super::inquiries::Inquiry;
 use super::writing::Intent;
 use crate::members::MemberKey;
 use crate::timers::Timer;
 use crate::{Counter, Instant};
 
 /// The number of other members that are tried when one refuses connections.
-const COMPARED: usize = 12;
+pub(super) const COMPARED: usize = 12;
 /// With this many other members that refuse connections too, the reason is a firewall or a proxy.
 /// With the first member, they are three, and more than a tenth of those tried.
 pub(super) const MOST_OTHERS: u32 = 2;
@@ -116,6 +118,7 @@ impl Node {
 
     /// Notes that a member has answered on a stream.
     pub(super) fn on_path_open(&mut self, key: MemberKey) {
+        self.note_response();
         if let Some(path) = self.closed_ports.paths.get_mut(&key) {
             path.is_open = true;
         }
@@ -144,14 +147,24 @@ impl Node {
         }
     }
 
+    /// Handles a peer that accepted the connection for this purpose, and ended it without an ack.
+    pub(super) fn on_no_ack(&mut self, purpose: Purpose) {
+        if self.checks_concurrently() {
+            self.on_refused(purpose);
+        }
+    }
+
     fn on_inquiry_refused(&mut self, seq: SeqNo) {
+        if self.on_survey_refused(seq) {
+            return;
+        }
         if let Some(key) = self.last_pings.get(&seq) {
             if let Some(refusal) = self.closed_ports.refusals.get_mut(key) {
                 refusal.is_repeated = true;
             }
             return;
         }
-        let Some(about) = self.inquiries.get(&seq).and_then(Inquiry::doubted) else { return };
+        let Some(about) = self.refuse_inquiry(seq) else { return };
         let Some(ends) = self.timers.deadline(Timer::Inquiry(seq)) else { return };
         if self.note_refused(about) {
             // An answer by packet takes about as long as the refusal.
@@ -164,16 +177,30 @@ impl Node {
     /// Notes that a member refused this node, and tries a few others, because it may be a firewall.
     /// Returns `false` if this says nothing about the member.
     pub(super) fn note_refused(&mut self, key: MemberKey) -> bool {
-        let is_enabled = self.has_observers() && !self.config.restart_grace.is_zero();
-        if !self.was_open(key) || !is_enabled || !self.is_live(key) {
+        if !self.was_open(key) || !self.trusts_refusals() || !self.is_live(key) {
             return false;
         }
-        let refusal = self.closed_ports.refusals.entry(key).or_default();
-        if !std::mem::replace(&mut refusal.is_ours, true) {
-            self.counters.count(Counter::PortsClosed);
-            self.compare_ports(key);
+        if !self.was_refused(key) {
+            self.accept_refusal(key);
+            if self.checks_concurrently() {
+                self.start_survey(Some(key));
+            } else {
+                self.compare_ports(key);
+            }
         }
         true
+    }
+
+    fn trusts_refusals(&self) -> bool {
+        self.has_observers() && !self.config.restart_grace.is_zero()
+    }
+
+    /// Records this node's own evidence that the port of a member is closed.
+    pub(super) fn accept_refusal(&mut self, key: MemberKey) {
+        if self.trusts_refusals() && !self.was_refused(key) {
+            self.closed_ports.refusals.entry(key).or_default().is_ours = true;
+            self.counters.count(Counter::PortsClosed);
+        }
     }
 
     /// Connects to a few other members, to see whether they behave like this one.
@@ -212,8 +239,16 @@ impl Node {
         self.closed_ports.refusals.get(&key).is_some_and(|refusal| {
             refusal.is_ours
                 && refusal.others < MOST_OTHERS
+                && !(self.checks_concurrently() && self.suspects_firewall(key))
                 && (!refusal.by.is_empty() || self.other_observers(key).is_empty())
         })
+    }
+
+    pub(super) fn weigh_all_refusals(&mut self) {
+        let suspects: Vec<_> = self.closed_ports.refusals.keys().copied().collect();
+        for key in suspects {
+            self.weigh_refusals(key);
+        }
     }
 
     /// Limits the suspicion to the time for a restart, or gives it the usual length again.

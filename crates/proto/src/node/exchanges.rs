@@ -196,6 +196,9 @@ impl Node {
         {
             return self.on_rejected(exchange, purpose, name, &view);
         }
+        if let Ok(StreamMessage::Error(_)) = message {
+            self.on_no_ack(purpose);
+        }
         match (purpose, message) {
             (
                 Purpose::Join { .. } | Purpose::Reconnect { .. } | Purpose::PushPull { .. },
@@ -286,6 +289,9 @@ impl Node {
             | Purpose::Inquiry { .. }
             | Purpose::Goodbye { .. }
             | Purpose::Compared { .. } => {}
+        }
+        if matches!(end, ExchangeEnd::Closed | ExchangeEnd::Broken) {
+            self.on_no_ack(purpose);
         }
     }
 

@@ -55,13 +55,8 @@ pub(super) enum Question {
     OurName { at: SocketAddr, incarnation: Incarnation, via: Via },
     /// The machine of a suspect reacts to no connection. Does the suspect answer?
     Silent,
-}
-
-impl Inquiry {
-    /// Returns the member if the question is whether it is alive.
-    pub(super) fn doubted(&self) -> Option<MemberKey> {
-        matches!(self.question, Question::Hearsay { .. }).then_some(self.about)
-    }
+    /// The node at this address had the name of the member. Is it still running?
+    Clone { at: SocketAddr, is_closed: bool },
 }
 
 impl Node {
@@ -89,7 +84,22 @@ impl Node {
 
     /// Returns the member that an open inquiry is about.
     pub(super) fn inquired(&self, seq: SeqNo) -> Option<MemberKey> {
-        self.inquiries.get(&seq).map(|inquiry| inquiry.about)
+        self.inquiries.get(&seq).map(|inquiry| inquiry.about).or_else(|| self.surveyed(seq))
+    }
+
+    /// Notes that the connection of an inquiry was refused. Returns the member if the question is
+    /// whether it is alive.
+    pub(super) fn refuse_inquiry(&mut self, seq: SeqNo) -> Option<MemberKey> {
+        let Inquiry { about, question } = self.inquiries.get_mut(&seq)?;
+        let Question::Clone { at, is_closed } = question else {
+            return matches!(question, Question::Hearsay { .. }).then_some(*about);
+        };
+        *is_closed = true;
+        let at = *at;
+        if *about == MemberKey::LOCAL {
+            self.ping_clone(at, seq);
+        }
+        None
     }
 
     fn is_asked(&self, about: MemberKey, alike: impl Fn(&Question) -> bool) -> bool {
@@ -143,6 +153,8 @@ impl Node {
     /// Drops the inquiries about a member that is being reaped.
     pub(super) fn forget_inquiries(&mut self, key: MemberKey) {
         self.contested.remove(&key);
+        self.forget_clones(key);
+        self.forget_surveyed(key);
         let timers = &mut self.timers;
         self.inquiries.retain(|&seq, inquiry| {
             let stays = inquiry.about != key;
@@ -200,9 +212,11 @@ impl Node {
         })
     }
 
-    /// Forgets the conflict with an address that no longer answers.
-    fn forget_name_conflict(&mut self, at: SocketAddr) {
-        self.name_conflict = self.name_conflict.filter(|conflict| conflict.at != at);
+    /// Ends the conflict with an address that no longer answers, or moves it to another clone.
+    pub(super) fn replace_name_conflict(&mut self, at: SocketAddr, other: Option<SocketAddr>) {
+        if let Some(conflict) = self.name_conflict.filter(|conflict| conflict.at == at) {
+            self.name_conflict = other.map(|at| NameConflict { at, ..conflict });
+        }
     }
 
     /// Pings a member that a peer's view lists as suspect or dead while we consider it alive. The
@@ -252,7 +266,12 @@ impl Node {
 
     /// Handles an ack if it answers an inquiry, and returns whether it does.
     pub(super) fn on_inquiry_ack(&mut self, seq: SeqNo, payload: &[u8]) -> bool {
+        if self.on_survey_ack(seq) {
+            self.note_response();
+            return true;
+        }
         if let Some(key) = self.last_pings.remove(&seq) {
+            self.note_response();
             self.extend_suspicion(key);
             return true;
         }
@@ -271,6 +290,7 @@ impl Node {
                 self.members.record_contact(about, self.now);
                 self.forget_silence(about);
             }
+            Question::Clone { .. } => {}
             Question::Goodbye => self.on_goodbye_confirmed(about),
             Question::View => {
                 self.members.record_contact(about, self.now);
@@ -301,12 +321,17 @@ impl Node {
                 self.accuse(about, incarnation, cause, via, Duration::ZERO);
                 self.share_doubt(about, incarnation);
                 self.weigh_refusals(about);
+                if self.suspicions.len() > 1 {
+                    self.start_survey(Some(about));
+                }
             }
+            Question::Clone { at, is_closed: true } => self.on_clone_closed(about, at),
+            Question::Clone { is_closed: false, .. } => {}
             Question::Goodbye => self.on_goodbye_unanswered(),
             // The comparison of views has a timer of its own.
             Question::View => {}
             Question::OurName { at, incarnation, via } => {
-                self.forget_name_conflict(at);
+                self.replace_name_conflict(at, None);
                 // No node answers there, so the claim is about an earlier process of this node.
                 self.on_accused(incarnation, Cause::Announced, via);
             }

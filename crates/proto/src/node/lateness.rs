@@ -57,6 +57,7 @@ impl Node {
             }
         }
         self.worsen_health(1);
+        self.pause_surveys();
         for suspicion in self.suspicions.values_mut() {
             suspicion.grant(slept, self.now);
             // An answer to the last ping may be lost as well, so each suspect gets another one.

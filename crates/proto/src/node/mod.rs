@@ -2,6 +2,7 @@
 
 mod agreement;
 mod claims;
+mod clones;
 mod closed_ports;
 mod commands;
 mod corrections;
@@ -29,6 +30,7 @@ mod silences;
 mod spreading;
 mod strangers;
 mod surprises;
+mod surveys;
 mod urgent;
 mod views;
 mod writing;
@@ -56,6 +58,7 @@ use crate::{
     Output, Profile, Room,
 };
 
+use clones::Clones;
 use closed_ports::ClosedPorts;
 use corrections::Corrections;
 use exchanges::Purpose;
@@ -75,6 +78,7 @@ use resting::Rests;
 use silences::Silences;
 use spreading::Spreading;
 use surprises::Surprises;
+use surveys::Surveys;
 use views::PendingView;
 use writing::Intent;
 
@@ -176,6 +180,10 @@ pub struct Node {
     pub(crate) surprises: Surprises,
     #[serde(skip)]
     pub(crate) silences: Silences,
+    #[serde(skip)]
+    pub(crate) surveys: Surveys,
+    #[serde(skip)]
+    pub(crate) clones: Clones,
     #[serde(skip)]
     pub(crate) wellness: Wellness,
     #[serde(skip)]
@@ -285,6 +293,8 @@ impl Node {
             views: VecDeque::new(),
             surprises: Surprises::default(),
             silences: Silences::default(),
+            surveys: Surveys::default(),
+            clones: Clones::default(),
             wellness: Wellness::default(),
             flapping: Flapping::default(),
             rests: Rests::default(),
@@ -461,6 +471,7 @@ impl Node {
             Timer::Seeds => self.recheck_seeds(),
             Timer::Silence(key) => self.on_silence_timeout(key),
             Timer::Rest => self.on_rest_timeout(),
+            Timer::Survey => self.on_survey_timeout(),
         }
     }
 

@@ -11,7 +11,7 @@ use mingle_wire::native::{Doubt, Native};
 use mingle_wire::{Incarnation, State, Suspect};
 use serde::{Deserialize, Serialize};
 
-use super::Node;
+use super::{Edition, Node};
 use crate::members::{MemberKey, Slot};
 use crate::suspicion::Suspicion;
 use crate::{Counter, Via};
@@ -54,6 +54,11 @@ impl Observing {
 impl Node {
     pub(super) fn has_observers(&self) -> bool {
         self.config.has_observers()
+    }
+
+    /// Returns whether the node runs surveys, and checks the ports of clones and of reused addresses.
+    pub(super) fn checks_concurrently(&self) -> bool {
+        self.has_observers() && self.edition >= Edition::V8
     }
 
     /// Counts a probe tick, and returns the time until the next one. The probes of watched members
@@ -100,11 +105,7 @@ impl Node {
         if self.observing.range.is_some() {
             return;
         }
-        let here = self.members.local().place();
-        let live = self.members.entries().filter(|(key, slot)| is_live_other(*key, slot));
-        let mut before: Vec<_> =
-            live.map(|(key, slot)| (here.wrapping_sub(slot.place()), key)).collect();
-        before.sort_unstable();
+        let before = self.predecessors();
         let can_observe = |&(_, key): &(u32, MemberKey)| can_observe(self.members.get(key));
         let mut ends =
             (0..before.len()).filter(|&index| can_observe(&before[index])).map(|i| i + 1);
@@ -117,6 +118,16 @@ impl Node {
         self.observing.watched = watched.min(observed);
         self.observing.range = Some(range);
         self.keep_paths_to_observed();
+    }
+
+    /// Returns the other live members with their distances before this node on the ring, nearest first.
+    pub(super) fn predecessors(&self) -> Vec<(u32, MemberKey)> {
+        let here = self.members.local().place();
+        let live = self.members.entries().filter(|(key, slot)| is_live_other(*key, slot));
+        let mut before: Vec<_> =
+            live.map(|(key, slot)| (here.wrapping_sub(slot.place()), key)).collect();
+        before.sort_unstable();
+        before
     }
 
     /// Notes that a member has come, gone or changed.
@@ -153,13 +164,25 @@ impl Node {
         if !self.has_observers() || self.suspicions.get(&about).is_none_or(is_confirmed) {
             return;
         }
+        self.send_doubt(about, incarnation, &self.other_observers(about));
+    }
+
+    /// Sends this node's accusation of a member directly to some others.
+    pub(super) fn send_doubt(
+        &mut self,
+        about: MemberKey,
+        incarnation: Incarnation,
+        to: &[MemberKey],
+    ) {
         let port_closed = self.was_refused(about);
         let (node, from) =
             (self.members.get(about).profile.clone(), self.members.local().profile.clone());
         let doubt = Doubt { incarnation, port_closed, node: node.name(), from: from.name() };
-        for observer in self.other_observers(about) {
-            let to = self.members.get(observer).profile.address().socket_addr();
-            self.send_native(to, Native::Doubt(doubt));
+        for &observer in to {
+            let slot = self.members.get(observer);
+            if can_observe(slot) {
+                self.send_native(slot.profile.address().socket_addr(), Native::Doubt(doubt));
+            }
         }
     }
 

@@ -28,6 +28,7 @@ impl Node {
         let pause = self.next_probe_pause();
         self.timers.set(Timer::Probe, self.now + pause);
         self.explore_paths();
+        self.check_clones();
         if self.probe.is_some() {
             self.probe_due = true;
         } else {
@@ -122,6 +123,7 @@ impl Node {
 
     fn succeed(&mut self, probe: &Probe) {
         self.members.record_contact(probe.target, self.now);
+        self.note_response();
         self.flapping.in_touch = Some(probe.sent);
         self.forget_origin(probe.target);
         if !probe.unsent {
@@ -227,8 +229,9 @@ impl Node {
     pub(super) fn on_probe_refused(&mut self, seq: SeqNo) {
         let target = self.probe.as_ref().filter(|probe| probe.seq == seq).map(|probe| probe.target);
         if target.is_some_and(|target| self.note_refused(target))
-            && let Some(probe) = self.probe.take()
+            && let Some(mut probe) = self.probe.take()
         {
+            probe.stream = StreamPing::Failed;
             self.fail(&probe);
         }
     }
@@ -236,6 +239,11 @@ impl Node {
     fn fail(&mut self, probe: &Probe) {
         self.counters.count(Counter::ProbesFailed);
         self.note_unreachable(probe.target);
+        if probe.nacks > 0 {
+            self.note_response();
+        } else {
+            self.note_no_response(probe.sent);
+        }
         if self.may_accuse(probe.target) {
             let cause = Cause::ProbeFailed(probe.report(self.now));
             // The member may have refuted something since, so accuse the incarnation that was
@@ -245,6 +253,9 @@ impl Node {
             self.weigh_refusals(probe.target);
         } else {
             self.counters.count(Counter::AccusationsWithheld);
+        }
+        if self.is_isolated() || probe.nacks < probe.nacks_expected {
+            self.start_survey(Some(probe.target));
         }
         self.end_probe();
     }

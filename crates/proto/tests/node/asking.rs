@@ -157,6 +157,32 @@ fn a_name_conflict_ends_when_the_other_node_is_silent_or_leaves() {
     assert!(knows_its_twin_after(goodbye("n2")));
 }
 
+/// Starts a second node 1, applies a fault to it, and returns whether node 1 knows of it 10 s later.
+fn conflict_outlasts(config: &Config, fault: impl Fn(&mut World, usize)) -> bool {
+    let mut world = World::joined(3, config);
+    let local = Local { incarnation: incarnation(9), ..Local::new("n1", address(9).into()) };
+    let twin = world.add(config, local);
+    world.join(twin, 1);
+    world.run(20 * SECOND);
+    assert_eq!(world.nodes[1].name_conflict(), Some(address(9)));
+    fault(&mut world, twin);
+    world.run(10 * SECOND);
+    world.nodes[1].name_conflict().is_some()
+}
+
+#[test]
+fn a_name_conflict_ends_within_ten_seconds_only_if_the_clone_has_stopped() {
+    for config in [Config::lan(), Config::wan()] {
+        assert!(!conflict_outlasts(&config, crate::crashes::kill));
+        assert!(conflict_outlasts(&config, crate::crashes::close), "it responds to packets");
+        assert!(conflict_outlasts(&config, |world, twin| world.up[twin] = false), "it is paused");
+        let partition = |world: &mut World, twin| {
+            world.set_rule(move |from, to, _| from != twin && to != twin);
+        };
+        assert!(conflict_outlasts(&config, partition));
+    }
+}
+
 #[test]
 fn joining_a_lone_node_with_the_same_name_fails() {
     let config = Config::lan();

@@ -30,13 +30,13 @@ fn run_until_death(world: &mut World, of: &str) -> (Duration, bool) {
 }
 
 /// Ends the process of a node. Its machine refuses connections from now on.
-fn kill(world: &mut World, node: usize) {
+pub(crate) fn kill(world: &mut World, node: usize) {
     world.up[node] = false;
     close(world, node);
 }
 
 /// Makes the machine of a node refuse connections.
-fn close(world: &mut World, node: usize) {
+pub(crate) fn close(world: &mut World, node: usize) {
     world.refused.extend((0..world.nodes.len()).map(|from| (from, node)));
 }
 

@@ -23,6 +23,7 @@ mod silences;
 mod size;
 mod spreading;
 mod surprises;
+mod surveys;
 mod timing;
 mod views;
 mod world;

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use mingle_proto::{
-    Cause, Change, Config, Counter, Evidence, ExchangeId, Input, Instant, Member,
+    Cause, Change, Config, Counter, Evidence, ExchangeEnd, ExchangeId, Input, Instant, Member,
     Names as NameRules, Node, ProbeReport,
 };
 use mingle_wire::{Incarnation, Message, SeqNo, StreamMessage, memberlist};
@@ -37,7 +37,7 @@ pub(super) struct Answers {
     outcome: Option<ProbeOutcome>,
     /// `true` if the input of this step is a timeout.
     is_woken: bool,
-    /// `true` if the input of this step is a refused connection.
+    /// `true` if the input of this step is a connection that was refused, or ended without a response.
     is_refused: bool,
     /// The number of accusations that the node refuted in this step.
     refuted: u32,
@@ -141,7 +141,13 @@ impl Answers {
 
     /// Handles any other input. A message on a stream can be the ack of a stream ping.
     pub(super) fn input(&mut self, host: u32, input: &Input<'_>) {
-        self.is_refused = matches!(input, Input::ConnectionRefused { .. });
+        self.is_refused = match input {
+            Input::ConnectionRefused { .. } => true,
+            Input::ExchangeEnded { end, .. } => {
+                matches!(end, ExchangeEnd::Closed | ExchangeEnd::Broken)
+            }
+            _ => false,
+        };
         let Some(here) = self.hosts.get_mut(host as usize) else { return };
         let Some(probe) = &mut here.probe else { return };
         let Input::ExchangeMessage { exchange: ExchangeId::Ours(_), body } = *input else { return };
@@ -187,7 +193,7 @@ impl Answers {
         about: (u32, NameId),
         change: Change,
         member: &Member,
-        evidence: &Evidence,
+        (evidence, is_surveyed): (&Evidence, bool),
         shown: Instant,
     ) {
         let (answered, age) = (self.answered.get(&about).copied(), evidence.last_ack);
@@ -204,7 +210,9 @@ impl Answers {
                  its last answer arrived at {answered:?}"
             )
         });
-        if let Cause::ProbeFailed(report) = &evidence.cause {
+        if let Cause::ProbeFailed(report) = &evidence.cause
+            && !is_surveyed
+        {
             self.failed(results, about, member, (report, evidence), shown);
         }
         self.lags.member_changed(results, about, change, (member, shown), evidence);

@@ -141,8 +141,12 @@ fn probe(results: &mut Results, config: &Config, name: &str, report: &ProbeRepor
     let was_refused = stream == StreamPing::Failed
         && config.has_observers()
         && waited >= config.probe_timeout / 8;
-    let long_enough =
-        was_refused || waited >= config.probe_interval.saturating_mul(health.saturating_add(1));
+    // The checker of answers verifies the rounds of a survey.
+    let is_survey =
+        config.has_observers() && nacks_expected == 0 && waited >= config.probe_timeout * 6;
+    let long_enough = was_refused
+        || is_survey
+        || waited >= config.probe_interval.saturating_mul(health.saturating_add(1));
     let tried = match stream {
         StreamPing::NotTried => true,
         StreamPing::Silent | StreamPing::Failed => config.stream_pings,

@@ -2,10 +2,10 @@
 //! the member is gone, or lets its suspicion expire. Otherwise outdated reports and lost packets
 //! would remove live members.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use mingle_proto::{Cause, Change, Config, Hearsay, Instant, Node, Verdicts};
+use mingle_proto::{Cause, Change, Config, Evidence, Hearsay, Instant, Node, StreamPing, Verdicts};
 use mingle_wire::{Message, SeqNo, State};
 
 use super::names::{NameId, Names};
@@ -17,6 +17,8 @@ use super::verdicts::Case;
 pub(super) struct Inquiries {
     /// Unanswered inquiries, by (observer, sequence number).
     open: BTreeMap<(u32, SeqNo), Inquiry>,
+    /// The nodes that have received an ack since they last sent a round of pings.
+    has_response: BTreeSet<u32>,
     /// The inquiries that the node sends in this step.
     sent: Vec<Sent>,
     /// The members of which the input of this step says more than a verdict: that their port is
@@ -30,6 +32,15 @@ struct Sent {
     about: NameId,
     /// `true` if the ping asks for the receipt of a goodbye, and not whether its target is alive.
     is_goodbye: bool,
+    accuses: bool,
+}
+
+/// The target of an inquiry that was answered.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Acked {
+    pub(super) about: NameId,
+    /// `true` if the ping came with an accusation. Only such a ping can be the last one of a suspicion.
+    pub(super) accuses: bool,
 }
 
 /// The member that an inquiry is about, and when it was sent.
@@ -37,6 +48,10 @@ struct Sent {
 struct Inquiry {
     about: NameId,
     at: Instant,
+    /// The time of the first ping with this number. A survey repeats it in each round.
+    first: Instant,
+    pings: u32,
+    accuses: bool,
 }
 
 /// The time for which an unanswered inquiry is remembered.
@@ -58,7 +73,11 @@ impl Inquiries {
         match (first, message) {
             (_, Message::Ping(ping)) if is_inquiry(ping.seq) => {
                 let about = names.id(ping.node);
-                self.sent.push(Sent { seq: ping.seq, about, is_goodbye: false });
+                self.sent.push(Sent { seq: ping.seq, about, is_goodbye: false, accuses: false });
+            }
+            (Message::Ping(ping), Message::Suspect(claim)) if claim.node == ping.node => {
+                let same = self.sent.last_mut().filter(|sent| sent.seq == ping.seq);
+                same.into_iter().for_each(|sent| sent.accuses = true);
             }
             (Message::Ping(ping), Message::Dead(claim)) if claim.node == ping.source.node => {
                 let same = self.sent.last_mut().filter(|sent| sent.seq == ping.seq);
@@ -78,9 +97,31 @@ impl Inquiries {
     }
 
     /// Handles an ack, and returns the member if the ack answers an inquiry.
-    pub(super) fn acked(&mut self, host: u32, message: &Message<'_>) -> Option<NameId> {
+    pub(super) fn acked(&mut self, host: u32, message: &Message<'_>) -> Option<Acked> {
         let Message::Ack(ack) = message else { return None };
-        self.open.remove(&(host, ack.seq)).map(|inquiry| inquiry.about)
+        self.has_response.insert(host);
+        self.open
+            .remove(&(host, ack.seq))
+            .map(|Inquiry { about, accuses, .. }| Acked { about, accuses })
+    }
+
+    /// Returns whether a survey justifies this accusation: the member has missed enough rounds of
+    /// pings, and another member has responded in the last one.
+    pub(super) fn is_surveyed(
+        &self,
+        config: &Config,
+        (host, about): (u32, NameId),
+        evidence: &Evidence,
+        shown: Instant,
+    ) -> bool {
+        let Cause::ProbeFailed(report) = &evidence.cause else { return false };
+        let rounds = if report.stream == StreamPing::Failed { 2 } else { 6 };
+        let mut of_host = self.open.range((host, SeqNo(0))..=(host, SeqNo(u32::MAX)));
+        self.has_response.contains(&host)
+            && report.waited >= config.probe_timeout * rounds
+            && of_host.any(|(_, it)| {
+                it.about == about && it.pings >= rounds && shown.since(it.first) == report.waited
+            })
     }
 
     pub(super) fn member_changed(&self, results: &mut Results, config: &Config, case: Case<'_>) {
@@ -117,15 +158,20 @@ impl Inquiries {
         });
     }
 
-    /// Ends the step, and returns the members that the node asked whether they are alive.
+    /// Ends the step, and returns the members that the node pinged with an accusation.
     pub(super) fn handled(&mut self, host: u32, shown: Instant) -> Vec<NameId> {
         self.explained.clear();
         if !self.sent.is_empty() {
             self.open.retain(|&(of, _), inquiry| of != host || shown.since(inquiry.at) < RETENTION);
         }
-        let members = self.sent.drain(..).filter_map(|Sent { seq, about, is_goodbye }| {
-            self.open.insert((host, seq), Inquiry { about, at: shown });
-            (!is_goodbye).then_some(about)
+        let members = self.sent.drain(..).filter_map(|Sent { seq, about, is_goodbye, accuses }| {
+            let new = Inquiry { about, at: shown, first: shown, pings: 0, accuses };
+            let inquiry = self.open.entry((host, seq)).or_insert(new);
+            if inquiry.at != shown {
+                self.has_response.remove(&host);
+            }
+            (inquiry.at, inquiry.pings) = (shown, inquiry.pings + 1);
+            (accuses && !is_goodbye).then_some(about)
         });
         members.collect()
     }

@@ -15,7 +15,7 @@ use super::corrections::Corrections;
 use super::deadlines::Deadlines;
 use super::fingerprints::Fingerprints;
 use super::gossip::Gossip;
-use super::inquiries::Inquiries;
+use super::inquiries::{Acked, Inquiries};
 use super::lags::WORTH_NOTING;
 use super::links::Links;
 use super::names::{NameId, Names};
@@ -62,7 +62,7 @@ pub(super) struct Shadows {
     rests: Rests,
     occasion: Occasion,
     /// The member that answered an inquiry on a stream in this step.
-    answered_on_stream: Option<NameId>,
+    answered_on_stream: Option<Acked>,
     /// The addresses of all processes so far. Packets from other addresses are forged.
     addresses: BTreeSet<SocketAddr>,
     has_forgers: bool,
@@ -171,9 +171,9 @@ impl Shadows {
         self.answers.input(host, input);
         if let Input::ExchangeMessage { body, .. } = *input
             && let Ok(StreamMessage::Ack(ack)) = memberlist::decode_stream(body)
-            && let Some(about) = self.inquiries.acked(host, &Message::Ack(ack))
+            && let Some(acked) = self.inquiries.acked(host, &Message::Ack(ack))
         {
-            self.answered_on_stream = Some(about);
+            self.answered_on_stream = Some(acked);
         }
         let Self { names, views, refutations, resurrection, corrections, inquiries, .. } = self;
         let Some(view) = views.get(host as usize).and_then(Option::as_ref) else { return };
@@ -203,9 +203,11 @@ impl Shadows {
         let messages = memberlist::messages(body).filter(|_| !is_native).flatten();
         for (i, message) in messages.chain(native).enumerate() {
             if i == 0 && !is_native {
-                if let Some(about) = inquiries.acked(host, &message) {
+                if let Some(Acked { about, accuses }) = inquiries.acked(host, &message) {
                     answers.inquiry_answered((host, about), received);
-                    deadlines.answered(host, about, received);
+                    if accuses {
+                        deadlines.answered(host, about, received);
+                    }
                 }
                 if let Message::Ack(ack) = &message {
                     probing.acked(host, ack.seq);
@@ -277,6 +279,14 @@ impl Shadows {
         }
     }
 
+    fn note_answer_on_stream(&mut self, host: u32, shown: Instant) {
+        let Some(Acked { about, accuses }) = self.answered_on_stream.take() else { return };
+        self.answers.inquiry_answered((host, about), shown);
+        if accuses {
+            self.deadlines.answered(host, about, shown);
+        }
+    }
+
     pub(super) fn member_changed(
         &mut self,
         results: &mut Results,
@@ -287,10 +297,7 @@ impl Shadows {
         evidence: &Evidence,
     ) {
         let lag = self.lag(host, shown);
-        if let Some(about) = self.answered_on_stream.take() {
-            self.answers.inquiry_answered((host, about), shown);
-            self.deadlines.answered(host, about, shown);
-        }
+        self.note_answer_on_stream(host, shown);
         let id: NameId = self.names.id(member.name());
         let Some(view) = self.views.get_mut(host as usize).and_then(Option::as_mut) else { return };
         let (me, count, known) = (view.me(), view.size(config, shown), view.known());
@@ -306,7 +313,15 @@ impl Shadows {
         self.corrections.member_changed((host, id), change);
         self.links.member_changed((host, id), change);
         self.answers.late(host, lag, shown);
-        self.answers.member_changed(results, (host, id), change, member, evidence, shown);
+        let is_surveyed = self.inquiries.is_surveyed(config, (host, id), evidence, shown);
+        self.answers.member_changed(
+            results,
+            (host, id),
+            change,
+            member,
+            (evidence, is_surveyed),
+            shown,
+        );
         let names = self.names.len();
         let case =
             Case { host, me, about: id, change, member, evidence, shown, count, known, silence };
@@ -332,10 +347,7 @@ impl Shadows {
         if self.answers.is_refused() {
             self.verdicts.refused(host, shown);
         }
-        if let Some(about) = self.answered_on_stream.take() {
-            self.answers.inquiry_answered((host, about), shown);
-            self.deadlines.answered(host, about, shown);
-        }
+        self.note_answer_on_stream(host, shown);
         let Some(view) = self.views.get_mut(host as usize).and_then(Option::as_mut) else { return };
         let config = node.config();
         let (was_resting, is_resting) = (self.rests.is_resting(host), node.rest().is_some());
