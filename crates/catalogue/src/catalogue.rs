@@ -12,7 +12,7 @@ use crate::index::Index;
 use crate::isolation::{CutOff, Isolation};
 use crate::offer::{Announcer, Offer};
 use crate::record::{Member, Presence, Record, Shown};
-use crate::{Checks, Hash, Instance, Instances, Status};
+use crate::{Checks, Doubt, Hash, Instance, Instances, Status};
 
 /// All instances as one node sees them.
 ///
@@ -114,19 +114,13 @@ impl Catalogue {
             Record::new(ip, presence, now)
         });
         let was_dead = !before.presence.is_live() && !self.isolation.excuses(&name);
-        match presence {
-            Presence::Alive | Presence::Leaving | Presence::Ended => self.isolation.forget(&name),
-            Presence::Suspect | Presence::Silent if before.presence.answers() => {
-                self.isolation.fall_silent(&name, now);
-            }
-            Presence::Suspect | Presence::Silent => {}
+        if presence.answers() {
+            self.isolation.forget(&name);
+        } else if before.presence.answers() {
+            self.isolation.fall_silent(&name, self.answering.saturating_sub(1), now);
         }
-        if presence == Presence::Silent {
+        if !presence.is_live() {
             self.isolation.note_death(&name);
-        }
-        if presence == Presence::Ended && before.presence != presence {
-            // A refused connection is an answer.
-            self.isolation.note_contact();
         }
         self.answering -= usize::from(before.presence.answers());
         self.answering += usize::from(presence.answers());
@@ -181,6 +175,8 @@ impl Catalogue {
         let presence = if name == self.local { Presence::Leaving } else { Presence::Ended };
         self.handle_member(now, Member::new(&name, ip, presence, None));
         if name != self.local {
+            self.isolation.forget(&name);
+            self.change(now, &name, |_| {});
             let record = self.members.remove(&name).expect("it was there");
             record.deadlines().for_each(|at| _ = self.deadlines.remove(&(at, Arc::clone(&name))));
         }
@@ -191,21 +187,22 @@ impl Catalogue {
         self.members.keys().chain(self.parted.keys())
     }
 
-    /// Notes that a probe of this node has made a member suspect. `unanswered` counts that member and
-    /// the helpers that did not answer either, and is 0 if anything has answered.
+    /// Notes that a probe of this node has failed. `unanswered` counts its target and the helpers that
+    /// did not respond either, and is 0 if any member has responded. Otherwise, members that fall silent
+    /// from now on keep their last status, until [`Catalogue::handle_contact`].
     pub const fn handle_failed_probe(&mut self, unanswered: u32) {
-        self.isolation.note_failed_probe(unanswered);
+        self.isolation.set_isolated(unanswered > 0);
     }
 
-    /// Notes that a member has answered a probe, or has sent news.
+    /// Notes that a member has responded to this node.
     pub const fn handle_contact(&mut self) {
-        self.isolation.note_contact();
+        self.isolation.set_isolated(false);
     }
 
     /// Returns `true` if [`Catalogue::handle_contact`] would have an effect.
     #[must_use]
     pub const fn awaits_contact(&self) -> bool {
-        self.isolation.awaits_contact()
+        self.isolation.is_isolated()
     }
 
     /// Answers the [`Fetch`] of a peer with those of its lists that are here.
@@ -248,7 +245,7 @@ impl Catalogue {
 
     /// Applies the time, and returns the next thing to do.
     pub fn poll_output(&mut self, now: Duration) -> Option<Output> {
-        let mut names = self.isolation.update(now, self.answering);
+        let mut names = self.isolation.update(now);
         while self.deadlines.first().is_some_and(|&(at, _)| at <= now) {
             names.extend(self.deadlines.pop_first().map(|(_, name)| name));
         }
@@ -392,7 +389,10 @@ impl Catalogue {
         }
         let later = record.deadlines().filter(|&at| at > now);
         self.deadlines.extend(later.map(|at| (at, Arc::clone(name))));
-        let new = record.instances(name, record.doubt(now, self.isolation.excuses(name)));
+        let doubt = record.doubt(now, self.isolation.excuses(name));
+        let has_failed = matches!(doubt, Some(Doubt::Suspect | Doubt::Dead));
+        record.failed_at = has_failed.then(|| record.failed_at.unwrap_or(now));
+        let new = record.instances(name, doubt);
         self.list(name, old.as_deref(), new);
     }
 

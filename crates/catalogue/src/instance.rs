@@ -5,6 +5,7 @@ use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::ops::Deref;
 use std::sync::Arc;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -105,12 +106,15 @@ pub struct Instance {
     pub doubt: Option<Doubt>,
     /// All checks of the member, which its instances share.
     pub(crate) checks: Option<Checks>,
+    /// The time since which the member counts as suspect or dead.
+    pub(crate) failed_at: Option<Duration>,
 }
 
 /// The checks of the member's other services do not count, so that those wake no watcher of this one.
 impl PartialEq for Instance {
     fn eq(&self, other: &Self) -> bool {
-        let Self { member, member_ip, member_tags, service, reported, doubt, checks } = self;
+        let Self { member, member_ip, member_tags, service, reported, doubt, checks, failed_at: _ } =
+            self;
         (member, member_ip, member_tags) == (&other.member, &other.member_ip, &other.member_tags)
             && (service, reported, doubt) == (&other.service, &other.reported, &other.doubt)
             && checks.is_some() == other.checks.is_some()
@@ -160,6 +164,9 @@ impl Instances {
     }
 
     /// Returns those that should get traffic: the passing ones, or else those with a warning.
+    ///
+    /// An instance of a suspect member that has lost its traffic to another instance does not get it back
+    /// when that one fails too.
     pub fn healthy(&self) -> impl Iterator<Item = &Instance> + Clone {
         self.healthy_among(|_| true)
     }
@@ -172,7 +179,13 @@ impl Instances {
         let selected = self.iter().filter(move |instance| selects(instance));
         let has_passing = selected.clone().any(|instance| instance.status() == Status::Passing);
         let wanted = if has_passing { Status::Passing } else { Status::Warning };
-        selected.filter(move |instance| instance.status() == wanted)
+        let were_passing =
+            selected.clone().filter(|it| !has_passing && it.reported == Status::Passing);
+        let last_failure = were_passing.filter_map(|instance| instance.failed_at).max();
+        selected.filter(move |instance| {
+            let was_dropped = instance.failed_at.is_some_and(|at| Some(at) < last_failure);
+            instance.status() == wanted && !was_dropped
+        })
     }
 }
 

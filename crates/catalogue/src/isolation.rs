@@ -1,6 +1,7 @@
-//! Notices that this node is cut off, so that it does not take all instances for dead.
+//! Fails open: while no member responds to this node, its own network may be the cause, so the
+//! instances of members that fall silent keep their last status.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,16 +9,14 @@ use std::time::Duration;
 pub const MAX_CUT_OFF: Duration = Duration::from_secs(300);
 /// The time after which a silence counts. Most false suspicions are refuted sooner.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(1);
-/// Members that fall silent within this time do so together.
-const TOGETHER: Duration = Duration::from_secs(60);
 /// The longest time that members get to refute their deaths when the network is back.
 const RECOVERY: Duration = Duration::from_secs(10);
-/// The number of members in a row that do not answer, after which the node seems to reach none. The
-/// helpers of a probe count, because a node that is alone would take minutes to probe half of a cluster.
-const UNANSWERED: usize = 3;
+/// The fewest other members with which a node fails open. If there is only one, its failure is at
+/// least as likely as a local one.
+const MIN_OTHERS: usize = 2;
 
-/// The time in which a node keeps the last status of silent members, because the fault is probably in
-/// its own network: most members have fallen silent together, or none answers at all.
+/// The time in which a node keeps the last status of silent members, because no member responds to
+/// it and the fault is probably in its own network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct CutOff {
@@ -29,104 +28,82 @@ pub struct CutOff {
 
 #[derive(Debug, Default)]
 pub(crate) struct Isolation {
-    /// The members that have fallen silent lately, and since when they are.
-    silent: BTreeMap<Arc<str>, Duration>,
-    /// Those of them that count as dead.
-    dead: BTreeSet<Arc<str>>,
-    /// `true` from such a death until any member is heard.
-    is_in_doubt: bool,
-    unanswered: usize,
+    /// `true` from a probe without any response until a member responds.
+    is_isolated: bool,
     episode: Option<Episode>,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 struct Episode {
     began: Duration,
-    /// The latest end.
-    until: Duration,
-    /// The earlier end, once its cause is over.
+    /// The members that keep their status. A member is added only at the moment when it falls
+    /// silent, so an instance that was dropped cannot return.
+    excused: BTreeSet<Arc<str>>,
+    /// `true` if an excuse has changed the status of an instance. Most episodes end before that.
+    has_effect: bool,
+    /// The earlier end, once a member has responded.
     recovered: Option<Duration>,
 }
 
 impl Isolation {
-    pub(crate) fn fall_silent(&mut self, member: &Arc<str>, now: Duration) {
-        self.silent.entry(Arc::clone(member)).or_insert(now);
+    /// Notes that a member has stopped responding. `others` is the number of other members that
+    /// responded until now, including this one.
+    pub(crate) fn fall_silent(&mut self, member: &Arc<str>, others: usize, now: Duration) {
+        if self.is_isolated && (self.episode.is_some() || others >= MIN_OTHERS) {
+            let excused = BTreeSet::new();
+            let new = Episode { began: now, excused, has_effect: false, recovered: None };
+            self.episode.get_or_insert(new).excused.insert(Arc::clone(member));
+        }
     }
 
-    pub(crate) fn note_death(&mut self, member: &Arc<str>) {
-        if self.silent.contains_key(member) && self.dead.insert(Arc::clone(member)) {
-            self.is_in_doubt = true;
+    pub(crate) fn note_death(&mut self, member: &str) {
+        if let Some(episode) = &mut self.episode {
+            episode.has_effect |= episode.excused.contains(member);
         }
     }
 
     pub(crate) fn forget(&mut self, member: &str) {
-        self.dead.remove(member);
-        self.silent.remove(member);
+        self.episode.take_if(|it| it.excused.remove(member) && it.excused.is_empty());
     }
 
-    pub(crate) const fn note_failed_probe(&mut self, unanswered: u32) {
-        let before = if unanswered == 0 { 0 } else { self.unanswered };
-        self.unanswered = before.saturating_add(unanswered as usize);
+    pub(crate) const fn set_isolated(&mut self, is_isolated: bool) {
+        self.is_isolated = is_isolated;
     }
 
-    pub(crate) const fn note_contact(&mut self) {
-        (self.unanswered, self.is_in_doubt) = (0, false);
-    }
-
-    pub(crate) const fn awaits_contact(&self) -> bool {
-        self.unanswered > 0 || self.is_in_doubt
+    pub(crate) const fn is_isolated(&self) -> bool {
+        self.is_isolated
     }
 
     /// Returns `true` if the member's silence does not count now.
     pub(crate) fn excuses(&self, member: &str) -> bool {
-        self.episode.is_some() && self.silent.contains_key(member)
+        self.episode.as_ref().is_some_and(|episode| episode.excused.contains(member))
     }
 
     pub(crate) fn cut_off(&self, now: Duration) -> Option<CutOff> {
-        let left = self.episode?.until.saturating_sub(now);
-        Some(CutOff { silent: self.silent.len(), left })
+        let episode = self.episode.as_ref()?;
+        let left = episode.limit().saturating_sub(now);
+        let has_effect = episode.has_effect || episode.began + PATIENCE <= now;
+        has_effect.then_some(CutOff { silent: episode.excused.len(), left })
     }
 
     pub(crate) fn due(&self) -> Option<Duration> {
-        self.episode.map(|it| it.recovered.map_or(it.until, |recovered| recovered.min(it.until)))
+        let episode = self.episode.as_ref()?;
+        Some(episode.recovered.map_or(episode.limit(), |at| at.min(episode.limit())))
     }
 
-    /// Decides anew. `answering` is the number of members that are not silent, this node included.
-    /// Returns the members whose excuse has begun or ended.
-    pub(crate) fn update(&mut self, now: Duration, answering: usize) -> Vec<Arc<str>> {
-        if self.due().is_some_and(|due| due <= now) {
-            self.dead.clear();
-            self.episode = None;
-            // They must not be excused again, or their instances could stay for ever.
-            return std::mem::take(&mut self.silent).into_keys().collect();
-        }
-        if self.episode.is_none() {
-            self.silent.retain(|_, since| now <= *since + TOGETHER);
-            // The network has worked since their deaths, and no others have followed. A later outage is
-            // therefore not the cause.
-            if !self.is_in_doubt && self.silent.keys().all(|member| self.dead.contains(member)) {
-                self.silent.clear();
-            }
-            self.dead.retain(|member| self.silent.contains_key(member));
-        }
-        let silent = self.silent.values().filter(|&&since| since + PATIENCE <= now).count();
-        let unheard = silent.max(self.unanswered);
-        let is_majority = unheard >= 2 && 2 * unheard > answering + self.silent.len();
-        let is_cut_off = silent > 0 && (is_majority || self.unanswered >= UNANSWERED);
-        match (&mut self.episode, self.silent.values().min()) {
-            (None, Some(&first)) if is_cut_off => {
-                let until = first + MAX_CUT_OFF;
-                self.episode = Some(Episode { began: now, until, recovered: None });
-                return self.silent.keys().cloned().collect();
-            }
-            (Some(_), None) => self.episode = None,
-            (Some(episode), Some(_)) if is_cut_off => episode.recovered = None,
-            // A short one may have been a mistake, which must not keep dead instances for long.
-            (Some(Episode { began, recovered, .. }), Some(_)) => {
-                recovered.get_or_insert(now + RECOVERY.min(now.saturating_sub(*began)));
-            }
-            (None, _) => {}
-        }
-        Vec::new()
+    /// Applies the time, and returns the members whose excuse has ended.
+    pub(crate) fn update(&mut self, now: Duration) -> BTreeSet<Arc<str>> {
+        let Some(episode) = &mut self.episode else { return BTreeSet::new() };
+        // A short episode may have been a mistake, which must not keep dead instances for long.
+        let recovered = now + RECOVERY.min(now.saturating_sub(episode.began));
+        episode.recovered = (!self.is_isolated).then(|| episode.recovered.unwrap_or(recovered));
+        let is_over = self.due().is_some_and(|due| due <= now);
+        self.episode.take_if(|_| is_over).map(|episode| episode.excused).unwrap_or_default()
+    }
+}
+
+impl Episode {
+    fn limit(&self) -> Duration {
+        self.began + MAX_CUT_OFF
     }
 }

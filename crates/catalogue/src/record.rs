@@ -44,7 +44,7 @@ pub enum Presence {
     Suspect,
     /// It is dead because it does not answer.
     Silent,
-    /// It is dead, and the network is not to blame: its port is closed, or it has withdrawn.
+    /// It is dead because its port is closed, or it has withdrawn.
     Ended,
 }
 
@@ -71,6 +71,8 @@ pub(crate) struct Record {
     pub(crate) is_leaving: bool,
     /// The time at which it came into this presence.
     pub(crate) since: Duration,
+    /// The time since which its instances count as suspect or dead.
+    pub(crate) failed_at: Option<Duration>,
     pub(crate) announced: Option<Announcement>,
     /// The last announcement whose definitions are here. It stays until those of the next arrive.
     pub(crate) shown: Option<Shown>,
@@ -101,6 +103,7 @@ impl Record {
             presence,
             is_leaving,
             since,
+            failed_at: None,
             announced: None,
             shown: None,
             behind_since: None,
@@ -124,8 +127,10 @@ impl Record {
         match self.presence {
             Presence::Silent | Presence::Ended if !is_excused => Some(Doubt::Dead),
             _ if self.is_leaving => Some(Doubt::Leaving),
-            _ if is_excused => Some(Doubt::CutOff),
-            Presence::Suspect if self.since + PATIENCE <= now => Some(Doubt::Suspect),
+            Presence::Silent | Presence::Ended => Some(Doubt::CutOff),
+            Presence::Suspect if self.since + PATIENCE <= now => {
+                Some(if is_excused { Doubt::CutOff } else { Doubt::Suspect })
+            }
             _ => is_outdated.then_some(Doubt::Outdated),
         }
     }
@@ -140,8 +145,17 @@ impl Record {
         let instance = |(service, reported): (&Option<_>, _)| {
             let (member, service) = (Arc::clone(member), Arc::clone(service.as_ref()?));
             let member_tags = self.tags.clone().unwrap_or_default();
-            let (member_ip, checks) = (self.ip, checks.clone());
-            Some(Instance { member, member_ip, member_tags, service, reported, doubt, checks })
+            let (member_ip, checks, failed_at) = (self.ip, checks.clone(), self.failed_at);
+            Some(Instance {
+                member,
+                member_ip,
+                member_tags,
+                service,
+                reported,
+                doubt,
+                checks,
+                failed_at,
+            })
         };
         list.services.iter().zip(statuses).filter_map(instance).collect()
     }

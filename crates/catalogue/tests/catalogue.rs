@@ -126,36 +126,47 @@ fn old_definitions_stay_until_new_ones_arrive_and_other_members_are_asked_too() 
 #[test]
 fn a_node_that_is_cut_off_keeps_instances_for_five_minutes() {
     let mut script = Script::new(4);
-    (0..2).for_each(|member| script.set(member, Silent));
+    script.here.handle_failed_probe(1);
+    script.set(0, Suspect);
+    assert_eq!(script.here.cut_off(script.now), None);
     script.wait(10);
-    assert_eq!((script.statuses().as_str(), script.here.cut_off(script.now)), ("ccpp", None));
+    script.set(0, Silent);
+    script.set(1, Ended);
     script.set(2, Suspect);
-    script.wait(1);
+    script.wait(289);
     assert_eq!(script.statuses(), "pppp");
-    script.set(2, Silent);
-    script.set(3, Ended);
-    script.wait(288);
-    assert_eq!(script.statuses(), "pppc");
     assert_eq!(script.here.cut_off(script.now).unwrap().left.as_secs(), 1);
     script.wait(1);
-    assert_eq!((script.statuses().as_str(), script.here.cut_off(script.now)), ("cccc", None));
+    assert_eq!((script.statuses().as_str(), script.here.cut_off(script.now)), ("ccwp", None));
 }
 
 #[test]
-fn closed_ports_old_deaths_and_a_single_member_do_not_cut_a_node_off() {
-    for (others, presence, pause) in [(4, Ended, 0), (4, Silent, 61), (1, Silent, 0)] {
-        let mut script = Script::new(others);
-        for member in 0..others {
+fn a_node_that_gets_responses_drops_any_number_of_members() {
+    for presence in [Silent, Ended] {
+        let mut script = Script::new(9);
+        for member in 0..8 {
+            script.here.handle_failed_probe(4);
             script.set(member, presence);
-            script.wait(pause);
+            script.here.handle_contact();
         }
-        script.wait(2);
-        assert_eq!(script.statuses(), "c".repeat(others));
+        script.wait(0);
+        assert_eq!(
+            (script.statuses().as_str(), script.here.cut_off(script.now)),
+            ("ccccccccp", None)
+        );
     }
 }
 
 #[test]
-fn a_node_that_reaches_no_member_of_many_is_cut_off_until_they_have_had_time_to_return() {
+fn the_only_other_member_does_not_cut_a_node_off() {
+    let mut script = Script::new(1);
+    script.here.handle_failed_probe(1);
+    script.set(0, Silent);
+    assert_eq!(script.statuses(), "c");
+}
+
+#[test]
+fn members_get_time_to_return_after_a_node_was_cut_off() {
     let mut script = Script::new(9);
     for member in 0..3 {
         script.here.handle_failed_probe(1);
@@ -172,19 +183,19 @@ fn a_node_that_reaches_no_member_of_many_is_cut_off_until_they_have_had_time_to_
 }
 
 #[test]
-fn helpers_that_do_not_answer_either_save_the_first_silent_member() {
-    for (others, unanswered, expected) in
-        [(9, 4, "ppppppppp"), (9, 2, "wpppppppp"), (9, 0, "wpppppppp"), (2, 2, "pp"), (1, 1, "w")]
-    {
-        let mut script = Script::new(others);
-        script.here.handle_failed_probe(unanswered);
-        script.set(0, Suspect);
-        script.wait(1);
-        assert_eq!(script.statuses(), expected, "{unanswered} of {others}");
-        script.set(1, Ended);
-        script.wait(1);
-        assert_eq!(script.statuses()[..1], *"w", "a closed port shows that the network works");
-    }
+fn a_suspect_that_has_lost_its_traffic_does_not_get_it_back_when_the_others_fail() {
+    let mut script = Script::new(3);
+    let mut fail = |member, presence| {
+        script.set(member, presence);
+        script.wait(2);
+        let healthy = script.here.instances("web").healthy();
+        healthy.map(|instance| &*instance.member).collect::<String>()
+    };
+    assert_eq!(fail(0, Suspect), "m1m2");
+    assert_eq!(fail(1, Suspect), "m2");
+    assert_eq!(fail(2, Suspect), "m2");
+    assert_eq!(fail(2, Silent), "");
+    assert_eq!(fail(0, Alive), "m0");
 }
 
 #[test]
@@ -385,12 +396,13 @@ fn the_version_of_tags_ignores_statuses() {
 fn an_outage_does_not_bring_back_an_instance_that_died_before_it() {
     let mut script = Script::new(5);
     script.set(0, Silent);
+    script.set(1, Suspect);
+    script.wait(1);
+    script.here.handle_failed_probe(4);
     assert!(script.here.awaits_contact());
-    script.here.handle_contact();
-    script.wait(25);
     (1..5).for_each(|member| script.set(member, Silent));
     script.wait(2);
-    assert_eq!(script.statuses(), "cpppp");
+    assert_eq!(script.statuses(), "ccppp");
 }
 
 #[test]

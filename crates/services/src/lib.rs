@@ -33,7 +33,9 @@
 //! * Members that reach each other end with the same healthy instances. Both sides of a partition go
 //!   on working.
 //! * A member announces at most one change a second, after a first three. The last one always arrives.
-//! * A node that is [cut off](CutOff) keeps the last status of the others for up to five minutes.
+//! * A node to which no member responds is [cut off](CutOff), and keeps the last status of the others for up to
+//!   five minutes. Any other node drops the instances that it cannot reach, also on the minority side of a partition.
+//! * An instance that was dropped returns only when its member does.
 //!
 //! This crate runs no health checks: a program knows its own health, and calls
 //! [`Services::set_status`]. Agents run checks, and share the catalogue with programs.

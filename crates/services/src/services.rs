@@ -217,6 +217,7 @@ impl Services {
     ///
     /// The zone of a member is its present tag [`ZONE`](mingle::placement::ZONE), and a node without one
     /// prefers none. With 0, one healthy instance suffices, and numbers above 100 count as 100.
+    /// Instances of dead members do not count.
     pub fn prefer_zone(&self, percent: u8) {
         self.shared.lock().preference = Some(percent.min(100));
     }

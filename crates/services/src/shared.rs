@@ -21,6 +21,8 @@ pub(crate) struct Shared {
     pub(crate) wake: Notify,
     /// Changes each time the task has done all its work.
     pub(crate) turns: watch::Sender<()>,
+    /// `true` while no member responds to the node.
+    pub(crate) isolation: watch::Receiver<bool>,
     state: Mutex<State>,
 }
 
@@ -67,6 +69,7 @@ impl Shared {
             tag: HiddenTag::new("svc"),
             wake: Notify::new(),
             turns: watch::Sender::new(()),
+            isolation: cluster.isolation(),
             state: Mutex::new(state),
         }
     }
@@ -94,6 +97,8 @@ impl Shared {
         let Some(presence) = presence(member) else {
             return catalogue.handle_goodbye(self.now(), name);
         };
+        // The node publishes its isolation before the suspicion, so this order cannot miss it.
+        self.refresh_isolation(catalogue);
         let (ip, tag) = (member.address().ip(), self.tag.of(member));
         let member = mingle_catalogue::Member {
             name,
@@ -103,6 +108,14 @@ impl Shared {
             tags: member.tags(),
         };
         catalogue.handle_member(self.now(), member);
+    }
+
+    pub(crate) fn refresh_isolation(&self, catalogue: &mut Catalogue) {
+        if *self.isolation.borrow() {
+            catalogue.handle_failed_probe(1);
+        } else {
+            catalogue.handle_contact();
+        }
     }
 
     pub(crate) fn refresh_all(&self) {

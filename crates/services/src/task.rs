@@ -9,13 +9,12 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use mingle::events::{Cause, MemberChange, Via};
+use mingle::events::Via;
 use mingle::messaging::{Call, CodecRequest, OnlyPostcard, Requests};
-use mingle::serf::Pongs;
 use mingle::{Event, EventKind, Events, Member};
 use mingle_catalogue::{Fetch, Hash, Output};
 use serde::{Deserialize, Serialize};
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::sleep_until;
 use tracing::{info, warn};
@@ -49,8 +48,7 @@ pub(crate) struct Task {
     held: VecDeque<(Duration, Call<Definitions>)>,
     /// The names of the members, as they were when an address was last not found.
     names: BTreeMap<SocketAddr, Box<str>>,
-    /// The answers to probes, only while they would be news. A node at rest wakes no task for them.
-    pongs: Option<Pongs>,
+    isolation: watch::Receiver<bool>,
     fetches: JoinSet<(Fetch, Vec<Vec<u8>>)>,
     is_cut_off: bool,
 }
@@ -58,8 +56,9 @@ pub(crate) struct Task {
 impl Task {
     pub(crate) fn new(shared: &Arc<Shared>) -> Self {
         let (events, requests) = (shared.cluster.events(), shared.cluster.requests());
+        let isolation = shared.isolation.clone();
         let (shared, (held, names, fetches)) = (Arc::clone(shared), Default::default());
-        Self { shared, events, requests, held, names, pongs: None, fetches, is_cut_off: false }
+        Self { shared, events, requests, held, names, isolation, fetches, is_cut_off: false }
     }
 
     /// Runs until the node stops, or until `closed` completes. In the second case it withdraws the services.
@@ -89,9 +88,7 @@ impl Task {
             Some(Ok((fetch, lists))) = self.fetches.join_next() => {
                 shared.lock().catalogue.handle_definitions(shared.now(), &fetch, lists);
             }
-            Some(_) = or_never(self.pongs.as_mut().map(Pongs::next)) => {
-                shared.lock().catalogue.handle_contact();
-            }
+            Ok(()) = self.isolation.changed() => shared.refresh_isolation(&mut shared.lock().catalogue),
             () = or_never(due.map(sleep_until)) => {}
             () = shared.wake.notified() => {}
         }
@@ -125,7 +122,7 @@ impl Task {
             match event.kind {
                 EventKind::Snapshot(_) => self.shared.refresh_all(),
                 EventKind::Member(change) => {
-                    self.on_change(&change);
+                    self.shared.refresh(&mut self.shared.lock().catalogue, change.member.name());
                     if let Via::Packet(source) | Via::Stream(source) = change.evidence.via {
                         sources.push((Arc::clone(&change.member), source));
                     }
@@ -153,16 +150,6 @@ impl Task {
         }
     }
 
-    fn on_change(&self, MemberChange { member, evidence, .. }: &MemberChange) {
-        let catalogue = &mut self.shared.lock().catalogue;
-        match (&evidence.cause, evidence.via) {
-            (Cause::ProbeFailed(probe), _) => catalogue.handle_failed_probe(probe.unanswered()),
-            (_, Via::Packet(_) | Via::Stream(_)) => catalogue.handle_contact(),
-            (_, Via::Own) => {}
-        }
-        self.shared.refresh(catalogue, member.name());
-    }
-
     async fn carry_out(&mut self) {
         let shared = Arc::clone(&self.shared);
         let next = || shared.lock().catalogue.poll_output(shared.now());
@@ -178,8 +165,6 @@ impl Task {
             }
         }
         let state = shared.lock();
-        let pongs = || self.pongs.take().unwrap_or_else(|| shared.cluster.pongs());
-        self.pongs = state.catalogue.awaits_contact().then(pongs);
         let cut_off = state.catalogue.cut_off(shared.now());
         // Without services, being cut off changes nothing here.
         let cut_off = cut_off.filter(|_| state.catalogue.services().next().is_some());

@@ -2,7 +2,7 @@
 
 use mingle::placement::{Candidate, Placement, is_same_zone, zone};
 
-use crate::{Instance, Instances, Status};
+use crate::{Doubt, Instance, Instances, Status};
 
 /// Returns the owners of all keys among the instances of a service, by their weights and their members' zones.
 ///
@@ -23,6 +23,9 @@ pub fn placement(instances: &Instances) -> Placement<Instance> {
 }
 
 /// Removes the healthy instances of other zones, if this percentage of the `selected` ones in `own` is healthy.
+///
+/// Instances of dead members do not count. They stay listed for a day after their machines were
+/// replaced, and members that joined later do not know them.
 pub(crate) fn prefer<'a>(
     own: &str,
     percent: u8,
@@ -33,7 +36,8 @@ pub(crate) fn prefer<'a>(
         zone(&instance.member_tags).is_some_and(|zone| is_same_zone(zone, own))
     };
     let near = healthy.iter().copied().filter(is_near).count();
-    if near > 0 && 100 * near >= usize::from(percent) * selected.filter(is_near).count() {
+    let total = selected.filter(|it| is_near(it) && it.doubt != Some(Doubt::Dead)).count();
+    if near > 0 && 100 * near >= usize::from(percent) * total {
         healthy.retain(is_near);
     }
 }

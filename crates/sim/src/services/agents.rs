@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use mingle_catalogue::{Catalogue, Fetch, Member, Offer, Output, Presence, Service, Status};
-use mingle_proto::{Cause, Command, Event, Instant, Node, Via};
+use mingle_proto::{Command, Event, Instant, Node, Via};
 use mingle_wire::{State, memberlist};
 
 use crate::network::Link;
@@ -88,17 +88,8 @@ impl Agents {
             else {
                 continue;
             };
-            let Event::Member { member, evidence, .. } = event else {
-                agent.catalogue.handle_contact();
-                continue;
-            };
-            match (evidence.cause, evidence.via) {
-                (Cause::ProbeFailed(probe), _) => {
-                    agent.catalogue.handle_failed_probe(probe.unanswered());
-                }
-                (_, Via::Packet(_) | Via::Stream(_)) => agent.catalogue.handle_contact(),
-                (_, Via::Own) => {}
-            }
+            agent.catalogue.handle_failed_probe(node.is_isolated().into());
+            let Event::Member { member, evidence, .. } = event else { continue };
             refresh(&mut agent.catalogue, node, member.name(), now);
             if let Via::Packet(source) | Via::Stream(source) = evidence.via
                 && agent.catalogue.counters().missing > 0
@@ -113,6 +104,9 @@ impl Agents {
     fn carry_out(&mut self, host: u32) {
         let agent = self.all[host as usize].take().filter(|_| self.world.host(host).is_up());
         let (Some(mut agent), now) = (agent, self.now()) else { return };
+        if let Some(node) = &self.world.host(host).node {
+            agent.catalogue.handle_failed_probe(node.is_isolated().into());
+        }
         for (_, fetch, lists) in agent.fetches.extract_if(.., |(due, ..)| *due <= self.world.now) {
             agent.catalogue.handle_definitions(now, &fetch, lists);
         }

@@ -1,11 +1,12 @@
 //! The promises of catalogues, judged by the nodes' own beliefs and by what each agent really offers.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
-use mingle_catalogue::{Instance, Status};
-use mingle_proto::Instant;
-use mingle_wire::State;
+use mingle_catalogue::{Doubt, Instance, Status};
+use mingle_proto::{Instant, Node};
+use mingle_wire::{Incarnation, State};
 
 use super::agents::{Agent, Agents};
 use crate::observers::tape::labelled;
@@ -13,11 +14,17 @@ use crate::swarm::{Trouble, trouble};
 
 /// The promise of the manual. It is written again here, so that a wrong constant is noticed.
 const BOUND: Duration = Duration::from_secs(300);
+/// The time for which a node may fail open after a member has responded, with the time between looks.
+const RECOVERY: Duration = Duration::from_secs(12);
 
 #[derive(Default)]
 pub(super) struct Checks {
     /// The time since which an instance has been usable on a host, although its member is dead there.
     outliving: BTreeMap<(u32, u32), Instant>,
+    /// The last time at which no member responded to each host.
+    isolated: BTreeMap<u32, Instant>,
+    /// The incarnations of the failed members whose instances each process has dropped.
+    dropped: BTreeSet<(u32, Instant, Arc<str>, Incarnation)>,
     /// The number of looks in which an agent was cut off.
     pub(super) cut_off: usize,
 }
@@ -38,6 +45,17 @@ impl Checks {
             let node = agents.world.host(host).node.as_ref().expect("it runs");
             let is_cut_off = agent.catalogue.cut_off(agents.now()).is_some();
             self.cut_off += usize::from(is_cut_off);
+            self.check_returns(host, agent, node)?;
+            if node.is_isolated() {
+                self.isolated.insert(host, now);
+            }
+            let is_alone = self.isolated.get(&host).is_some_and(|&at| now.since(at) <= RECOVERY);
+            if is_cut_off && !is_alone {
+                return trouble(
+                    "outliving",
+                    format!("n{host} fails open, although members respond"),
+                );
+            }
             for Instance { member, .. } in
                 instances(agent).filter(|it| it.status() < Status::Draining)
             {
@@ -49,8 +67,7 @@ impl Checks {
                 let lasted = now.since(
                     *self.outliving.entry(pair).or_insert(*before.get(&pair).unwrap_or(&now)),
                 );
-                if state == State::Left || node.port_closed(member) || !is_cut_off || lasted > BOUND
-                {
+                if state == State::Left || !is_cut_off || lasted > BOUND {
                     let what = format!(
                         "n{host} has used an instance of {member} for {lasted:?}, which is {state}"
                     );
@@ -64,6 +81,20 @@ impl Checks {
                     "pace",
                     format!("n{host} has announced {changes} changes in {time:?}"),
                 );
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that an instance that was dropped returns only with a new incarnation of its member.
+    fn check_returns(&mut self, host: u32, agent: &Agent, node: &Node) -> Result<(), Trouble> {
+        for Instance { member, doubt, .. } in instances(agent) {
+            let Some(known) = node.member(member) else { continue };
+            let key = (host, agent.started, Arc::clone(member), known.incarnation);
+            if *doubt == Some(Doubt::Dead) {
+                self.dropped.insert(key);
+            } else if self.dropped.contains(&key) {
+                return trouble("returning", format!("n{host} uses an instance of {member} again"));
             }
         }
         Ok(())

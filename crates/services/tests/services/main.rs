@@ -2,6 +2,8 @@
 
 #![expect(clippy::unwrap_used, reason = "a test that panics has failed, as it should")]
 
+mod churn;
+
 use std::future::poll_fn;
 use std::net::SocketAddr;
 use std::pin::Pin;
