@@ -561,7 +561,7 @@ mod tests {
         let experiment = Experiment { lasts: Duration::from_secs(400), ..small() };
         for (trouble, changes) in [(Trouble::Loss, 2.0), (Trouble::OneWay, 6.0)] {
             let course =
-                experiment.trouble(System::Mingle, trouble, 3, &Progress::default()).unwrap();
+                experiment.trouble(System::Mingle, trouble, 5, &Progress::default()).unwrap();
             assert_eq!((course.benign, course.changes), (0, changes), "{course:?}");
             assert!(course.exact <= Some(40.0) && course.exact_for >= 360, "{course:?}");
         }

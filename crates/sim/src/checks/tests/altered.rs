@@ -480,7 +480,8 @@ fn claims_sent_too_often_or_not_often_enough_are_found() {
                     if memberlist::part_count(body) != 1 {
                         return false;
                     }
-                    let part = body.clone();
+                    let part =
+                        memberlist::split(body).flatten().next().expect("it has one").to_vec();
                     memberlist::append_part(body, &part);
                     true
                 });
