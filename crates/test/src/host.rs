@@ -31,6 +31,15 @@ pub(crate) async fn settle() {
     sleep(Duration::from_millis(1)).await;
 }
 
+/// Waits until a counter changes. The test runs after the hosts in each millisecond, so polling
+/// notices the change in the same millisecond. A wake-up could take ten.
+pub(crate) async fn next_change(counter: impl Fn() -> u64) {
+    let before = counter();
+    while counter() == before {
+        settle().await;
+    }
+}
+
 impl<T: 'static> Host<T> {
     pub(crate) fn new<F, E>(
         hardware: Hardware,
@@ -279,6 +288,12 @@ impl Disk {
     async fn set(&self, condition: Condition) {
         self.0.set_disk(condition);
         settle().await;
+    }
+
+    /// Waits until the host begins to create or change a file. A [power cut](Host::power_cut) in the
+    /// next few milliseconds interrupts that write, or its sync.
+    pub async fn next_write(&self) {
+        next_change(|| self.0.hardware.drive().changes).await;
     }
 
     /// Returns the paths of all files, in order.

@@ -31,6 +31,8 @@
 //! | [`Host`] | kills, pauses, power cuts, an interface that is down, a wrong clock |
 //! | [`Disk`] | a disk that is full, slow or failing; lost, damaged and restored files |
 //!
+//! [`Disk::next_write`] and [`World::delay_response`] time a fault by what a host does.
+//!
 //! A test fails if it panics, if any task on a host panics, or if a program returns an error. It then
 //! prints the seed, the command that repeats it, and a timeline of faults and log lines.
 //!
@@ -85,8 +87,9 @@ mod world;
 
 pub use host::{Disk, Host};
 pub use machine::Machine;
+pub use network::Cut;
 pub use process::IS_EXACT;
 pub use run::{Failure, run};
 pub use seeds::{for_seeds, for_seeds_exactly};
 pub use timeline::Trace;
-pub use world::World;
+pub use world::{Outage, World};

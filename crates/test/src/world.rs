@@ -15,7 +15,7 @@ use tokio::time::sleep;
 
 use crate::chaos;
 use crate::computer::Computer;
-use crate::host::{Host, settle};
+use crate::host::{Host, next_change, settle};
 use crate::kernel::Hardware;
 use crate::machine::Machine;
 use crate::network::{Cut, DELAY};
@@ -137,6 +137,11 @@ impl World {
         self.0.time_limit.set(millis(time));
     }
 
+    /// Adds a line to the timeline that a failure prints.
+    pub fn note(&self, text: &str) {
+        self.shared().note_action(text);
+    }
+
     /// Returns the seed of this run.
     #[must_use]
     pub fn seed(&self) -> u64 {
@@ -177,7 +182,34 @@ impl World {
         settle().await;
     }
 
-    /// Ends all partitions and cuts.
+    /// Cuts the links from some hosts to others until the result is dropped. Outages can overlap,
+    /// and each one ends separately.
+    pub fn outage<'a, T: 'a>(
+        &self,
+        from: impl IntoIterator<Item = &'a Host<T>>,
+        to: impl IntoIterator<Item = &'a Host<T>>,
+        how: Cut,
+    ) -> Outage {
+        let from: Vec<_> = from.into_iter().map(|host| Rc::clone(&host.computer)).collect();
+        let to: Vec<_> = to.into_iter().map(|host| Rc::clone(&host.computer)).collect();
+        let number = self.cut_links(&from, &to, how);
+        Outage { shared: Arc::clone(&self.0.shared), number, began: self.elapsed() }
+    }
+
+    /// Waits until a host writes to a stream, and then delays everything that is sent to the host
+    /// during `time`. Returns immediately after the delayed data has arrived, so that another fault
+    /// can follow before the host sends its next request.
+    pub async fn delay_response<T>(&self, to: &Host<T>, time: Duration) {
+        let ip = to.address().ip();
+        next_change(|| self.shared().network().stream_writes(ip)).await;
+        let until = self.shared().now().saturating_add(millis(time));
+        self.shared().network().links.held_until.insert(ip, until);
+        let text = format!("responses to {} are delayed by {} ms", to.name(), millis(time));
+        self.shared().note_fault("delayed response", &text);
+        sleep(time).await;
+    }
+
+    /// Ends all partitions, cuts and outages.
     pub async fn heal(&self) {
         self.heal_now();
         settle().await;
@@ -241,9 +273,11 @@ impl World {
         self.cut_links(side, &others, how);
     }
 
-    pub(crate) fn cut_links(&self, from: &[Rc<Computer>], to: &[Rc<Computer>], how: Cut) {
+    /// Returns the number of the outage.
+    pub(crate) fn cut_links(&self, from: &[Rc<Computer>], to: &[Rc<Computer>], how: Cut) -> u64 {
+        let outage = self.shared().network().next_number();
         for (from, to) in from.iter().flat_map(|from| to.iter().map(move |to| (from, to))) {
-            self.shared().network().links.cut(from.hardware.ip(), to.hardware.ip(), how);
+            self.shared().network().links.cut(from.hardware.ip(), to.hardware.ip(), how, outage);
         }
         let [from, to] = [from, to].map(|side| {
             side.iter().map(|computer| computer.hardware.name()).collect::<Vec<_>>().join(", ")
@@ -254,6 +288,7 @@ impl World {
             Cut::Packets => ("firewall", format!("no packets pass from {from} to {to}")),
         };
         self.shared().note_fault(kind, &text);
+        outage
     }
 
     pub(crate) fn heal_now(&self) {
@@ -265,5 +300,26 @@ impl World {
 impl fmt::Debug for World {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("World").field("seed", &self.seed()).finish_non_exhaustive()
+    }
+}
+
+/// Links that stay cut until this value is dropped: [`World::outage`].
+#[must_use = "the outage ends when it is dropped"]
+pub struct Outage {
+    shared: Arc<Shared>,
+    number: u64,
+    began: Duration,
+}
+
+impl Drop for Outage {
+    fn drop(&mut self) {
+        self.shared.network().links.end_outage(self.number);
+        self.shared.note_action(&format!("the outage that began at {:?} ends", self.began));
+    }
+}
+
+impl fmt::Debug for Outage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Outage").field("began", &self.began).finish_non_exhaustive()
     }
 }

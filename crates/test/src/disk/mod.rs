@@ -32,7 +32,7 @@ pub(crate) struct Drive {
     /// their thread would stand still meanwhile.
     work_ends: Option<Millis>,
     boots: u64,
-    changes: u64,
+    pub(crate) changes: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -12,8 +12,9 @@ use std::sync::Arc;
 use fastrand::Rng;
 use tokio::sync::Notify;
 
+pub use self::links::Cut;
+pub(crate) use self::links::DELAY;
 use self::links::Links;
-pub(crate) use self::links::{Cut, DELAY};
 pub(crate) use self::socket::Socket;
 use self::streams::{End, EndId};
 use crate::shared::Millis;
@@ -29,6 +30,8 @@ pub(crate) struct Network {
     ends: BTreeMap<EndId, End>,
     /// The things in transit, by their time and a number, each with the host that it goes to.
     agenda: BTreeMap<(Millis, u64), (IpAddr, Arrival)>,
+    /// The number of writes to streams, for each host.
+    stream_writes: BTreeMap<IpAddr, u64>,
     last_number: u64,
     checksum: crc32fast::Hasher,
 }
@@ -69,6 +72,7 @@ impl Network {
             ports: BTreeMap::new(),
             ends: BTreeMap::new(),
             agenda: BTreeMap::new(),
+            stream_writes: BTreeMap::new(),
             last_number: 0,
             checksum: crc32fast::Hasher::new(),
         }
@@ -80,6 +84,10 @@ impl Network {
 
     pub(crate) fn checksum(&self) -> u32 {
         self.checksum.clone().finalize()
+    }
+
+    pub(crate) fn stream_writes(&self, host: IpAddr) -> u64 {
+        self.stream_writes.get(&host).copied().unwrap_or(0)
     }
 
     pub(crate) fn power_on(&mut self, host: IpAddr) {
@@ -132,13 +140,19 @@ impl Network {
         self.agenda.insert((time, number), (to, arrival));
     }
 
-    fn next_number(&mut self) -> u64 {
+    pub(crate) fn next_number(&mut self) -> u64 {
         self.last_number += 1;
         self.last_number
     }
 
     fn draw_delay(&mut self) -> Millis {
         self.random.u64(self.links.delay.clone())
+    }
+
+    /// Returns the time at which something arrives that is sent to this host now.
+    fn draw_arrival(&mut self, to: IpAddr) -> Millis {
+        let arrival = self.now + self.draw_delay();
+        self.links.held_until.get(&to).map_or(arrival, |&until| until.max(arrival))
     }
 
     fn draw_loss(&mut self) -> bool {
@@ -168,7 +182,7 @@ impl Network {
         self.links.check_interface(from.ip(), to.ip())?;
         self.add_to_checksum(bytes);
         if self.links.passes_packets(from.ip(), to.ip()) && !self.draw_loss() {
-            let (time, bytes) = (self.now + self.draw_delay(), bytes.to_vec());
+            let (time, bytes) = (self.draw_arrival(to.ip()), bytes.to_vec());
             self.schedule(time, to.ip(), Arrival::Packet { from, port: to.port(), bytes });
         }
         Ok(())

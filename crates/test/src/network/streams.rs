@@ -160,6 +160,8 @@ impl Network {
         }
         let bytes = &bytes[..bytes.len().min(BUFFER - end.outgoing_bytes)];
         end.outgoing_bytes += bytes.len();
+        let host = end.host;
+        *self.stream_writes.entry(host).or_default() += 1;
         self.add_to_checksum(bytes);
         self.enqueue(id, Segment::Data(bytes.to_vec()));
         Poll::Ready(Ok(bytes.len()))
@@ -190,7 +192,8 @@ impl Network {
     }
 
     fn enqueue(&mut self, id: EndId, segment: Segment) {
-        let arrival = self.now + self.draw_delay();
+        let Some(to) = self.ends.get(&id).map(|end| end.peer_host) else { return };
+        let arrival = self.draw_arrival(to);
         if let Some(end) = self.ends.get_mut(&id) {
             end.outgoing.push_back((arrival, segment));
         }

@@ -106,3 +106,23 @@ fn disks_are_full_failing_or_slow_until_they_are_mended() {
         assert_eq!(host.disk().files(), [Path::new(FILE)]);
     });
 }
+
+#[test]
+fn the_test_notices_a_write_within_a_millisecond() {
+    for_seeds_exactly(0..5, |world| async move {
+        let (host, delay) = (host(&world), Duration::from_millis(world.random(100..200)));
+        let clock = world.clone();
+        let write = host.run(async move |()| {
+            tokio::time::sleep(delay).await;
+            let began = clock.elapsed();
+            blocking(overwrite).await.unwrap();
+            began
+        });
+        let notice = async {
+            host.disk().next_write().await;
+            world.elapsed()
+        };
+        let (began, noticed) = tokio::join!(write, notice);
+        assert_eq!(noticed, began);
+    });
+}

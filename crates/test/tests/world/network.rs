@@ -4,7 +4,7 @@ use std::io::ErrorKind;
 use std::time::Duration;
 
 use mingle::transport::{AnyTransport, Transport};
-use mingle_test::{Host, World, for_seeds_exactly};
+use mingle_test::{Cut, Host, World, for_seeds_exactly};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, timeout};
 
@@ -133,5 +133,46 @@ fn packets_take_their_delay_and_some_get_lost() {
         assert!((400..600).contains(&waiting()));
         world.sleep(SECOND).await;
         assert_eq!(waiting(), 0);
+    });
+}
+
+#[test]
+fn overlapping_outages_end_separately() {
+    for_seeds_exactly(0..1, |world| async move {
+        let [a, b] = pair(&world).await;
+        let passes = async |from: &Host<AnyTransport>, to: &Host<AnyTransport>| {
+            from.output().try_send_to(b"x", to.address()).unwrap();
+            world.sleep(SECOND).await;
+            to.output().try_recv_from(&mut [0]).is_ok()
+        };
+        let both_ways = world.outage([&a], [&b], Cut::Partition);
+        let one_way = world.outage([&a], [&b], Cut::OneWay);
+        assert_eq!([passes(&a, &b).await, passes(&b, &a).await], [false, false]);
+        drop(both_ways);
+        assert_eq!([passes(&a, &b).await, passes(&b, &a).await], [false, true]);
+        drop(one_way);
+        assert_eq!([passes(&a, &b).await, passes(&b, &a).await], [true, true]);
+    });
+}
+
+#[test]
+fn a_delayed_response_arrives_before_the_next_fault() {
+    for_seeds_exactly(0..3, |world| async move {
+        let hosts = pair(&world).await;
+        let (mut near, mut far) = connect(&hosts).await;
+        let call = async {
+            world.sleep(5 * SECOND).await;
+            let began = world.elapsed();
+            near.write_all(&[1]).await.unwrap();
+            far.read_u8().await.unwrap();
+            far.write_all(&[2]).await.unwrap();
+            assert_eq!(near.read_u8().await.unwrap(), 2);
+            (world.elapsed() - began).as_millis() / 100
+        };
+        let faults = async {
+            world.delay_response(&hosts[0], 2 * SECOND).await;
+            world.partition(&hosts[..1]).await;
+        };
+        assert_eq!(tokio::join!(call, faults).0, 20);
     });
 }
