@@ -121,9 +121,10 @@ const BUILDS: &[Step] = &[
         "MINGLE_TESTS=long cargo test --workspace --test worlds",
         &[CRATES, NO_AGENT, NO_LIBRARY],
     ),
+    // These seeds include every feature, every kind of churn and every kind of fault.
     step(
         "swarm",
-        "MINGLE_SEED=1..9 cargo test --workspace --test swarm -- --nocapture",
+        "MINGLE_SEED=0..16 cargo test --workspace --test swarm -- --nocapture",
         &[CRATES, NO_AGENT, NO_SIMULATOR],
     ),
     step(

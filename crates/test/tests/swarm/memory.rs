@@ -1,12 +1,13 @@
-//! Tasks and memory return when the work has ended.
+//! Tasks and memory are freed when the work has ended.
 
 use std::alloc::System;
 use std::time::Duration;
 
-use mingle_test::{Host, World};
 use stats_alloc::{INSTRUMENTED_SYSTEM, StatsAlloc};
 
-use super::Hosts;
+use crate::SECOND;
+use crate::site::{Site, Stop};
+use crate::workloads::{Feature, ensure};
 
 #[global_allocator]
 static HEAP: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
@@ -16,26 +17,45 @@ fn heap() -> usize {
     stats.bytes_allocated - stats.bytes_deallocated
 }
 
-/// A member has about 10 tasks, and up to 4 for each other member while it has sessions with that.
-const MAX_TASKS: usize = 30;
+/// The tasks of an idle member, and those for each other member with which it has sessions.
+const OWN_TASKS: usize = 16;
+const TASKS_PER_PEER: usize = 4;
 /// The longest time for which a node keeps the session of a machine that has lost power.
 const DEAD_SESSION: Duration = Duration::from_secs(240);
-/// About twice the usual heap of a member, and of a voter, which also has the cache of its database.
-const MAX_HEAP: [usize; 2] = [600_000, 2_500_000];
+/// About twice the largest usual heap of a member, its store, a voter's database cache, and a peer.
+const OWN_HEAP: usize = 1_000_000;
+const STORE_HEAP: usize = 800_000;
+const VOTER_HEAP: usize = 1_900_000;
+const HEAP_PER_PEER: usize = 60_000;
 
 /// Kills all processes, because only that shows how much of the heap each one has.
-pub(super) async fn check(world: &World, hosts: &Hosts) {
-    let is_idle = |host: &Host<_>| host.tasks() <= MAX_TASKS;
-    if !hosts.iter().all(is_idle) {
-        world.sleep(DEAD_SESSION).await;
+pub(crate) async fn check(site: &Site) {
+    let slots = site.claim(usize::MAX, |_| true);
+    let peers = slots.len() - 1;
+    let most_tasks = OWN_TASKS + TASKS_PER_PEER * peers;
+    let busiest = || slots.iter().map(|slot| (slot.host.tasks(), slot.host.name())).max().unwrap();
+    let end = site.now() + DEAD_SESSION;
+    while busiest().0 > most_tasks && site.now() < end {
+        site.world.sleep(SECOND).await;
     }
-    world.until("the tasks of all operations have ended", || hosts.iter().all(is_idle)).await;
-    for host in hosts {
-        let limit = MAX_HEAP[usize::from(host.output().council.local().votes)];
+    site.eventually(async || {
+        let (tasks, host) = busiest();
+        ensure!(tasks <= most_tasks, "{host} still has {tasks} tasks");
+        Ok(())
+    })
+    .await;
+    for slot in &slots {
+        let votes = slot.host.output().votes();
+        let has_store = slot.fleet().uses(Feature::needs_store);
+        let limit = OWN_HEAP
+            + HEAP_PER_PEER * peers
+            + VOTER_HEAP * usize::from(votes)
+            + STORE_HEAP * usize::from(has_store);
         let before = heap();
-        host.kill().await;
-        let bytes = before.saturating_sub(heap());
-        assert!(bytes > limit / 20, "{} has freed only {bytes} bytes at its end", host.name());
-        assert!(bytes < limit, "{} has kept {bytes} bytes while it was idle", host.name());
+        slot.stop(Stop::Kill).await;
+        let (bytes, host) = (before.saturating_sub(heap()), slot.host.name());
+
+        assert!(bytes > OWN_HEAP / 100, "{host} has freed only {bytes} bytes at its end");
+        assert!(bytes < limit, "{host} has kept {bytes} bytes while it was idle");
     }
 }

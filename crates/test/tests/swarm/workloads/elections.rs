@@ -1,0 +1,139 @@
+//! An election has one leader for each group. All members learn of the same leaders, in order.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use mingle_council::{Election, Holder};
+use tokio::time::{sleep, timeout};
+
+use super::locks::Holders;
+use super::{Script, Workload, ensure};
+use crate::member::Member;
+use crate::site::Site;
+
+#[derive(Default)]
+pub(super) struct Elections {
+    leaders: Holders,
+    /// The leader of each term of each group.
+    terms: RefCell<BTreeMap<(&'static str, u64), String>>,
+    /// The term that the watch of each run has last reported.
+    watched: RefCell<BTreeMap<u64, Option<u64>>>,
+}
+
+/// The group of the election among all members.
+const EVERYONE: &str = "everyone";
+
+fn election(member: &Member, group: &str) -> Election {
+    let election = member.council().election("primary");
+    if group == EVERYONE { election } else { election.among("role", group) }
+}
+
+impl Workload for Elections {
+    fn successes(&self) -> &'static [&'static str] {
+        &["campaign", "leader query"]
+    }
+
+    fn start(self: Rc<Self>, member: &Rc<Member>) {
+        // Each watch keeps a request open, which is expensive in a large cluster.
+        if member.run.host < 4 {
+            member.spawn(&self, Self::watch);
+        }
+        member.repeat(&self, 1500, Self::campaign);
+        member.repeat(&self, 700, Self::query);
+    }
+
+    fn finish<'a>(&'a self, site: &'a Site) -> Script<'a> {
+        Box::pin(async move {
+            let slots = site.slots_of(&site.fleets[0]);
+            let campaign = async |member: &Member| election(member, EVERYONE).campaign().await;
+            let slot = site.pick(&slots).unwrap();
+            let lead = slot.call(campaign).await.unwrap();
+            self.await_watches(site, Some(lead.fence())).await;
+            slot.call(async move |_| lead.release().await).await.unwrap();
+            self.await_watches(site, None).await;
+        })
+    }
+}
+
+impl Elections {
+    async fn campaign(&self, member: &Member) {
+        let fleet = &member.fleet;
+        let group = if fleet.chance(60) { EVERYONE } else { member.run.identity.role };
+        let campaign = election(member, group).campaign().ttl(fleet.time(2000..=5000));
+        let lead = match timeout(fleet.time(100..=8000), campaign.value(member.name())).await {
+            Ok(Ok(lead)) => Rc::new(lead),
+            Ok(Err(error)) => return member.tolerate("a campaign", &error),
+            Err(_) => return,
+        };
+        self.leaders.add(member, group, &lead);
+        self.note_term(group, lead.fence(), member.name());
+        member.count("campaign");
+        if let Ok(why) = timeout(fleet.spread_time(200, 8000), lead.lost()).await {
+            member.tolerate("a term", &why);
+        }
+    }
+
+    /// Checks that a response is never older than what was true when the query began.
+    async fn query(&self, member: &Member) {
+        let group = member.fleet.pick(&[EVERYONE, EVERYONE, "web", "db"]).unwrap();
+        let before = self.leaders.last(group);
+        let leader = match election(member, group).leader().await {
+            Ok(leader) => leader,
+            Err(error) => return member.tolerate("a query for the leader", &error),
+        };
+        let term = leader.as_ref().map(|leader| self.check_leader(member, group, leader));
+        if let Some((last, _)) = before {
+            assert!(term.is_none_or(|term| term >= last), "{leader:?} was replaced in term {last}");
+            let has_led_throughout = self.leaders.last(group) == Some((last, true));
+            assert!(term == Some(last) || !has_led_throughout, "term {last} lasts, not {leader:?}");
+        }
+        member.count("leader query");
+    }
+
+    async fn watch(&self, member: &Member) {
+        let (mut leaders, mut highest) = (election(member, EVERYONE).watch(), None);
+        self.watched.borrow_mut().insert(member.run.id, None);
+        while let Some(result) = leaders.next().await {
+            let Ok(leader) = result else {
+                sleep(member.fleet.time(1..=100)).await;
+                continue;
+            };
+            let term = leader.map(|leader| self.check_leader(member, EVERYONE, &leader));
+            assert!(term.is_none() || term >= highest, "a watch went from {highest:?} to {term:?}");
+            highest = highest.max(term);
+            self.watched.borrow_mut().insert(member.run.id, term);
+        }
+    }
+
+    fn check_leader(&self, member: &Member, group: &'static str, leader: &Holder) -> u64 {
+        assert!(
+            leader.value.is_empty() || leader.value == leader.member,
+            "a wrong value: {leader:?}"
+        );
+        let role = member.fleet.runs_of(&leader.member)[0].identity.role;
+        assert!(group == EVERYONE || group == role, "{leader:?} leads {group}, but is in {role}");
+        self.note_term(group, leader.fence, &leader.member);
+        leader.fence
+    }
+
+    fn note_term(&self, group: &'static str, term: u64, leader: &str) {
+        let known = self.terms.borrow_mut().insert((group, term), leader.to_owned());
+        assert!(known.is_none_or(|known| known == leader), "term {term} has two leaders");
+    }
+
+    async fn await_watches(&self, site: &Site, term: Option<u64>) {
+        site.eventually(async || {
+            for member in site.fleets[0].members() {
+                let seen = self.watched.borrow().get(&member.run.id).copied().unwrap_or(term);
+                ensure!(
+                    seen == term,
+                    "{} sees the term {seen:?} instead of {term:?}",
+                    member.name()
+                );
+            }
+            Ok(())
+        })
+        .await;
+    }
+}

@@ -1,0 +1,178 @@
+//! An event runs at most once, in the order of its sender, and on each member that has confirmed it.
+//! A query has one response from each member.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::time::Duration;
+
+use mingle::Item;
+use mingle::serf::{Incoming, Listener, Response};
+
+use super::{Workload, ensure};
+
+use crate::fleet::{Fleet, Run};
+use crate::ledger::{Audience, Ledger, check_receipt, number_of, payload};
+use crate::member::Member;
+
+#[derive(Default)]
+pub(super) struct Events {
+    events: Ledger,
+    queries: Ledger,
+    /// The confirmations whose events have not run yet.
+    pending: RefCell<Vec<Confirmation>>,
+}
+
+struct Confirmation {
+    number: u64,
+    at: Duration,
+    /// The runs that may have sent it.
+    candidates: Vec<Rc<Run>>,
+}
+
+/// The longest time between the confirmation of an event and its run. The receiver first asks the
+/// sender for the age of the event, and then saves it.
+const DELAY: Duration = Duration::from_secs(30);
+
+impl Workload for Events {
+    fn successes(&self) -> &'static [&'static str] {
+        &["event", "query"]
+    }
+
+    fn start(self: Rc<Self>, member: &Rc<Member>) {
+        let incoming = member.serf().listen();
+        member.spawn(&self, async |this, member| this.listen(member, incoming).await);
+        member.repeat(&self, 600, Self::send);
+        member.repeat(&self, 2500, Self::query);
+    }
+
+    fn observe(&self, fleet: &Fleet) {
+        self.pending.borrow_mut().retain(|confirmation| self.is_open(fleet, confirmation));
+    }
+
+    fn settled(&self, _: &Fleet) -> Result<(), String> {
+        let pending = self.pending.borrow();
+        let open: Vec<_> =
+            pending.iter().map(|it| (it.number, it.candidates[0].name(), it.at)).collect();
+        ensure!(open.is_empty(), "these events were confirmed, and have not run: {open:?}");
+        Ok(())
+    }
+}
+
+impl Events {
+    async fn listen(&self, member: &Member, mut incoming: Listener<Incoming>) {
+        let mut last = BTreeMap::new();
+        while let Some(item) = incoming.next().await {
+            match item {
+                Item::Item(Incoming::Event(event)) => {
+                    let number = number_of(&event.payload);
+                    let sent = self.events.arrive(member, number, event.from.as_deref());
+                    let times = sent.times_remembered_by(&member.run);
+                    assert_eq!(times, 1, "event {number} has run again after a restart");
+                    let before = last.insert(event.from.clone(), number);
+                    assert!(before < Some(number), "event {number} came after {before:?}");
+                }
+                Item::Item(Incoming::Query(query)) => {
+                    self.queries.arrive(member, number_of(query.payload()), Some(query.from()));
+                    // The caller may have given up.
+                    let _ = query.answer([query.payload(), member.name().as_bytes()].concat());
+                }
+                Item::Item(Incoming::Late(event)) => {
+                    let (name, number) = (member.name(), number_of(&event.payload));
+                    member.fleet.world.note(&format!("{name} drops event {number} as late"));
+                }
+                other => panic!("a fast listener has received {other:?}"),
+            }
+        }
+    }
+
+    async fn send(&self, member: &Member) {
+        let fleet = &member.fleet;
+        let audience = if fleet.chance(70) { Audience::All } else { Audience::draw(member) };
+        let (number, began) = (self.events.send(member, &audience), fleet.now());
+        let event = member.serf().event("deploy", payload(number, fleet.number(16..=2000)));
+        let event = if let Audience::All = audience { event } else { event.to(audience.target()) };
+        let receipt = match event.await {
+            Ok(receipt) => receipt,
+            Err(error) => return assert!(member.run.is_leaving.get(), "an event failed: {error}"),
+        };
+        check_receipt(
+            &BTreeSet::new(),
+            receipt.reached.iter().map(|name| &**name),
+            &receipt.missing,
+        );
+        for name in &receipt.reached {
+            fleet.confirmer(name, began, &format!("event {number}"));
+            let (at, candidates) = (fleet.now(), fleet.runs_since(name, began));
+
+            self.pending.borrow_mut().push(Confirmation { number, at, candidates });
+        }
+        match receipt.missing.first() {
+            Some(error) => member.tolerate("an event", error),
+            None if fleet.is_disturbed.get() => member.count("event"),
+            None => {
+                let expected = audience.live_names(member).len();
+                assert_eq!(receipt.reached.len(), expected, "event {number} has missed members");
+                member.count("event");
+            }
+        }
+    }
+
+    /// Returns `true` while the event must still run. Only a process that ends soon after its
+    /// confirmation may lose it.
+    fn is_open(&self, fleet: &Fleet, confirmation: &Confirmation) -> bool {
+        let Confirmation { number, at, candidates } = confirmation;
+        let (sent, name) = (self.events.get(*number), candidates[0].name());
+        if sent.has_reached(name) {
+            return false;
+        }
+        let Some(ended) = candidates.iter().filter_map(|run| run.ended.get()).min() else {
+            return true;
+        };
+
+        let is_early = ended <= *at + DELAY;
+        // A fault can pause the process or stall its disk for any time.
+        let may_have_stalled = fleet.plan.faults.iter().any(|fault| fault.stalls_a_process());
+        assert!(
+            is_early || may_have_stalled,
+            "{name} confirmed event {number} at {at:?}, and had not run it by its end at {ended:?}"
+        );
+        false
+    }
+
+    async fn query(&self, member: &Member) {
+        let audience = Audience::draw(member);
+        let (number, expected) =
+            (self.queries.send(member, &audience), audience.live_names(member));
+        let question = payload(number, 16);
+        let Ok(mut responses) =
+            member.serf().query("load", question.clone()).to(audience.target()).await
+        else {
+            return assert!(member.run.is_leaving.get(), "a query failed");
+        };
+        let (mut answered, mut missing) = (Vec::new(), Vec::new());
+        while let Some(response) = responses.next().await {
+            match response.result {
+                Ok(Response::Answered { payload, .. }) => {
+                    let right = [&question[..], response.member.as_bytes()].concat();
+                    assert!(payload == right, "{} has a wrong response", response.member);
+                    answered.push(response.member);
+                }
+                Ok(other) => {
+                    member.tolerate("a query", &other);
+                    answered.push(response.member);
+                }
+                Err(error) => {
+                    self.queries.fail_for_member(number, &error);
+                    member.tolerate("a query", &error);
+                    missing.push(error);
+                }
+            }
+        }
+        let expected = if member.fleet.is_disturbed.get() { BTreeSet::new() } else { expected };
+        check_receipt(&expected, answered.iter().map(|name| &**name), &missing);
+        if missing.is_empty() && !answered.is_empty() {
+            member.count("query");
+        }
+    }
+}

@@ -1,0 +1,104 @@
+//! A job is skipped only after a success in its slot or a later one, and repeated only if the
+//! council has recorded none. No single clock moves the slot by minutes.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::time::{Duration, SystemTime};
+
+use mingle_council::{Demand, Error, Slot};
+use tokio::time::{sleep, timeout};
+
+use super::Workload;
+use crate::SECOND;
+use crate::churn::Churn;
+use crate::member::Member;
+
+const PERIOD: Duration = Duration::from_secs(5);
+/// Clocks that differ by a minute still confirm each other, and a call takes some time.
+const NEAR: Duration = Duration::from_secs(120);
+
+#[derive(Default)]
+pub(super) struct Jobs {
+    /// The slots for which a run has reported a success, even if that report has failed.
+    reported: RefCell<Vec<Slot>>,
+    /// The slots with a success that the council has confirmed.
+    recorded: RefCell<Vec<Slot>>,
+}
+
+impl Workload for Jobs {
+    fn successes(&self) -> &'static [&'static str] {
+        &["job", "skipped job"]
+    }
+
+    fn start(self: Rc<Self>, member: &Rc<Member>) {
+        member.repeat(&self, 1200, async |this: &Self, member: &Member| {
+            // After an error, the next caller repeats the job.
+            if let Ok(Err(error)) = timeout(20 * SECOND, this.attempt(member)).await {
+                member.tolerate("a job", &error);
+            }
+        });
+    }
+}
+
+impl Jobs {
+    async fn attempt(&self, member: &Member) -> Result<(), Error> {
+        let (fleet, council) = (&member.fleet, member.council());
+        let (before, recorded) = (fleet.world.wall_clock(), self.recorded.borrow().clone());
+        let (asked, demand) = council.slot("job", PERIOD).await?;
+        check_time(member, asked, before);
+        assert!(
+            demand == Demand::Done || !recorded.contains(&asked),
+            "{asked:?} is {demand:?} again"
+        );
+        // Some callers go on regardless, so that `begin_run` has to stop them.
+        if demand == Demand::Done && fleet.chance(70) {
+            self.skip(member, asked);
+            return Ok(());
+        }
+        let lock = council.lock("job").ttl(4 * SECOND).await?;
+        let Some(slot) = council.begin_run(lock.ticket(), asked).await? else {
+            self.skip(member, asked);
+            return Ok(());
+        };
+        assert!(slot.start >= asked.start, "a run for {asked:?} counts for the earlier {slot:?}");
+        if !lock.is_held() {
+            return Ok(());
+        }
+        assert!(!self.recorded.borrow().contains(&slot), "the job runs again in {slot:?}");
+        sleep(fleet.spread_time(50, 6400)).await;
+        let has_succeeded = match fleet.number(0..=9) {
+            0 => return Ok(()),
+            1..4 => false,
+            _ => true,
+        };
+        if has_succeeded {
+            self.reported.borrow_mut().push(slot);
+        }
+        council.finish_run(lock.ticket(), slot, has_succeeded).await?;
+        if has_succeeded {
+            self.recorded.borrow_mut().push(slot);
+            member.count("job");
+        }
+        Ok(())
+    }
+
+    fn skip(&self, member: &Member, asked: Slot) {
+        let is_done = self.reported.borrow().iter().any(|done| done.start >= asked.start);
+        assert!(is_done, "the job is skipped in {asked:?} without a success");
+        member.count("skipped job");
+    }
+}
+
+/// Checks that a slot lies between the beginning and the end of the request for it.
+fn check_time(member: &Member, slot: Slot, before: SystemTime) {
+    let fleet = &member.fleet;
+    let has_three_voters = fleet.plan.voters >= 3 && fleet.plan.churn != Churn::VoterChanges;
+    let tolerance = match fleet.skewed_hosts.borrow().len() {
+        0 => PERIOD + 2 * SECOND,
+        1 if has_three_voters => NEAR,
+        _ => return,
+    };
+    let since_1970 = |time: SystemTime| time.duration_since(SystemTime::UNIX_EPOCH).unwrap();
+    let right = since_1970(before) - tolerance..=since_1970(fleet.world.wall_clock()) + tolerance;
+    assert!(right.contains(&slot.start), "{slot:?} is not within {right:?}");
+}

@@ -1,0 +1,150 @@
+//! The operations that members repeat, each with the checks of its guarantees.
+
+mod conflicts;
+mod elections;
+mod events;
+mod jobs;
+mod keys;
+mod locks;
+mod membership;
+mod messages;
+mod requests;
+mod retained;
+mod services;
+mod store;
+mod streams;
+mod tags;
+mod ttls;
+mod untyped;
+mod watches;
+
+use std::pin::Pin;
+use std::rc::Rc;
+
+pub(crate) use self::membership::agree;
+use crate::fleet::Fleet;
+use crate::member::Member;
+use crate::site::Site;
+
+/// Returns an error from a condition that may still become true.
+macro_rules! ensure {
+    ($condition:expr, $($why:tt)+) => {
+        if !$condition {
+            return Err(format!($($why)+));
+        }
+    };
+}
+pub(crate) use ensure;
+
+pub(crate) type Script<'a> = Pin<Box<dyn Future<Output = ()> + 'a>>;
+
+/// All members of a cluster share one value of each workload, which no fault affects.
+pub(crate) trait Workload {
+    /// Returns the kinds of operations that must succeed before the faults, and again after them.
+    fn successes(&self) -> &'static [&'static str];
+
+    /// Subscribes, and starts the tasks of a new process.
+    fn start(self: Rc<Self>, member: &Rc<Member>);
+
+    /// Runs once before the first operation.
+    fn prepare<'a>(&'a self, _site: &'a Site) -> Script<'a> {
+        Box::pin(async {})
+    }
+
+    /// Checks what must hold at any time. It runs twice a second.
+    fn observe(&self, _fleet: &Fleet) {}
+
+    /// Checks what must hold eventually, once faults and operations have ended.
+    fn settled(&self, _fleet: &Fleet) -> Result<(), String> {
+        Ok(())
+    }
+
+    /// Checks guarantees that need a script, in the healthy cluster at the end.
+    fn finish<'a>(&'a self, _site: &'a Site) -> Script<'a> {
+        Box::pin(async {})
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Feature {
+    Store,
+    Requests,
+    Locks,
+    Retained,
+    Events,
+    Messages,
+    Conflicts,
+    Elections,
+    Streams,
+    Keys,
+    Ttls,
+    Services,
+    Jobs,
+    Watches,
+    Tags,
+    Untyped,
+}
+
+impl Feature {
+    pub(crate) const ALL: [Self; 16] = [
+        Self::Store,
+        Self::Requests,
+        Self::Locks,
+        Self::Retained,
+        Self::Events,
+        Self::Messages,
+        Self::Conflicts,
+        Self::Elections,
+        Self::Streams,
+        Self::Keys,
+        Self::Ttls,
+        Self::Services,
+        Self::Jobs,
+        Self::Watches,
+        Self::Tags,
+        Self::Untyped,
+    ];
+
+    pub(crate) const fn needs_store(self) -> bool {
+        matches!(self, Self::Store | Self::Conflicts | Self::Ttls | Self::Watches)
+    }
+
+    pub(crate) const fn needs_council(self) -> bool {
+        matches!(self, Self::Locks | Self::Elections | Self::Jobs)
+    }
+
+    pub(crate) const fn needs_serf(self) -> bool {
+        matches!(self, Self::Events | Self::Keys)
+    }
+
+    fn workload(self) -> Rc<dyn Workload> {
+        match self {
+            Self::Store => Rc::new(store::Writes::default()),
+            Self::Requests => Rc::new(requests::Requests::default()),
+            Self::Locks => Rc::new(locks::Locks::default()),
+            Self::Retained => Rc::new(retained::Retained::default()),
+            Self::Events => Rc::new(events::Events::default()),
+            Self::Messages => Rc::new(messages::Messages::default()),
+            Self::Conflicts => Rc::new(conflicts::Conflicts::default()),
+            Self::Streams => Rc::new(streams::Streams::default()),
+            Self::Elections => Rc::new(elections::Elections::default()),
+            Self::Keys => Rc::new(keys::Keys),
+            Self::Ttls => Rc::new(ttls::Ttls::default()),
+            Self::Services => Rc::new(services::Catalogue::default()),
+            Self::Jobs => Rc::new(jobs::Jobs::default()),
+            Self::Watches => Rc::new(watches::Watches),
+            Self::Tags => Rc::new(tags::Tags::default()),
+            Self::Untyped => Rc::new(untyped::Untyped::default()),
+        }
+    }
+}
+
+/// Returns the workloads of these features, and those that they have in common.
+pub(crate) fn create(features: &[Feature]) -> Vec<Rc<dyn Workload>> {
+    let mut workloads: Vec<Rc<dyn Workload>> = vec![Rc::new(membership::Membership)];
+    if features.iter().any(|feature| feature.needs_store()) {
+        workloads.push(Rc::new(store::Convergence));
+    }
+    workloads.extend(features.iter().map(|feature| feature.workload()));
+    workloads
+}

@@ -1,0 +1,174 @@
+//! A retained message reaches every member of its target, also late ones: once, and in order. Only
+//! expiry and crashes cause gaps.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use mingle::Item;
+use tokio::time::sleep;
+
+use super::{Workload, ensure};
+use crate::SECOND;
+use crate::fleet::{Fleet, Run};
+use crate::ledger::{Audience, Ledger, check_receipt, number_of, payload};
+use crate::member::Member;
+
+#[derive(Default)]
+pub(super) struct Retained {
+    messages: Channel,
+    rumors: Channel,
+}
+
+#[derive(Default)]
+struct Channel {
+    ledger: Ledger,
+    /// The runs that have confirmed each message that outlasts the test.
+    holders: RefCell<BTreeMap<u64, Vec<Rc<Run>>>>,
+    /// The number of messages that expire during the test.
+    short_lived: RefCell<u64>,
+    /// The last message, for each pair of a receiver's memory and a publisher's run.
+    last: RefCell<BTreeMap<(u64, u64), u64>>,
+    /// The messages that gaps have stood for, for each memory.
+    missed: RefCell<BTreeMap<u64, u64>>,
+}
+
+impl Workload for Retained {
+    fn successes(&self) -> &'static [&'static str] {
+        &["retained message", "rumor"]
+    }
+
+    fn start(self: Rc<Self>, member: &Rc<Member>) {
+        // Some subscriptions begin late, and must still receive everything.
+        let delay = || member.fleet.time(0..=if member.fleet.chance(30) { 3000 } else { 0 });
+        let (first, second) = (delay(), delay());
+        member.spawn(&self, async move |this, member| {
+            sleep(first).await;
+            let mut messages = member.node.raw("retained").subscribe();
+            while let Some(item) = messages.next().await {
+                match item {
+                    Item::Item(it) => this.messages.receive(member, &it.0, Some(&it.from)),
+                    Item::Gap { missed } => this.messages.miss(member, missed),
+                }
+            }
+        });
+        member.spawn(&self, async move |this, member| {
+            sleep(second).await;
+            let mut rumors = member.rumors().subscribe();
+            while let Some(item) = rumors.next().await {
+                match item {
+                    Item::Item(it) => this.rumors.receive(member, &it.message, Some(&it.from)),
+                    Item::Gap { missed } => this.rumors.miss(member, missed),
+                }
+            }
+        });
+        member.repeat(&self, 1000, Self::publish);
+        member.repeat(&self, 2000, Self::spread);
+    }
+
+    fn settled(&self, fleet: &Fleet) -> Result<(), String> {
+        self.messages.has_reached_all(fleet)?;
+        self.rumors.has_reached_all(fleet)
+    }
+}
+
+impl Retained {
+    async fn publish(&self, member: &Member) {
+        let (fleet, channel, audience) = (&member.fleet, &self.messages, Audience::draw(member));
+        let (number, began) = (channel.ledger.send(member, &audience), fleet.now());
+        // Gaps can be counted exactly only in worlds without expiry.
+        let is_short = fleet.world.seed().is_multiple_of(3) && fleet.chance(20);
+        let time = if is_short { fleet.time(500..=10_000) } else { 86_400 * SECOND };
+        if is_short {
+            *channel.short_lived.borrow_mut() += 1;
+        } else {
+            channel.holders.borrow_mut().insert(number, Vec::new());
+        }
+        let (expected, message) =
+            (audience.live_names(member), payload(number, fleet.number(16..=1500)));
+        let receipt = match member
+            .node
+            .raw("retained")
+            .publish(audience.target(), message)
+            .keep(time)
+            .await
+        {
+            Ok(receipt) => receipt,
+            Err(error) => {
+                channel.ledger.fail(number, &error);
+                channel.holders.borrow_mut().remove(&number);
+                return member.tolerate("a retained message", &error);
+            }
+        };
+        check_receipt(&expected, receipt.reached.iter().map(|name| &**name), &receipt.missing);
+        for name in &receipt.reached {
+            let holder = fleet.confirmer(name, began, &format!("the retained message {number}"));
+            if let Some(holders) = channel.holders.borrow_mut().get_mut(&number) {
+                holders.extend(holder);
+            }
+        }
+        match receipt.missing.first() {
+            Some(error) => member.tolerate("a retained message", error),
+            None => member.count("retained message"),
+        }
+    }
+
+    async fn spread(&self, member: &Member) {
+        let number = self.rumors.ledger.send(member, &Audience::All);
+        self.rumors.holders.borrow_mut().insert(number, Vec::new());
+        match member.rumors().publish(payload(number, member.fleet.number(16..=1500))).await {
+            Ok(()) => {
+                self.rumors.holders.borrow_mut().insert(number, vec![Rc::clone(&member.run)]);
+                member.count("rumor");
+            }
+            Err(error) => member.tolerate("a rumor", &error),
+        }
+    }
+}
+
+impl Channel {
+    fn receive(&self, member: &Member, bytes: &[u8], from: Option<&str>) {
+        let number = number_of(bytes);
+        let sent = self.ledger.arrive(member, number, from);
+        assert_eq!(sent.times_remembered_by(&member.run), 1, "{number} came again after a restart");
+        let last = self.last.borrow_mut().insert((member.run.memory(), sent.from.id), number);
+        assert!(last < Some(number), "{number} came after {last:?}");
+    }
+
+    fn miss(&self, member: &Member, count: u64) {
+        let mut missed = self.missed.borrow_mut();
+        let missed = missed.entry(member.run.memory()).or_default();
+        *missed += count;
+        let runs = member.fleet.runs_of(member.name());
+        let restarts = runs.iter().filter(|run| run.memory() == member.run.memory()).count() - 1;
+        let expired = *self.short_lived.borrow();
+        assert!(
+            *missed <= restarts as u64 + expired,
+            "gaps stand for {missed} messages, after {restarts} restarts and {expired} expiries"
+        );
+    }
+
+    fn has_reached_all(&self, fleet: &Fleet) -> Result<(), String> {
+        let (all, holders) = (self.ledger.all(), self.holders.borrow());
+        let surviving = holders.iter().filter(|(number, holders)| {
+            let sent = &all[*number];
+            let mut having = holders.iter().chain(&sent.arrivals);
+            sent.from.is_running() || having.any(|run| fleet.has_kept_data(run))
+        });
+        let surviving: Vec<_> = surviving.map(|(number, _)| (number, &all[number])).collect();
+        for member in fleet.members() {
+            let lacks = surviving.iter().filter(|(_, sent)| {
+                sent.audience.includes(&sent.from, &member.run)
+                    && sent.times_remembered_by(&member.run) == 0
+            });
+            let lacks: Vec<_> = lacks.map(|(number, _)| number).collect();
+            let missed = self.missed.borrow().get(&member.run.memory()).copied().unwrap_or(0);
+            ensure!(
+                lacks.len() as u64 <= missed,
+                "{} lacks the retained messages {lacks:?}, and its gaps stand for {missed}",
+                member.name()
+            );
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,310 @@
+//! Only a member writes its services, and all members list them as it has registered them. Dead
+//! members' instances stop getting traffic in time and stay out, unless the observer is partitioned.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::time::Duration;
+
+use mingle::State;
+use mingle::events::Incarnation;
+use mingle_services::{Doubt, Instance, Instances, MAX_CUT_OFF, Service, Status};
+use tokio::time::sleep;
+
+use super::{Script, Workload, ensure};
+use crate::SECOND;
+use crate::faults::isolate;
+use crate::fleet::Fleet;
+use crate::member::Member;
+use crate::site::Site;
+
+/// The service that members with the role `web` never withdraw.
+const PERMANENT: &str = "web";
+const NAMES: [&str; 3] = [PERMANENT, "db", "api"];
+/// The seconds after which the instances of a member get no traffic, with the `lan` profile: if its
+/// process was killed, and if its host is unreachable.
+const KILLED: u64 = 15;
+const SILENT: u64 = 45;
+/// The seconds in which a change reaches all members.
+const SPREAD: u64 = 10;
+
+#[derive(Default)]
+pub(super) struct Catalogue {
+    /// Everything that each member has ever registered.
+    history: RefCell<BTreeMap<String, Vec<(Service, Status)>>>,
+    /// The present services of each run by their ids, and the time of their last change.
+    offers: RefCell<BTreeMap<u64, (Offers, Duration)>>,
+    /// The list that the watch of each run has last reported.
+    watched: RefCell<BTreeMap<(u64, &'static str), Instances>>,
+}
+
+type Offers = BTreeMap<String, (Service, Status)>;
+
+impl Workload for Catalogue {
+    fn successes(&self) -> &'static [&'static str] {
+        &["service change"]
+    }
+
+    fn start(self: Rc<Self>, member: &Rc<Member>) {
+        if member.run.identity.role == PERMANENT {
+            self.register(member, Service::new(PERMANENT, 80), Status::Passing);
+        }
+        for _ in 0..member.fleet.number(0..=2) {
+            self.register(member, any_service(member), Status::Passing);
+        }
+        for name in NAMES {
+            member.spawn(&self, async move |this, member| this.watch(member, name).await);
+        }
+        member.repeat(&self, 1500, Self::change);
+    }
+
+    fn observe(&self, fleet: &Fleet) {
+        for member in fleet.members() {
+            for name in NAMES {
+                let instances = member.services().instances(name);
+                instances.iter().for_each(|instance| check_against_view(&member, instance));
+                let picked = member.services().pick(name);
+                let is_healthy = |picked: &Instance| instances.healthy().any(|it| it == picked);
+                assert_eq!(
+                    picked.as_ref().is_some_and(is_healthy),
+                    instances.healthy().count() > 0,
+                    "{} has picked {picked:?} among {instances:?}",
+                    member.name()
+                );
+            }
+        }
+        for run in fleet.last_runs() {
+            if let Some(ended) = run.ended.get() {
+                let limit =
+                    fleet.plan.profile.scale(if run.is_silent.get() { SILENT } else { KILLED });
+                for witness in fleet.witnesses(ended).iter().filter(|_| fleet.now() > ended + limit)
+                {
+                    check_no_traffic(witness, run.name(), ended);
+                }
+            } else if let Some(member) = run.member() {
+                let changed =
+                    self.offers.borrow().get(&run.id).map_or(run.began, |offers| offers.1);
+                let is_due = (changed..changed + SECOND)
+                    .contains(&fleet.now().saturating_sub(fleet.plan.profile.scale(SPREAD)));
+                // After a restart or other churn, a witness may not even know the member yet.
+                if is_due && run.identity.is_founder && fleet.runs_of(run.name()).len() == 1 {
+                    for witness in fleet.witnesses(changed) {
+                        self.lists(&witness, &member)
+                            .unwrap_or_else(|why| panic!("too late: {why}"));
+                    }
+                }
+            }
+        }
+    }
+
+    fn settled(&self, fleet: &Fleet) -> Result<(), String> {
+        let members = fleet.members();
+        for member in &members {
+            let observer = member.name();
+            members.iter().try_for_each(|other| self.lists(member, other))?;
+            for name in NAMES {
+                let instances = member.services().instances(name);
+                for instance in instances.iter() {
+                    let is_right = match fleet.roster.borrow().contains_key(&*instance.member) {
+                        true => instance.doubt.is_none(),
+                        // A node without any other member cannot know that it is not partitioned.
+                        false => instance.status() == Status::Critical || members.len() == 1,
+                    };
+                    ensure!(is_right, "{observer} lists {instance:?}");
+                }
+                let watched = self.watched.borrow().get(&(member.run.id, name)).cloned();
+                ensure!(
+                    watched.as_deref() == Some(&*instances),
+                    "the watch of {observer} is behind"
+                );
+            }
+        }
+        Ok(())
+    }
+
+    fn finish<'a>(&'a self, site: &'a Site) -> Script<'a> {
+        Box::pin(async move {
+            if (3..=6).contains(&site.slots().len()) && site.plan.voters == 0 && site.chance(40) {
+                check_fail_open(site).await;
+            }
+        })
+    }
+}
+
+/// Members share few definitions, because equal ones are fetched only once.
+fn any_service(member: &Member) -> Service {
+    let fleet = &member.fleet;
+    let name = fleet.pick(&NAMES).unwrap();
+    let service = Service::new(name, 8000).id(format!("{name}-{}", fleet.number(0..=1)));
+    match fleet.number(0..=2) {
+        0 => service,
+        1 => service.tag("canary").weight(3),
+        _ => service.meta("revision", fleet.unique().to_string()),
+    }
+}
+
+impl Catalogue {
+    fn register(&self, member: &Member, service: Service, status: Status) {
+        self.record(member, &service.id, Some((service.clone(), status)));
+        member.services().offer(service, status).unwrap();
+    }
+
+    fn record(&self, member: &Member, id: &str, offer: Option<(Service, Status)>) {
+        self.history
+            .borrow_mut()
+            .entry(member.name().to_owned())
+            .or_default()
+            .extend(offer.clone());
+        let mut all = self.offers.borrow_mut();
+        let (offers, changed) = all.entry(member.run.id).or_default();
+        *changed = member.fleet.now();
+        match offer {
+            Some(offer) => offers.insert(id.to_owned(), offer),
+            None => offers.remove(id),
+        };
+    }
+
+    fn offers_of(&self, member: &Member) -> Offers {
+        self.offers.borrow().get(&member.run.id).map(|offers| offers.0.clone()).unwrap_or_default()
+    }
+
+    async fn change(&self, member: &Member) {
+        let fleet = &member.fleet;
+        for _ in 0..if fleet.chance(15) { 6 } else { 1 } {
+            let offers: Vec<_> = self.offers_of(member).into_values().collect();
+            let status =
+                if fleet.chance(50) { Status::Passing } else { fleet.pick(&Status::ALL).unwrap() };
+            match (fleet.pick(&offers), fleet.number(0..=3)) {
+                (Some((service, _)), 0) if service.id != PERMANENT => {
+                    self.record(member, &service.id, None);
+                    member.services().withdraw(&service.id).unwrap();
+                }
+                (Some((service, _)), 1 | 2) => {
+                    self.record(member, &service.id, Some((service.clone(), status)));
+                    member.services().set_status(&service.id, status).unwrap();
+                }
+                _ => self.register(member, any_service(member), status),
+            }
+        }
+        match member.services().announced().await {
+            Ok(()) => member.count("service change"),
+            Err(error) => {
+                assert!(member.run.is_leaving.get(), "a change is not announced: {error}")
+            }
+        }
+    }
+
+    /// Checks that a member lists exactly the present services of another.
+    fn lists(&self, observer: &Member, member: &Member) -> Result<(), String> {
+        let all = observer.services().all();
+        let own = all.values().flat_map(|all| all.iter()).filter(|it| *it.member == *member.name());
+        let listed: Offers = own
+            .map(|it| (it.service.id.clone(), (Service::clone(&it.service), it.reported)))
+            .collect();
+        let (observer, name, offers) = (observer.name(), member.name(), self.offers_of(member));
+        ensure!(listed == offers, "{observer} lists {listed:?} for {name} instead of {offers:?}");
+        Ok(())
+    }
+
+    async fn watch(&self, member: &Member, name: &'static str) {
+        let (mut watch, mut permanent) = (member.services().watch(name), BTreeSet::new());
+        let mut dropped = BTreeMap::new();
+        while let Some(instances) = watch.next().await {
+            for instance in instances.iter() {
+                self.check_origin(instance);
+                check_no_return(member, instance, &mut dropped);
+            }
+            let listed = instances.iter().filter(|instance| instance.service.id == PERMANENT);
+            let listed: BTreeSet<_> = listed.map(|instance| instance.member.clone()).collect();
+            for other in permanent.difference(&listed) {
+                let is_live = member.node.member(other).is_some_and(|other| other.state.is_live());
+                let has_left = member.fleet.runs_of(other).iter().any(|run| run.is_leaving.get());
+                assert!(!is_live || has_left, "the instance on {other} has vanished");
+            }
+            permanent = listed;
+            self.watched.borrow_mut().insert((member.run.id, name), instances);
+        }
+    }
+
+    /// Checks that the member has registered this definition, and has reported this status for it.
+    fn check_origin(&self, instance: &Instance) {
+        let history = self.history.borrow();
+        let mut offers = history.get(&*instance.member).into_iter().flatten();
+        // The instances of an earlier process are critical until the new definitions arrive.
+        let is_same = |(service, status): &(Service, Status)| {
+            *service == *instance.service
+                && [*status, Status::Critical].contains(&instance.reported)
+        };
+        assert!(offers.any(is_same), "its member has never registered {instance:?}");
+    }
+}
+
+fn check_against_view(observer: &Member, instance: &Instance) {
+    let (name, state) =
+        (observer.name(), observer.node.member(&instance.member).map(|it| it.state));
+    let is_right = match state {
+        Some(State::Alive | State::Suspect) => true,
+        Some(State::Dead) => {
+            instance.status() == Status::Critical || observer.services().cut_off().is_some()
+        }
+        _ => false,
+    };
+    assert!(is_right, "{name} lists {instance:?}, whose member is {state:?}");
+}
+
+fn check_no_traffic(witness: &Member, member: &str, ended: Duration) {
+    for instances in witness.services().all().values() {
+        let instance = instances.healthy().find(|instance| *instance.member == *member);
+        let name = witness.name();
+        assert!(instance.is_none(), "{member} ended at {ended:?}, and {name} returns {instance:?}");
+    }
+}
+
+/// Checks that the instances of a dead member stay critical until that has a new incarnation.
+fn check_no_return(
+    observer: &Member,
+    instance: &Instance,
+    dropped: &mut BTreeMap<String, Incarnation>,
+) {
+    let Some(member) = observer.node.member(&instance.member) else { return };
+    if instance.doubt == Some(Doubt::Dead) && member.state == State::Dead {
+        dropped.insert(member.name().to_owned(), member.incarnation);
+    } else if dropped.get(member.name()) == Some(&member.incarnation) {
+        assert_eq!(
+            instance.status(),
+            Status::Critical,
+            "a dropped instance has returned: {instance:?}"
+        );
+    }
+}
+
+/// Checks that a member which reaches no other keeps their instances, but only for five minutes.
+async fn check_fail_open(site: &Site) {
+    let slots = site.slots_of(&site.fleets[0]);
+    let Some(slot) = site.pick(&slots).filter(|_| slots.len() >= 3) else { return };
+    let usable = || -> Vec<_> {
+        let (member, all) = (slot.run(), slot.host.output().services().all());
+        let others =
+            all.values().flat_map(|all| all.iter()).filter(|it| *it.member != *member.name());
+        let usable = others.filter(|instance| instance.status() <= Status::Warning);
+        usable.map(|instance| (instance.member.clone(), instance.service.id.clone())).collect()
+    };
+    let (before, limit) = (usable(), MAX_CUT_OFF + site.plan.profile.scale(SILENT));
+    let check = async {
+        for _ in 0..MAX_CUT_OFF.as_secs() / 10 - 1 {
+            sleep(10 * SECOND).await;
+            assert_eq!(
+                usable(),
+                before,
+                "{} is partitioned, and has dropped instances",
+                slot.host.name()
+            );
+        }
+        sleep(limit + 10 * SECOND - MAX_CUT_OFF).await;
+        assert_eq!(usable(), [], "{} has kept instances for too long", slot.host.name());
+    };
+    site.during_fault(async {
+        tokio::join!(isolate(site, &slot, limit + SECOND), check);
+    })
+    .await;
+}

@@ -1,0 +1,199 @@
+//! Stores converge. `held_by` is exact, nothing confirmed is lost, nothing removed returns, and no
+//! write arrives before those that its writer knew.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use mingle_store::{Change, Entry, Version, Watch, WriteError};
+
+use super::{Script, Workload, ensure};
+use crate::fleet::{Fleet, Run};
+use crate::ledger::{number_of, payload};
+use crate::member::Member;
+use crate::site::Site;
+
+/// The checks for every workload that uses the store.
+pub(super) struct Convergence;
+
+impl Workload for Convergence {
+    fn successes(&self) -> &'static [&'static str] {
+        &[]
+    }
+
+    fn start(self: Rc<Self>, member: &Rc<Member>) {
+        let changes = member.store().watch("");
+        member.spawn(&self, async |_, member| check_changes(member, changes).await);
+    }
+
+    fn settled(&self, fleet: &Fleet) -> Result<(), String> {
+        let members = fleet.members();
+        let versions = |member: &Member| -> Vec<_> {
+            let entries = member.store().list("").into_iter();
+            entries.map(|entry| (entry.key, entry.version, entry.value)).collect()
+        };
+        let first = versions(&members[0]);
+        for member in &members[1..] {
+            let own = versions(member);
+            let differing = || {
+                own.iter()
+                    .chain(&first)
+                    .find(|it| !own.contains(it) || !first.contains(it))
+                    .map(|it| &it.0)
+            };
+            let (one, other) = (members[0].name(), member.name());
+            ensure!(own == first, "{one} and {other} disagree about {:?}", differing());
+        }
+        Ok(())
+    }
+
+    fn finish<'a>(&'a self, site: &'a Site) -> Script<'a> {
+        // No fault of a world changes data that was synced.
+        for file in site.slots().iter().flat_map(|slot| slot.host.disk().files()) {
+            assert!(!file.to_str().unwrap().contains("damaged"), "{file:?} was taken for corrupt");
+        }
+        Box::pin(async {})
+    }
+}
+
+/// Checks that all values come from this cluster, and that none returns after it was replaced or removed.
+async fn check_changes(member: &Member, mut changes: Watch) {
+    let mut seen = BTreeMap::<_, Vec<Version>>::new();
+    while let Some(change) = changes.next().await {
+        let Change::Put(entry) = change else { continue };
+        let (key, writer) = (&entry.key, &entry.writer);
+        assert!(
+            !member.fleet.runs_of(writer).is_empty(),
+            "{key} is from {writer} of another cluster"
+        );
+        let versions = seen.entry(key.clone()).or_default();
+        assert!(
+            !versions.contains(&entry.version),
+            "the value {} of {key} has returned",
+            entry.version
+        );
+        versions.push(entry.version);
+    }
+}
+
+/// Each key is written once, and removed at most once.
+#[derive(Default)]
+pub(super) struct Writes {
+    /// The last write of each key. A key is missing while a write waits for confirmations.
+    confirmed: RefCell<BTreeMap<String, Confirmed>>,
+    /// The permanent key that the writer of each key had seen.
+    causes: RefCell<BTreeMap<String, String>>,
+}
+
+struct Confirmed {
+    exists: bool,
+    writer: Rc<Run>,
+    holders: Vec<Rc<Run>>,
+}
+
+const PERMANENT: &str = "writes/permanent/";
+const REMOVABLE: &str = "writes/removable/";
+
+impl Workload for Writes {
+    fn successes(&self) -> &'static [&'static str] {
+        &["put", "removal"]
+    }
+
+    fn start(self: Rc<Self>, member: &Rc<Member>) {
+        self.check_disk(member);
+        let mut changes = member.store().watch("writes/");
+        member.spawn(&self, async move |this, member| {
+            while let Some(change) = changes.next().await {
+                match change {
+                    Change::Snapshot(all) => all.iter().for_each(|it| this.check_entry(member, it)),
+                    Change::Put(entry) => this.check_entry(member, &entry),
+                    _ => {}
+                }
+            }
+        });
+        member.repeat(&self, 400, Self::write);
+    }
+
+    fn settled(&self, fleet: &Fleet) -> Result<(), String> {
+        let member = &fleet.members()[0];
+        for (key, write) in self.confirmed.borrow().iter() {
+            let survives = write.writer.is_running()
+                || write.holders.iter().any(|run| fleet.has_kept_data(run));
+            let exists = member.store().get(key).is_some();
+            ensure!(exists == write.exists || !survives, "the last write of {key} is lost");
+        }
+        Ok(())
+    }
+}
+
+impl Writes {
+    async fn write(&self, member: &Member) {
+        let (fleet, store, began) = (&member.fleet, member.store(), member.fleet.now());
+        let mut removable = store.list(REMOVABLE);
+        removable.retain(|it| self.confirmed.borrow().get(&*it.key).is_some_and(|it| it.exists));
+        let (key, write) = match fleet.pick(&removable).filter(|_| fleet.chance(40)) {
+            Some(old) => (old.key.to_string(), store.remove(&*old.key)),
+            None => {
+                let number = fleet.unique();
+                let key =
+                    format!("{}{number:08}", if fleet.chance(30) { PERMANENT } else { REMOVABLE });
+                if let Some(cause) = store.list(PERMANENT).pop() {
+                    self.causes.borrow_mut().insert(key.clone(), cause.key.to_string());
+                }
+                (key.clone(), store.put(key, payload(number, 1 << fleet.number(4..=12))))
+            }
+        };
+        let exists = self.confirmed.borrow_mut().remove(&key).is_none();
+        let wanted = fleet.number(0..=fleet.roster.borrow().len().min(4));
+        let result = if fleet.chance(20) {
+            // The barrier confirms the write before it.
+            write.await.and(store.barrier().held_by(wanted).await)
+        } else {
+            write.held_by(wanted).await
+        };
+        let names = match result {
+            Ok(written) => {
+                assert!(written.holders.len() >= wanted, "{wanted} were wanted: {written:?}");
+                member.count(if exists { "put" } else { "removal" });
+                written.holders
+            }
+            Err(error @ WriteError::Unconfirmed(_)) => {
+                member.tolerate("a write", &error);
+                Vec::new()
+            }
+            Err(error) => return assert!(member.run.is_leaving.get(), "a write failed: {error}"),
+        };
+        let what = format!("the write of {key}");
+        let holders: Vec<_> =
+            names.iter().filter_map(|name| fleet.confirmer(name, began, &what)).collect();
+        for holder in &holders {
+            // A holder that has restarted meanwhile must have the write on its disk.
+            let present = fleet.runs_of(holder.name()).pop().and_then(|run| run.member());
+            let has_it = present.is_none_or(|it| it.store().get(&key).is_some() == exists);
+            assert!(has_it, "{} has confirmed {what}, and lacks it", holder.name());
+        }
+        let writer = Rc::clone(&member.run);
+        self.confirmed.borrow_mut().insert(key, Confirmed { exists, writer, holders });
+    }
+
+    fn check_entry(&self, member: &Member, entry: &Entry) {
+        let key = &*entry.key;
+        assert!(
+            key.ends_with(&format!("{:08}", number_of(&entry.value))),
+            "{key} has another's value"
+        );
+        if let Some(cause) = self.causes.borrow().get(key) {
+            assert!(member.store().get(cause).is_some(), "{key} has arrived before {cause}");
+        }
+    }
+
+    /// Checks that a member which has just started has all that it has confirmed.
+    fn check_disk(&self, member: &Member) {
+        for (key, write) in self.confirmed.borrow().iter() {
+            if write.holders.iter().any(|holder| holder.memory() == member.run.memory()) {
+                let exists = member.store().get(key).is_some();
+                assert_eq!(exists, write.exists, "the disk lacks the last write of {key}");
+            }
+        }
+    }
+}

@@ -1,0 +1,98 @@
+//! Tags reach all members in order, and groups follow them and agree on the owners of keys.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+use mingle::Target;
+use mingle::messaging::GroupChange;
+
+use super::{Workload, ensure};
+use crate::fleet::Fleet;
+use crate::member::Member;
+
+#[derive(Default)]
+pub(super) struct Tags {
+    /// The member and the run that have set each revision.
+    authors: RefCell<BTreeMap<u64, (String, u64)>>,
+    /// The members of each run's group, and the owners of some keys.
+    groups: RefCell<BTreeMap<u64, GroupView>>,
+}
+
+type GroupView = (BTreeSet<String>, Vec<String>);
+
+fn shard() -> Target {
+    Target::tag("shard", "odd")
+}
+
+impl Workload for Tags {
+    fn successes(&self) -> &'static [&'static str] {
+        &["tag change"]
+    }
+
+    fn start(self: Rc<Self>, member: &Rc<Member>) {
+        member.spawn(&self, Self::follow);
+        member.repeat(&self, 1500, Self::change);
+    }
+
+    fn settled(&self, fleet: &Fleet) -> Result<(), String> {
+        let (members, groups) = (fleet.members(), self.groups.borrow());
+        let is_in = |member: &&Rc<Member>| shard().matches(&member.node.local(), "");
+        let expected: BTreeSet<_> =
+            members.iter().filter(is_in).map(|it| it.name().to_owned()).collect();
+        let group_of = |member: &Member| groups.get(&member.run.id).cloned().unwrap_or_default();
+        for member in &members {
+            let name = member.name();
+            for other in &members {
+                let seen = member.node.member(other.name()).map(|seen| seen.tags());
+                let own = other.node.local().tags();
+                ensure!(seen.as_ref() == Some(&own), "{name} sees {seen:?} instead of {own:?}");
+            }
+            let (group, owners) = group_of(member);
+            ensure!(group == expected, "the group of {name} is {group:?} instead of {expected:?}");
+            ensure!(owners == group_of(&members[0]).1, "{name} has other owners: {owners:?}");
+        }
+        Ok(())
+    }
+}
+
+impl Tags {
+    async fn change(&self, member: &Member) {
+        let revision = member.fleet.unique();
+        self.authors.borrow_mut().insert(revision, (member.name().to_owned(), member.run.id));
+        let shard = if member.fleet.chance(60) { "odd" } else { "even" };
+        let tags = [
+            ("role", member.run.identity.role),
+            ("shard", shard),
+            ("revision", &*revision.to_string()),
+        ];
+        match member.node.set_tags(tags).await {
+            Ok(()) => member.count("tag change"),
+            Err(error) => assert!(member.run.is_leaving.get(), "tags cannot be set: {error}"),
+        }
+    }
+
+    async fn follow(&self, member: &Member) {
+        let (mut group, mut names) = (member.node.group(shard()), BTreeSet::new());
+        let mut revisions = BTreeMap::new();
+        while let Some(change) = group.next().await {
+            let fits = match &change {
+                GroupChange::Added(other) => names.insert(other.name().to_owned()),
+                GroupChange::Updated(other) => names.contains(other.name()),
+                GroupChange::Removed(other) => names.remove(other.name()),
+                _ => true,
+            };
+            assert!(fits, "{change:?} does not fit the group {names:?}");
+            assert_eq!(group.len(), names.len(), "the changes do not add up to the group");
+            if let GroupChange::Added(other) | GroupChange::Updated(other) = &change {
+                let revision: u64 = other.tag("revision").unwrap().unwrap();
+                let (author, run) = self.authors.borrow()[&revision].clone();
+                assert_eq!(author, other.name(), "a member has the tags of another");
+                let before = revisions.insert(run, revision);
+                assert!(before <= Some(revision), "the tags of {author} went back to {revision}");
+            }
+            let owners = (0..8_u8).filter_map(|key| Some(group.owner([key])?.name().to_owned()));
+            self.groups.borrow_mut().insert(member.run.id, (names.clone(), owners.collect()));
+        }
+    }
+}
