@@ -41,6 +41,8 @@ pub(crate) struct Identity {
     pub(crate) seeds: Vec<SocketAddr>,
     /// The number of its state directory, if it has one.
     pub(crate) disk: Option<u64>,
+    /// Its grace period, if it is ephemeral.
+    pub(crate) grace: Option<Duration>,
     /// `true` if it has been a member without a break since before the first fault.
     pub(crate) is_founder: bool,
 }

@@ -216,11 +216,13 @@ async fn settle(site: &Site) {
 }
 
 /// Marks the members that are gone for good as left, because a key rotation would wait for them.
+/// Ephemeral members must disappear by themselves.
 async fn remove_retired(site: &Site) {
     let remove = async |member: &Member| {
         let missing: Vec<_> = Census::local(&member.node).missing().map(str::to_owned).collect();
-        for name in missing.iter().filter(|name| !member.fleet.roster.borrow().contains_key(*name))
-        {
+        let is_retired = |name: &&String| !member.fleet.roster.borrow().contains_key(*name);
+        let is_permanent = |name: &&String| member.fleet.runs_of(name)[0].identity.grace.is_none();
+        for name in missing.iter().filter(is_retired).filter(is_permanent) {
             // Another member's removal may arrive first. The next round shows whether one has worked.
             let _ = member.node.force_leave(name).await;
         }

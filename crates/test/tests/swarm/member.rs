@@ -76,6 +76,9 @@ fn builder(host: &Machine, fleet: &Fleet, run: &Run) -> Builder {
         0 => builder.registry(PeerList::new(&identity.seeds)),
         _ => builder.seeds(&identity.seeds),
     };
+    if let Some(grace) = identity.grace {
+        builder = builder.ephemeral(grace);
+    }
     if identity.disk.is_some() {
         builder = builder.state(STATE);
     }

@@ -30,6 +30,8 @@ pub(crate) struct Plan {
     /// The percentage of members without a state directory.
     pub(crate) stateless: u64,
     pub(crate) is_encrypted: bool,
+    /// The grace period of most members that are neither seeds nor voters, if they are ephemeral.
+    pub(crate) grace: Option<Duration>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,6 +69,9 @@ impl Plan {
             storm: Duration::from_secs(random.u64(30..=if hosts > 16 { 40 } else { 70 })),
             stateless: if needs_state { 0 } else { weighted(random, &[(3, 0), (1, 50), (1, 100)]) },
             is_encrypted: has(Feature::Keys) || random.bool(),
+            // A rotation locks expired members out, and they can be neither voters nor the only seeds.
+            grace: (!needs_state && random.u8(..3) == 0)
+                .then(|| Duration::from_secs(random.u64(2..=20))),
             features,
         }
     }

@@ -95,6 +95,7 @@ impl Site {
             role: if self.chance(60) { "web" } else { "db" },
             seeds,
             disk: has_state.then(|| self.unique()),
+            grace: self.plan.grace.filter(|_| number >= self.plan.anchors() && self.chance(75)),
             is_founder: !self.is_disturbed.get(),
         }
     }

@@ -54,7 +54,7 @@ impl Workload for Membership {
 }
 
 /// Returns the time within which all members learn that a process has ended.
-fn time_to_notice(fleet: &Fleet, run: &Run) -> Duration {
+pub(super) fn time_to_notice(fleet: &Fleet, run: &Run) -> Duration {
     let (profile, config) = (fleet.plan.profile, fleet.plan.profile.config());
     // A refused connection only counts if the port is known to have been open.
     let is_short_lived = run.ended.get() < Some(run.began + 5 * config.probe_interval);

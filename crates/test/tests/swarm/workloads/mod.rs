@@ -2,6 +2,7 @@
 
 mod conflicts;
 mod elections;
+mod ephemeral;
 mod events;
 mod jobs;
 mod keys;
@@ -141,7 +142,8 @@ impl Feature {
 
 /// Returns the workloads of these features, and those that they have in common.
 pub(crate) fn create(features: &[Feature]) -> Vec<Rc<dyn Workload>> {
-    let mut workloads: Vec<Rc<dyn Workload>> = vec![Rc::new(membership::Membership)];
+    let mut workloads: Vec<Rc<dyn Workload>> =
+        vec![Rc::new(membership::Membership), Rc::new(ephemeral::Expiry)];
     if features.iter().any(|feature| feature.needs_store()) {
         workloads.push(Rc::new(store::Convergence));
     }

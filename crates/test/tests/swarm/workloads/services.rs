@@ -124,7 +124,9 @@ impl Workload for Catalogue {
 
     fn finish<'a>(&'a self, site: &'a Site) -> Script<'a> {
         Box::pin(async move {
-            if (3..=6).contains(&site.slots().len()) && site.plan.voters == 0 && site.chance(40) {
+            // It takes minutes, in which ephemeral members would expire.
+            let is_cheap = (3..=6).contains(&site.slots().len()) && site.plan.voters == 0;
+            if is_cheap && site.plan.grace.is_none() && site.chance(40) {
                 check_fail_open(site).await;
             }
         })
