@@ -53,17 +53,19 @@ impl Ages {
         let ticket = crate::host::random();
         for time in PACKET_TIMEOUTS {
             cluster.note(from, &AgeQuestion { ticket, stamp })?;
-            if let Ok(age) = timeout(time, self.answer(ticket)).await {
+            if let Ok(age) = timeout(time, self.answer(from, ticket)).await {
                 return age;
             }
         }
         None
     }
 
-    async fn answer(&mut self, ticket: u64) -> Option<Age> {
+    /// Ignores other members, because one that has taken over the sender's address would report a restart.
+    async fn answer(&mut self, sender: &str, ticket: u64) -> Option<Age> {
         loop {
-            if let Item::Item(Received { message, .. }) = self.answers.next().await?
+            if let Item::Item(Received { message, from }) = self.answers.next().await?
                 && message.ticket == ticket
+                && *from == *sender
             {
                 return Some(message.age);
             }

@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a test that panics has failed, as it should")]
 
 mod disks;
+mod events;
 mod failures;
 mod fence;
 mod hosts;
