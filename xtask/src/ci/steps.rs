@@ -124,7 +124,7 @@ const BUILDS: &[Step] = &[
     // These seeds include every feature, every kind of churn and every kind of fault.
     step(
         "swarm",
-        "MINGLE_SEED=0..16 cargo test --workspace --test swarm -- --nocapture",
+        "MINGLE_SEED=1..17 cargo test --workspace --test swarm -- --nocapture",
         &[CRATES, NO_AGENT, NO_SIMULATOR],
     ),
     step(

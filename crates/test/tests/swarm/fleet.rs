@@ -60,6 +60,8 @@ pub(crate) struct Run {
     pub(crate) has_left: Cell<bool>,
     /// `true` if its host has lost power, so that its port was not simply closed.
     pub(crate) is_silent: Cell<bool>,
+    /// `true` once an operator has begun to remove the member.
+    pub(crate) is_removed: Cell<bool>,
     pub(crate) member: RefCell<Weak<Member>>,
 }
 
@@ -116,6 +118,7 @@ impl Fleet {
             is_leaving: Cell::new(false),
             has_left: Cell::new(false),
             is_silent: Cell::new(false),
+            is_removed: Cell::new(false),
             member: RefCell::default(),
         });
         self.runs.borrow_mut().entry(name.to_owned()).or_default().push(Rc::clone(&run));

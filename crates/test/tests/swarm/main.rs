@@ -65,7 +65,7 @@ fn no_seed_breaks_a_guarantee() {
 
 /// Checks that the seeds of CI leave nothing out.
 fn check_coverage() {
-    let plans: Vec<_> = (0..FULL_ROUND).map(Plan::draw).collect();
+    let plans: Vec<_> = (1..=FULL_ROUND).map(Plan::draw).collect();
     for feature in Feature::ALL {
         assert!(plans.iter().any(|plan| plan.has(feature)), "no plan has {feature:?}");
     }
@@ -223,6 +223,7 @@ async fn remove_retired(site: &Site) {
         let is_retired = |name: &&String| !member.fleet.roster.borrow().contains_key(*name);
         let is_permanent = |name: &&String| member.fleet.runs_of(name)[0].identity.grace.is_none();
         for name in missing.iter().filter(is_retired).filter(is_permanent) {
+            member.fleet.runs_of(name)[0].is_removed.set(true);
             // Another member's removal may arrive first. The next round shows whether one has worked.
             let _ = member.node.force_leave(name).await;
         }

@@ -48,6 +48,8 @@ async fn follow(member: &Member, mut events: Events) {
         let runs = fleet.runs_of(&name);
         let grace = runs.first().and_then(|run| run.identity.grace);
         match change.change {
+            // An operator who removes an absent member makes all others forget it.
+            Change::Reaped if runs[0].is_removed.get() => {}
             Change::Reaped => {
                 let grace = grace.unwrap_or_else(|| panic!("the permanent {name} has expired"));
                 let time = gone_since.remove(&name).map(|since| fleet.now() - since);

@@ -60,7 +60,8 @@ pub(super) fn time_to_notice(fleet: &Fleet, run: &Run) -> Duration {
     let is_short_lived = run.ended.get() < Some(run.began + 5 * config.probe_interval);
     if run.is_silent.get() && !run.has_left.get() {
         profile.scale(60)
-    } else if fleet.plan.churn == Churn::MassLoss || is_short_lived {
+    } else if matches!(fleet.plan.churn, Churn::MassLoss | Churn::NewNames) || is_short_lived {
+        // With this churn, the members that probe it may be gone or wait for unreachable hosts.
         profile.scale(15)
     } else {
         // The port is closed or has a new owner, so the first probe settles the matter.
