@@ -245,11 +245,10 @@ impl Node {
         let alive = Alive { incarnation, node: &name, address, meta: &meta, versions };
         let profile = Profile::of(&alive, address.port);
         let mut rng = Rng::new(seed);
-        let index_seed = rng.next();
         let mut node = Self {
             bind_port,
             now,
-            members: Members::new(profile, incarnation, index_seed, now),
+            members: Members::new(profile, incarnation, rng.next(), now),
             tombstones: Tombstones::default(),
             timers: Timers::default(),
             next_gossip: now,
