@@ -20,15 +20,13 @@ use crate::error::{Code, Error};
 
 pub(super) fn router(agent: Arc<Agent>) -> Router {
     let entry = get(stores::value).put(stores::put).delete(stores::remove);
+    let member = get(|State(agent): AgentState, name: Name| ready(members::one(&agent, name)));
     let batch = post(stores::put_all).layer(DefaultBodyLimit::max(MAX_BATCH));
     Router::new()
         .route("/", get(|| ready(page::index())))
         .route("/page/{name}", get(|name: Name| ready(page::file(name))))
         .route("/v1/members", get(members::list))
-        .route(
-            "/v1/members/{name}",
-            get(|State(agent): AgentState, name: Name| ready(members::one(&agent, name))),
-        )
+        .route("/v1/members/{name}", member)
         .route(
             "/v1/members/{name}/why",
             get(|State(agent): AgentState, name: Name| ready(why::of(&agent, name))),

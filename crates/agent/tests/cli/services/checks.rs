@@ -29,7 +29,7 @@ fn answer(mut stream: TcpStream) -> std::io::Result<()> {
             }
         }
         "/links" => {
-            write!(stream, "HTTP/1.1 200 OK\r\n{}\r\nlinks", "Link: </a>\r\n".repeat(2000))?
+            write!(stream, "HTTP/1.1 200 OK\r\n{}\r\nlinks", "Link: </a>\r\n".repeat(2000))?;
         }
         "/folded" => write!(stream, "HTTP/1.1 200 OK\r\nA: 1,\r\n 2\r\nB : 3\r\n\r\nunfolded")?,
         "/secret" if head.starts_with("POST") && head.contains("x-key: 7") => {
