@@ -115,7 +115,7 @@ fn the_test_notices_a_write_within_a_millisecond() {
         let write = host.run(async move |()| {
             tokio::time::sleep(delay).await;
             let began = clock.elapsed();
-            blocking(overwrite).await.unwrap();
+            blocking(overwrite).await.unwrap().unwrap();
             began
         });
         let notice = async {

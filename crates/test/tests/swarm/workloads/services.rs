@@ -191,7 +191,7 @@ impl Catalogue {
         match member.services().announced().await {
             Ok(()) => member.count("service change"),
             Err(error) => {
-                assert!(member.run.is_leaving.get(), "a change is not announced: {error}")
+                assert!(member.run.is_leaving.get(), "a change is not announced: {error}");
             }
         }
     }

@@ -36,7 +36,7 @@ impl Workload for Ttls {
             while let Some(change) = changes.next().await {
                 match change {
                     Change::Snapshot(all) => {
-                        all.iter().for_each(|it| this.check_time_left(member, it))
+                        all.iter().for_each(|it| this.check_time_left(member, it));
                     }
                     Change::Put(entry) => this.check_time_left(member, &entry),
                     Change::Expired(entry) | Change::Removed(entry) => {
