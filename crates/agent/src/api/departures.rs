@@ -14,9 +14,11 @@ pub(crate) const MAX_NAMES: usize = 1000;
 pub(crate) struct ForceLeaveBatchRequest {
     /// The names of up to 1,000 members.
     #[serde(default)]
+    #[schema(max_items = 1000)]
     pub(crate) names: Vec<String>,
     /// Selects all members that have been dead for at least this many milliseconds, including those that
     /// the agent no longer lists.
+    #[schema(format = "uint64")]
     pub(crate) dead_for_ms: Option<u64>,
     /// `true` to also remove the members from the lists of all members.
     #[serde(default)]
