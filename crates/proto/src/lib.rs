@@ -15,6 +15,7 @@ mod checkpoint;
 mod config;
 mod counters;
 mod duplicate_filter;
+mod evidence;
 mod explain;
 mod formulas;
 mod hash_ring;
@@ -47,10 +48,11 @@ pub use config::{
     Reconnects, Refutations, Rules, Timeouts, Tombstones, Verdicts, check_name,
 };
 pub use counters::{Counter, Counters};
+pub use evidence::{Cause, Evidence, ProbeReport, StreamPing, Via};
 pub use io::{
-    Answer, Cause, Change, Command, Content, Done, Event, Evidence, ExchangeEnd, ExchangeId, Input,
-    LinkKind, MAX_ACK_PAYLOAD, MAX_STREAM_PAYLOAD, Missing, Output, ProbeReport, Recipient,
-    RequestError, RequestId, Room, SendFailure, Sought, StreamPing, Via,
+    Answer, Change, Command, Content, Done, Event, ExchangeEnd, ExchangeId, Input, LinkKind,
+    MAX_ACK_PAYLOAD, MAX_STREAM_PAYLOAD, Missing, Output, Recipient, RequestError, RequestId, Room,
+    SendFailure, Sought,
 };
 pub use journal::{
     Advance, Begin, End, Ending, Journal, Origin, RecordingError, Replay, Segment, Step,
