@@ -115,6 +115,10 @@ tallies! {
     EventsDropped = "decisions_dropped",
     /// Events dropped because a subscriber of `Cluster::decisions` was too slow.
     DecisionsMissed = "decisions_missed",
+    /// Expired ephemeral members that are no longer dialled, to make room for newer ones.
+    RedialsDropped = "redials_dropped",
+    /// Tombstones of ephemeral members dropped to make room for newer ones.
+    EphemeralTombstonesDropped = "ephemeral_tombstones_dropped",
     /// Log lines suppressed because one member changed too often.
     LinesLeftOut = "log_lines_left_out",
     /// Bytes written to recordings.

@@ -11,7 +11,7 @@ use mingle_wire::{Incarnation, State, memberlist};
 use super::Driver;
 use crate::host::Clock;
 use crate::meta::grace_period;
-use crate::stats::Stats;
+use crate::stats::{Stats, Tally};
 use crate::transport::directory;
 
 /// The most expired members to redial. One response heals a partition, so a few are enough.
@@ -101,6 +101,7 @@ impl Driver {
         while self.ephemerals.buried.len() > limit
             && let Some((name, incarnation)) = self.ephemerals.buried.pop_front()
         {
+            self.shared.traffic.tallies.count(Tally::EphemeralTombstonesDropped);
             self.order(Order::DropTombstone { name: &name, incarnation });
         }
     }
@@ -115,6 +116,7 @@ impl Driver {
         let predecessor = redialled.iter().position(|other| other.address() == member.address());
         let replaced = predecessor.or((redialled.len() >= MAX_REDIALLED).then_some(0));
         if let Some(replaced) = replaced.and_then(|position| redialled.remove(position)) {
+            self.shared.traffic.tallies.count(Tally::RedialsDropped);
             self.stop_redialling(&replaced);
         }
         if let Some(directory) = &self.shared.lifetime.lookup.directory {

@@ -277,6 +277,8 @@ fn churn_evicts_no_permanent_member_and_leaves_few_members_to_dial() {
         let stats = a.run(async |node| node.stats().await).await;
         let counts = ["reaped_early", "tombstones_dropped", "missing_remembered", "members"];
         assert_eq!(counts.map(|name| stats.get(name).unwrap()), [0, 0, 32, 4]);
+        let dropped = ["redials_dropped", "ephemeral_tombstones_dropped"];
+        assert_eq!(dropped.map(|name| stats.get(name).unwrap()), [50 - 32, 50 - 2]);
     });
 }
 
