@@ -32,10 +32,10 @@ impl Node {
         if body.first() == Some(&SECOND_DIALECT) {
             return self.on_native(from, body);
         }
-        // A bare message is either a claim, or has none with it.
-        let is_checked = memberlist::part_count(body) > 1 && self.checks_recipients();
-        if memberlist::is_marked_for_another(body, self.members.local().profile.name())
-            && self.checks_recipients()
+        // A bare message has no mark, and no claims follow it.
+        let is_checked = memberlist::is_compound(body) && self.checks_recipients();
+        if is_checked
+            && memberlist::is_marked_for_another(body, self.members.local().profile.name())
         {
             return self.counters.count(Counter::Misaddressed);
         }
@@ -141,14 +141,14 @@ impl Node {
     /// Returns whether a ping names another node. A node that takes over an address must not answer
     /// for the previous one.
     pub(super) fn is_for_another(&self, name: &str) -> bool {
-        !name.is_empty() && name != self.members.local().profile.name()
+        !name.is_empty() && !self.members.local().profile.is_named(name)
     }
 
     /// Returns whether a ping comes from this node. It may reach itself when it checks another
     /// address for its name, and must not mistake itself for another node.
     fn is_from_ourselves(&self, source: &Source<'_>) -> bool {
         let local = &self.members.local().profile;
-        source.node == local.name()
+        local.is_named(source.node)
             && source.address.is_some_and(|address| address.same_endpoint(&local.address()))
     }
 

@@ -11,7 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use mingle_wire::{Incarnation, Message, Ping, SeqNo, Source};
+use mingle_wire::{Incarnation, SeqNo};
 use serde::{Deserialize, Serialize};
 
 use super::closed_ports::{COMPARED, MOST_OTHERS};
@@ -196,12 +196,9 @@ impl Node {
     /// Gossip in these pings would be wasted on dead members, and under packet loss it would spread
     /// a false accusation faster than its refutation.
     fn ping_without_claims(&mut self, target: MemberKey, seq: SeqNo) {
-        let (local, profile) = (&self.members.local().profile, &self.members.get(target).profile);
-        let source = Source { address: Some(local.address()), node: local.name() };
-        let mut ping = Vec::new();
-        Message::Ping(Ping { seq, node: profile.name(), source }).encode(&mut ping);
-        let to = profile.address().socket_addr();
-        self.intents.push_back(Intent::Correction { to, claim: ping });
+        let profile = &self.members.get(target).profile;
+        let (to, node) = (profile.address().socket_addr(), profile.name().into());
+        self.intents.push_back(Intent::BarePing { to, seq, node });
     }
 
     /// Returns the member to which the survey sends pings with this number.

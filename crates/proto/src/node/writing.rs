@@ -43,7 +43,7 @@ pub(super) enum Intent {
         seq: SeqNo,
         node: Box<str>,
     },
-    /// A ping without claims, for a node that is not known as a member.
+    /// A ping without claims, for a node that is probably gone.
     BarePing {
         to: SocketAddr,
         seq: SeqNo,

@@ -175,6 +175,12 @@ pub fn part_count(packet: &[u8]) -> usize {
     }
 }
 
+/// Returns `true` if the packet is a compound, and `false` if it is a bare message.
+#[must_use]
+pub const fn is_compound(packet: &[u8]) -> bool {
+    matches!(packet, [kind::COMPOUND, ..])
+}
+
 fn part_length(part: &[u8]) -> [u8; 2] {
     u16::try_from(part.len()).expect("a part has at most 65535 bytes").to_be_bytes()
 }

@@ -15,8 +15,8 @@ mod short;
 pub mod tags;
 
 pub use compound::{
-    COMPOUND_OVERHEAD, MAX_PART, MAX_PARTS, PART_OVERHEAD, Split, append_part, messages,
-    part_count, split, write_packet,
+    COMPOUND_OVERHEAD, MAX_PART, MAX_PARTS, PART_OVERHEAD, Split, append_part, is_compound,
+    messages, part_count, split, write_packet,
 };
 pub(crate) use compound::{Part, parts};
 pub(crate) use decode::{Compressed, compressed};
