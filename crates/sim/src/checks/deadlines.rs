@@ -2,6 +2,7 @@
 //! earlier. Otherwise crashed members would stay in the view, or vanish before an operator sees
 //! them.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -179,7 +180,10 @@ impl Deadlines {
         }
         host.first = None;
         let due = host.suspicions.iter_mut().filter(|(_, it)| it.may_be_repeated(step.shown));
-        let repeated = due.take(times).map(|(&about, suspicion)| {
+        let mut due: Vec<_> = due.collect();
+        // A suspicion whose last ping timed out during a rest has begun again, and only seems due.
+        due.sort_by_key(|(_, it)| it.has_rested.then_some(Reverse(it.pinged)));
+        let repeated = due.into_iter().take(times).map(|(&about, suspicion)| {
             suspicion.is_repeated = true;
             suspicion.pinged = None;
             suspicion.spare(step.shown);

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use mingle_proto::{Beliefs, Change, Config, Instant, Member, Tombstones};
+use mingle_proto::{Beliefs, Change, Config, Counter, Instant, Member, Node, Tombstones};
 use mingle_wire::{Incarnation, Message, State};
 
 use super::names::{NameId, Names};
@@ -17,6 +17,8 @@ pub(super) struct Resurrection {
     down: BTreeMap<(u32, NameId), Down>,
     /// Dead claims in the input of this step about members that the observer does not know.
     unknown: Vec<(NameId, Incarnation)>,
+    /// The count of misaddressed messages at each node after its last step.
+    misaddressed: BTreeMap<u32, u64>,
 }
 
 #[derive(Clone, Debug)]
@@ -33,6 +35,15 @@ impl Resurrection {
     /// Forgets the view of a stopped process, because the next one starts without it.
     pub(super) fn stopped(&mut self, host: u32) {
         self.down.retain(|&(of, _), _| of != host);
+        self.misaddressed.remove(&host);
+    }
+
+    /// Treats the claims of this step as lost if the node could not verify that they were meant for it.
+    pub(super) fn skip_misaddressed(&mut self, host: u32, node: &Node) {
+        let count = node.counters().get(Counter::Misaddressed);
+        if self.misaddressed.insert(host, count).unwrap_or(0) < count {
+            self.unknown.clear();
+        }
     }
 
     /// Records a received dead claim about an unknown member.

@@ -358,6 +358,7 @@ impl Shadows {
         let size = view.size(config, shown);
         self.refutations.handled(results, step, was_resting);
         self.rests.handled(results, step);
+        self.resurrection.skip_misaddressed(host, node);
         self.resurrection.handled(config, self.names.len(), view, (host, shown));
         // Pings come first, because a suspicion with a new one cannot be the one that is repeated.
         for about in self.inquiries.handled(host, shown) {
