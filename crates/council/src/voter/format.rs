@@ -34,6 +34,8 @@ impl Applied {
         if let Some(extension) = &self.table.extension {
             bytes.extend(encode(&(extension, extension.notes())));
         }
+        // A voter keeps its last snapshot in memory, and up to half of the buffer is unused.
+        bytes.shrink_to_fit();
         bytes
     }
 
