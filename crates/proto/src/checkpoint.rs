@@ -45,7 +45,8 @@ impl Node {
         }
         if version >= 8 {
             state.extend(postcard::to_stdvec(&(&self.remembered, &self.receipts))?);
-            state.extend(postcard::to_stdvec(&(&self.surveys, &self.clones))?);
+            let firewalled = &self.closed_ports.firewalled;
+            state.extend(postcard::to_stdvec(&(&self.surveys, &self.clones, firewalled))?);
         }
         Ok(state)
     }
@@ -63,7 +64,7 @@ impl Node {
         }
         if version >= 8 {
             ((node.remembered, node.receipts), rest) = postcard::take_from_bytes(rest)?;
-            (node.surveys, node.clones) = postcard::from_bytes(rest)?;
+            (node.surveys, node.clones, node.closed_ports.firewalled) = postcard::from_bytes(rest)?;
         }
         Ok(node)
     }

@@ -10,6 +10,7 @@ use std::time::Duration;
 use mingle_wire::SeqNo;
 use serde::{Deserialize, Serialize};
 
+use super::closed_ports::PINGS_AFTER_REFUSAL;
 use super::exchanges::Purpose;
 use super::inquiries::Question;
 use super::writing::Intent;
@@ -84,9 +85,7 @@ impl Node {
 
     /// Pings our own clone after it refused a connection, because a firewall may refuse only those.
     pub(super) fn ping_clone(&mut self, to: SocketAddr, seq: SeqNo) {
-        // One lost packet must not end the conflict.
-        const PINGS: usize = 3;
-        for _ in 0..PINGS {
+        for _ in 0..PINGS_AFTER_REFUSAL {
             let node = self.members.local().profile.name().into();
             self.intents.push_back(Intent::RelayPing { to, seq, node });
         }

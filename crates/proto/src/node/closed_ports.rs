@@ -1,7 +1,7 @@
-//! A machine refuses connections to a port on which no process listens. So a member that used to
-//! accept connections, is refused to two observers, and answers no packet, has ended. It only gets
-//! the time for a restart. A paused process is not affected, because its machine still accepts
-//! connections for it.
+//! A machine refuses connections to a port on which no process listens. So a member that refuses
+//! two observers, and answers no packet, has ended. It only gets the time for a restart. A paused
+//! process is not affected, because its machine still accepts connections for it. Neither is a
+//! member behind a firewall, which has refused connections while it answered packets.
 //!
 //! A port counts as closed too if another node has taken the address. That node ends a connection
 //! without an ack, because the ping names another member, or because it cannot decrypt the ping.
@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Node;
 use super::exchanges::Purpose;
+use super::inquiries::Question;
 use super::writing::Intent;
 use crate::members::MemberKey;
 use crate::timers::Timer;
@@ -26,6 +27,8 @@ pub(super) const COMPARED: usize = 12;
 /// With this many other members that refuse connections too, the reason is a firewall or a proxy.
 /// With the first member, they are three, and more than a tenth of those tried.
 pub(super) const MOST_OTHERS: u32 = 2;
+/// The number of pings that look for a running process behind a closed port. One could get lost.
+pub(super) const PINGS_AFTER_REFUSAL: usize = 3;
 /// The most members that a node connects to at one probe tick.
 const EXPLORED: usize = 4;
 /// The pause between two attempts to connect to an observed member that never accepted one.
@@ -40,6 +43,10 @@ pub(crate) struct ClosedPorts {
     refusals: BTreeMap<MemberKey, Refusal>,
     /// The members that were declared dead because of refusals.
     ended: BTreeSet<MemberKey>,
+    /// The observed members that refused a connection, and then answered a packet. Checkpoints
+    /// append it separately.
+    #[serde(skip)]
+    pub(crate) firewalled: BTreeSet<MemberKey>,
 }
 
 impl ClosedPorts {
@@ -82,8 +89,8 @@ impl Node {
         self.members.find(name).is_some_and(|key| self.closed_ports.ended.contains(&key))
     }
 
-    /// Connects once to each member that this node observes, to a few at each call. Only a port that
-    /// was open before can count as closed.
+    /// Connects once to each member that this node observes, to a few at each call. That shows
+    /// whether a later failure to connect means anything.
     pub(super) fn explore_paths(&mut self) {
         let is_needed = !self.config.restart_grace.is_zero() || self.silence_tolerance().is_some();
         if !self.has_observers() || !is_needed {
@@ -122,6 +129,7 @@ impl Node {
         if let Some(path) = self.closed_ports.paths.get_mut(&key) {
             path.is_open = true;
         }
+        self.closed_ports.firewalled.remove(&key);
         self.forget_silence(key);
     }
 
@@ -135,6 +143,28 @@ impl Node {
     pub(super) fn keep_paths_to_observed(&mut self) {
         let observed = self.observing.members();
         self.closed_ports.paths.retain(|key, _| observed.contains(key));
+        self.closed_ports.firewalled.retain(|key| observed.contains(key));
+    }
+
+    /// Pings a member that has never accepted a connection, to tell a firewall from a crash.
+    fn on_path_refused(&mut self, key: MemberKey) {
+        if self.checks_concurrently()
+            && self.is_live(key)
+            && !self.was_open(key)
+            && let Some(seq) = self.inquire(key, Question::Firewall)
+        {
+            (0..PINGS_AFTER_REFUSAL).for_each(|_| self.ping_without_claims(key, seq));
+        }
+    }
+
+    /// Returns whether this node observes the member, and can expect its port to be open. In a
+    /// changing cluster, a member often ends before its newest observers have connected to it.
+    fn should_be_open(&mut self, key: MemberKey) -> bool {
+        if self.was_open(key) || !self.checks_concurrently() {
+            return self.was_open(key);
+        }
+        self.find_observed();
+        self.observing.members().contains(&key) && !self.closed_ports.firewalled.contains(&key)
     }
 
     /// Handles a machine that refused a connection for this purpose.
@@ -143,6 +173,7 @@ impl Node {
             Purpose::Ping { seq } => self.on_probe_refused(seq),
             Purpose::Inquiry { seq } => self.on_inquiry_refused(seq),
             Purpose::Compared { with } => self.on_other_refused(with),
+            Purpose::Path { to } => self.on_path_refused(to),
             _ => {}
         }
     }
@@ -177,7 +208,7 @@ impl Node {
     /// Notes that a member refused this node, and tries a few others, because it may be a firewall.
     /// Returns `false` if this says nothing about the member.
     pub(super) fn note_refused(&mut self, key: MemberKey) -> bool {
-        if !self.was_open(key) || !self.trusts_refusals() || !self.is_live(key) {
+        if !self.should_be_open(key) || !self.trusts_refusals() || !self.is_live(key) {
             return false;
         }
         if !self.was_refused(key) {

@@ -57,6 +57,8 @@ pub(super) enum Question {
     Silent,
     /// The node at this address had the name of the member. Is it still running?
     Clone { at: SocketAddr, is_closed: bool },
+    /// The member has refused our first connection. Does it answer packets?
+    Firewall,
 }
 
 impl Node {
@@ -291,6 +293,10 @@ impl Node {
                 self.forget_silence(about);
             }
             Question::Clone { .. } => {}
+            Question::Firewall => {
+                self.members.record_contact(about, self.now);
+                self.closed_ports.firewalled.insert(about);
+            }
             Question::Goodbye => self.on_goodbye_confirmed(about),
             Question::View => {
                 self.members.record_contact(about, self.now);
@@ -326,7 +332,7 @@ impl Node {
                 }
             }
             Question::Clone { at, is_closed: true } => self.on_clone_closed(about, at),
-            Question::Clone { is_closed: false, .. } => {}
+            Question::Clone { is_closed: false, .. } | Question::Firewall => {}
             Question::Goodbye => self.on_goodbye_unanswered(),
             // The comparison of views has a timer of its own.
             Question::View => {}

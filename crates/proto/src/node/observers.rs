@@ -101,7 +101,7 @@ impl Node {
     }
 
     /// Finds the members before this node on the ring, if the cluster has changed there.
-    fn find_observed(&mut self) {
+    pub(super) fn find_observed(&mut self) {
         if self.observing.range.is_some() {
             return;
         }

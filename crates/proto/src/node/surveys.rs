@@ -195,7 +195,7 @@ impl Node {
 
     /// Gossip in these pings would be wasted on dead members, and under packet loss it would spread
     /// a false accusation faster than its refutation.
-    fn ping_without_claims(&mut self, target: MemberKey, seq: SeqNo) {
+    pub(super) fn ping_without_claims(&mut self, target: MemberKey, seq: SeqNo) {
         let profile = &self.members.get(target).profile;
         let (to, node) = (profile.address().socket_addr(), profile.name().into());
         self.intents.push_back(Intent::BarePing { to, seq, node });

@@ -141,6 +141,19 @@ fn a_port_that_was_never_open_says_nothing() {
 }
 
 #[test]
+fn a_process_that_ends_before_its_observers_have_connected_is_found_as_quickly() {
+    let mut world = World::new(6, &Config::lan());
+    (1..5).for_each(|node| world.join(node, 0));
+    world.run(20 * SECOND);
+    world.join(5, 0);
+    world.run(10 * MS);
+    kill(&mut world, 5);
+    let (took, port_closed) = run_until_death(&mut world, "n5");
+    assert!(took < 4 * SECOND, "{took:?}");
+    assert!(port_closed);
+}
+
+#[test]
 fn a_node_that_is_refused_alone_declares_nobody_dead() {
     for refused in [0, 2, 3, 4] {
         let mut world = World::joined(5, &Config::lan());

@@ -56,11 +56,9 @@ impl Workload for Membership {
 /// Returns the time within which all members learn that a process has ended.
 pub(super) fn time_to_notice(fleet: &Fleet, run: &Run) -> Duration {
     let (profile, config) = (fleet.plan.profile, fleet.plan.profile.config());
-    // A refused connection only counts if the port is known to have been open.
-    let is_short_lived = run.ended.get() < Some(run.began + 5 * config.probe_interval);
     if run.is_silent.get() && !run.has_left.get() {
         profile.scale(60)
-    } else if matches!(fleet.plan.churn, Churn::MassLoss | Churn::NewNames) || is_short_lived {
+    } else if matches!(fleet.plan.churn, Churn::MassLoss | Churn::NewNames) {
         // With this churn, the members that probe it may be gone or wait for unreachable hosts.
         profile.scale(15)
     } else {
