@@ -4,16 +4,18 @@ use std::ops::Sub as _;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use clap::Args;
 use serde_json::json;
 
+use super::failover::leader;
 use super::heap::Heap;
 use super::operations::{ASKED, OPERATIONS, Operation, fill_histories, repeat};
 use super::stage::Stage;
 use crate::interrupt;
 use crate::peers::Transport;
 use crate::poll::{Attempt, wait_until};
+use crate::view::View as _;
 
 /// The options of the short form.
 #[derive(Debug, Args)]
@@ -111,10 +113,26 @@ fn ensure_idle_connections_are_small(stage: &Stage) -> Result<()> {
 
 /// Returns the largest growth of an agent's heap between few and many operations.
 ///
+/// A leader needs about 150 kB more than another voter, and a busy machine can cause an election.
+/// The heaps from before it are then no baseline, so the count begins again.
+fn count(stage: &Stage, operation: &Operation, many: usize) -> Result<Heap> {
+    const MOST_ELECTIONS: usize = 3;
+    repeat(stage, operation, 0..operation.remembered)?;
+    for _ in 0..=MOST_ELECTIONS {
+        if let Some(growth) = compare(stage, operation, many)? {
+            return Ok(growth);
+        }
+        println!("the council has a new leader, so {} is counted again", operation.name);
+    }
+    bail!("the council keeps changing its leader; run this on a less busy machine")
+}
+
+/// Does the work of [`count`], or returns `None` if the leader has changed.
+///
 /// It compares the lowest values while one client goes on working, because a voter only shortens
 /// its log after some hundred entries. Also, the duplicate filter of broadcasts only forgets old
 /// ones when a new one arrives.
-fn count(stage: &Stage, operation: &Operation, many: usize) -> Result<Heap> {
+fn compare(stage: &Stage, operation: &Operation, many: usize) -> Result<Option<Heap>> {
     let run = |number: usize| {
         let agent = &stage.agents[ASKED[number / 2 % 2]];
         operation
@@ -132,7 +150,7 @@ fn count(stage: &Stage, operation: &Operation, many: usize) -> Result<Heap> {
     let unknown = Heap { allocations: f64::INFINITY, bytes: f64::INFINITY };
     let (mut before, mut after) =
         (vec![unknown; stage.agents.len()], vec![unknown; stage.agents.len()]);
-    repeat(stage, operation, 0..operation.remembered)?;
+    let first_leader = leader(stage)?.name();
     repeat(stage, operation, 0..FEW)?;
     for number in FEW..FEW + WATCHED {
         run(number)?;
@@ -148,6 +166,12 @@ fn count(stage: &Stage, operation: &Operation, many: usize) -> Result<Heap> {
         let grown = after.iter().zip(&before).map(|(after, &before)| after.with(before, f64::sub));
         let most = grown.reduce(|a, b| a.with(b, f64::max)).context("there are no agents")?;
         let is_flat = most.allocations <= NOISE.allocations && most.bytes <= NOISE.bytes;
-        Ok(if is_flat { Attempt::Done(most) } else { Attempt::NotYet(most.to_string()) })
+        Ok(if is_flat {
+            Attempt::Done(Some(most))
+        } else if leader(stage)?.name() != first_leader {
+            Attempt::Done(None)
+        } else {
+            Attempt::NotYet(most.to_string())
+        })
     })
 }

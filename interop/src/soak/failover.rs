@@ -18,6 +18,11 @@ pub(super) fn fail_over(stage: &Stage) -> Result<()> {
     wait_for_leader(&voters).map(drop)
 }
 
+/// Returns the voter that leads.
+pub(super) fn leader(stage: &Stage) -> Result<&MingleAgent> {
+    wait_for_leader(&Vec::from_iter(&stage.agents[..=RESTARTED]))
+}
+
 /// Waits until exactly one of these voters leads.
 fn wait_for_leader<'a>(voters: &[&'a MingleAgent]) -> Result<&'a MingleAgent> {
     wait_until("one leader", PATIENCE, || {
