@@ -3,7 +3,7 @@
 use mingle_wire::memberlist::ViewNote;
 use mingle_wire::{Capabilities, Versions};
 
-use super::{Leaving, Node};
+use super::{Edition, Leaving, Node};
 use crate::members::{MemberKey, ReportedView};
 use crate::{Agreement, Counter, Gossip};
 
@@ -95,6 +95,17 @@ impl Node {
     pub(super) fn has_lasting_disagreement(&self) -> bool {
         self.matching_acks == 0
             && self.reconciled.is_some_and(|(_, version, _)| version == self.view_version)
+    }
+
+    /// Exchanges views with a suspect that keeps responding without a refutation. After a restart
+    /// without state it ignores the old accusation, and may share no member with this node.
+    pub(super) fn reconcile_with_suspect(&mut self, key: MemberKey) {
+        let Some(suspicion) = self.suspicions.get(&key) else { return };
+        let last_ack = self.members.get(key).last_ack_age(self.now);
+        let has_responded = last_ack.is_some_and(|age| age < self.now.since(suspicion.started));
+        if has_responded && self.edition >= Edition::V8 && !self.is_resting() {
+            self.reconcile(key);
+        }
     }
 
     /// Exchanges views with a member that disagrees. The pauses double while this changes nothing.

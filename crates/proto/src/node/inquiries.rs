@@ -274,6 +274,7 @@ impl Node {
         }
         if let Some(key) = self.last_pings.remove(&seq) {
             self.note_response();
+            self.reconcile_with_suspect(key);
             self.extend_suspicion(key);
             return true;
         }

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use mingle_proto::{Change, Config, Counter, Event, Instant};
-use mingle_wire::State;
+use mingle_proto::{Change, Config, Counter, Event, Instant, Local, Node};
+use mingle_wire::{Incarnation, State};
 
-use crate::world::{Carrier, World, count};
+use crate::world::{Carrier, World, address, count, name};
 
 const SECOND: Duration = Duration::from_secs(1);
 const MS: Duration = Duration::from_millis(1);
@@ -96,6 +96,26 @@ fn a_process_that_restarts_in_time_is_not_declared_dead() {
         matches!(event, Event::Member { change: Change::Failed, .. })
     };
     assert!(!world.events.iter().any(failed));
+}
+
+#[test]
+fn a_suspect_that_restarts_without_state_and_meets_other_members_first_is_found_again() {
+    let mut world = World::new(3, &Config::lan());
+    world.join(0, 1);
+    world.run(20 * SECOND);
+    world.set_rule(|from, to, _| from != 0 && to != 0);
+    while world.nodes[0].suspected() == 0 {
+        world.run(10 * MS);
+    }
+    let incarnation = Incarnation::new(100).unwrap();
+    let local = Local { incarnation, ..Local::new(name(1), address(1).into()) };
+    world.nodes[1] = Node::new(Config::lan(), local, 7, world.now).unwrap();
+    // The new process spends its announcement on the third node.
+    world.join(2, 1);
+    world.run(2 * SECOND);
+    world.heal();
+    world.run(20 * SECOND);
+    assert!(world.all_see_all());
 }
 
 #[test]
