@@ -37,6 +37,7 @@ impl Workload for Conflicts {
         member.spawn(&self, async move |this, member| {
             while let Some(change) = changes.next().await {
                 match change {
+                    Change::Put(entry) => this.follow_correction(member, &entry),
                     Change::Lost { ours, winner } => this.lose(member, &ours, &winner),
                     Change::Removed(entry) => {
                         panic!("{} was removed without being seen", entry.key)
@@ -87,7 +88,7 @@ impl Conflicts {
             let removed = store.remove(&key).await.map_or(0, |written| written.removed);
             return assert_eq!(removed, 0, "{key} did not exist");
         }
-        let Ok(written) = store.put(&key, member.name().to_owned()).await else { return };
+        let Ok(written) = store.put(&key, fleet.unique().to_string()).await else { return };
         let attempt = Attempt {
             entry: read_back(member, &key, written.version),
             run: Rc::clone(&member.run),
@@ -97,7 +98,19 @@ impl Conflicts {
         member.count("contested write");
     }
 
+    /// A member that finds its clock wrong repeats its unsent writes, with the time of the others.
+    fn follow_correction(&self, member: &Member, entry: &Entry) {
+        if *entry.writer == *member.name() && !member.fleet.skewed_hosts.borrow().is_empty() {
+            let mut contests = self.contests.borrow_mut();
+            let mut attempts = contests.get_mut(&*entry.key).into_iter().flatten();
+            if let Some(attempt) = attempts.find(|attempt| attempt.entry.value == entry.value) {
+                attempt.entry = entry.clone();
+            }
+        }
+    }
+
     fn lose(&self, member: &Member, ours: &Entry, winner: &Entry) {
+        self.follow_correction(member, ours);
         assert_eq!(*ours.writer, *member.name(), "a member has lost the write of another");
         assert!(winner.written >= ours.written, "{ours:?} has lost to the earlier {winner:?}");
         let mut contests = self.contests.borrow_mut();

@@ -7,12 +7,13 @@ use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use mingle_council::{Error, Lock, Name, Status};
+use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::{Script, Workload, ensure};
 use crate::SECOND;
-use crate::faults::isolate;
+use crate::faults::{Fault, isolate};
 use crate::fleet::Run;
 use crate::member::Member;
 use crate::site::Site;
@@ -51,6 +52,12 @@ impl Holders {
         let new = Holder { lock: Rc::downgrade(lock), fence, run, promised_until: Duration::ZERO };
         let Some(last) = self.0.borrow_mut().insert(name.to_owned(), new) else { return };
         assert!(last.lock.upgrade().is_none_or(|lock| !lock.is_held()), "{name} has two holders");
+        // A holder drops its lock as soon as `Lock::lost` returns.
+        assert!(
+            last.lock.strong_count() == 0 || member.fleet.plan.faults.contains(&Fault::Pause),
+            "{name} has passed on, and {} was not told",
+            last.run.name()
+        );
         assert!(
             last.fence < fence,
             "the fencing token of {name} went from {} to {fence}",
@@ -191,31 +198,41 @@ impl Locks {
     }
 }
 
-/// Checks that waiters get a lock in the order of their requests.
+/// Checks that waiters get a lock in the order of their requests, also after one has given up.
 async fn check_order_of_waiters(site: &Site) {
     let slots = site.slots_of(&site.fleets[0]);
     let take = async |member: &Member| member.council().lock("line").await.unwrap();
     let first = slots[0].call(take).await;
-    let mut waiters = JoinSet::new();
-    for place in 0..3 {
-        let slot = site.pick(&slots).unwrap();
-        waiters.spawn_local(async move {
-            (slot.call(async move |member| take(member).await.fence()).await, place)
-        });
-        let list = async |member: &Member| member.council().status().await.unwrap().held;
+    let list = async |member: &Member| member.council().status().await.unwrap().held;
+    let await_waiters = async |count: usize| {
         site.eventually(async || {
             let held = slots[0].call(list).await;
             let line = held.iter().find(|held| held.name == Name::lock("line"));
             ensure!(
-                line.is_some_and(|line| line.waiters.len() > place),
-                "no waiter joins {line:?}"
+                line.is_some_and(|line| line.waiters.len() == count),
+                "{line:?} lacks {count} waiters"
             );
             Ok(())
         })
         .await;
+    };
+    let (mut waiters, mut cancels) = (JoinSet::new(), Vec::new());
+    for place in 0..4 {
+        let (slot, (cancel, cancelled)) = (site.pick(&slots).unwrap(), oneshot::channel::<()>());
+        let wait = async move |member: &Member| {
+            tokio::select! {
+                lock = take(member) => Some((lock.fence(), place)),
+                _ = cancelled => None,
+            }
+        };
+        waiters.spawn_local(async move { slot.call(wait).await });
+        cancels.push(cancel);
+        await_waiters(cancels.len()).await;
     }
+    cancels.remove(site.number(0..=2));
+    await_waiters(cancels.len()).await;
     slots[0].call(async move |_| first.release().await).await.unwrap();
-    let mut grants = waiters.join_all().await;
+    let mut grants: Vec<_> = waiters.join_all().await.into_iter().flatten().collect();
     grants.sort_unstable();
     assert!(grants.is_sorted_by_key(|(_, place)| place), "a waiter was overtaken: {grants:?}");
 }

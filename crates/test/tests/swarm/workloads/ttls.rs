@@ -1,4 +1,5 @@
-//! An entry lasts for its whole TTL, whatever the wall clocks say, and then disappears everywhere.
+//! An entry lasts for its whole TTL, and then disappears everywhere. A wrong wall clock can only hide
+//! it after a restart, until a member that kept running corrects that.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -21,6 +22,25 @@ struct Expiring {
     writer: Rc<Run>,
 }
 
+impl Expiring {
+    /// Only a wall clock can measure downtime, and a member passes its estimate on to those that
+    /// lack the entry.
+    fn earliest_end(&self, member: &Member) -> Duration {
+        let fleet = &member.fleet;
+        let mut runs = fleet.last_runs().into_iter().flat_map(|run| fleet.runs_of(run.name()));
+        let may_be_wrong = |run: Rc<Run>| {
+            let has_ended = run.ended.get() >= Some(self.written);
+            (has_ended || run.began >= self.written)
+                && fleet.skewed_hosts.borrow().contains(&run.host)
+        };
+        if member.run.id != self.writer.id && runs.any(may_be_wrong) {
+            self.written
+        } else {
+            self.expires
+        }
+    }
+}
+
 const LONG: Duration = Duration::from_secs(86_400);
 /// Times are rounded to milliseconds on their way.
 const ROUNDING: Duration = Duration::from_millis(5);
@@ -40,7 +60,8 @@ impl Workload for Ttls {
                     }
                     Change::Put(entry) => this.check_time_left(member, &entry),
                     Change::Expired(entry) | Change::Removed(entry) => {
-                        let (key, expires) = (&entry.key, this.0.borrow()[&*entry.key].expires);
+                        let (key, expires) =
+                            (&entry.key, this.0.borrow()[&*entry.key].earliest_end(member));
                         let now = member.fleet.now();
                         assert!(now + ROUNDING >= expires, "{key} is gone before {expires:?}");
                         member.count("expiry");
@@ -73,12 +94,16 @@ impl Workload for Ttls {
     }
 
     fn settled(&self, fleet: &Fleet) -> Result<(), String> {
-        let member = &fleet.members()[0];
+        let members = fleet.members();
         for (key, Expiring { written, expires, writer }) in self.0.borrow().iter() {
-            let exists = member.store().get(key).is_some();
             if *expires - *written == LONG {
-                ensure!(exists || !writer.is_running(), "{key} is lost before its TTL has passed");
+                let least = Some(*expires - fleet.now() - ROUNDING);
+                for member in members.iter().filter(|_| writer.is_running()) {
+                    let left = member.store().get(key).and_then(|entry| entry.ttl);
+                    ensure!(left >= least, "{key} has only {left:?} left on {}", member.name());
+                }
             } else {
+                let exists = members[0].store().get(key).is_some();
                 ensure!(!exists, "{key} still exists, although it expired at {expires:?}");
             }
         }
@@ -99,9 +124,9 @@ impl Ttls {
     }
 
     fn check_time_left(&self, member: &Member, entry: &Entry) {
-        let Expiring { written, expires, .. } = self.0.borrow()[&*entry.key];
+        let expiring @ &Expiring { written, expires, .. } = &self.0.borrow()[&*entry.key];
         let left = entry.ttl.unwrap_or_else(|| panic!("{} has lost its TTL", entry.key));
-        let least = expires.saturating_sub(member.fleet.now() + ROUNDING);
+        let least = expiring.earliest_end(member).saturating_sub(member.fleet.now() + ROUNDING);
         let right = least..=expires - written + ROUNDING;
         assert!(right.contains(&left), "{} has {left:?} left instead of {right:?}", entry.key);
     }
