@@ -160,7 +160,7 @@ pub enum Error {
     /// A council cannot be founded, because half of the permanent members or more count as dead.
     #[error(
         "the members {missing:?} count as dead, and may have a council; start them, or mark them as left with \
-         \"mingle force-leave\""
+         \"mingle force-leave\" if you are sure that they are not running behind a network partition"
     )]
     MembersMissing {
         /// Their names.

@@ -136,6 +136,10 @@ type Failure<E = openraft::error::Infallible> = RPCError<u64, BasicNode, RaftErr
 
 impl Peer {
     async fn send(&self, body: Body, option: RPCOption) -> Option<RpcResponse> {
+        // The seat stops this voter only at its next review, and a clone could win an election by then.
+        if self.network.cluster.conflicting_node().is_some() {
+            return None;
+        }
         let rpc = Rpc { council: self.network.council, voter: self.voter, body };
         self.network.cluster.request(&self.name, &rpc).within(option.hard_ttl()).await.ok()?
     }
