@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
 use mingle_proto::{Change, Command as Order, Event, Input, Instant, Member, Node, Recipient};
 use mingle_wire::{Incarnation, State, memberlist};
@@ -18,11 +19,13 @@ use crate::transport::directory;
 const MAX_REDIALLED: usize = 32;
 /// The number of tombstones for ephemeral members in a small cluster.
 const MIN_TOMBSTONES: usize = 1024;
+/// The time for which `mingle-services` keeps the instances of members that an isolated node has lost.
+const FAIL_OPEN: Duration = Duration::from_secs(300);
 
 /// The ephemeral members that are dead or have left.
 #[derive(Default)]
 pub(super) struct Ephemerals {
-    /// The end of the grace period of each member in the view.
+    /// The time at which each member is removed from the view.
     deadlines: BTreeMap<Arc<str>, Instant>,
     by_deadline: BTreeSet<(Instant, Arc<str>)>,
     /// The members that the node has removed since the last call of [`Driver::expire_members`].
@@ -34,7 +37,7 @@ pub(super) struct Ephemerals {
 }
 
 impl Ephemerals {
-    pub(super) fn on_event(&mut self, event: &Event, clock: &Clock) {
+    pub(super) fn on_event(&mut self, event: &Event, node: &Node, clock: &Clock) {
         let Event::Member { change, member, .. } = event else { return };
         let previous = self.cancel(member.name());
         if member.state.is_live() {
@@ -45,7 +48,12 @@ impl Ephemerals {
             return self.reaped.push(member.clone());
         }
         let name = Arc::<str>::from(member.name());
-        let deadline = previous.unwrap_or_else(|| clock.now() + grace);
+        // Removing a member removes its services, which an isolated node must keep. The census goes
+        // by downtime, so the member stops counting after its grace period in any case.
+        let may_fail_open =
+            member.state == State::Dead && node.is_isolated() && node.member_count() > 2;
+        let listed = if may_fail_open { grace.max(FAIL_OPEN) } else { grace };
+        let deadline = previous.unwrap_or_else(|| clock.now() + listed);
         self.deadlines.insert(Arc::clone(&name), deadline);
         self.by_deadline.insert((deadline, name));
     }

@@ -595,7 +595,7 @@ impl Driver {
                     return self.on_forgotten(origin, &forget);
                 }
                 self.extension.on_event(&self.node, &event);
-                self.ephemerals.on_event(&event, &self.clock);
+                self.ephemerals.on_event(&event, &self.node, &self.clock);
                 let machines = (&self.node, &*self.extension);
                 let found = match &event {
                     Event::Member { change: Change::Joined, member, .. }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use mingle::join::Census;
 use mingle::{Cluster, Config, Key, Keyring, State, Target};
 use mingle_services::{Service, Services, Status};
 use mingle_test::{Host, Machine, World, for_seeds};
@@ -224,6 +225,25 @@ fn a_node_that_reaches_no_member_keeps_all_instances_for_five_minutes() {
             world.until("it drops them", || healthy(&hosts[0]).is_empty()).await;
         });
     }
+}
+
+#[test]
+fn a_short_grace_period_does_not_end_failing_open() {
+    for_seeds(0..2, |world| async move {
+        let hosts = world.hosts(4, async |host| {
+            let builder = host.adapt(Cluster::builder(host.name())).ephemeral(5 * SECOND);
+            let cluster = builder.seeds(["host-0"]).start().await?;
+            let services = Services::open(&cluster);
+            services.offer(Service::new("web", 80), Status::Passing)?;
+            Ok::<_, Failure>((cluster, services))
+        });
+        world.sleep(15 * SECOND).await;
+        hosts[0].unplug().await;
+        world.sleep(290 * SECOND).await;
+        assert_eq!(healthy(&hosts[0]).len(), 4);
+        assert_eq!(Census::local(&hosts[0].output().0).expired.len(), 3);
+        world.until("it removes them", || hosts[0].output().0.members().len() == 1).await;
+    });
 }
 
 #[test]
