@@ -4,6 +4,7 @@
 use std::io;
 use std::time::Duration;
 
+use mingle::events::Attempt;
 use mingle::{
     Cause, Change, Conflict, Event, EventKind, Evidence, JoinError, LinkKind, MemberChange,
     ProbeReport, State, StreamPing, Why,
@@ -27,6 +28,8 @@ pub(crate) struct Others<'a> {
     pub(crate) local: &'a str,
     /// The number of live members, without this agent and the member in question.
     pub(crate) witnesses: usize,
+    /// The live member that has the address of the member in question.
+    pub(crate) successor: Option<&'a str>,
     /// Returns `true` for a member that runs mingle, where `mingle why` works.
     pub(crate) runs_mingle: &'a dyn Fn(&str) -> bool,
 }
@@ -44,6 +47,9 @@ impl Others<'_> {
 
 /// Returns the hints that follow from the evidence, the most important first.
 pub(crate) fn of(why: &Why, others: &Others<'_>) -> Vec<String> {
+    if let Some(hint) = about_replacement(why, others) {
+        return vec![hint];
+    }
     let mut hints = Vec::new();
     about_the_name(why, others.local, &mut hints);
     if why.member.as_ref().is_some_and(|member| member.has_withdrawn()) {
@@ -255,6 +261,38 @@ fn about_verdict(change: &MemberChange, others: &Others<'_>, hints: &mut Vec<Str
     }
 }
 
+fn last_attempt(why: &Why) -> Option<&Attempt> {
+    why.events.iter().rev().find_map(|event| match &event.kind {
+        EventKind::Reconnect(attempt) => Some(&**attempt),
+        _ => None,
+    })
+}
+
+/// Explains a dead member whose machine was replaced, so that neither a restart nor a firewall helps.
+fn about_replacement(why: &Why, others: &Others<'_>) -> Option<String> {
+    let Some(member) = &why.member else {
+        let last = &why.events.iter().filter_map(change).next_back()?.member;
+        return (last.state == State::Dead && last.grace_period().is_some()).then(|| {
+            "The member was ephemeral, and was removed after it had died. No cleanup is needed."
+                .to_owned()
+        });
+    };
+    let owner = match (others.successor, last_attempt(why).and_then(|it| it.error.as_ref())) {
+        _ if member.state != State::Dead => return None,
+        (Some(name), _) => format!("the member {name:?}."),
+        (None, Some(JoinError::Stranger { name })) => {
+            format!("{name:?}, a node of another cluster. The clusters stay separate.")
+        }
+        (None, _) => return None,
+    };
+    Some(format!(
+        "The address {} now belongs to {owner} If {:?} is gone for good, you can remove it with \
+         \"mingle force-leave\".",
+        member.address(),
+        member.name()
+    ))
+}
+
 /// Adds a hint if a dead member's machine refuses connections, unless the hint about the failed
 /// probe says so already.
 fn about_attempts(why: &Why, suspected: Option<&MemberChange>, hints: &mut Vec<String>) {
@@ -271,21 +309,8 @@ fn about_attempts(why: &Why, suspected: Option<&MemberChange>, hints: &mut Vec<S
         | Cause::Forced
         | Cause::Expired => false,
     });
-    let last = why.events.iter().rev().find_map(|event| match &event.kind {
-        EventKind::Reconnect(attempt) => Some(attempt),
-        _ => None,
-    });
-    if let Some(attempt) = last.filter(|_| is_dead)
-        && let Some(JoinError::Stranger { name }) = &attempt.error
-    {
-        hints.push(format!(
-            "The address {} now belongs to {name:?}, a node of another cluster. The clusters stay \
-             separate. If the member is gone for good, remove it with \"mingle force-leave\".",
-            attempt.to
-        ));
-    }
     let refused = JoinError::Unreachable { kind: io::ErrorKind::ConnectionRefused };
-    if let Some(attempt) = last
+    if let Some(attempt) = last_attempt(why)
         && attempt.error.as_ref() == Some(&refused)
         && is_dead
         && !is_known
@@ -375,7 +400,7 @@ mod tests {
     }
 
     const OTHERS: Others<'static> =
-        Others { local: "a", witnesses: 1, runs_mingle: &|name| name != "serf" };
+        Others { local: "a", witnesses: 1, successor: None, runs_mingle: &|name| name != "serf" };
 
     #[test]
     fn only_mingle_agents_are_referred_to_mingle_why() {

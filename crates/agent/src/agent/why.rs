@@ -60,13 +60,17 @@ fn refusals(cluster: &Cluster, member: &Member) -> Vec<String> {
 fn of_node(cluster: &Cluster, name: &str) -> Option<WhyView> {
     let why = cluster.why(name)?;
     let local = cluster.name();
-    let witnesses = witnesses(&cluster.members(), &[local, name]);
+    let members = cluster.members();
+    let witnesses = witnesses(&members, &[local, name]);
+    let address = why.member.as_ref().map(|member| member.address());
+    let successor = members.iter().find(|it| it.state.is_live() && Some(it.address()) == address);
+    let successor = successor.map(|member| member.name());
     // Assume mingle if the member was forgotten and its versions with it.
     let runs_mingle = |name: &str| {
         let member = cluster.member(name);
         member.is_none_or(|member| Capabilities::of(member.versions()).mingle)
     };
-    let others = Others { local, witnesses, runs_mingle: &runs_mingle };
+    let others = Others { local, witnesses, successor, runs_mingle: &runs_mingle };
     let mut hints = hints::of(&why, &others);
     let behind_nat = cluster.behind_nat().into_iter().find(|member| member.name == name);
     hints.splice(..0, behind_nat.map(|member| format!("{member}.")));

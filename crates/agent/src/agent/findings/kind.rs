@@ -19,6 +19,7 @@ macro_rules! kinds {
 kinds! {
     "critical":
         SeveralCouncils = "several_councils",
+        LockedOut = "locked_out",
         CouncilWithoutMajority = "council_without_majority",
         NameConflict = "name_conflict",
         DiskFailing = "disk_failing",
@@ -26,7 +27,6 @@ kinds! {
         AddressLost = "address_lost",
         OpenPort = "open_port",
         OpenHandlers = "open_handlers",
-        LockedOut = "locked_out",
         NotJoined = "not_joined",
         CutOff = "cut_off",
         StoreBehind = "store_behind",

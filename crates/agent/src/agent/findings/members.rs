@@ -101,7 +101,14 @@ fn locked_out(cluster: &Cluster, census: &Census) -> Option<Finding> {
     // The side that rotated also fails to decrypt, but it has all permanent members.
     let is_outside = census.live.iter().all(|member| member.grace_period().is_some())
         && (census.live.len() == 1 || census.missing_permanent().next().is_some());
-    (is_outside && cluster.refused().iter().any(Refused::is_key_mismatch)).then(|| {
+    // Another cluster may still send to this address, which must not hide a server that is down.
+    let knows_servers = census.dead.iter().any(|member| member.grace_period().is_none());
+    let is_evidence = |refused: &Refused| {
+        let mut addresses = census.dead.iter().map(|member| member.address().ip());
+        refused.is_key_mismatch()
+            && (!knows_servers || addresses.any(|ip| ip == refused.from.to_canonical()))
+    };
+    (is_outside && cluster.refused().iter().any(is_evidence)).then(|| {
         Kind::LockedOut.here(
             "this ephemeral member cannot decrypt the cluster's messages, probably because it missed a key \
              rotation while it was unreachable: copy the keyring file of a live member over its own and \

@@ -230,6 +230,7 @@ fn an_expired_member_blocks_nothing_and_says_why_it_is_locked_out() {
             .contains("member_dead")
             && a.state_of("c").is_none()
     });
+    assert!(a.ask(&["why", "c"]).contains("was ephemeral"));
     a.ask(&["event", "--all", "e"]);
     a.ask(&["reachability"]);
     a.ask(&["council", "init", "a"]);
