@@ -20,6 +20,8 @@ fn heap() -> usize {
 /// The tasks of an idle member, and those for each other member with which it has sessions.
 const OWN_TASKS: usize = 16;
 const TASKS_PER_PEER: usize = 4;
+/// The time after which unused sessions have closed. Until then, their buffers fit their longest message.
+const IDLE_SESSION: Duration = Duration::from_secs(35);
 /// The longest time for which a node keeps the session of a machine that has lost power.
 const DEAD_SESSION: Duration = Duration::from_secs(240);
 /// About twice the largest usual heap of a member, its store, a voter's database cache, and a peer.
@@ -30,6 +32,7 @@ const HEAP_PER_PEER: usize = 60_000;
 
 /// Kills all processes, because only that shows how much of the heap each one has.
 pub(crate) async fn check(site: &Site) {
+    site.world.sleep(IDLE_SESSION).await;
     let slots = site.claim(usize::MAX, |_| true);
     let peers = slots.len() - 1;
     let most_tasks = OWN_TASKS + TASKS_PER_PEER * peers;

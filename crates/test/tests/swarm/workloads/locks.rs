@@ -108,6 +108,7 @@ impl Workload for Locks {
             site.eventually(async || self.are_all_released(site).await).await;
             check_order_of_waiters(site).await;
             check_short_outage(site).await;
+            check_long_outage(site).await;
         })
     }
 }
@@ -257,4 +258,17 @@ async fn check_short_outage(site: &Site) {
     for (holder, lock) in locks {
         assert!(lock.is_held(), "{} has lost its lock after a short outage", holder.name());
     }
+}
+
+/// Checks that a partitioned holder learns that it has lost its lock.
+async fn check_long_outage(site: &Site) {
+    let slot = site.pick(&site.slots_of(&site.fleets[0])).unwrap();
+    let take = async |member: &Member| member.council().lock("long").ttl(2 * SECOND).await;
+    let lock = slot.call(take).await.unwrap();
+    // The only voter of a council keeps its lock.
+    let wait = slot.call(async move |_| {
+        let is_told = timeout(3 * SECOND, lock.lost()).await.is_ok();
+        assert!(is_told || lock.is_held(), "a lock has expired, and its holder was not told");
+    });
+    tokio::join!(site.during_fault(isolate(site, &slot, 3 * SECOND)), wait);
 }

@@ -60,6 +60,12 @@ impl Workload for Convergence {
 async fn check_changes(member: &Member, mut changes: Watch) {
     let mut seen = BTreeMap::<_, Vec<Version>>::new();
     while let Some(change) = changes.next().await {
+        // After a restart, an expiry is an estimate, which a peer may correct.
+        if let Change::Expired(entry) = &change
+            && member.fleet.last_runs().iter().any(|run| member.fleet.runs_of(run.name()).len() > 1)
+        {
+            seen.entry(entry.key.clone()).or_default().retain(|it| *it != entry.version);
+        }
         let Change::Put(entry) = change else { continue };
         let (key, writer) = (&entry.key, &entry.writer);
         assert!(

@@ -4,12 +4,13 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use mingle::Target;
 use mingle::messaging::GroupChange;
+use mingle::{Change, EventKind, Target};
 
-use super::{Workload, ensure};
+use super::{Script, Workload, agree, ensure};
 use crate::fleet::Fleet;
 use crate::member::Member;
+use crate::site::{Site, Stop};
 
 #[derive(Default)]
 pub(super) struct Tags {
@@ -53,6 +54,34 @@ impl Workload for Tags {
             ensure!(owners == group_of(&members[0]).1, "{name} has other owners: {owners:?}");
         }
         Ok(())
+    }
+
+    /// A dead member returns with other tags.
+    fn finish<'a>(&'a self, site: &'a Site) -> Script<'a> {
+        Box::pin(site.during_fault(async move {
+            let fleet = &site.fleets[0];
+            let Some(slot) = site.claim_one(|slot| slot.fleet().prefix == fleet.prefix) else {
+                return;
+            };
+            slot.stop(Stop::Kill).await;
+            site.eventually(async || agree(fleet)).await;
+            slot.start().await;
+            site.eventually(async || {
+                ensure!(slot.run().member().is_some(), "{} has not started", slot.host.name());
+                agree(fleet).and_then(|()| self.settled(fleet))
+            })
+            .await;
+            // The member would soon refute its old tags, so only the event shows them.
+            for member in fleet.members() {
+                let events = member.node.why(slot.run().name()).unwrap().events;
+                let joined = events.iter().rev().find_map(|event| match &event.kind {
+                    EventKind::Member(it) if it.change == Change::Joined => Some(it.member.tags()),
+                    _ => None,
+                });
+                let is_old = joined.is_some_and(|tags| tags.contains_key("revision"));
+                assert!(!is_old, "{} has seen a member return with its old tags", member.name());
+            }
+        }))
     }
 }
 
