@@ -74,6 +74,7 @@ impl Fleet {
             options.extra.push(format!("--state={}", state.display()));
             fleet.voters.push(MingleAgent::start(&fleet.context, &options)?);
         }
+        fleet.fill_tables()?;
         for number in 0..WORKERS {
             let options = fleet.worker_options(number)?;
             fleet.workers.push_back(MingleAgent::start(&fleet.context, &options)?);
@@ -91,6 +92,31 @@ impl Fleet {
             })?;
         }
         Ok(fleet)
+    }
+
+    /// Lets more members expire than the voters remember, which would take over half an hour at the
+    /// usual pace. Any later growth is a leak.
+    fn fill_tables(&self) -> Result<()> {
+        const BATCHES: usize = 22;
+        const VISITORS: usize = 50;
+        let bind = Some(loopback_v4()?);
+        for batch in 0..BATCHES {
+            for number in 0..VISITORS {
+                let mut options = self.options(&format!("visitor-{batch}-{number}"))?;
+                options.extra.push("--ephemeral=1s".to_owned());
+                MingleAgent::start(&self.context, &MingleOptions { bind, ..options })?.kill()?;
+            }
+            wait_until("killed visitors to be noticed", PATIENCE, || {
+                let alive =
+                    self.voters[0].text("/v1/members?state=alive")?.matches("visitor-").count();
+                Ok(if alive == 0 {
+                    Attempt::Done(())
+                } else {
+                    Attempt::NotYet(format!("{alive} alive"))
+                })
+            })?;
+        }
+        Ok(())
     }
 
     fn options(&self, name: &str) -> Result<MingleOptions> {
@@ -113,7 +139,7 @@ impl Fleet {
     fn worker_options(&self, number: u32) -> Result<MingleOptions> {
         let mut options = self.options(&format!("worker-{number}"))?;
         let instance = Ipv4Addr::from_bits(FIRST_INSTANCE.to_bits() + number);
-        options.extra.push(format!("--service=worker:80,address={instance}"));
+        options.extra.push(format!("--service=worker:80,address={instance},check=none"));
         options.extra.push(format!("--ephemeral={}s", GRACE.as_secs()));
         Ok(options)
     }
