@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use mingle_proto::{Change, Counter, Counters, Node};
+use mingle_proto::{Change, Counter, Counters, ExtraCounter, Node};
 use mingle_wire::{DecodeError, OpenError, State};
 use tracing::{debug, trace};
 
@@ -362,6 +362,9 @@ impl Stats {
     fn add_counters(&mut self, counters: &Counters) {
         for &counter in Counter::ALL {
             self.counter(counter.name(), counter.help().trim(), counters.get(counter));
+        }
+        for &counter in ExtraCounter::ALL {
+            self.counter(counter.name(), counter.help().trim(), counters.extra(counter));
         }
         for &reason in DecodeError::ALL {
             let help = "Messages that could not be decoded, by reason.";

@@ -2,14 +2,14 @@ use mingle_wire::DecodeError;
 use serde::{Deserialize, Serialize};
 
 macro_rules! counters {
-    ($($(#[doc = $doc:literal])+ $variant:ident = $name:literal,)+) => {
-        /// An event that a node counts. The names are stable, and metrics use them.
+    ($(#[$meta:meta])+ enum $kind:ident; $($(#[doc = $doc:literal])+ $variant:ident = $name:literal,)+) => {
+        $(#[$meta])+
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-        pub enum Counter {
+        pub enum $kind {
             $($(#[doc = $doc])+ $variant,)+
         }
 
-        impl Counter {
+        impl $kind {
             /// All counters.
             pub const ALL: &[Self] = &[$(Self::$variant,)+];
 
@@ -29,6 +29,8 @@ macro_rules! counters {
 }
 
 counters! {
+    /// An event that a node counts. The names are stable, and metrics use them.
+    enum Counter;
     /// Pings received in packets.
     PingsReceived = "pings_received",
     /// Requests received to ping another member.
@@ -151,6 +153,12 @@ counters! {
     MachinesSilent = "machines_silent",
     /// Times when this node began to rest, because it kept failing and returning.
     Rests = "rests",
+}
+
+counters! {
+    /// A counter that was added after mingle 0.4. [`Counter`] is exhaustive, so it cannot grow.
+    #[non_exhaustive]
+    enum ExtraCounter;
     /// Packets and claims ignored because they may be meant for a previous owner of this address.
     Misaddressed = "misaddressed",
     /// Push/pulls not merged because they came from another cluster.
@@ -168,7 +176,10 @@ pub struct Counters {
 
 impl Default for Counters {
     fn default() -> Self {
-        Self { counts: vec![0; Counter::ALL.len()], refused: vec![0; DecodeError::ALL.len()] }
+        Self {
+            counts: vec![0; Counter::ALL.len() + ExtraCounter::ALL.len()],
+            refused: vec![0; DecodeError::ALL.len()],
+        }
     }
 }
 
@@ -199,6 +210,18 @@ impl Counters {
         // The checkpoint of an earlier version has fewer counters.
         if let Some(count) = self.counts.get_mut(counter as usize) {
             *count += times;
+        }
+    }
+
+    /// Returns the value of an [`ExtraCounter`].
+    #[must_use]
+    pub fn extra(&self, counter: ExtraCounter) -> u64 {
+        self.counts.get(Counter::ALL.len() + counter as usize).copied().unwrap_or(0)
+    }
+
+    pub(crate) fn count_extra(&mut self, counter: ExtraCounter) {
+        if let Some(count) = self.counts.get_mut(Counter::ALL.len() + counter as usize) {
+            *count += 1;
         }
     }
 

@@ -47,7 +47,7 @@ pub use config::{
     Confirmations, Detection, Goodbyes, Gossip, Hearsay, Joins, Lateness, Local, Nacks, Names,
     Reconnects, Refutations, Rules, Timeouts, Tombstones, Verdicts, check_name,
 };
-pub use counters::{Counter, Counters};
+pub use counters::{Counter, Counters, ExtraCounter};
 pub use evidence::{Cause, Evidence, ProbeReport, StreamPing, Via};
 pub use io::{
     Answer, Change, Command, Content, Done, Event, ExchangeEnd, ExchangeId, Input, LinkKind,

@@ -12,7 +12,7 @@ use super::writing::{Form, Intent};
 use super::{Edition, Node};
 use crate::members::hash_of;
 use crate::timers::Timer;
-use crate::{Counter, Event, Instant, Nacks, Via};
+use crate::{Counter, Event, ExtraCounter, Instant, Nacks, Via};
 
 /// The maximum number of open pings for other nodes.
 pub(super) const MAX_RELAYS: usize = 1024;
@@ -37,7 +37,7 @@ impl Node {
         if is_checked
             && memberlist::is_marked_for_another(body, self.members.local().profile.name())
         {
-            return self.counters.count(Counter::Misaddressed);
+            return self.counters.count_extra(ExtraCounter::Misaddressed);
         }
         let mut may_introduce = true;
         for part in memberlist::split(body) {
@@ -51,7 +51,7 @@ impl Node {
             }
             match part.and_then(memberlist::decode_message) {
                 Ok(message) if !may_introduce && self.introduces(&message) => {
-                    self.counters.count(Counter::Misaddressed);
+                    self.counters.count_extra(ExtraCounter::Misaddressed);
                 }
                 Ok(message) => {
                     may_introduce &= !is_checked || self.may_introduce(from, &message);

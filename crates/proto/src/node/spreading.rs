@@ -21,7 +21,7 @@ use crate::members::{MemberKey, Slot};
 use crate::rng::Rng;
 use crate::seen_broadcasts::SeenBroadcasts;
 use crate::timers::Timer;
-use crate::{Counter, Done, Event, RequestError, RequestId, Room};
+use crate::{Counter, Done, Event, ExtraCounter, RequestError, RequestId, Room};
 
 /// The number of members to which a node passes a broadcast on.
 const FANOUT: usize = 8;
@@ -204,7 +204,7 @@ impl Node {
         self.counters.count(Counter::BroadcastsReceived);
         let &Spread { ticket, part, origin, number, payload } = spread;
         if self.is_part_of_another(part) {
-            return self.counters.count(Counter::Misaddressed);
+            return self.counters.count_extra(ExtraCounter::Misaddressed);
         }
         let requester = Requester::Peer { at: from, ticket };
         if self.spreading.deliveries.contains_key(&requester) {

@@ -14,7 +14,7 @@ use super::exchanges::Purpose;
 use super::writing::Intent;
 use super::{Edition, Node};
 use crate::members::MemberKey;
-use crate::{Content, Counter, ExchangeId, Names, RequestError, Sought};
+use crate::{Content, ExchangeId, ExtraCounter, Names, RequestError, Sought};
 
 /// The version of the second dialect that names the recipients of gossip and of views.
 const DIALECT: u8 = 4;
@@ -127,7 +127,7 @@ impl Node {
         if expected == local.name() || self.has_known_member(view) {
             return false;
         }
-        self.counters.count(Counter::StrangersRejected);
+        self.counters.count_extra(ExtraCounter::StrangersRejected);
         // The peer may remember one of our members, although none of ours remembers the peer.
         let mut message = Vec::new();
         self.write_view(view.join, Some(local.name()), None, None, &mut message);
@@ -144,14 +144,14 @@ impl Node {
         view: &PushPull<'_>,
     ) {
         let Purpose::Reconnect { to, sought } = purpose else {
-            return self.counters.count(Counter::StrangersReached);
+            return self.counters.count_extra(ExtraCounter::StrangersReached);
         };
         if self.has_known_member(view) {
             self.on_view_answer(exchange, purpose, view);
             // The next view names the node, which is a member by then.
             self.exchange_whole_views(to);
         } else {
-            self.counters.count(Counter::StrangersReached);
+            self.counters.count_extra(ExtraCounter::StrangersReached);
             let text = format!("{STRANGER}{name}");
             self.on_reconnected(to, sought, Err(RequestError::Remote { to, text }));
         }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use mingle_proto::{Beliefs, Change, Config, Counter, Instant, Member, Node, Tombstones};
+use mingle_proto::{Beliefs, Change, Config, ExtraCounter, Instant, Member, Node, Tombstones};
 use mingle_wire::{Incarnation, Message, State};
 
 use super::names::{NameId, Names};
@@ -40,7 +40,7 @@ impl Resurrection {
 
     /// Treats the claims of this step as lost if the node could not verify that they were meant for it.
     pub(super) fn skip_misaddressed(&mut self, host: u32, node: &Node) {
-        let count = node.counters().get(Counter::Misaddressed);
+        let count = node.counters().extra(ExtraCounter::Misaddressed);
         if self.misaddressed.insert(host, count).unwrap_or(0) < count {
             self.unknown.clear();
         }
