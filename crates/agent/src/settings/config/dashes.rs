@@ -39,6 +39,7 @@ pub(super) fn attach(program: &Command, line: &[OsString]) -> Result<Vec<OsStrin
         let place = command.get_positionals().nth(values);
         let Some(named) = flag(&command, &text) else {
             check_value(&path, &command, &text, place)?;
+            check_program(&path, &text, place, line)?;
             values += 1;
             attached.push(word);
             continue;
@@ -82,6 +83,23 @@ fn check_help(flag: &Arg, word: &str, place: Option<&Arg>) -> Result<(), Failure
         ))),
         None => Ok(()),
     }
+}
+
+/// Rejects a program without `--` before it, as `consul lock` and `etcdctl lock` take it.
+fn check_program(
+    path: &str,
+    word: &str,
+    place: Option<&Arg>,
+    line: &[OsString],
+) -> Result<(), Failure> {
+    let is_program = place.is_some_and(Arg::is_last_set) && !word.starts_with('-');
+    if is_program && line.iter().all(|word| word != "--") {
+        return Err(Failure::Invalid(format!(
+            "there are too many arguments; to run a program, write -- before it: \"mingle {path} \
+             ... -- COMMAND\""
+        )));
+    }
+    Ok(())
 }
 
 /// Refuses a word that is no flag of the command, if clap would take it for one or hide a mistake.

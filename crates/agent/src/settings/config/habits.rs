@@ -74,6 +74,7 @@ const EXPLAINED: &[(&str, &[&str], &str)] = &[
         "use --config for a TOML file, --from-serf-config for a Serf configuration, or \
          --service-file for Consul service definitions",
     ),
+    ("event", &["name"], "pass the name as an argument: \"mingle event NAME PAYLOAD\""),
     ("members", &["status"], "use --state with alive, suspect, dead or left"),
     ("kv get", &["recurse", "prefix", "keys"], "use \"mingle kv list PREFIX\""),
     (
