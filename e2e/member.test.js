@@ -1,5 +1,6 @@
 // Tests the services, checks and locks in a member's panel.
 
+import { writeFile } from 'node:fs/promises';
 import { column, expect, picture, row, test } from './fixtures.js';
 
 test('a member\'s panel lists its services, checks and locks as text while they change', async ({ page, cluster }, info) => {
@@ -38,6 +39,17 @@ test('a member\'s panel lists its services, checks and locks as text while they 
   await page.goBack();
   await cluster.kill('voter');
   await expect(page.locator('#member-locks')).toContainText('Unknown, because this agent cannot reach a quorum.');
+});
+
+test('a member without services is critical while a node check is', async ({ page, cluster }, info) => {
+  const file = info.outputPath('disk.json');
+  await writeFile(file, JSON.stringify({ check: { name: 'disk', ttl: '1h' } }));
+  await cluster.start('f', { more: ['--service-file', file, '--join', cluster.first.gossip] });
+  await page.goto(`${cluster.page}/#view=members&member=f`);
+  await expect(row(page, 'f').locator('[data-condition]')).toHaveAttribute('data-condition', 'critical');
+  await expect(row(page, 'b').locator('[data-condition]')).toHaveAttribute('data-condition', 'healthy');
+  await expect(page.locator('.cause:visible')).toHaveText('A node check is critical on f: disk.');
+  await picture(page, 'node-check');
 });
 
 test.describe('in a simulated cluster', () => {

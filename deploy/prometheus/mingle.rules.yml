@@ -368,7 +368,19 @@ groups:
             No machine has run the job successfully since. Run "mingle council status" to see where the job failed.
           runbook_url: docs/operating/troubleshooting/council.md#a-job-does-not-succeed
 
-# All members have the same entries, so one alert for each store is enough.
+      # Every agent reports the node checks of all members, so one alert is enough.
+      - alert: MingleNodeCheckCritical
+        expr: max without (instance, kind) (mingle_findings{kind="node_check_critical"}) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A member is failing a node check."
+          description: >-
+            The member's services receive no traffic. Run "mingle doctor" to see the member and the check.
+          runbook_url: docs/guides/consul.md#node-checks-and-maintenance-mode
+
+      # All members have the same entries, so one alert for each store is enough.
       - alert: MingleStoreNearlyFull
         expr: max without (instance) (mingle_replica_bytes / mingle_replica_limit_bytes) > 0.9
         for: 5m
@@ -427,7 +439,7 @@ groups:
       # is reported after the time that a restart or a renewal may take.
       - alert: MingleProblem
         expr: |
-          mingle_findings{kind!~"council_without_majority|cut_off|job_.*|limit_reached|member_dead|name_conflict|no_spare_voter|not_joined|open_port|overloaded|peer_refused|resting|seed_missing|service_.*|store_behind|store_nearly_full|udp_blocked|voter_.*"} > 0
+          mingle_findings{kind!~"council_without_majority|cut_off|job_.*|limit_reached|member_dead|name_conflict|no_spare_voter|node_check_critical|not_joined|open_port|overloaded|peer_refused|resting|seed_missing|service_.*|store_behind|store_nearly_full|udp_blocked|voter_.*"} > 0
         for: 5m
         labels:
           severity: warning

@@ -125,3 +125,17 @@ tests:
         exp_samples:
           - labels: ALERTS{alertname="MingleMemberMissing", alertstate="firing", severity="warning"}
             value: 1
+
+  # A critical node check raises one alert, although every agent reports it.
+  - interval: 1h
+    input_series:
+      - series: mingle_findings{instance="a", kind="node_check_critical"}
+        values: 1x3
+      - series: mingle_findings{instance="b", kind="node_check_critical"}
+        values: 1x3
+    promql_expr_test:
+      - expr: ALERTS
+        eval_time: 2h
+        exp_samples:
+          - labels: ALERTS{alertname="MingleNodeCheckCritical", alertstate="firing", severity="warning"}
+            value: 1

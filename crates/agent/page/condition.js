@@ -51,7 +51,8 @@ export function troublesOf(failing, findings) {
   }
   for (const { kind, severity, subject, cause, text } of findings) {
     if (subject?.type !== 'member' || REDUNDANT.includes(kind)) continue;
-    for (const name of subject.names) add(name, severity, cause || text);
+    // A critical check is only a warning for the cluster, but critical for its member.
+    for (const name of subject.names) add(name, kind === 'node_check_critical' ? 'critical' : severity, cause || text);
   }
   return new Map([...all].map(([name, troubles]) => [name, worst(troubles)]));
 }

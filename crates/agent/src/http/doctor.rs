@@ -14,7 +14,7 @@ use crate::error::Error;
 
 /// Collects the problems of all agents, and tests the network between them.
 ///
-/// The status is 200 even if there are problems. Unresponsive members add a few seconds. The body
+/// The status is 200 even if there are problems. Unresponsive members add 15 to 25 s. The body
 /// is empty or `{}`. `GET /v1/self` returns the findings of this agent alone.
 #[utoipa::path(
     post,

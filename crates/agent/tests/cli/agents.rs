@@ -165,7 +165,7 @@ fn agents_without_the_key_cannot_join() {
     assert!(!sentence.contains("start one of them first"), "{sentence}");
     assert!(sentence.contains("encrypt"), "{sentence}");
     let info = a.ask(&["info"]);
-    assert!(info.contains("streams from 127.0.0.1 were rejected in the last 5 minutes"), "{info}");
+    assert!(info.contains("rejected packets or streams from 127.0.0.1"), "{info}");
     assert_eq!(a.state_of("c"), None);
     assert!(!a.ask(&["info", "--json"]).contains(new));
 }

@@ -34,6 +34,70 @@ fn the_exit_code_is_zero_only_while_no_member_is_missing() {
     wait("all is well again", || is_well(&a));
 }
 
+/// Waits until the agent has a finding of this kind.
+fn finding(agent: &Agent, kind: &str) -> Value {
+    let mut found = None;
+    wait(kind, || {
+        let view: Value = serde_json::from_str(&agent.ask(&["info", "--json"])).unwrap();
+        found = view["findings"].as_array().unwrap().iter().find(|it| it["kind"] == kind).cloned();
+        found.is_some()
+    });
+    found.unwrap()
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn a_voter_whose_file_was_replaced_can_be_repaired_as_advised() {
+    let directories = [(); 3].map(|()| tempfile::tempdir().unwrap());
+    let state = directories.each_ref().map(|it| ["--state", it.path().to_str().unwrap()]);
+    let [a, _b, mut c] = cluster([&state[0], &state[1], &state[2]]);
+    a.ask(&["council", "init", "a", "b", "c"]);
+    wait("all is well", || is_well(&a));
+    let [file, copy] = ["council.redb", "copy"].map(|name| directories[2].path().join(name));
+    std::fs::copy(&file, &copy).unwrap();
+    std::fs::rename(&copy, &file).unwrap();
+    let text = finding(&c, "restart_unsafe")["text"].to_string();
+    assert!(text.contains("was replaced") && text.contains("mingle council add c"), "{text}");
+
+    std::fs::rename(&file, &copy).unwrap();
+    c.kill();
+    let _c = Agent::start("c", &[&state[2][..], &["--bind", &c.gossip()]].concat());
+    wait("c votes", || run(&["council", "add", "c", "--http", &a.http]).status.success());
+    wait("all is well again", || is_well(&a));
+}
+
+#[test]
+fn a_rejected_stranger_is_not_blamed_on_the_members_of_its_host() {
+    const KEY: &str = "--encrypt=AQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQE=";
+    let strangers: [(&[&str], _); 2] =
+        [(&[], "give the peer its key."), (&[KEY, "--cipher=xchacha20-poly1305"], "--cipher,")];
+    for (flags, advice) in strangers {
+        let [a, _b, c] = cluster([&[KEY], &[KEY], &[KEY]]);
+        c.ask(&["leave"]);
+        a.wait_for_state("c", "left");
+        let _stranger = Agent::start("x", &[flags, &["--retry-join", &a.gossip()]].concat());
+        let found = finding(&a, "peer_refused");
+        assert_eq!(found["members"], serde_json::json!(["a"]));
+        assert_eq!(found["fix_on"], serde_json::json!([]));
+        let text = found["text"].as_str().unwrap();
+        assert!(text.starts_with("The agent rejected"), "{text}");
+        assert!(text.contains(advice) && !text.contains("Builder"), "{text}");
+    }
+}
+
+#[test]
+fn a_critical_node_check_of_a_member_without_services_is_known_everywhere() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let define = |check: &str| std::fs::write(&file, format!(r#"{{"check": {check}}}"#)).unwrap();
+    define(r#"{"name": "disk", "ttl": "1h"}"#);
+    let [a, b] = cluster([&[], &["--service-file", file.path().to_str().unwrap()]]);
+    let found = finding(&a, "node_check_critical");
+    assert_eq!(found["cause"], "A node check is critical on b: disk.");
+    define(r#"{"name": "fan", "ttl": "1h", "status": "passing"}"#);
+    b.ask(&["reload"]);
+    wait("all is well", || is_well(&a));
+}
+
 #[test]
 fn a_program_that_is_no_agent_is_named_but_is_no_problem() {
     let a = Agent::start("a", &[]);

@@ -9,8 +9,8 @@ use mingle::messaging::Call;
 use mingle::{Member, State};
 
 use super::failure::{Failure, parse};
+use super::limits::Distance;
 use super::questions::Diagnose;
-use super::report;
 use crate::agent::metrics::{self, Family, Sample, Values};
 use crate::agent::{Agent, members, views};
 use crate::api::findings::DiagnosticsView;
@@ -26,7 +26,8 @@ pub(crate) async fn of(agent: &Agent, name: &str) -> Result<serde_json::Value, E
         _ if name == agent.cluster.name() => Ok(json_line(&own(agent).await)),
         Some(failure) => Err(failure),
         None => {
-            let request = agent.cluster.request(name, &Diagnose).within(report::time_limit(agent));
+            let within = Distance::to(&agent.cluster, [name]).report();
+            let request = agent.cluster.request(name, &Diagnose).within(within);
             request.await.map_err(|error| Failure::of(&error))
         }
     };

@@ -4,13 +4,14 @@ mod compare;
 mod diagnostics;
 mod evidence;
 mod failure;
+mod limits;
 mod paths;
 mod questions;
 mod report;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use futures_util::{FutureExt as _, StreamExt as _};
 use mingle::join::Census;
@@ -20,6 +21,7 @@ use mingle_council::{Problem, Status, VoterStatus};
 pub(crate) use self::diagnostics::of as diagnostics;
 use self::evidence::Evidence;
 use self::failure::{Failure, parse};
+use self::limits::Distance;
 use self::questions::Examine;
 pub(crate) use self::questions::Questions;
 use self::report::{Received, Reports};
@@ -82,7 +84,7 @@ async fn ask(agent: &Agent, census: &Census) -> (Reports, BTreeMap<String, Failu
     }
     let (question, began) = (Examine { seed: fastrand::u64(..) }, Instant::now());
     let asked_ms = report::clock_ms();
-    let within = report::time_limit(agent);
+    let within = Distance::to(&agent.cluster, &able).report();
     let mut answers = agent.cluster.request_all(Target::members(able), &question).within(within);
     while let Some(Answer { member, result, .. }) = answers.next().await {
         let name = member.to_string();
@@ -144,8 +146,6 @@ async fn council(Agent { cluster, council, .. }: &Agent) -> Option<Finding> {
     };
     judge().await?;
     // An election or a busy voter needs a moment.
-    tokio::time::sleep(ELECTION).await;
+    tokio::time::sleep(Distance::to(cluster, council.local().voters).election()).await;
     judge().await
 }
-
-const ELECTION: Duration = Duration::from_secs(1);

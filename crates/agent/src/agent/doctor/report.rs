@@ -12,6 +12,7 @@ use mingle::monitoring::Path;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
+use super::limits::{self, Distance};
 use super::paths::{self, Tests};
 use super::questions::Examine;
 use crate::agent::Agent;
@@ -86,20 +87,10 @@ fn config(agent: &Agent) -> Config {
     agent.timing.of(agent.profile.config())
 }
 
-/// Returns the time for one connection. TCP repeats a lost first packet after a second.
-fn connection_time(agent: &Agent) -> Duration {
-    config(agent).probe_timeout.clamp(Duration::from_secs(2), Duration::from_secs(5))
-}
-
-/// Returns the time for an answer: a connection, and then tests that need one too.
-pub(super) fn time_limit(agent: &Agent) -> Duration {
-    2 * connection_time(agent) + Duration::from_secs(1)
-}
-
 pub(super) async fn answer(agent: &Agent, call: Call<Examine>) {
     let began = clock_ms();
     let test = |name: String| async move {
-        let path = agent.paths.test(&name, connection_time(agent)).await;
+        let path = agent.paths.test(&name, Distance::to(&agent.cluster, [&name]).exchange()).await;
         // In a connection, a long packet that is stuck holds up the short ones too.
         let is_stuck = path == Path::PacketsLost && !agent.transport.is_udp();
         (name, if is_stuck { Path::LongPacketsLost } else { path })
@@ -107,11 +98,13 @@ pub(super) async fn answer(agent: &Agent, call: Call<Examine>) {
     let peers = paths::peers(&agent.cluster, call.seed);
     // The majority may be back since the last call.
     let council = async {
-        if agent.council.local().has_missed_majority {
-            drop(timeout(connection_time(agent), agent.council.status_in_pages()).await);
+        let local = agent.council.local();
+        if local.has_missed_majority {
+            let within = Distance::to(&agent.cluster, local.voters).exchange();
+            drop(timeout(within, agent.council.status_in_pages()).await);
         }
     };
-    let restart = timeout(connection_time(agent), agent.rehearse_restart());
+    let restart = agent.rehearse_restart(limits::CHECKS);
     let (paths, restart, (), ()) = tokio::join!(
         join_all(peers.into_iter().map(test)),
         restart,
@@ -127,7 +120,7 @@ pub(super) async fn answer(agent: &Agent, call: Call<Examine>) {
         paths,
         clock_ms: [began, clock_ms()],
     };
-    report.findings.extend(restart.unwrap_or_default());
+    report.findings.extend(restart);
     report.shorten();
     // This fails if the member has given up.
     let _ = call.respond(&json_line(&report));

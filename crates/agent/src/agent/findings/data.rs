@@ -1,5 +1,7 @@
 //! Findings about stores and services.
 
+use std::collections::BTreeSet;
+
 use mingle::replication::{Fault, Status};
 
 use super::words::{argument, names, names_with};
@@ -86,4 +88,25 @@ pub(super) fn services(agent: &Agent) -> impl Iterator<Item = Finding> {
             .concerning("service", critical.iter().map(|offer| &offer.service))
     });
     down.into_iter().chain(critical)
+}
+
+/// Finds critical node checks. No instance reveals those of a member without services.
+pub(super) fn node_checks(agent: &Agent) -> Option<Finding> {
+    let (mut members, mut ids) = (BTreeSet::new(), BTreeSet::new());
+    for member in agent.cluster.members().iter().filter(|member| member.state.is_live()) {
+        let Some(checks) = agent.catalogue.services.checks(member.name()) else { continue };
+        for (check, status) in checks.of(None) {
+            if status == mingle_services::Status::Critical {
+                members.insert(member.name().to_owned());
+                ids.insert(check.id.clone());
+            }
+        }
+    }
+    (!members.is_empty()).then(|| {
+        Kind::NodeCheckCritical.on(
+            &members,
+            format!("A node check is critical on {}: {}.", names(&members), names(ids)),
+            "See the check output in the agent's log.",
+        )
+    })
 }

@@ -74,6 +74,7 @@ impl Files {
 fn inspect(agent: &Agent) -> JoinHandle<Vec<Finding>> {
     let (state_file, votes) = (agent.cluster.state_file(), agent.council.local().votes);
     let (access, transport) = (Arc::clone(&agent.access), agent.transport.clone());
+    let (name, council) = (agent.cluster.name().to_owned(), agent.council.clone());
     spawn_blocking(move || {
         let unused = access.unused_certificate().into_iter().chain(transport.unused_certificate());
         let fix = "Check that the certificate and its key are valid, and run \"mingle reload\".";
@@ -84,7 +85,9 @@ fn inspect(agent: &Agent) -> JoinHandle<Vec<Finding>> {
             // A write that has failed has a finding of its own.
             let unwritable = error.is_none().then(|| unwritable(folder)).flatten();
             findings.extend(unwritable.or_else(|| space(folder)));
-            findings.extend(votes.then(|| restart::of_voter(folder)).flatten());
+            let lost = votes.then(|| restart::of_voter(folder, &name)).flatten();
+            // A voter that was removed in the meantime has closed its file.
+            findings.extend(lost.filter(|_| council.local().votes));
         }
         findings
     })

@@ -53,6 +53,7 @@ kinds! {
         HandlerFailing = "handler_failing",
         JobOverdue = "job_overdue",
         JobFailed = "job_failed",
+        NodeCheckCritical = "node_check_critical",
         ServiceCritical = "service_critical",
         ServicesIncomplete = "services_incomplete",
         ZoneLost = "zone_lost",

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 
 use mingle::join::Census;
 use mingle::monitoring::Refused;
-use mingle::{Cluster, Conflict, EventKind, State, Stats};
+use mingle::{Cluster, Conflict, EventKind, Member, State, Stats};
 
 use super::Kind;
 use super::words::{argument, list, names, names_with, sentence};
@@ -49,25 +50,43 @@ fn refused(cluster: &Cluster) -> Vec<Finding> {
             .push(refused.from.to_canonical());
     }
     let finding = |((remedy, is_own_fault), hosts): ((&str, bool), Vec<IpAddr>)| {
-        let mut members = cluster.members();
-        members.retain(|member| !is_own_fault && hosts.contains(&member.address().ip()));
-        // Several members can share an address.
-        if members.iter().any(|member| member.state != State::Alive) {
-            members.retain(|member| member.state != State::Alive);
-        }
-        let own = if members.is_empty() { "the agent" } else { "the receiver" };
+        let members = cluster.members();
+        let senders = hosts.iter().filter(|_| !is_own_fault);
+        let senders: Vec<_> = senders.filter_map(|&host| sender(&members, host)).collect();
+        let own = if senders.is_empty() { "the agent" } else { "the receiver" };
         let remedy = remedy.replace("this node", own);
+        let remedy = LIBRARY_ADVICE.iter().fold(remedy, |text, advice| text.replace(advice, ""));
         let (reason, fix) = remedy.split_once("; ").unwrap_or((&remedy, "compare their settings"));
-        Kind::PeerRefused.about(
-            members.iter().map(|member| member.name()),
-            format!(
-                "Packets or streams from {} were rejected in the last 5 minutes: {reason}.",
-                list(&hosts)
-            ),
-            sentence(fix),
-        )
+        let (hosts, fix) = (list(&hosts), sentence(fix));
+        let rest = format!("in the last 5 minutes: {reason}.");
+        let cause = format!("Packets or streams from {hosts} were rejected {rest}");
+        if is_own_fault {
+            Kind::PeerRefused.here(cause, fix)
+        } else if senders.is_empty() {
+            let cause = format!("The agent rejected packets or streams from {hosts} {rest}");
+            Kind::PeerRefused.about([cluster.name()], cause, fix)
+        } else {
+            Kind::PeerRefused.about(senders, cause, fix)
+        }
     };
     hosts.into_iter().map(finding).collect()
+}
+
+/// The parts of the library's remedies that only a programmer can follow.
+const LIBRARY_ADVICE: [&str; 2] = [
+    " or Builder::ciphers",
+    ", or, in a program, turn Builder::verify_incoming off while encryption is rolled out",
+];
+
+/// Returns the member that probably sent the rejected messages from a host. Several processes can share
+/// a host, and a member that is alive has its messages accepted.
+fn sender(members: &[Arc<Member>], host: IpAddr) -> Option<&str> {
+    let mut candidates: Vec<_> = members.iter().filter(|it| it.address().ip() == host).collect();
+    if candidates.len() > 1 {
+        candidates.retain(|member| matches!(member.state, State::Suspect | State::Dead));
+    }
+    let [only] = candidates[..] else { return None };
+    (only.state != State::Alive).then(|| only.name())
 }
 
 /// Finds two nodes that claimed the same name in the last five minutes. This agent's own name has a

@@ -13,6 +13,7 @@ mod restart;
 mod words;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use mingle::Stats;
 use tokio::time::{sleep, timeout};
@@ -39,6 +40,7 @@ impl Agent {
         findings.extend(members::missing(self, stats));
         findings.extend(council::of_all(&self.cluster, &self.council));
         findings.extend(data::services(self));
+        findings.extend(data::node_checks(self));
         findings.extend(self.counters.findings(stats, &self.transport));
         if let Some(exhausted) = machine::descriptors() {
             // Without descriptors, every access to a file fails.
@@ -54,9 +56,11 @@ impl Agent {
 
     /// Reads the settings as a restart would, and reports why that would fail. Deriving keys from a
     /// passphrase is too expensive for [`Agent::findings`].
-    pub(super) async fn rehearse_restart(&self) -> Option<Finding> {
-        let finding =
-            restart::of_settings(self).await.filter(|_| machine::descriptors().is_none())?;
+    pub(super) async fn rehearse_restart(&self, within: Duration) -> Option<Finding> {
+        let finding = match timeout(within, restart::of_settings(self)).await {
+            Ok(finding) => finding.filter(|_| machine::descriptors().is_none())?,
+            Err(_) => restart::unchecked(within),
+        };
         Some(kind::attribute(finding, self.cluster.name()))
     }
 

@@ -2,11 +2,13 @@
 
 use std::path::Path;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use mingle::{Key, Keyring};
 use tokio::task::spawn_blocking;
 
 use super::Kind;
+use super::words::argument;
 use crate::agent::Agent;
 use crate::api::findings::Finding;
 use crate::settings::keys::{self, KeySource};
@@ -33,6 +35,14 @@ pub(super) async fn of_settings(agent: &Agent) -> Option<Finding> {
         });
     };
     of_keys(agent, &plan.keyring.unwrap_or_default(), &plan.key_source)
+}
+
+pub(super) fn unchecked(within: Duration) -> Finding {
+    Kind::RestartUnsafe.here(
+        format!("The restart check did not finish within {within:?}, so a restart may fail."),
+        "Check the CPU load, and the file systems of the configuration and the keys. Then run \
+         \"mingle doctor\" again.",
+    )
 }
 
 fn of_keys(agent: &Agent, configured: &Keyring, source: &KeySource) -> Option<Finding> {
@@ -63,14 +73,62 @@ fn can_communicate(configured: &Keyring, in_use: &[Key]) -> bool {
     }
 }
 
-/// Finds a voter whose file was deleted. The voter keeps using the open file until it stops.
-pub(super) fn of_voter(state_directory: &Path) -> Option<Finding> {
+/// Finds a voter whose file was deleted or replaced. The voter keeps using the open file until it stops.
+pub(super) fn of_voter(state_directory: &Path, name: &str) -> Option<Finding> {
     let file = state_directory.join("council.redb");
-    file.try_exists().is_ok_and(|exists| !exists).then(|| {
-        Kind::RestartUnsafe.here(
-            format!("The council file {file:?} was deleted, so a restart would cost the council a voter."),
-            "Restart the agent while all other voters are running, and run \"mingle council add NAME\" \
-             with its name. Repair one voter at a time.",
-        )
-    })
+    let (fate, steps) = match file.try_exists().ok()? {
+        false => ("deleted", "Restart"),
+        true if is_open(&file)? => return None,
+        true => ("replaced", "Move the file away, restart"),
+    };
+    Some(Kind::RestartUnsafe.here(
+        format!("The council file {file:?} was {fate}, so a restart would cost the council a voter."),
+        format!(
+            "{steps} the agent while all other voters are running, and run \"mingle council add {}\". \
+             Repair one voter at a time.",
+            argument(name)
+        ),
+    ))
+}
+
+/// Returns whether this process has opened the file that is now at this path, if the system tells.
+#[cfg(target_os = "linux")]
+fn is_open(file: &Path) -> Option<bool> {
+    use std::os::unix::fs::MetadataExt as _;
+
+    let identity = |path: &Path| path.metadata().ok().map(|it| (it.dev(), it.ino()));
+    let wanted = identity(file)?;
+    let mut descriptors = std::fs::read_dir("/proc/self/fd").ok()?.flatten();
+    Some(descriptors.any(|descriptor| identity(&descriptor.path()) == Some(wanted)))
+}
+
+#[cfg(not(target_os = "linux"))]
+const fn is_open(_file: &Path) -> Option<bool> {
+    None
+}
+
+#[cfg(test)]
+mod tests {
+    use mingle::Cluster;
+    use mingle_council::Council;
+
+    use super::*;
+    use crate::agent::Security;
+    use crate::settings::choices::Profile;
+    use crate::settings::endpoint::ListenAddress;
+
+    #[tokio::test]
+    async fn a_check_that_times_out_is_a_finding() {
+        let cluster = Cluster::builder("a").bind("127.0.0.1:0").start().await.unwrap();
+        let council = Council::join(&cluster).await.unwrap();
+        let http = ListenAddress::Address(cluster.local_addr());
+        let agent = Agent::new(cluster, council, http, Profile::Lan, Security::Loopback);
+        tokio::time::pause();
+        let within = Duration::from_secs(2);
+        assert_eq!(agent.rehearse_restart(within).await, None);
+        let _stuck_reload = agent.changing.lock().await;
+        let finding = agent.rehearse_restart(within).await.unwrap();
+        assert!(Kind::RestartUnsafe.is(&finding) && finding.cause.contains("did not finish"));
+        assert_eq!(finding.members, ["a"]);
+    }
 }

@@ -7,7 +7,7 @@ use std::fmt::Write as _;
 
 use self::bundle::Bundle;
 use super::client::Client;
-use super::{TIMEOUT, members_text, too_old};
+use super::{LONG_TIMEOUT, TIMEOUT, members_text, too_old};
 use crate::api::findings::{DoctorView, Finding};
 use crate::api::{MissingMember, Nothing, SelfView};
 use crate::error::Code;
@@ -16,7 +16,7 @@ use crate::output::{self, cell, escape, printable};
 use crate::settings::cli::DoctorArgs;
 
 pub(crate) fn doctor(args: &DoctorArgs) -> Result<(), Failure> {
-    let client = Client::new(&args.agent, if args.local { TIMEOUT } else { 3 * TIMEOUT })?;
+    let client = Client::new(&args.agent, if args.local { TIMEOUT } else { LONG_TIMEOUT })?;
     let bundle = args.bundle.as_deref().map(Bundle::create).transpose()?;
     let view = if args.local { local(&client) } else { whole(&client) }?;
     let printed = output::print(&if args.json { output::json(&view) } else { text(&view) });
