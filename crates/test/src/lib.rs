@@ -30,6 +30,7 @@
 //! | Type | Faults |
 //! |---|---|
 //! | [`World`] | Partitions, one-way links, firewalls, packet loss and latency |
+//! | [`Site`] | Slow and distant links: latency, bandwidth, queues and loss |
 //! | [`Host`] | Killed or paused processes, power cuts, network interface failures and clock skew |
 //! | [`Disk`] | Full, slow or failing disks; lost, corrupt or restored files |
 //!
@@ -89,6 +90,7 @@ mod process;
 mod run;
 mod seeds;
 mod shared;
+mod site;
 mod timeline;
 mod variables;
 mod watchdog;
@@ -96,9 +98,10 @@ mod world;
 
 pub use host::{Disk, Host};
 pub use machine::Machine;
-pub use network::Cut;
+pub use network::{Cut, Uplink};
 pub use process::IS_EXACT;
 pub use run::{Failure, run};
 pub use seeds::{for_seeds, for_seeds_exactly};
+pub use site::Site;
 pub use timeline::Trace;
 pub use world::{Outage, World};

@@ -18,8 +18,9 @@ use crate::computer::Computer;
 use crate::host::{Host, next_change, settle};
 use crate::kernel::Hardware;
 use crate::machine::Machine;
-use crate::network::{Cut, DELAY};
+use crate::network::{Cut, DELAY, Uplink};
 use crate::shared::{Millis, Shared, millis};
+use crate::site::Site;
 
 /// Simulated hosts, and the network between them. It is cheap to clone.
 ///
@@ -93,6 +94,12 @@ impl World {
         (0..=u16::MAX).skip(first).take(count).map(add).collect()
     }
 
+    /// Adds a [`Site`] without hosts.
+    #[must_use]
+    pub fn site(&self, uplink: Uplink) -> Site {
+        Site::new(&self.0.shared, uplink)
+    }
+
     /// Lets simulated time pass.
     pub async fn sleep(&self, time: Duration) {
         sleep(time).await;
@@ -161,7 +168,8 @@ impl World {
 /// Faults of the network.
 ///
 /// Streams behave as TCP does. While they cannot pass, they stall, and retry after 0.2 s, 0.4 s and so on,
-/// up to 2 minutes. They break after about 15 minutes. A dial tries again every 0.3 s, as with the real transports.
+/// up to 2 minutes. They break after about 15 minutes, or by keepalive after 12 if they are idle.
+/// A dial tries again every 0.3 s, as with the real transports.
 impl World {
     /// Separates these hosts from all others, in both directions. Nothing is refused; it just gets lost.
     pub async fn partition<'a, T: 'a>(&self, side: impl IntoIterator<Item = &'a Host<T>>) {

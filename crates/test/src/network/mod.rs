@@ -1,8 +1,10 @@
 //! Packets and streams between hosts.
 
+mod congestion;
 mod links;
 mod socket;
 mod streams;
+mod uplinks;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
@@ -12,16 +14,21 @@ use std::sync::Arc;
 use fastrand::Rng;
 use tokio::sync::Notify;
 
+use self::congestion::Feedback;
 pub use self::links::Cut;
 pub(crate) use self::links::DELAY;
 use self::links::Links;
 pub(crate) use self::socket::Socket;
 use self::streams::{End, EndId};
+pub(crate) use self::uplinks::Direction;
+pub use self::uplinks::Uplink;
+use self::uplinks::Uplinks;
 use crate::shared::Millis;
 
 #[derive(Debug)]
 pub(crate) struct Network {
     pub(crate) links: Links,
+    pub(crate) uplinks: Uplinks,
     now: Millis,
     random: Rng,
     /// All hosts, even those without power.
@@ -45,6 +52,7 @@ enum Arrival {
     },
     /// The next segments from this end of a stream.
     Segments(EndId),
+    Feedback(EndId, Feedback),
 }
 
 /// A port that a process has bound, for packets and streams.
@@ -61,11 +69,14 @@ struct Port {
 const MAX_WAITING: usize = 1024;
 /// The first port that a host chooses itself.
 const FIRST_FREE_PORT: u16 = 32_768;
+/// The bytes of the IP and UDP headers.
+const HEADERS: usize = 28;
 
 impl Network {
     pub(crate) fn new(random: Rng) -> Self {
         Self {
             links: Links::default(),
+            uplinks: Uplinks::default(),
             now: 0,
             random,
             hosts: BTreeSet::new(),
@@ -124,13 +135,16 @@ impl Network {
 
     /// Delivers everything that arrives until this time.
     pub(crate) fn advance_to(&mut self, now: Millis) {
-        self.now = now;
+        if std::mem::replace(&mut self.now, now) / 1000 < now / 1000 {
+            self.probe_idle_streams();
+        }
         while let Some(first) = self.agenda.first_entry().filter(|first| first.key().0 <= now) {
             match first.remove() {
                 (to, Arrival::Packet { from, port, bytes }) => {
                     self.deliver(from, (to, port).into(), bytes);
                 }
                 (_, Arrival::Segments(id)) => self.transmit(id),
+                (_, Arrival::Feedback(id, feedback)) => self.on_feedback(id, &feedback),
             }
         }
     }
@@ -153,6 +167,11 @@ impl Network {
     fn draw_arrival(&mut self, to: IpAddr) -> Millis {
         let arrival = self.now + self.draw_delay();
         self.links.held_until.get(&to).map_or(arrival, |&until| until.max(arrival))
+    }
+
+    /// Returns the time that a packet spends between sites; `None` if it is dropped there.
+    fn cross(&mut self, from: IpAddr, to: IpAddr, bytes: usize) -> Option<Millis> {
+        self.uplinks.cross(self.now, (from, to), bytes, &mut self.random)
     }
 
     fn draw_loss(&mut self) -> bool {
@@ -181,8 +200,11 @@ impl Network {
     fn send(&mut self, from: SocketAddr, to: SocketAddr, bytes: &[u8]) -> io::Result<()> {
         self.links.check_interface(from.ip(), to.ip())?;
         self.add_to_checksum(bytes);
-        if self.links.passes_packets(from.ip(), to.ip()) && !self.draw_loss() {
-            let (time, bytes) = (self.draw_arrival(to.ip()), bytes.to_vec());
+        if self.links.passes_packets(from.ip(), to.ip())
+            && !self.draw_loss()
+            && let Some(delay) = self.cross(from.ip(), to.ip(), HEADERS + bytes.len())
+        {
+            let (time, bytes) = (self.draw_arrival(to.ip()) + delay, bytes.to_vec());
             self.schedule(time, to.ip(), Arrival::Packet { from, port: to.port(), bytes });
         }
         Ok(())

@@ -13,10 +13,11 @@ use tokio::sync::Notify;
 use tokio::task::coop;
 use tokio::time::sleep;
 
+use super::congestion::HEADERS;
 use super::streams::EndId;
 use super::{Network, Port};
 use crate::kernel::Kernel;
-use crate::shared::Shared;
+use crate::shared::{Millis, Shared};
 
 /// A port for packets and streams.
 pub(crate) struct Socket {
@@ -59,11 +60,17 @@ impl Socket {
         self.network()?.links.check_interface(self.address.ip(), to.ip())?;
         for seconds in DIAL_PAUSES {
             let retry = sleep(Duration::from_secs(seconds));
-            self.travel().await?;
+            let there = self.network()?.cross(self.address.ip(), to.ip(), HEADERS);
+            let back = self.network()?.cross(to.ip(), self.address.ip(), HEADERS);
+            let Some((there, back)) = there.zip(back) else {
+                retry.await;
+                continue;
+            };
+            self.travel(there).await?;
             let answer = self.network()?.connect(self.address.ip(), to);
             // The stream exists before the answer travels back, so that a cancelled dial closes it.
             if let Some(answer) = answer.map(|answer| answer.map(|id| self.stream(id))) {
-                self.travel().await?;
+                self.travel(back).await?;
                 return answer;
             }
             retry.await;
@@ -71,8 +78,8 @@ impl Socket {
         Err(io::ErrorKind::TimedOut.into())
     }
 
-    async fn travel(&self) -> io::Result<()> {
-        let delay = self.network()?.draw_delay();
+    async fn travel(&self, between_sites: Millis) -> io::Result<()> {
+        let delay = self.network()?.draw_delay() + between_sites;
         sleep(Duration::from_millis(delay)).await;
         Ok(())
     }

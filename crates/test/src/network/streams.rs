@@ -5,6 +5,7 @@ use std::io::{self, Read as _};
 use std::net::{IpAddr, SocketAddr};
 use std::task::{Poll, Waker};
 
+use super::congestion::{SEGMENT, UNSENT, Window};
 use super::{Arrival, FIRST_FREE_PORT, MAX_WAITING, Network};
 use crate::shared::Millis;
 
@@ -18,7 +19,7 @@ const fn peer_of(id: EndId) -> EndId {
 #[derive(Debug)]
 pub(super) struct End {
     pub(super) host: IpAddr,
-    peer_host: IpAddr,
+    pub(super) peer_host: IpAddr,
     received: VecDeque<u8>,
     /// `true` if the peer's [`Segment::End`] has arrived.
     is_at_end: bool,
@@ -26,11 +27,16 @@ pub(super) struct End {
     /// The segments that the peer lacks, each with its earliest arrival.
     outgoing: VecDeque<(Millis, Segment)>,
     outgoing_bytes: usize,
+    /// The number of the next segment.
+    next_segment: u64,
+    pub(super) window: Window,
+    /// The time of the next keepalive probe, and the number of unanswered probes.
+    keepalive: (Millis, u32),
     state: State,
     /// `true` if the agenda has the next transmission.
     is_scheduled: bool,
     /// The number of failed transmissions in a row.
-    retries: u32,
+    pub(super) retries: u32,
     /// `true` if the peer could not acknowledge the last segments, which stalls later ones.
     is_unacknowledged: bool,
     reader: Option<Waker>,
@@ -38,10 +44,16 @@ pub(super) struct End {
 }
 
 #[derive(Debug)]
-enum Segment {
+pub(super) enum Segment {
     Data(Vec<u8>),
     End,
     Reset,
+}
+
+impl Segment {
+    pub(super) const fn size(&self) -> usize {
+        if let Self::Data(bytes) = self { bytes.len() } else { 0 }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,12 +68,16 @@ enum State {
 /// The size of each buffer, for sending and for receiving.
 const BUFFER: usize = 256 << 10;
 /// Linux's `TCP_RTO_MIN`, `TCP_RTO_MAX` and `tcp_retries2`.
-const FIRST_RETRY: Millis = 200;
-const LONGEST_RETRY: Millis = 120_000;
+pub(super) const FIRST_RETRY: Millis = 200;
+pub(super) const LONGEST_RETRY: Millis = 120_000;
 const MAX_RETRIES: u32 = 15;
+/// The idle time that mingle's transports set, and Linux's `tcp_keepalive_intvl` and `tcp_keepalive_probes`.
+const KEEPALIVE_IDLE: Millis = 45_000;
+const KEEPALIVE_INTERVAL: Millis = 75_000;
+const KEEPALIVE_PROBES: u32 = 9;
 
 impl End {
-    fn new(host: IpAddr, peer_host: IpAddr) -> Self {
+    fn new(host: IpAddr, peer_host: IpAddr, now: Millis) -> Self {
         Self {
             host,
             peer_host,
@@ -70,6 +86,9 @@ impl End {
             error: None,
             outgoing: VecDeque::new(),
             outgoing_bytes: 0,
+            next_segment: 0,
+            window: Window::new(),
+            keepalive: (now + KEEPALIVE_IDLE, 0),
             state: State::Open,
             is_scheduled: false,
             retries: 0,
@@ -77,6 +96,12 @@ impl End {
             reader: None,
             writer: None,
         }
+    }
+
+    /// Returns a segment that the peer lacks.
+    pub(super) fn segment(&mut self, number: u64) -> Option<&mut (Millis, Segment)> {
+        let from_end = usize::try_from(self.next_segment - number).ok()?;
+        self.outgoing.get_mut(self.outgoing.len().checked_sub(from_end)?)
     }
 
     fn is_receiving(&self) -> bool {
@@ -117,7 +142,8 @@ impl Network {
         }
         port.backlog.push_back((peer_of(id), (from, source_port).into()));
         port.has_backlog.notify_one();
-        self.ends.extend([(id, End::new(from, to.ip())), (peer_of(id), End::new(to.ip(), from))]);
+        self.ends.insert(id, End::new(from, to.ip(), self.now));
+        self.ends.insert(peer_of(id), End::new(to.ip(), from, self.now));
         Some(Ok(id))
     }
 
@@ -154,16 +180,18 @@ impl Network {
         if let Some(error) = end.error.or(is_shut_down.then_some(io::ErrorKind::BrokenPipe)) {
             return Poll::Ready(Err(error.into()));
         }
-        if end.outgoing_bytes == BUFFER {
+        let room = BUFFER.max(2 * end.window.size).saturating_sub(end.outgoing_bytes);
+        if room == 0 {
             end.writer = Some(waker.clone());
             return Poll::Pending;
         }
-        let bytes = &bytes[..bytes.len().min(BUFFER - end.outgoing_bytes)];
+        let bytes = &bytes[..bytes.len().min(room)];
         end.outgoing_bytes += bytes.len();
-        let host = end.host;
+        let (host, peer_host) = (end.host, end.peer_host);
         *self.stream_writes.entry(host).or_default() += 1;
         self.add_to_checksum(bytes);
-        self.enqueue(id, Segment::Data(bytes.to_vec()));
+        let size = if self.uplinks.separate(host, peer_host) { SEGMENT } else { usize::MAX };
+        bytes.chunks(size).for_each(|chunk| self.enqueue(id, Segment::Data(chunk.to_vec())));
         Poll::Ready(Ok(bytes.len()))
     }
 
@@ -192,17 +220,21 @@ impl Network {
     }
 
     fn enqueue(&mut self, id: EndId, segment: Segment) {
-        let Some(to) = self.ends.get(&id).map(|end| end.peer_host) else { return };
-        let arrival = self.draw_arrival(to);
+        let Some(&End { host, peer_host, .. }) = self.ends.get(&id) else { return };
+        let is_remote = self.uplinks.separate(host, peer_host);
+        let arrival = if is_remote { UNSENT } else { self.draw_arrival(peer_host) };
         if let Some(end) = self.ends.get_mut(&id) {
             end.outgoing.push_back((arrival, segment));
+            end.window.unsent.extend(is_remote.then_some(end.next_segment));
+            end.next_segment += 1;
         }
+        self.fill_window(id);
         self.schedule_segments(id);
     }
 
-    fn schedule_segments(&mut self, id: EndId) {
+    pub(super) fn schedule_segments(&mut self, id: EndId) {
         let Some(end) = self.ends.get_mut(&id).filter(|end| !end.is_scheduled) else { return };
-        let Some(&(arrival, _)) = end.outgoing.front() else { return };
+        let Some(&(arrival, _)) = end.outgoing.front().filter(|it| it.0 != UNSENT) else { return };
         end.is_scheduled = true;
         let to = end.peer_host;
         self.schedule(arrival.max(self.now + 1), to, Arrival::Segments(id));
@@ -220,6 +252,7 @@ impl Network {
             Some(peer) if arrives && (is_answered || !end.is_unacknowledged) => {
                 hand_over(&mut end, peer, self.now);
                 (end.retries, end.is_unacknowledged) = (0, !is_answered);
+                [end.keepalive, peer.keepalive] = [(self.now + KEEPALIVE_IDLE, 0); 2];
                 has_room = peer.received.len() < BUFFER;
             }
             None if arrives && is_answered => {
@@ -239,8 +272,30 @@ impl Network {
         if end.state != State::Closed || !end.outgoing.is_empty() {
             self.ends.insert(id, end);
         }
+        self.fill_window(id);
         if has_room {
             self.schedule_segments(id);
+        }
+    }
+
+    /// Sends the keepalive probes that are due, which end idle streams whose peer is gone.
+    pub(super) fn probe_idle_streams(&mut self) {
+        let is_due = |end: &End| end.keepalive.0 <= self.now && end.error.is_none();
+        let due = self.ends.iter().filter(|(_, end)| is_due(end) && end.is_receiving());
+        for id in Vec::from_iter(due.map(|(&id, _)| id)) {
+            let has_peer = self.ends.get(&peer_of(id)).is_some_and(|peer| peer.error.is_none());
+            // A stream with data in transit has its retries instead.
+            let Some(end) = self.ends.get_mut(&id).filter(|end| !end.is_scheduled) else {
+                continue;
+            };
+            let is_answered = self.links.passes(end.host, end.peer_host)
+                && self.links.passes(end.peer_host, end.host);
+            match end.keepalive.1 {
+                _ if is_answered && has_peer => end.keepalive = (self.now + KEEPALIVE_IDLE, 0),
+                _ if is_answered => end.break_with(io::ErrorKind::ConnectionReset),
+                KEEPALIVE_PROBES => end.break_with(io::ErrorKind::TimedOut),
+                probes => end.keepalive = (self.now + KEEPALIVE_INTERVAL, probes + 1),
+            }
         }
     }
 }

@@ -4,7 +4,7 @@ use std::io::ErrorKind;
 use std::time::Duration;
 
 use mingle::transport::{AnyTransport, Transport};
-use mingle_test::{Cut, Host, World, for_seeds_exactly};
+use mingle_test::{Cut, Host, Uplink, World, for_seeds_exactly};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, timeout};
 
@@ -87,7 +87,7 @@ fn a_stream_without_acknowledgements_delivers_only_its_first_bytes_and_breaks() 
 }
 
 #[test]
-fn a_kill_ends_streams_and_a_power_cut_is_noticed_only_by_a_later_write() {
+fn a_kill_ends_streams_and_a_power_cut_is_noticed_by_a_later_write() {
     for_seeds_exactly(0..3, |world| async move {
         let hosts = pair(&world).await;
         let (mut near, _far) = connect(&hosts).await;
@@ -97,7 +97,7 @@ fn a_kill_ends_streams_and_a_power_cut_is_noticed_only_by_a_later_write() {
         let (mut near, _far) = connect(&hosts).await;
         hosts[1].power_cut().await;
         hosts[1].restart().await;
-        assert!(timeout(60 * SECOND, near.read_u8()).await.is_err());
+        assert!(timeout(40 * SECOND, near.read_u8()).await.is_err());
         near.write_all(&[1]).await.unwrap();
         assert_eq!(near.read_u8().await.unwrap_err().kind(), ErrorKind::ConnectionReset);
     });
@@ -174,5 +174,57 @@ fn a_delayed_response_arrives_before_the_next_fault() {
             world.partition(&hosts[..1]).await;
         };
         assert_eq!(tokio::join!(call, faults).0, 20);
+    });
+}
+
+#[test]
+fn keepalive_ends_an_idle_stream_to_a_dead_host() {
+    for (restarts, expected) in
+        [(false, (ErrorKind::TimedOut, 12)), (true, (ErrorKind::ConnectionReset, 0))]
+    {
+        for_seeds_exactly(0..1, move |world| async move {
+            world.set_time_limit(800 * SECOND);
+            let hosts = pair(&world).await;
+            let (mut near, _far) = connect(&hosts).await;
+            hosts[1].power_cut().await;
+            if restarts {
+                hosts[1].restart().await;
+            }
+            let error = hosts[0].run(async move |_| near.read_u8().await).await.unwrap_err();
+            assert_eq!((error.kind(), world.elapsed().as_secs() / 60), expected);
+        });
+    }
+}
+
+#[test]
+fn a_stream_fills_an_uplink_and_delays_its_packets() {
+    for_seeds_exactly(0..2, |world| async move {
+        let hosts = pair(&world).await;
+        let site = world.site(Uplink::new(SECOND / 20).bandwidth(1_000_000).queue(SECOND / 2));
+        site.add(&hosts[1..]);
+        let (mut near, mut far) = connect(&hosts).await;
+        let data = Vec::from_iter((0..625_000_u32).flat_map(u32::to_le_bytes));
+        let (sent, began) = (data.clone(), world.elapsed());
+        let writing = hosts[0].run(async move |_| near.write_all(&sent).await.unwrap());
+        let reading = hosts[1].run(async move |_| {
+            let mut received = Vec::new();
+            far.read_to_end(&mut received).await.map(|_| received)
+        });
+        let packet = async {
+            world.sleep(10 * SECOND).await;
+            // A full queue drops some packets.
+            loop {
+                let sent = world.elapsed();
+                hosts[0].output().try_send_to(b"ping", hosts[1].address()).unwrap();
+                if hosts[1].run(async |it| timeout(SECOND, it.readable()).await.is_ok()).await {
+                    return (world.elapsed() - sent).as_millis();
+                }
+            }
+        };
+        let ((), received, delay) = tokio::join!(writing, reading, packet);
+        assert!(received.unwrap() == data);
+        assert!((20..23).contains(&(world.elapsed() - began).as_secs()), "{:?}", world.elapsed());
+        assert!((250..600).contains(&delay), "the packet took {delay} ms");
+        assert!((2_550_000..2_650_000).contains(&site.bytes_received()));
     });
 }
