@@ -137,7 +137,8 @@ fn in_order<'a>(
 /// The place from which a delta comes.
 #[derive(Clone, Copy)]
 pub(crate) enum Source {
-    Peer,
+    /// A peer, which has encoded the delta at least this long ago.
+    Peer(Duration),
     /// The node's own file, which has had the delta for this long.
     File(Duration),
 }
@@ -163,7 +164,7 @@ pub(crate) fn decode(
         decoder.delta.writers += usize::from(is_new);
         // The node's own file has no limit, and known writers can always continue.
         let has_too_many = is_new && decoder.delta.writers > MAX_WRITERS;
-        if (has_too_many || count > MAX_COUNT) && matches!(source, Source::Peer) {
+        if (has_too_many || count > MAX_COUNT) && matches!(source, Source::Peer(_)) {
             return Err(MergeError::TooLarge);
         }
     }
@@ -250,11 +251,12 @@ impl Decoder<'_> {
             Format::V1 => self.number()?.checked_sub(1).map(|left| Life { left, downtime: None }),
             Format::V2 => Life::decode(self.bytes)?,
         };
-        let Source::File(age) = self.source else { return Ok(life) };
-        Ok(life.map(|life| match self.format {
+        Ok(life.map(|life| match (self.source, self.format) {
             // The age of an old file includes downtimes, which its wall clock measured.
-            Format::V1 => Life { downtime: Some(millis(age)), ..life },
-            Format::V2 => Life { left: life.left.saturating_sub(millis(age)), ..life },
+            (Source::File(age), Format::V1) => Life { downtime: Some(millis(age)), ..life },
+            (Source::File(age) | Source::Peer(age), _) => {
+                Life { left: life.left.saturating_sub(millis(age)), ..life }
+            }
         }))
     }
 
@@ -281,7 +283,7 @@ impl Decoder<'_> {
         self.delta.bytes += bytes;
         // The writers of intervals may come later in the delta.
         let size = self.delta.bytes + Interval::bytes(self.delta.removed.len(), MAX_WRITERS);
-        if matches!(self.source, Source::Peer) && size > self.replica.hard_limit() {
+        if matches!(self.source, Source::Peer(_)) && size > self.replica.hard_limit() {
             return Err(MergeError::TooLarge);
         }
         Ok(())

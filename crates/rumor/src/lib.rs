@@ -36,6 +36,8 @@
 //! and the simulator run the same code.
 
 mod delivery;
+mod directory;
+mod feed;
 mod journal;
 mod links;
 mod machine;
@@ -44,9 +46,12 @@ mod peers;
 mod pieces;
 mod pulls;
 mod records;
+mod transfers;
 mod tree;
 
 pub use delivery::{Cursor, Delivery};
 pub use journal::{RestoreError, Save, SharedSave};
-pub use machine::{Counters, MAX_REQUEST, Machine, Output};
+pub use machine::{Counters, FirstSync, MAX_PUSH, MAX_REQUEST, Machine, Output};
+pub use message::answer_absent;
 pub use pieces::Pieces;
+pub use transfers::Progress;

@@ -3,6 +3,8 @@
 use mingle_reconcile::codec::{Malformed, Reader, put_bytes, put_number, put_word};
 use mingle_reconcile::{Digest, Id};
 
+use crate::Progress;
+
 /// A message. The fields are encoded in this order.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Message<'a> {
@@ -26,6 +28,23 @@ pub(crate) struct Extension<'a> {
     pub(crate) size: u64,
     /// A probe has a question about times to live here, and a reply has the answer.
     pub(crate) times: &'a [u8],
+    /// `None` from or for a node before mingle 0.5, which ignores these bytes.
+    pub(crate) report: Option<Report>,
+}
+
+/// The state of the sender. It announces that the sender knows all kinds from [`Kind::PullUpTo`] on.
+///
+/// Its encoding is a number with one bit for each field, and then the optional fields that are set.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Report {
+    /// `true` if its first sync is complete.
+    pub(crate) is_synced: bool,
+    /// `true` if the receiver is its parent.
+    pub(crate) is_child: bool,
+    /// In the probes and replies of a gateway, its mean distance to the other zones.
+    pub(crate) remoteness: Option<u16>,
+    /// In an offer, the last count that the receiver has acknowledged.
+    pub(crate) acknowledged: Option<u64>,
 }
 
 const VERSION: u64 = 2;
@@ -51,20 +70,39 @@ pub(crate) enum Kind<'a> {
     /// Confirms that the sender has stored this write.
     Held(Id),
     /// Passes on the deltas that lead to the sender's `count`, each with its length in front. They need
-    /// the push that led to `after`, unless that is 0.
-    Push { after: u64, count: u64, deltas: &'a [u8] },
+    /// the push that led to `after`, unless that is 0. With `has_ages`, each delta follows its age in
+    /// milliseconds.
+    Push { after: u64, count: u64, deltas: &'a [u8], has_ages: bool },
     /// Announces the digest to a neighbour in the tree, and requests a [`Kind::Ack`].
     Offer,
     /// Reports that the sender has all that the receiver had at this count; 0 if that is unknown.
     Ack(u64),
     /// Announces the digest, and asks the receiver to announce its writes up to this count too.
     Alarm(u64),
+    /// Pulls on a stream, unless the delta has more bytes than this.
+    PullUpTo(u64),
+    /// Reports that the sender has not opened the replica.
+    Absent,
+    /// Asks a nearby peer to wait for the sender's download.
+    Fetching(Progress),
+    /// Asks a peer to wait for the tree, because a zone above is downloading.
+    Coming,
 }
 
 /// The most bytes of a pull or a delta, without listed writers and the delta itself.
 pub(crate) const HEAD: usize = 48;
 /// The most bytes of a push, without its deltas.
 pub(crate) const PUSH_HEAD: usize = HEAD + 28;
+
+/// Returns the response to a packet for a replica that is not open, if the sender expects one.
+#[must_use]
+pub fn answer_absent(packet: &[u8]) -> Option<Vec<u8>> {
+    let Message { token: echo, kind, extension, .. } = Message::decode(packet, 0).ok()?;
+    let expects_answer = matches!(kind, Kind::Probe(_) | Kind::Offer | Kind::Push { .. });
+    let (digest, kind) = (Digest::default(), Kind::Absent);
+    let answer = Message { wall: 0, token: 0, echo, digest, kind, extension: None };
+    (expects_answer && extension?.report.is_some()).then(|| answer.encode(0))
+}
 
 impl<'a> Message<'a> {
     /// Encodes the start of a message. Only a delta can continue in `more` bytes.
@@ -84,16 +122,26 @@ impl<'a> Message<'a> {
             Kind::Ambiguous => 6,
             Kind::Confirm(_) => 7,
             Kind::Held(_) => 8,
-            Kind::Push { .. } => 9,
+            Kind::Push { has_ages: false, .. } => 9,
             Kind::Offer => 10,
             Kind::Ack(_) => 11,
             Kind::Alarm(_) => 12,
+            Kind::PullUpTo(_) => 13,
+            Kind::Absent => 14,
+            Kind::Fetching(_) => 15,
+            Kind::Coming => 16,
+            Kind::Push { has_ages: true, .. } => 17,
         });
         match self.kind {
             Kind::Probe(time) | Kind::Reply(time) => put_number(time, &mut out),
             Kind::Ack(count) | Kind::Alarm(count) => put_number(count, &mut out),
+            Kind::PullUpTo(bytes) => put_number(bytes, &mut out),
+            Kind::Fetching(Progress { received, total }) => {
+                put_number(received, &mut out);
+                put_number(total.unwrap_or(0), &mut out);
+            }
             Kind::Confirm(id) | Kind::Held(id) => id.encode(&mut out),
-            Kind::Push { after, count, deltas } => {
+            Kind::Push { after, count, deltas, .. } => {
                 put_number(after, &mut out);
                 put_number(count, &mut out);
                 put_bytes(deltas, &mut out);
@@ -103,11 +151,18 @@ impl<'a> Message<'a> {
                 put_number((delta.len() + more) as u64, &mut out);
                 out.extend_from_slice(delta);
             }
-            Kind::News | Kind::Pull | Kind::TooLong | Kind::Ambiguous | Kind::Offer => {}
+            Kind::News
+            | Kind::Pull
+            | Kind::TooLong
+            | Kind::Ambiguous
+            | Kind::Offer
+            | Kind::Absent
+            | Kind::Coming => {}
         }
-        if let Some(Extension { size, times }) = self.extension {
+        if let Some(Extension { size, times, report }) = self.extension {
             [VERSION, size, times.len() as u64].into_iter().for_each(|it| put_number(it, &mut out));
             out.extend_from_slice(times);
+            report.into_iter().for_each(|report| report.encode(&mut out));
         }
         out
     }
@@ -130,7 +185,8 @@ impl<'a> Message<'a> {
             6 => Kind::Ambiguous,
             7 => Kind::Confirm(Id::decode(reader)?),
             8 => Kind::Held(Id::decode(reader)?),
-            9 => Kind::Push {
+            kind @ (9 | 17) => Kind::Push {
+                has_ages: kind == 17,
                 after: reader.number()?,
                 count: reader.number()?,
                 deltas: reader.bytes()?,
@@ -138,6 +194,13 @@ impl<'a> Message<'a> {
             10 => Kind::Offer,
             11 => Kind::Ack(reader.number()?),
             12 => Kind::Alarm(reader.number()?),
+            13 => Kind::PullUpTo(reader.number()?),
+            14 => Kind::Absent,
+            15 => Kind::Fetching(Progress {
+                received: reader.number()?,
+                total: Some(reader.number()?).filter(|&total| total > 0),
+            }),
+            16 => Kind::Coming,
             _ => return Err(Malformed::default()),
         };
         let extension =
@@ -149,9 +212,25 @@ impl<'a> Message<'a> {
 impl<'a> Extension<'a> {
     /// Ignores further bytes, which later versions may add.
     fn decode(reader: &mut Reader<'a>) -> Result<Self, Malformed> {
-        let (version, size, length) = (reader.number()?, reader.number()?, reader.number()?);
-        let times = usize::try_from(length).ok().and_then(|length| reader.rest().get(..length));
-        let times = times.filter(|_| version >= VERSION).ok_or_else(Malformed::default)?;
-        Ok(Self { size, times })
+        let (version, size, times) = (reader.number()?, reader.number()?, reader.bytes()?);
+        let report = (!reader.rest().is_empty()).then(|| Report::decode(reader)).transpose()?;
+        (version >= VERSION).then_some(Self { size, times, report }).ok_or_else(Malformed::default)
+    }
+}
+
+impl Report {
+    fn encode(self, out: &mut Vec<u8>) {
+        let fields = [self.remoteness.map(u64::from), self.acknowledged];
+        let bits = [self.is_synced, self.is_child].into_iter().chain(fields.map(|it| it.is_some()));
+        put_number(bits.zip(0..).map(|(is_set, bit)| u64::from(is_set) << bit).sum(), out);
+        fields.into_iter().flatten().for_each(|field| put_number(field, out));
+    }
+
+    fn decode(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
+        let bits = reader.number()?;
+        let is_set = |bit: u32| bits & (1 << bit) != 0;
+        let mut field = |bit| is_set(bit).then(|| reader.number()).transpose();
+        let remoteness = field(2)?.map(|number| u16::try_from(number).unwrap_or(u16::MAX));
+        Ok(Self { is_synced: is_set(0), is_child: is_set(1), remoteness, acknowledged: field(3)? })
     }
 }

@@ -70,6 +70,10 @@ impl Peers {
         let Ok(place) = self.listed.binary_search(&peer) else { return };
         self.listed.remove(place);
         self.new.retain(|&other| other != peer);
+        self.forget_contact(peer);
+    }
+
+    pub(crate) fn forget_contact(&mut self, peer: SocketAddr) {
         self.contacts.retain(|contact| contact.address != peer);
     }
 

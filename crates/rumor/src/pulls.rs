@@ -1,4 +1,4 @@
-//! Decides from which peer to pull next.
+//! The peers that are ahead, and the pull that runs in packets.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -7,14 +7,13 @@ use std::time::Duration;
 use mingle_proto::Instant;
 use mingle_reconcile::{Digest, Replica};
 
-/// The peers that are ahead. They take turns, so one whose digests lie cannot starve the others.
+use crate::directory::MAX_RTT;
+
 #[derive(Debug, Default)]
 pub(crate) struct Pulls {
     waiting: VecDeque<Source>,
-    /// The only running pull, with its deadline.
+    /// The only pull in a packet, with its deadline.
     running: Option<(Source, Instant)>,
-    /// The smoothed round trip time to all peers, and its mean deviation (RFC 6298).
-    rtt: Option<(Duration, Duration)>,
     refusal: Option<Refusal>,
 }
 
@@ -41,6 +40,53 @@ pub(crate) struct Source {
     /// The number of writers that the pull must list, because fewer were ambiguous.
     pub(crate) must_list: Option<usize>,
     pub(crate) tries: u32,
+    /// The time since which it waits for its turn.
+    pub(crate) since: Instant,
+    /// The earliest times for a pull in a packet and on a stream.
+    pub(crate) ready: Instant,
+    pub(crate) stream_ready: Instant,
+    /// A limit at which it has rejected a pull.
+    pub(crate) exceeds: u64,
+    /// `true` if it is pulled even if its digest shows nothing new.
+    pub(crate) is_needed: bool,
+    /// `true` if its first sync was complete.
+    pub(crate) is_synced: bool,
+    /// `true` for the offer of a neighbour in another zone, whose news no other neighbour has.
+    pub(crate) is_branch: bool,
+}
+
+impl Source {
+    pub(crate) const fn new(
+        peer: SocketAddr,
+        token: u64,
+        digest: Digest,
+        via: Via,
+        now: Instant,
+    ) -> Self {
+        Self {
+            peer,
+            token,
+            digest,
+            size: None,
+            via,
+            must_list: None,
+            tries: 0,
+            since: now,
+            ready: now,
+            stream_ready: now,
+            exceeds: 0,
+            is_needed: false,
+            is_synced: false,
+            is_branch: false,
+        }
+    }
+
+    pub(crate) const fn due(&self) -> Instant {
+        match self.via {
+            Via::Packet => self.ready,
+            Via::Stream => self.stream_ready,
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,40 +96,64 @@ pub(crate) enum Via {
 }
 
 const MAX_WAITING: usize = 8;
+/// The limit with the sources that are needed, such as the neighbours of a hub.
+const MAX_NEEDED: usize = 256;
 const MAX_TRIES: u32 = 6;
 /// The number of missing writes above which a delta is not expected to fit into a packet.
 const MANY: u64 = 64;
-/// The time after which the next pull starts, although a stream may still deliver its delta.
-const STREAM_TIMEOUT: Duration = Duration::from_secs(5);
-/// The timeout for packets until a round trip has been measured.
-const FIRST_TIMEOUT: Duration = Duration::from_millis(200);
-const MAX_TIMEOUT: Duration = Duration::from_secs(2);
-/// The least margin of a timeout, for the resolution of timers.
-const MARGIN: Duration = Duration::from_millis(1);
 /// The pause after a delta that was too large. Each attempt costs the peer a whole transfer.
 const AVOIDANCE: Duration = Duration::from_secs(60);
 
 impl Pulls {
-    pub(crate) fn offer(&mut self, source: Source) {
-        if let Some(known) = self.waiting.iter_mut().find(|known| known.peer == source.peer) {
-            (known.token, known.digest, known.size) = (source.token, source.digest, source.size);
-        } else {
+    pub(crate) fn offer(&mut self, source: Source, now: Instant) {
+        let Some(known) = self.waiting.iter_mut().find(|known| known.peer == source.peer) else {
             // Keep the latest offer, because it may be the only one with the last write.
-            self.waiting.truncate(MAX_WAITING - 1);
-            self.waiting.push_back(source);
+            if self.waiting().filter(|it| !it.is_needed).count() >= MAX_WAITING
+                && let Some(last) = self.waiting.iter().rposition(|it| !it.is_needed)
+            {
+                self.waiting.remove(last);
+            }
+            self.waiting.truncate(MAX_NEEDED - 1);
+            return self.waiting.push_back(source);
+        };
+        // A delayed pull keeps its first digest, so it is dropped when the tree has brought those writes.
+        if source.stream_ready <= now || known.token != source.token {
+            known.digest = source.digest;
+        }
+        (known.token, known.size, known.is_synced) = (source.token, source.size, source.is_synced);
+        known.ready = known.ready.min(source.ready);
+        known.stream_ready = known.stream_ready.min(source.stream_ready);
+        known.is_needed |= source.is_needed;
+        known.is_branch |= source.is_branch;
+    }
+
+    pub(crate) fn waiting(&self) -> impl Iterator<Item = &Source> {
+        self.waiting.iter()
+    }
+
+    pub(crate) fn take(&mut self, peer: SocketAddr) -> Option<Source> {
+        self.waiting.remove(self.waiting.iter().position(|source| source.peer == peer)?)
+    }
+
+    pub(crate) fn postpone(&mut self, peer: SocketAddr, until: Instant) {
+        for source in self.waiting.iter_mut().filter(|source| source.peer == peer) {
+            source.stream_ready = source.stream_ready.max(until);
         }
     }
 
-    /// Starts the next pull, unless one is running. A packet can list `most` writers.
-    pub(crate) fn start(&mut self, replica: &Replica, most: usize) -> Option<Source> {
+    /// Pulls from these peers only if their digests show something new.
+    pub(crate) fn release(&mut self, is_meant: impl Fn(SocketAddr) -> bool) {
+        self.waiting.iter_mut().for_each(|source| source.is_needed &= !is_meant(source.peer));
+    }
+
+    /// Drops the useless sources, and chooses a way for each of the others. A packet can list `most` writers.
+    pub(crate) fn update(&mut self, replica: &Replica, most: usize) {
         let (now, seen) = (replica.now().instant, replica.seen());
         if let Some((source, _)) = self.running.take_if(|(_, deadline)| *deadline <= now) {
-            self.retry_later(source);
+            self.retry_later(Source { since: now, ..source });
         }
-        if self.running.is_some() {
-            return None;
-        }
-        self.waiting.retain(|source| source.tries < MAX_TRIES && seen.is_behind(&source.digest));
+        self.waiting
+            .retain(|it| it.tries < MAX_TRIES && (it.is_needed || seen.is_behind(&it.digest)));
         if let Some(refusal) = self.refusal.filter(|refusal| now < refusal.until) {
             let may_fit = |size: u64| {
                 size <= replica.hard_limit() as u64 && together(size, replica) < refusal.size
@@ -91,39 +161,44 @@ impl Pulls {
             (self.waiting)
                 .retain(|it| it.digest.count() < refusal.writes || it.size.is_some_and(may_fit));
         }
-        let mut source = self.waiting.pop_front()?;
-        let is_far_ahead = source.digest.count().saturating_sub(seen.count()) > MANY;
-        let is_too_long = source.must_list.is_some() && seen.writers() > most;
-        // A path that drops long packets still lets a stream through.
-        if is_far_ahead || is_too_long || source.tries == MAX_TRIES - 1 {
-            source.via = Via::Stream;
+        for source in self.waiting.iter_mut().filter(|source| source.ready <= now) {
+            let is_far_ahead = source.digest.count().saturating_sub(seen.count()) > MANY;
+            let is_too_long = source.must_list.is_some() && seen.writers() > most;
+            // A path that drops long packets still lets a stream through.
+            if is_far_ahead || is_too_long || source.tries == MAX_TRIES - 1 {
+                source.via = Via::Stream;
+            }
         }
-        let timeout = match source.via {
-            Via::Packet => (self.timeout() * (1 << (source.tries / 2))).min(MAX_TIMEOUT),
-            Via::Stream => STREAM_TIMEOUT,
-        };
+    }
+
+    /// Starts a pull in a packet. `timeout` is that of the first try.
+    pub(crate) fn start(&mut self, mut source: Source, now: Instant, timeout: Duration) {
+        let timeout = (timeout * (1 << (source.tries / 2))).min(MAX_RTT);
         source.tries += 1;
-        self.running = Some((source.clone(), now + timeout));
-        Some(source)
+        self.running = Some((source, now + timeout));
     }
 
     fn retry_later(&mut self, source: Source) {
         if let Some(known) = self.waiting.iter_mut().find(|known| known.peer == source.peer) {
             known.tries = source.tries;
-        } else if source.via == Via::Packet {
+            known.is_needed |= source.is_needed;
+        } else {
             self.waiting.push_back(source);
         }
     }
 
-    /// Ends the running pull if it went to this peer in this way.
-    pub(crate) fn finish(&mut self, peer: SocketAddr, via: Via) -> Option<Source> {
-        let is_meant = |source: &Source| source.peer == peer && source.via == via;
-        self.running.take_if(|(source, _)| is_meant(source)).map(|(source, _)| source)
+    /// Ends the running pull if it went to this peer.
+    pub(crate) fn finish(&mut self, peer: SocketAddr) -> Option<Source> {
+        self.running.take_if(|(source, _)| source.peer == peer).map(|(source, _)| source)
     }
 
-    /// Makes this the next pull.
-    pub(crate) fn repeat(&mut self, source: Source) {
-        self.waiting.retain(|known| known.peer != source.peer);
+    /// Queues a pull again. It keeps its turn.
+    pub(crate) fn repeat(&mut self, mut source: Source) {
+        if let Some(later) = self.take(source.peer) {
+            source.stream_ready = source.stream_ready.min(later.stream_ready);
+            source.is_needed |= later.is_needed;
+            source.is_branch |= later.is_branch;
+        }
         self.waiting.push_front(source);
     }
 
@@ -149,23 +224,6 @@ impl Pulls {
 
     pub(crate) fn deadline(&self) -> Option<Instant> {
         self.running.as_ref().map(|&(_, deadline)| deadline)
-    }
-
-    pub(crate) fn measured(&mut self, rtt: Duration) {
-        let rtt = rtt.min(MAX_TIMEOUT);
-        self.rtt = Some(self.rtt.map_or((rtt, rtt / 4), |(mean, deviation)| {
-            ((mean * 7 + rtt) / 8, (deviation * 3 + mean.abs_diff(rtt)) / 4)
-        }));
-    }
-
-    /// Returns the mean round trip, or zero before the first.
-    pub(crate) fn round_trip(&self) -> Duration {
-        self.rtt.unwrap_or_default().0
-    }
-
-    /// Returns a tighter timeout than that of TCP, because a needless retry costs only two packets.
-    pub(crate) fn timeout(&self) -> Duration {
-        self.rtt.map_or(FIRST_TIMEOUT, |(mean, deviation)| mean + (deviation * 2).max(MARGIN))
     }
 }
 

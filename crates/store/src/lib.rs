@@ -45,7 +45,9 @@ mod watch;
 mod write;
 
 pub use entry::{Entry, Version};
-pub use mingle::replication::{DEFAULT_LIMIT, Full, HoldError, OpenError, Status, check_name};
+pub use mingle::replication::{
+    DEFAULT_LIMIT, FirstSync, Full, HoldError, OpenError, Progress, Status, check_name,
+};
 pub use store::Store;
 pub use watch::{Change, Watch};
 pub use write::{MAX_KEY, MAX_VALUE, Write, WriteError, Written};

@@ -105,8 +105,21 @@ impl Store {
         Watch::with_listing(self.0.clone(), prefix.into())
     }
 
-    /// Waits until another member with this store has answered, and this one has pulled its entries.
-    /// Returns `false` if the store closes first. Add a timeout if this member may be the only one.
+    /// Waits until this member has pulled from a member that has synced, or from every reachable
+    /// member that has the store. Returns `false` if the store closes first. It waits for as long as
+    /// the node knows no other member, so add a timeout if the node may be alone.
+    ///
+    /// ```
+    /// # async fn example(store: mingle_store::Store) {
+    /// use std::time::Duration;
+    ///
+    /// while tokio::time::timeout(Duration::from_secs(5), store.caught_up()).await.is_err() {
+    ///     let status = store.status();
+    ///     let received = status.transfer.map_or(0, |transfer| transfer.received);
+    ///     println!("{:?}: {received} bytes after {:?}", status.first_sync, status.lag);
+    /// }
+    /// # }
+    /// ```
     pub async fn caught_up(&self) -> bool {
         self.0.caught_up().await
     }
@@ -119,7 +132,7 @@ impl Store {
 
     /// Closes the store for all handles, and waits until it is saved. Reads still work afterwards.
     ///
-    /// It first waits up to a second for a member to get the last writes, as `Cluster::leave` does.
+    /// It first waits briefly for a member to get the last writes, as `Cluster::leave` does.
     /// Dropping the store or stopping the node does not.
     pub async fn close(&self) {
         self.0.close().await;

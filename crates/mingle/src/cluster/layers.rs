@@ -6,7 +6,7 @@ use std::time::Duration;
 use mingle_wire::messaging::{Note, Publication};
 use mingle_wire::native::Replicated;
 
-use super::replicas::ClusterLink;
+use super::replicas::{self, ClusterLink};
 use crate::driver::extension::Extension;
 use crate::driver::{Hooks, Task};
 use crate::messaging::{self, Compression, Messaging};
@@ -54,8 +54,14 @@ impl Hooks for Layers {
     fn on_replica_packet(&self, packet: Replicated<'_>) {
         let Shared { published, traffic, .. } = &*self.messaging.shared;
         let sender = published.timeline.member(packet.sender);
+        let from = sender.as_ref().map(|sender| sender.address());
         if sender.and_then(|sender| self.replicas.deliver(sender, packet)).is_none() {
             traffic.tallies.count(Tally::ReplicaPacketsIgnored);
+            if let Some(to) = from.filter(|_| self.replicas.lacks(packet.replica))
+                && let Some(answer) = mingle_rumor::answer_absent(packet.body)
+            {
+                replicas::send(&self.messaging.shared, packet.replica, to, &answer);
+            }
         }
     }
 

@@ -5,21 +5,23 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use mingle_rumor::{Machine, Pieces};
+use mingle_rumor::Machine;
 use mingle_wire::Checksum;
 use mingle_wire::State;
 use mingle_wire::messaging::Opening;
 use mingle_wire::native::Replicated;
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
 
 use super::Cluster;
 use crate::events::Events;
 use crate::history::event::EventKind;
-use crate::messaging::{self, ByteStream, ByteStreams, supports_messages};
+use crate::messaging::{self, ByteStream, ByteStreams, NotSent, supports_messages};
+use crate::placement::zone;
 use crate::queues::work::WorkQueues;
 use crate::replication::{
-    Core, Link, Listed, OpenError, Packet, Replicator, Server, check_name, read_all, read_request,
-    write_all,
+    Core, Link, Listed, OpenError, Packet, Purpose, Replicator, Server, Uploads, check_name,
+    read_push, read_request,
 };
 use crate::shared::Shared;
 use crate::sync::lock;
@@ -45,6 +47,8 @@ impl Replicator {
 
 /// The first dialect in which replicas push along a tree.
 const PUSH_DIALECT: u8 = 3;
+/// The first dialect in which transfers resume, and the tree follows zones.
+const ZONE_DIALECT: u8 = 4;
 
 /// The link of one replica, whose peers are the members.
 pub(super) struct ClusterLink {
@@ -68,8 +72,39 @@ impl ClusterLink {
         Self { shared, streams, name, packets: packets.into(), listed: Arc::clone(&core.listed) }
     }
 
-    fn stream_name(&self) -> String {
-        format!("mingle.{}", self.name)
+    fn stream_name(&self, purpose: Purpose) -> String {
+        match purpose {
+            Purpose::Pull => format!("mingle.{}", self.name),
+            Purpose::Feed => format!("mingle.{}/feed", self.name),
+        }
+    }
+
+    async fn answer(
+        self: Arc<Self>,
+        uploads: Arc<Uploads>,
+        from: SocketAddr,
+        mut stream: ByteStream,
+    ) -> io::Result<()> {
+        let request = read_request(&mut stream).await?;
+        uploads.respond(&*self, from, request, stream).await
+    }
+
+    async fn read_feed(
+        self: Arc<Self>,
+        mut stream: ByteStream,
+        pushes: mpsc::Sender<Packet>,
+    ) -> Option<()> {
+        let mut removed_keys = self.shared.traffic.sealer.removed_keys();
+        let sender = self.shared.published.timeline.member(stream.member())?;
+        loop {
+            let push = tokio::select! {
+                biased;
+                // An open stream accepts removed keys, and this one need never end.
+                _ = removed_keys.recv() => return None,
+                push = read_push(&mut stream) => push.ok()?,
+            };
+            pushes.send((Arc::clone(&sender), push)).await.ok()?;
+        }
     }
 
     /// Updates the list of peers.
@@ -106,6 +141,7 @@ impl ClusterLink {
     fn update_tree(&self, addresses: &Addresses, machine: &mut Machine) {
         let all_push = addresses.without_pushes.is_empty();
         let local = self.shared.published.timeline.member(&self.shared.published.name);
+        machine.set_zone(local.as_ref().map(|local| local.tags()).as_ref().and_then(zone));
         machine.set_tree(local.filter(|_| all_push).map(|local| local.address()));
     }
 
@@ -146,7 +182,9 @@ impl ClusterLink {
         } else {
             addresses.without_pushes.insert(address);
         }
-        if dialect >= Some(2) {
+        if dialect >= Some(ZONE_DIALECT) {
+            machine.add_peer_in_zone(address, zone(&listed[&address].tags()));
+        } else if dialect >= Some(2) {
             machine.add_peer(address);
         } else {
             machine.add_old_peer(address);
@@ -168,54 +206,60 @@ struct Addresses {
     without_pushes: BTreeSet<SocketAddr>,
 }
 
+/// Sends a packet of the replica with this name.
+pub(super) fn send(shared: &Shared, name: &str, to: SocketAddr, body: &[u8]) {
+    let packet = Replicated::new(name, &shared.published.name, body);
+    // This fails only after the node has stopped.
+    let _ = shared.traffic.send_body((to, Checksum::Add), |it| packet.encode(it));
+}
+
 impl Link for ClusterLink {
+    type Stream = ByteStream;
+
     fn send(&self, to: SocketAddr, body: &[u8]) {
-        let Self { shared, name, .. } = self;
-        let packet = Replicated::new(name, &shared.published.name, body);
-        // This fails only after the node has stopped.
-        let _ = shared.traffic.send_body((to, Checksum::Add), |it| packet.encode(it));
+        send(&self.shared, &self.name, to, body);
     }
 
-    async fn request(&self, to: SocketAddr, request: &[u8], limit: usize) -> io::Result<Pieces> {
+    async fn dial(&self, to: SocketAddr, purpose: Purpose) -> io::Result<ByteStream> {
         let member = lock(&self.listed).get(&to).cloned().ok_or(io::ErrorKind::NotFound)?;
-        let name = &self.stream_name();
+        let name = &self.stream_name(purpose);
         let records = messaging::dial(&self.shared, &member, Opening::Bytes { name }).await;
-        let records = records.map_err(io::Error::other)?;
-        let mut stream = ByteStream::new(records, member.name().into(), &self.shared, None);
-        write_all(&mut stream, &request.to_vec().into()).await?;
-        read_all(&mut stream, limit).await
+        let records = records.map_err(|why| match why {
+            NotSent::Unreachable { kind } => io::Error::new(kind, why),
+            NotSent::NoSubscriber { .. } | NotSent::OtherNode => {
+                io::Error::new(io::ErrorKind::ConnectionRefused, why)
+            }
+            _ => io::Error::other(why),
+        })?;
+        Ok(ByteStream::new(records, member.name().into(), &self.shared, None))
     }
 
     async fn listen(self: Arc<Self>, core: &Arc<Core>) {
         let mut events = Events::new(&self.shared);
-        let mut streams = ByteStreams::new(&self.streams, &self.stream_name());
+        let [mut pulls, mut feeds] = [Purpose::Pull, Purpose::Feed]
+            .map(|purpose| ByteStreams::new(&self.streams, &self.stream_name(purpose)));
         let (mut packets, mut addresses) = (self.packets.lock().await, Addresses::default());
-        let mut server = Server::new();
+        let (mut server, mut readers) = (Server::new(core), JoinSet::new());
+        let (fed, mut pushes) = mpsc::channel(1);
         loop {
             // Events come first, so that the sender of a packet is listed.
             tokio::select! {
                 biased;
-                () = core.closed() => return server.stop().await,
+                () = core.closed() => break,
                 Some(event) = events.next() => self.on_event(event.kind, &mut addresses, core),
-                Some(stream) = streams.next() => {
+                Some(stream) = pulls.next() => {
                     let Some(&from) = addresses.by_name.get(stream.member()) else { continue };
-                    let transfers = Arc::clone(&server.transfers);
-                    server.serve(core, answer(Arc::clone(core), from, stream, transfers));
+                    let uploads = Arc::clone(&server.uploads);
+                    server.serve(Arc::clone(&self).answer(uploads, from, stream));
+                }
+                Some(stream) = feeds.next() => {
+                    readers.spawn(Arc::clone(&self).read_feed(stream, fed.clone()));
                 }
                 Some(packet) = packets.recv() => self.on_packet(&packet, &mut addresses, core),
+                Some(push) = pushes.recv() => self.on_packet(&push, &mut addresses, core),
+                Some(_) = readers.join_next() => {}
             }
         }
+        tokio::join!(server.stop(), readers.shutdown());
     }
-}
-
-async fn answer(
-    core: Arc<Core>,
-    from: SocketAddr,
-    mut stream: ByteStream,
-    transfers: Arc<Semaphore>,
-) -> io::Result<()> {
-    let request = read_request(&mut stream).await?;
-    let _permit = transfers.acquire().await;
-    let response = core.input().machine.handle_request_shared(from, &request);
-    write_all(&mut stream, &response.ok_or(io::ErrorKind::InvalidData)?).await
 }

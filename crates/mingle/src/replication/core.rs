@@ -11,7 +11,7 @@ use std::task::{Context, Poll, ready};
 use std::time::{Duration, SystemTime};
 
 use mingle_reconcile::{Change, Id, Now, Replica};
-use mingle_rumor::{Cursor, Machine};
+use mingle_rumor::{Cursor, FirstSync, Machine};
 use tokio::sync::Notify;
 use tokio::sync::futures::OwnedNotified;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -83,8 +83,9 @@ const FIRST_RETRY: Duration = Duration::from_millis(25);
 const LONGEST_RETRY: Duration = Duration::from_millis(400);
 /// The most peers to ask at once, so that their answers fit into the receive buffer.
 const MAX_ASKED: usize = 512;
-/// The longest wait for peers before an orderly end.
-pub(super) const HANDOVER: Duration = Duration::from_secs(1);
+/// The longest wait for peers before an orderly end, besides the round trips for a pull on a new stream.
+const HANDOVER: Duration = Duration::from_secs(1);
+const HANDOVER_ROUND_TRIPS: u32 = 8;
 
 impl Core {
     /// Creates the machine, and reads its file.
@@ -94,6 +95,7 @@ impl Core {
         let replica = Replica::new(node, random()?, limit, now(&clock));
         let room = room.saturating_sub(mingle_wire::native::Replicated::overhead(name, node));
         let mut machine = Machine::new(replica, random()?, room);
+        machine.enable_transfers();
         let file = folder.map(|folder| folder.join(format!("{name}.replica")));
         let damaged = file.as_ref().map_or(Ok(None), |file| file::load(file, &mut machine))?;
         if let Some(file) = &file {
@@ -174,7 +176,7 @@ impl Core {
         let missing = |machine: &Machine| missing(machine, &Vec::from_iter(machine.holders(id)));
         let mut pause = FIRST_RETRY;
         for round in 0.. {
-            {
+            let rtt = {
                 // As an input, each retry of a waiting write would wake all others.
                 let machine = &mut self.lock().machine;
                 let peers = missing(machine).unwrap_or_default();
@@ -187,9 +189,10 @@ impl Core {
                     machine.request_confirmation(peer, id);
                     self.outputs.notify_one();
                 }
-            }
+                machine.round_trip()
+            };
             let done = self.until(|state| missing(&state.machine).is_none().then_some(()));
-            if timeout(pause, done).await.is_ok() {
+            if timeout(pause.max(rtt), done).await.is_ok() {
                 return;
             }
             pause = (pause * 2).min(LONGEST_RETRY);
@@ -204,7 +207,9 @@ impl Core {
     }
 
     /// Gives peers a moment to pull this node's last writes, before an orderly end.
-    pub(super) async fn hand_over(&self, deadline: Instant) {
+    pub(super) async fn hand_over(&self) {
+        let rtt = self.lock().machine.round_trip();
+        let deadline = Instant::now() + HANDOVER + HANDOVER_ROUND_TRIPS * rtt;
         let last = Vec::from_iter(self.lock().machine.replica().last_writes());
         let missing = |machine: &Machine, holders: &[SocketAddr]| {
             holders.is_empty().then(|| machine.contacts().take(4).collect())
@@ -234,9 +239,18 @@ fn now(clock: &Clock) -> Now {
     Now::new(clock.now(), u64::try_from(wall.as_millis()).unwrap_or(u64::MAX))
 }
 
+/// The facts for which tasks wait: the count of writes, the need to save, and the state of the sync.
+type Facts = (u64, bool, FirstSync, Option<mingle_proto::Instant>);
+
 impl State {
-    fn progress(&self) -> (u64, bool) {
-        (self.machine.replica().seen().count(), self.machine.must_save())
+    fn progress(&self) -> Facts {
+        let machine = &self.machine;
+        (
+            machine.replica().seen().count(),
+            machine.must_save(),
+            machine.first_sync(),
+            machine.behind_since(),
+        )
     }
 
     pub(super) fn publish_changes(&mut self) {
@@ -255,7 +269,7 @@ pub(crate) struct Guard<'a> {
     state: MutexGuard<'a, State>,
     core: &'a Core,
     /// The progress when it was locked; `None` for an input.
-    before: Option<(u64, bool)>,
+    before: Option<Facts>,
 }
 
 impl Deref for Guard<'_> {

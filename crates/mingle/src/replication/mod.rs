@@ -31,24 +31,31 @@
 //! [`Builder::state`]: crate::Builder::state
 
 mod core;
+mod download;
 mod error;
+mod feeds;
 mod file;
+mod link;
 mod replica_set;
 mod replicator;
 mod status;
 mod task;
+mod upload;
 mod watchers;
 mod writers;
 
 pub use error::{HoldError, OpenError};
 pub use mingle_reconcile::{Change, Full, Id, Item, Now, Origin, Replica, Stamp};
-pub use mingle_rumor::Counters;
+pub use mingle_rumor::{Counters, FirstSync, Progress};
 pub use replicator::{Locked, Replicator, check_name};
 pub use status::{Fault, Status};
 
 pub(crate) use self::core::{Core, Listed, Reader, Settings};
+pub(crate) use feeds::read_push;
+pub(crate) use link::{Link, Purpose};
 pub(crate) use replica_set::{Packet, Plan, ReplicaSet};
-pub(crate) use task::{Link, Server, read_all, read_request, spawn, write_all};
+pub(crate) use task::spawn;
+pub(crate) use upload::{Server, Uploads, read_request};
 
 /// The default limit of a replica, in bytes.
 pub const DEFAULT_LIMIT: usize = 64 << 20;

@@ -9,9 +9,7 @@ use mingle_wire::native::Replicated;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
-use tokio::time::Instant;
 
-use super::core::HANDOVER;
 use super::{Core, DEFAULT_LIMIT, OpenError, Settings, Status};
 use crate::error::StartError;
 use crate::history::member::Member;
@@ -136,6 +134,13 @@ impl ReplicaSet {
         packets.try_send((from, packet.body.to_vec())).ok()
     }
 
+    /// Returns `true` if a replica is not open, and is not about to be: peers must wait for a large file.
+    pub(crate) fn lacks(&self, name: &str) -> bool {
+        let is_open =
+            |all: &BTreeMap<_, Running>| all.get(name).is_some_and(|it| !it.packets.is_closed());
+        self.opening.try_lock().is_ok() && !lock(&self.running).as_ref().is_some_and(is_open)
+    }
+
     fn cores(&self) -> Vec<Arc<Core>> {
         lock(&self.running).iter().flatten().filter_map(|(_, it)| it.core.upgrade()).collect()
     }
@@ -147,10 +152,10 @@ impl ReplicaSet {
 
     /// Gives peers a moment to pull the last writes of all replicas.
     pub(crate) async fn hand_over(&self) {
-        let (deadline, mut tasks) = (Instant::now() + HANDOVER, JoinSet::new());
+        let mut tasks = JoinSet::new();
         for core in self.cores() {
             if core.lock().machine.replica().last_writes().next().is_some() {
-                tasks.spawn_on(async move { core.hand_over(deadline).await }, &self.runtime);
+                tasks.spawn_on(async move { core.hand_over().await }, &self.runtime);
             }
         }
         while tasks.join_next().await.is_some() {}

@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mingle_rumor::Machine;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
-use super::core::{Guard, HANDOVER};
-use super::{Change, Core, HoldError, Id, OpenError, Replica, Status};
+use super::core::{Guard, State};
+use super::{Change, Core, FirstSync, HoldError, Id, OpenError, Replica, Status};
 use crate::driver::Handle;
 use crate::queues::fanout::{Queue, Subscription};
 
@@ -88,10 +88,19 @@ impl Replicator {
         names.into_iter().collect()
     }
 
-    /// Waits until a peer has answered, and this node has pulled what its peers announced. Returns
-    /// `false` if the replica is closed first. It waits for ever if no other node has the replica.
+    /// Waits until the first sync is [complete](FirstSync::Complete), and this node has the writes that
+    /// it knew it lacked. Returns `false` if the replica is closed first. It waits for as long as the
+    /// node has no peer.
     pub async fn caught_up(&self) -> bool {
-        self.core().until(|state| state.machine.is_caught_up().then_some(())).await.is_some()
+        let called = self.lock().now().instant;
+        let check = |State { machine, .. }: &mut State| {
+            let has_all = machine.behind_since().is_none_or(|since| since > called);
+            (machine.first_sync() == FirstSync::Complete
+                && has_all
+                && !machine.is_behind_for_size())
+            .then_some(())
+        };
+        self.core().until(check).await.is_some()
     }
 
     /// Returns the size and the condition of the replica.
@@ -100,11 +109,11 @@ impl Replicator {
         Status::of(self.core())
     }
 
-    /// Closes the replica for all handles, and waits until it is saved. It first waits up to a second
-    /// for a peer to get the last writes.
+    /// Closes the replica for all handles, and waits until it is saved. It first waits for a peer to
+    /// get the last writes, for up to a second and eight round trips.
     pub async fn close(&self) {
         if self.node.as_ref().is_none_or(|node| !node.shared.published.live_others().is_empty()) {
-            self.core().hand_over(Instant::now() + HANDOVER).await;
+            self.core().hand_over().await;
         }
         self.core().close();
         self.core().stopped.wait().await;

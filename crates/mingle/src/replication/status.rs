@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use mingle_reconcile::MAX_WRITERS;
 
-use super::{Core, Counters};
+use super::{Core, Counters, FirstSync, Progress};
 
 /// The time after which a write to the file counts as stuck.
 const STUCK: Duration = Duration::from_secs(10);
@@ -31,6 +31,12 @@ pub struct Status {
     pub contacts: usize,
     /// `true` while this node lacks writes of a peer, because they exceed its limit by far.
     pub is_behind: bool,
+    /// The state of the first sync since the replica was opened.
+    pub first_sync: FirstSync,
+    /// The running download of this node, or of the nearby peer that downloads for it.
+    pub transfer: Option<Progress>,
+    /// The time for which this node has known of writes that it still lacks; zero if there are none.
+    pub lag: Duration,
     /// The number of this node's writes that lost to concurrent ones.
     pub lost: u64,
     /// The milliseconds by which the wall clock is ahead of most peers; 0 if it is within a minute.
@@ -65,6 +71,12 @@ impl Status {
             writers: replica.seen().writers(),
             contacts: state.machine.contacts().count(),
             is_behind: state.machine.is_behind_for_size(),
+            first_sync: state.machine.first_sync(),
+            transfer: state.machine.progress(),
+            lag: state
+                .machine
+                .behind_since()
+                .map_or(Duration::ZERO, |at| replica.now().instant.since(at)),
             lost: state.lost,
             clock_error_ms: replica.clock_error(),
             stamps_refused: replica.stamps_refused(),

@@ -1,50 +1,19 @@
 //! The task of a replica, which carries out the machine's outputs and writes its file.
 
-use std::collections::BTreeSet;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mingle_reconcile::Encoded;
-use mingle_rumor::{MAX_REQUEST, Output, Pieces, SharedSave};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufWriter};
-use tokio::sync::Semaphore;
-use tokio::task::JoinSet;
+use mingle_rumor::{Output, Pieces, SharedSave};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, warn};
 
-use super::{Core, Status, file, writers};
+use super::download::Downloads;
+use super::feeds::Feeds;
+use super::{Core, Link, Status, file, writers};
 use crate::host;
-use crate::packets::PACKET_SIZE;
 
-/// The connection of a replica to its peers.
-pub(crate) trait Link: Send + Sync + 'static {
-    /// Sends a packet, which may get lost.
-    fn send(&self, to: SocketAddr, packet: &[u8]);
-
-    /// Sends a request on a stream, and reads a response of up to `limit` bytes.
-    fn request(
-        &self,
-        to: SocketAddr,
-        request: &[u8],
-        limit: usize,
-    ) -> impl Future<Output = io::Result<Pieces>> + Send;
-
-    /// Passes packets, requests and the list of peers to the machine, until the replica is closed.
-    fn listen(self: Arc<Self>, core: &Arc<Core>) -> impl Future<Output = ()> + Send;
-}
-
-/// The longest time without progress on a stream.
-const STALL: Duration = Duration::from_secs(10);
-/// The longest time for a whole request with its response.
-const STREAM_TIMEOUT: Duration = Duration::from_secs(300);
-/// The most streams that pull at once. They share one link, and often carry the same writes.
-const MAX_PULLS: usize = 2;
-/// The most deltas that are sent at once. Each can refer to all items of the replica.
-const MAX_TRANSFERS: usize = 8;
-/// The most open streams of peers.
-const MAX_SERVED: usize = 64;
 /// The pause after a failed write to the file.
 const DISK_RETRY: Duration = Duration::from_secs(1);
 
@@ -71,43 +40,40 @@ impl Drop for OnEnd {
 }
 
 async fn send(core: &Core, link: &Arc<impl Link>) {
-    let (mut requests, mut busy, mut logged) = (JoinSet::new(), BTreeSet::new(), Vec::new());
-    let limit = core.lock().machine.replica().longest_delta();
+    let mut downloads = Downloads::new(link, core.lock().machine.replica().longest_delta());
+    let (mut feeds, mut logged) = (Feeds::default(), Vec::new());
     loop {
         let changed = core.changed.notified();
-        let Some((outputs, pause)) = take_outputs(core) else { break };
+        let Some((outputs, pause)) = take_outputs(core, &downloads) else { break };
         for output in outputs {
             match output {
                 Output::Packet { to, bytes } => link.send(to, &bytes),
-                Output::Request { to, bytes } if busy.len() < MAX_PULLS && busy.insert(to) => {
-                    let link = Arc::clone(link);
-                    requests.spawn(async move {
-                        (to, within(STREAM_TIMEOUT, link.request(to, &bytes, limit)).await)
-                    });
-                }
-                // The machine pulls again after the running request, or after its own timeout.
+                Output::Request { to, bytes } => downloads.start(to, bytes, false),
+                Output::Transfer { to, bytes } => downloads.start(to, bytes, true),
+                Output::Cancel { to } => downloads.cancel(to),
+                Output::Feed { to, bytes } => feeds.send(link, to, bytes),
+                Output::EndFeed { to } => feeds.end(to),
                 _ => {}
             }
         }
+        feeds.tidy();
         log_warnings(core, &mut logged);
         tokio::select! {
             () = changed => {}
             () = core.outputs.notified() => {}
             () = sleep(pause) => {}
-            Some(Ok((peer, result))) = requests.join_next() => {
-                busy.remove(&peer);
-                on_response(core, peer, result);
-            }
+            Some((peer, result)) = downloads.next() => on_response(core, peer, result),
         }
     }
-    requests.shutdown().await;
+    tokio::join!(downloads.stop(), feeds.stop());
 }
 
 /// Returns the outputs and the time until the next ones; `None` if the replica is closed.
-fn take_outputs(core: &Core) -> Option<(Vec<Output>, Duration)> {
+fn take_outputs(core: &Core, downloads: &Downloads<impl Link>) -> Option<(Vec<Output>, Duration)> {
     let mut state = core.lock_open()?;
     state.watchers.tidy(Instant::now());
     let machine = &mut state.machine;
+    downloads.report(machine);
     let outputs = std::iter::from_fn(|| machine.poll_output()).collect();
     Some((outputs, machine.poll_timeout().map_or(Duration::MAX, |at| core.clock.until(at))))
 }
@@ -163,83 +129,5 @@ async fn save(core: &Core, save: SharedSave) -> io::Result<()> {
     result
 }
 
-/// Runs the tasks that answer the streams of peers.
-pub(crate) struct Server {
-    tasks: JoinSet<()>,
-    /// A task needs a permit while it has a response in memory.
-    pub(crate) transfers: Arc<Semaphore>,
-}
-
-impl Server {
-    pub(crate) fn new() -> Self {
-        Self { tasks: JoinSet::new(), transfers: Arc::new(Semaphore::new(MAX_TRANSFERS)) }
-    }
-
-    /// Answers a stream, or closes it if there are too many. The peer then asks another node.
-    pub(crate) fn serve(
-        &mut self,
-        core: &Core,
-        answer: impl Future<Output = io::Result<()>> + Send + 'static,
-    ) {
-        while self.tasks.try_join_next().is_some() {}
-        if self.tasks.len() == MAX_SERVED {
-            core.lock().refused += 1;
-            return;
-        }
-        self.tasks.spawn(async {
-            if let Err(error) = within(STREAM_TIMEOUT, answer).await {
-                debug!(%error, "answering a pull failed");
-            }
-        });
-    }
-
-    pub(crate) async fn stop(mut self) {
-        self.tasks.shutdown().await;
-    }
-}
-
-/// Reads the request of a peer, which must not occupy the server by sending it slowly.
-pub(crate) async fn read_request(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
-    // The envelope of a request is shorter than a packet.
-    within(STALL, read_all(stream, MAX_REQUEST + PACKET_SIZE)).await.map(Pieces::into_vec)
-}
-
-/// Reads a stream to its end.
-pub(crate) async fn read_all(
-    stream: &mut (impl AsyncRead + Unpin),
-    limit: usize,
-) -> io::Result<Pieces> {
-    let mut pieces = Pieces::default();
-    loop {
-        let size = pieces.next_size();
-        let mut piece = Vec::with_capacity(size);
-        while piece.len() < size && within(STALL, stream.read_buf(&mut piece)).await? > 0 {}
-        let is_last = piece.len() < size;
-        pieces.push(piece);
-        if pieces.size() > limit {
-            return Err(io::ErrorKind::FileTooLarge.into());
-        }
-        if is_last {
-            return Ok(pieces);
-        }
-    }
-}
-
-/// Writes all bytes, and ends this direction of the stream.
-pub(crate) async fn write_all(
-    stream: &mut (impl AsyncWrite + Unpin),
-    bytes: &Encoded,
-) -> io::Result<()> {
-    let mut stream = BufWriter::with_capacity(bytes.size().min(BUFFER), stream);
-    for chunk in bytes.slices().flat_map(|slice| slice.chunks(BUFFER)) {
-        within(STALL, stream.write_all(chunk)).await?;
-    }
-    within(STALL, stream.shutdown()).await
-}
-
 /// The most bytes that are written to a stream or a file at once.
 pub(super) const BUFFER: usize = 64 << 10;
-
-async fn within<T>(time: Duration, work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-    timeout(time, work).await?
-}

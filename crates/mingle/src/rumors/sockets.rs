@@ -7,10 +7,10 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use mingle_reconcile::Encoded;
 use mingle_rumor::Pieces;
 use mingle_wire::native::Replicated;
 use mingle_wire::{Checksum, Scratch};
-use tokio::sync::Semaphore;
 
 use super::peers;
 use crate::disk::files::FileLock;
@@ -19,7 +19,7 @@ use crate::packets::buffers::Inbox;
 use crate::packets::sealer::Sealing;
 use crate::refusals::Refusals;
 use crate::registry::peers::Peers;
-use crate::replication::{Core, Link, Server, read_all, read_request, write_all};
+use crate::replication::{Core, Link, Purpose, Server, Uploads, read_request};
 use crate::transport::{AnyStream, AnyTransport, Transport};
 
 pub(super) struct Sockets {
@@ -35,7 +35,8 @@ pub(super) struct Sockets {
 
 /// The pause after an error of a socket, which may fail again at once.
 const ERROR_PAUSE: Duration = Duration::from_millis(50);
-const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
+/// It covers a TLS handshake with a retransmission at the longest supported round trip.
+const DIAL_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Sockets {
     pub(super) fn new(
@@ -95,8 +96,8 @@ impl Sockets {
                 tokio::time::sleep(ERROR_PAUSE).await;
                 continue;
             };
-            let transfers = Arc::clone(&server.transfers);
-            server.serve(core, Arc::clone(self).answer(Arc::clone(core), accepted, transfers));
+            let uploads = Arc::clone(&server.uploads);
+            server.serve(Arc::clone(self).answer(Arc::clone(core), accepted, uploads));
         }
     }
 
@@ -104,7 +105,7 @@ impl Sockets {
         self: Arc<Self>,
         core: Arc<Core>,
         (mut stream, mut from): (AnyStream, SocketAddr),
-        transfers: Arc<Semaphore>,
+        uploads: Arc<Uploads>,
     ) -> io::Result<()> {
         let sealed = read_request(&mut stream).await;
         let Some((request, port)) = sealed.ok().and_then(|sealed| self.open(from, &sealed)) else {
@@ -112,28 +113,32 @@ impl Sockets {
             return Ok(());
         };
         from.set_port(port);
-        let _permit = transfers.acquire().await;
-        let response = core.input().machine.handle_request(from, &request);
-        let sealed = self.seal(&response.ok_or(io::ErrorKind::InvalidData)?);
-        write_all(&mut stream, &sealed.into()).await
+        uploads.respond(&*self, from, request, stream).await
     }
 }
 
 impl Link for Sockets {
+    type Stream = AnyStream;
+
     fn send(&self, to: SocketAddr, packet: &[u8]) {
         // The protocol repairs lost packets.
         let _ = self.transport.try_send_to(&self.seal(packet), to);
     }
 
-    async fn request(&self, to: SocketAddr, request: &[u8], limit: usize) -> io::Result<Pieces> {
-        let mut stream = tokio::time::timeout(DIAL_TIMEOUT, self.transport.dial(to)).await??;
-        write_all(&mut stream, &self.seal(request).into()).await?;
-        let response = self.open(to, &read_all(&mut stream, limit).await?.into_vec());
-        Ok(response.ok_or(io::ErrorKind::InvalidData)?.0.into())
+    async fn dial(&self, to: SocketAddr, _: Purpose) -> io::Result<AnyStream> {
+        tokio::time::timeout(DIAL_TIMEOUT, self.transport.dial(to)).await?
+    }
+
+    fn wrap(&self, message: Encoded) -> Encoded {
+        self.seal(&message.into_vec()).into()
+    }
+
+    fn unwrap(&self, from: SocketAddr, message: Pieces) -> io::Result<Pieces> {
+        Ok(self.open(from, &message.into_vec()).ok_or(io::ErrorKind::InvalidData)?.0.into())
     }
 
     async fn listen(self: Arc<Self>, core: &Arc<Core>) {
-        let mut server = Server::new();
+        let mut server = Server::new(core);
         tokio::select! {
             () = core.closed() => {}
             () = peers::follow(&self.peers, core, self.transport.local_addr()) => {}

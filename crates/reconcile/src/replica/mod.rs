@@ -406,22 +406,30 @@ impl Replica {
 
     /// Merges like [`Replica::merge`], and consumes the bytes as it reads them.
     pub fn merge_pieces(&mut self, delta: &mut dyn Buf) -> Result<(), MergeError> {
-        self.admit(delta)?;
-        self.report(Change::Removed);
-        Ok(())
+        self.merge_aged([(Duration::ZERO, delta)])
     }
 
     /// Merges deltas that follow each other as if they were one, up to the first that is refused.
     ///
     /// A value that one of them adds and a later one removes therefore makes no other value lose.
     pub fn merge_all(&mut self, deltas: &[&[u8]]) -> Result<(), MergeError> {
-        let result = deltas.iter().try_for_each(|delta| self.admit(&mut &**delta));
+        self.merge_aged(deltas.iter().map(|&delta| (Duration::ZERO, delta)))
+    }
+
+    /// Merges like [`Replica::merge_all`]. Each delta comes with the least time since it was encoded,
+    /// which counts against the TTLs in it.
+    pub fn merge_aged(
+        &mut self,
+        deltas: impl IntoIterator<Item = (Duration, impl Buf)>,
+    ) -> Result<(), MergeError> {
+        let result =
+            deltas.into_iter().try_for_each(|(age, mut delta)| self.admit(&mut delta, age));
         self.report(Change::Removed);
         result
     }
 
-    fn admit(&mut self, delta: &mut dyn Buf) -> Result<(), MergeError> {
-        let delta = delta::decode(self, delta, Source::Peer)?;
+    fn admit(&mut self, delta: &mut dyn Buf, age: Duration) -> Result<(), MergeError> {
+        let delta = delta::decode(self, delta, Source::Peer(age))?;
         let intervals = Interval::bytes(self.removed.len() + delta.removed.len(), delta.writers);
         let stored = self.bytes() + self.hidden.bytes() + delta.bytes + intervals;
         let excess = stored.saturating_sub(self.hard_limit().max(self.stored_bytes()));

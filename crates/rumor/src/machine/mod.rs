@@ -1,8 +1,11 @@
 //! The state machine, and the messages that it sends by itself.
 
+mod parent;
+mod pulling;
 mod pushing;
 mod receiving;
 mod storing;
+mod syncing;
 #[cfg(test)]
 mod tests;
 mod times;
@@ -15,16 +18,24 @@ use std::time::Duration;
 use mingle_proto::Instant;
 use mingle_reconcile::{Digest, Id, MAX_WRITERS, Replica, Writer, mix};
 
+use self::pulling::Nearby;
+pub use self::syncing::FirstSync;
+use self::syncing::Syncing;
 use self::times::Inquiry;
 use crate::delivery::Filter;
+use crate::directory::{Directory, Rtt, Version, Zone};
+use crate::feed::MAX_DELTA;
 use crate::journal::Journal;
-use crate::links::{Links, Sender};
-use crate::message::{Extension, HEAD, Kind, Message};
+use crate::links::{Links, PREFIX, Sender};
+use crate::message::{Extension, HEAD, Kind, Message, PUSH_HEAD, Report};
 use crate::peers::Peers;
-use crate::pulls::{Pulls, Source, Via};
+use crate::pulls::{Pulls, Via};
+use crate::transfers::Transfers;
 
 /// The longest request on a stream, in bytes.
 pub const MAX_REQUEST: usize = HEAD + MAX_WRITERS * Digest::BYTES_PER_WRITER;
+/// The longest message of an [`Output::Feed`], in bytes.
+pub const MAX_PUSH: usize = PUSH_HEAD + PREFIX + MAX_DELTA;
 
 /// A replica, and the protocol that keeps it equal to those of its peers.
 ///
@@ -36,12 +47,28 @@ pub struct Machine {
     filter: Filter,
     journal: Option<Journal>,
     peers: Peers,
-    /// The listed peers that get only messages of version 1.
-    old_peers: BTreeSet<SocketAddr>,
+    directory: Directory,
+    zone: Zone,
+    /// The round trip over all peers.
+    rtt: Option<Rtt>,
     pulls: Pulls,
+    /// `true` if the driver has called [`Machine::enable_transfers`].
+    has_transfers: bool,
+    transfers: Transfers,
+    nearby: Option<Nearby>,
+    syncing: Syncing,
     /// The address of this node, while it pushes along a tree.
     own: Option<SocketAddr>,
     links: Links,
+    /// `true` if all peers run mingle 0.5, so that each chooses its parent.
+    has_chosen_tree: bool,
+    parent: Option<SocketAddr>,
+    /// Set while this node is the gateway of its zone.
+    remoteness: Option<u16>,
+    /// The peers that need a probe to choose their parent.
+    to_greet: Vec<SocketAddr>,
+    /// The other gateways, and the peers that were bypassed for that role.
+    to_revisit: [Vec<SocketAddr>; 2],
     /// `true` if the neighbours in the tree may have changed.
     has_new_tree: bool,
     /// The count up to which writes must be announced despite the tree.
@@ -81,6 +108,10 @@ struct Due {
     search: Instant,
     probe: Instant,
     stream_probe: Instant,
+    greeting: Instant,
+    progress: Instant,
+    relay: Instant,
+    pull: Option<Instant>,
     /// A contact that has not answered its probe, and the time to repeat that.
     retry: Option<(SocketAddr, Instant)>,
 }
@@ -103,6 +134,31 @@ pub enum Output {
         to: SocketAddr,
         /// The content.
         bytes: Vec<u8>,
+    },
+    /// An [`Output::Request`] to a peer that can resume its response after an interruption.
+    Transfer {
+        /// The peer.
+        to: SocketAddr,
+        /// The content.
+        bytes: Vec<u8>,
+    },
+    /// Ends the request to a peer without a result.
+    Cancel {
+        /// The peer.
+        to: SocketAddr,
+    },
+    /// A message for [`Machine::handle_packet`] of a peer, on a stream that later ones share. It may
+    /// get lost.
+    Feed {
+        /// The peer.
+        to: SocketAddr,
+        /// The content.
+        bytes: Vec<u8>,
+    },
+    /// Closes the stream of [`Output::Feed`], because it is stuck.
+    EndFeed {
+        /// The peer.
+        to: SocketAddr,
     },
 }
 
@@ -156,10 +212,21 @@ impl Machine {
             filter: Filter::default(),
             journal: None,
             peers: Peers::new(mix(secret)),
-            old_peers: BTreeSet::new(),
+            directory: Directory::new(),
+            zone: Zone::default(),
+            rtt: None,
             pulls: Pulls::default(),
+            has_transfers: false,
+            transfers: Transfers::default(),
+            nearby: None,
+            syncing: Syncing::default(),
             own: None,
             links: Links::default(),
+            has_chosen_tree: false,
+            parent: None,
+            remoteness: None,
+            to_greet: Vec::new(),
+            to_revisit: Default::default(),
             has_new_tree: false,
             alarm: None,
             deferred: None,
@@ -176,6 +243,10 @@ impl Machine {
                 search: now,
                 probe: now,
                 stream_probe: now + SILENCE,
+                greeting: now,
+                progress: now,
+                relay: now,
+                pull: None,
                 retry: None,
             },
             owed: VecDeque::new(),
@@ -210,23 +281,48 @@ impl Machine {
         self.is_listed_by_peers = true;
     }
 
+    /// Enables the protocol of mingle 0.5. The driver must then carry out all kinds of [`Output`], and
+    /// call [`Machine::handle_progress`]. A request replaces the running one to the same peer.
+    pub const fn enable_transfers(&mut self) {
+        self.has_transfers = true;
+    }
+
     /// Lists a peer that may have the same replica.
     pub fn add_peer(&mut self, peer: SocketAddr) {
-        self.has_new_tree |= self.peers.add(peer);
-        self.old_peers.remove(&peer);
+        self.list(peer, Version::Extended, self.zone);
     }
 
     /// Lists a peer that is known to run mingle 0.2, so that it receives nothing new.
     pub fn add_old_peer(&mut self, peer: SocketAddr) {
-        self.has_new_tree |= self.peers.add(peer);
-        self.old_peers.insert(peer);
+        self.list(peer, Version::Plain, self.zone);
+    }
+
+    /// Lists a peer that is known to [enable transfers](Machine::enable_transfers), or changes its zone.
+    pub fn add_peer_in_zone(&mut self, peer: SocketAddr, zone: Option<&str>) {
+        self.list(peer, Version::Reporting, Zone::named(zone));
+    }
+
+    fn list(&mut self, address: SocketAddr, version: Version, zone: Zone) {
+        let peer = self.directory.entry(address).or_default();
+        self.has_new_tree |=
+            self.peers.add(address) || (peer.version, peer.zone) != (version, zone);
+        (peer.version, peer.zone) = (version, zone);
+    }
+
+    fn version(&self, peer: SocketAddr) -> Version {
+        self.directory.get(&peer).map(|peer| peer.version).unwrap_or_default()
+    }
+
+    fn is_reporting(&self, peer: SocketAddr) -> bool {
+        self.has_transfers && self.version(peer) == Version::Reporting
     }
 
     /// Removes a peer from the list. It is still answered if it sends something.
     pub fn remove_peer(&mut self, peer: SocketAddr) {
         self.peers.remove(peer);
         self.has_new_tree = true;
-        self.old_peers.remove(&peer);
+        self.directory.remove(&peer);
+        self.pulls.take(peer);
         for holders in self.confirmed.values_mut() {
             holders.remove(&peer);
         }
@@ -241,8 +337,12 @@ impl Machine {
     #[must_use]
     pub fn is_caught_up(&self) -> bool {
         self.peers.most_writes().is_some_and(|most| most <= self.replica.seen().count())
-            && self.pulls.is_idle()
+            && !self.is_pulling()
             && !self.is_behind_for_size()
+    }
+
+    fn is_pulling(&self) -> bool {
+        !self.pulls.is_idle() || !self.transfers.is_empty()
     }
 
     /// Returns `true` while a peer that answers has writes which were refused as too large.
@@ -255,6 +355,8 @@ impl Machine {
     pub fn poll_output(&mut self) -> Option<Output> {
         if self.outputs.is_empty() {
             self.push();
+            self.tend_tree();
+            self.survey();
             self.ask();
             self.pull();
             self.announce();
@@ -278,6 +380,9 @@ impl Machine {
             self.must_probe().then_some(self.due.probe),
             self.due.retry.map(|(_, at)| at),
             self.pulls.deadline(),
+            self.due.pull,
+            self.tree_deadline(),
+            self.sync_deadline(),
             self.replica.next_expiry(),
         ];
         deadlines.into_iter().flatten().min()
@@ -287,35 +392,21 @@ impl Machine {
     fn has_news(&self) -> bool {
         let count = self.replica.seen().count();
         // An alarm of a peer waits for the pull that it has caused.
-        let is_due = |alarm| alarm <= count || self.pulls.is_idle();
+        let is_due = |alarm| alarm <= count || !self.is_pulling();
         self.announced < count && (self.own.is_none() || self.alarm.is_some_and(is_due))
     }
 
     /// Returns `false` if the replica is unused, and peers can announce the first write to it. It
     /// then causes no traffic.
     const fn must_probe(&self) -> bool {
-        self.replica.seen().count() > 0 || !self.is_listed_by_peers || !self.has_packets
+        self.replica.seen().count() > 0
+            || !self.is_listed_by_peers
+            || !self.has_packets
+            || matches!(self.first_sync(), FirstSync::Receiving)
     }
 
     const fn now(&self) -> Instant {
         self.replica.now().instant
-    }
-
-    fn pull(&mut self) {
-        let (seen, most) = (self.replica.seen(), writers_in(self.room));
-        let Some(source) = self.pulls.start(&self.replica, most) else { return };
-        let Source { peer, token, digest, via, must_list, .. } = source;
-        let digest = match must_list {
-            None => seen.digest_for(&digest, most),
-            Some(writers) if writers < seen.writers() => seen.full_digest_for(&digest, writers),
-            Some(_) => seen.whole_digest(),
-        };
-        self.counters.pulls += 1;
-        let bytes = self.encode((peer, token), digest, Kind::Pull);
-        self.outputs.push_back(match via {
-            Via::Packet => Output::Packet { to: peer, bytes },
-            Via::Stream => Output::Request { to: peer, bytes },
-        });
     }
 
     fn announce(&mut self) {
@@ -337,7 +428,8 @@ impl Machine {
     fn search(&mut self) {
         if self.peers.has_new() && self.now() >= self.due.search {
             // Without this wait for the answers, the search would probe all members if they are slow.
-            self.due.search = self.now() + SEARCH_PAUSE.max(self.pulls.round_trip() * 2);
+            self.due.search =
+                self.now() + SEARCH_PAUSE.max(self.rtt.map_or(Duration::ZERO, |it| it.mean * 2));
             for peer in self.peers.take_new() {
                 self.send_probe(peer);
             }
@@ -364,9 +456,14 @@ impl Machine {
                 self.peers.note_probe();
             }
         }
+        if self.remoteness.is_some() {
+            self.revisit();
+        }
         self.probe_interval = (self.probe_interval * 2).min(IDLE);
         self.due.probe = now + self.probe_interval;
-        if let Some(to) = targets[0].filter(|_| now >= self.due.stream_probe) {
+        if let Some(to) =
+            targets[0].filter(|_| now >= self.due.stream_probe && self.transfers.is_empty())
+        {
             self.due.stream_probe = now + SILENCE;
             let bytes = self.encode_probe(to, Via::Stream);
             self.outputs.push_back(Output::Request { to, bytes });
@@ -377,7 +474,7 @@ impl Machine {
     fn expect_answer(&mut self, peer: SocketAddr) -> bool {
         let is_expected = self.due.retry.is_none() && self.peers.may_retry(peer);
         if is_expected {
-            self.due.retry = Some((peer, self.now() + RETRY + self.pulls.timeout()));
+            self.due.retry = Some((peer, self.now() + RETRY + self.distances().timeout(peer)));
         }
         is_expected
     }
@@ -411,8 +508,17 @@ impl Machine {
 
     fn message<'a>(&self, (peer, echo): Sender, digest: Digest, kind: Kind<'a>) -> Message<'a> {
         let (wall, token) = (self.replica.now().wall, self.token(peer));
-        let is_extended = !matches!(kind, Kind::Delta(_)) && !self.old_peers.contains(&peer);
-        let extension = Extension { size: self.replica.stored_bytes() as u64, times: &[] };
+        let is_extended = !matches!(kind, Kind::Delta(_)) && self.version(peer) != Version::Plain;
+        // Outside a cluster, only the report itself shows a peer's version.
+        let reports = self.is_reporting(peer) || (self.has_transfers && !self.is_listed_by_peers);
+        let report = reports.then(|| Report {
+            is_synced: self.is_synced(),
+            is_child: self.parent == Some(peer),
+            remoteness: self.remoteness.filter(|_| matches!(kind, Kind::Probe(_) | Kind::Reply(_))),
+            acknowledged: (kind == Kind::Offer && self.has_chosen_tree)
+                .then(|| self.links.acknowledged(peer).unwrap_or(0)),
+        });
+        let extension = Extension { size: self.replica.stored_bytes() as u64, times: &[], report };
         Message { wall, token, echo, digest, kind, extension: is_extended.then_some(extension) }
     }
 

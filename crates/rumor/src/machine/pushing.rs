@@ -3,16 +3,19 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use mingle_reconcile::codec::Reader;
+use mingle_reconcile::codec::{Malformed, Reader};
 use mingle_reconcile::{Digest, Encoded, Format, MergeError};
 
-use super::{LISTED, Machine};
-use crate::links::{Dispatch, LENGTH, Moment, Push, Sender, Step};
-use crate::message::{Kind, PUSH_HEAD};
-use crate::tree;
+use super::{LISTED, Machine, Output};
+use crate::directory::Distances;
+use crate::feed::MAX_DELTA;
+use crate::links::{Dispatch, Moment, PREFIX, Push, Sender, Step};
+use crate::message::{Kind, PUSH_HEAD, Report};
 
 /// The least time for an acknowledgement. A busy neighbour is no reason to send more.
 const PATIENCE: Duration = Duration::from_millis(100);
+/// The same for another zone. With the retry, it outlasts a queue that has just filled up.
+const ZONE_PATIENCE: Duration = Duration::from_millis(300);
 
 impl Machine {
     /// Pushes changes along a tree of the listed peers instead of announcing them, or stops that.
@@ -32,9 +35,9 @@ impl Machine {
         // A merge makes writes of its own if a value has lost.
         let is_own = |writer| self.replica.last_writes().any(|own| own.writer == writer);
         let source = source.filter(|_| !lacking.iter().any(|after| is_own(after.writer)));
-        let may_push =
-            !self.links.is_empty() && self.may_share() && !self.replica.has_evicted(&lacking);
-        let room = self.room - PUSH_HEAD - LENGTH;
+        let has_receiver = self.links.peers().any(|peer| source.is_none_or(|it| it.0 != peer));
+        let may_push = has_receiver && self.may_share() && !self.replica.has_evicted(&lacking);
+        let room = if self.has_chosen_tree { MAX_DELTA } else { self.room - PUSH_HEAD - PREFIX };
         let delta = may_push.then(|| self.replica.share_as(Format::V2, &lacking, room)).flatten();
         let (count, delta) = (self.replica.seen().count(), delta.map(Encoded::into_vec));
         self.links.record(Step { count, at: self.now(), source, delta });
@@ -53,53 +56,88 @@ impl Machine {
 
     pub(super) fn push(&mut self) {
         let (now, count) = (self.now(), self.replica.seen().count());
-        if std::mem::take(&mut self.has_new_tree) {
-            let neighbours = self.own.map(|own| tree::neighbours(own, self.peers.listed()));
-            self.links.set(&neighbours.unwrap_or_default(), now);
-        }
+        self.update_tree();
         self.record(None);
         if self.links.expire(now) {
             self.raise_alarm(count);
         }
-        let (room, timeout) = (self.room - PUSH_HEAD, PATIENCE.max(2 * self.pulls.timeout()));
-        for (to, dispatch) in self.links.dispatch(Moment { now, count, room, timeout }) {
+        let distances = Distances { directory: &self.directory, own: self.zone, usual: self.rtt };
+        let timeout = |peer| {
+            let least = if distances.is_in_other_zone(peer) { ZONE_PATIENCE } else { PATIENCE };
+            least.max(2 * distances.timeout(peer))
+        };
+        let moment = Moment { now, count, room: self.room - PUSH_HEAD };
+        for (to, dispatch) in self.links.dispatch(moment, timeout) {
             match dispatch {
                 Dispatch::Offer => self.send(to, LISTED, Kind::Offer),
-                Dispatch::Pushes(pushes) => {
-                    for Push { after, count, deltas } in pushes {
-                        self.send(to, 0, Kind::Push { after, count, deltas: &deltas });
-                    }
+                Dispatch::Pushes(all) => {
+                    self.send_pushes(to, all, |to, bytes| Output::Packet { to, bytes })
                 }
+                Dispatch::Feed(all) => {
+                    self.send_pushes(to, all, |to, bytes| Output::Feed { to, bytes })
+                }
+                Dispatch::EndFeed => self.outputs.push_back(Output::EndFeed { to: to.0 }),
             }
         }
     }
 
-    pub(super) fn on_offer(&mut self, sender: Sender, theirs: &Digest) {
-        self.links.hear(sender);
-        // A node that cannot take writes cannot pass them on. Its silence makes the sender announce them.
-        if !self.is_behind_for_size() {
-            let has_all = self.replica.seen().agrees_with(theirs);
-            self.send(sender, 0, Kind::Ack(if has_all { theirs.count() } else { 0 }));
+    fn send_pushes(
+        &mut self,
+        to: Sender,
+        pushes: Vec<Push>,
+        output: fn(SocketAddr, Vec<u8>) -> Output,
+    ) {
+        for Push { after, count, deltas } in pushes {
+            let kind = Kind::Push { after, count, deltas: &deltas, has_ages: self.has_chosen_tree };
+            let bytes = self.encode(to, self.replica.seen().digest(0), kind);
+            self.outputs.push_back(output(to.0, bytes));
         }
     }
 
-    pub(super) fn on_push(&mut self, sender: Sender, after: u64, count: u64, deltas: &[u8]) {
+    /// Returns `false` if the offer needs no pull, because the sender has missed an acknowledgement
+    /// after which it may be able to push.
+    pub(super) fn on_offer(
+        &mut self,
+        sender: Sender,
+        theirs: &Digest,
+        report: Option<Report>,
+    ) -> bool {
+        let received = self.links.hear(sender);
+        let acknowledged = report.and_then(|report| report.acknowledged);
+        // A node that cannot take writes cannot pass them on. Its silence makes the sender announce them.
+        if !self.is_behind_for_size() {
+            let has_all = self.replica.seen().agrees_with(theirs);
+            let known = acknowledged.map_or(0, |_| received);
+            self.send(sender, 0, Kind::Ack(if has_all { theirs.count() } else { known }));
+        }
+        acknowledged.is_none_or(|count| received <= count && received < theirs.count())
+    }
+
+    /// Returns `true` if the push is merged.
+    pub(super) fn on_push(
+        &mut self,
+        sender: Sender,
+        (after, count): (u64, u64),
+        deltas: &[u8],
+        has_ages: bool,
+    ) -> bool {
         let is_next = self.links.hear(sender) >= after;
-        if is_next && self.merge_pushed(sender, deltas) {
+        let is_merged = is_next && self.merge_pushed(sender, deltas, has_ages);
+        if is_merged {
             self.acknowledge(sender, count);
         } else {
             self.send(sender, 0, Kind::Ack(0));
         }
         self.confirm_stored();
+        is_merged
     }
 
     /// Returns `true` if all deltas are merged.
-    fn merge_pushed(&mut self, sender: Sender, deltas: &[u8]) -> bool {
+    fn merge_pushed(&mut self, sender: Sender, deltas: &[u8], has_ages: bool) -> bool {
         self.record(None);
-        let (reader, before) = (&mut Reader::new(deltas), self.replica.seen().count());
-        let deltas = std::iter::from_fn(|| (!reader.rest().is_empty()).then(|| reader.bytes()));
-        let deltas: Result<Vec<_>, _> = deltas.collect();
-        let result = deltas.map_err(Into::into).and_then(|deltas| self.replica.merge_all(&deltas));
+        let before = self.replica.seen().count();
+        let deltas = unpack(deltas, has_ages).map_err(Into::into);
+        let result = deltas.and_then(|deltas| self.replica.merge_aged(deltas));
         self.counters.deltas += 1;
         match result {
             Ok(()) => {}
@@ -113,10 +151,10 @@ impl Machine {
     }
 
     pub(super) fn on_ack(&mut self, sender: Sender, count: u64) {
-        if count <= self.replica.seen().count() {
-            self.links.acknowledge(sender, count);
-        } else {
+        if count > self.replica.seen().count() {
             self.counters.invalid += 1;
+        } else if let Some(rtt) = self.links.acknowledge(sender, count, self.now()) {
+            self.note_round_trip(sender.0, rtt);
         }
     }
 
@@ -125,4 +163,14 @@ impl Machine {
         self.links.receive(sender, count);
         self.send(sender, 0, Kind::Ack(count));
     }
+}
+
+/// Returns the deltas of a push with their ages.
+fn unpack(deltas: &[u8], has_ages: bool) -> Result<Vec<(Duration, &[u8])>, Malformed> {
+    let (mut reader, mut all) = (Reader::new(deltas), Vec::new());
+    while !reader.rest().is_empty() {
+        let age = if has_ages { reader.number()? } else { 0 };
+        all.push((Duration::from_millis(age), reader.bytes()?));
+    }
+    Ok(all)
 }

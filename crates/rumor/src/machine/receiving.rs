@@ -10,6 +10,7 @@ use mingle_reconcile::{Digest, Encoded, Format, MergeError};
 use super::times::STREAM_ROOM;
 use super::{LISTED, Machine, Output, SILENCE, writers_in};
 use crate::Pieces;
+use crate::directory::Rtt;
 use crate::links::Sender;
 use crate::message::{HEAD, Kind, Message};
 use crate::pulls::{Source, Via};
@@ -27,13 +28,21 @@ impl Machine {
         let Some(message) = self.decode(bytes, 0) else { return };
         if message.echo != self.token(from) {
             match message.kind {
-                Kind::News | Kind::Probe(_) | Kind::Confirm(_) | Kind::Offer | Kind::Alarm(_) => {}
+                Kind::News
+                | Kind::Probe(_)
+                | Kind::Confirm(_)
+                | Kind::Offer
+                | Kind::Alarm(_)
+                | Kind::Fetching(_)
+                | Kind::Coming => {}
                 // The deltas were made for an earlier run of this node, which had other writes.
                 Kind::Push { .. } if self.peers.is_known(from) => {
                     return self.send((from, message.token), 0, Kind::Ack(0));
                 }
                 Kind::Reply(_)
                 | Kind::Pull
+                | Kind::PullUpTo(_)
+                | Kind::Absent
                 | Kind::Delta(_)
                 | Kind::TooLong
                 | Kind::Ambiguous
@@ -50,6 +59,9 @@ impl Machine {
         }
         (self.has_packets, self.due.stream_probe) = (true, self.now() + SILENCE);
         self.due.retry.take_if(|(peer, _)| *peer == from);
+        if message.kind == Kind::Absent {
+            return self.on_absent(from);
+        }
         if let Some(answer) = self.handle(from, Via::Packet, message, Pieces::default()) {
             self.outputs.push_back(Output::Packet { to: from, bytes: answer.into_vec() });
         }
@@ -64,7 +76,7 @@ impl Machine {
     /// Answers like [`Machine::handle_request`], without copying keys and values.
     pub fn handle_request_shared(&mut self, from: SocketAddr, bytes: &[u8]) -> Option<Encoded> {
         let message = self.decode(bytes, 0)?;
-        if !matches!(message.kind, Kind::Probe(_) | Kind::Pull) {
+        if !matches!(message.kind, Kind::Probe(_) | Kind::Pull | Kind::PullUpTo(_)) {
             self.counters.invalid += 1;
             return None;
         }
@@ -79,19 +91,35 @@ impl Machine {
     /// Handles a result like [`Machine::handle_response`], and frees it while it is read.
     pub fn handle_response_pieces(&mut self, from: SocketAddr, response: Option<Pieces>) {
         let mut rest = response.unwrap_or_default();
+        self.handle_progress(from, rest.size() as u64, Some(rest.size() as u64));
         let start = rest.copy_to_bytes(rest.size().min(STREAM_ROOM));
         let message = if start.is_empty() { None } else { self.decode(&start, rest.size()) };
-        if let Some(message) = message.filter(|message| message.echo == self.token(from)) {
+        if let Some(mut message) = message.filter(|message| message.echo == self.token(from)) {
+            // A long transfer must not look like a clock that is behind.
+            message.wall = message.wall.saturating_add(self.age_of_transfer(from));
             self.handle(from, Via::Stream, message, rest);
         } else {
             self.counters.streams_failed += 1;
-            self.pulls.finish(from, Via::Stream);
+        }
+        self.transfers.finish(from);
+    }
+
+    /// Returns the least milliseconds since a peer has encoded its response.
+    fn age_of_transfer(&self, peer: SocketAddr) -> u64 {
+        let answered = self.transfers.get(peer).and_then(|transfer| transfer.answered);
+        answered.map_or(0, |at| self.now().as_nanos().saturating_sub(at.as_nanos()) / 1_000_000)
+    }
+
+    fn finish_pull(&mut self, peer: SocketAddr, via: Via) -> Option<Source> {
+        match via {
+            Via::Packet => self.pulls.finish(peer),
+            Via::Stream => self.transfers.finish(peer).map(|transfer| transfer.source),
         }
     }
 
     /// Handles an [`Output::Request`] whose response exceeded [`longest_delta`](mingle_reconcile::Replica::longest_delta).
     pub fn handle_too_large(&mut self, from: SocketAddr) {
-        let source = self.pulls.finish(from, Via::Stream);
+        let source = self.finish_pull(from, Via::Stream);
         // A long transfer outlasts the timeout of its pull.
         let writes = source.as_ref().map(|it| it.digest.count()).or(self.peers.writes_of(from));
         self.counters.too_large += 1;
@@ -115,13 +143,22 @@ impl Machine {
         let Message { wall, token, digest, kind, extension, .. } = message;
         let (sender, mut answer) = ((peer, token), None);
         let times = extension.map_or(&[][..], |extension| extension.times);
+        let report = extension.and_then(|extension| extension.report);
+        // Older versions count as synced. A delta has no report, so its offer decides.
+        let is_synced = report.map_or(!self.is_reporting(peer), |report| report.is_synced);
         self.peers.received_from(peer, digest.count());
+        self.hear(peer, kind, report);
         self.replica.compare_clock(self.token(peer), wall);
         self.replica.settle_downtime();
         if self.replica.seen().agrees_with(&digest) {
             self.pulls.caught_up(digest.count());
             self.links.agree(sender, self.replica.seen().count());
         }
+        // Pulling after an answer could go on for ever. Pulling after a request for confirmation
+        // would make all members pull from the publisher.
+        let mut is_offer =
+            matches!(kind, Kind::News | Kind::Probe(_) | Kind::Reply(_) | Kind::Alarm(_));
+        let mut has_all = digest.count() == 0 || self.replica.seen().agrees_with(&digest);
         match kind {
             Kind::Probe(time) => {
                 let seen = self.replica.seen();
@@ -129,40 +166,60 @@ impl Machine {
                 let reply = self.message(sender, ours, Kind::Reply(time));
                 answer = Some(self.encode_reply(reply, via, times).into());
             }
-            Kind::Pull => {
+            Kind::Pull | Kind::PullUpTo(_) => {
                 let format = if extension.is_some() { Format::V2 } else { Format::V1 };
-                answer = self.on_pull(sender, via, format, &digest);
+                let limit = if let Kind::PullUpTo(limit) = kind { limit } else { u64::MAX };
+                answer = self.on_pull(sender, via, format, &digest, limit);
             }
-            Kind::Reply(time) => {
-                let sent = Instant::from_nanos(time.saturating_mul(1000));
-                if via == Via::Packet {
-                    self.pulls.measured(self.now().since(sent));
-                }
-                self.on_answer(peer, via, sent, times);
-            }
-            Kind::News => {}
+            Kind::Reply(time) => self.on_reply(peer, via, time, times),
+            Kind::News | Kind::Absent => {}
             Kind::Delta(start) => self.on_delta(sender, via, &digest, &mut start.chain(rest)),
             Kind::TooLong => self.on_too_long(peer, via),
             Kind::Ambiguous => self.on_ambiguous(peer, via, digest.clone()),
             Kind::Confirm(id) => self.on_confirm(sender, id),
             Kind::Held(id) => self.on_held(peer, id),
-            Kind::Push { after, count, deltas } => self.on_push(sender, after, count, deltas),
-            Kind::Offer => self.on_offer(sender, &digest),
+            Kind::Push { after, count, deltas, has_ages } => {
+                has_all |= self.on_push(sender, (after, count), deltas, has_ages)
+                    && count == digest.count();
+            }
+            Kind::Offer => is_offer = self.on_offer(sender, &digest, report),
             Kind::Ack(count) => self.on_ack(sender, count),
             Kind::Alarm(count) => self.raise_alarm(count),
+            Kind::Fetching(progress) => self.on_fetching(peer, progress),
+            Kind::Coming => self.on_coming(peer),
         }
-        // Pulling after an answer could go on for ever. Pulling after a request for confirmation
-        // would make all members pull from the publisher.
-        let is_offer = matches!(
-            kind,
-            Kind::News | Kind::Probe(_) | Kind::Reply(_) | Kind::Offer | Kind::Alarm(_)
-        );
-        if is_offer && self.replica.seen().is_behind(&digest) {
+        if has_all {
+            self.note_pulled(peer, digest.count(), is_synced);
+        } else if is_offer {
             let size = extension.map(|extension| extension.size);
-            let source = Source { peer, token, digest, size, via, must_list: None, tries: 0 };
-            self.pulls.offer(source);
+            let source = Source::new(peer, token, digest, via, self.now());
+            self.on_difference(Source { size, is_synced, ..source }, kind);
         }
         answer
+    }
+
+    fn on_difference(&mut self, source: Source, kind: Kind<'_>) {
+        let is_behind = self.replica.seen().is_behind(&source.digest);
+        if is_behind {
+            self.note_backlog(source.peer, &source.digest);
+        }
+        // A neighbour cannot push before this pull, and the writes in transit to it can hide its own.
+        let is_needed =
+            (kind == Kind::Offer && self.has_chosen_tree && self.links.contains(source.peer))
+                || self.must_pull(source.peer, source.is_synced);
+        if is_behind || is_needed {
+            self.offer(Source { is_needed, ..source }, kind);
+        }
+    }
+
+    fn on_reply(&mut self, peer: SocketAddr, via: Via, time: u64, times: &[u8]) {
+        let sent = Instant::from_nanos(time.saturating_mul(1000));
+        if via == Via::Packet {
+            let rtt = self.now().since(sent);
+            Rtt::add(&mut self.rtt, rtt);
+            self.note_round_trip(peer, rtt);
+        }
+        self.on_answer(peer, via, sent, times);
     }
 
     fn on_pull(
@@ -171,6 +228,7 @@ impl Machine {
         via: Via,
         format: Format,
         theirs: &Digest,
+        limit: u64,
     ) -> Option<Encoded> {
         if !self.may_share() {
             return None;
@@ -182,7 +240,11 @@ impl Machine {
         if self.replica.has_evicted(&lacking) && self.puts_off(sender.0) {
             return None;
         }
-        let room = if via == Via::Packet { self.room - HEAD } else { usize::MAX };
+        let room = if via == Via::Packet {
+            self.room - HEAD
+        } else {
+            limit.try_into().unwrap_or(usize::MAX)
+        };
         let Some(mut delta) = self.replica.share_as(format, &lacking, room) else {
             return Some(self.encode(sender, digest, Kind::TooLong).into());
         };
@@ -212,17 +274,33 @@ impl Machine {
     }
 
     fn on_delta(&mut self, sender: Sender, via: Via, theirs: &Digest, delta: &mut dyn Buf) {
-        let source = self.pulls.finish(sender.0, via);
+        let (peer, is_stream) = (sender.0, via == Via::Stream);
+        let age = Duration::from_millis(if is_stream { self.age_of_transfer(peer) } else { 0 });
+        let transfer = is_stream.then(|| self.transfers.finish(peer)).flatten();
+        let source =
+            transfer.as_ref().map(|it| it.source.clone()).or_else(|| self.finish_pull(peer, via));
         self.counters.deltas += u64::from(delta.has_remaining());
         self.record(None);
-        match self.replica.merge_pieces(delta) {
+        match self.replica.merge_aged([(age, delta)]) {
             Ok(()) => {
                 self.record(Some(sender));
                 self.pulls.caught_up(theirs.count());
                 if self.links.contains(sender.0) {
                     self.acknowledge(sender, theirs.count());
+                    if self.has_chosen_tree {
+                        // The neighbour now pushes or offers the rest.
+                        self.pulls.take(peer);
+                    }
                 }
-                if self.replica.seen().count() > theirs.count() {
+                let is_answered =
+                    |it: &Source| it.token == sender.1 && it.digest.count() <= theirs.count();
+                let is_synced = source.is_some_and(|it| it.is_synced && is_answered(&it));
+                self.note_pulled(peer, theirs.count(), is_synced);
+                if let Some(transfer) = &transfer {
+                    self.on_transferred(transfer);
+                }
+                let is_pushed = self.has_chosen_tree && self.links.contains(peer);
+                if self.replica.seen().count() > theirs.count() && !is_pushed {
                     self.send(sender, LISTED, Kind::News);
                 }
             }
@@ -236,13 +314,14 @@ impl Machine {
     }
 
     fn on_too_long(&mut self, peer: SocketAddr, via: Via) {
-        if let Some(source) = self.pulls.finish(peer, via) {
-            self.pulls.repeat(Source { via: Via::Stream, ..source });
+        let exceeds = self.transfers.get(peer).and_then(|it| it.terms.limit).unwrap_or(0);
+        if let Some(source) = self.finish_pull(peer, via) {
+            self.pulls.repeat(Source { via: Via::Stream, exceeds, ..source });
         }
     }
 
     fn on_ambiguous(&mut self, peer: SocketAddr, via: Via, hint: Digest) {
-        let Some(source) = self.pulls.finish(peer, via) else { return };
+        let Some(source) = self.finish_pull(peer, via) else { return };
         let listed = source.must_list.unwrap_or(writers_in(self.room));
         // Peers before mingle 0.4 give no hint, and understand few digests that are not whole.
         self.pulls.repeat(if hint.writers() > 0 && listed < self.replica.seen().writers() {

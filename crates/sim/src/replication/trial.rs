@@ -57,6 +57,7 @@ impl Trial {
         world.loss = Chance::of([0.0, 0.1, 0.2, 0.4][world.rng.index(4)]);
         world.duplication = Chance::of([0.0, 0.1][world.rng.index(2)]);
         world.has_tree = !seed.is_multiple_of(3);
+        world.zones = [0, 1, 1, 2, 3][usize::try_from(seed % 5).expect("it is small")];
         world.room = [128, 1340][world.rng.index(2)];
         world.hosts.iter_mut().for_each(|host| host.has_disk = world.rng.below(4) > 0);
         let (ledger, cursors) = (Ledger::default(), (0..hosts).map(|_| None).collect());

@@ -20,6 +20,8 @@ pub(super) struct ReplicaWorld {
     pub(super) duplication: Chance,
     /// `true` if the hosts push along a tree, as members of a cluster do.
     pub(super) has_tree: bool,
+    /// The number of zones. With 0, the hosts use the protocol of mingle 0.4, as in a mixed cluster.
+    pub(super) zones: usize,
     /// The longest packet, in bytes.
     pub(super) room: usize,
     /// The bytes that all hosts have sent, with [`OVERHEAD`] for each message.
@@ -73,6 +75,7 @@ impl ReplicaWorld {
             loss: Chance::default(),
             duplication: Chance::default(),
             has_tree: false,
+            zones: 1,
             room: 1340,
             bytes: 0,
             latency: Sampler::of(latency),
@@ -91,7 +94,17 @@ impl ReplicaWorld {
         for last in std::mem::take(&mut self.hosts[host].writers) {
             machine.replica_mut().continue_writer(last);
         }
-        (0..self.hosts.len()).filter(|&it| it != host).for_each(|it| machine.add_peer(address(it)));
+        let zone = |host: usize| host.checked_rem(self.zones).map(|zone| zone.to_string());
+        for peer in (0..self.hosts.len()).filter(|&it| it != host) {
+            match zone(peer) {
+                Some(zone) => machine.add_peer_in_zone(address(peer), Some(&zone)),
+                None => machine.add_peer(address(peer)),
+            }
+        }
+        if let Some(zone) = zone(host) {
+            machine.enable_transfers();
+            machine.set_zone(Some(&zone));
+        }
         machine.set_tree(self.has_tree.then(|| address(host)));
         self.hosts[host].machine = Some(machine);
         self.flush(host);
@@ -199,8 +212,14 @@ impl ReplicaWorld {
         let (save, due) = (machine.poll_save(), machine.poll_timeout());
         for output in outputs {
             match output {
-                Output::Packet { to, bytes } => self.send_packet(from, to.port().into(), bytes),
-                Output::Request { to, bytes } => {
+                Output::Packet { to, bytes } => {
+                    assert!(bytes.len() <= self.room, "a packet has {} bytes", bytes.len());
+                    self.send_packet(from, to.port().into(), bytes);
+                }
+                // Streams that replace each other can lose and reorder pushes too.
+                Output::Feed { to, bytes } => self.send_packet(from, to.port().into(), bytes),
+                Output::Cancel { .. } | Output::EndFeed { .. } => {}
+                Output::Request { to, bytes } | Output::Transfer { to, bytes } => {
                     self.bytes += bytes.len() + OVERHEAD;
                     self.send(to.port().into(), Event::Request { from, run, bytes });
                 }
@@ -219,7 +238,6 @@ impl ReplicaWorld {
     }
 
     fn send_packet(&mut self, from: usize, to: usize, bytes: Vec<u8>) {
-        assert!(bytes.len() <= self.room, "a packet has {} bytes", bytes.len());
         self.bytes += bytes.len() + OVERHEAD;
         if !self.is_connected(from, to) || self.rng.chance(self.loss) {
             return;

@@ -4,6 +4,7 @@
 
 mod disk;
 mod kills;
+mod links;
 mod members;
 #[cfg(target_os = "linux")]
 mod memory;

@@ -1,5 +1,6 @@
 mod history;
 mod pushing;
+mod transfers;
 
 use std::collections::BTreeSet;
 
@@ -37,6 +38,17 @@ fn outputs(machine: &mut Machine) -> Vec<Output> {
     std::iter::from_fn(|| machine.poll_output()).collect()
 }
 
+/// Returns the receiver and the bytes of a message.
+fn content(output: &Output) -> Option<(SocketAddr, &[u8])> {
+    match output {
+        Output::Packet { to, bytes }
+        | Output::Request { to, bytes }
+        | Output::Transfer { to, bytes }
+        | Output::Feed { to, bytes } => Some((*to, bytes)),
+        Output::Cancel { .. } | Output::EndFeed { .. } => None,
+    }
+}
+
 /// Passes on all messages until both are quiet, and returns the packets for the second one.
 fn exchange(pair: &mut [Machine; 2]) -> Vec<Vec<u8>> {
     let mut packets = Vec::new();
@@ -52,6 +64,7 @@ fn exchange(pair: &mut [Machine; 2]) -> Vec<Vec<u8>> {
                     let response = pair[1 - turn].handle_request(address(turn), &bytes);
                     pair[turn].handle_response(to, response.as_deref());
                 }
+                other => panic!("a driver without transfers got {other:?}"),
             }
         }
     }
@@ -95,7 +108,7 @@ fn a_write_spreads_within_a_second_after_an_outage() {
 #[test]
 fn the_search_waits_for_the_answers_of_slow_peers() {
     let mut machine = machine(1);
-    machine.pulls.measured(Duration::from_millis(500));
+    Rtt::add(&mut machine.rtt, Duration::from_millis(500));
     (0..300).for_each(|n| machine.add_peer(address(n)));
     let mut probes = 0;
     for _ in 0..25 {
@@ -113,9 +126,7 @@ fn all_peers_of_a_list_in_stable_order_are_probed_again_and_again() {
         let mut used = BTreeSet::new();
         for _ in 0..500 {
             wait(&mut machine, IDLE);
-            for Output::Packet { to, .. } | Output::Request { to, .. } in outputs(&mut machine) {
-                used.insert(to);
-            }
+            used.extend(outputs(&mut machine).iter().filter_map(content).map(|(to, _)| to));
         }
         assert_eq!(used.len(), 50);
     }

@@ -31,7 +31,7 @@ impl Cluster {
     fn deliver(&mut self, from: usize) -> bool {
         let outputs = outputs(&mut self.machines[from]);
         for output in &outputs {
-            let (Output::Packet { to, bytes } | Output::Request { to, bytes }) = output;
+            let Some((to, bytes)) = content(output) else { continue };
             let peer = &mut self.machines[usize::from(to.port())];
             if [from, to.port().into()].map(Some).contains(&self.cut_off) {
                 continue;
@@ -40,9 +40,12 @@ impl Cluster {
                 assert!(bytes.len() <= ROOM);
                 self.packets += 1;
                 peer.handle_packet(address(from), bytes);
+            } else if matches!(output, Output::Feed { .. }) {
+                assert!(bytes.len() <= MAX_PUSH);
+                peer.handle_packet(address(from), bytes);
             } else {
                 let response = peer.handle_request(address(from), bytes);
-                self.machines[from].handle_response(*to, response.as_deref());
+                self.machines[from].handle_response(to, response.as_deref());
             }
         }
         !outputs.is_empty()
@@ -61,10 +64,13 @@ impl Cluster {
     }
 }
 
-fn member(own: usize, size: usize, seed: u64) -> Machine {
+pub(super) fn member(own: usize, size: usize, seed: u64) -> Machine {
     let mut machine = machine(seed);
     machine.assume_listed();
-    (0..size).filter(|&peer| peer != own).for_each(|peer| machine.add_peer(address(peer)));
+    machine.enable_transfers();
+    (0..size)
+        .filter(|&peer| peer != own)
+        .for_each(|peer| machine.add_peer_in_zone(address(peer), None));
     machine.set_tree(Some(address(own)));
     machine
 }
@@ -97,7 +103,7 @@ fn writes_of_all_at_once_travel_together_and_need_no_pulls() {
 #[test]
 fn a_value_of_any_length_arrives_at_once() {
     let mut cluster = Cluster::new(12);
-    for length in (1250..1450).chain([100_000]) {
+    for length in (1250..1450).chain(65_400..65_540).chain([100_000]) {
         let id = cluster.put(length % 12, "key", length);
         cluster.run(2 * STEP);
         assert_eq!(cluster.holders(id), 12, "{length} bytes");
@@ -127,8 +133,8 @@ fn a_restarted_peer_takes_no_push_that_was_made_for_its_last_run() {
     cluster.put(0, "second", 1);
     let pushes = outputs(&mut cluster.machines[0]);
     cluster.machines[1] = member(1, 2, 99);
-    for Output::Packet { bytes, .. } | Output::Request { bytes, .. } in pushes {
-        cluster.machines[1].handle_packet(address(0), &bytes);
+    for (_, bytes) in pushes.iter().filter_map(content) {
+        cluster.machines[1].handle_packet(address(0), bytes);
     }
     assert_eq!(cluster.machines[1].replica.count(), 0, "it has a write without the one before");
     cluster.run(2 * STEP);

@@ -1,0 +1,223 @@
+//! Replication over slow and distant links, in simulation. `--nocapture` prints the measurements.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use mingle::{Builder, Cluster, Config};
+use mingle_store::{Change, Store};
+use mingle_test::{Host, Machine, Site, Uplink, World, for_seeds};
+use tokio::task::spawn_local;
+use tokio::time::sleep;
+
+const MS: Duration = Duration::from_millis(1);
+const SECOND: Duration = Duration::from_secs(1);
+const MBIT: u64 = 1_000_000;
+/// The size of the values that fill a store.
+const VALUE: usize = 100_000;
+
+type Member = Host<(Cluster, Store)>;
+
+fn wan(host: &Machine, zone: &str) -> Builder {
+    let builder = host.adapt(Cluster::builder(host.name())).seeds(["host-0", "host-1"]);
+    builder.config(Config::wan()).tag("zone", zone)
+}
+
+fn members(world: &World, count: usize, zone: &'static str) -> Vec<Member> {
+    world.hosts(count, move |host| async move { anyhow::Ok(crate::open(wan(&host, zone)).await) })
+}
+
+/// Starts three members on the backbone, whose store has this many values.
+async fn hub(world: &World, zone: &'static str, values: usize) -> Vec<Member> {
+    world.set_time_limit(1200 * SECOND);
+    let hub = members(world, 3, zone);
+    world.sleep(5 * SECOND).await;
+    write(&hub[0], "old", values, VALUE).await;
+    wait_for(world, &hub, "old", values).await;
+    hub
+}
+
+fn edge(world: &World, zone: &'static str, bandwidth: u64) -> (Vec<Member>, Site) {
+    let site = world.site(Uplink::new(25 * MS).bandwidth(bandwidth).queue(500 * MS));
+    let edge = members(world, 4, zone);
+    site.add(&edge);
+    (edge, site)
+}
+
+async fn write(member: &Member, prefix: &'static str, count: usize, size: usize) {
+    let writes = member.run(async move |(_, store)| {
+        for number in 0..count {
+            store.put(format!("{prefix}/{number}"), vec![7; size]).await.unwrap();
+        }
+    });
+    writes.await;
+}
+
+/// Returns the time until all members have this many keys.
+async fn wait_for(world: &World, members: &[Member], prefix: &str, keys: usize) -> Duration {
+    let began = world.elapsed();
+    while !members.iter().all(|it| it.is(|(_, store)| store.list(prefix).len() == keys)) {
+        world.sleep(100 * MS).await;
+    }
+    world.elapsed() - began
+}
+
+#[track_caller]
+fn assert_one_copy(bytes: u64, size: u64) {
+    println!("{} % of the data crossed the link", 100 * bytes / size);
+    assert!(bytes <= size * 13 / 10, "{bytes} bytes crossed the link instead of {size}");
+}
+
+#[test]
+fn a_first_sync_crosses_the_link_once() {
+    for (zones, bandwidth) in
+        [(["hub", "edge"], 4 * MBIT), (["hub", "edge"], 2 * MBIT), (["", ""], 2 * MBIT)]
+    {
+        for_seeds(0..2, move |world| async move {
+            let _hub = hub(&world, zones[0], 120).await;
+            let (edge, site) = edge(&world, zones[1], bandwidth);
+            let took = wait_for(&world, &edge, "old", 120).await;
+            println!("{zones:?} at {bandwidth} bit/s: {took:?}");
+            world.sleep(20 * SECOND).await;
+            assert_one_copy(site.bytes_received(), 12_000_000);
+            assert!(took < Duration::from_secs(96 * MBIT / bandwidth) * 3 / 2, "{took:?}");
+        });
+    }
+}
+
+#[test]
+fn large_writes_cross_each_link_once() {
+    for_seeds(0..2, |world| async move {
+        let hub = hub(&world, "hub", 1).await;
+        let edges = ["east", "north", "west"].map(|zone| edge(&world, zone, 2 * MBIT));
+        world.sleep(60 * SECOND).await;
+        for (writer, prefix) in [(&hub[1], "down"), (&edges[0].0[2], "up")] {
+            let both_ways = |site: &Site| site.bytes_received() + site.bytes_sent();
+            let before = edges.each_ref().map(|(_, site)| both_ways(site));
+            write(writer, prefix, 4, 1_000_000).await;
+            for (edge, _) in &edges {
+                wait_for(&world, edge, prefix, 4).await;
+            }
+            world.sleep(10 * SECOND).await;
+            for ((_, site), before) in edges.iter().zip(before) {
+                assert_one_copy(both_ways(site) - before, 4_000_000);
+            }
+        }
+    });
+}
+
+#[test]
+fn a_store_arrives_over_a_link_that_keeps_dropping_out() {
+    for_seeds(0..2, |world| async move {
+        let hub = hub(&world, "hub", 200).await;
+        let (edge, site) = edge(&world, "edge", MBIT);
+        let writes = hub[1].run(async |(_, store)| {
+            for number in 0.. {
+                store.put(format!("new/{number}"), vec![1; 12_500]).await.unwrap();
+                sleep(SECOND).await;
+            }
+        });
+        let outages = async {
+            loop {
+                world.sleep(40 * SECOND).await;
+                world.partition(&edge).await;
+                world.sleep(20 * SECOND).await;
+                world.heal().await;
+            }
+        };
+        let keys = |member: &Member| member.output().1.status().items;
+        let arrival = async {
+            let took = wait_for(&world, &edge, "old", 200).await;
+            world.until("no lag", || edge.iter().all(|it| keys(it) == keys(&hub[1]))).await;
+            took
+        };
+        let took = tokio::select! {
+            took = arrival => took,
+            _ = async { tokio::join!(writes, outages) } => unreachable!(),
+        };
+        println!("20 MB with outages: {took:?}, and no lag after {:?}", world.elapsed());
+        assert_one_copy(site.bytes_received(), hub[1].output().1.status().bytes as u64);
+        assert!(took < 360 * SECOND, "{took:?}");
+    });
+}
+
+#[test]
+fn distant_members_keep_up_with_frequent_writes() {
+    for (size, pause) in [(2000, 5000), (2000, 500), (100, 500)] {
+        for_seeds(0..1, move |world| async move {
+            world.set_delay(100 * MS..=100 * MS);
+            let lags = Rc::new(RefCell::new(Vec::new()));
+            let shared = Rc::clone(&lags);
+            world.hosts(30, move |host| write_and_watch(host, size, pause, Rc::clone(&shared)));
+            world.sleep(65 * SECOND).await;
+            let mut lags = lags.take();
+            lags.sort_unstable();
+            let p99 = lags[lags.len() * 99 / 100];
+            println!("{size} B every {pause} ms from each of 30: p99 {p99:?}");
+            assert_eq!(lags.len() as u64, 30 * 30 * (25_000 / pause));
+            assert!(p99 < 1500 * MS, "{p99:?}");
+        });
+    }
+}
+
+/// Writes for 25 s, with a pause in milliseconds, and records the lag of every entry that arrives.
+async fn write_and_watch(
+    host: Machine,
+    size: usize,
+    pause: u64,
+    lags: Rc<RefCell<Vec<Duration>>>,
+) -> anyhow::Result<()> {
+    let (_node, store) = crate::open(wan(&host, "")).await;
+    let (mut changes, name, start) = (store.watch(""), host.name(), host.random(0..pause));
+    spawn_local(async move {
+        sleep(Duration::from_millis(30_000 + start)).await;
+        for number in 0..25_000 / pause {
+            store.put(format!("{name}/{number}"), vec![1; size]).await.unwrap();
+            sleep(Duration::from_millis(pause)).await;
+        }
+    });
+    while let Some(change) = changes.next().await {
+        if let Change::Put(entry) = change {
+            let lag = host.wall_clock().duration_since(entry.written).unwrap_or_default();
+            lags.borrow_mut().push(lag);
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn members_without_the_store_do_not_make_writes_expensive() {
+    for_seeds(0..2, |world| async move {
+        let members = members(&world, 20, "");
+        let sent = || members.iter().map(|it| it.output().1.status().counters.bytes_sent).sum();
+        let cost = async || {
+            world.sleep(20 * SECOND).await;
+            let before: u64 = sent();
+            for member in &members {
+                write(member, "key", 1, 10).await;
+                world.sleep(200 * MS).await;
+            }
+            (sent() - before) / 400
+        };
+        let everywhere = cost().await;
+        world.hosts(10, |host| wan(&host, "").start());
+        let on_some = cost().await;
+        println!("{everywhere} B for each write and member, then {on_some} B");
+        assert!(on_some <= everywhere * 3 / 2);
+    });
+}
+
+#[test]
+fn newcomers_do_not_catch_up_with_each_other() {
+    for_seeds(0..3, |world| async move {
+        let _hub = hub(&world, "", 1).await;
+        let newcomers = world.hosts(12, async |host| {
+            let (node, store) = crate::open(wan(&host, "")).await;
+            assert!(store.caught_up().await);
+            assert!(store.get("old/0").is_some(), "the store has caught up, and is empty");
+            anyhow::Ok((node, store))
+        });
+        world.site(Uplink::new(300 * MS)).add(&newcomers);
+        wait_for(&world, &newcomers, "old", 1).await;
+    });
+}
