@@ -48,8 +48,8 @@ pub(crate) async fn examine(agent: &Agent) -> DoctorView {
     let cluster = &agent.cluster;
     // An agent that has not joined has a finding for that.
     let census = Census::take(cluster).await.unwrap_or_else(|_| Census::local(cluster));
-    let (reports, failures) = ask(agent, &census).await;
-    let of_council = council(agent).await;
+    // One after the other, they could exceed the time limit of an HTTP request on a distant agent.
+    let ((reports, failures), of_council) = tokio::join!(ask(agent, &census), council(agent));
     // Reports have limits, and the own one is missing if the agent rests.
     let mut own = agent.findings(&cluster.stats().await).await;
     let reported = reports.get(cluster.name()).into_iter().flat_map(|it| &it.report.findings);
