@@ -9,6 +9,8 @@ const CHANGES = { alive: 'recovered', suspect: 'suspected', dead: 'failed', left
 export class InventedCluster {
   /** The voters that each status names. */
   voters = [];
+  /** The stores that each status describes. */
+  stores = [];
   #routes = new Map();
   #watchers = new Set();
   #forwards = new Set();
@@ -191,7 +193,7 @@ export class InventedCluster {
     const view = { version: this.#version, fingerprint: '0'.repeat(16), agreeing: 0, told: 0 };
     const missing = { failed: members.dead, seeds: 0, remembered: 0 };
     const degraded = this.#members.filter((member) => member.degraded).length;
-    return { at: new Date().toISOString(), health: 0, members, view, missing, degraded, queued: 0, lag_ms: 1, traffic, warnings: [], voters: this.voters };
+    return { at: new Date().toISOString(), health: 0, members, view, missing, degraded, queued: 0, lag_ms: 1, traffic, warnings: [], voters: this.voters, stores: this.stores };
   }
 
   #rtts() {

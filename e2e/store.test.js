@@ -162,3 +162,27 @@ test.describe('with a simulated store', () => {
     await expect(column(page, 'Key')).toHaveText(['new']);
   });
 });
+
+test.describe('during the first sync', () => {
+  test.use({ refusal: 404 });
+
+  test('the store shows its progress, and neither looks empty nor denies a key', async ({ page, cluster, invent }) => {
+    const [invented, [synced]] = [await invent(2), await cluster.ask('a', '/v1/kv')];
+    invented.stores = [{ ...synced, first_sync: 'receiving', transfer: { received_bytes: 3 << 20, total_bytes: 12 << 20 }, lag_ms: 14_200 }];
+    invented.serveEntries('/v1/watch/kv/default?prefix=', [{ change: 'ready' }]);
+    const read = '**/v1/kv/default/port?*';
+    await page.route(read, (route) => route.fulfill({ status: 404, headers: { 'Mingle-Sync': 'receiving' }, json: { code: 'unknown_key', detail: 'still syncing' } }));
+    await page.goto(`${invented.page}/#view=store&key=port`);
+    await expect(page.locator('#store-sync')).toHaveText('Syncing: received 3 MiB of 12 MiB, 14 s behind');
+    await expect(page.getByRole('progressbar')).toHaveJSProperty('position', 0.25);
+    await expect(notice(page)).toContainText('has not finished its first sync');
+    await expect(page.locator('#value-body')).toContainText('still syncing');
+    await picture(page, 'store-syncing');
+
+    await page.unroute(read);
+    invented.stores = [synced];
+    await expect(notice(page)).toContainText('This store is empty.');
+    await expect(page.locator('#store-sync')).toBeHidden();
+    await expect(page.locator('#value-body')).toContainText('This key does not exist.');
+  });
+});

@@ -406,6 +406,19 @@ groups:
             delete entries through another agent.
           runbook_url: docs/operating/troubleshooting/store.md#an-agent-is-behind
 
+      # A large write over a slow link lags for seconds, and a first sync for a few minutes.
+      - alert: MingleReplicaLagging
+        expr: mingle_replica_lag_seconds > 60 unless mingle_replica_behind == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} is not catching up with the writes of its peers."
+          description: >-
+            Reads on this agent may be incomplete or stale. Run "mingle info" on the affected machine to see the
+            progress, and check the bandwidth and TCP connections to its peers.
+          runbook_url: docs/operating/troubleshooting/store.md#sync-is-slow-or-stuck
+
       # An agent retries every second, so a problem of five minutes is not temporary.
       - alert: MingleReplicaFileFailing
         expr: mingle_replica_file_failing == 1
@@ -439,7 +452,7 @@ groups:
       # is reported after the time that a restart or a renewal may take.
       - alert: MingleProblem
         expr: |
-          mingle_findings{kind!~"council_without_majority|cut_off|job_.*|limit_reached|member_dead|name_conflict|no_spare_voter|node_check_critical|not_joined|open_port|overloaded|peer_refused|resting|seed_missing|service_.*|store_behind|store_nearly_full|udp_blocked|voter_.*"} > 0
+          mingle_findings{kind!~"council_without_majority|cut_off|job_.*|limit_reached|member_dead|name_conflict|no_spare_voter|node_check_critical|not_joined|open_port|overloaded|peer_refused|resting|seed_missing|service_.*|store_behind|store_lagging|store_nearly_full|udp_blocked|voter_.*"} > 0
         for: 5m
         labels:
           severity: warning

@@ -139,3 +139,23 @@ tests:
         exp_samples:
           - labels: ALERTS{alertname="MingleNodeCheckCritical", alertstate="firing", severity="warning"}
             value: 1
+
+  # a always lags by seconds, b stays behind, c catches up, and d exceeds its size limit.
+  - interval: 1h
+    input_series:
+      - series: mingle_replica_lag_seconds{instance="a"}
+        values: 20x3
+      - series: mingle_replica_lag_seconds{instance="b"}
+        values: 0+3600x3
+      - series: mingle_replica_lag_seconds{instance="c"}
+        values: 0 0 200 0
+      - series: mingle_replica_lag_seconds{instance="d"}
+        values: 0+3600x3
+      - series: mingle_replica_behind{instance="d"}
+        values: 1x3
+    promql_expr_test:
+      - expr: ALERTS{alertname="MingleReplicaLagging", alertstate="firing"}
+        eval_time: 2h
+        exp_samples:
+          - labels: ALERTS{alertname="MingleReplicaLagging", alertstate="firing", severity="warning", instance="b"}
+            value: 1

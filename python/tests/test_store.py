@@ -1,6 +1,8 @@
 import pytest
+from conftest import eventually
 
-from mingle_client import Gap, Ready, errors
+from mingle_client import Gap, Ready, SyncStatus, errors
+from mingle_client.testing import Agent
 
 
 @pytest.mark.parametrize("key", ["web/colour", "..", "a/../b", "/x//y/", "ü ?#%2F+&", "a\nb"])
@@ -44,3 +46,22 @@ def test_a_watch_begins_again_after_a_restart(mingle_agent, client, caplog):
         mingle_agent.start()
         assert (next(changes), next(changes).entry.key, next(changes)) == (Gap(), "web/b", Ready())
     assert "reconnecting" in caplog.text
+
+
+def test_reads_warn_during_the_first_sync(mingle_agent, client, connect, tmp_path):
+    # The sync cannot finish while the entries are too large for the new agent.
+    for key in range(17):
+        client.kv.put(f"blob/{key}", bytes(1 << 20))
+    client.kv.put("port", b"80")
+    with Agent(tmp_path / "new", "--store-size=1MiB", "--join", mingle_agent.gossip, name="new") as agent:
+        store = connect(agent.address).kv
+        eventually(lambda: store.sync_status().first_sync == "receiving")
+        with pytest.warns(errors.SyncWarning):
+            assert store.get("port") is None
+        with pytest.raises(errors.SyncWarning):
+            store.list()
+        client.kv.delete_prefix("blob/")
+        eventually(lambda: store.sync_status() == SyncStatus("complete", 0, None, None))
+        assert store.get("port") == b"80"
+    with pytest.raises(errors.UnknownStore):
+        client.store("other").sync_status()

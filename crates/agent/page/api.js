@@ -13,11 +13,13 @@ export class Refusal extends Error {
    * @param {number} status
    * @param {string} detail
    * @param {?string} code
+   * @param {boolean} isSyncing whether the agent is in the first sync of the requested store
    */
-  constructor(status, detail, code) {
+  constructor(status, detail, code, isSyncing) {
     super(detail);
     this.status = status;
     this.code = code;
+    this.isSyncing = isSyncing;
   }
 }
 
@@ -42,7 +44,7 @@ export async function get(path, options) {
   if (response.ok || response.status === 304) return response;
   // A proxy may answer with a page instead of a problem.
   const problem = await response.json().catch(() => null);
-  throw new Refusal(response.status, String(problem?.detail ?? `status ${response.status}`), problem?.code ?? null);
+  throw new Refusal(response.status, String(problem?.detail ?? `status ${response.status}`), problem?.code ?? null, response.headers.has('Mingle-Sync'));
 }
 
 /**

@@ -6,14 +6,15 @@ import { arrange, byId, element, setText, showChildren } from './dom.js';
 import { Entries } from './entries.js';
 import { Listing, memberLink, showNotice } from './listing.js';
 import { paced } from './pace.js';
-import { grouped, legible, shorten, size, spell } from './text.js';
+import { duration, grouped, legible, shorten, size, spell } from './text.js';
 import { timeOf } from './timeline.js';
 import { Value } from './value.js';
 
 /**
  * @typedef {import('./entries.js').Entry} Entry
  * @typedef {import('./entries.js').Change} Change
- * @typedef {{name: string, keys: number, bytes: number, limit_bytes: number, writes: number, saved: boolean}} StoreSummary
+ * @typedef {{name: string, keys: number, bytes: number, limit_bytes: number, writes: number, saved: boolean} & Sync} StoreSummary
+ * @typedef {{first_sync: string, transfer: ?{received_bytes: number, total_bytes: ?number}, lag_ms: number}} Sync
  */
 
 /** The pause after a keystroke before the stream is opened again, so that a word causes one request. */
@@ -91,8 +92,8 @@ export class StoreView {
     if (!status) return;
     this.#showStores();
     // The counts also reveal changes of a key that the stream does not include.
-    const { writes, keys } = this.#summary() ?? {};
-    const stamp = `${writes} ${keys}`;
+    const { writes, keys, first_sync: firstSync } = this.#summary() ?? {};
+    const stamp = `${writes} ${keys} ${firstSync}`;
     if (stamp !== this.#stamp || this.#value.hasFailed) this.#value.refresh();
     this.#stamp = stamp;
   }
@@ -102,7 +103,6 @@ export class StoreView {
     if (entries === null) return;
     const sorted = [...entries.byKey.values()].sort((a, b) => (a.key < b.key ? -1 : 1));
     this.#listing.show(sorted);
-    showNotice('store', ...notice(entries));
     this.#showStores();
     showChildren(byId('store-prefixes'), prefixLinks(entries, sorted));
     arrange(byId('changes-list'), entries.changes.map((change) => this.#changeItem(change)));
@@ -125,6 +125,8 @@ export class StoreView {
     const links = this.#stores().map(({ name }) => element('a', { class: 'toggle', href: addressOf({ view: 'store', store: name }), 'aria-current': name === shown?.name && 'true' }, spell(name)));
     showChildren(byId('store-names'), links);
     setText(byId('store-usage'), shown === undefined ? '' : usage(shown));
+    showSync(shown);
+    if (this.#entries !== null) showNotice('store', ...notice(this.#entries, shown));
   }
 
   /**
@@ -163,14 +165,33 @@ function usage({ keys, bytes, limit_bytes, saved }) {
 }
 
 /**
+ * Shows the download and the lag. They change every second, so they stay out of the notice, which screen readers announce.
+ * @param {Sync} [sync]
+ */
+function showSync(sync) {
+  const { transfer, lag_ms: lagMs = 0 } = sync ?? {};
+  const parts = [
+    transfer && `received ${size(transfer.received_bytes)}${transfer.total_bytes === null ? '' : ` of ${size(transfer.total_bytes)}`}`,
+    lagMs >= 1000 && `${duration(lagMs / 1000)} behind`,
+  ].filter(Boolean);
+  byId('store-sync').hidden = parts.length === 0;
+  setText(byId('store-sync-text'), `Syncing: ${parts.join(', ')}`);
+  const bar = /** @type {HTMLProgressElement} */ (byId('store-sync-bar'));
+  bar.hidden = !transfer?.total_bytes;
+  if (transfer?.total_bytes) bar.value = transfer.received_bytes / transfer.total_bytes;
+}
+
+/**
  * @param {Entries} entries
+ * @param {Sync} [sync]
  * @returns {[string, string?]} a sentence and a command
  */
-function notice({ phase, failure, byKey, store, prefix }) {
+function notice({ phase, failure, byKey, store, prefix }, sync) {
   if (phase === 'failed') return [failure];
+  if (sync?.first_sync === 'receiving') return ['This agent has not finished its first sync, so keys may be missing or stale.'];
   if (phase === 'partial') return [`There is too much data to follow. The list has only the first ${grouped(byKey.size)} keys, and is not updated. Type a longer prefix to see other keys and live changes.`];
   if (byKey.size > 0) return [''];
-  if (phase === 'loading') return ['Loading the keys.'];
+  if (phase === 'loading' || sync === undefined) return ['Loading the keys.'];
   if (prefix !== '') return ['No key starts with this prefix.'];
   // The name is safe in a command, because the agent only has stores with plain names.
   return ['This store is empty. To write a value that replicates to all members, run:', `mingle kv put ${store === 'default' ? '' : `--store=${store} `}web/colour blue`];

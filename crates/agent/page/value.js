@@ -84,7 +84,7 @@ export class Value {
       if (closed.aborted) return;
       const status = error instanceof Refusal ? error.status : null;
       this.hasFailed = status !== 400 && status !== 404;
-      const isMissing = error instanceof Refusal && error.code === 'unknown_key';
+      const isMissing = error instanceof Refusal && error.code === 'unknown_key' && !error.isSyncing;
       this.#say(isMissing ? 'This key does not exist. It may have been deleted, or its TTL may have expired.' : explain(error));
     }
   }

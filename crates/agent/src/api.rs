@@ -31,7 +31,8 @@ pub(crate) use self::messages::{
 };
 pub(crate) use self::problem::Problem;
 pub(crate) use self::stores::{
-    BatchAnswer, BatchRequest, EntryEvent, EntryView, MAX_BATCH, NewEntry, StoreView, WriteAnswer,
+    BatchAnswer, BatchRequest, EntryEvent, EntryView, MAX_BATCH, NewEntry, StoreView, TransferView,
+    WriteAnswer,
 };
 use crate::output::{escape, printable, timestamp_millis};
 

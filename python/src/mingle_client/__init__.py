@@ -33,6 +33,7 @@ from ._values import (
     Ready,
     Receipt,
     Snapshot,
+    SyncStatus,
 )
 from .errors import Error, LeaseLost, LockHeld, Refused, Unavailable, Unreachable
 
@@ -63,6 +64,7 @@ __all__ = [
     "Services",
     "Snapshot",
     "Store",
+    "SyncStatus",
     "Unavailable",
     "Unreachable",
     "Watch",

@@ -107,6 +107,20 @@ class Entry:
 
 
 @dataclass(frozen=True)
+class SyncStatus:
+    """The progress of a store's replication to the agent."""
+
+    first_sync: Literal["searching", "receiving", "complete"] | None
+    """An agent without peers keeps searching. None if the agent is older than mingle 0.5."""
+    lag: float
+    """The seconds for which the agent has known of writes that it still lacks."""
+    received_bytes: int | None
+    """The progress of the current download, if there is one."""
+    total_bytes: int | None
+    """The size of that download, if it is known."""
+
+
+@dataclass(frozen=True)
 class EntryChange:
     """One change of a key. With `lost`, this write of the agent has lost to a later one."""
 
@@ -179,6 +193,11 @@ def member(it: Json) -> Member:
 def entry(it: Json) -> Entry:
     ttl = None if it["ttl_ms"] is None else it["ttl_ms"] / 1000
     return Entry(it["key"], decoded(it["value"]), it["version"], it["writer"], _time(it["written"]), ttl)
+
+
+def sync_status(store: Json) -> SyncStatus:
+    lag, transfer = store.get("lag_ms", 0) / 1000, store.get("transfer") or {}
+    return SyncStatus(store.get("first_sync"), lag, transfer.get("received_bytes"), transfer.get("total_bytes"))
 
 
 def instances(every: Json) -> list[Instance]:

@@ -33,6 +33,10 @@ class Unrecorded(Error):
     """A job has succeeded, but the council did not confirm its record. Another caller may repeat the job."""
 
 
+class SyncWarning(RuntimeWarning):
+    """A read may lack entries or return stale ones, because the agent has not finished its first sync."""
+
+
 class Refused(Error):
     """The agent has refused a request. It has this class itself if the client does not know the code."""
 

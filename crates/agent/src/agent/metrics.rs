@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use mingle::replication::FirstSync;
 use mingle::{Cluster, Histogram, Kind, Stat, Stats};
 use mingle_council::{JobStatus, LocalStatus};
 use mingle_store::Status;
@@ -281,6 +282,18 @@ fn replicas(all: &[Status]) -> Vec<Family> {
         gauge("contacts", "Other replicas that respond, up to 64.", |it| it.contacts as u64),
         gauge("behind", "1 while the writes of others exceed the limit by far.", |it| {
             it.is_behind.into()
+        }),
+        gauge("syncing", "1 during a known, unfinished first sync.", |it| {
+            (it.first_sync == FirstSync::Receiving).into()
+        }),
+        gauge("lag_seconds", "Time for which known writes have been missing.", |it| {
+            it.lag.as_secs()
+        }),
+        gauge("transfer_received_bytes", "Progress of the current download.", |it| {
+            it.transfer.map_or(0, |transfer| transfer.received)
+        }),
+        gauge("transfer_size_bytes", "Size of the current download; 0 if unknown.", |it| {
+            it.transfer.and_then(|transfer| transfer.total).unwrap_or(0)
         }),
         gauge("file_failing", "1 while the file cannot be written.", |it| {
             it.disk_error.is_some().into()

@@ -3,19 +3,20 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::iter;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use mingle::replication::Item;
-use mingle::{Cluster, Target};
+use mingle::replication::{FirstSync, Item};
+use mingle::{Cluster, State};
 use mingle_store::{Entry, HoldError, OpenError, Store, Write, WriteError};
 use tokio::time::timeout;
 use tracing::info;
 
 use super::services::Catalogue;
-use crate::api::{BatchAnswer, NewEntry, StoreView, WriteAnswer};
+use crate::api::{BatchAnswer, NewEntry, StoreView, TransferView, WriteAnswer};
 use crate::error::{Code, Error};
 use crate::exit::Failure;
-use crate::settings::stores::{DEFAULT_STORE, StoreArgs};
+use crate::settings::stores::{DEFAULT_STORE, PEER_SEARCH, StoreArgs};
 use crate::task::spawn;
 
 /// The stores of an agent.
@@ -72,7 +73,83 @@ impl Stores {
         if self.restored.contains(name) {
             return Ok(());
         }
-        check_synced(&self.get(name)?, cluster, catalogue).await
+        self.await_first_sync(name, cluster, catalogue).await
+    }
+
+    /// Fails until a store has the entries of its peers, because a backup or a mirror would take an
+    /// incomplete copy for the truth.
+    pub(crate) async fn await_synced(
+        &self,
+        name: &str,
+        cluster: &Cluster,
+        catalogue: &Catalogue,
+    ) -> Result<(), Error> {
+        self.await_first_sync(name, cluster, catalogue).await?;
+        // Newcomers that are partitioned together complete their first sync among themselves.
+        if self.get(name)?.status().writes == 0 && peer_states(cluster).any(|it| it == State::Dead)
+        {
+            let detail = format!(
+                "the store {name} is empty, and possibly not synced, because a member is dead; restart \
+                 that member, or run \"mingle force-leave\""
+            );
+            return Err(Error::new(Code::StoreBehind, detail));
+        }
+        Ok(())
+    }
+
+    async fn await_first_sync(
+        &self,
+        name: &str,
+        cluster: &Cluster,
+        catalogue: &Catalogue,
+    ) -> Result<(), Error> {
+        match self.check_synced(name, cluster, catalogue) {
+            Err(Error { code: Code::StoreBehind, .. }) => {
+                let _ = timeout(SHORT_SYNC, self.get(name)?.caught_up()).await;
+                self.check_synced(name, cluster, catalogue)
+            }
+            result => result,
+        }
+    }
+
+    pub(crate) fn check_all_synced(
+        &self,
+        cluster: &Cluster,
+        catalogue: &Catalogue,
+    ) -> Result<(), Error> {
+        self.open.keys().try_for_each(|name| self.check_synced(name, cluster, catalogue))
+    }
+
+    fn check_synced(
+        &self,
+        name: &str,
+        cluster: &Cluster,
+        catalogue: &Catalogue,
+    ) -> Result<(), Error> {
+        let status = self.get(name)?.status();
+        let why = match status.first_sync {
+            FirstSync::Complete => return Ok(()),
+            FirstSync::Searching => {
+                // A newcomer's own writes are not the cluster's data, but those of the first agent are.
+                let is_first = !catalogue.has_seeds.load(Ordering::Relaxed);
+                let has_data = self.restored.contains(name) || is_first && status.writes > 0;
+                if has_data && cluster.uptime() >= PEER_SEARCH {
+                    return Ok(());
+                }
+                catalogue.check_met()?;
+                let is_awaited =
+                    |state: State| state.is_live() || state == State::Dead && !has_data;
+                if !peer_states(cluster).any(is_awaited) {
+                    return Ok(());
+                }
+                "its peers have not responded; see \"mingle members\""
+            }
+            _ => {
+                "it is still receiving entries from its peers; see the progress in \"mingle info\""
+            }
+        };
+        let detail = format!("the agent has not synced the store {name} yet, because {why}");
+        Err(Error::new(Code::StoreBehind, detail))
     }
 
     /// Returns `true` if a store serves old data because of its limit.
@@ -91,6 +168,16 @@ impl Stores {
                 writes: status.writes,
                 contacts: status.contacts,
                 saved: status.file.is_some(),
+                first_sync: match status.first_sync {
+                    FirstSync::Complete => "complete",
+                    FirstSync::Receiving => StoreView::RECEIVING,
+                    _ => "searching",
+                }
+                .to_owned(),
+                transfer: status
+                    .transfer
+                    .map(|it| TransferView { received_bytes: it.received, total_bytes: it.total }),
+                lag_ms: u64::try_from(status.lag.as_millis()).unwrap_or(u64::MAX),
             }
         };
         self.open.iter().map(view).collect()
@@ -109,27 +196,19 @@ async fn report_outdated_file(name: String, saved: u64, store: Store) {
     }
 }
 
-/// The time in which a member with the same store answers.
-const FIRST_ANSWER: Duration = Duration::from_secs(3);
+/// The time that a request waits for a sync. Clients give up on a stream after 5 s without a response.
+const SHORT_SYNC: Duration = Duration::from_secs(3);
 
-/// Fails until a store has the entries of its peers. A backup would take an empty store for the truth.
-pub(crate) async fn check_synced(
-    store: &Store,
-    cluster: &Cluster,
-    catalogue: &Catalogue,
-) -> Result<(), Error> {
-    catalogue.check_met()?;
-    let is_alone = cluster.select(&Target::others()).is_empty();
-    if is_alone
-        || timeout(FIRST_ANSWER, store.caught_up()).await.is_ok()
-        || store.status().contacts == 0
-    {
-        return Ok(());
-    }
-    Err(Error::new(
-        Code::StoreBehind,
-        "the agent is still syncing entries from its peers; try again",
-    ))
+/// Returns the states of the other members that could have a store.
+fn peer_states(cluster: &Cluster) -> impl Iterator<Item = State> {
+    let others = cluster.members().into_iter().filter(|member| member.name() != cluster.name());
+    others.filter(|member| member.versions().dialect() >= Some(1)).map(|member| member.state)
+}
+
+/// Returns `true` during a known, unfinished first sync. Call it before a read, because the sync may end
+/// in between.
+pub(crate) fn is_receiving(store: &Store) -> bool {
+    store.status().first_sync == FirstSync::Receiving
 }
 
 /// Checks all entries, and then writes those that differ from the store. With `held_by` `None`, it only checks.
@@ -174,9 +253,15 @@ pub(crate) async fn put_all(
     Ok(answer)
 }
 
-pub(crate) fn entry(store: &Store, key: &str) -> Result<Entry, Error> {
+pub(crate) fn entry(store: &Store, key: &str, is_receiving: bool) -> Result<Entry, Error> {
     store.get(key).ok_or_else(|| {
-        let detail = format!("there is no key {key:?}; see the keys in \"mingle kv list\"");
+        let detail = if is_receiving {
+            format!(
+                "the agent is still syncing, so it can't tell whether {key:?} exists; try again"
+            )
+        } else {
+            format!("there is no key {key:?}; see the keys in \"mingle kv list\"")
+        };
         Error::new(Code::UnknownKey, detail)
     })
 }

@@ -22,6 +22,32 @@ pub(crate) struct StoreView {
     pub(crate) contacts: usize,
     /// `true` if the agent saves the store in its state directory.
     pub(crate) saved: bool,
+    /// The first sync since the agent started: `searching` until its peers have responded, `receiving`
+    /// while it lacks their entries, and then `complete`. An agent without peers keeps searching.
+    #[serde(default)]
+    pub(crate) first_sync: String,
+    /// The download that the agent is waiting for; `null` if there is none.
+    pub(crate) transfer: Option<TransferView>,
+    /// The milliseconds for which the agent has known of writes that it still lacks.
+    #[serde(default)]
+    pub(crate) lag_ms: u64,
+}
+
+impl StoreView {
+    pub(crate) const RECEIVING: &str = "receiving";
+
+    pub(crate) fn is_receiving(&self) -> bool {
+        self.first_sync == Self::RECEIVING
+    }
+}
+
+/// The progress of a download by the agent, or by the nearby member that fetches for it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub(crate) struct TransferView {
+    /// The bytes that have arrived.
+    pub(crate) received_bytes: u64,
+    /// The size of the download; `null` if it is unknown.
+    pub(crate) total_bytes: Option<u64>,
 }
 
 /// A key with its value.

@@ -243,7 +243,11 @@ fn info_text(view: &SelfView) -> String {
         ("uptime", format!("{:?}", Duration::from_secs(view.uptime_seconds))),
     ];
     let mut text = String::new();
-    let stores = view.stores.iter().filter(|it| it.writes > 0).map(|it| ("store", store(it)));
+    let stores = view.stores.iter().flat_map(|it| {
+        let sync = stores::sync::progress(it).map(|text| format!("{}: {text}", escape(&it.name)));
+        let size = (it.writes > 0).then(|| ("store", store(it)));
+        size.into_iter().chain(sync.map(|text| ("sync", text)))
+    });
     let voters = view.voters.iter().map(|name| output::cell(name)).reduce(|a, b| a + ", " + &b);
     for (name, value) in lines.into_iter().chain(stores).chain(voters.map(|it| ("council", it))) {
         let _ = writeln!(text, "{name:<10}  {value}");

@@ -2,7 +2,7 @@
 
 use axum::extract::State;
 
-use super::parameters::AgentState;
+use super::parameters::{self, AgentState, Pairs};
 use super::problem::Problems;
 use crate::error::Error;
 
@@ -28,9 +28,18 @@ pub(super) async fn alive(State(agent): AgentState) -> Result<&'static str, Erro
 #[utoipa::path(
     get,
     path = "/readyz",
+    params(("synced" = Option<bool>, Query, description = "`true` to fail also until all key-value stores have finished their first sync")),
     security(()),
     responses((status = 200, description = "The agent is in the cluster", body = String), Problems)
 )]
-pub(super) async fn ready(State(agent): AgentState) -> Result<&'static str, Error> {
-    agent.check_ready().map(|()| "ok\n")
+pub(super) async fn ready(State(agent): AgentState, query: Pairs) -> Result<&'static str, Error> {
+    // Deployed probes may send other parameters, which must not make them fail.
+    let pairs = parameters::pairs(query).unwrap_or_default();
+    let synced = pairs.iter().find(|(name, _)| name == "synced").map(|(_, value)| value.as_str());
+    let needs_sync = parameters::flag("synced", synced)?;
+    agent.check_ready()?;
+    if needs_sync {
+        agent.stores.check_all_synced(&agent.cluster, &agent.catalogue)?;
+    }
+    Ok("ok\n")
 }

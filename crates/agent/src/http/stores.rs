@@ -28,7 +28,10 @@ use crate::output::{self, timestamp_millis};
 /// The store and the key in the path of a request.
 type Key = Result<Path<(String, String)>, PathRejection>;
 
-/// Lists the agent's key-value stores with their sizes.
+/// Lists the agent's key-value stores with their sizes and their sync progress.
+///
+/// While `first_sync` is `receiving`, entries may be missing or stale. Each response to a get, list
+/// or watch request then has the header `Mingle-Sync: receiving`.
 #[utoipa::path(
     get,
     path = "/v1/kv",
@@ -53,7 +56,12 @@ pub(super) async fn stores(State(agent): AgentState) -> Response {
         ("synced" = Option<bool>, Query, description = "`true` to fail with 503 until the agent has the entries of its peers")
     ),
     responses(
-        (status = 200, description = "The entries, ordered by key", body = [EntryView]),
+        (
+            status = 200,
+            description = "The entries, ordered by key",
+            body = [EntryView],
+            headers(("Mingle-Sync" = String, description = "`receiving` during the first sync; otherwise absent"))
+        ),
         (status = 304, description = "No entry has changed"),
         Problems
     )
@@ -64,11 +72,14 @@ pub(super) async fn entries(
     query: Pairs,
     headers: HeaderMap,
 ) -> Result<Response, Error> {
+    let name = named(name)?;
     let (store, [prefix, synced]) =
-        (agent.stores.get(&named(name)?)?, parameters::read(query, ["prefix", "synced"])?);
+        (agent.stores.get(&name)?, parameters::read(query, ["prefix", "synced"])?);
     if parameters::flag("synced", synced.as_deref())? {
-        stores::check_synced(&store, &agent.cluster, &agent.catalogue).await?;
+        agent.catalogue.check_met()?;
+        agent.stores.await_synced(&name, &agent.cluster, &agent.catalogue).await?;
     }
+    let is_receiving = stores::is_receiving(&store);
     let prefix = prefix.unwrap_or_default();
     let (mut promised, mut sent) = (Fingerprint::default(), Fingerprint::default());
     for page in pages(store.clone(), prefix.clone()) {
@@ -87,12 +98,17 @@ pub(super) async fn entries(
         }
         next
     });
-    Ok(cached(&headers, tag, || {
+    let response = cached(&headers, tag, || {
         pieces::json(pieces::list(entries, |entry, list| {
             let (view, value) = view(entry);
             pieces::fill(list.item(&view), vec![value])
         }))
-    }))
+    });
+    Ok(with_sync_header(is_receiving, response))
+}
+
+fn with_sync_header(is_receiving: bool, response: impl IntoResponse) -> Response {
+    (is_receiving.then_some([("mingle-sync", StoreView::RECEIVING)]), response).into_response()
 }
 
 /// Counts the lists that changed after their `ETag` was computed. It is part of each tag, because
@@ -116,7 +132,8 @@ impl Fingerprint {
 /// Returns the value of a key.
 ///
 /// The response has an `ETag` that is the same on all agents. With it in `If-None-Match`, the status
-/// is 304 until the value changes. Fails with 404 if the key does not exist.
+/// is 304 until the value changes. Fails with 404 if the agent does not have the key. If that
+/// response has the header `Mingle-Sync: receiving`, the key may exist but has not arrived yet.
 #[utoipa::path(
     get,
     path = "/v1/kv/{store}/{key}",
@@ -129,6 +146,7 @@ impl Fingerprint {
         (
             status = 200,
             description = "The value",
+            headers(("Mingle-Sync" = String, description = "`receiving` during the first sync; otherwise absent")),
             content((String = "application/octet-stream"), (EntryView = "application/json"))
         ),
         (status = 304, description = "The value has not changed"),
@@ -143,12 +161,18 @@ pub(super) async fn value(
 ) -> Result<Response, Error> {
     let ((store, key), [format]) =
         (place(&agent.stores, key)?, parameters::read(query, ["format"])?);
-    let entry = stores::entry(&store, &key)?;
+    let is_receiving = stores::is_receiving(&store);
+    let response = stores::entry(&store, &key, is_receiving)
+        .and_then(|entry| formatted(entry, format.as_deref(), &headers));
+    Ok(with_sync_header(is_receiving, response))
+}
+
+fn formatted(entry: Entry, format: Option<&str>, headers: &HeaderMap) -> Result<Response, Error> {
     let tag = format!("\"{}\"", entry.version);
-    match format.as_deref() {
+    match format {
         // Bytes have the type application/octet-stream, so no browser runs a value as a page.
-        None => Ok(cached(&headers, tag, || entry.value.into_response())),
-        Some("json") => Ok(cached(&headers, format!("W/{tag}"), || {
+        None => Ok(cached(headers, tag, || entry.value.into_response())),
+        Some("json") => Ok(cached(headers, format!("W/{tag}"), || {
             let (view, value) = view(entry);
             pieces::json(pieces::fill(output::json(&view), vec![value]))
         })),
@@ -320,12 +344,14 @@ fn holders(held_by: Option<&str>) -> Result<usize, Error> {
     params(
         ("store" = String, Path, description = "The store name"),
         ("prefix" = Option<String>, Query, description = "Only keys with this prefix"),
-        ("loaded" = Option<bool>, Query, description = "`true` to fail with 503 until the agent has the entries from its file or its peers")
+        ("loaded" = Option<bool>, Query, description = "`true` to fail with 503 until the agent has the entries from its file or its peers"),
+        ("synced" = Option<bool>, Query, description = "`true` to fail with 503 until the agent has the entries of its peers, or has its own and reaches no peer")
     ),
     responses(
         (
             status = 200,
             description = "The changes, until the agent stops or its token changes",
+            headers(("Mingle-Sync" = String, description = "`receiving` during the first sync; otherwise absent")),
             body = String,
             content_type = "text/event-stream"
         ),
@@ -339,13 +365,18 @@ pub(super) async fn watch_store(
     headers: HeaderMap,
 ) -> Result<Response, Error> {
     let name = named(name)?;
-    let (store, [prefix, loaded]) =
-        (agent.stores.get(&name)?, parameters::read(query, ["prefix", "loaded"])?);
+    let (store, [prefix, loaded, synced]) =
+        (agent.stores.get(&name)?, parameters::read(query, ["prefix", "loaded", "synced"])?);
     if parameters::flag("loaded", loaded.as_deref())? {
         agent.stores.check_loaded(&name, &agent.cluster, &agent.catalogue).await?;
     }
+    if parameters::flag("synced", synced.as_deref())? {
+        agent.stores.await_synced(&name, &agent.cluster, &agent.catalogue).await?;
+    }
+    let is_receiving = stores::is_receiving(&store);
     let changes = store.follow(prefix.unwrap_or_default()).map(text_of);
-    events::follow(&agent, &headers, &event("gap", None, None), changes)
+    let response = events::follow(&agent, &headers, &event("gap", None, None), changes)?;
+    Ok(with_sync_header(is_receiving, response))
 }
 
 fn event(change: &str, entry: Option<EntryView>, winner: Option<EntryView>) -> StreamEvent {

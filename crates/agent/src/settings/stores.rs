@@ -16,6 +16,8 @@ use crate::settings::timing::time;
 
 /// The store that every agent has.
 pub(crate) const DEFAULT_STORE: &str = "default";
+/// The time after its start at which an agent trusts its own entries, although no peer has responded.
+pub(crate) const PEER_SEARCH: Duration = Duration::from_secs(10);
 
 /// The stores that an agent opens.
 #[derive(Clone, Debug, Args)]
@@ -72,7 +74,7 @@ pub(crate) enum KvCommand {
     /// Print the value of a key; exit with 1 if the key does not exist
     ///
     /// Writes the exact bytes to a pipe or file, and escaped text to a terminal. Exits with 2 if
-    /// the agent does not have the store.
+    /// the agent does not have the store, and with 3 if the key is missing during its first sync.
     #[command(after_help = "Example:\n  mingle kv get web/colour")]
     Get {
         /// Key to read

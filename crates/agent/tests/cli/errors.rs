@@ -153,9 +153,34 @@ fn a_waiter_returns_to_the_line_only_if_its_agent_stops() {
 
 #[test]
 fn a_missing_store_is_told_from_a_missing_key_with_and_without_codes() {
-    against(&[error(&with_code(404, "unknown_store"))], "kv get k", 2);
-    against(&[error(&with_code(404, "unknown_key"))], "kv get k", 1);
-    against(&[error(&problem(404)), (200, "[]".to_owned())], "kv get k", 2);
+    let stores = || (200, "[]".to_owned());
+    against(&[stores(), error(&with_code(404, "unknown_store"))], "kv get k", 2);
+    against(&[stores(), error(&with_code(404, "unknown_key")), stores()], "kv get k", 1);
+    against(&[stores(), error(&problem(404)), stores()], "kv get k", 2);
+}
+
+#[test]
+fn a_key_is_not_denied_if_the_first_sync_begins_or_ends_during_the_request() {
+    let stores = |first_sync: &str| {
+        let store = json!({
+            "name": "default", "keys": 0, "bytes": 0, "limit_bytes": 1, "writes": 0, "contacts": 1,
+            "saved": false, "first_sync": first_sync
+        });
+        (200, json!([store]).to_string())
+    };
+    for [before, after] in [["searching", "receiving"], ["receiving", "complete"]] {
+        let responses = [stores(before), error(&with_code(404, "unknown_key")), stores(after)];
+        assert!(against(&responses, "kv get k", 3).0.contains("can't tell yet"));
+    }
+}
+
+#[cfg(unix)]
+#[test]
+fn a_mirror_tries_the_request_of_mingle_0_4_once() {
+    let directory = tempfile::tempdir().unwrap();
+    let words = format!("kv mirror web {} --once", directory.path().display());
+    let responses = vec![error(&with_code(400, "invalid_request")); 3];
+    assert_eq!(against(&responses, &words, 2).1.len(), 2);
 }
 
 #[test]

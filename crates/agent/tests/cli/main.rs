@@ -44,6 +44,8 @@ mod state;
 mod stores;
 #[cfg(unix)]
 mod supervisor;
+#[cfg(unix)]
+mod sync;
 mod transports;
 mod watch;
 mod why;

@@ -2,6 +2,7 @@
 
 import os
 import socket
+import warnings
 from collections.abc import AsyncGenerator, Iterator
 from contextlib import aclosing, contextmanager, suppress
 
@@ -11,7 +12,7 @@ from .. import _http
 from .._endpoint import Endpoint
 from .._http import Call, EventParser
 from .._values import Json
-from ..errors import Unauthorized, Unreachable
+from ..errors import SyncWarning, Unauthorized, Unreachable
 from .pool import AsyncLoan, AsyncPool
 
 _SILENCE = 10.0
@@ -35,6 +36,7 @@ class AsyncConnection:
     async def _open(self, transport: httpx.AsyncHTTPTransport, call: Call, timeout: float) -> httpx.Response:
         while True:
             response = await transport.handle_async_request(call.request(self.endpoint, timeout))
+            await self._warn_if_syncing(response)
             if response.is_success:
                 return response
             error = _http.failure(self.endpoint, await response.aread())
@@ -44,6 +46,17 @@ class AsyncConnection:
                 raise Unauthorized(
                     "the agent needs another token; give token_file= or MINGLE_HTTP_TOKEN_FILE", 401, "unauthorized"
                 )
+
+    async def _warn_if_syncing(self, response: httpx.Response) -> None:
+        if "Mingle-Sync" not in response.headers:
+            return
+        try:
+            text = f"the agent at {self.endpoint.shown} is still syncing, so entries may be missing or stale"
+            warnings.warn(text, SyncWarning, stacklevel=1)
+        except SyncWarning:
+            # A filter has turned the warning into an error, so nobody will read the response.
+            await response.aclose()
+            raise
 
     async def content(self, call: Call, timeout: float | None = None) -> bytes:
         timeout = timeout or self.timeout

@@ -3,6 +3,7 @@
 
 import os
 import socket
+import warnings
 from collections.abc import Generator, Iterator
 from contextlib import closing, contextmanager, suppress
 
@@ -12,7 +13,7 @@ from .. import _http
 from .._endpoint import Endpoint
 from .._http import Call, EventParser
 from .._values import Json
-from ..errors import Unauthorized, Unreachable
+from ..errors import SyncWarning, Unauthorized, Unreachable
 from .pool import Loan, Pool
 
 _SILENCE = 10.0
@@ -36,6 +37,7 @@ class Connection:
     def _open(self, transport: httpx.HTTPTransport, call: Call, timeout: float) -> httpx.Response:
         while True:
             response = transport.handle_request(call.request(self.endpoint, timeout))
+            self._warn_if_syncing(response)
             if response.is_success:
                 return response
             error = _http.failure(self.endpoint, response.read())
@@ -45,6 +47,17 @@ class Connection:
                 raise Unauthorized(
                     "the agent needs another token; give token_file= or MINGLE_HTTP_TOKEN_FILE", 401, "unauthorized"
                 )
+
+    def _warn_if_syncing(self, response: httpx.Response) -> None:
+        if "Mingle-Sync" not in response.headers:
+            return
+        try:
+            text = f"the agent at {self.endpoint.shown} is still syncing, so entries may be missing or stale"
+            warnings.warn(text, SyncWarning, stacklevel=1)
+        except SyncWarning:
+            # A filter has turned the warning into an error, so nobody will read the response.
+            response.close()
+            raise
 
     def content(self, call: Call, timeout: float | None = None) -> bytes:
         timeout = timeout or self.timeout

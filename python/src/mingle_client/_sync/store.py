@@ -5,17 +5,20 @@ import builtins
 
 from .. import _items, _values
 from .._http import Call, duration, segment
-from .._values import Data, Entry, EntryChange, Ready
-from ..errors import UnknownKey
+from .._values import Data, Entry, EntryChange, Ready, SyncStatus
+from ..errors import UnknownKey, UnknownStore
 from .connection import Connection
 from .watch import Watch
 
 
 class Store:
-    """The agent's copy of a store. Reads and writes are local, and the later of two writes wins."""
+    """The agent's copy of a store. Reads and writes are local, and the later of two writes wins.
+
+    During the agent's first sync, reads issue an `errors.SyncWarning`.
+    """
 
     def __init__(self, connection: Connection, name: str) -> None:
-        self._connection, self._path = connection, f"/kv/{segment(name)}"
+        self._connection, self._name, self._path = connection, name, f"/kv/{segment(name)}"
 
     def get(self, key: str) -> bytes | None:
         """Returns the value, or None if the key does not exist."""
@@ -56,6 +59,13 @@ class Store:
         """Yields a `put` for each entry, then `Ready`, and then each change. After a `Gap`, it begins again."""
         call = Call("GET", f"/v1/watch{self._path}", {"prefix": prefix, "loaded": "true"})
         return Watch(self._connection, call, _items.of_store)
+
+    def sync_status(self) -> SyncStatus:
+        """Returns how far the agent's copy is behind its peers."""
+        for store in self._connection.json(Call("GET", "/v1/kv")):
+            if store["name"] == self._name:
+                return _values.sync_status(store)
+        raise UnknownStore(f"this agent has no store {self._name!r}; start it with --store NAME", 404, "unknown_store")
 
     def _path_of(self, key: str) -> str:
         return f"/v1{self._path}/{segment(key)}"

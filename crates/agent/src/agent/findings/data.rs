@@ -1,8 +1,9 @@
 //! Findings about stores and services.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
-use mingle::replication::{Fault, Status};
+use mingle::replication::{Fault, FirstSync, Status};
 
 use super::words::{argument, names, names_with};
 use super::{Kind, files};
@@ -17,6 +18,9 @@ pub(super) fn of_itself(agent: &Agent) -> Vec<Finding> {
     findings.extend(agent.offers.unlisted().map(|text| Kind::ServicesIncomplete.of_message(&text)));
     findings
 }
+
+/// A large write over a slow link causes less lag than this.
+const MAX_LAG: Duration = Duration::from_secs(60);
 
 fn replica(status: &Status) -> Vec<Finding> {
     let store = status.name.strip_prefix("store.");
@@ -34,6 +38,16 @@ fn replica(status: &Status) -> Vec<Finding> {
             format!("The {name} is behind and serves old data, because a peer holds far more than the agent's {limit} limit."),
             "Use the same --store-size on all agents, or delete entries.",
         ));
+    } else if status.lag > MAX_LAG {
+        let state = match status.first_sync {
+            FirstSync::Receiving => "has not finished its first sync after a minute",
+            _ => "is over a minute behind its peers",
+        };
+        findings.push(Kind::StoreLagging.here(
+format!("The {name} {state}, so entries may be missing or stale."),
+"Watch the progress in \"mingle info\". If there is none, allow TCP on the gossip port. \
+             Otherwise wait, write less, or add bandwidth.",
+));
     }
     if has(Fault::Writers) {
         findings.push(Kind::StoreWriters.here(
@@ -109,4 +123,27 @@ pub(super) fn node_checks(agent: &Agent) -> Option<Finding> {
             "See the check output in the agent's log.",
         )
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn only_a_lasting_lag_without_another_cause_is_a_finding() {
+        let cluster = mingle::Cluster::builder("a").bind("127.0.0.1:0").start().await.unwrap();
+        let mut status = mingle_store::Store::open(&cluster, "routes").await.unwrap().status();
+        for (first_sync, words) in
+            [(FirstSync::Receiving, "first sync"), (FirstSync::Complete, "behind")]
+        {
+            (status.first_sync, status.lag) = (first_sync, Duration::from_secs(30));
+            assert_eq!(replica(&status), []);
+            status.lag = Duration::from_secs(61);
+            let [found] = &replica(&status)[..] else { panic!("{status:?}") };
+            assert!(Kind::StoreLagging.is(found) && found.cause.contains(words), "{found:?}");
+            assert_eq!(found.subject.names, ["routes"]);
+        }
+        status.is_behind = true;
+        assert!(matches!(&replica(&status)[..], [only] if Kind::StoreBehind.is(only)));
+    }
 }

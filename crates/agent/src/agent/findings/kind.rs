@@ -57,6 +57,7 @@ kinds! {
         ServiceCritical = "service_critical",
         ServicesIncomplete = "services_incomplete",
         ZoneLost = "zone_lost",
+        StoreLagging = "store_lagging",
         StoreNearlyFull = "store_nearly_full",
         StoreWriters = "store_writers",
         CertificateNotRenewed = "certificate_not_renewed",

@@ -1,25 +1,27 @@
 //! `mingle kv mirror`.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io;
 use std::path::Path;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
+use std::thread::sleep;
 use std::time::{Duration, Instant};
+use std::{io, iter};
 
 use serde_json::json;
 
 use super::folder::{Folder, path_of};
 use super::reload::Reloader;
 use super::{client, explain, query};
-use crate::api::{EntryEvent, StreamEvent};
-use crate::commands::client::Step;
+use crate::api::{EntryEvent, GapEvent, StreamEvent};
+use crate::commands::client::{Client, Step};
 use crate::commands::needs_current_agent;
+use crate::error::Code;
 use crate::exit::Failure;
 use crate::output::{self, cell, escape};
 use crate::secrets;
 use crate::settings::bursts::{LONGEST_BURST, QUIET, RETRY};
 use crate::settings::reconnect::ReconnectArgs;
-use crate::settings::stores::MirrorArgs;
+use crate::settings::stores::{MirrorArgs, PEER_SEARCH};
 
 /// The pause between two checks that the folder is still there.
 const PATROL: Duration = Duration::from_secs(1);
@@ -43,11 +45,8 @@ pub(super) fn run(args: &MirrorArgs) -> Result<(), Failure> {
     let slash = if args.prefix.is_empty() || args.prefix.ends_with('/') { "" } else { "/" };
     let prefix = format!("{}{slash}", args.prefix);
     let client = client(&args.of)?.reconnecting(&ReconnectArgs { reconnect: !args.once });
-    let steps = client.follow(&format!(
-        "/v1/watch/kv/{}{}&loaded=true",
-        args.of.store,
-        query(Some(prefix.clone()))
-    ));
+    let path = format!("/v1/watch/kv/{}{}", args.of.store, query(Some(prefix.clone())));
+    let steps = synced_steps(client.clone(), path);
     let folder = Folder::open(
         &args.folder,
         format!("{prefix:?} of the store {}", args.of.store),
@@ -72,6 +71,34 @@ pub(super) fn run(args: &MirrorArgs) -> Result<(), Failure> {
     };
     mirror.follow(&received)?;
     if mirror.is_ready { Ok(()) } else { Err(client.lost()) }
+}
+
+/// Follows a store once the agent has synced it. Even a copy from the agent's disk can be older than the files.
+fn synced_steps(client: Client, path: String) -> impl Iterator<Item = Result<Step, Failure>> {
+    let follow = move |condition: &str| client.follow(&format!("{path}&{condition}=true"));
+    let (mut steps, mut is_old, began) = (follow("synced"), false, Instant::now());
+    iter::from_fn(move || {
+        loop {
+            match steps.next()? {
+                // Agents before mingle 0.5 lack the parameter.
+                Err(Failure::Refused { status: 400, .. }) if !is_old => {
+                    (steps, is_old) = (follow("loaded"), true);
+                    return Some(Ok(Step::Event(StreamEvent::Gap(GapEvent::RECONNECTED))));
+                }
+                // The agent may come back upgraded.
+                Ok(Step::Outage(Failure::Unreachable(_))) if is_old => {
+                    (steps, is_old) = (follow("synced"), false);
+                    sleep(PATROL);
+                    return Some(Ok(Step::Event(StreamEvent::Gap(GapEvent::RECONNECTED))));
+                }
+                // With `--once`, a partitioned machine must still get its files when it boots.
+                Err(Failure::Refused {
+                    code: Some(Code::NotJoined | Code::StoreBehind), ..
+                }) if began.elapsed() < PEER_SEARCH + PATROL => {}
+                step => return Some(step),
+            }
+        }
+    })
 }
 
 fn unusable(args: &MirrorArgs, error: &io::Error) -> String {

@@ -6,9 +6,10 @@ mod folder;
 mod import;
 mod mirror;
 mod reload;
+pub(super) mod sync;
 
 use std::io::{self, IsTerminal};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use mingle_store::MAX_VALUE;
 
@@ -67,10 +68,31 @@ fn client(of: &KvArgs) -> Result<Client, Failure> {
     Client::new(&of.agent, LONG_TIMEOUT)
 }
 
+/// Returns a client for listing entries, and warns if they are incomplete.
+fn reader(of: &KvArgs) -> Result<Client, Failure> {
+    let client = client(of)?;
+    sync::warn(sync::unfinished(&client.until(Some(Instant::now() + TIMEOUT)), &of.store)?);
+    Ok(client)
+}
+
 fn get(key: &str, of: &KvArgs) -> Result<(), Failure> {
     let client = Client::new(&of.agent, TIMEOUT)?;
-    let entry: EntryView =
-        client.get(&format!("/v1/kv/{}/{}?format=json", of.store, encode(key)))?;
+    let unfinished = sync::unfinished(&client, &of.store)?;
+    let path = format!("/v1/kv/{}/{}?format=json", of.store, encode(key));
+    let entry: EntryView = match client.get(&path) {
+        Err(missing @ Failure::Refused { code: Some(Code::UnknownKey), .. }) => {
+            // The sync may have begun or ended during the request.
+            let Some(progress) = sync::unfinished(&client, &of.store)?.or(unfinished) else {
+                return Err(missing);
+            };
+            // Scripts take the exit code 1 for the absence of a key.
+            return Err(Failure::Unreachable(format!(
+                "the agent can't tell yet whether {key:?} exists ({progress}); try again later"
+            )));
+        }
+        entry => entry?,
+    };
+    sync::warn(unfinished);
     if of.json {
         return output::print(&output::json(&entry));
     }
@@ -109,7 +131,7 @@ fn report(answer: &WriteAnswer, done: &str, of: &KvArgs) -> Result<(), Failure> 
 fn list_as(format: &str, query: &str, of: &KvArgs) -> Result<(), Failure> {
     let template = Template::new(format)?;
     let path = format!("/v1/kv/{}{query}", of.store);
-    client(of)?.list(&path, |entry: EntryView| output::write(&template.line(&entry)))
+    reader(of)?.list(&path, |entry: EntryView| output::write(&template.line(&entry)))
 }
 
 /// Returns the reason why a file cannot be written, with its remedy.
@@ -134,7 +156,7 @@ fn entries_text(count: usize) -> String {
 
 /// Prints the entries. It keeps only one value in memory, however large the store is.
 fn list(query: &str, of: &KvArgs) -> Result<(), Failure> {
-    let (client, path) = (client(of)?, format!("/v1/kv/{}{query}", of.store));
+    let (client, path) = (reader(of)?, format!("/v1/kv/{}{query}", of.store));
     if of.json {
         let mut list = JsonList::default();
         client.list(&path, |entry: EntryView| output::write(&list.item(&entry)))?;
@@ -175,7 +197,13 @@ fn preview(entry: &EntryView) -> String {
 
 fn watch(query: &str, reconnect: &ReconnectArgs, of: &KvArgs) -> Result<(), Failure> {
     let path = format!("/v1/watch/kv/{}{query}", of.store);
-    client(of)?.reconnecting(reconnect).print_events(&path, |event| {
+    let client = client(of)?.reconnecting(reconnect);
+    client.print_events(&path, |event| {
+        // This also covers a reconnection to an agent that has restarted.
+        if matches!(&event, StreamEvent::Entry(event) if event.change == "ready") {
+            let client = client.until(Some(Instant::now() + TIMEOUT));
+            sync::warn(sync::unfinished(&client, &of.store).unwrap_or_default());
+        }
         let event = match event {
             StreamEvent::Entry(event) => *event,
             StreamEvent::Gap(_) => {
