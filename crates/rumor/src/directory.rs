@@ -13,6 +13,7 @@ pub(crate) type Directory = BTreeMap<SocketAddr, Peer>;
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Peer {
     pub(crate) version: Version,
+    /// Only known for [`Version::Reporting`].
     pub(crate) zone: Zone,
     pub(crate) rtt: Option<Rtt>,
     pub(crate) role: Role,
@@ -115,7 +116,9 @@ const NOISE: Duration = Duration::from_millis(10);
 
 impl Distances<'_> {
     pub(crate) fn is_in_other_zone(self, peer: SocketAddr) -> bool {
-        self.directory.get(&peer).is_some_and(|peer| peer.zone != self.own)
+        self.directory
+            .get(&peer)
+            .is_some_and(|it| it.version == Version::Reporting && it.zone != self.own)
     }
 
     pub(crate) fn measured(self, peer: SocketAddr) -> Option<Rtt> {

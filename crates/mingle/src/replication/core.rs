@@ -240,7 +240,7 @@ fn now(clock: &Clock) -> Now {
 }
 
 /// The facts for which tasks wait: the count of writes, the need to save, and the state of the sync.
-type Facts = (u64, bool, FirstSync, Option<mingle_proto::Instant>);
+type Facts = (u64, bool, (FirstSync, bool), Option<mingle_proto::Instant>);
 
 impl State {
     fn progress(&self) -> Facts {
@@ -248,7 +248,7 @@ impl State {
         (
             machine.replica().seen().count(),
             machine.must_save(),
-            machine.first_sync(),
+            (machine.first_sync(), machine.is_stranded()),
             machine.behind_since(),
         )
     }

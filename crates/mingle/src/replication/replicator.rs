@@ -88,17 +88,15 @@ impl Replicator {
         names.into_iter().collect()
     }
 
-    /// Waits until the first sync is [complete](FirstSync::Complete), and this node has the writes that
-    /// it knew it lacked. Returns `false` if the replica is closed first. It waits for as long as the
-    /// node has no peer.
+    /// Waits until this node has pulled from a peer that has synced, or from every reachable peer with
+    /// the replica. Returns `false` if the replica is closed first. It waits for as long as the node
+    /// has met no peer.
     pub async fn caught_up(&self) -> bool {
         let called = self.lock().now().instant;
         let check = |State { machine, .. }: &mut State| {
             let has_all = machine.behind_since().is_none_or(|since| since > called);
-            (machine.first_sync() == FirstSync::Complete
-                && has_all
-                && !machine.is_behind_for_size())
-            .then_some(())
+            let is_current = machine.first_sync() == FirstSync::Complete && has_all;
+            ((is_current || machine.is_stranded()) && !machine.is_behind_for_size()).then_some(())
         };
         self.core().until(check).await.is_some()
     }

@@ -289,12 +289,12 @@ impl Machine {
 
     /// Lists a peer that may have the same replica.
     pub fn add_peer(&mut self, peer: SocketAddr) {
-        self.list(peer, Version::Extended, self.zone);
+        self.list(peer, Version::Extended, Zone::default());
     }
 
     /// Lists a peer that is known to run mingle 0.2, so that it receives nothing new.
     pub fn add_old_peer(&mut self, peer: SocketAddr) {
-        self.list(peer, Version::Plain, self.zone);
+        self.list(peer, Version::Plain, Zone::default());
     }
 
     /// Lists a peer that is known to [enable transfers](Machine::enable_transfers), or changes its zone.
@@ -323,6 +323,7 @@ impl Machine {
         self.has_new_tree = true;
         self.directory.remove(&peer);
         self.pulls.take(peer);
+        self.note_run(peer, None);
         for holders in self.confirmed.values_mut() {
             holders.remove(&peer);
         }

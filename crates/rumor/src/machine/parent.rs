@@ -116,8 +116,7 @@ impl Machine {
         if !self.directory.contains_key(&address) {
             self.directory.retain(|&known, _| self.peers.is_known(known));
         }
-        let peer =
-            self.directory.entry(address).or_insert(Peer { zone: self.zone, ..Peer::default() });
+        let peer = self.directory.entry(address).or_default();
         let before = (peer.may_be_parent(), peer.role, peer.remoteness);
         peer.unanswered = 0;
         // A delta has no report.

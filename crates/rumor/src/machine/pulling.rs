@@ -184,6 +184,12 @@ impl Machine {
         let progress = transfer.progress;
         self.confirm_backlog();
         self.ask_to_wait(source, Kind::Fetching(progress));
+        if !self.distances().is_in_other_zone(source) {
+            // Only round trips show who shares the link, and a full queue drops probes.
+            Vec::from_iter(self.contacts().chain([source]))
+                .into_iter()
+                .for_each(|it| self.measure(it));
+        }
     }
 
     /// Sends a message to the peers that would otherwise pull across the link to `source` too.

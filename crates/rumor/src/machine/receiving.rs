@@ -148,6 +148,7 @@ impl Machine {
         let is_synced = report.map_or(!self.is_reporting(peer), |report| report.is_synced);
         self.peers.received_from(peer, digest.count());
         self.hear(peer, kind, report);
+        self.note_run(peer, Some(token));
         self.replica.compare_clock(self.token(peer), wall);
         self.replica.settle_downtime();
         if self.replica.seen().agrees_with(&digest) {
@@ -201,7 +202,7 @@ impl Machine {
     fn on_difference(&mut self, source: Source, kind: Kind<'_>) {
         let is_behind = self.replica.seen().is_behind(&source.digest);
         if is_behind {
-            self.note_backlog(source.peer, &source.digest);
+            self.note_backlog((source.peer, source.token), &source.digest);
         }
         // A neighbour cannot push before this pull, and the writes in transit to it can hide its own.
         let is_needed =

@@ -9,6 +9,7 @@ use mingle_reconcile::Digest;
 use super::parent::{BURST, CHECK_PAUSE};
 use super::{Machine, SEARCH_PAUSE};
 use crate::directory::{Peer, Role, UNREACHABLE, Version};
+use crate::links::Sender;
 
 /// The state of a replica's first sync since it was opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,6 +27,9 @@ pub enum FirstSync {
 #[derive(Debug, Default)]
 pub(super) struct Syncing {
     is_complete: bool,
+    /// `true` if the survey has ended, but a dead peer may still return with the backlog.
+    is_stranded: bool,
+    has_dead_peers: bool,
     /// The start of the survey of all peers, and the time of its next step.
     survey: Option<(Instant, Instant)>,
     backlog: Option<Backlog>,
@@ -35,6 +39,8 @@ pub(super) struct Syncing {
 #[derive(Debug)]
 struct Backlog {
     digest: Digest,
+    /// `None` once that run of the peer is gone.
+    holder: Option<Sender>,
     since: Instant,
     /// The time at which the writes count as lost, unless a peer shows them again.
     until: Instant,
@@ -44,7 +50,7 @@ struct Backlog {
 const SHORTEST_SURVEY: Duration = Duration::from_secs(1);
 /// The number of checks for a live member that must answer, with or without the replica.
 const MAX_CHECKS: u8 = 60;
-/// The outage that a first sync outlasts without concluding that the data is gone.
+/// The outage that a first sync outlasts without asking the remaining peers.
 const FIRST_MEMORY: Duration = Duration::from_secs(60);
 const MEMORY: Duration = Duration::from_secs(30);
 
@@ -66,31 +72,54 @@ impl Machine {
         moving.map(|it| it.began).chain(self.syncing.backlog.as_ref().map(|it| it.since)).min()
     }
 
+    /// Returns `true` if the first sync has pulled from every reachable peer, and still lacks writes
+    /// that it has seen on a peer which is now dead.
+    #[must_use]
+    pub const fn is_stranded(&self) -> bool {
+        self.syncing.is_stranded && matches!(self.first_sync(), FirstSync::Receiving)
+    }
+
+    /// Declares whether removed peers may return. An interrupted first sync stays unfinished meanwhile.
+    pub fn set_dead_peers(&mut self, exist: bool) {
+        if std::mem::replace(&mut self.syncing.has_dead_peers, exist) && !exist && !self.is_synced()
+        {
+            self.confirm_backlog();
+        }
+    }
+
     pub(super) const fn is_synced(&self) -> bool {
         self.syncing.is_complete
     }
 
     /// Notes a digest that this node is behind.
-    pub(super) fn note_backlog(&mut self, peer: SocketAddr, digest: &Digest) {
+    pub(super) fn note_backlog(&mut self, sender: Sender, digest: &Digest) {
         if self.replica.seen().count() == 0 {
             // The members with the data may have started last.
             self.syncing.is_complete = false;
-            self.directory.entry(peer).and_modify(|peer| peer.is_pulled = false);
+            self.directory.entry(sender.0).and_modify(|peer| peer.is_pulled = false);
         }
         let now = self.now();
-        let new = || Backlog { digest: digest.clone(), since: now, until: now };
+        let new =
+            || Backlog { digest: digest.clone(), holder: Some(sender), since: now, until: now };
         let backlog = self.syncing.backlog.get_or_insert_with(new);
         // Own writes can overtake a mere count.
         if backlog.digest.writers() == 0 {
-            backlog.digest = digest.clone();
+            (backlog.digest, backlog.holder) = (digest.clone(), Some(sender));
         }
         self.confirm_backlog();
+    }
+
+    /// Notes the token of a peer's present run; `None` if the peer is gone.
+    pub(super) fn note_run(&mut self, peer: SocketAddr, token: Option<u64>) {
+        if let Some(backlog) = &mut self.syncing.backlog {
+            backlog.holder.take_if(|holder| holder.0 == peer && Some(holder.1) != token);
+        }
     }
 
     pub(super) fn confirm_backlog(&mut self) {
         let until = self.now() + if self.is_synced() { MEMORY } else { FIRST_MEMORY };
         if let Some(backlog) = &mut self.syncing.backlog {
-            backlog.until = until;
+            (backlog.until, self.syncing.is_stranded) = (until, false);
         }
     }
 
@@ -103,7 +132,10 @@ impl Machine {
     /// Notes that this node has all writes that a peer had at this count.
     pub(super) fn note_pulled(&mut self, peer: SocketAddr, count: u64, is_synced: bool) {
         self.directory.entry(peer).and_modify(|peer| peer.is_pulled = true);
-        self.syncing.backlog.take_if(|backlog| backlog.digest.count() <= count && is_synced);
+        // Writes that were lost with their only holder must not count as lag for ever.
+        let is_lost =
+            |it: &mut Backlog| it.holder.is_none() && it.digest.count() <= count && is_synced;
+        self.syncing.backlog.take_if(is_lost);
         if is_synced && (count > 0 || self.syncing.backlog.is_none()) {
             self.complete_first_sync();
         }
@@ -119,7 +151,10 @@ impl Machine {
     /// Asks every peer in turn, until one has synced or none is left.
     pub(super) fn survey(&mut self) {
         let (now, seen) = (self.now(), self.replica.seen());
-        self.syncing.backlog.take_if(|it| now >= it.until || !seen.is_behind(&it.digest));
+        let may_return = self.syncing.has_dead_peers && !self.is_synced();
+        self.syncing
+            .backlog
+            .take_if(|it| (now >= it.until && !may_return) || !seen.is_behind(&it.digest));
         if self.survey_deadline().is_none_or(|at| now < at) {
             return;
         }
@@ -135,7 +170,10 @@ impl Machine {
         let open = self.listed().filter(|(_, peer)| is_open(peer));
         let mut open = Vec::from_iter(open.map(|(it, peer)| (peer.check_at, self.token(it), it)));
         if open.is_empty() && now.since(began) >= SHORTEST_SURVEY {
-            return self.complete_first_sync();
+            self.syncing.is_stranded = self.syncing.backlog.is_some();
+            if !self.syncing.is_stranded {
+                self.complete_first_sync();
+            }
         }
         open.sort_unstable();
         for (.., peer) in open.into_iter().take_while(|(at, ..)| *at <= Some(now)).take(BURST) {
@@ -144,14 +182,17 @@ impl Machine {
     }
 
     fn survey_deadline(&self) -> Option<Instant> {
-        let is_due = self.has_transfers
-            && self.first_sync() == FirstSync::Searching
-            && !self.directory.is_empty();
-        is_due.then(|| self.syncing.survey.map_or(Instant::ORIGIN, |(_, next)| next))
+        let next = self.syncing.survey.map_or(Instant::ORIGIN, |(_, next)| next);
+        match &self.syncing.backlog {
+            _ if !self.has_transfers || self.is_synced() || self.is_stranded() => None,
+            Some(backlog) => Some(next.max(backlog.until)),
+            None => (!self.directory.is_empty()).then_some(next),
+        }
     }
 
     pub(super) fn sync_deadline(&self) -> Option<Instant> {
-        self.syncing.backlog.as_ref().map(|backlog| backlog.until).or(self.survey_deadline())
+        let expiry = self.syncing.backlog.as_ref().map(|backlog| backlog.until);
+        expiry.filter(|&at| at > self.now()).or(self.survey_deadline())
     }
 }
 

@@ -4,8 +4,9 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use mingle::{Builder, Cluster, Config};
-use mingle_store::{Change, Store};
+use mingle::rumors::Rumors;
+use mingle::{Builder, Cluster, Config, Key, Target};
+use mingle_store::{Change, FirstSync, Store};
 use mingle_test::{Host, Machine, Site, Uplink, World, for_seeds};
 use tokio::task::spawn_local;
 use tokio::time::sleep;
@@ -60,6 +61,16 @@ async fn wait_for(world: &World, members: &[Member], prefix: &str, keys: usize) 
         world.sleep(100 * MS).await;
     }
     world.elapsed() - began
+}
+
+/// Cuts some hosts off for 20 s of every minute.
+async fn drop_out<T>(world: &World, side: &[Host<T>]) {
+    loop {
+        world.sleep(40 * SECOND).await;
+        world.partition(side).await;
+        world.sleep(20 * SECOND).await;
+        world.heal().await;
+    }
 }
 
 #[track_caller]
@@ -117,14 +128,6 @@ fn a_store_arrives_over_a_link_that_keeps_dropping_out() {
                 sleep(SECOND).await;
             }
         });
-        let outages = async {
-            loop {
-                world.sleep(40 * SECOND).await;
-                world.partition(&edge).await;
-                world.sleep(20 * SECOND).await;
-                world.heal().await;
-            }
-        };
         let keys = |member: &Member| member.output().1.status().items;
         let arrival = async {
             let took = wait_for(&world, &edge, "old", 200).await;
@@ -133,7 +136,7 @@ fn a_store_arrives_over_a_link_that_keeps_dropping_out() {
         };
         let took = tokio::select! {
             took = arrival => took,
-            _ = async { tokio::join!(writes, outages) } => unreachable!(),
+            _ = async { tokio::join!(writes, drop_out(&world, &edge)) } => unreachable!(),
         };
         println!("20 MB with outages: {took:?}, and no lag after {:?}", world.elapsed());
         assert_one_copy(site.bytes_received(), hub[1].output().1.status().bytes as u64);
@@ -219,5 +222,155 @@ fn newcomers_do_not_catch_up_with_each_other() {
         });
         world.site(Uplink::new(300 * MS)).add(&newcomers);
         wait_for(&world, &newcomers, "old", 1).await;
+    });
+}
+
+#[test]
+fn new_stores_and_full_restarts_catch_up() {
+    for_seeds(0..4, |world| async move {
+        let hosts = world.hosts(4, async |host| {
+            let (node, store) = crate::open(wan(&host, "").state("/state")).await;
+            assert!(store.caught_up().await);
+            anyhow::Ok((store.list("").len(), store, node))
+        });
+        world.hosts(3, |host| wan(&host, "").start());
+        world.sleep(4 * SECOND).await;
+        assert!(hosts.iter().all(|host| host.is(|(keys, ..)| *keys == 0)));
+        world.partition(&hosts[3..]).await;
+        hosts[3].run(async |it| it.1.put("only here", "").held_by(1).await.unwrap()).await;
+        world.sleep(12 * SECOND).await;
+        for host in &hosts {
+            host.power_cut().await;
+        }
+        world.heal().await;
+        for host in &hosts {
+            host.restart().await;
+        }
+        world.sleep(5 * SECOND).await;
+        assert!(hosts.iter().all(|host| host.is(|(keys, ..)| *keys == 1)));
+    });
+}
+
+#[test]
+fn losing_any_member_during_a_first_sync_only_costs_time() {
+    for_seeds(0..14, |world| async move {
+        let hub = hub(&world, "hub", 20).await;
+        let (edge, site) = edge(&world, "edge", MBIT);
+        world
+            .until("all have met", || edge.iter().all(|it| it.is(|it| it.0.members().len() == 7)))
+            .await;
+        world.sleep(4 * SECOND).await;
+        for status in edge.iter().map(|member| member.output().1.status()) {
+            assert_eq!(status.first_sync, FirstSync::Receiving);
+            assert!(status.transfer.unwrap().received > 0 && status.lag > 3 * SECOND, "{status:?}");
+        }
+        let mut all = Vec::from_iter(hub.into_iter().chain(edge));
+        let lost = all.remove(usize::try_from(world.seed() % 7).unwrap());
+        match world.seed() % 2 {
+            0 => lost.power_cut().await,
+            _ => lost.pause().await,
+        }
+        let before = site.bytes_received();
+        let took = wait_for(&world, &all, "old", 20).await;
+        // A paused member's system still fills its buffer.
+        assert_one_copy(site.bytes_received() - before, 2_000_000 + (256 << 10));
+        assert!(took < 40 * SECOND, "{took:?}");
+    });
+}
+
+#[test]
+fn an_interrupted_first_sync_stays_unfinished_until_its_sources_return_or_are_removed() {
+    for_seeds(0..2, |world| async move {
+        let hub = hub(&world, "hub", 20).await;
+        let (edge, _) = edge(&world, "edge", MBIT);
+        let all_are = |state| edge.iter().all(|it| it.output().1.status().first_sync == state);
+        world.sleep(8 * SECOND).await;
+        world.partition(&edge).await;
+        write(&edge[0], "local", 1, 1).await;
+        assert!(edge[1].run(async |(_, store)| store.caught_up().await).await);
+        world.sleep(400 * SECOND).await;
+        assert!(all_are(FirstSync::Receiving));
+        let returns = world.seed() % 2 == 0;
+        if returns {
+            world.heal().await;
+        }
+        for name in hub.iter().map(Host::name).filter(|_| !returns) {
+            edge[0]
+                .run(async move |(node, _)| node.force_leave(&name).await.map(drop))
+                .await
+                .unwrap();
+        }
+        world.until("the sync has ended", || all_are(FirstSync::Complete)).await;
+        assert!(edge.iter().all(|it| it.output().1.get("old/0").is_some() == returns));
+    });
+}
+
+#[test]
+fn steady_writes_cross_a_narrow_link_once() {
+    // The one-way latency, the bandwidth, the loss, and values that fill 40 % of the link.
+    for (latency, bandwidth, loss, size) in
+        [(25, MBIT, 0.01, 5000), (500, MBIT / 4, 0.0, 1250), (300, 2 * MBIT, 0.0, 10_000)]
+    {
+        for_seeds(0..1, move |world| async move {
+            let hub = hub(&world, "hub", 1).await;
+            let (edge, site) = edge(&world, "edge", bandwidth);
+            site.set_uplink(
+                Uplink::new(latency * MS).bandwidth(bandwidth).queue(500 * MS).loss(loss),
+            );
+            world.sleep(40 * SECOND).await;
+            let before = site.bytes_received();
+            let writes = hub[2].run(async move |(_, store)| {
+                for number in 0..600 {
+                    store.put(format!("new/{number}"), vec![1; size]).await.unwrap();
+                    sleep(100 * MS).await;
+                }
+            });
+            writes.await;
+            let lag = wait_for(&world, &edge, "new", 600).await;
+            println!("{latency} ms and {bandwidth} bit/s: a lag of {lag:?}");
+            assert_one_copy(site.bytes_received() - before, 600 * (size as u64 + 200));
+            assert!(lag < 3 * SECOND + 6 * latency * MS, "{lag:?}");
+        });
+    }
+}
+
+#[test]
+fn retained_messages_and_rumors_resume_after_outages() {
+    for_seeds(0..1, |world| async move {
+        let program = async |host: Machine| {
+            let rumors =
+                Rumors::builder("news").key(Key::from_bytes(&[1; 16])?).keep(3600 * SECOND);
+            let node = wan(&host, "").start().await?;
+            anyhow::Ok((node, rumors.start_on(host.transport(7000)?).await?))
+        };
+        let hub = world.hosts(1, program);
+        let publishing = hub[0].run(async |(node, rumors)| {
+            let noise =
+                (0..12_500_u64).flat_map(|n| n.wrapping_mul(0x9e37_79b9_7f4a_7c15).to_le_bytes());
+            let message = Vec::from_iter(noise);
+            for _ in 0..30 {
+                rumors.publish(message.clone()).await.unwrap();
+                let news = node.raw("news");
+                drop(
+                    news.publish(Target::all(), message.clone()).keep(3600 * SECOND).await.unwrap(),
+                );
+            }
+        });
+        publishing.await;
+        let (edge, site) =
+            (world.hosts(1, program), world.site(Uplink::new(25 * MS).bandwidth(MBIT / 2)));
+        site.add(&edge);
+        let peer = format!("{}:7000", hub[0].address().ip());
+        let arrival = edge[0].run(async move |(node, rumors)| {
+            rumors.set_peers([peer]).unwrap();
+            while rumors.pending() + node.replicas().iter().map(|it| it.items).sum::<usize>() < 60 {
+                sleep(SECOND).await;
+            }
+        });
+        tokio::select! {
+            () = arrival => assert_one_copy(site.bytes_received(), 6_000_000),
+            () = drop_out(&world, &edge) => unreachable!(),
+        }
+        assert!(world.faults()["partition"] >= 2);
     });
 }

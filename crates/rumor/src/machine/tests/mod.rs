@@ -289,6 +289,27 @@ fn the_formats_of_files_and_packets_do_not_change() {
 }
 
 #[test]
+fn older_members_receive_nothing_new() {
+    let mut pair = pair();
+    pair[0].enable_transfers();
+    for (own, machine) in pair.iter_mut().enumerate() {
+        machine.assume_listed();
+        machine.set_tree(Some(address(own)));
+    }
+    for (writer, length) in [(0, 1), (0, 1), (0, 5000), (1, 1), (1, 5000)] {
+        pair.iter_mut().for_each(|machine| wait(machine, BUSY));
+        let id = pair[writer].replica.put("key", vec![1; length].into(), None).unwrap();
+        for packet in exchange(&mut pair) {
+            let Message { kind, extension, .. } = Message::decode(&packet, 0).unwrap();
+            assert_eq!(extension.and_then(|extension| extension.report), None);
+            assert!(!matches!(kind, Kind::Push { has_ages: true, .. }));
+        }
+        assert!(pair[1 - writer].is_stored(id));
+    }
+    assert_eq!(pair[0].first_sync(), FirstSync::Complete);
+}
+
+#[test]
 fn a_file_and_its_draft_stay_within_twice_the_limit() {
     const LIMIT: usize = 4 << 20;
     let mut machine = Machine::new(Replica::new("peer", 1, LIMIT, Now::ORIGIN), 1, ROOM);

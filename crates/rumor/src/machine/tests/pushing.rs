@@ -182,3 +182,23 @@ fn a_pushed_write_is_saved_for_a_confirmation_or_a_stop_and_else_after_a_while()
         assert!(cluster.machines[1].must_save());
     }
 }
+
+#[test]
+fn other_writes_do_not_hide_a_lag_until_the_holder_is_gone() {
+    let mut cluster = Cluster::new(3);
+    cluster.put(0, "first", 1);
+    cluster.run(IDLE);
+    cluster.cut_off = Some(2);
+    cluster.put(2, "unreachable", 1);
+    let digest = cluster.machines[2].replica.seen().whole_digest();
+    let news = cluster.machines[2].encode((address(0), 0), digest, Kind::News);
+    cluster.machines[0].handle_packet(address(2), &news);
+    for expected in [Some(cluster.machines[0].now()), None] {
+        for _ in 0..8 {
+            cluster.put(1, "busy", 1);
+            cluster.run(IDLE / 2);
+        }
+        assert_eq!(cluster.machines[0].behind_since(), expected);
+        cluster.machines[0].remove_peer(address(2));
+    }
+}
