@@ -33,6 +33,8 @@ mod outages;
 #[cfg(unix)]
 mod processes;
 mod publish;
+#[cfg(all(feature = "quic", feature = "websocket"))]
+mod quic;
 mod receipts;
 mod recording;
 mod registry;

@@ -265,6 +265,13 @@ pub(super) fn in_words(error: ConnectionError) -> io::Error {
     explained.map_or_else(|| error.into(), |why| why.into_error(io::ErrorKind::PermissionDenied))
 }
 
+/// Returns `true` if the dialer gave up its handshake. That is routine for a distant peer, which
+/// starts more attempts while it waits for the response to its first one.
+pub(super) fn is_abandoned(error: &ConnectionError) -> bool {
+    matches!(error, ConnectionError::ConnectionClosed(theirs)
+        if theirs.error_code == TransportErrorCode::APPLICATION_ERROR)
+}
+
 /// Returns the alert of TLS that an error code stands for (RFC 9001, section 4.8).
 fn alert(code: TransportErrorCode) -> Option<AlertDescription> {
     Some(u8::try_from(u64::from(code).checked_sub(0x100)?).ok()?.into())

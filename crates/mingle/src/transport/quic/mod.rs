@@ -31,7 +31,7 @@ use crate::addresses::canonical;
 use crate::error::StartError;
 use crate::refusals::Refused;
 use crate::sync::lock;
-use connection::{Link, Peer, Sent, WRONG_NAME, in_words};
+use connection::{Link, Peer, Sent, WRONG_NAME, in_words, is_abandoned};
 use stream::Stream;
 
 /// A transport over QUIC. All members of a cluster need the same transport.
@@ -425,12 +425,16 @@ async fn accept(inner: Arc<Inner>, incoming: Incoming, _slot: OwnedSemaphorePerm
     let accepted = timeout(OPEN_WITHIN, async {
         let config = Arc::new(inner.identity.current()?.quic.0.clone());
         let connecting = incoming.accept_with(config).map_err(in_words)?;
-        let link = Link::new(connecting.await.map_err(in_words)?);
+        let link = match connecting.await {
+            Err(error) if is_abandoned(&error) => return Ok(None),
+            connected => Link::new(connected.map_err(in_words)?),
+        };
         inner.check(&link, from)?;
-        io::Result::Ok(Arc::new(link))
+        io::Result::Ok(Some(Arc::new(link)))
     });
     match accepted.await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
-        Ok(link) => inner.begin(&link, handshake, Side::Client, from),
+        Ok(Some(link)) => inner.begin(&link, handshake, Side::Client, from),
+        Ok(None) => {}
         Err(error) => inner.failures.refuse(from, &error),
     }
 }
