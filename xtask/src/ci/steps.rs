@@ -56,9 +56,12 @@ const LIVE: &[Step] = &[
     step("interop", "cargo xtask interop", INTEROP),
     step("chaos", "cargo xtask chaos", INTEROP),
     step("council", "cargo xtask council", INTEROP),
+    // The shared build directory already contains the library with QUIC, so only the agent compiles
+    // again. Its own target directory keeps that agent from replacing the one that other steps run.
     step(
         "system",
-        "cargo test --workspace --test namespaces --test proxies",
+        "CARGO_BUILD_BUILD_DIR=${CARGO_TARGET_DIR:-target} cargo test --target-dir target/quic \
+         --workspace --features mingle-agent/quic --test namespaces --test proxies -- --nocapture",
         &[CRATES, &["deploy"]],
     ),
     step("manual", "cargo test --workspace --test docs", &[&["."]]),
@@ -174,6 +177,12 @@ pub(super) const RELEASE: &[Step] = &[
     step(
         "long-tests",
         "MINGLE_TESTS=long cargo test --workspace --test busy --test many --test cli",
+        &[],
+    ),
+    step(
+        "long-links",
+        "MINGLE_TESTS=long cargo test --workspace --features mingle-agent/quic --test namespaces \
+         -- slow_link --nocapture",
         &[],
     ),
     step("long-count", "cargo xtask soak --count", &[]),

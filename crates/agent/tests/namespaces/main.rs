@@ -1,4 +1,4 @@
-//! Agents on machines with particular addresses, name servers and disks.
+//! Agents on machines with particular addresses, name servers, disks and links.
 //!
 //! Each machine is a set of namespaces, so these tests need `unshare`, `ip`, `nft`, `strace` and Python, and root or user
 //! namespaces. `cargo xtask ci` runs them.
@@ -8,6 +8,7 @@
 
 mod doctor;
 mod files;
+mod slow_link;
 mod srv;
 mod systemd;
 mod time_zones;
