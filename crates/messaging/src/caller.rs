@@ -1,5 +1,6 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use mingle_proto::Instant;
@@ -23,7 +24,12 @@ pub struct Caller<W> {
     ready: VecDeque<Arc<str>>,
     /// Calls that the listener must be told to forget.
     cancelled: Vec<u32>,
+    /// When the bytes of long calls last arrived. The times rise with the numbers of the calls.
+    flowed: BTreeMap<u32, Instant>,
 }
+
+/// The most calls whose progress is remembered.
+const MAX_FLOWED: usize = 256;
 
 /// A message to send.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,6 +74,8 @@ pub enum End {
 struct Open<W> {
     waiter: W,
     deadline: Instant,
+    /// The time that the call gets after any progress; `None` if its deadline is final.
+    stall: Option<Duration>,
     message: Outgoing,
     progress: Progress,
     /// The first parts of an answer that is not complete.
@@ -129,6 +137,7 @@ impl<W> Default for Caller<W> {
             names: BTreeMap::new(),
             ready: VecDeque::new(),
             cancelled: Vec::new(),
+            flowed: BTreeMap::new(),
         }
     }
 }
@@ -154,8 +163,37 @@ impl<W> Caller<W> {
         }
         self.deadlines.insert((deadline, id));
         let progress = Progress::Waiting;
-        self.calls.insert(id, Open { waiter, deadline, message, progress, answer: None });
+        let open = Open { waiter, deadline, stall: None, message, progress, answer: None };
+        self.calls.insert(id, open);
         id
+    }
+
+    /// Lets a call outlast its deadline until there has been no [progress](Self::note_progress) for `stall`.
+    pub fn follow_progress(&mut self, id: u32, stall: Duration) {
+        if let Some(open) = self.calls.get_mut(&id) {
+            open.stall = Some(stall);
+        }
+    }
+
+    /// Notes that a part of this call or of its answer has arrived. That also counts for later calls, which
+    /// may be queued behind it. It does not count for earlier ones, or a busy session would have no timeouts.
+    pub fn note_progress(&mut self, id: u32, now: Instant) {
+        self.flowed.split_off(&id);
+        self.flowed.insert(id, now);
+        if self.flowed.len() > MAX_FLOWED {
+            self.flowed.pop_first();
+        }
+    }
+
+    /// Moves the first deadline if it is over although its call has made progress.
+    fn postpone_first(&mut self, now: Instant) -> Option<()> {
+        let &(_, id) = self.deadlines.first().filter(|(deadline, _)| *deadline <= now)?;
+        let open = self.calls.get_mut(&id)?;
+        let (_, &flowed) = self.flowed.range(..=id).next_back()?;
+        open.deadline = Some(flowed + open.stall?).filter(|later| *later > now)?;
+        self.deadlines.pop_first();
+        self.deadlines.insert((open.deadline, id));
+        Some(())
     }
 
     /// Forgets a call whose waiter is gone.
@@ -177,6 +215,7 @@ impl<W> Caller<W> {
 
     /// Ends the next call whose time is over.
     pub fn poll_expired(&mut self, now: Instant) -> Option<(W, End)> {
+        while self.postpone_first(now).is_some() {}
         let &(deadline, id) = self.deadlines.first()?;
         if deadline > now {
             return None;

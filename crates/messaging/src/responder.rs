@@ -1,5 +1,6 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use mingle_proto::Instant;
@@ -87,8 +88,8 @@ impl Answer {
 
 #[derive(Debug)]
 enum Stage {
-    /// Parts of the message are missing.
-    Arriving(Incoming),
+    /// Parts of the message are missing. The second field is the time that the caller had left.
+    Arriving(Incoming, Duration),
     /// The application has the message. No subscriber has taken it yet. A cancelled message still
     /// takes memory, and costs credit, until a subscriber skips it.
     Queued { name: Arc<str>, cost: u32, is_cancelled: bool },
@@ -122,9 +123,11 @@ impl Responder {
             Frame::Call { id, call, part } => self.begin(now, id, call, part),
             Frame::Part { id, part } => {
                 // The message may have been refused already.
-                let Some(Stage::Arriving(incoming)) = self.calls.get_mut(&id) else {
+                let Some(Stage::Arriving(incoming, left)) = self.calls.get_mut(&id) else {
                     return Ok(None);
                 };
+                // The caller may wait for as long as parts arrive. If it does not, it cancels the call.
+                incoming.deadline = now + *left;
                 incoming.payload.extend_from_slice(part);
                 self.complete(id)
             }
@@ -173,7 +176,7 @@ impl Responder {
         let announced = Event::Announced { id, name: Arc::clone(&name), purpose, length };
         let payload = part.to_vec();
         let incoming = Incoming { id, name, purpose, deadline, body, payload };
-        self.calls.insert(id, Stage::Arriving(incoming));
+        self.calls.insert(id, Stage::Arriving(incoming, call.time_left()));
         self.held += u64::from(cost);
         if self.held > MAX_HELD {
             self.answer(id, Answer::empty(Outcome::Busy));
@@ -194,7 +197,7 @@ impl Responder {
                 self.calls.remove(&id);
                 return None;
             }
-            Stage::Arriving(_) | Stage::Taken { .. } => {
+            Stage::Arriving(..) | Stage::Taken { .. } => {
                 let stage = self.calls.remove(&id)?;
                 self.release(stage);
             }
@@ -204,7 +207,7 @@ impl Responder {
 
     fn check(&self, id: u32) -> Result<(), Violation> {
         match self.calls.get(&id) {
-            Some(Stage::Arriving(incoming))
+            Some(Stage::Arriving(incoming, _))
                 if incoming.payload.len() > incoming.body.length as usize =>
             {
                 Err(Violation::TooLong)
@@ -217,14 +220,16 @@ impl Responder {
     fn complete(&mut self, id: u32) -> Result<Option<Event>, Violation> {
         self.check(id)?;
         let Some(stage) = self.calls.get_mut(&id) else { return Ok(None) };
-        let Stage::Arriving(incoming) = stage else { return Ok(None) };
+        let Stage::Arriving(incoming, _) = stage else { return Ok(None) };
         if incoming.payload.len() < incoming.body.length as usize {
             return Ok(None);
         }
         let name = Arc::clone(&incoming.name);
         let cost = cost(incoming.payload.len());
         let queued = Stage::Queued { name, cost, is_cancelled: false };
-        let Stage::Arriving(incoming) = std::mem::replace(stage, queued) else { return Ok(None) };
+        let Stage::Arriving(incoming, _) = std::mem::replace(stage, queued) else {
+            return Ok(None);
+        };
         Ok(Some(Event::Called(incoming)))
     }
 
@@ -272,7 +277,7 @@ impl Responder {
     /// Gives the credit of a call back that no longer needs it.
     fn release(&mut self, stage: Stage) {
         match stage {
-            Stage::Arriving(Incoming { name, body, .. }) => {
+            Stage::Arriving(Incoming { name, body, .. }, _) => {
                 self.take_back(&name, cost(body.length as usize));
                 self.settle(&name);
             }
@@ -296,7 +301,7 @@ impl Responder {
     #[must_use]
     pub fn is_awaited(&self, id: u32) -> bool {
         self.calls.get(&id).is_some_and(|stage| match stage {
-            Stage::Arriving(_) | Stage::Taken { .. } => true,
+            Stage::Arriving(..) | Stage::Taken { .. } => true,
             Stage::Queued { is_cancelled, .. } => !is_cancelled,
             Stage::Answering(..) => false,
         })

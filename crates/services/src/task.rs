@@ -158,8 +158,9 @@ impl Task {
                 Output::Announce(tag) => announce(&shared, tag).await,
                 Output::Fetch(fetch) => {
                     let request = Definitions(fetch.hashes.clone());
+                    let within = FETCH_WITHIN + shared.cluster.allowance([&fetch.from]);
                     let asking =
-                        shared.cluster.request(&*fetch.from, &request).within(FETCH_WITHIN);
+                        shared.cluster.request(&*fetch.from, &request).stall_timeout(within);
                     self.fetches.spawn(async { (fetch, asking.await.unwrap_or_default()) });
                 }
             }

@@ -105,8 +105,8 @@ impl Census {
         Self { live, dead, absent, expired, missing }
     }
 
-    /// Adds what up to 16 other members know, which takes at most 2 s. Agents answer, and so do programs
-    /// that have a [`Serf`](crate::serf::Serf).
+    /// Adds what up to 16 other members know, and waits for silent ones for 2 s or several round trips. Agents
+    /// answer, and so do programs that have a [`Serf`](crate::serf::Serf).
     ///
     /// # Errors
     ///
@@ -127,6 +127,7 @@ impl Census {
         able.rotate_left(start);
         // Neighbours by name are often of the same age.
         let asked = able.iter().step_by((able.len() / members.max(1)).max(1)).take(members);
+        let within = WITHIN.max(cluster.allowance(asked.clone().map(|it| it.name())));
         let (current, old): (Vec<_>, Vec<_>) =
             asked.partition(|member| member.versions().dialect() >= Some(4));
         let named =
@@ -136,13 +137,13 @@ impl Census {
         let (call, old_call) = (RollCall(checksum(&known)), OldRollCall(old_checksum(&known)));
         drop(known);
         let from_current = async {
-            let mut answers = cluster.request_all(current, &call).within(WITHIN);
+            let mut answers = cluster.request_all(current, &call).stall_timeout(within);
             while let Some(answer) = answers.next().await {
                 enrol(cluster, answer.result.unwrap_or_default()).await;
             }
         };
         let from_old = async {
-            let mut answers = cluster.request_all(old, &old_call).within(WITHIN);
+            let mut answers = cluster.request_all(old, &old_call).stall_timeout(within);
             while let Some(answer) = answers.next().await {
                 let entries = answer.result.unwrap_or_default().into_iter().map(|(name, it)| {
                     (

@@ -80,6 +80,28 @@ impl Cluster {
         self.member(name)?.rtt()
     }
 
+    /// Returns the typical round trip to the farthest of these members, for timers that trigger a failover.
+    /// It is zero on a LAN. This is for mingle's own crates, and may change with any version.
+    #[doc(hidden)]
+    pub fn round_trip(&self, names: impl IntoIterator<Item = impl AsRef<str>>) -> Duration {
+        self.live_peers(names).map(|it| it.round_trips.typical()).max().unwrap_or_default()
+    }
+
+    /// Returns the time to add to a timeout before giving up on a request to any of these members.
+    /// It is zero on a LAN. This is for mingle's own crates, and may change with any version.
+    #[doc(hidden)]
+    pub fn allowance(&self, names: impl IntoIterator<Item = impl AsRef<str>>) -> Duration {
+        self.live_peers(names).map(|it| it.round_trips.allowance()).max().unwrap_or_default()
+    }
+
+    fn live_peers(
+        &self,
+        names: impl IntoIterator<Item = impl AsRef<str>>,
+    ) -> impl Iterator<Item = Arc<Member>> {
+        let others = names.into_iter().filter(|name| name.as_ref() != self.name());
+        others.filter_map(|name| self.node.shared.published.live_member(name.as_ref()))
+    }
+
     /// Subscribes to events, beginning with a snapshot of all members. Further events are changes
     /// of members with their evidence, degraded links, name conflicts, and this node's own health.
     ///

@@ -10,6 +10,7 @@ use mingle_wire::{Capabilities, Checksum, Incarnation, State, Versions, memberli
 use crate::history::event::{Event, EventKind, MemberChange};
 use crate::history::log_limit::LogLimit;
 use crate::history::reason::Reason;
+use crate::history::round_trips::RoundTrips;
 use crate::meta::{HIDDEN, grace_period, visible_tags};
 
 /// A member of the cluster, as this node sees it. This node is itself a member.
@@ -36,8 +37,7 @@ pub struct Member {
     version: u64,
     /// The evidence for that change; `None` for the local node until it leaves.
     reason: Option<Reason>,
-    /// The last round trip time in nanoseconds; 0 before the first.
-    rtt: AtomicU64,
+    pub(crate) round_trips: RoundTrips,
     /// The result of [`DegradedLink::to_bits`]; 0 while the link works.
     link: AtomicU64,
     /// Limits the log lines about the member.
@@ -187,10 +187,7 @@ impl Member {
     /// the local node.
     #[must_use]
     pub fn rtt(&self) -> Option<Duration> {
-        match self.rtt.load(Ordering::Relaxed) {
-            0 => None,
-            nanos => Some(Duration::from_nanos(nanos)),
-        }
+        self.round_trips.last_probe()
     }
 
     /// Returns the degraded link to the member while direct packets to or from it get lost. It is
@@ -212,7 +209,7 @@ impl Member {
             change: Change::Joined,
             version: 0,
             reason: None,
-            rtt: AtomicU64::new(0),
+            round_trips: RoundTrips::default(),
             link: AtomicU64::new(0),
             log_limit: LogLimit::default(),
         }
@@ -240,7 +237,7 @@ impl Member {
             next.reason = before.evidence().map(|it| Reason::new(&it, next.incarnation));
         }
         if next.address() == before.address() {
-            next.rtt = AtomicU64::new(before.rtt.load(Ordering::Relaxed));
+            next.round_trips = before.round_trips.clone();
         }
         // The node forgets the link to a member that is gone.
         if next.state.is_live() {
@@ -250,8 +247,7 @@ impl Member {
     }
 
     pub(crate) fn set_rtt(&self, rtt: Duration) {
-        let nanos = u64::try_from(rtt.as_nanos()).unwrap_or(u64::MAX);
-        self.rtt.store(nanos.max(1), Ordering::Relaxed);
+        self.round_trips.add_probe(rtt);
     }
 
     pub(crate) fn set_degraded(&self, link: Option<DegradedLink>) {

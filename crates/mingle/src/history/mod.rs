@@ -9,4 +9,5 @@ pub(crate) mod recent;
 pub(crate) mod repetitions;
 pub(crate) mod rest;
 pub(crate) mod roll;
+mod round_trips;
 pub(crate) mod timeline;

@@ -12,14 +12,14 @@ use super::codec::check_name;
 use super::error::{CallError, NotSent, Unclear, shortened};
 use super::payload::{Format, Payload};
 use super::publishing::topics::TopicMessage;
-use super::sessions::calling::{CallFailure, Response};
-use super::sessions::pool::{self, Reuse};
+use super::sessions::calling::{CallFailure, Priority, Response};
+use super::sessions::pool::{self, Options, Reuse};
 use super::sessions::reply::{IncomingRequest, ReplyTo};
 use super::{Messaging, Target};
 use crate::driver::Handle;
 use crate::history::member::Member;
 
-/// The time that a request may take by default.
+/// The time that a request may take without progress by default.
 pub(crate) const TIME_LIMIT: Duration = Duration::from_secs(10);
 
 /// Everything that is needed to send a request or to publish a message.
@@ -32,7 +32,7 @@ pub(crate) struct Dispatch {
     /// The message before compression, which depends on the receivers.
     pub(crate) payload: Result<Payload, NotSent>,
     pub(crate) within: Duration,
-    pub(crate) reuse: Reuse,
+    pub(crate) options: Options,
 }
 
 impl Dispatch {
@@ -47,7 +47,19 @@ impl Dispatch {
         let payload =
             check_name(name).and_then(|()| payload.map_err(encoding)).and_then(Payload::checked);
         let (node, messaging, name) = (node.clone(), Arc::clone(messaging), name.into());
-        Self { node, messaging, target, name, payload, within: TIME_LIMIT, reuse: Reuse::Likely }
+        let options =
+            Options { reuse: Reuse::Likely, priority: Priority::Normal, stall: Some(TIME_LIMIT) };
+        Self { node, messaging, target, name, payload, within: TIME_LIMIT, options }
+    }
+
+    /// Limits the total time, regardless of progress.
+    pub(crate) const fn limit_total(&mut self, time: Duration) {
+        (self.within, self.options.stall) = (time, None);
+    }
+
+    /// Limits the time without progress.
+    pub(crate) const fn limit_stall(&mut self, time: Duration) {
+        (self.within, self.options.stall) = (time, Some(time));
     }
 
     /// Returns the message as it is sent to these members.
@@ -114,7 +126,10 @@ impl Dispatch {
             let Payload { codec, plain, bytes } = payload;
             let name = Arc::clone(&self.name);
             let message = Outgoing { name, purpose, codec, plain, payload: bytes };
-            pool::call(&self.messaging.sessions, &self.node, member, message, deadline, self.reuse)
+            let stall =
+                self.options.stall.map(|time| time + member.round_trips.measured_allowance());
+            let options = Options { stall, ..self.options };
+            pool::call(&self.messaging.sessions, &self.node, member, message, deadline, options)
                 .await
         };
         match response {

@@ -56,8 +56,8 @@
 //! | [`CallError::Unclear`] | carried out once, or not at all | send it again only if it is safe to do twice |
 //!
 //! A request for several members goes to the one with the fewest open requests from this node. If that
-//! one certainly did not carry it out, the next one gets it. The time limit is 10 seconds, unless you
-//! set it with [`Requesting::within`].
+//! one certainly did not carry it out, the next one gets it. A request fails after 10 seconds without
+//! progress, unless you limit its total time with [`Requesting::within`].
 //!
 //! # Members that come late
 //!

@@ -35,11 +35,16 @@ impl Ages {
         stamp: Stamp,
         since: Instant,
     ) -> Option<bool> {
-        let end = Instant::now() + PATIENCE;
+        let (end, ticket) = (Instant::now() + PATIENCE, crate::host::random());
         // All members ask the sender of a first event at once, so each would cost it a descriptor.
-        let age = match self.ask_in_packets(cluster, from, stamp).await {
+        let age = match self.ask_in_packets(cluster, from, stamp, ticket).await {
             Some(age) => age,
-            None => ask_on_stream(cluster, from, stamp, end).await?,
+            // The packet of a distant sender arrives before a stream is open.
+            None => tokio::select! {
+                biased;
+                age = self.answer(from, ticket) => age?,
+                age = ask_on_stream(cluster, from, stamp, end) => age?,
+            },
         };
         match age {
             // The uptime is read after the age, so a slow answer cannot make a batch look late.
@@ -49,8 +54,13 @@ impl Ages {
         }
     }
 
-    async fn ask_in_packets(&mut self, cluster: &Cluster, from: &str, stamp: Stamp) -> Option<Age> {
-        let ticket = crate::host::random();
+    async fn ask_in_packets(
+        &mut self,
+        cluster: &Cluster,
+        from: &str,
+        stamp: Stamp,
+        ticket: u64,
+    ) -> Option<Age> {
         for time in PACKET_TIMEOUTS {
             cluster.note(from, &AgeQuestion { ticket, stamp })?;
             if let Ok(age) = timeout(time, self.answer(from, ticket)).await {
@@ -88,7 +98,7 @@ async fn ask_on_stream(cluster: &Cluster, from: &str, stamp: Stamp, end: Instant
 
 /// Returns `true` if the sender answers that it no longer repeats a batch.
 pub(super) async fn has_ended(cluster: &Cluster, from: &str, stamp: Stamp) -> bool {
-    match cluster.request(from, &stamp).within(5 * PAUSE).await {
+    match cluster.request(from, &stamp).within(5 * PAUSE + cluster.round_trip([from])).await {
         Ok(Age::Ended(age)) => !age.is_zero(),
         Ok(Age::Restarted(_)) => true,
         Err(_) => false,

@@ -49,8 +49,8 @@ impl Serf {
             return cluster.member(one).map(|_| Rtt { time: Duration::ZERO, is_measured: true });
         }
         for (from, to) in [(one, other), (other, one)] {
-            let answer =
-                cluster.request(from, &Measured(Some(to.to_owned()))).within(TIME_LIMIT).await;
+            let within = TIME_LIMIT.max(cluster.allowance([from]));
+            let answer = cluster.request(from, &Measured(Some(to.to_owned()))).within(within).await;
             if let Some((_, time)) = answer.ok().and_then(|mut times| times.pop()) {
                 return Some(Rtt { time, is_measured: true });
             }
@@ -81,8 +81,9 @@ async fn survey(cluster: &Cluster) -> BTreeMap<String, Coordinate> {
     let members = cluster.select(&Target::all());
     let able = Vec::from_iter(members.iter().filter(|it| it.versions().dialect() > Some(1)));
     let spread = able.iter().step_by(able.len().div_ceil(LANDMARKS).max(1)).map(|it| it.name());
+    let within = TIME_LIMIT.max(cluster.allowance(spread.clone()));
     let landmarks = Target::members(spread.chain([cluster.name()]));
-    let mut answers = cluster.request_all(landmarks, &Measured(None)).within(TIME_LIMIT);
+    let mut answers = cluster.request_all(landmarks, &Measured(None)).stall_timeout(within);
     let place = |name: &str| members.binary_search_by(|it| it.name().cmp(name)).ok();
     let mut measured = Vec::new();
     while let Some(Answer { member, result }) = answers.next().await {

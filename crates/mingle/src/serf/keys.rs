@@ -16,7 +16,7 @@ use crate::messaging::{Answer, CallError, NotSent, Target};
 use crate::queues::fanout::Queued;
 use crate::stats::Tally;
 
-/// The time for each of the two attempts. All requests can be repeated.
+/// The shortest time for each of the two attempts. All requests can be repeated.
 const ATTEMPT: Duration = Duration::from_secs(5);
 
 const DEAD: &str = "it counts as dead; start it, or mark it as left with force-leave; if it runs, it may need a copy of this keyring";
@@ -72,8 +72,9 @@ impl Serf {
         }
         let (name, payload) = request.encode();
         for _ in 0..2 {
+            let within = ATTEMPT.max(self.0.core.cluster.allowance(&waiting));
             let to = Target::members(std::mem::take(&mut waiting));
-            let mut responses = self.query(name, &*payload).to(to).within(ATTEMPT).await?;
+            let mut responses = self.query(name, &*payload).to(to).within(within).await?;
             while let Some(Answer { member, result }) = responses.next().await {
                 if matches!(result, Err(_) | Ok(Response::Silent)) {
                     waiting.push(Arc::clone(&member));

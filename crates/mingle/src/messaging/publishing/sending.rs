@@ -32,6 +32,9 @@ pub struct Publishing {
 const MAX_DIRECT: usize = 8;
 /// The longest message that is sent directly to several members.
 const MAX_DIRECT_BYTES: usize = 64 << 10;
+/// The time that each kB adds to the default limit of a relayed message. Transfers that stall end much
+/// earlier, so this only stops a member that claims to be working for ever.
+const PER_KILOBYTE: Duration = Duration::from_secs(1);
 
 impl Publishing {
     pub(crate) const fn new(dispatch: Dispatch) -> Self {
@@ -68,9 +71,10 @@ impl Publishing {
         self
     }
 
-    /// Sets how long it may take until all members have the message; 10 seconds by default.
+    /// Sets how long it may take until all members have the message. The default is 10 seconds, but a
+    /// long message that is not kept gets more time while its bytes flow.
     pub fn within(mut self, time: Duration) -> Self {
-        self.dispatch.within = time;
+        self.dispatch.limit_total(time);
         self
     }
 }
@@ -177,7 +181,8 @@ async fn spread(
     // The members that have it already only confirm that.
     let receivers: Vec<Arc<str>> = members.iter().map(|member| member.name().into()).collect();
     let copy = Arc::new(LocalCopy::whole(body, payload.bytes));
-    let deadline = Instant::now() + dispatch.within;
+    let extra = dispatch.options.stall.map_or(Duration::ZERO, |_| PER_KILOBYTE * (length / 1000));
+    let deadline = Instant::now() + dispatch.within + extra;
     let work = transfer::pass_on(Arc::clone(shared), Arc::new(id), copy, receivers, Some(deadline));
     let missing = node.run(work).await.ok_or(Stop::WhileSending)?;
     let missing: BTreeSet<Arc<str>> = missing.into_iter().collect();

@@ -248,22 +248,43 @@ async fn give(
         sleep(PAUSE * attempt.tries).await;
     }
     let opening = dialing::open(shared, member, Opening::Transfer);
-    let records = timeout(Relay::PATIENCE, opening).await?.map_err(io::Error::other)?;
+    // The rest of the part waits for the first attempt, so only a retry assumes that a stranger is far away.
+    let trips = &member.round_trips;
+    let allowance = if attempt.tries == 0 { trips.measured_allowance() } else { trips.allowance() };
+    let records = timeout(Relay::PATIENCE + allowance, opening).await?.map_err(io::Error::other)?;
     let mut stream = ByteStream::new(records, member.name().into(), shared, None);
     let receivers = attempt.rest.iter().map(|name| &**name).collect();
     let mut head = Vec::new();
     Transfer { publication: id.publication(copy.body), receivers }.encode(&mut head);
-    in_time(stream.write_all(&head)).await?;
+    let stalled = STALLED + member.round_trips.allowance();
     // Another member may have sent a part of it before.
-    let mut position = usize::try_from(in_time(stream.read_u64()).await?).unwrap_or(usize::MAX);
-    let mut chunk = Vec::new();
-    while position < copy.total() {
-        copy.read(position, &mut chunk).await;
-        in_time(stream.write_all(&chunk)).await?;
-        position += chunk.len();
-    }
-    while in_time(stream.read_u8()).await? == WORKING {}
-    let result = read_block(&mut stream).await?;
+    let resumed = async {
+        stream.write_all(&head).await?;
+        stream.flush().await?;
+        stream.read_u64().await
+    };
+    let mut position = usize::try_from(timeout(stalled, resumed).await??).unwrap_or(usize::MAX);
+    let (mut reader, mut writer) = tokio::io::split(stream);
+    let sending = async {
+        let mut chunk = Vec::new();
+        while position < copy.total() {
+            copy.read(position, &mut chunk).await;
+            writer.write_all(&chunk).await?;
+            position += chunk.len();
+        }
+        writer.flush().await?;
+        pending().await
+    };
+    // A write can block for long on a slow link. The member sends signs of life only while bytes reach it.
+    let listening = async {
+        while timeout(stalled, reader.read_u8()).await?? == WORKING {}
+        read_block(&mut reader, stalled).await
+    };
+    let result = tokio::select! {
+        biased;
+        result = listening => result?,
+        failed = sending => return failed,
+    };
     let result = Received::decode(&result).map_err(io::Error::other)?;
     Ok(result.missing.into_iter().map(Into::into).collect())
 }
@@ -273,13 +294,16 @@ async fn in_time<R>(work: impl Future<Output = io::Result<R>>) -> io::Result<R> 
 }
 
 /// Reads a head or a result, which has its length in front.
-async fn read_block(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
-    let length = in_time(stream.read_u32()).await? as usize;
+async fn read_block(
+    stream: &mut (impl AsyncRead + Unpin),
+    within: Duration,
+) -> io::Result<Vec<u8>> {
+    let length = timeout(within, stream.read_u32()).await?? as usize;
     if length > MAX_BLOCK {
         return Err(io::ErrorKind::InvalidData.into());
     }
     let mut block = Vec::new();
-    in_time(stream.take(length as u64).read_to_end(&mut block)).await?;
+    timeout(within, stream.take(length as u64).read_to_end(&mut block)).await??;
     if block.len() == length { Ok(block) } else { Err(io::ErrorKind::UnexpectedEof.into()) }
 }
 
@@ -289,7 +313,7 @@ pub(crate) async fn receive(
     topics: &Topics,
     mut stream: ByteStream,
 ) -> io::Result<()> {
-    let head = read_block(&mut stream).await?;
+    let head = read_block(&mut stream, STALLED).await?;
     let transfer = Transfer::decode(&head).map_err(io::Error::other)?;
     let (publication, body) = (transfer.publication, transfer.publication.body);
     let length = body.length as usize;

@@ -64,6 +64,7 @@ async fn open_stream(
     let derives = member.versions().dialect() >= Some(Keying::DIALECT);
     let proposal = if derives { Keying::Derived } else { Keying::Shared };
     parties.encode_strict(Opening::NUMBER, &opening.encode_with(&salt, proposal), &mut message);
+    let sent = shared.clock.now();
     open.write(&message).await.map_err(|error| {
         open.broken(&error);
         NotSent::Disconnected
@@ -80,6 +81,10 @@ async fn open_stream(
         shared.traffic.tallies.count(Tally::StreamMessagesRefused);
         return Err(NotSent::Disconnected);
     };
+    // A change of the member may have replaced its value meanwhile.
+    if let Some(member) = shared.published.live_member(member.name()) {
+        member.round_trips.add(shared.clock.now().since(sent));
+    }
     let accepted = Accepted::of(ack.seq);
     if matches!(accepted, Some(Accepted::Yes))
         && open.decoder.buffered() == 0

@@ -130,7 +130,7 @@ impl<R: Exchange> Call<R> {
         &self.from
     }
 
-    /// Returns how long the caller still waits.
+    /// Returns how long the caller still waits, not counting the time that the request took to arrive.
     #[must_use]
     pub fn time_left(&self) -> Duration {
         self.shared.clock.until(self.deadline)

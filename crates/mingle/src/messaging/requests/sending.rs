@@ -16,6 +16,7 @@ use crate::messaging::Exchange;
 use crate::messaging::dispatch::{Dispatch, undecodable};
 use crate::messaging::error::{CallError, NotSent};
 use crate::messaging::payload::Payload;
+use crate::messaging::sessions::calling::Priority;
 use crate::messaging::sessions::pool::Reuse;
 
 /// A request to one member, which is sent when you `await` it:
@@ -32,15 +33,31 @@ impl<R: Exchange> Requesting<R> {
         Self { dispatch, kind: PhantomData }
     }
 
-    /// Sets how long the request may take; 10 seconds by default.
+    /// Sets how long the request may take in total. By default, it fails after 10 seconds without progress.
     pub fn within(mut self, time: Duration) -> Self {
-        self.dispatch.within = time;
+        self.dispatch.limit_total(time);
+        self
+    }
+
+    /// Sets how long the request may take without progress. This is for mingle's own crates, and may change
+    /// with any version.
+    #[doc(hidden)]
+    pub const fn stall_timeout(mut self, time: Duration) -> Self {
+        self.dispatch.limit_stall(time);
+        self
+    }
+
+    /// Uses one of the connections that carry no bulk traffic. This is for mingle's own crates, and may
+    /// change with any version.
+    #[doc(hidden)]
+    pub const fn urgent(mut self, connection: u8) -> Self {
+        self.dispatch.options.priority = Priority::Urgent(connection);
         self
     }
 
     /// Closes the connection after the answer, if it was opened for this request.
     pub(crate) const fn once(mut self) -> Self {
-        self.dispatch.reuse = Reuse::Unlikely;
+        self.dispatch.options.reuse = Reuse::Unlikely;
         self
     }
 
@@ -87,11 +104,19 @@ impl<R: Exchange> Answers<R> {
         Self { dispatch: Some(dispatch), running: JoinSet::new(), kind: PhantomData }
     }
 
-    /// Sets how long the request may take; 10 seconds by default. Has no effect after the first
-    /// answer.
+    /// Sets how long the request may take in total. By default, it fails after 10 seconds without
+    /// progress. Has no effect after the first answer.
     pub fn within(mut self, time: Duration) -> Self {
         if let Some(dispatch) = &mut self.dispatch {
-            dispatch.within = time;
+            dispatch.limit_total(time);
+        }
+        self
+    }
+
+    /// Sets how long the request to each member may take without progress.
+    pub(crate) const fn stall_timeout(mut self, time: Duration) -> Self {
+        if let Some(dispatch) = &mut self.dispatch {
+            dispatch.limit_stall(time);
         }
         self
     }
@@ -129,7 +154,7 @@ impl<R: Exchange> Answers<R> {
         let (deadline, members) =
             (now + dispatch.within, dispatch.messaging.select(&dispatch.target));
         if members.len() > window::SIZE {
-            dispatch.reuse = dispatch.messaging.sessions.note_wide_request(now);
+            dispatch.options.reuse = dispatch.messaging.sessions.note_wide_request(now);
         }
         let window = Window::new(members.len(), dispatch.within);
         for name in dispatch.target.names_without(&members) {

@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use mingle_messaging::{Caller, End, Outgoing};
 use mingle_proto::Instant;
-use mingle_wire::messaging::{Body, Opening, Outcome, Purpose, frames};
+use mingle_wire::messaging::{Body, Frame, Opening, Outcome, Purpose, frames};
 use tokio::sync::oneshot;
 use tokio::time::{Sleep, sleep_until};
 use tracing::debug;
@@ -28,10 +28,20 @@ use crate::sync::lock;
 /// The target of log lines. It stays when the module moves, because operators filter by it.
 const TARGET: &str = "mingle::messaging::session";
 
+/// Each priority has its own sessions, because nothing overtakes the bytes in the buffers of a stream.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Priority {
+    Normal,
+    /// Short calls that must not wait for long ones. Number 0 also measures the round trip.
+    /// Each number has its own stream, which a loss on the others does not block.
+    Urgent(u8),
+}
+
 /// A session as callers see it.
 #[derive(Debug)]
 pub(crate) struct Session {
     pub(super) address: SocketAddr,
+    pub(super) priority: Priority,
     state: Mutex<State>,
 }
 
@@ -48,10 +58,39 @@ struct State {
     is_replaced: bool,
     /// The number of the watchdog's call, until anything arrives.
     ping: Option<u32>,
+    /// The earliest time for the next [`Waiter::Sample`].
+    next_sample: Option<Instant>,
 }
 
-/// The channel for the result of a call.
-type Waiter = oneshot::Sender<Result<Response, CallFailure>>;
+impl State {
+    fn send_ping(&mut self, waiter: Waiter, deadline: Instant) -> u32 {
+        let (name, purpose, payload) = (PING.into(), Purpose::Request, Bytes::new());
+        self.caller.call(Outgoing { name, purpose, codec: 0, plain: 0, payload }, deadline, waiter)
+    }
+}
+
+/// The receiver of a call's result. All but the first stand for pings.
+#[derive(Debug)]
+enum Waiter {
+    Caller(oneshot::Sender<Result<Response, CallFailure>>),
+    Watchdog,
+    /// Measures the round trip since this time.
+    Sample(Instant),
+    /// Confirms a part of the call with this number. A write proves nothing, because buffers can take
+    /// longer to drain than a call waits.
+    Part(u32),
+}
+
+/// The pause between two measurements of the round trip.
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
+/// The longest time for which a part can be in the buffers of a working stream.
+const BUFFERED: Duration = Duration::from_secs(120);
+
+/// Returns the earliest long call that a record continues.
+fn continued_call(record: &[u8]) -> Option<u32> {
+    let id = |frame| if let Frame::Part { id, .. } = frame { Some(id) } else { None };
+    frames(record).map_while(Result::ok).filter_map(id).min()
+}
 
 /// The member's answer to a call.
 #[derive(Debug)]
@@ -119,15 +158,26 @@ impl Drop for Pending<'_> {
 }
 
 impl Session {
-    pub(super) fn new(address: SocketAddr) -> Self {
-        Self { address, state: Mutex::default() }
+    pub(super) fn new(address: SocketAddr, priority: Priority) -> Self {
+        Self { address, priority, state: Mutex::default() }
     }
 
-    /// Begins a call. Returns `None` if the session has ended.
-    pub(crate) fn call(&self, message: Outgoing, deadline: Instant) -> Option<Pending<'_>> {
+    /// Begins a call, which gets the time `stall` again after any progress. Returns `None` if the session has ended.
+    pub(crate) fn call(
+        &self,
+        message: Outgoing,
+        deadline: Instant,
+        stall: Option<Duration>,
+    ) -> Option<Pending<'_>> {
         let (waiter, answer) = oneshot::channel();
         let id = self.change(|state| {
-            state.cut.is_none().then(|| state.caller.call(message, deadline, waiter))
+            state.cut.is_none().then(|| {
+                let id = state.caller.call(message, deadline, Waiter::Caller(waiter));
+                if let Some(stall) = stall {
+                    state.caller.follow_progress(id, stall);
+                }
+                id
+            })
         })?;
         Some(Pending { session: self, id, answer, is_done: false })
     }
@@ -154,11 +204,7 @@ impl Session {
     fn on_alarm(&self, alarm: Alarm, now: Instant) {
         let state = &mut *lock(&self.state);
         match alarm {
-            Alarm::Ping => {
-                let (name, purpose, payload) = (PING.into(), Purpose::Request, Bytes::new());
-                let ping = Outgoing { name, purpose, codec: 0, plain: 0, payload };
-                state.ping = Some(state.caller.call(ping, now + IDLE, oneshot::channel().0));
-            }
+            Alarm::Ping => state.ping = Some(state.send_ping(Waiter::Watchdog, now + IDLE)),
             Alarm::Stall => {
                 state.is_stalled = true;
                 state.ping.take().into_iter().for_each(|id| state.caller.abandon(id));
@@ -194,6 +240,7 @@ impl Session {
 
 /// Sends the result to the caller, which may be gone. `cut` is the reason if the session ended.
 fn answer(waiter: Waiter, end: End, cut: &Cut) {
+    let Waiter::Caller(waiter) = waiter else { return };
     let result = match end {
         End::Answered { outcome, body: Body { plain, codec, .. }, payload } => {
             let payload = Payload { codec, plain, bytes: Bytes::from(payload) };
@@ -234,7 +281,19 @@ impl Session {
             expired.push(ended);
         }
         if let Some(body) = body {
+            if self.priority == Priority::Urgent(0)
+                && state.caller.open_calls() > 0
+                && state.next_sample <= Some(now)
+            {
+                // One at a time, so that an outage yields only one long sample.
+                state.next_sample = Some(now + IDLE);
+                state.send_ping(Waiter::Sample(now), now + IDLE);
+            }
             state.caller.write(now, body);
+            if let Some(id) = continued_call(body) {
+                state.send_ping(Waiter::Part(id), now + BUFFERED);
+                task.wake_by_ref();
+            }
         }
         let due = state.caller.poll_timeout();
         drop(state);
@@ -245,7 +304,7 @@ impl Session {
     }
 
     /// Processes the frames of a record. Returns `false` if the member broke the protocol.
-    fn take_frames(&self, record: &[u8]) -> bool {
+    fn take_frames(&self, record: &[u8], now: Instant, sample: &mut Option<Duration>) -> bool {
         let mut ended = Vec::new();
         let mut state = lock(&self.state);
         (state.is_stalled, state.ping) = (false, None);
@@ -256,6 +315,19 @@ impl Session {
                 true
             })
         });
+        if let Some(id) = continued_call(record) {
+            state.caller.note_progress(id, now);
+        }
+        for (waiter, _) in &ended {
+            match *waiter {
+                Waiter::Part(id) => state.caller.note_progress(id, now),
+                Waiter::Sample(sent) => {
+                    (*sample, state.next_sample) =
+                        (Some(now.since(sent)), Some(now + SAMPLE_INTERVAL));
+                }
+                Waiter::Caller(_) | Waiter::Watchdog => {}
+            }
+        }
         drop(state);
         for (waiter, end) in ended {
             answer(waiter, end, &Cut::Disconnected);
@@ -302,8 +374,11 @@ pub(super) async fn run(shared: Arc<Shared>, session: Arc<Session>, member: Arc<
         Ok(records) => {
             let frames = FrameStream::new(records, Arc::clone(&shared));
             let (used, shared, session) = (shared.clock.now(), &shared, &*session);
-            let watchdog = Watchdog::new(used.since(began));
-            let mut running = Running { frames, shared, session, timer, watchdog, used };
+            // The handshakes can take most of the time of the calls that wait for them.
+            lock(&session.state).caller.note_progress(0, used);
+            let (mut watchdog, name) = (Watchdog::new(used.since(began)), member.name());
+            watchdog.set_round_trip(member.round_trips.typical());
+            let mut running = Running { name, frames, shared, session, timer, watchdog, used };
             poll_fn(|context| running.poll(context)).await
         }
         Err(why) => {
@@ -316,6 +391,7 @@ pub(super) async fn run(shared: Arc<Shared>, session: Arc<Session>, member: Arc<
 
 /// An open session.
 struct Running<'s> {
+    name: &'s str,
     frames: FrameStream,
     shared: &'s Arc<Shared>,
     session: &'s Session,
@@ -342,7 +418,17 @@ impl Running<'_> {
                 self.used = now;
                 self.watchdog.sent(now);
             }
-            match self.frames.poll_receive(context, |record| session.take_frames(record)) {
+            let mut sample = None;
+            let received = self
+                .frames
+                .poll_receive(context, |record| session.take_frames(record, now, &mut sample));
+            if let Some(time) = sample
+                && let Some(member) = self.shared.published.live_member(self.name)
+            {
+                member.round_trips.add(time);
+                self.watchdog.set_round_trip(member.round_trips.typical());
+            }
+            match received {
                 Poll::Ready(Ok(())) => self.watchdog.received(),
                 Poll::Ready(Err(Ended)) => return Poll::Ready(Cut::Disconnected),
                 Poll::Pending if sent.is_full() => {}

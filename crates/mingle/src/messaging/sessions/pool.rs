@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use mingle_messaging::Outgoing;
 use mingle_proto::Instant;
 
-use super::calling::{self, CallFailure, Cut, Response, Session};
+use super::calling::{self, CallFailure, Cut, Priority, Response, Session};
 use crate::driver::{Command, Handle};
 use crate::history::member::Member;
 use crate::messaging::error::NotSent;
@@ -14,7 +15,8 @@ use crate::sync::lock;
 
 #[derive(Debug, Default)]
 pub(crate) struct Sessions {
-    /// The sessions by the name of the member. The last one takes new calls, and those before it have stalled.
+    /// The sessions by the name of the member. The last one of each priority takes new calls, and those
+    /// before it have stalled.
     open: Mutex<BTreeMap<Arc<str>, Vec<Arc<Session>>>>,
     /// The time of the last request to very many members.
     last_wide_request: Mutex<Option<Instant>>,
@@ -27,7 +29,16 @@ pub(crate) enum Reuse {
     Unlikely,
 }
 
-/// The most sessions to one member, so that one which is only slow does not get ever more.
+/// How a call uses sessions.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Options {
+    pub(crate) reuse: Reuse,
+    pub(crate) priority: Priority,
+    /// The time that the call gets after any progress; `None` if its deadline is final.
+    pub(crate) stall: Option<Duration>,
+}
+
+/// The most sessions of one priority to a member, so that one which is only slow does not get ever more.
 const MAX_SESSIONS: usize = 3;
 
 impl Sessions {
@@ -40,10 +51,12 @@ impl Sessions {
     }
 
     /// Returns the session to a member, and whether it is new.
-    fn get_or_add(&self, member: &Member) -> (Arc<Session>, bool) {
+    fn get_or_add(&self, member: &Member, priority: Priority) -> (Arc<Session>, bool) {
         let mut sessions = lock(&self.open);
-        if let Some(all @ [.., session]) = sessions.get(member.name()).map(Vec::as_slice) {
-            let has_room = || all.iter().filter(|it| it.is_open()).count() < MAX_SESSIONS;
+        let all =
+            sessions.get(member.name()).into_iter().flatten().filter(|it| it.priority == priority);
+        if let Some(session) = all.clone().next_back() {
+            let has_room = || all.filter(|it| it.is_open()).count() < MAX_SESSIONS;
             if session.is_open()
                 && session.address == member.address()
                 && !(session.is_stalled() && has_room())
@@ -56,7 +69,7 @@ impl Sessions {
             all.retain(|session| session.is_open());
             !all.is_empty()
         });
-        let session = Arc::new(Session::new(member.address()));
+        let session = Arc::new(Session::new(member.address(), priority));
         sessions.entry(member.name().into()).or_default().push(Arc::clone(&session));
         (session, true)
     }
@@ -92,11 +105,11 @@ pub(crate) async fn call(
     member: &Arc<Member>,
     message: Outgoing,
     deadline: Instant,
-    reuse: Reuse,
+    Options { reuse, priority, stall }: Options,
 ) -> Result<Response, CallFailure> {
     for tries in 1.. {
-        let (session, is_new) = sessions.get_or_add(member);
-        let pending = session.call(message.clone(), deadline);
+        let (session, is_new) = sessions.get_or_add(member, priority);
+        let pending = session.call(message.clone(), deadline, stall);
         if is_new {
             if reuse == Reuse::Unlikely {
                 session.retire();

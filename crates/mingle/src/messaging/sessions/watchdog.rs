@@ -10,6 +10,7 @@ use mingle_proto::Instant;
 const PATIENCE: Duration = Duration::from_millis(250);
 
 pub(super) struct Watchdog {
+    opening: Duration,
     patience: Duration,
     state: State,
 }
@@ -34,7 +35,12 @@ impl Watchdog {
     /// `opening` is the time that the session took to open, which grows with the distance and the load of the member.
     pub(super) fn new(opening: Duration) -> Self {
         // A long time comes from an outage.
-        Self { patience: PATIENCE + opening.min(PATIENCE), state: State::Answered }
+        let opening = opening.min(PATIENCE);
+        Self { opening, patience: PATIENCE + opening, state: State::Answered }
+    }
+
+    pub(super) fn set_round_trip(&mut self, time: Duration) {
+        self.patience = PATIENCE + self.opening.max(2 * time);
     }
 
     pub(super) fn sent(&mut self, now: Instant) {
