@@ -134,7 +134,7 @@ codes! {
     NoCouncil = "no_council",
     /// The agent cannot reach a quorum of the voters.
     NoMajority = "no_majority",
-    /// The voters respond, but have not decided in time. The request may still take effect.
+    /// The council is too slow to respond, but is not known to have lost quorum. The request may still take effect.
     Undecided = "undecided",
     /// Clock skew between the voters is too large to choose a job's time slot.
     ClocksDisagree = "clocks_disagree",

@@ -42,10 +42,10 @@ pub enum Error {
         /// The voters that do not answer, or can't vote.
         missing: Vec<String>,
     },
-    /// A majority answers, but it has not decided in time.
+    /// The council is too slow: it is not known to have lost quorum, but has not decided in time.
     #[error(
-        "the voters respond, but did not commit the request within 10 s; check their disks and \
-         the network between them"
+        "the council is too slow to respond, and did not commit the request in time; check the \
+         voters' disks, and the network latency to and between the voters"
     )]
     TimedOut,
     /// Clusters with separate councils have merged.

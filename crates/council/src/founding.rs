@@ -43,7 +43,9 @@ pub(crate) async fn create(node: &Arc<Node>, voters: Vec<String>) -> Result<(), 
             sleep(HELLO / 50).await;
         }
     };
-    timeout(DECISION, published).await.map_err(|_| Error::TimedOut)?;
+    timeout(DECISION + node.cluster.allowance(&voters), published)
+        .await
+        .map_err(|_| Error::TimedOut)?;
     match find_leader(node).await? {
         (roster, _) if roster.council == council => Ok(()),
         (roster, _) => Err(Error::Exists { voters: names(&roster.voters) }),
@@ -138,10 +140,8 @@ pub(crate) async fn inspect(node: &Arc<Node>, seat: &Seat) -> Result<(), Error> 
 }
 
 async fn check_no_council(node: &Node) -> Result<(), Error> {
-    // A node with a new disk may not have pulled the roster yet. No other member may have one.
-    if !node.cluster.select(&Target::others()).is_empty() {
-        let _ = timeout(2 * HELLO, node.rosters.0.caught_up()).await;
-    }
+    // A node with a new disk may not have pulled the roster yet.
+    node.catch_up(2 * HELLO).await;
     check_no_roster(node)
 }
 

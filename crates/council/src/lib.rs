@@ -39,7 +39,9 @@
 //!   token lower than the highest it has seen.
 //! * Waiting clients acquire the lock in request order. A client stops waiting if it loses its
 //!   lease.
-//! * If the council has lost quorum, calls fail within a second.
+//! * If the council has lost quorum, calls fail with [`Error::NoMajority`]. That takes a second on a LAN,
+//!   and longer if the voters are distant or this node has never reached them. A council that is
+//!   only slow causes [`Error::TimedOut`].
 
 mod calendar;
 mod client;

@@ -50,6 +50,17 @@ pub(crate) enum Order {
     Time,
 }
 
+impl Request {
+    /// Returns `true` if the request or its response can be long enough to delay a renewal.
+    pub(crate) const fn is_bulk(&self) -> bool {
+        matches!(
+            self,
+            Self::Enlist(_)
+                | Self::Leader(_, Order::List | Order::Page(_) | Order::Runs | Order::Jobs)
+        )
+    }
+}
+
 impl Order {
     /// Returns the dialect that introduced it.
     pub(crate) const fn dialect(&self) -> u8 {

@@ -50,7 +50,7 @@ impl Server {
         let closed = async {
             node.closed().await;
             // A lease that is not released expires.
-            let _ = timeout(LAST_RELEASES, node.closing.closed()).await;
+            let _ = timeout(LAST_RELEASES + node.voter_allowance(), node.closing.closed()).await;
         };
         let work = async {
             tokio::join!(

@@ -101,7 +101,7 @@ pub(crate) async fn release(council: &Council, ticket: Ticket) -> Result<(), Err
     council.release(ticket).await.map_err(|error| match Error::from(error) {
         Error { code: code @ (Code::NoMajority | Code::Undecided), detail } => Error::new(
             code,
-            format!("the agent will release it when the council regains quorum; {detail}"),
+            format!("the agent will release it as soon as the council responds; {detail}"),
         ),
         other => other,
     })

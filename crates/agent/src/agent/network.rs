@@ -12,7 +12,7 @@ use crate::api::network::{CoordinateView, CoordinatesView, ReachabilityView, Rtt
 use crate::api::{MissingMember, SKIPPED};
 use crate::error::{Code, Error};
 
-/// The time that each member has to answer a test.
+/// The shortest time that each member has to answer a test.
 pub(crate) const TEST_TIME: Duration = Duration::from_secs(5);
 
 /// Returns the round-trip time between a member and another one, or this agent.
@@ -63,7 +63,8 @@ pub(crate) async fn reachability(agent: &Agent) -> Result<ReachabilityView, Erro
     };
     view.missing.extend(census.missing().map(dead));
     let live = Target::members(census.live.iter().map(|member| member.name()));
-    for Answer { member, result, .. } in agent.messages.serf.reachability(live, TEST_TIME).await? {
+    let within = TEST_TIME.max(agent.cluster.allowance(census.live.iter().map(|it| it.name())));
+    for Answer { member, result, .. } in agent.messages.serf.reachability(live, within).await? {
         let name = member.to_string();
         match result {
             Ok(()) => view.reached.push(name),

@@ -370,7 +370,7 @@ async fn end(
     result
 }
 
-/// The timeout for leaving, which is longer than the library's own.
+/// The timeout for leaving on a LAN, which is longer than the library's own.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(6);
 
 async fn leave(cluster: &Cluster) -> LeaveAnswer {
@@ -378,14 +378,15 @@ async fn leave(cluster: &Cluster) -> LeaveAnswer {
 }
 
 async fn leave_and_wait(cluster: &Cluster) -> LeaveAnswer {
-    let error = match tokio::time::timeout(LEAVE_TIMEOUT, cluster.leave()).await {
+    let within = LEAVE_TIMEOUT + cluster.allowance(cluster.members().iter().map(|it| it.name()));
+    let error = match tokio::time::timeout(within, cluster.leave()).await {
         Ok(Ok(receipt)) => {
             let confirmed: Vec<_> = receipt.confirmed.iter().map(ToString::to_string).collect();
             info!(target: TARGET, ?confirmed, "left the cluster");
             return LeaveAnswer { left: true, confirmed, error: None };
         }
         Ok(Err(error)) => error.to_string(),
-        Err(_) => format!("no member confirmed the leave within {LEAVE_TIMEOUT:?}"),
+        Err(_) => format!("no member confirmed the leave within {within:?}"),
     };
     warn!(
         target: TARGET,

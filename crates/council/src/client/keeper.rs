@@ -64,6 +64,7 @@ impl Keeper {
         let keep = async {
             tokio::select! {
                 why = self.renew() => self.end(why),
+                () = self.renew_overdue() => {}
                 _ = self.ended() => {}
             }
             // The program may still be working, so the lease is only released with its handle.
@@ -100,6 +101,21 @@ impl Keeper {
                 Err(Error::NoMajority { .. } | Error::TimedOut) if claim.deadline().is_some() => {}
                 Err(error) => return error,
                 Ok(()) => {}
+            }
+        }
+    }
+
+    /// Starts the next renewal on time while the last one is still on its way. A lease counts from the start of
+    /// a renewal, so two slow ones in a row would use it up. Never returns.
+    async fn renew_overdue(&self) {
+        let interval = self.state.borrow().claim.request().ttl / 5;
+        loop {
+            let claim = self.state.borrow().claim.clone();
+            let due = claim.due().max(self.now().saturating_sub(interval / 2));
+            self.sleep_until(due + interval).await;
+            if claim.deadline().is_some() && claim.due() == self.state.borrow().claim.due() {
+                // `renew` runs into the same errors.
+                let _ = self.send(&claim).await;
             }
         }
     }

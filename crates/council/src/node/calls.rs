@@ -12,10 +12,10 @@ use crate::messages::{Order, Request, Response};
 use crate::node::{HELLO, Node};
 use crate::roster::{Roster, names};
 
-/// The longest time for a decision while a majority answers.
+/// The longest time for a decision while a majority answers. Distance can double it.
 pub(crate) const DECISION: Duration = Duration::from_secs(10);
-/// The rounds without an answer from a majority after which a call fails. They take about 0.85 s.
-const PATIENCE: u32 = 21;
+/// The time without an answer from a majority after which a call fails on a LAN.
+const PATIENCE: Duration = Duration::from_millis(840);
 
 /// Checks the limits of a command. Both the client and the leader do.
 pub(crate) fn check(command: &Command) -> Result<(), Error> {
@@ -79,34 +79,41 @@ pub(crate) async fn decide<T>(
             return Err(Error::outdated(dialect, voters));
         }
     }
-    let retries = || async {
+    let order = &order;
+    let retries = |connection| async move {
         loop {
-            if let Some(decided) = attempt(node, order.clone(), DECISION, expected).await {
+            if let Some(decided) =
+                attempt(node, connection, order.clone(), DECISION, expected).await
+            {
                 return decided;
             }
         }
     };
-    // A renewal that was sent just as an outage began is stuck on its stream. A copy takes a new one.
-    let copy = async {
-        sleep(2 * HELLO).await;
-        Box::pin(retries()).await
+    // After an outage or repeated losses, a renewal is stuck on its stream. Its copies take other ones.
+    let copy = |number: u8| async move {
+        let leader = node.locator.leader.borrow().clone();
+        sleep(2 * HELLO * number.into() + node.cluster.round_trip(leader)).await;
+        Box::pin(retries(number)).await
     };
+    let is_renewal = matches!(order, Order::Apply(Command::Renew(_)));
     tokio::select! {
         biased;
-        decided = retries() => decided,
-        decided = copy, if matches!(order, Order::Apply(Command::Renew(_))) => decided,
+        decided = retries(0) => decided,
+        decided = copy(1), if is_renewal => decided,
+        decided = copy(2), if is_renewal => decided,
         error = give_up(node) => Err(error),
     }
 }
 
 /// Asks the leader to report a change. Returns `None` if the leader is unknown or has failed.
 pub(crate) async fn poll(node: &Arc<Node>, order: Order) -> Option<Reply> {
-    Some(attempt(node, order, HELLO * 3 / 2, reply).await?.ok()?.1)
+    Some(attempt(node, 0, order, HELLO * 3 / 2, reply).await?.ok()?.1)
 }
 
 /// Sends an order to the known leader. After a failure, it pauses until a retry makes sense.
 async fn attempt<T>(
     node: &Arc<Node>,
+    connection: u8,
     order: Order,
     within: Duration,
     expected: fn(Response) -> Option<T>,
@@ -115,8 +122,9 @@ async fn attempt<T>(
     let leader = leaders.borrow_and_update().clone();
     let request = async {
         if let (Ok(roster), Some(leader)) = (node.rosters.current(), leader) {
-            let response =
-                node.request(&leader, Request::Leader(roster.council, order), within).await;
+            let response = node
+                .request_on(connection, &leader, Request::Leader(roster.council, order), within)
+                .await;
             if let Ok(Response::Failed(error)) = response {
                 return Some(Err(error));
             } else if let Some(result) = response.ok().and_then(expected) {
@@ -138,26 +146,47 @@ async fn attempt<T>(
 
 /// Returns when a call should fail. An election takes time, but a majority answers meanwhile.
 async fn give_up(node: &Node) -> Error {
+    match watch_quorum(node).await {
+        Error::NoCouncil => {}
+        error => return error,
+    }
+    // The roster may still be on its way to a distant member that has just joined.
+    node.catch_up(Duration::ZERO).await;
+    if node.rosters.all().is_empty() { Error::NoCouncil } else { watch_quorum(node).await }
+}
+
+async fn watch_quorum(node: &Node) -> Error {
     // Counting rounds instead of time keeps a pause of this process from looking like a partition.
-    let (mut since, mut rounds) = (Instant::now(), 0);
-    for _ in 0..DECISION.as_millis() / ROUND.as_millis() {
+    let (mut since, mut silence) = (Instant::now(), Duration::ZERO);
+    let mut waited = Duration::ZERO;
+    while waited < DECISION || waited < DECISION + node.voter_allowance().min(DECISION) {
         if *node.stopped.borrow() {
             return Error::Closed;
         }
         sleep(ROUND).await;
         node.locator.search();
-        let reached = node.rosters.current().and_then(|roster| {
-            let missing = node.locator.silent_since(&roster, since);
-            let is_majority = 2 * missing.len() < roster.voters.len();
-            if is_majority { Ok(()) } else { Err(Error::NoMajority { missing }) }
-        });
-        match reached {
-            Ok(()) => (since, rounds) = (Instant::now(), 0),
-            Err(error) if rounds + 1 == PATIENCE => {
-                node.locator.note_majority(!matches!(error, Error::NoMajority { .. }));
+        silence += ROUND;
+        waited += ROUND;
+        let roster = match node.rosters.current() {
+            Ok(roster) => roster,
+            Err(_) if silence < PATIENCE => continue,
+            Err(error) => {
+                node.locator.note_majority(true);
                 return error;
             }
-            Err(_) => rounds += 1,
+        };
+        let missing = node.locator.silent_since(&roster, since);
+        if 2 * missing.len() < roster.voters.len() {
+            (since, silence) = (Instant::now(), Duration::ZERO);
+        } else if silence >= PATIENCE {
+            let (unable, silent): (Vec<_>, Vec<_>) =
+                missing.iter().partition(|name| node.locator.is_unable(name));
+            if 2 * unable.len() >= roster.voters.len()
+                || silence >= PATIENCE + node.cluster.allowance(silent)
+            {
+                node.locator.note_majority(false);
+                return Error::NoMajority { missing };
+            }
         }
     }
     Error::TimedOut

@@ -1,6 +1,6 @@
 //! Finds the leader. All calls of a node share one search, which only runs while one needs it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use crate::node::Node;
+use crate::node::{HELLO, Node};
 use crate::roster::{Roster, names};
 
 /// The pause between rounds of the search.
@@ -24,6 +24,8 @@ pub(crate) struct Locator {
     pub(super) leader: watch::Sender<Option<String>>,
     /// The time of the last answer of each voter that is able to vote.
     answered: Mutex<BTreeMap<String, Instant>>,
+    /// The time at which a greeting of each voter last failed promptly.
+    unable: Mutex<BTreeMap<String, Instant>>,
     /// The time of the last call, if that has found no majority.
     missed: Mutex<Option<Instant>>,
     wanted: Notify,
@@ -55,8 +57,13 @@ impl Locator {
         silent
     }
 
+    /// Returns `true` if a voter has just failed in a way that distance does not explain.
+    pub(super) fn is_unable(&self, voter: &str) -> bool {
+        lock(&self.unable).get(voter).is_some_and(|at| at.elapsed() < HELLO)
+    }
+
     pub(crate) async fn run(&self, node: &Arc<Node>) {
-        let (mut greetings, mut asked, mut due) = (JoinSet::new(), BTreeSet::new(), Instant::now());
+        let (mut greetings, mut asked, mut due) = (JoinSet::new(), BTreeMap::new(), Instant::now());
         loop {
             let wanted = async move {
                 tokio::time::sleep_until(due).await;
@@ -67,12 +74,19 @@ impl Locator {
                     due = Instant::now() + ROUND;
                     let voters = node.rosters.current().map(|it| it.voters).unwrap_or_default();
                     lock(&self.answered).retain(|name, _| voters.values().any(|it| it == name));
-                    for (id, name) in voters.into_iter().filter(|(_, name)| asked.insert(name.clone())) {
-                        greetings.spawn(Arc::clone(node).hello(id, name));
+                    lock(&self.unable).retain(|name, _| voters.values().any(|it| it == name));
+                    for (id, name) in voters {
+                        asked.entry(name.clone()).or_insert_with(|| {
+                            greetings.spawn(Arc::clone(node).hello(id, name));
+                            Instant::now()
+                        });
                     }
                 }
                 Some(Ok((name, condition))) = greetings.join_next() => {
-                    asked.remove(&name);
+                    let is_prompt = asked.remove(&name).is_some_and(|at| at.elapsed() < HELLO);
+                    if is_prompt && condition.is_err() {
+                        lock(&self.unable).insert(name.clone(), Instant::now());
+                    }
                     let Ok(condition) = condition else { continue };
                     lock(&self.answered).insert(name.clone(), Instant::now());
                     if condition.leads {

@@ -8,7 +8,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mingle::Cluster;
+use mingle::{Cluster, Target};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -16,7 +16,7 @@ use tokio::time::timeout;
 use self::locator::Locator;
 use self::releases::Releases;
 use crate::error::{Error, Problem};
-use crate::messages::{Condition, Request, Response};
+use crate::messages::{Condition, Order, Request, Response};
 use crate::roster::{Rosters, Voters};
 
 pub(crate) struct Node {
@@ -37,6 +37,10 @@ type Answer = Pin<Box<dyn Future<Output = Response> + Send>>;
 
 /// The timeout for a question that a member answers from memory.
 pub(crate) const HELLO: Duration = Duration::from_millis(500);
+/// The timeout for an operator's request, which takes several decisions.
+const ORDER: Duration = Duration::from_secs(45);
+/// The timeout for adding a voter. The largest snapshot takes about half as long at 256 kbit/s.
+const ADDITION: Duration = Duration::from_secs(30 * 60);
 
 impl Node {
     pub(crate) fn new(cluster: &Cluster, rosters: Rosters, handler: Handler) -> Arc<Self> {
@@ -59,9 +63,19 @@ impl Node {
         drop(self.closing.subscribe().wait_for(|is_closing| *is_closing).await);
     }
 
-    /// Sends a request to a member, which may be this node.
+    /// Sends a request to a member, which may be this node. `within` is the timeout on a LAN.
     pub(crate) async fn request(
         self: &Arc<Self>,
+        member: &str,
+        request: Request,
+        within: Duration,
+    ) -> Result<Response, Problem> {
+        self.request_on(0, member, request, within).await
+    }
+
+    async fn request_on(
+        self: &Arc<Self>,
+        connection: u8,
         member: &str,
         request: Request,
         within: Duration,
@@ -70,7 +84,9 @@ impl Node {
         let answer = if member == self.cluster.name() {
             timeout(within, self.answer(request)).await.map_err(|error| error.to_string())
         } else {
-            let call = self.cluster.request(member, &request).within(within);
+            let within = within + self.cluster.allowance([member]);
+            let call = self.cluster.request(member, &request).stall_timeout(within);
+            let call = if request.is_bulk() { call } else { call.urgent(connection) };
             call.await.map_err(|error| match error {
                 mingle::CallError::NotSent { why, .. } => why.to_string(),
                 mingle::CallError::Unclear { why, .. } => why.to_string(),
@@ -86,11 +102,28 @@ impl Node {
         member: &str,
         request: Request,
     ) -> Result<(), Error> {
-        let response = self.request(member, request, Duration::from_secs(45)).await;
+        let within =
+            if matches!(request, Request::Leader(_, Order::Add(_))) { ADDITION } else { ORDER };
+        let response = self.request(member, request, within).await;
         match response.map_err(|it| it.of(member))? {
             Response::Done => Ok(()),
             Response::Failed(error) => Err(error),
             _ => Err(Error::Unfinished("the leader has changed".to_owned())),
+        }
+    }
+
+    /// Returns the time that the network can add to a request to any voter.
+    pub(crate) fn voter_allowance(&self) -> Duration {
+        self.cluster.allowance(self.rosters.all().iter().flat_map(|it| it.voters.values()))
+    }
+
+    /// Waits until the roster would have arrived, which takes at most `within` on a LAN.
+    pub(crate) async fn catch_up(&self, within: Duration) {
+        let others = self.cluster.select(&Target::others());
+        if !others.is_empty() {
+            let allowance = self.cluster.allowance(others.iter().map(|it| it.name()));
+            // No other member may have a replica.
+            let _ = timeout(within + allowance, self.rosters.0.caught_up()).await;
         }
     }
 

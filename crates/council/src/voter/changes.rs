@@ -56,7 +56,15 @@ impl Voter {
         let has_log = |metrics: &openraft::RaftMetrics<_, _>| {
             metrics.replication.as_ref().is_some_and(|all| all.get(&id) >= Some(&Some(added)))
         };
-        step(wait.metrics(has_log, "the new voter has the log")).await?;
+        while let Err(late) = step(wait.metrics(has_log, "the new voter has the log")).await {
+            // A snapshot takes long on a slow link, so keep waiting while both sides work.
+            if self.failure().is_some()
+                || !self.leads()
+                || Arc::clone(node).hello(id, name.to_owned()).await.1.is_err()
+            {
+                return Err(late);
+            }
+        }
         self.set_voters(node, voters).await
     }
 

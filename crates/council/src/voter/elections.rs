@@ -8,16 +8,30 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mingle::host::random;
-use mingle::sync::lock;
 use tokio::time::{sleep, timeout};
 use tracing::info;
 
 use super::{LOYALTY, Voter, voters_of};
 use crate::node::Node;
 
+/// The pause between two greetings of the other voters.
+const GREETING: Duration = Duration::from_secs(1);
+
 impl Voter {
+    /// Greets the other voters, so that an election finds their sessions open and their round trips measured.
+    pub(super) async fn measure_round_trips(&self, node: &Arc<Node>) {
+        let mut changes = self.raft.server_metrics();
+        loop {
+            let voters = voters_of(changes.borrow_and_update().membership_config.membership());
+            let _greetings = node.hello_all(voters);
+            if let Ok(Err(_stopped)) = timeout(GREETING, changes.changed()).await {
+                return;
+            }
+        }
+    }
+
     pub(super) async fn keep_a_leader(&self, node: &Arc<Node>) {
-        let (mut has_led, mut unanswered) = (false, 0_u64);
+        let (mut has_led, mut unanswered) = (false, 0_u128);
         loop {
             // Random pauses keep voters from becoming candidates at the same moment.
             sleep(Duration::from_millis(50 + random() % 50)).await;
@@ -35,11 +49,16 @@ impl Voter {
             // The triggers fail only when openraft has stopped, which the seat notices.
             if is_leader {
                 // Without a majority, long pauses let the remaining followers elect another voter.
-                if unanswered % 16 < 6 {
+                // Distant followers need longer for that.
+                let stretch = 1 + self.farthest().as_millis() / 150;
+                if unanswered / stretch % 16 < 6 {
                     let _ = self.raft.trigger().heartbeat().await;
                 }
             } else if self.is_abandoned() && self.could_win(node).await && self.stand().await {
-                sleep(Duration::from_millis(LOYALTY / 2 + random() % LOYALTY)).await;
+                let pause = Duration::from_millis(LOYALTY / 2 + random() % LOYALTY);
+                let mut metrics = self.raft.server_metrics();
+                let won = metrics.wait_for(|now| now.state.is_leader());
+                drop(timeout(pause + 2 * self.farthest(), won).await);
             }
         }
     }
@@ -52,7 +71,8 @@ impl Voter {
     }
 
     fn is_abandoned(&self) -> bool {
-        lock(&self.led).elapsed() > Duration::from_millis(LOYALTY + 50)
+        // A leader has one request in flight, so its heartbeats are a round trip apart.
+        !self.was_led(LOYALTY + 50, 2)
     }
 
     /// Returns `true` if a majority has no leader, and no longer log than this voter.
@@ -74,6 +94,6 @@ impl Voter {
             }
             false
         };
-        timeout(Duration::from_millis(LOYALTY), poll).await.unwrap_or(false)
+        timeout(Duration::from_millis(LOYALTY) + 2 * self.farthest(), poll).await.unwrap_or(false)
     }
 }

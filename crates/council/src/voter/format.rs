@@ -7,9 +7,11 @@ use openraft::{BasicNode, LogId, StorageError, StoredMembership};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::runtime::Runtime;
+
 openraft::declare_raft_types!(
     /// A log entry has many commands, so that they share one sync. A node's address is its name.
-    pub(crate) Types: D = Vec<Command>, R = Vec<Reply>
+    pub(crate) Types: D = Vec<Command>, R = Vec<Reply>, AsyncRuntime = Runtime
 );
 
 pub(super) type Stored<T> = Result<T, StorageError<u64>>;

@@ -11,12 +11,14 @@ mod log;
 mod mark;
 mod network;
 mod receipts;
+mod runtime;
 mod seat;
 mod state;
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use mingle::Cluster;
 use mingle::monitoring::RestGuard;
 use mingle::sync::lock;
 use mingle_leases::{Command, Reply};
@@ -30,6 +32,7 @@ use self::format::Types;
 use self::log::Log;
 pub(crate) use self::network::Rpc;
 use self::receipts::Receipts;
+use self::runtime::LOYALTY;
 pub(crate) use self::seat::{Seat, with_new_fences};
 use self::state::State;
 use crate::error::{Error, Problem};
@@ -42,6 +45,7 @@ use crate::roster::Voters;
 pub(crate) struct Voter {
     pub(crate) header: Header,
     pub(crate) state: State,
+    cluster: Cluster,
     raft: Raft<Types>,
     log: Log,
     disk: Disk,
@@ -62,9 +66,7 @@ type Proposal = (Command, oneshot::Sender<Reply>);
 
 /// The most commands in one log entry.
 const MAX_BATCH: usize = 256;
-/// The milliseconds after a message from the leader in which a voter supports no other candidate.
-const LOYALTY: u64 = 300;
-/// The milliseconds without answers from a majority after which a leader refuses commands.
+/// The milliseconds without answers from a majority after which a leader on a LAN refuses commands.
 const ISOLATION: u64 = 600;
 
 impl Voter {
@@ -76,7 +78,9 @@ impl Voter {
             election_timeout_max: LOYALTY,
             enable_heartbeat: false,
             enable_elect: false,
-            install_snapshot_timeout: 10_000,
+            // `network` ends a chunk that stalls, and a retry continues with that chunk.
+            install_snapshot_timeout: 3_600_000,
+            snapshot_max_chunk_size: 256 << 10,
             max_payload_entries: 32,
             snapshot_policy: SnapshotPolicy::LogsSinceLast(500),
             max_in_snapshot_log_to_keep: 100,
@@ -95,6 +99,7 @@ impl Voter {
         let voter = Self {
             header,
             state,
+            cluster: node.cluster.clone(),
             raft,
             log,
             disk,
@@ -113,6 +118,7 @@ impl Voter {
                 own.write_proposals(queue),
                 own.expire_leases(),
                 own.keep_a_leader(&node),
+                own.measure_round_trips(&node),
                 own.keep_the_roster(&node),
             );
         }));
@@ -159,24 +165,52 @@ impl Voter {
 
     /// Returns `true` if this voter is the leader, and a majority has answered it recently.
     pub(crate) fn leads(&self) -> bool {
-        let metrics = self.raft.metrics();
-        let metrics = metrics.borrow();
-        metrics.state.is_leader()
-            && metrics.millis_since_quorum_ack.is_some_and(|it| it < ISOLATION)
+        let is_leader = self.raft.metrics().borrow().state.is_leader();
+        // An ack counts from when its request was sent, and the next one may need a retransmission.
+        is_leader && self.has_quorum_ack(ISOLATION, 4)
             // The metrics are not updated while the disk hangs.
             && self.log.blocked_for() < Duration::from_millis(ISOLATION)
     }
 
     /// Returns `true` if this voter has neither led nor followed for longer than an election takes.
     pub(crate) fn lacks_leader(&self) -> bool {
-        let since_majority = self.raft.metrics().borrow().millis_since_quorum_ack;
-        since_majority.is_none_or(|it| it > 10 * LOYALTY)
-            && lock(&self.led).elapsed() > Duration::from_millis(10 * LOYALTY)
+        !self.has_quorum_ack(10 * LOYALTY, 10) && !self.was_led(10 * LOYALTY, 10)
+    }
+
+    /// Returns `true` if a majority has answered this leader within so many milliseconds plus round trips.
+    fn has_quorum_ack(&self, millis: u64, round_trips: u32) -> bool {
+        let age = self.raft.metrics().borrow().millis_since_quorum_ack;
+        let distance = || (round_trips * self.farthest()).max(self.quorum_allowance());
+        age.is_some_and(|age| age < millis || Duration::from_millis(age - millis) < distance())
+    }
+
+    /// Returns the time that the network can add to the answers of the nearest majority. It covers queues that
+    /// fill before they are measured.
+    fn quorum_allowance(&self) -> Duration {
+        let voters = voters_of(&self.membership());
+        let mut times = Vec::from_iter(voters.values().map(|name| self.cluster.allowance([name])));
+        times.sort_unstable();
+        // Their sessions are open, which saves half of the round trips.
+        times.get(times.len() / 2).map_or(Duration::ZERO, |&time| time / 2)
+    }
+
+    /// Returns `true` if this voter has followed or voted within so many milliseconds plus round trips. Only
+    /// the distance to the leader counts, so that a remote voter does not delay a failover among near ones.
+    fn was_led(&self, millis: u64, round_trips: u32) -> bool {
+        let id = self.raft.metrics().borrow().vote.leader_id.node_id;
+        let round_trip =
+            self.cluster.round_trip(self.membership().get_node(&id).map(|it| &it.addr));
+        lock(&self.led).elapsed() <= Duration::from_millis(millis) + round_trips * round_trip
+    }
+
+    /// Returns the round trip to the farthest live voter.
+    fn farthest(&self) -> Duration {
+        self.cluster.round_trip(voters_of(&self.membership()).values())
     }
 
     pub(crate) fn condition(&self) -> Condition {
         let (id, leads, last_entry) = (self.header.id, self.leads(), self.log.last());
-        let has_leader = leads || lock(&self.led).elapsed() <= Duration::from_millis(LOYALTY);
+        let has_leader = leads || self.was_led(LOYALTY, 2);
         Condition { id, leads, has_leader, last_entry }
     }
 

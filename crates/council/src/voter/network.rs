@@ -13,15 +13,21 @@ use openraft::raft::{
 };
 use openraft::{AnyError, BasicNode, LogId, RaftNetwork, RaftNetworkFactory, Vote};
 use serde::{Deserialize, Serialize};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 use tracing::warn;
 
 use super::Voter;
 use super::ahead::Ahead;
-use super::format::Types;
+use super::format::{Types, encode};
 use super::receipts::Receipts;
 use crate::messages::Header;
 use crate::node::Node;
+use crate::node::calls::DECISION;
+
+/// The time beyond a round trip after which a request to a distant voter is repeated.
+const LATE: Duration = Duration::from_millis(200);
+/// The longest request that is repeated, in bytes. A longer one is probably late because of its size.
+const MAX_COPY: usize = 4 << 10;
 
 /// A message for one voter. A member with the same name but another file refuses it.
 #[derive(Clone, Serialize, Deserialize)]
@@ -141,7 +147,30 @@ impl Peer {
             return None;
         }
         let rpc = Rpc { council: self.network.council, voter: self.voter, body };
-        self.network.cluster.request(&self.name, &rpc).within(option.hard_ttl()).await.ok()?
+        let cluster = &self.network.cluster;
+        let allowance = cluster.allowance([&self.name]);
+        let within = option.hard_ttl().min(DECISION) + allowance;
+        let request = || cluster.request(&self.name, &rpc).stall_timeout(within);
+        if matches!(rpc.body, Body::Snapshot(_)) {
+            return request().await.ok()?;
+        }
+        // All commits wait while a loss blocks the stream, so a late request is repeated on other streams.
+        let copy = |number: u8| {
+            let (request, rpc) = (&request, &rpc);
+            async move {
+                sleep((cluster.round_trip([&self.name]) + LATE) * number.into()).await;
+                if encode(rpc).len() > MAX_COPY {
+                    return None;
+                }
+                request().urgent(number).await.ok()?
+            }
+        };
+        tokio::select! {
+            biased;
+            response = request().urgent(0) => response.ok()?,
+            Some(response) = copy(1), if !allowance.is_zero() => Some(response),
+            Some(response) = copy(2), if !allowance.is_zero() => Some(response),
+        }
     }
 
     /// Sends a heartbeat with the last entry that the voter must have. A voter that lacks it stops

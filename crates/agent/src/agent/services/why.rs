@@ -89,11 +89,13 @@ pub(crate) async fn explain(
 }
 
 async fn ask(cluster: &Cluster, member: &str, name: &str) -> Result<Vec<OfferView>, String> {
-    let answer = cluster.request(member, &Checks(name.to_owned())).within(WITHIN).await;
+    // `mingle services` waits 10 s for the whole response.
+    let within = (WITHIN + cluster.allowance([member])).min(4 * WITHIN);
+    let answer = cluster.request(member, &Checks(name.to_owned())).within(within).await;
     // The library's words are for programmers, and for requests that change something.
     let unanswered = |error| match error {
         CallError::NotSent { why: NotSent::TimedOut, .. } | CallError::Unclear { .. } => {
-            format!("its agent has not responded within {WITHIN:?}")
+            format!("its agent has not responded within {within:?}")
         }
         _ => error.to_string(),
     };

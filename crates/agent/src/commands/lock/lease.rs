@@ -42,11 +42,13 @@ impl Lease {
         let (ttl, client) = (args.ttl, Client::new(agent, LONG_TIMEOUT)?);
         let (view, sent) =
             request(&client, path, args).map_err(|it| not_acquired(&args.name, it))?;
+        // The first renewal shows how long the council takes.
+        let release = RESPONSE + 2 * now().saturating_sub(sent);
         let (sender, validity) =
             watch::channel((sent + Duration::from_millis(view.valid_ms), None));
         let (renewer, lock, lease) = (Client::new(agent, ttl / 2)?, path.to_owned(), view.clone());
         thread::spawn(move || renew(&renewer, (&lock, &lease), sent, ttl, &sender));
-        Ok(Self { view, ttl, client: Client::new(agent, 20 * TICK)?, validity })
+        Ok(Self { view, ttl, client: Client::new(agent, release)?, validity })
     }
 
     /// Returns the time that a command gets to end by itself while the lock is still held.
@@ -124,8 +126,9 @@ pub(super) fn path_of(ticket: &str) -> String {
 /// The time in which a working agent answers, or sends the next event of a stream.
 const RESPONSE: Duration = Duration::from_secs(2);
 
-/// The time for a lock that does not wait in line. A working agent gives up after 10 s.
-const DECISION: Duration = Duration::from_secs(15);
+/// The time for a lock that does not wait in line. A working agent gives up after 10 s, or after 20 s
+/// if the council is far away.
+const DECISION: Duration = Duration::from_secs(25);
 
 /// Returns the lease, and the time from which it counts.
 fn request(
@@ -136,12 +139,15 @@ fn request(
     // Even a free lock needs a moment.
     let timeout = args.timeout.or(args.no_wait.then_some(DECISION));
     let end = timeout.and_then(|timeout| Instant::now().checked_add(timeout.max(RESPONSE)));
+    let began = Instant::now();
     let ticket = if args.no_wait {
         client.until(end).post::<LeaseView>(&with_parameters(path, args), Nothing {})?.ticket
     } else {
         wait(client, path, args, end)?
     };
-    let end = end.map(|end| end.max(Instant::now() + RESPONSE));
+    // A council that was slow to grant the lock is as slow to renew it.
+    let renewal = began.elapsed().min(args.ttl / 2).max(RESPONSE);
+    let end = end.map(|end| end.max(Instant::now() + renewal));
     let client = client.until(end);
     retry(time_until(end).min(args.ttl), || {
         let sent = now();
@@ -181,7 +187,7 @@ fn explain_timeout(client: &Client, path: &str, why: String) -> Failure {
             held(format!("{why}, by {:?}", holder.member))
         }
         Err(failure @ Failure::Refused { status: 503, .. }) => failure,
-        Ok(_) | Err(_) => held(why),
+        Ok(_) | Err(_) => held(format!("{why}, or the council is too slow to respond")),
     }
 }
 
@@ -259,8 +265,9 @@ fn renew(
         let is_refused = matches!(result, Err(Failure::Refused { status: 410, .. }));
         // A lease that an operator has revoked holds the lock until it expires, so the command gets its grace time.
         let is_holder = |it: HolderState| it.holder.is_some_and(|it| it.fence == lease.fence);
+        let within = 5 * TICK + 2 * now().saturating_sub(sent);
         let is_revoked = is_refused
-            && client.until(Some(Instant::now() + 5 * TICK)).get(lock).is_ok_and(is_holder);
+            && client.until(Some(Instant::now() + within)).get(lock).is_ok_and(is_holder);
         validity.send_modify(|(end, error)| {
             *error = result.as_ref().err().map(|failure| failure.sentence().to_owned());
             match result {
