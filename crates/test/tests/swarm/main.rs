@@ -14,6 +14,7 @@ mod member;
 mod memory;
 mod plan;
 mod site;
+mod topology;
 mod workloads;
 
 use std::cell::RefCell;

@@ -71,7 +71,8 @@ fn builder(host: &Machine, fleet: &Fleet, run: &Run) -> Builder {
     let mut builder = host
         .adapt(Cluster::builder(&identity.name))
         .config(fleet.plan.profile.config())
-        .tag("role", identity.role);
+        .tag("role", identity.role)
+        .tag("zone", fleet.plan.zone_of(run.host));
     builder = match run.id % 4 {
         0 => builder.registry(PeerList::new(&identity.seeds)),
         _ => builder.seeds(&identity.seeds),

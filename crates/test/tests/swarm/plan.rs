@@ -1,4 +1,4 @@
-//! What a seed tests: a size, features, a kind of churn and kinds of faults.
+//! What a seed tests: a size, a topology, features, a kind of churn and kinds of faults.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -8,6 +8,7 @@ use mingle::Config;
 
 use crate::churn::Churn;
 use crate::faults::Fault;
+use crate::topology::{Shape, Topology};
 use crate::workloads::Feature;
 
 /// This many seeds in a row include every feature and every kind of churn.
@@ -20,6 +21,7 @@ pub(crate) struct Plan {
     /// The number of initial voters, which are the first hosts.
     pub(crate) voters: usize,
     pub(crate) profile: Profile,
+    pub(crate) topology: Topology,
     pub(crate) features: Vec<Feature>,
     pub(crate) churn: Churn,
     pub(crate) faults: Vec<Fault>,
@@ -59,10 +61,14 @@ impl Plan {
         // Without state, a restarted member knows neither whom to dial nor whom a rotation must reach.
         let needs_state =
             has(Feature::Keys) || matches!(churn, Churn::PartialSeeds | Churn::VoterChanges);
+        let topology = Topology::draw(&mut Rng::with_seed(!seed), in_turn(&Shape::TURNS, seed));
+        let profile =
+            weighted(random, &[(1, Profile::Local), (7, Profile::Lan), (2, Profile::Wan)]);
         Self {
             hosts,
             voters,
-            profile: weighted(random, &[(1, Profile::Local), (7, Profile::Lan), (2, Profile::Wan)]),
+            profile: if topology.is_distant() { Profile::Wan } else { profile },
+            topology,
             churn,
             faults: draw_faults(random, churn),
             fault_pause: random.u64(1500..=8000),
@@ -78,6 +84,12 @@ impl Plan {
 
     pub(crate) fn has(&self, feature: Feature) -> bool {
         self.features.contains(&feature)
+    }
+
+    /// Returns the zone of a host, which is empty if it has none.
+    pub(crate) fn zone_of(&self, host: usize) -> String {
+        let site = self.topology.site_of(host, self.voters);
+        if self.topology.has_zones { site.to_string() } else { String::new() }
     }
 
     /// Returns the number of first hosts that churn never removes, because they are seeds or voters.

@@ -18,6 +18,8 @@ pub(crate) struct Site {
     conditions: Rc<Conditions>,
     /// The cluster of the plan, and possibly a second one on the same network.
     pub(crate) fleets: Vec<Rc<Fleet>>,
+    /// The sites of the topology, without the backbone.
+    pub(crate) remote: Vec<mingle_test::Site>,
     slots: RefCell<Vec<Rc<Slot>>>,
 }
 
@@ -47,7 +49,10 @@ const POLL: Duration = Duration::from_millis(100);
 
 impl Site {
     pub(crate) fn new(conditions: &Rc<Conditions>, fleets: Vec<Rc<Fleet>>) -> Self {
-        Self { conditions: Rc::clone(conditions), fleets, slots: RefCell::default() }
+        let topology = &conditions.plan.topology;
+        let remote =
+            (1..topology.sites).map(|_| conditions.world.site(topology.uplink())).collect();
+        Self { conditions: Rc::clone(conditions), fleets, remote, slots: RefCell::default() }
     }
 
     pub(crate) fn slots(&self) -> Vec<Rc<Slot>> {
@@ -112,6 +117,10 @@ impl Site {
             let (fleet, run) = shared.borrow().last().cloned().unwrap();
             async move { Ok::<_, Infallible>(program(host, fleet, run).await) }
         });
+        if let site @ 1.. = self.plan.topology.site_of(self.slots.borrow().len(), self.plan.voters)
+        {
+            self.remote[site - 1].add(&hosts);
+        }
         let slot = Slot { host: hosts.remove(0), tenants, is_claimed: Cell::new(false) };
         self.slots.borrow_mut().push(Rc::new(slot));
     }

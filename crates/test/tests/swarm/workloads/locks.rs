@@ -247,14 +247,16 @@ async fn check_short_outage(site: &Site) {
     // The pauses spread the renewals, so that one of them begins just after the outage.
     for slot in slots.iter().cycle().take(8) {
         let take = async |member: &Member| {
-            member.council().lock(format!("short {}", member.fleet.unique())).ttl(SHORT_TTL).await
+            // After the outage, a renewal needs a new connection, and may have to find a new leader.
+            let ttl = SHORT_TTL + 10 * member.fleet.plan.topology.round_trip();
+            member.council().lock(format!("short {}", member.fleet.unique())).ttl(ttl).await
         };
         locks.push((slot.run(), slot.call(take).await.unwrap()));
         sleep(site.time(0..=500)).await;
     }
     let victim = site.pick(&slots[..slots.len().min(8)]).unwrap();
     site.during_fault(isolate(site, &victim, site.time(3000..=3999))).await;
-    sleep(6 * SECOND).await;
+    sleep(6 * SECOND + 10 * site.plan.topology.round_trip()).await;
     for (holder, lock) in locks {
         assert!(lock.is_held(), "{} has lost its lock after a short outage", holder.name());
     }

@@ -9,6 +9,7 @@ mod keys;
 mod locks;
 mod membership;
 mod messages;
+mod progress;
 mod requests;
 mod retained;
 mod services;
@@ -146,6 +147,7 @@ pub(crate) fn create(features: &[Feature]) -> Vec<Rc<dyn Workload>> {
         vec![Rc::new(membership::Membership), Rc::new(ephemeral::Expiry)];
     if features.iter().any(|feature| feature.needs_store()) {
         workloads.push(Rc::new(store::Convergence));
+        workloads.push(Rc::new(progress::Progress));
     }
     workloads.extend(features.iter().map(|feature| feature.workload()));
     workloads

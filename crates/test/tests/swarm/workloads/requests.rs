@@ -88,7 +88,11 @@ impl Requests {
         }
         let (number, began) = (self.for_one.send(member, &audience), fleet.now());
         let is_hasty = fleet.is_disturbed.get() && fleet.chance(30);
-        let limit = if is_hasty { fleet.spread_time(5, 2000) } else { 10 * SECOND };
+        let limit = if is_hasty {
+            fleet.spread_time(5, 2000)
+        } else {
+            10 * SECOND + fleet.plan.topology.transit()
+        };
         let request = member.node.raw("one");
         let request = request.request(audience.target(), payload(number, any_length(fleet)));
         // Some callers drop their requests.
@@ -110,7 +114,8 @@ impl Requests {
     async fn request_all(&self, member: &Member) {
         let (fleet, audience) = (&member.fleet, Audience::draw(member));
         let (number, began) = (self.for_all.send(member, &audience), fleet.now());
-        let (expected, limit) = (audience.live_names(member), fleet.time(2000..=10_000));
+        let expected = audience.live_names(member);
+        let limit = fleet.time(2000..=10_000) + fleet.plan.topology.transit();
         let request = member.node.raw("all");
         let mut responses = request
             .request_all(audience.target(), payload(number, any_length(fleet)))

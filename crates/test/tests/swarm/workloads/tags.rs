@@ -92,6 +92,7 @@ impl Tags {
         let shard = if member.fleet.chance(60) { "odd" } else { "even" };
         let tags = [
             ("role", member.run.identity.role),
+            ("zone", &*member.fleet.plan.zone_of(member.run.host)),
             ("shard", shard),
             ("revision", &*revision.to_string()),
         ];

@@ -82,7 +82,7 @@ impl Workload for Ttls {
                 let Expiring { written, expires, .. } = all[&*entry.key];
 
                 assert!(
-                    fleet.now() < expires + SECOND
+                    fleet.now() < expires + SECOND + 4 * fleet.plan.topology.round_trip()
                         || last_start >= Some(written)
                         || !fleet.is_healthy_since(written),
                     "{} still has {}, which expired at {expires:?}",
