@@ -7,6 +7,7 @@
 
 mod admission;
 mod broadcasts;
+mod buffered;
 mod bundles;
 mod census;
 #[cfg(all(feature = "quic", feature = "websocket"))]

@@ -44,6 +44,8 @@ pub struct ByteStream {
 struct End {
     ours: bool,
     theirs: bool,
+    /// The transport's own end, which follows their empty record, has been read too.
+    transport: bool,
 }
 
 impl ByteStream {
@@ -97,10 +99,17 @@ impl AsyncRead for ByteStream {
                 this.taken += length;
                 return Poll::Ready(Ok(()));
             }
-            if this.end.theirs {
+            if this.end.transport {
                 return Poll::Ready(Ok(()));
             }
             this.check(context)?;
+            if this.end.theirs {
+                // TLS and WebSocket end a direction with a message. If that stayed unread, dropping
+                // the stream would reset the connection and discard what this side has yet to send.
+                let _ = ready!(this.records.poll_record(context, &mut Vec::new()));
+                this.end.transport = true;
+                continue;
+            }
             this.record.clear();
             this.taken = 0;
             match ready!(this.records.poll_record(context, &mut this.record)) {

@@ -112,7 +112,8 @@ impl Records {
                 self.out.clear();
                 self.out.shrink_to(IDLE_CAPACITY);
                 self.written = 0;
-                return Poll::Ready(Ok(()));
+                // TLS and WebSocket hold bytes back while the socket is full.
+                return Pin::new(&mut self.stream).poll_flush(context);
             }
             match ready!(Pin::new(&mut self.stream).poll_write(context, rest))? {
                 0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
