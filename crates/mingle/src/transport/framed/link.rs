@@ -24,8 +24,10 @@ use crate::transport::retention::{LINGER, Need, Tenure};
 const IDLE: Duration = Duration::from_secs(60);
 /// The time after which a packet is confirmed, unless a packet goes back anyway.
 const CONFIRM_AFTER: Duration = Duration::from_millis(250);
-/// The longest time without a sign of life after a packet was sent.
+/// The longest time without a sign of life after a packet was sent, on a LAN.
 const SILENCE: Duration = Duration::from_secs(2);
+/// The round trips that are added to that, so that TCP can repeat a lost segment.
+const RETRANSMISSION: u32 = 3;
 /// The most bytes to read at once.
 const BUFFER: usize = 8 << 10;
 /// The number of reads after which the sending half gets a turn, although more bytes wait.
@@ -173,16 +175,22 @@ async fn send(
     heard: &Heard,
 ) -> io::Result<Unused> {
     // The times at which the last packet and the first unconfirmed one were sent.
-    let (mut used, mut sent) = (Instant::now(), None);
+    let (mut used, mut sent) = (Instant::now(), None::<Instant>);
+    let mut round_trip = Duration::ZERO;
     loop {
         let News { is_alive, unconfirmed, has_ended } = *lock(&heard.news);
         if has_ended {
             return Ok(Unused::Idle);
         }
-        sent = sent.filter(|_| !is_alive);
+        if let Some(sent) = sent.take_if(|_| is_alive) {
+            // Packets that cross each other give short samples, so the estimate falls slowly.
+            let sample = sent.elapsed().saturating_sub(CONFIRM_AFTER).min(SILENCE);
+            round_trip = sample.max(round_trip * 3 / 4);
+        }
+        let silence = SILENCE + RETRANSMISSION * round_trip;
         used = unconfirmed.map_or(used, |received| received.max(used));
         let confirm = unconfirmed.map(|received| received + CONFIRM_AFTER);
-        let lost = sent.map(|sent| sent + SILENCE);
+        let lost = sent.map(|sent| sent + silence);
         let idle = match tenure.need() {
             Need::Lasting if !outbox.is_spare(link) => None,
             Need::Lasting | Need::Passing => Some(used + LINGER),
@@ -216,7 +224,7 @@ async fn send(
             stream.write_all(&frames).await?;
             stream.flush().await
         };
-        timeout(SILENCE, written).await??;
+        timeout(silence, written).await??;
     }
 }
 
@@ -255,6 +263,19 @@ mod tests {
         let ((ours, _theirs), outbox) = (tokio::io::duplex(64 << 10), Outbox::default());
         outbox.push(b"ping");
         assert_eq!(run_on(ours, &outbox).await, (Err(io::ErrorKind::TimedOut), 2));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_distant_peer_gets_the_time_for_a_retransmission() {
+        let ((ours, mut theirs), outbox) = (tokio::io::duplex(64 << 10), Outbox::default());
+        outbox.push(b"ping");
+        let peer = async {
+            sleep(Duration::from_secs(1) + CONFIRM_AFTER).await;
+            theirs.write_all(&CONFIRMATION).await.unwrap();
+            sleep(CONFIRM_AFTER).await;
+            outbox.push(b"lost");
+        };
+        assert_eq!(tokio::join!(run_on(ours, &outbox), peer).0, (Err(io::ErrorKind::TimedOut), 6));
     }
 
     #[tokio::test(start_paused = true)]

@@ -75,8 +75,8 @@ struct Inner<D: Dialer> {
 const MAX_OPENING: usize = 256;
 /// The most accepted streams that wait for the node. Further ones are closed.
 const MAX_ACCEPTED: usize = 1024;
-/// The time for a handshake with the first bytes, and for dialling.
-const OPEN_WITHIN: Duration = Duration::from_secs(5);
+/// The time for a handshake with the first bytes, and for dialling. It fits a retransmission on a slow link.
+const OPEN_WITHIN: Duration = Duration::from_secs(10);
 /// The pause after a failed accept.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
