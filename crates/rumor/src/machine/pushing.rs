@@ -71,10 +71,10 @@ impl Machine {
             match dispatch {
                 Dispatch::Offer => self.send(to, LISTED, Kind::Offer),
                 Dispatch::Pushes(all) => {
-                    self.send_pushes(to, all, |to, bytes| Output::Packet { to, bytes })
+                    self.send_pushes(to, all, |to, bytes| Output::Packet { to, bytes });
                 }
                 Dispatch::Feed(all) => {
-                    self.send_pushes(to, all, |to, bytes| Output::Feed { to, bytes })
+                    self.send_pushes(to, all, |to, bytes| Output::Feed { to, bytes });
                 }
                 Dispatch::EndFeed => self.outputs.push_back(Output::EndFeed { to: to.0 }),
             }

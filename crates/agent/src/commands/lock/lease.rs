@@ -181,7 +181,7 @@ const fn held(why: String) -> Failure {
 
 /// Finds out why a wait took too long. A waiter keeps its place through a loss of the majority, so
 /// that looks like a holder.
-fn explain_timeout(client: &Client, path: &str, why: String) -> Failure {
+fn explain_timeout(client: &Client, path: &str, why: &str) -> Failure {
     match client.until(Some(Instant::now() + RESPONSE)).get(path) {
         Ok(HolderState { holder: Some(holder), .. }) => {
             held(format!("{why}, by {:?}", holder.member))
@@ -214,7 +214,7 @@ fn wait(
             Err(Failure::Refused { status: 503, code: None, .. })
                 if client.check("/readyz").is_err() => {}
             Err(Failure::Refused { status: 423, why, .. }) => {
-                return Err(explain_timeout(&client, path, why));
+                return Err(explain_timeout(&client, path, &why));
             }
             result => return result,
         }
