@@ -94,15 +94,10 @@ impl ClusterLink {
         mut stream: ByteStream,
         pushes: mpsc::Sender<Packet>,
     ) -> Option<()> {
-        let mut removed_keys = self.shared.traffic.sealer.removed_keys();
+        stream.reject_removed_keys();
         let sender = self.shared.published.timeline.member(stream.member())?;
         loop {
-            let push = tokio::select! {
-                biased;
-                // An open stream accepts removed keys, and this one need never end.
-                _ = removed_keys.recv() => return None,
-                push = read_push(&mut stream) => push.ok()?,
-            };
+            let push = read_push(&mut stream).await.ok()?;
             pushes.send((Arc::clone(&sender), push)).await.ok()?;
         }
     }

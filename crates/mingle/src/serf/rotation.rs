@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use mingle_serf::{KeyRequest, Step};
 use mingle_wire::{Key, State};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::keys::TOO_MANY;
 use super::{KeyReport, Serf};
@@ -39,6 +39,7 @@ impl Serf {
             missing: BTreeMap::new(),
             failed: BTreeSet::new(),
             taking_part: BTreeSet::new(),
+            drained: None,
         }
     }
 }
@@ -55,6 +56,8 @@ pub struct Rotation {
     failed: BTreeSet<Arc<str>>,
     /// The members that have answered the last request.
     taking_part: BTreeSet<Arc<str>>,
+    /// The time by which messages under the old key have arrived. A removal before that would break their streams.
+    drained: Option<Instant>,
 }
 
 /// The reason why a [`Rotation`] has stopped. Nobody is locked out by that.
@@ -123,10 +126,18 @@ impl Rotation {
             Census::take(&self.serf.0.core.cluster).await.map_err(|_| RotationError::NotJoined)?;
             self.wait_for_restarts().await;
         }
+        if let Some(drained) = self.drained.filter(|&at| !self.is_urgent && at > Instant::now()) {
+            sleep_until(drained).await;
+        }
         let rings = self.send(&KeyRequest::List).await?;
         match self.steps.next(&rings) {
             Step::Send(request) => {
                 let members = self.send(&request).await?.len();
+                if let KeyRequest::UseAmong(..) = request {
+                    self.drained = Some(
+                        Instant::now() + self.serf.0.core.cluster.allowance(&self.taking_part),
+                    );
+                }
                 Ok(Some((request, members)))
             }
             Step::Done => Ok(None),

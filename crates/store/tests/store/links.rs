@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use mingle::rumors::Rumors;
-use mingle::{Builder, Cluster, Config, Key, Target};
+use mingle::{Builder, Cluster, Config, Key, Keyring, Target};
 use mingle_store::{Change, FirstSync, Store};
 use mingle_test::{Host, Machine, Site, Uplink, World, for_seeds};
 use tokio::task::spawn_local;
@@ -372,5 +372,32 @@ fn retained_messages_and_rumors_resume_after_outages() {
             () = drop_out(&world, &edge) => unreachable!(),
         }
         assert!(world.faults()["partition"] >= 2);
+    });
+}
+
+#[test]
+fn an_open_feed_outlasts_a_key_rotation_but_not_a_lockout() {
+    fn keyring(keys: &[u8]) -> Keyring {
+        Keyring::new(
+            keys.iter().map(|&key| Key::from_bytes(&[key; 16]).unwrap()).collect::<Vec<_>>(),
+        )
+    }
+    for_seeds(0..2, |world| async move {
+        let hosts = world.hosts(2, async |host| {
+            anyhow::Ok(crate::open(wan(&host, "").keyring(keyring(&[1, 2]))).await)
+        });
+        world.sleep(5 * SECOND).await;
+        for (prefix, keys, arrives) in [
+            ("before", [&[1, 2][..]; 2], true),
+            ("rotated", [&[2]; 2], true),
+            ("locked out", [&[2], &[3]], false),
+        ] {
+            for (host, keys) in hosts.iter().zip(keys) {
+                host.output().0.set_keyring(keyring(keys)).unwrap();
+            }
+            write(&hosts[0], prefix, 1, 5000).await;
+            world.sleep(200 * MS).await;
+            assert_eq!(hosts[1].output().1.list(prefix).len(), usize::from(arrives), "{prefix}");
+        }
     });
 }

@@ -71,6 +71,11 @@ impl ByteStream {
         &self.member
     }
 
+    /// Rejects a key as soon as it is removed. Otherwise a stream that never ends would outlast a lockout.
+    pub(crate) fn reject_removed_keys(&mut self) {
+        self.records.keep_no_keys();
+    }
+
     /// Fails when the node has stopped.
     fn check(&mut self, context: &mut Context<'_>) -> io::Result<()> {
         match self.stopped.as_mut().poll(context) {

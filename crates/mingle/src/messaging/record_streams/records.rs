@@ -86,6 +86,10 @@ impl Records {
         self.removed_keys = Some(self.shared.traffic.sealer.removed_keys());
     }
 
+    pub(crate) fn keep_no_keys(&mut self) {
+        self.removed_keys = None;
+    }
+
     fn take_removed_keys(&mut self) {
         while let Some(removed) = &mut self.removed_keys {
             match removed.try_recv() {

@@ -20,7 +20,11 @@ impl Workload for Keys {
     fn start(self: Rc<Self>, member: &Rc<Member>) {
         let queries = member.serf().key_queries();
         member.spawn(&self, async |_, member| respond(member, queries).await);
-        member.repeat(&self, 4000, async |_: &Self, member: &Member| rotate(member).await);
+        // Overlapping rotations stop each other, and distance makes each one longer.
+        let distance = u64::try_from(member.fleet.plan.topology.transit().as_millis()).unwrap();
+        member.repeat(&self, 4000 + 2 * distance, async |_: &Self, member: &Member| {
+            rotate(member).await
+        });
     }
 }
 
