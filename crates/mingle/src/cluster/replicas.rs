@@ -107,7 +107,7 @@ impl ClusterLink {
         let names: Vec<String> = match kind {
             EventKind::Snapshot(members) => {
                 let present = members.iter().map(|member| member.name().to_owned());
-                present.chain(addresses.by_name.keys().chain(&addresses.dead).cloned()).collect()
+                present.chain(addresses.by_name.keys().cloned()).collect()
             }
             EventKind::Member(change) => vec![change.member.name().to_owned()],
             _ => return,
@@ -136,7 +136,6 @@ impl ClusterLink {
     fn update_tree(&self, addresses: &Addresses, machine: &mut Machine) {
         let all_push = addresses.without_pushes.is_empty();
         let local = self.shared.published.timeline.member(&self.shared.published.name);
-        machine.set_dead_peers(!addresses.dead.is_empty());
         machine.set_zone(local.as_ref().map(|local| local.tags()).as_ref().and_then(zone));
         machine.set_tree(local.filter(|_| all_push).map(|local| local.address()));
     }
@@ -149,13 +148,7 @@ impl ClusterLink {
         machine: &mut Machine,
     ) {
         let member = self.shared.published.timeline.member(&name);
-        let member = member.filter(|member| supports_messages(member));
-        if member.as_ref().is_some_and(|member| member.state == State::Dead) {
-            addresses.dead.insert(name.clone());
-        } else {
-            addresses.dead.remove(&name);
-        }
-        let member = member.filter(|member| member.state.is_live());
+        let member = member.filter(|member| member.state.is_live() && supports_messages(member));
         let mut listed = lock(&self.listed);
         // Another member may have taken over the old address.
         if let Some(old) = addresses.by_name.remove(&name)
@@ -206,8 +199,6 @@ enum Evidence {
 struct Addresses {
     by_name: BTreeMap<String, SocketAddr>,
     without_pushes: BTreeSet<SocketAddr>,
-    /// The names of the members that may return.
-    dead: BTreeSet<String>,
 }
 
 /// Sends a packet of the replica with this name.
@@ -236,6 +227,13 @@ impl Link for ClusterLink {
             _ => io::Error::other(why),
         })?;
         Ok(ByteStream::new(records, member.name().into(), &self.shared, None))
+    }
+
+    fn has_missing_peers(&self) -> bool {
+        let (view, gone) = self.shared.published.timeline.everybody();
+        // With the `wan` profile, a suspicion can last for minutes.
+        view.iter().any(|member| member.state == State::Suspect)
+            || gone.into_iter().any(|(_, entry)| entry.counts())
     }
 
     async fn listen(self: Arc<Self>, core: &Arc<Core>) {

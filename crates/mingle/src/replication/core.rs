@@ -18,7 +18,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use tracing::warn;
 
 use super::watchers::Watchers;
-use super::{HoldError, file, writers};
+use super::{HoldError, file, first_sync, writers};
 use crate::error::StartError;
 use crate::history::member::Member;
 use crate::host::Clock;
@@ -100,6 +100,7 @@ impl Core {
         let damaged = file.as_ref().map_or(Ok(None), |file| file::load(file, &mut machine))?;
         if let Some(file) = &file {
             writers::take_over(file, machine.replica_mut());
+            first_sync::restore(file, &mut machine);
         }
         let state = Mutex::new(State {
             machine,

@@ -39,6 +39,11 @@ pub(crate) trait Link: Send + Sync + 'static {
         Ok(message)
     }
 
+    /// Returns `true` if a peer is unreachable, but is expected to return.
+    fn has_missing_peers(&self) -> bool {
+        false
+    }
+
     /// Passes packets, requests and the list of peers to the machine, until the replica is closed.
     fn listen(self: Arc<Self>, core: &Arc<Core>) -> impl Future<Output = ()> + Send;
 }

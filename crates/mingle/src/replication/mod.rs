@@ -35,6 +35,7 @@ mod download;
 mod error;
 mod feeds;
 mod file;
+mod first_sync;
 mod link;
 mod replica_set;
 mod replicator;

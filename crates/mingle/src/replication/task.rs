@@ -11,7 +11,7 @@ use tracing::{debug, warn};
 
 use super::download::Downloads;
 use super::feeds::Feeds;
-use super::{Core, Link, Status, file, writers};
+use super::{Core, Link, Status, file, first_sync, writers};
 use crate::host;
 
 /// The pause after a failed write to the file.
@@ -22,7 +22,12 @@ pub(crate) fn spawn(core: &Arc<Core>, link: impl Link) {
     let on_end = OnEnd(Arc::clone(core));
     tokio::spawn(async move {
         let (core, link) = (&on_end.0, Arc::new(link));
-        tokio::join!(send(core, &link), Arc::clone(&link).listen(core), save_changes(core));
+        tokio::join!(
+            send(core, &link),
+            Arc::clone(&link).listen(core),
+            save_changes(core),
+            first_sync::track(core, &*link)
+        );
         writers::leave(core).await;
         drop(link);
         drop(on_end);

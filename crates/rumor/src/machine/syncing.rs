@@ -79,6 +79,20 @@ impl Machine {
         self.syncing.is_stranded && matches!(self.first_sync(), FirstSync::Receiving)
     }
 
+    /// Returns a digest that the first sync has not reached yet.
+    #[must_use]
+    pub fn expected(&self) -> Option<&Digest> {
+        self.syncing.backlog.as_ref().filter(|_| !self.is_synced()).map(|backlog| &backlog.digest)
+    }
+
+    /// Makes a new machine wait for the result of [`Machine::expected`] from an earlier run.
+    pub fn expect(&mut self, digest: Digest) {
+        if self.replica.seen().is_behind(&digest) {
+            let (since, until) = (self.now(), self.now() + FIRST_MEMORY);
+            self.syncing.backlog = Some(Backlog { digest, holder: None, since, until });
+        }
+    }
+
     /// Declares whether removed peers may return. An interrupted first sync stays unfinished meanwhile.
     pub fn set_dead_peers(&mut self, exist: bool) {
         if std::mem::replace(&mut self.syncing.has_dead_peers, exist) && !exist && !self.is_synced()

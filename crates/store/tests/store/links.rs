@@ -282,13 +282,23 @@ fn losing_any_member_during_a_first_sync_only_costs_time() {
 fn an_interrupted_first_sync_stays_unfinished_until_its_sources_return_or_are_removed() {
     for_seeds(0..2, |world| async move {
         let hub = hub(&world, "hub", 20).await;
-        let (edge, _) = edge(&world, "edge", MBIT);
+        let edge = world.hosts(3, async |host| {
+            anyhow::Ok(crate::open(wan(&host, "edge").state("/state")).await)
+        });
+        world.site(Uplink::new(25 * MS).bandwidth(MBIT)).add(&edge);
         let all_are = |state| edge.iter().all(|it| it.output().1.status().first_sync == state);
         world.sleep(8 * SECOND).await;
         world.partition(&edge).await;
         write(&edge[0], "local", 1, 1).await;
         assert!(edge[1].run(async |(_, store)| store.caught_up().await).await);
-        world.sleep(400 * SECOND).await;
+        assert!(all_are(FirstSync::Receiving));
+        for member in &edge {
+            member.power_cut().await;
+        }
+        for member in &edge {
+            member.restart().await;
+        }
+        world.sleep(300 * SECOND).await;
         assert!(all_are(FirstSync::Receiving));
         let returns = world.seed() % 2 == 0;
         if returns {
@@ -302,6 +312,9 @@ fn an_interrupted_first_sync_stays_unfinished_until_its_sources_return_or_are_re
         }
         world.until("the sync has ended", || all_are(FirstSync::Complete)).await;
         assert!(edge.iter().all(|it| it.output().1.get("old/0").is_some() == returns));
+        let is_marker =
+            |file: &std::path::PathBuf| file.extension().is_some_and(|it| it == "unsynced");
+        world.until("no marker is left", || !edge[0].disk().files().iter().any(is_marker)).await;
     });
 }
 
