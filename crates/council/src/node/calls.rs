@@ -92,7 +92,9 @@ pub(crate) async fn decide<T>(
     // After an outage or repeated losses, a renewal is stuck on its stream. Its copies take other ones.
     let copy = |number: u8| async move {
         let leader = node.locator.leader.borrow().clone();
-        sleep(2 * HELLO * number.into() + node.cluster.round_trip(leader)).await;
+        // At a distance, a lease has no time to wait for a loss and then to open a connection.
+        let pause = if node.cluster.round_trip(leader).is_zero() { 2 * HELLO } else { HELLO };
+        sleep(pause * number.into()).await;
         Box::pin(retries(number)).await
     };
     let is_renewal = matches!(order, Order::Apply(Command::Renew(_)));

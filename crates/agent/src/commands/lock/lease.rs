@@ -31,6 +31,8 @@ pub(super) struct Lease {
 const TICK: Duration = Duration::from_millis(100);
 /// The longest time that a waiter allows for a restart of its agent.
 const RESTART: Duration = Duration::from_secs(60);
+/// A timeout does not show whether the agent or the council was slow.
+const LATE: &str = "the agent or the council did not respond in time; check \"mingle council status\", and use a longer --ttl on a slow link";
 
 impl Lease {
     /// Acquires the lock at `path`, which ends where a parameter can follow.
@@ -46,8 +48,12 @@ impl Lease {
         let release = RESPONSE + 2 * now().saturating_sub(sent);
         let (sender, validity) =
             watch::channel((sent + Duration::from_millis(view.valid_ms), None));
-        let (renewer, lock, lease) = (Client::new(agent, ttl / 2)?, path.to_owned(), view.clone());
-        thread::spawn(move || renew(&renewer, (&lock, &lease), sent, ttl, &sender));
+        // A lease counts from the start of a renewal, so a slow renewal must not delay the next one.
+        for pause in [ttl / 5, ttl * 2 / 5] {
+            let (renewer, sender) = (Client::new(agent, ttl / 2)?, sender.clone());
+            let (lock, lease) = (path.to_owned(), view.clone());
+            thread::spawn(move || renew(&renewer, (&lock, &lease), pause, ttl, &sender));
+        }
         Ok(Self { view, ttl, client: Client::new(agent, release)?, validity })
     }
 
@@ -250,18 +256,26 @@ fn await_turn(
     Err(client.lost())
 }
 
-/// Renews the lease of the lock at a path, until it has ended.
+/// Renews the lease of the lock at a path, until it has ended. `pause` counts from the start of the
+/// last successful renewal, which another thread may have made.
 fn renew(
     client: &Client,
     (lock, lease): (&str, &LeaseView),
-    mut renewed: Duration,
+    pause: Duration,
     ttl: Duration,
     validity: &watch::Sender<(Duration, Option<String>)>,
 ) {
     while now() < validity.borrow().0 {
-        thread::sleep((renewed + ttl / 5).saturating_sub(now()).max(TICK));
+        let end = validity.borrow().0;
+        let due = (end + pause).saturating_sub(Duration::from_millis(lease.valid_ms));
+        thread::sleep(due.saturating_sub(now()).max(TICK));
+        if validity.borrow().0 != end {
+            continue;
+        }
         let sent = now();
         let result = client.put::<LeaseView>(&path_of(&lease.ticket), &[]);
+        let is_late = now().saturating_sub(sent) >= ttl / 2
+            && !matches!(result, Err(Failure::Refused { .. }));
         let is_refused = matches!(result, Err(Failure::Refused { status: 410, .. }));
         // A lease that an operator has revoked holds the lock until it expires, so the command gets its grace time.
         let is_holder = |it: HolderState| it.holder.is_some_and(|it| it.fence == lease.fence);
@@ -269,9 +283,14 @@ fn renew(
         let is_revoked = is_refused
             && client.until(Some(Instant::now() + within)).get(lock).is_ok_and(is_holder);
         validity.send_modify(|(end, error)| {
-            *error = result.as_ref().err().map(|failure| failure.sentence().to_owned());
+            *error = result
+                .as_ref()
+                .err()
+                .map(|failure| if is_late { LATE } else { failure.sentence() }.to_owned());
             match result {
-                Ok(lease) => (renewed, *end) = (sent, sent + Duration::from_millis(lease.valid_ms)),
+                // A late response must not revive a lease that has ended.
+                Ok(_) if now() >= *end => {}
+                Ok(lease) => *end = (sent + Duration::from_millis(lease.valid_ms)).max(*end),
                 Err(_) if is_revoked => *end = (now() + ttl / 5).min(*end),
                 Err(_) if is_refused => *end = Duration::ZERO,
                 Err(_) => {}
