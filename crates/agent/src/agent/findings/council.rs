@@ -60,12 +60,17 @@ fn shared_zone(cluster: &Cluster, voters: &[String]) -> Option<Finding> {
     candidates.retain(|it| {
         it.state.is_live() && it.grace_period().is_none() && Capabilities::of(it.versions()).mingle
     });
-    let zones: BTreeSet<_> = candidates.iter().filter_map(|member| zone_of(member)).collect();
+    let mut zones: BTreeSet<_> = candidates.iter().filter_map(|member| zone_of(member)).collect();
+    // A distant zone may be an edge site, where a voter would do harm.
+    candidates.retain(|it| it.rtt().is_some() && !cluster.round_trip([it.name()]).is_zero());
+    for distant in candidates.iter().filter_map(|it| zone_of(it)).filter(|it| *it != zone) {
+        zones.remove(&distant);
+    }
     let cause = format!(
         "{} of {} voters are in the zone {}, so an outage of that zone stops all locks.",
         inside.len(),
         voters.len(),
-        names([zone])
+        names([&zone])
     );
     let fix = "Spread three or five voters over three zones with \"mingle council add\" and \"mingle \
                council remove\".";
