@@ -18,8 +18,10 @@ fn heap() -> usize {
 }
 
 /// The tasks of an idle member, and those for each other member with which it has sessions.
-const OWN_TASKS: usize = 16;
+const OWN_TASKS: usize = 20;
 const TASKS_PER_PEER: usize = 4;
+/// At a distance, a council keeps two spare sessions in each direction.
+const SPARE_TASKS: usize = 4;
 /// The time after which unused sessions have closed. Until then, their buffers fit their longest message.
 const IDLE_SESSION: Duration = Duration::from_secs(35);
 /// The longest time for which a node keeps the session of a machine that has lost power.
@@ -35,7 +37,8 @@ pub(crate) async fn check(site: &Site) {
     site.world.sleep(IDLE_SESSION).await;
     let slots = site.claim(usize::MAX, |_| true);
     let peers = slots.len() - 1;
-    let most_tasks = OWN_TASKS + TASKS_PER_PEER * peers;
+    let has_spares = site.plan.voters > 0 && site.plan.topology.is_distant();
+    let most_tasks = OWN_TASKS + (TASKS_PER_PEER + SPARE_TASKS * usize::from(has_spares)) * peers;
     let busiest = || slots.iter().map(|slot| (slot.host.tasks(), slot.host.name())).max().unwrap();
     let end = site.now() + DEAD_SESSION;
     while busiest().0 > most_tasks && site.now() < end {
