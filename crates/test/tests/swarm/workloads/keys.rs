@@ -23,7 +23,7 @@ impl Workload for Keys {
         // Overlapping rotations stop each other, and distance makes each one longer.
         let distance = u64::try_from(member.fleet.plan.topology.transit().as_millis()).unwrap();
         member.repeat(&self, 4000 + 2 * distance, async |_: &Self, member: &Member| {
-            rotate(member).await
+            rotate(member).await;
         });
     }
 }
