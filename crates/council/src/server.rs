@@ -57,6 +57,7 @@ impl Server {
                 self.serve(&node, requests, rpcs),
                 self.seat.supervise(&node),
                 node.locator.run(&node),
+                node.packets.run(&node),
                 node.releases.run(&node)
             )
         };

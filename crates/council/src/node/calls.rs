@@ -44,7 +44,12 @@ pub(crate) fn check(command: &Command) -> Result<(), Error> {
 /// Returns the reply to a command that a majority has stored.
 pub(crate) async fn apply(node: &Arc<Node>, command: Command) -> Result<Reply, Error> {
     check(&command)?;
-    Ok(decide(node, Order::Apply(command), reply).await?.1)
+    let renewed = if let Command::Renew(ticket) = command { Some(ticket) } else { None };
+    tokio::select! {
+        biased;
+        decided = decide(node, Order::Apply(command), reply) => Ok(decided?.1),
+        Some(reply) = async { node.packets.renew(node, renewed?).await } => Ok(reply),
+    }
 }
 
 fn reply(response: Response) -> Option<Reply> {
@@ -183,10 +188,11 @@ async fn watch_quorum(node: &Node) -> Error {
         } else if silence >= PATIENCE {
             let (unable, silent): (Vec<_>, Vec<_>) =
                 missing.iter().partition(|name| node.locator.is_unable(name));
-            if 2 * unable.len() >= roster.voters.len()
-                || silence >= PATIENCE + node.cluster.allowance(silent)
-            {
+            let is_late = silence >= PATIENCE + node.cluster.allowance(silent);
+            if is_late || 2 * unable.len() >= roster.voters.len() {
                 node.locator.note_majority(false);
+                // A distant voter may not have had the time to respond.
+                let missing = if is_late { missing } else { unable.into_iter().cloned().collect() };
                 return Error::NoMajority { missing };
             }
         }

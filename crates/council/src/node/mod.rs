@@ -2,6 +2,7 @@
 
 pub(crate) mod calls;
 pub(crate) mod locator;
+mod packets;
 pub(crate) mod releases;
 
 use std::pin::Pin;
@@ -14,6 +15,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use self::locator::Locator;
+use self::packets::Packets;
 use self::releases::Releases;
 use crate::error::{Error, Problem};
 use crate::messages::{Condition, Order, Request, Response};
@@ -23,6 +25,7 @@ pub(crate) struct Node {
     pub(crate) cluster: Cluster,
     pub(crate) rosters: Rosters,
     pub(crate) locator: Locator,
+    pub(crate) packets: Packets,
     pub(crate) releases: Releases,
     handler: Handler,
     /// `true` when the council closes. The task of each lock has a receiver until it has released.
@@ -48,6 +51,7 @@ impl Node {
             cluster: cluster.clone(),
             rosters,
             locator: Locator::default(),
+            packets: Packets::default(),
             releases: Releases::default(),
             handler,
             closing: watch::Sender::new(false),

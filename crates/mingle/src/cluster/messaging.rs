@@ -219,7 +219,9 @@ impl Cluster {
     }
 
     /// Sends a short message in one packet. Returns `None` if the member cannot receive that.
-    pub(crate) fn note<M: CodecMessage>(&self, to: &str, message: &M) -> Option<()> {
+    /// Only mingle's own crates use this, with names that begin with `mingle/notes/`.
+    #[doc(hidden)]
+    pub fn note<M: CodecMessage>(&self, to: &str, message: &M) -> Option<()> {
         crate::messaging::notes::send(&self.layers.messaging, to, message)
     }
 

@@ -3,6 +3,7 @@
 use mingle::Config;
 use mingle_council::Error;
 use mingle_test::for_seeds;
+use tokio::time::timeout;
 
 use crate::fleet::{SECOND, acquire, agents, bootstrap, keep, link, noise, saturate, settle};
 
@@ -58,6 +59,35 @@ fn a_saturated_short_link_costs_no_lock_and_no_member() {
 #[test]
 fn a_saturated_long_link_costs_no_lock_and_no_member() {
     survives_saturation(1000);
+}
+
+/// Senders that use BBR keep a short queue so full that it drops this share of all packets.
+#[test]
+fn a_lock_survives_heavy_loss_on_a_long_link() {
+    for_seeds(5..8, |world| async move {
+        let hosts = agents(&world, 4, Config::wan);
+        let edge = world.site(link(1000, 512));
+        edge.add(&hosts[3..]);
+        bootstrap(&world, &hosts).await;
+        let lock = acquire(&hosts[3], "job").await;
+        edge.set_uplink(link(2000, 512).loss(0.25));
+        let loss = hosts[3].run(async move |_| timeout(120 * SECOND, lock.lost()).await.ok());
+        assert_eq!(loss.await, None);
+    });
+}
+
+#[test]
+fn a_quorum_error_does_not_name_a_distant_voter_that_works() {
+    for_seeds(0..1, |world| async move {
+        let hosts = agents(&world, 4, Config::wan);
+        world.site(link(1000, 512)).add(&hosts[3..]);
+        bootstrap(&world, &hosts).await;
+        hosts[1].kill().await;
+        hosts[2].kill().await;
+        world.until("both are dead", || hosts[3].is(|it| it.deaths.get() == 2)).await;
+        let error = hosts[3].run(async |it| it.council.lock("job").await.unwrap_err()).await;
+        assert_eq!(error, Error::NoMajority { missing: vec![hosts[1].name(), hosts[2].name()] });
+    });
 }
 
 #[test]
