@@ -128,10 +128,8 @@ impl Node {
     }
 
     fn lacks_confirmation(&self, key: MemberKey) -> bool {
-        let is_overdue = |suspicion: &Suspicion| {
-            suspicion.accusers().len() == 1
-                && self.now.since(suspicion.started) >= self.config.probe_timeout
-        };
+        // Other accusers do not count: they may have ended, or may not have tried the port.
+        let is_overdue = |it: &Suspicion| self.now.since(it.started) >= self.config.probe_timeout;
         self.checks_concurrently()
             && !self.is_resting()
             && self.was_refused(key)

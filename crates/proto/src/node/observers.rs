@@ -182,7 +182,7 @@ impl Node {
                 self.intents.push_back(Intent::Correction { to, claim });
             }
         }
-        self.share_doubt(key, slot.incarnation);
+        self.send_doubt(key, slot.incarnation, &self.other_observers(key));
     }
 
     /// Sends this node's accusation of a member directly to some others.
