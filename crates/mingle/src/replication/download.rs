@@ -15,9 +15,6 @@ use tokio::time::{Instant, sleep};
 use super::link::{Link, MARK, Position, Purpose, RETENTION, STALL, within};
 use super::task::BUFFER;
 
-/// The received and the total bytes; `None` before the peer responds.
-pub(super) type Progress = Option<(u64, Option<u64>)>;
-
 /// The pause after an attempt to resume that brought nothing.
 const REDIAL: Duration = Duration::from_millis(500);
 
@@ -26,9 +23,9 @@ pub(super) struct Downloads<L> {
     link: Arc<L>,
     /// The longest response, in bytes.
     limit: usize,
-    running: BTreeMap<SocketAddr, (AbortHandle, watch::Receiver<Progress>)>,
+    running: BTreeMap<SocketAddr, (AbortHandle, watch::Receiver<Position>)>,
     /// A task that only releases a snapshot returns `None`.
-    tasks: JoinSet<Option<(Download<L>, io::Result<Pieces>)>>,
+    tasks: JoinSet<Option<(SocketAddr, io::Result<Pieces>)>>,
 }
 
 impl<L: Link> Downloads<L> {
@@ -39,7 +36,7 @@ impl<L: Link> Downloads<L> {
     pub(super) fn start(&mut self, peer: SocketAddr, request: Vec<u8>, can_resume: bool) {
         self.cancel(peer);
         let (link, limit, (progress, watched)) =
-            (Arc::clone(&self.link), self.limit, watch::channel(None));
+            (Arc::clone(&self.link), self.limit, watch::channel(Position::default()));
         let mut download = Download {
             link,
             peer,
@@ -51,21 +48,26 @@ impl<L: Link> Downloads<L> {
         };
         let task = self.tasks.spawn(async move {
             let result = download.run(request, can_resume).await;
-            Some((download, result))
+            Some((peer, result))
         });
         self.running.insert(peer, (task, watched));
     }
 
+    /// Ends a download, and lets its source free the snapshot.
     pub(super) fn cancel(&mut self, peer: SocketAddr) {
-        if let Some((task, _)) = self.running.remove(&peer) {
-            task.abort();
+        let Some((task, position)) = self.running.remove(&peer) else { return };
+        task.abort();
+        let (link, position) = (Arc::clone(&self.link), *position.borrow());
+        if position.snapshot != 0 {
+            self.tasks.spawn(async move { release(&*link, peer, position).await.ok().and(None) });
         }
     }
 
     pub(super) fn report(&self, machine: &mut Machine) {
-        for (&peer, (_, progress)) in &self.running {
-            if let Some((received, total)) = *progress.borrow() {
-                machine.handle_progress(peer, received, total);
+        for (&peer, (_, position)) in &self.running {
+            let Position { total, offset, .. } = *position.borrow();
+            if total.max(offset) > 0 {
+                machine.handle_progress(peer, offset, Some(total).filter(|&total| total > 0));
             }
         }
     }
@@ -74,14 +76,10 @@ impl<L: Link> Downloads<L> {
     pub(super) async fn next(&mut self) -> Option<(SocketAddr, io::Result<Pieces>)> {
         loop {
             let ended = self.tasks.join_next_with_id().await?;
-            let Ok((id, Some((download, result)))) = ended else { continue };
-            let peer = download.peer;
+            let Ok((id, Some((peer, result)))) = ended else { continue };
             // A task can finish just before it is cancelled.
             if self.running.get(&peer).is_some_and(|(task, _)| task.id() == id) {
-                self.running.remove(&peer);
-                if result.is_ok() && download.position.snapshot != 0 {
-                    self.tasks.spawn(async move { download.release().await.ok().and(None) });
-                }
+                self.cancel(peer);
                 return Some((peer, result));
             }
         }
@@ -96,7 +94,7 @@ struct Download<L> {
     link: Arc<L>,
     peer: SocketAddr,
     limit: usize,
-    progress: watch::Sender<Progress>,
+    progress: watch::Sender<Position>,
     /// The total is 0 while it is unknown.
     position: Position,
     pieces: Pieces,
@@ -109,7 +107,7 @@ impl<L: Link> Download<L> {
         if can_resume {
             self.persist(&request).await?;
         } else {
-            let stream = self.ask(request).await?;
+            let stream = ask(&*self.link, self.peer, request).await?;
             self.read(stream).await?;
         }
         self.pieces.push(std::mem::take(&mut self.last));
@@ -139,7 +137,8 @@ impl<L: Link> Download<L> {
     }
 
     async fn resume(&mut self, request: &[u8]) -> io::Result<()> {
-        let mut stream = self.ask([&MARK, &self.position.encode()[..], request].concat()).await?;
+        let request = [&MARK, &self.position.encode()[..], request].concat();
+        let mut stream = ask(&*self.link, self.peer, request).await?;
         let mut head = [0; Position::SIZE];
         within(STALL, stream.read_exact(&mut head)).await?;
         let offered = Position::decode(&head);
@@ -152,15 +151,6 @@ impl<L: Link> Download<L> {
         self.read(stream).await
     }
 
-    async fn ask(&self, request: Vec<u8>) -> io::Result<L::Stream> {
-        let mut stream = self.link.dial(self.peer, Purpose::Pull).await?;
-        for chunk in self.link.wrap(request.into()).into_vec().chunks(BUFFER) {
-            within(STALL, stream.write_all(chunk)).await?;
-        }
-        within(STALL, stream.shutdown()).await?;
-        Ok(stream)
-    }
-
     /// Reads up to the total, or to the end of the stream if that is unknown.
     async fn read(&mut self, stream: L::Stream) -> io::Result<()> {
         let total = Some(self.position.total).filter(|&total| total > 0);
@@ -170,7 +160,7 @@ impl<L: Link> Download<L> {
             if known > self.limit as u64 {
                 return Err(ErrorKind::FileTooLarge.into());
             }
-            self.progress.send_replace((known > 0).then_some((self.position.offset, total)));
+            self.progress.send_replace(self.position);
             if self.last.len() == self.last.capacity() {
                 self.pieces.push(std::mem::take(&mut self.last));
                 self.last.reserve_exact(self.pieces.next_size());
@@ -182,11 +172,21 @@ impl<L: Link> Download<L> {
             }
         }
     }
+}
 
-    /// Resumes at the end, which lets the source free its snapshot.
-    async fn release(&self) -> io::Result<()> {
-        let mut stream = self.ask([&MARK, &self.position.encode()[..]].concat()).await?;
-        // Some transports discard the unsent bytes of a stream that is dropped.
-        within(STALL, stream.read_u8()).await.map(drop)
+async fn ask<L: Link>(link: &L, peer: SocketAddr, request: Vec<u8>) -> io::Result<L::Stream> {
+    let mut stream = link.dial(peer, Purpose::Pull).await?;
+    for chunk in link.wrap(request.into()).into_vec().chunks(BUFFER) {
+        within(STALL, stream.write_all(chunk)).await?;
     }
+    within(STALL, stream.shutdown()).await?;
+    Ok(stream)
+}
+
+/// Resumes at the end, which lets the source free its snapshot.
+async fn release(link: &impl Link, peer: SocketAddr, position: Position) -> io::Result<()> {
+    let end = Position { offset: position.total, ..position };
+    let mut stream = ask(link, peer, [&MARK, &end.encode()[..]].concat()).await?;
+    // Some transports discard the unsent bytes of a stream that is dropped.
+    within(STALL, stream.read_u8()).await.map(drop)
 }

@@ -137,3 +137,15 @@ async fn abandoned_snapshots_are_limited_and_expire() {
     sleep(RETENTION + STALL).await;
     assert_eq!(wire.snapshots(), 0);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_cancelled_transfer_frees_its_snapshot() {
+    let (wire, _, request) = Wire::new(|dial, it| it.truncate(if dial == 0 { 999_000 } else { 0 }));
+    let mut downloads = Downloads::new(&Arc::new(wire.clone()), 2 * SIZE);
+    downloads.start(address(0), request, true);
+    sleep(Duration::from_millis(1250)).await;
+    assert_eq!(wire.snapshots(), 1);
+    downloads.cancel(address(0));
+    assert!(downloads.next().await.is_none());
+    assert_eq!(wire.snapshots(), 0);
+}
