@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::io;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::Cluster;
 use crate::host;
@@ -65,6 +66,49 @@ pub enum Path {
     StreamsBlocked,
     /// The member answers neither packets nor connections.
     Silent,
+    /// The test of a distant member failed, but packet loss or delay can explain that.
+    Congested,
+}
+
+/// How far the stream of a test got.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Outcome {
+    Unconnected,
+    Refused,
+    Connected,
+    Finished(Path),
+}
+
+/// The echoes of probes that were spread over a whole test. They tell a filter, which drops all traffic of
+/// one kind and nothing else, from a full queue, which drops or delays some of each.
+#[derive(Clone, Copy, Debug, Default)]
+struct Survey {
+    echoed: Arrived,
+    /// The numbers of short and of long probes whose echo was late or lost.
+    missed: [u32; 2],
+}
+
+impl Survey {
+    /// The parts of the time limit. The last ones only wait for echoes.
+    const STEPS: u32 = 32;
+    const PROBES: u32 = 24;
+    /// The steps after which an echo is late, because a stream may need eight round trips.
+    const PATIENCE: u32 = Self::STEPS / 8;
+    /// A link that loses a fifth of all packets stays within this in one of 500 surveys.
+    const MAX_MISSED: u32 = 2;
+
+    fn judge(self, outcome: Outcome) -> Path {
+        let [short, long] = self.missed;
+        let missed = if self.echoed[1] { short + long } else { short };
+        match (outcome, self.echoed) {
+            (Outcome::Unconnected | Outcome::Refused, [false, false]) => Path::Silent,
+            (Outcome::Finished(path), [false, false]) => path,
+            (Outcome::Connected | Outcome::Finished(_), [_, true]) => Path::Open,
+            _ if missed > Self::MAX_MISSED && outcome != Outcome::Refused => Path::Congested,
+            (Outcome::Unconnected | Outcome::Refused, _) => Path::StreamsBlocked,
+            (Outcome::Connected | Outcome::Finished(_), _) => Path::LongPacketsLost,
+        }
+    }
 }
 
 /// A packet of a test. Since dialect 3.
@@ -104,7 +148,8 @@ const ROUNDS: u32 = 5;
 const ROUND: Duration = Duration::from_millis(100);
 /// The most streams that are answered at once.
 const MAX_STREAMS: usize = 64;
-const STREAM_TIMEOUT: Duration = Duration::from_secs(5);
+/// It covers two questions on a distant link, with retransmissions.
+const STREAM_TIMEOUT: Duration = Duration::from_secs(15);
 
 impl Paths {
     /// Answers the tests of other members until the handle is dropped. Open one for each node, inside a
@@ -125,26 +170,63 @@ impl Paths {
             return Path::Untested;
         }
         let ticket = host::random();
-        match timeout(within + 2 * ROUND * ROUNDS, self.ask(member, ticket, within)).await {
-            Ok(Some(path)) => path,
+        let may_be_distant = || !self.cluster.round_trip([member]).is_zero();
+        let is_surveyed = may_be_distant();
+        let mut asking = pin!(self.ask(member, ticket, within));
+        let mut surveying = pin!(self.survey(member, within));
+        let (outcome, survey) = tokio::select! {
+            biased;
+            outcome = &mut asking => (outcome, None),
+            survey = &mut surveying, if is_surveyed => (asking.await, Some(survey)),
+        };
+        let is_in_doubt = match outcome {
+            Outcome::Finished(Path::Open | Path::Untested) => false,
+            // Loss causes no refusal, so only echoes that are known to be slow are worth the wait.
+            Outcome::Refused => self
+                .cluster
+                .member(member)
+                .is_some_and(|it| !it.round_trips.measured_allowance().is_zero()),
+            // The stream may have brought the first measurement.
+            _ => may_be_distant(),
+        };
+        if is_surveyed && is_in_doubt {
+            let survey = if let Some(survey) = survey { survey } else { surveying.await };
+            return survey.judge(outcome);
+        }
+        match outcome {
+            Outcome::Finished(path) => path,
             _ if self.arrivals.of(ticket, true) == [false; 2] => Path::Silent,
             _ => Path::StreamsBlocked,
         }
     }
 
-    /// Returns `None` if the stream fails.
-    async fn ask(&self, member: &str, ticket: u64, within: Duration) -> Option<Path> {
-        let mut stream = match timeout(within, self.cluster.open(member, STREAM)).await {
-            Ok(Ok(stream)) => stream,
+    async fn ask(&self, member: &str, ticket: u64, within: Duration) -> Outcome {
+        let limit = sleep(within + 2 * ROUND * ROUNDS);
+        let failure = match timeout(within, self.cluster.open(member, STREAM)).await {
+            Ok(Ok(stream)) => {
+                let path = tokio::select! {
+                    biased;
+                    path = self.ask_on(stream, member, ticket) => path,
+                    () = limit => None,
+                };
+                return path.map_or(Outcome::Connected, Outcome::Finished);
+            }
             Ok(Err(CallError::NotSent {
                 why: NotSent::NoSubscriber { .. } | NotSent::NoMember { .. },
                 ..
-            })) => return Some(Path::Untested),
-            _ => {
-                self.probe(member, ticket).await;
-                return None;
-            }
+            })) => return Outcome::Finished(Path::Untested),
+            Ok(Err(CallError::NotSent {
+                why: NotSent::Unreachable { kind: io::ErrorKind::ConnectionRefused },
+                ..
+            })) => Outcome::Refused,
+            _ => Outcome::Unconnected,
         };
+        self.probe(member, ticket).await;
+        failure
+    }
+
+    /// Returns `None` if the stream fails.
+    async fn ask_on(&self, mut stream: ByteStream, member: &str, ticket: u64) -> Option<Path> {
         let mut arrived = [false; 2];
         // A busy member may answer the stream before it has read its packets, so ask twice.
         for _ in 0..2 {
@@ -168,21 +250,46 @@ impl Paths {
 
     /// Sends probes of both sizes until the long one is echoed, or the rounds are over.
     async fn probe(&self, member: &str, ticket: u64) {
-        // The mark and the length of the padding take up to 15 bytes.
-        let room = notes::room::<Probe>(&self.cluster.layers.messaging).saturating_sub(15);
         let mut arrivals = self.arrivals.0.subscribe();
         for _ in 0..ROUNDS {
-            for (is_long, length) in [(false, 0), (true, room)] {
-                let mut padding = vec![0; length];
-                // Compression would shorten anything else.
-                host::fill_random(&mut padding);
-                let mark = Mark { ticket, is_long, is_echo: false };
-                self.cluster.note(member, &Probe { mark, padding });
-            }
+            self.send_probes(member, ticket);
             let echo = Mark { ticket, is_long: true, is_echo: true };
             if timeout(ROUND, arrivals.wait_for(|all| all.items().contains(&echo))).await.is_ok() {
                 return;
             }
+        }
+    }
+
+    async fn survey(&self, member: &str, within: Duration) -> Survey {
+        let first: u64 = host::random();
+        let ticket = |probe: u32| first.wrapping_add(u64::from(probe));
+        let mut survey = Survey::default();
+        for step in 0..Survey::STEPS {
+            if step < Survey::PROBES {
+                self.send_probes(member, ticket(step));
+            }
+            sleep(within / Survey::STEPS).await;
+            for probe in 0..Survey::PROBES.min(step + 1) {
+                let is_due = probe + Survey::PATIENCE == step + 1;
+                let echoes = self.arrivals.of(ticket(probe), true);
+                for (size, is_echoed) in echoes.into_iter().enumerate() {
+                    survey.echoed[size] |= is_echoed;
+                    survey.missed[size] += u32::from(is_due && !is_echoed);
+                }
+            }
+        }
+        survey
+    }
+
+    fn send_probes(&self, member: &str, ticket: u64) {
+        // The mark and the length of the padding take up to 15 bytes.
+        let room = notes::room::<Probe>(&self.cluster.layers.messaging).saturating_sub(15);
+        for (is_long, length) in [(false, 0), (true, room)] {
+            let mut padding = vec![0; length];
+            // Compression would shorten anything else.
+            host::fill_random(&mut padding);
+            let mark = Mark { ticket, is_long, is_echo: false };
+            self.cluster.note(member, &Probe { mark, padding });
         }
     }
 }
@@ -233,5 +340,30 @@ impl Arrivals {
 impl fmt::Debug for Paths {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Paths").field(&self.cluster).finish()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_filter_is_blamed_only_if_loss_does_not_explain_the_failure() {
+        let only_short = Outcome::Finished(Path::LongPacketsLost);
+        for (outcome, echoed, missed, expected) in [
+            (Outcome::Unconnected, [true, true], [1, 1], Path::StreamsBlocked),
+            (Outcome::Unconnected, [true, false], [0, 24], Path::StreamsBlocked),
+            (Outcome::Unconnected, [true, true], [0, 6], Path::Congested),
+            (Outcome::Unconnected, [false, false], [24, 24], Path::Silent),
+            (Outcome::Refused, [true, true], [6, 6], Path::StreamsBlocked),
+            (Outcome::Connected, [true, true], [6, 6], Path::Open),
+            (Outcome::Connected, [false, false], [24, 24], Path::Congested),
+            (only_short, [true, false], [1, 24], Path::LongPacketsLost),
+            (only_short, [true, false], [6, 24], Path::Congested),
+            (only_short, [true, true], [0, 23], Path::Open),
+        ] {
+            let survey = Survey { echoed, missed };
+            assert_eq!(survey.judge(outcome), expected, "{outcome:?} {survey:?}");
+        }
     }
 }

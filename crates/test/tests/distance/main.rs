@@ -7,4 +7,5 @@ mod fleet;
 mod handshakes;
 mod members;
 mod messages;
+mod paths;
 mod voters;

@@ -1,5 +1,6 @@
 //! Makes one list of what the members have found, in which the better source replaces the worse.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use mingle::Member;
@@ -47,6 +48,7 @@ impl Evidence<'_> {
         found.extend(listed.into_iter().chain(of_council));
         // Members can die while the agent waits for them.
         drop_symptoms(&mut found, Kind::MemberUnreachable, Kind::MemberDead);
+        drop_symptoms(&mut found, Kind::PathCongested, Kind::MemberDead);
         let exhausted = members_with(&found, Kind::OutOfDescriptors);
         found.retain(|it| {
             !Kind::TcpBlocked.is(it) || !it.members.iter().any(|name| exhausted.contains(name))
@@ -55,8 +57,24 @@ impl Evidence<'_> {
             // A stream that is refused looks like one that is blocked.
             drop_symptoms(&mut found, Kind::TcpBlocked, Kind::CertificateExpired);
         }
-        merge(found)
+        merge(without_repeated_deaths(found))
     }
+}
+
+/// Keeps only the lists of dead members that add a name. Agents learn of deaths at different times.
+fn without_repeated_deaths(findings: Vec<Finding>) -> Vec<Finding> {
+    // The finding of `unreached` has a fix of its own.
+    let (mut lists, mut others): (Vec<_>, Vec<_>) =
+        findings.into_iter().partition(|it| Kind::MemberDead.is(it) && it.fix_on.is_empty());
+    lists.sort_by_key(|list| (Reverse(list.members.len()), list.fix.is_empty()));
+    let mut named = BTreeSet::<String>::new();
+    for list in lists {
+        if list.members.iter().any(|name| !named.contains(name)) {
+            named.extend(list.members.iter().cloned());
+            others.push(list);
+        }
+    }
+    others
 }
 
 /// Removes the findings of one kind if all their members have the cause.
@@ -146,6 +164,13 @@ mod tests {
         };
         assert!(weighed(false).contains(&symptom));
         assert_eq!(weighed(true), [expired.clone(), other.clone()]);
+    }
+
+    #[tokio::test]
+    async fn a_list_of_dead_members_that_adds_no_name_is_dropped() {
+        let dead = |names: &str| Kind::MemberDead.about(names.split(' '), names, "Restart.");
+        let found = weighed(vec![dead("c"), dead("c d"), dead("e")], None).await;
+        assert_eq!(found, [dead("c d"), dead("e")]);
     }
 
     #[test]

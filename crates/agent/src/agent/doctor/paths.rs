@@ -25,7 +25,7 @@ pub(super) fn peers(cluster: &Cluster, seed: u64) -> BTreeSet<String> {
 }
 
 /// Each result that is a fault, with the traffic that fails and the remedy.
-const FAULTS: [(Path, Kind, &str, &str); 4] = [
+const FAULTS: [(Path, Kind, &str, &str); 5] = [
     (
         Path::StreamsBlocked,
         Kind::TcpBlocked,
@@ -46,7 +46,24 @@ const FAULTS: [(Path, Kind, &str, &str); 4] = [
         "Neither TCP nor UDP gets",
         "Check that the agent is running and not paused. Then check firewalls and routes in both directions.",
     ),
+    (
+        Path::Congested,
+        Kind::PathCongested,
+        "Too much traffic is lost or delayed to test the path",
+        "Check the load on the link, and run \"mingle doctor\" again when it is idle. If this persists, \
+         check the link's packet loss, firewalls and MTU.",
+    ),
 ];
+
+/// Corrects the result of a test whose packets traveled in a connection, where one that is stuck holds up
+/// all others. Nearby, that is a long packet. Far away, ordinary retransmissions can outlast the test.
+pub(super) const fn in_connection(path: Path, is_distant: bool) -> Path {
+    match path {
+        Path::PacketsLost | Path::LongPacketsLost | Path::Silent if is_distant => Path::Congested,
+        Path::PacketsLost => Path::LongPacketsLost,
+        _ => path,
+    }
+}
 
 /// The results of one agent's tests, by the member at their end.
 pub(super) type Tests = BTreeMap<String, Path>;
@@ -90,6 +107,16 @@ fn commonest_end<'a>(paths: &[[&'a str; 2]]) -> Option<(usize, &'a str)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_stalled_connection_is_blamed_on_the_mtu_only_nearby() {
+        for (is_distant, kind) in [(false, Kind::SmallMtu), (true, Kind::PathCongested)] {
+            let tests =
+                Tests::from([("b".to_owned(), in_connection(Path::PacketsLost, is_distant))]);
+            let found = findings(&[("a", &tests)]);
+            assert!(matches!(&found[..], [only] if kind.is(only)), "{found:?}");
+        }
+    }
 
     #[test]
     fn the_member_that_failed_paths_have_in_common_is_named() {

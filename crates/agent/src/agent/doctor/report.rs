@@ -28,6 +28,9 @@ pub(super) struct Report {
     pub(super) timing: BTreeMap<String, String>,
     /// The ways from this agent to others.
     pub(super) paths: Tests,
+    /// The results that travel apart from `paths`, where mingle 0.4 would reject them.
+    #[serde(default)]
+    pub(super) congested: Tests,
     /// The times at which the question arrived and the answer left, in milliseconds since 1970.
     pub(super) clock_ms: [i64; 2],
 }
@@ -51,6 +54,7 @@ const MAX_ENTRIES: usize = 16;
 impl Received {
     /// Completes a report that has arrived `after` the question.
     pub(super) fn new(mut report: Report, asked_ms: i64, after: Duration) -> Self {
+        report.paths.append(&mut report.congested);
         report.shorten();
         let arrived_ms = asked_ms.saturating_add(milliseconds(after));
         let [began, ended] = report.clock_ms;
@@ -60,6 +64,13 @@ impl Received {
 }
 
 impl Report {
+    fn into_json(mut self) -> String {
+        self.shorten();
+        let paths = take(&mut self.paths).into_iter();
+        (self.congested, self.paths) = paths.partition(|(_, path)| *path == Path::Congested);
+        json_line(&self)
+    }
+
     fn shorten(&mut self) {
         self.timing = take(&mut self.timing).into_iter().take(MAX_ENTRIES).collect();
         self.paths = take(&mut self.paths).into_iter().take(MAX_ENTRIES).collect();
@@ -91,9 +102,9 @@ pub(super) async fn answer(agent: &Agent, call: Call<Examine>) {
     let began = clock_ms();
     let test = |name: String| async move {
         let path = agent.paths.test(&name, Distance::to(&agent.cluster, [&name]).exchange()).await;
-        // In a connection, a long packet that is stuck holds up the short ones too.
-        let is_stuck = path == Path::PacketsLost && !agent.transport.is_udp();
-        (name, if is_stuck { Path::LongPacketsLost } else { path })
+        let is_distant =
+            agent.cluster.rtt(&name).is_some() && !agent.cluster.round_trip([&name]).is_zero();
+        (name, if agent.transport.is_udp() { path } else { paths::in_connection(path, is_distant) })
     };
     let peers = paths::peers(&agent.cluster, call.seed);
     // The majority may be back since the last call.
@@ -118,12 +129,12 @@ pub(super) async fn answer(agent: &Agent, call: Call<Examine>) {
         version: env!("CARGO_PKG_VERSION").to_owned(),
         timing: timing(&config(agent)),
         paths,
+        congested: Tests::new(),
         clock_ms: [began, clock_ms()],
     };
     report.findings.extend(restart);
-    report.shorten();
     // This fails if the member has given up.
-    let _ = call.respond(&json_line(&report));
+    let _ = call.respond(&report.into_json());
 }
 
 fn timing(config: &Config) -> BTreeMap<String, String> {
@@ -136,4 +147,18 @@ fn timing(config: &Config) -> BTreeMap<String, String> {
         ("--silence-tolerance", optional(config.silence_tolerance)),
     ];
     settings.into_iter().map(|(flag, value)| (flag.to_owned(), value)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_congested_path_is_reported_where_mingle_0_4_ignores_it() {
+        let paths = Tests::from([("a".to_owned(), Path::Open), ("b".to_owned(), Path::Congested)]);
+        let json = Report { paths: paths.clone(), ..Report::default() }.into_json();
+        let sent: Report = serde_json::from_str(&json).unwrap();
+        assert_eq!(sent.paths, Tests::from([("a".to_owned(), Path::Open)]));
+        assert_eq!(Received::new(sent, 0, Duration::ZERO).report.paths, paths);
+    }
 }

@@ -41,6 +41,7 @@ kinds! {
         SmallMtu = "small_mtu",
         MemberUnreachable = "member_unreachable",
         UdpBlocked = "udp_blocked",
+        PathCongested = "path_congested",
         ClocksApart = "clocks_apart",
         TimingDiffers = "timing_differs",
         DiskNearlyFull = "disk_nearly_full",
