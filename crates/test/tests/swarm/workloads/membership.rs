@@ -25,6 +25,23 @@ impl Workload for Membership {
         member.spawn(&self, async |_, member| follow(member, events).await);
     }
 
+    fn after_shutdown(&self, member: &Member, began: Duration) {
+        // Others may not have heard of a new member yet.
+        if began < member.run.began + member.fleet.plan.profile.scale(3) {
+            return;
+        }
+        let is_serving = |viewer: &Member, name: &str| {
+            viewer.node.member(name).is_some_and(|it| it.state.is_live() && !it.is_leaving())
+        };
+        for witness in member.fleet.witnesses(began) {
+            let (name, other) = (member.name(), witness.name());
+            assert!(
+                !is_serving(&witness, name) || !is_serving(member, other),
+                "{name} has shut down, and {other} does not know"
+            );
+        }
+    }
+
     fn observe(&self, fleet: &Fleet) {
         for run in fleet.last_runs() {
             let Some(ended) = run.ended.get() else { continue };
@@ -58,7 +75,7 @@ pub(super) fn time_to_notice(fleet: &Fleet, run: &Run) -> Duration {
     let (profile, config) = (fleet.plan.profile, fleet.plan.profile.config());
     if run.is_silent.get() && !run.has_left.get() {
         profile.scale(60)
-    } else if matches!(fleet.plan.churn, Churn::MassLoss | Churn::NewNames) {
+    } else if matches!(fleet.plan.churn, Churn::MassLoss | Churn::NewNames | Churn::CrashLoops) {
         // With this churn, the members that probe it may be gone or wait for unreachable hosts.
         profile.scale(15)
     } else {

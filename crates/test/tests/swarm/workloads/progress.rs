@@ -50,6 +50,8 @@ impl Workload for Progress {
                 assert!(percent <= 130, "{percent} % of a write have entered a zone");
             }
             writer.call(async |it| it.store().remove(KEY).await.unwrap()).await;
+            // If a later script killed the last receiver now, its source would retain the snapshot.
+            site.world.sleep(SECOND + 2 * topology.transit()).await;
         })
     }
 }
