@@ -201,6 +201,13 @@ impl<W> Caller<W> {
         self.give_up(id);
     }
 
+    /// Returns `true` if a call is open and not written completely. If it is abandoned now, the listener
+    /// never executes it.
+    #[must_use]
+    pub fn is_unsent(&self, id: u32) -> bool {
+        self.calls.get(&id).is_some_and(|open| open.progress != Progress::Sent)
+    }
+
     /// Returns the number of calls without an answer.
     #[must_use]
     pub fn open_calls(&self) -> usize {

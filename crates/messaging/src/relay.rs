@@ -117,6 +117,14 @@ impl Relay {
         if self.is_publisher { self.failed(id) } else { self.gone(id) }
     }
 
+    /// Gives the part of a silent member to the next ones. Its own attempt continues, because the member
+    /// may only be far away.
+    pub fn bypass(&mut self, id: u32) {
+        let Some(attempt) = self.running.get_mut(&id) else { return };
+        let rest = std::mem::take(&mut attempt.rest);
+        self.distribute(rest);
+    }
+
     /// Notes that a member is gone, so that another attempt with it would fail too.
     pub fn gone(&mut self, id: u32) {
         let Some(Attempt { to, rest, .. }) = self.running.remove(&id) else { return };

@@ -116,10 +116,14 @@ fn every_member_is_confirmed_or_missing() {
             running.extend(attempts(&mut relay));
             let which = draw(running.len() as u64);
             let attempt = running.swap_remove(usize::try_from(which).unwrap());
-            match draw(6) {
+            match draw(7) {
                 0 => relay.failed(attempt.id),
                 1 => relay.gone(attempt.id),
                 2 => relay.stalled(attempt.id),
+                3 => {
+                    relay.bypass(attempt.id);
+                    running.push(Attempt { rest: Vec::new(), ..attempt });
+                }
                 _ => {
                     let (missing, reached): (Vec<_>, Vec<_>) =
                         attempt.rest.into_iter().partition(|_| draw(5) == 0);

@@ -171,8 +171,7 @@ impl Cluster {
     /// Fails if no member of the target accepts the stream.
     pub async fn open(&self, to: impl Into<Target>, name: &str) -> Result<ByteStream, CallError> {
         let target = to.into();
-        let members = self.layers.messaging.best(&target);
-        record_streams::bytes::open(&self.node, &target, members, name).await
+        record_streams::bytes::open(&self.node, &self.layers.messaging, &target, name).await
     }
 
     /// Subscribes to streams that members open with this name.
@@ -223,6 +222,11 @@ impl Cluster {
     #[doc(hidden)]
     pub fn note<M: CodecMessage>(&self, to: &str, message: &M) -> Option<()> {
         crate::messaging::notes::send(&self.layers.messaging, to, message)
+    }
+
+    /// Returns the length of the note that fills a packet.
+    pub(crate) fn note_room<M: CodecMessage>(&self) -> usize {
+        crate::messaging::notes::room::<M>(&self.layers.messaging)
     }
 
     fn dispatch(&self, target: Target, name: &str, payload: Result<Payload, String>) -> Dispatch {

@@ -78,6 +78,11 @@ impl RoundTrips {
         }
     }
 
+    /// Returns the time that opening a stream takes on an idle link; zero for an unmeasured member.
+    pub(crate) fn measured_handshakes(&self) -> Duration {
+        self.sorted().map_or(Duration::ZERO, |_| (FIRST_REQUEST - 1) * self.typical())
+    }
+
     /// Returns the allowance without assuming that an unmeasured member is far away.
     pub(crate) fn measured_allowance(&self) -> Duration {
         self.sorted().map_or(Duration::ZERO, |_| self.allowance())

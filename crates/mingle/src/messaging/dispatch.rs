@@ -1,5 +1,6 @@
 //! Sends a request or a message to one member, which may be this node.
 
+use std::pin::pin;
 use std::slice;
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,10 +11,11 @@ use mingle_wire::messaging::{Outcome, Purpose};
 
 use super::codec::check_name;
 use super::error::{CallError, NotSent, Unclear, shortened};
+use super::failover::Candidates;
 use super::payload::{Format, Payload};
 use super::publishing::topics::TopicMessage;
 use super::sessions::calling::{CallFailure, Priority, Response};
-use super::sessions::pool::{self, Options, Reuse};
+use super::sessions::pool::{self, Options, Reuse, Tracker};
 use super::sessions::reply::{IncomingRequest, ReplyTo};
 use super::{Messaging, Target};
 use crate::driver::Handle;
@@ -21,6 +23,12 @@ use crate::history::member::Member;
 
 /// The time that a request may take without progress by default.
 pub(crate) const TIME_LIMIT: Duration = Duration::from_secs(10);
+/// Stands for all longer time limits, so that no path has to guard its arithmetic against overflow.
+const FOREVER: Duration = Duration::from_secs(1 << 30);
+
+const fn bounded(time: Duration) -> Duration {
+    if time.as_secs() < FOREVER.as_secs() { time } else { FOREVER }
+}
 
 /// Everything that is needed to send a request or to publish a message.
 #[derive(Clone, Debug)]
@@ -54,12 +62,17 @@ impl Dispatch {
 
     /// Limits the total time, regardless of progress.
     pub(crate) const fn limit_total(&mut self, time: Duration) {
-        (self.within, self.options.stall) = (time, None);
+        (self.within, self.options.stall) = (bounded(time), None);
     }
 
     /// Limits the time without progress.
     pub(crate) const fn limit_stall(&mut self, time: Duration) {
-        (self.within, self.options.stall) = (time, Some(time));
+        (self.within, self.options.stall) = (bounded(time), Some(bounded(time)));
+    }
+
+    /// Returns the limit of the total time, if the caller has set one.
+    pub(crate) fn total(&self) -> Option<Duration> {
+        self.options.stall.is_none().then_some(self.within)
     }
 
     /// Returns the message as it is sent to these members.
@@ -90,10 +103,18 @@ impl Dispatch {
         self.payload.as_ref().map_err(|why| not_sent(why.clone()))?;
         let deadline = self.node.shared.clock.now() + self.within;
         let mut last = None;
-        for member in self.messaging.best(&self.target) {
+        let mut candidates =
+            Candidates::new(&self.node, &self.messaging, &self.target, self.within);
+        while let Some(member) = candidates.pop() {
             let payload = self.pack(slice::from_ref(&member)).map_err(not_sent)?;
-            match self.call(&member, purpose, payload, deadline).await {
-                Ok(answer) => return Ok((member, answer)),
+            let grace = member.round_trips.measured_allowance().min(self.within / 2);
+            let tracker = Tracker::new(&self.node.shared.clock, grace);
+            let call = pin!(self.call(&member, purpose, payload, deadline, Some(&tracker)));
+            let Some(result) = candidates.supervise(&member, &tracker, call).await else {
+                continue;
+            };
+            match result {
+                Ok(answer) => return Ok((Arc::clone(&member), answer)),
                 Err(error @ CallError::NotSent { .. }) => last = Some(error),
                 Err(error) => return Err(error),
             }
@@ -111,14 +132,14 @@ impl Dispatch {
         purpose: Purpose,
         payload: Payload,
         deadline: Instant,
+        tracker: Option<&Tracker<'_>>,
     ) -> Result<Payload, CallError> {
         let name = member.name();
         let response = if name == self.node.shared.published.name {
             match purpose {
                 Purpose::Request => self.call_locally(payload, deadline).await,
                 _ => {
-                    self.deliver_here(payload).await;
-                    return Ok(Payload::default());
+                    return self.deliver_here(payload, deadline).await.map(|()| Payload::default());
                 }
             }
         } else {
@@ -129,8 +150,8 @@ impl Dispatch {
             let stall =
                 self.options.stall.map(|time| time + member.round_trips.measured_allowance());
             let options = Options { stall, ..self.options };
-            pool::call(&self.messaging.sessions, &self.node, member, message, deadline, options)
-                .await
+            let sessions = &self.messaging.sessions;
+            pool::call(sessions, &self.node, member, message, deadline, options, tracker).await
         };
         match response {
             Ok(Response { outcome, payload }) => self.payload_of(name, outcome, payload),
@@ -140,13 +161,19 @@ impl Dispatch {
     }
 
     /// Passes the message to the subscribers of this node.
-    pub(crate) async fn deliver_here(&self, payload: Payload) {
+    pub(crate) async fn deliver_here(
+        &self,
+        payload: Payload,
+        deadline: Instant,
+    ) -> Result<(), CallError> {
         let shared = &self.node.shared;
         let (reply, delivered) = ReplyTo::local();
         let from = shared.published.name.as_str().into();
         self.messaging.topics.deliver(&self.name, TopicMessage { from, payload }, Some(reply));
-        // Waiting keeps a publisher from filling the memory. It cannot fail.
-        let _ = tokio::time::timeout(self.within, delivered).await;
+        let delivered = tokio::time::timeout(shared.clock.until(deadline), delivered).await;
+        delivered
+            .map(drop)
+            .map_err(|_| CallError::unclear(&shared.published.name, Unclear::TimedOut))
     }
 
     /// Passes the request to a subscriber of this node.

@@ -56,7 +56,8 @@
 //! | [`CallError::Unclear`] | carried out once, or not at all | send it again only if it is safe to do twice |
 //!
 //! A request for several members goes to the one with the fewest open requests from this node. If that
-//! one certainly did not carry it out, the next one gets it. A request fails after 10 seconds without
+//! one certainly did not carry it out, the next one gets it. That includes a member that falls silent
+//! before the request is sent completely. A request fails after 10 seconds without
 //! progress, unless you limit its total time with [`Requesting::within`].
 //!
 //! # Members that come late
@@ -88,6 +89,7 @@ pub(crate) mod codec;
 mod compression;
 pub(crate) mod dispatch;
 mod error;
+mod failover;
 pub(crate) mod notes;
 pub(crate) mod payload;
 mod publishing;

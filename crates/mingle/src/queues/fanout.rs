@@ -255,6 +255,12 @@ struct QueueState<T> {
     reader: Option<Waker>,
 }
 
+impl<T> QueueState<T> {
+    fn is_full(&self) -> bool {
+        self.items.len() >= MAX_ITEMS || self.bytes >= MAX_BYTES
+    }
+}
+
 impl<T> Queue<T> {
     pub(crate) fn new() -> Self {
         let state = QueueState {
@@ -268,17 +274,22 @@ impl<T> Queue<T> {
         Self { state: Mutex::new(state), room: Notify::new() }
     }
 
-    /// Adds an item, and returns the number of older ones dropped for it. One item always fits.
+    /// Adds an item, and returns the number of older ones dropped for it. An item of any size fits
+    /// unless the queue is full, because publishers wait only for a full queue.
     pub(crate) fn push(&self, item: T, bytes: usize) -> usize {
         let mut state = lock(&self.state);
-        state.items.push_back((item, bytes));
-        state.bytes += bytes;
+        if state.reader.is_some() {
+            // A burst can fill the queue before a reader that has waited for long gets its turn.
+            state.last_read = Instant::now();
+        }
         let mut dropped = 0;
-        while state.items.len() > MAX_ITEMS || (state.bytes > MAX_BYTES && state.items.len() > 1) {
+        while state.is_full() {
             let Some((_, bytes)) = state.items.pop_front() else { break };
             state.bytes -= bytes;
             dropped += 1;
         }
+        state.items.push_back((item, bytes));
+        state.bytes += bytes;
         state.missed = state.missed.saturating_add(dropped as u64);
         wake(state);
         dropped
@@ -288,8 +299,7 @@ impl<T> Queue<T> {
     /// do not wait for a subscriber that does not read at all.
     fn is_awaited(&self, patience: Duration) -> bool {
         let state = lock(&self.state);
-        let is_full = state.items.len() >= MAX_ITEMS || state.bytes >= MAX_BYTES;
-        is_full && state.last_read.elapsed() < patience
+        state.is_full() && state.last_read.elapsed() < patience
     }
 
     pub(crate) fn poll_next(&self, context: &mut Context<'_>) -> Poll<Option<Item<T>>> {
@@ -401,6 +411,15 @@ mod tests {
         subscription.next().await;
         publish(&topic, 0, [0]);
         assert_eq!(waited().await, 1, "it reads again");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_subscriber_that_has_waited_for_long_counts_as_reading() {
+        let topic = Topic::new();
+        let mut subscription = topic.subscribe::<usize>();
+        tokio::time::timeout(2 * ABANDONED, subscription.next()).await.unwrap_err();
+        publish(&topic, 0, 0..MAX_ITEMS);
+        assert!(topic.is_full());
     }
 
     #[tokio::test]

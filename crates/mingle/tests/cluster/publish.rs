@@ -164,9 +164,10 @@ async fn no_message_overtakes_those_that_wait_for_a_slow_subscriber() {
     let network = MemoryNetwork::new();
     let nodes = cluster(&network, 2).await;
     let mut subscriber = nodes[1].subscribe::<News>();
-    // These fill the subscriber's queue and the list behind it, and the last ones find no room.
+    // A publisher that gives up early fills the subscriber's queue, and the list behind it.
     for number in 0..2100 {
-        assert!(nodes[0].publish(Target::others(), &news(number, 1)).await.unwrap().is_complete());
+        let publishing = nodes[0].publish(Target::others(), &news(number, 1));
+        drop(publishing.within(Duration::ZERO).await.unwrap());
     }
     let mut expected = 0;
     while expected < 2100 {
@@ -184,21 +185,19 @@ async fn no_message_overtakes_those_that_wait_for_a_slow_subscriber() {
 async fn a_member_that_is_out_only_during_the_broadcast_gets_the_message() {
     let network = MemoryNetwork::new();
     let nodes = cluster(&network, 2).await;
-    // The full queue of its own subscriber stops the publisher after it has selected the members.
-    let mut own = nodes[0].subscribe::<News>();
-    for number in 0..1024 {
-        assert!(nodes[0].publish("node-1", &news(number, 1)).await.unwrap().is_complete());
-    }
-    let sent = news(1024, 1);
+    let sent = news(1, 1);
     let mut publishing = nodes[0].publish(Target::all(), &sent).into_future();
     let mut step = async || {
         let result = poll_fn(|context| Poll::Ready(publishing.as_mut().poll(context))).await;
         assert!(result.is_pending(), "{result:?}");
     };
+    // Without a budget, the publisher yields after it has selected the members.
+    while tokio::task::coop::has_budget_remaining() {
+        tokio::task::coop::consume_budget().await;
+    }
     step().await;
     nodes[1].leave().await.unwrap();
     eventually("it has left", || nodes[0].select(&Target::others()).is_empty()).await;
-    while next(&mut own).await != sent {}
     step().await;
 
     nodes[1].stop().await;

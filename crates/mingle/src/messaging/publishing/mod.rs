@@ -2,6 +2,7 @@
 
 mod kept;
 pub(crate) mod numbers;
+mod patience;
 pub(crate) mod receipt;
 pub(crate) mod sending;
 pub(crate) mod subscriber;

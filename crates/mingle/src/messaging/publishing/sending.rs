@@ -1,18 +1,20 @@
 //! Messages to any number of members.
 
 use std::collections::BTreeSet;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
-use mingle_proto::RequestError;
+use mingle_proto::{Instant, RequestError};
 use mingle_wire::Receivers;
 use mingle_wire::messaging::{Audience, Body, Publication, Purpose};
-use tokio::time::Instant;
+use tokio::sync::mpsc;
+use tokio::time::timeout;
 
 use super::kept;
+use super::patience::Patience;
 use super::receipt::{Receipt, recipients};
-use super::transfer::{self, Id, LocalCopy};
+use super::transfer::{Forwarding, Id, LocalCopy};
 use crate::driver::{Command, Handle};
 use crate::history::member::Member;
 use crate::messaging::dispatch::Dispatch;
@@ -71,8 +73,11 @@ impl Publishing {
         self
     }
 
-    /// Sets how long it may take until all members have the message. The default is 10 seconds, but a
-    /// long message that is not kept gets more time while its bytes flow.
+    /// Limits the time of the whole call. Members that have not confirmed the message by then are missing
+    /// in the receipt. [`Duration::MAX`] sets no limit.
+    ///
+    /// By default, members have 10 seconds to confirm. A message that is not kept gets more time while
+    /// its bytes flow, or while lost packets are repeated.
     pub fn within(mut self, time: Duration) -> Self {
         self.dispatch.limit_total(time);
         self
@@ -103,19 +108,29 @@ pub(crate) async fn publish(dispatch: Dispatch) -> Result<Receipt, CallError> {
     }
     let (local, others) = recipients(&dispatch, &mut receipt);
     let payload = dispatch.pack(&others).map_err(|why| CallError::NotSent { member: None, why })?;
-    for member in local {
-        dispatch.deliver_here(payload.clone()).await;
-        receipt.reached.push(member.name().into());
-    }
-    if others.is_empty() {
-        return Ok(receipt);
-    }
+    let deadline = dispatch.node.shared.clock.now() + dispatch.within;
+    let here = async {
+        let member = local.first()?;
+        Some((member, dispatch.deliver_here(payload.clone(), deadline).await))
+    };
     let short = payload.bytes.len() <= MAX_DIRECT_BYTES;
-    if others.len() <= MAX_DIRECT && short && !target.is_everybody() {
-        send_to_each(&dispatch, &others, &payload, &mut receipt).await;
-    } else if let Err(stop) = spread(&dispatch, &others, payload, &mut receipt).await {
+    let elsewhere = async {
+        if others.is_empty() || (others.len() <= MAX_DIRECT && short && !target.is_everybody()) {
+            send_to_each(&dispatch, &others, &payload, deadline, &mut receipt).await;
+            return Ok(());
+        }
+        spread(&dispatch, &others, &payload, deadline, &mut receipt).await
+    };
+    // A slow subscriber on this node must not use up the time of the other members.
+    let (here, elsewhere) = tokio::join!(here, elsewhere);
+    match here {
+        Some((member, Ok(()))) => receipt.reached.insert(0, member.name().into()),
+        Some((_, Err(error))) => receipt.missing.push(error),
+        None => {}
+    }
+    if let Err(stop) = elsewhere {
         // An error would tell the caller that sending the message again is safe.
-        if stop == Stop::BeforeSending && receipt.reached.is_empty() {
+        if stop == Stop::BeforeSending && local.is_empty() {
             return Err(CallError::NotSent { member: None, why: NotSent::Stopped });
         }
         receipt.missing.extend(others.iter().map(|member| match stop {
@@ -138,14 +153,14 @@ async fn send_to_each(
     dispatch: &Dispatch,
     members: &[Arc<Member>],
     payload: &Payload,
+    deadline: Instant,
     receipt: &mut Receipt,
 ) {
-    let deadline = dispatch.node.shared.clock.now() + dispatch.within;
     let mut running = tokio::task::JoinSet::new();
     for member in members {
         let (dispatch, member, payload) = (dispatch.clone(), Arc::clone(member), payload.clone());
         running.spawn(async move {
-            let result = dispatch.call(&member, Purpose::Message, payload, deadline).await;
+            let result = dispatch.call(&member, Purpose::Message, payload, deadline, None).await;
             (member, result.map(drop))
         });
     }
@@ -158,7 +173,8 @@ async fn send_to_each(
 async fn spread(
     dispatch: &Dispatch,
     members: &[Arc<Member>],
-    payload: Payload,
+    payload: &Payload,
+    deadline: Instant,
     receipt: &mut Receipt,
 ) -> Result<(), Stop> {
     let node = &dispatch.node;
@@ -174,26 +190,65 @@ async fn spread(
     let body = Body { length, plain: payload.plain, codec: payload.codec };
     let publisher: Arc<str> = shared.published.name.as_str().into();
     let id = Id { publisher, run, audience, number, name: Arc::clone(&dispatch.name) };
-    if is_for_all && broadcast(node, &id.publication(body), &payload.bytes, members).await? {
-        receipt.reached.extend(members.iter().map(|member| Arc::from(member.name())));
-        return Ok(());
-    }
-    // The members that have it already only confirm that.
-    let receivers: Vec<Arc<str>> = members.iter().map(|member| member.name().into()).collect();
-    let copy = Arc::new(LocalCopy::whole(body, payload.bytes));
-    let extra = dispatch.options.stall.map_or(Duration::ZERO, |_| PER_KILOBYTE * (length / 1000));
-    let deadline = Instant::now() + dispatch.within + extra;
-    let work = transfer::pass_on(Arc::clone(shared), Arc::new(id), copy, receivers, Some(deadline));
-    let missing = node.run(work).await.ok_or(Stop::WhileSending)?;
-    let missing: BTreeSet<Arc<str>> = missing.into_iter().collect();
-    let is_late = Instant::now() >= deadline;
-    let why = || if is_late { Unclear::TimedOut } else { Unclear::Disconnected };
-    for member in members {
-        let name = member.name();
-        let is_missing = missing.contains(name);
-        receipt.note(name, if is_missing { Err(CallError::unclear(name, why())) } else { Ok(()) });
+    let patience = dispatch.total().map(Patience::of_limit);
+    let mut in_packets = pin!(async {
+        Ok(is_for_all && broadcast(node, &id.publication(body), &payload.bytes, members).await?)
+    });
+    // The members that have the message already only confirm that.
+    let on_streams = async {
+        let extended = shared.clock.now() + (dispatch.within + PER_KILOBYTE * (length / 1000));
+        let deadline = if patience.is_some() { deadline } else { extended };
+        let copy = LocalCopy::whole(body, payload.bytes.clone());
+        relay(node, id.clone(), copy, members, patience, deadline).await
+    };
+    let early = match patience {
+        Some(patience) => {
+            let head_start = patience.with(members).min(dispatch.within);
+            timeout(head_start, &mut in_packets).await.ok()
+        }
+        None => Some(in_packets.as_mut().await),
+    };
+    let all = || vec![Ok(()); members.len()];
+    let results = match early.transpose()? {
+        Some(true) => all(),
+        Some(false) => on_streams.await,
+        // The broadcast may wait for a silent member for longer than the caller has.
+        None => tokio::select! {
+            biased;
+            Ok::<_, Stop>(true) = in_packets => all(),
+            results = on_streams => results,
+        },
+    };
+    for (member, result) in members.iter().zip(results) {
+        receipt.note(member.name(), result.map_err(|why| CallError::unclear(member.name(), why)));
     }
     Ok(())
+}
+
+/// Sends the message along a tree of streams. Returns one result for each member.
+async fn relay(
+    node: &Handle,
+    id: Id,
+    copy: LocalCopy,
+    members: &[Arc<Member>],
+    patience: Option<Patience>,
+    deadline: Instant,
+) -> Vec<Result<(), Unclear>> {
+    let (confirmations, mut confirmed) = mpsc::unbounded_channel();
+    let (shared, copy) = (Arc::clone(&node.shared), Arc::new(copy));
+    let forwarding = Arc::new(Forwarding { shared, id, copy, patience, confirmations });
+    let tree = forwarding.tree(members.iter().map(|member| member.name())).of_publisher();
+    let work = async move {
+        timeout(forwarding.shared.clock.until(deadline), forwarding.pass_on(tree)).await
+    };
+    let why = match node.run(work).await {
+        Some(Ok(_)) => Unclear::Disconnected,
+        Some(Err(_)) => Unclear::TimedOut,
+        None => Unclear::Stopped,
+    };
+    let confirmed: BTreeSet<_> = std::iter::from_fn(|| confirmed.try_recv().ok()).collect();
+    let result = |name| if confirmed.contains(name) { Ok(()) } else { Err(why.clone()) };
+    members.iter().map(|member| result(member.name())).collect()
 }
 
 /// Sends a short message to everybody in packets. Returns `true` if exactly these members have

@@ -1,21 +1,23 @@
 //! Passes long messages on from member to member, while they are still arriving.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::pending;
-use std::io;
 use std::pin::pin;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
+use std::{io, slice};
 
 use bytes::Bytes;
 use mingle_messaging::{Attempt, MAX_MESSAGE, Relay, fanout};
 use mingle_wire::messaging::{Audience, Body, Opening, Publication, Received, Transfer};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::{Notify, Semaphore};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{sleep, timeout};
 use tracing::debug;
 
+use super::patience::{Bypass, Patience};
 use super::topics::{Topics, payload};
 use crate::history::member::Member;
 use crate::messaging::record_streams::bytes::ByteStream;
@@ -75,6 +77,9 @@ const MAX_BLOCK: usize = 4 << 20;
 /// The bytes that a listener sends while it works, and before its result.
 const WORKING: u8 = 0;
 const DONE: u8 = 1;
+/// Precedes the names of members that have confirmed meanwhile. Only a dialer that sent a patience
+/// understands it.
+const CONFIRMED: u8 = 2;
 
 impl Default for Transfers {
     fn default() -> Self {
@@ -181,69 +186,83 @@ impl LocalCopy {
     }
 }
 
-/// Gives a message to all these members. Returns those that do not have it in the end, or at the
-/// deadline. Only the publisher has one.
-pub(crate) async fn pass_on(
-    shared: Arc<Shared>,
-    id: Arc<Id>,
-    copy: Arc<LocalCopy>,
-    receivers: Vec<Arc<str>>,
-    deadline: Option<Instant>,
-) -> Vec<Arc<str>> {
-    let relay = Relay::new(receivers, fanout(copy.total()));
-    let mut relay = if deadline.is_some() { relay.of_publisher() } else { relay };
-    let mut over = pin!(async {
-        match deadline {
-            Some(deadline) => sleep_until(deadline).await,
-            None => pending().await,
-        }
-    });
-    // Dropping the set ends all attempts, so that another member can take over.
-    let mut running = JoinSet::new();
-    loop {
-        while let Some(attempt) = relay.poll_attempt() {
-            let member = shared.published.timeline.member(&attempt.to);
-            let Some(member) = member.filter(|member| member.state.is_live()) else {
-                relay.gone(attempt.id);
-                continue;
-            };
-            let (shared, id, copy) = (Arc::clone(&shared), Arc::clone(&id), Arc::clone(&copy));
-            running.spawn(async move {
-                let number = attempt.id;
-                (number, give(&shared, &id, &copy, &member, attempt).await)
-            });
-        }
-        let finished = tokio::select! {
-            finished = running.join_next() => finished,
-            () = &mut over => return relay.unconfirmed().cloned().collect(),
-        };
-        match finished {
-            Some(Ok((attempt, Ok(missing)))) => relay.finished(attempt, missing),
-            Some(Ok((attempt, Err(error)))) => {
-                debug!(target: TARGET, %error, "a member did not take a message; another one takes over its part");
-                match error.kind() {
-                    io::ErrorKind::TimedOut => relay.stalled(attempt),
-                    _ => relay.failed(attempt),
-                }
-            }
-            Some(Err(failed)) if failed.is_panic() => {
-                std::panic::resume_unwind(failed.into_panic())
-            }
-            // The runtime is shutting down.
-            Some(Err(_)) | None => break,
-        }
-    }
-    relay.result().unwrap_or_default().to_vec()
+/// A message that this node gives to other members.
+pub(super) struct Forwarding {
+    pub(super) shared: Arc<Shared>,
+    pub(super) id: Id,
+    pub(super) copy: Arc<LocalCopy>,
+    /// `None` unless the publisher has limited the total time.
+    pub(super) patience: Option<Patience>,
+    /// Receives the name of each member as soon as it is known to have the message.
+    pub(super) confirmations: UnboundedSender<Arc<str>>,
 }
 
-/// Gives a message to one member, which passes it on to the rest of its part.
+impl Forwarding {
+    pub(super) fn tree<'n>(&self, receivers: impl IntoIterator<Item = &'n str>) -> Relay {
+        Relay::new(receivers.into_iter().map(Into::into).collect(), fanout(self.copy.total()))
+    }
+
+    fn confirm(&self, name: Arc<str>) {
+        // Nobody may wait for the names any longer.
+        let _ = self.confirmations.send(name);
+    }
+
+    /// Gives the message to all members of a tree. Returns those that have not confirmed it in the end.
+    pub(super) async fn pass_on(self: &Arc<Self>, mut relay: Relay) -> Vec<Arc<str>> {
+        let (report, mut silent) = unbounded_channel();
+        // Dropping the set ends all attempts, so that another member can take over.
+        let mut running = JoinSet::new();
+        loop {
+            while let Some(attempt) = relay.poll_attempt() {
+                let member = self.shared.published.timeline.member(&attempt.to);
+                let Some(member) = member.filter(|member| member.state.is_live()) else {
+                    relay.gone(attempt.id);
+                    continue;
+                };
+                let after = self.patience.map(|patience| patience.with(slice::from_ref(&member)));
+                let bypass = Bypass { attempt: attempt.id, after, report: Some(report.clone()) };
+                let this = Arc::clone(self);
+                running.spawn(
+                    async move { (attempt.id, give(&this, &member, attempt, bypass).await) },
+                );
+            }
+            let finished = tokio::select! {
+                biased;
+                Some(attempt) = silent.recv() => {
+                    relay.bypass(attempt);
+                    continue;
+                }
+                finished = running.join_next() => finished,
+            };
+            match finished {
+                Some(Ok((attempt, Ok(missing)))) => relay.finished(attempt, missing),
+                Some(Ok((attempt, Err(error)))) => {
+                    debug!(target: TARGET, %error, "a member did not take a message; another one takes over its part");
+                    match error.kind() {
+                        io::ErrorKind::TimedOut => relay.stalled(attempt),
+                        _ => relay.failed(attempt),
+                    }
+                }
+                Some(Err(failed)) if failed.is_panic() => {
+                    std::panic::resume_unwind(failed.into_panic())
+                }
+                // The runtime is shutting down.
+                Some(Err(_)) | None => break,
+            }
+        }
+        relay.unconfirmed().cloned().collect()
+    }
+}
+
+/// Gives a message to one member, which passes it on to the rest of its part. Returns the members of
+/// that part that have not confirmed it.
 async fn give(
-    shared: &Arc<Shared>,
-    id: &Id,
-    copy: &LocalCopy,
+    forwarding: &Forwarding,
     member: &Arc<Member>,
     attempt: Attempt,
+    mut bypass: Bypass,
 ) -> io::Result<Vec<Arc<str>>> {
+    let Forwarding { shared, id, copy, patience, .. } = forwarding;
     if attempt.tries > 0 {
         sleep(PAUSE * attempt.tries).await;
     }
@@ -251,10 +270,17 @@ async fn give(
     // The rest of the part waits for the first attempt, so only a retry assumes that a stranger is far away.
     let trips = &member.round_trips;
     let allowance = if attempt.tries == 0 { trips.measured_allowance() } else { trips.allowance() };
-    let records = timeout(Relay::PATIENCE + allowance, opening).await?.map_err(io::Error::other)?;
+    let opening = Box::pin(timeout(Relay::PATIENCE + allowance, opening));
+    let records = bypass.watch(opening).await?.map_err(io::Error::other)?;
     let mut stream = ByteStream::new(records, member.name().into(), shared, None);
-    let receivers = attempt.rest.iter().map(|name| &**name).collect();
+    let part: &[Arc<str>] = if bypass.is_taken() { &[] } else { &attempt.rest };
+    let receivers = part.iter().map(|name| &**name).collect();
     let mut head = Vec::new();
+    match patience.and_then(|patience| patience.encode_for(member)) {
+        Some(patience) => head.extend(patience),
+        // An older member keeps its usual pause between signs of life.
+        None => bypass.after = bypass.after.map(|after| after + SIGN),
+    }
     Transfer { publication: id.publication(copy.body), receivers }.encode(&mut head);
     let stalled = STALLED + member.round_trips.allowance();
     // Another member may have sent a part of it before.
@@ -263,7 +289,8 @@ async fn give(
         stream.flush().await?;
         stream.read_u64().await
     };
-    let mut position = usize::try_from(timeout(stalled, resumed).await??).unwrap_or(usize::MAX);
+    let position = bypass.watch(timeout(stalled, resumed)).await??;
+    let mut position = usize::try_from(position).unwrap_or(usize::MAX);
     let (mut reader, mut writer) = tokio::io::split(stream);
     let sending = async {
         let mut chunk = Vec::new();
@@ -275,18 +302,43 @@ async fn give(
         writer.flush().await?;
         pending().await
     };
+    // A peer can confirm only the members of its own part, and each only once.
+    let mut open: BTreeSet<Arc<str>> = attempt.rest.iter().chain([&attempt.to]).cloned().collect();
+    let mut confirm =
+        |name: &str| open.take(name).into_iter().for_each(|it| forwarding.confirm(it));
     // A write can block for long on a slow link. The member sends signs of life only while bytes reach it.
     let listening = async {
-        while timeout(stalled, reader.read_u8()).await?? == WORKING {}
-        read_block(&mut reader, stalled).await
+        loop {
+            match bypass.watch(timeout(stalled, reader.read_u8())).await?? {
+                WORKING => {}
+                CONFIRMED => {
+                    let block = read_block(&mut reader, stalled).await?;
+                    decode_names(&block)?.into_iter().for_each(&mut confirm);
+                }
+                _ => return read_block(&mut reader, stalled).await,
+            }
+        }
     };
     let result = tokio::select! {
         biased;
         result = listening => result?,
         failed = sending => return failed,
     };
-    let result = Received::decode(&result).map_err(io::Error::other)?;
-    Ok(result.missing.into_iter().map(Into::into).collect())
+    let missing = BTreeSet::from_iter(decode_names(&result)?);
+    confirm(&attempt.to);
+    part.iter().map(|name| &**name).filter(|name| !missing.contains(name)).for_each(confirm);
+    Ok(open.into_iter().collect())
+}
+
+/// Encodes a result, or a list of confirmations, which has the same format.
+fn encode_names(kind: u8, names: &[Arc<str>]) -> Vec<u8> {
+    let mut block = vec![kind];
+    Received { missing: names.iter().map(|name| &**name).collect() }.encode(&mut block);
+    block
+}
+
+fn decode_names(block: &[u8]) -> io::Result<Vec<&str>> {
+    Ok(Received::decode(block).map_err(io::Error::other)?.missing)
 }
 
 async fn in_time<R>(work: impl Future<Output = io::Result<R>>) -> io::Result<R> {
@@ -313,17 +365,23 @@ pub(crate) async fn receive(
     topics: &Topics,
     mut stream: ByteStream,
 ) -> io::Result<()> {
-    let head = read_block(&mut stream, STALLED).await?;
+    let word = in_time(stream.read_u32()).await?;
+    let patience = Patience::decode(word);
+    let head = match patience {
+        Some(_) => read_block(&mut stream, STALLED).await?,
+        None => read_block(&mut word.to_be_bytes().chain(&mut stream), STALLED).await?,
+    };
     let transfer = Transfer::decode(&head).map_err(io::Error::other)?;
     let (publication, body) = (transfer.publication, transfer.publication.body);
     let length = body.length as usize;
     if length > MAX_MESSAGE {
         return Err(io::ErrorKind::InvalidData.into());
     }
-    let id = Arc::new(Id::from(&publication));
-    let receivers: Vec<Arc<str>> = transfer.receivers.into_iter().map(Into::into).collect();
-    if receivers.is_empty() && topics.has(&publication) {
+    let id = Id::from(&publication);
+    let (confirmations, confirmed) = unbounded_channel();
+    if transfer.receivers.is_empty() && topics.has(&publication) {
         in_time(stream.write_u64(length as u64)).await?;
+        while_alive(&mut stream, patience, confirmed, topics.flushed(&id.name)).await?;
         return finish(&mut stream, &[]).await;
     }
     let kibibytes = u32::try_from(length >> 10).unwrap_or(u32::MAX);
@@ -333,10 +391,13 @@ pub(crate) async fn receive(
     let first = copy.length();
     in_time(stream.write_u64(first as u64)).await?;
 
+    let shared = Arc::clone(&topics.shared);
+    let forwarding = Arc::new(Forwarding { shared, id, copy, patience, confirmations });
+    let Forwarding { id, copy, .. } = &*forwarding;
     let (mut reader, mut writer) = tokio::io::split(stream);
     let arrival = async {
         if length == 0 {
-            deliver(topics, &id, &copy, Bytes::new());
+            deliver(topics, id, copy, Bytes::new());
         }
         let (mut position, mut chunk) = (first, vec![0; CHUNK]);
         while position < length {
@@ -345,16 +406,17 @@ pub(crate) async fn receive(
                 return Err(io::Error::from(io::ErrorKind::UnexpectedEof));
             }
             if let Some(whole) = copy.put(position, chunk.get(..read).unwrap_or_default()) {
-                deliver(topics, &id, &copy, whole);
+                deliver(topics, id, copy, whole);
             }
             position += read;
         }
+        topics.flushed(&id.name).await;
+        forwarding.confirm(topics.shared.published.name.as_str().into());
         Ok(())
     };
-    let (to, of, with) = (Arc::clone(&topics.shared), Arc::clone(&id), Arc::clone(&copy));
-    let passing = pass_on(to, of, with, receivers, None);
+    let passing = forwarding.pass_on(forwarding.tree(transfer.receivers));
     let work = async { tokio::try_join!(arrival, async { Ok(passing.await) }) };
-    match while_alive(&mut writer, work).await {
+    match while_alive(&mut writer, patience, confirmed, work).await.and_then(|result| result) {
         Ok(((), missing)) => finish(&mut writer, &missing).await,
         Err(error) => {
             if copy.length() < length {
@@ -371,28 +433,34 @@ fn deliver(topics: &Topics, id: &Id, copy: &LocalCopy, whole: Bytes) {
     topics.deliver_once(&id.publication(body), payload(body, whole));
 }
 
-/// Does the work, and sends a sign of life every second until it is done.
+/// Does the work, and sends signs of life until it is done. If the publisher has a time limit, they
+/// name the members that have confirmed, because the result may come too late.
 async fn while_alive<R>(
     writer: &mut (impl AsyncWrite + Unpin),
-    work: impl Future<Output = io::Result<R>>,
+    patience: Option<Patience>,
+    mut confirmed: UnboundedReceiver<Arc<str>>,
+    work: impl Future<Output = R>,
 ) -> io::Result<R> {
-    let signs = async {
-        loop {
-            sleep(SIGN).await;
-            if let Err(error) = writer.write_all(&[WORKING]).await {
-                return error;
+    let pause = patience.map_or(SIGN, |patience| patience.pause().min(SIGN));
+    // Most transfers end before the first sign, and send nothing but their result.
+    let (mut work, mut is_reporting) = (pin!(work), false);
+    loop {
+        let mut names = Vec::new();
+        let sign = tokio::select! {
+            biased;
+            // This comes first, because busy work can use up the task's budget at every turn.
+            () = sleep(pause) => vec![WORKING],
+            result = &mut work => return Ok(result),
+            1.. = confirmed.recv_many(&mut names, MAX_BLOCK >> 8), if is_reporting => {
+                encode_names(CONFIRMED, &names)
             }
-        }
-    };
-    tokio::select! {
-        result = work => result,
-        error = signs => Err(error),
+        };
+        is_reporting = patience.is_some();
+        in_time(writer.write_all(&sign)).await?;
     }
 }
 
 async fn finish(writer: &mut (impl AsyncWrite + Unpin), missing: &[Arc<str>]) -> io::Result<()> {
-    let mut result = vec![DONE];
-    Received { missing: missing.iter().map(|name| &**name).collect() }.encode(&mut result);
-    in_time(writer.write_all(&result)).await?;
+    in_time(writer.write_all(&encode_names(DONE, missing))).await?;
     in_time(writer.shutdown()).await
 }

@@ -2,8 +2,8 @@
 
 use std::fmt;
 use std::io;
-use std::pin::Pin;
-use std::sync::Arc;
+use std::pin::{Pin, pin};
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
 
 use futures_core::Stream;
@@ -15,8 +15,9 @@ use super::dialing;
 use super::records::{Broken, Records};
 use crate::driver::Handle;
 use crate::history::member::Member;
-use crate::messaging::Target;
 use crate::messaging::error::{CallError, NotSent};
+use crate::messaging::failover::{Candidates, Progress, Withdraw};
+use crate::messaging::{Messaging, Target};
 use crate::queues::work::{Consumer, WorkQueues};
 use crate::shared::Shared;
 
@@ -207,18 +208,23 @@ impl Stream for ByteStreams {
     }
 }
 
-/// Opens a stream to the first of these members of a target that accepts it.
+/// Opens a stream to the best member of a target that accepts it.
 pub(crate) async fn open(
     node: &Handle,
+    messaging: &Arc<Messaging>,
     target: &Target,
-    members: Vec<Arc<Member>>,
     name: &str,
 ) -> Result<ByteStream, CallError> {
     crate::messaging::codec::check_name(name)
         .map_err(|why| CallError::NotSent { member: None, why })?;
     let mut last = None;
-    for member in members {
-        match open_to(node, &member, name).await {
+    let mut candidates =
+        Candidates::new(node, messaging, target, node.shared.traffic.connector.within);
+    while let Some(member) = candidates.pop() {
+        let is_sent = IsSent::default();
+        let opening = pin!(open_to(node, &member, name, is_sent.clone()));
+        let Some(result) = candidates.supervise(&member, &is_sent, opening).await else { continue };
+        match result {
             Ok(stream) => return Ok(stream),
             Err(why) => last = Some(CallError::not_sent(member.name(), why)),
         }
@@ -226,11 +232,33 @@ pub(crate) async fn open(
     Err(last.unwrap_or(CallError::NotSent { member: None, why: NotSent::no_member(target) }))
 }
 
-async fn open_to(node: &Handle, member: &Arc<Member>, name: &str) -> Result<ByteStream, NotSent> {
+/// Decides once whether the first message of a stream is sent or withdrawn. After that message, the
+/// member's subscriber receives the stream.
+#[derive(Clone, Default)]
+struct IsSent(Arc<OnceLock<bool>>);
+
+impl Withdraw for IsSent {
+    fn progress(&self) -> Progress {
+        if self.0.get() == Some(&true) { Progress::Sent } else { Progress::Stuck }
+    }
+
+    fn withdraw(&self) -> bool {
+        self.0.set(false).is_ok()
+    }
+}
+
+async fn open_to(
+    node: &Handle,
+    member: &Arc<Member>,
+    name: &str,
+    is_sent: IsSent,
+) -> Result<ByteStream, NotSent> {
     let shared = Arc::clone(&node.shared);
     let (to, opening, within) = (Arc::clone(member), name.to_owned(), Arc::clone(&shared));
-    let records = node
-        .run(async move { dialing::open(&within, &to, Opening::Bytes { name: &opening }).await });
+    let records = node.run(async move {
+        let is_wanted = || *is_sent.0.get_or_init(|| true);
+        dialing::open_if(&within, &to, Opening::Bytes { name: &opening }, &is_wanted).await
+    });
     let records = records.await.unwrap_or(Err(NotSent::Stopped))?;
     Ok(ByteStream::new(records, member.name().into(), &shared, None))
 }

@@ -26,12 +26,22 @@ pub(crate) async fn open(
     member: &Member,
     opening: Opening<'_>,
 ) -> Result<Records, NotSent> {
+    open_if(shared, member, opening, &|| true).await
+}
+
+/// Like [`open`], but asks `is_wanted` between connecting and sending the first message.
+pub(super) async fn open_if(
+    shared: &Arc<Shared>,
+    member: &Member,
+    opening: Opening<'_>,
+    is_wanted: &(dyn Fn() -> bool + Sync),
+) -> Result<Records, NotSent> {
     let within = shared.traffic.connector.within;
     let primary = || shared.traffic.sealer.keys().into_iter().next();
     let attempts = async {
         loop {
             let key = primary();
-            match open_stream(shared, member, opening).await {
+            match open_stream(shared, member, opening, is_wanted).await {
                 // A rotation can retire the key while the first message is on its way.
                 Err(NotSent::Disconnected) if primary() != key => {}
                 result => return result,
@@ -48,12 +58,16 @@ async fn open_stream(
     shared: &Arc<Shared>,
     member: &Member,
     opening: Opening<'_>,
+    is_wanted: &(dyn Fn() -> bool + Sync),
 ) -> Result<Records, NotSent> {
     let to = member.address();
     let stream = shared.traffic.connector.dial(to).await.map_err(|error| {
         shared.traffic.tallies.count(Tally::DialsFailed);
         NotSent::Unreachable { kind: error.kind() }
     })?;
+    if !is_wanted() {
+        return Err(NotSent::TimedOut);
+    }
     let side = "dialled";
     let span =
         info_span!(target: TARGET, "exchange", peer = %to, side, content = MESSAGES, error = Empty);

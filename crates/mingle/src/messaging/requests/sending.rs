@@ -170,7 +170,7 @@ impl<R: Exchange> Answers<R> {
                 let result = match payload {
                     Ok(payload) => {
                         window
-                            .run(dispatch.call(&member, Purpose::Request, payload, deadline))
+                            .run(dispatch.call(&member, Purpose::Request, payload, deadline, None))
                             .await
                     }
                     Err(why) => Err(CallError::not_sent(&name, why)),

@@ -20,6 +20,7 @@ use super::frames::{Ended, FrameStream};
 use super::watchdog::{Alarm, Watchdog};
 use crate::history::member::Member;
 use crate::messaging::error::{NotSent, Unclear};
+use crate::messaging::failover::Progress;
 use crate::messaging::payload::Payload;
 use crate::messaging::record_streams::dialing;
 use crate::shared::Shared;
@@ -52,8 +53,7 @@ struct State {
     task: Option<Waker>,
     /// Set when the session ends.
     cut: Option<Cut>,
-    /// `true` while the member does not even answer a ping.
-    is_stalled: bool,
+    link: Link,
     /// `true` once another session takes the new calls.
     is_replaced: bool,
     /// The number of the watchdog's call, until anything arrives.
@@ -62,11 +62,37 @@ struct State {
     next_sample: Option<Instant>,
 }
 
+#[derive(Clone, Copy, Debug, Default)]
+enum Link {
+    #[default]
+    Connecting,
+    /// Still connecting, and a call has moved to another member because of that.
+    Overdue,
+    Open,
+    /// Since this time, the member has not even answered a ping.
+    Stalled(Instant),
+}
+
 impl State {
     fn send_ping(&mut self, waiter: Waiter, deadline: Instant) -> u32 {
-        let (name, purpose, payload) = (PING.into(), Purpose::Request, Bytes::new());
-        self.caller.call(Outgoing { name, purpose, codec: 0, plain: 0, payload }, deadline, waiter)
+        self.caller.call(ping(), deadline, waiter)
     }
+
+    fn progress(&self, id: u32, now: Instant, grace: Duration) -> Progress {
+        match self.link {
+            // An unsent call is about to be repeated on a new session.
+            _ if self.cut.is_some() => Progress::Sending,
+            _ if !self.caller.is_unsent(id) => Progress::Sent,
+            Link::Connecting | Link::Overdue => Progress::Stuck,
+            Link::Stalled(since) if now.since(since) >= grace => Progress::Stuck,
+            Link::Stalled(_) | Link::Open => Progress::Sending,
+        }
+    }
+}
+
+pub(super) fn ping() -> Outgoing {
+    let (name, purpose, payload) = (PING.into(), Purpose::Request, Bytes::new());
+    Outgoing { name, purpose, codec: 0, plain: 0, payload }
 }
 
 /// The receiver of a call's result. All but the first stand for pings.
@@ -136,7 +162,7 @@ impl Cut {
 #[derive(Debug)]
 pub(crate) struct Pending<'s> {
     session: &'s Session,
-    id: u32,
+    pub(super) id: u32,
     answer: oneshot::Receiver<Result<Response, CallFailure>>,
     is_done: bool,
 }
@@ -187,7 +213,38 @@ impl Session {
     }
 
     pub(super) fn is_stalled(&self) -> bool {
-        lock(&self.state).is_stalled
+        matches!(lock(&self.state).link, Link::Stalled(_))
+    }
+
+    pub(super) fn is_silent(&self) -> bool {
+        let state = lock(&self.state);
+        state.cut.is_none() && matches!(state.link, Link::Overdue | Link::Stalled(_))
+    }
+
+    /// Returns how far a call has come. A stall counts only after `grace`.
+    pub(super) fn progress(&self, id: u32, now: Instant, grace: Duration) -> Progress {
+        lock(&self.state).progress(id, now, grace)
+    }
+
+    /// Ends a call if it is stuck. One lock covers both steps, so the call cannot be sent between them.
+    pub(super) fn withdraw(&self, id: u32, now: Instant, grace: Duration) -> bool {
+        self.change(|state| {
+            let is_stuck = state.progress(id, now, grace) == Progress::Stuck;
+            if is_stuck {
+                state.caller.abandon(id);
+                if matches!(state.link, Link::Connecting) {
+                    state.link = Link::Overdue;
+                }
+            }
+            is_stuck
+        })
+    }
+
+    fn on_open(&self, now: Instant) {
+        let mut state = lock(&self.state);
+        state.link = Link::Open;
+        // The handshakes can take most of the time of the calls that wait for them.
+        state.caller.note_progress(0, now);
     }
 
     /// Ends the session after its last call. Those cannot move, because the member may have them already.
@@ -206,7 +263,7 @@ impl Session {
         match alarm {
             Alarm::Ping => state.ping = Some(state.send_ping(Waiter::Watchdog, now + IDLE)),
             Alarm::Stall => {
-                state.is_stalled = true;
+                state.link = Link::Stalled(now);
                 state.ping.take().into_iter().for_each(|id| state.caller.abandon(id));
             }
         }
@@ -307,7 +364,7 @@ impl Session {
     fn take_frames(&self, record: &[u8], now: Instant, sample: &mut Option<Duration>) -> bool {
         let mut ended = Vec::new();
         let mut state = lock(&self.state);
-        (state.is_stalled, state.ping) = (false, None);
+        (state.link, state.ping) = (Link::Open, None);
         let is_valid = frames(record).all(|frame| {
             let result = frame.map_err(Into::into).and_then(|frame| state.caller.handle(frame));
             result.is_ok_and(|end| {
@@ -374,8 +431,7 @@ pub(super) async fn run(shared: Arc<Shared>, session: Arc<Session>, member: Arc<
         Ok(records) => {
             let frames = FrameStream::new(records, Arc::clone(&shared));
             let (used, shared, session) = (shared.clock.now(), &shared, &*session);
-            // The handshakes can take most of the time of the calls that wait for them.
-            lock(&session.state).caller.note_progress(0, used);
+            session.on_open(used);
             let (mut watchdog, name) = (Watchdog::new(used.since(began)), member.name());
             watchdog.set_round_trip(member.round_trips.typical());
             let mut running = Running { name, frames, shared, session, timer, watchdog, used };

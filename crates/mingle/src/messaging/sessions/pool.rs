@@ -10,7 +10,9 @@ use mingle_proto::Instant;
 use super::calling::{self, CallFailure, Cut, Priority, Response, Session};
 use crate::driver::{Command, Handle};
 use crate::history::member::Member;
+use crate::host::Clock;
 use crate::messaging::error::NotSent;
+use crate::messaging::failover::{Progress, Withdraw};
 use crate::sync::lock;
 
 #[derive(Debug, Default)]
@@ -79,6 +81,11 @@ impl Sessions {
         lock(&self.open).get(name).into_iter().flatten().map(|session| session.open_calls()).sum()
     }
 
+    /// Returns `true` if a member does not respond on its newest session.
+    pub(crate) fn is_silent(&self, name: &str) -> bool {
+        lock(&self.open).get(name).and_then(|all| all.last()).is_some_and(|it| it.is_silent())
+    }
+
     /// Ends the sessions to a member that is gone.
     pub(crate) fn member_gone(&self, name: &str) {
         let sessions = lock(&self.open).remove(name);
@@ -95,6 +102,57 @@ impl Sessions {
     }
 }
 
+/// Follows a call from session to session, so that it can be withdrawn.
+pub(crate) struct Tracker<'t> {
+    clock: &'t Clock,
+    /// How long a stall must last. On a slow link, a long call delays the watchdog's ping.
+    grace: Duration,
+    call: Mutex<Option<(Arc<Session>, u32)>>,
+}
+
+impl<'t> Tracker<'t> {
+    pub(crate) const fn new(clock: &'t Clock, grace: Duration) -> Self {
+        Self { clock, grace, call: Mutex::new(None) }
+    }
+}
+
+impl Withdraw for Tracker<'_> {
+    fn progress(&self) -> Progress {
+        // A call to this node itself has no session.
+        let Some((session, id)) = &*lock(&self.call) else { return Progress::Sent };
+        session.progress(*id, self.clock.now(), self.grace)
+    }
+
+    fn withdraw(&self) -> bool {
+        let Some((session, id)) = &*lock(&self.call) else { return false };
+        session.withdraw(*id, self.clock.now(), self.grace)
+    }
+}
+
+/// Closes a new session if its first call is cancelled before the driver has the session's task.
+/// Without a task, later calls would neither be sent nor time out.
+struct Unstarted<'s>(Option<&'s Session>);
+
+impl Drop for Unstarted<'_> {
+    fn drop(&mut self) {
+        if let Some(session) = self.0 {
+            session.close(Cut::Disconnected);
+        }
+    }
+}
+
+/// Returns `true` if a member responds. The session stays open for the call that follows.
+pub(crate) async fn ping(
+    sessions: &Sessions,
+    node: &Handle,
+    member: &Arc<Member>,
+    within: Duration,
+) -> bool {
+    let options = Options { reuse: Reuse::Likely, priority: Priority::Normal, stall: None };
+    let deadline = node.shared.clock.now() + within;
+    call(sessions, node, member, calling::ping(), deadline, options, None).await.is_ok()
+}
+
 /// The most sessions that a call tries. An idle session may end just before the call.
 const MAX_TRIES: usize = 3;
 
@@ -106,19 +164,25 @@ pub(crate) async fn call(
     message: Outgoing,
     deadline: Instant,
     Options { reuse, priority, stall }: Options,
+    tracker: Option<&Tracker<'_>>,
 ) -> Result<Response, CallFailure> {
     for tries in 1.. {
         let (session, is_new) = sessions.get_or_add(member, priority);
         let pending = session.call(message.clone(), deadline, stall);
+        if let (Some(tracker), Some(pending)) = (tracker, &pending) {
+            *lock(&tracker.call) = Some((Arc::clone(&session), pending.id));
+        }
         if is_new {
             if reuse == Reuse::Unlikely {
                 session.retire();
             }
             let run =
                 calling::run(Arc::clone(&node.shared), Arc::clone(&session), Arc::clone(member));
+            let mut unstarted = Unstarted(Some(&session));
             if node.command(Command::Run(Box::pin(run))).await.is_err() {
                 session.close(Cut::Stopped);
             }
+            unstarted.0.take();
         }
         let Some(pending) = pending else { continue };
         match pending.wait().await {
