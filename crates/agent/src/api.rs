@@ -442,6 +442,9 @@ pub(crate) struct LeaveAnswer {
     pub(crate) confirmed: Vec<String>,
     /// The reason why no member confirmed it; `null` if `left` is `true`.
     pub(crate) error: Option<String>,
+    /// The work that may be lost: unconfirmed writes, responses and lock releases.
+    #[serde(default)]
+    pub(crate) unfinished: Vec<String>,
 }
 
 /// The reason why a member is in its state.

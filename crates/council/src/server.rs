@@ -35,6 +35,7 @@ impl Server {
             rosters,
             Box::new(move |node, request| Box::pin(Arc::clone(&own).answer(node, request))),
         );
+        cluster.add_participant(Arc::<Node>::downgrade(&node));
         let (requests, rpcs) = (cluster.requests(), cluster.requests());
         tokio::spawn(Arc::clone(&server).run(Arc::clone(&node), requests, rpcs));
         (server, node)
@@ -49,6 +50,8 @@ impl Server {
     ) {
         let closed = async {
             node.closed().await;
+            // A departure has its own deadline, and may need this node's vote until then.
+            drop(node.departing.subscribe().wait_for(|is_departing| !is_departing).await);
             // A lease that is not released expires.
             let _ = timeout(LAST_RELEASES + node.voter_allowance(), node.closing.closed()).await;
         };
@@ -104,6 +107,7 @@ impl Server {
                 }
             }
         }
+        node.departing.send_replace(false);
         node.closing.send_replace(true);
     }
 

@@ -4,6 +4,7 @@
 //! `cargo run -p mingle --example embedding`
 
 use std::path::Path;
+use std::time::Duration;
 
 use mingle::messaging::{Requests, Subscriber};
 use mingle::{
@@ -77,8 +78,8 @@ async fn main() -> anyhow::Result<()> {
     let second = start("web-2", &key, &second_state).await?;
     anyhow::ensure!(second.joined().await, "web-2 stopped before it could join");
 
-    second.leave().await?;
-    second.stop().await;
+    let report = second.shutdown(Duration::from_secs(20)).await;
+    anyhow::ensure!(report.is_complete(), "{report}");
     first.stop().await;
     printer.await?;
     Ok(())

@@ -55,6 +55,7 @@ impl Services {
     #[must_use]
     pub fn open(cluster: &Cluster) -> Self {
         let (shared, (open, closed)) = (Arc::new(Shared::new(cluster)), oneshot::channel());
+        cluster.add_participant(Arc::<Shared>::downgrade(&shared));
         tokio::spawn(Task::new(&shared).run(closed));
         Self { shared, has_hosts: false, _open: Arc::new(open) }
     }

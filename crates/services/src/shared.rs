@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, SystemTime};
 
 use mingle::error::MetaError;
+use mingle::shutdown::Participant;
 use mingle::sync::lock;
 use mingle::tags::HiddenTag;
 use mingle::{Cluster, Member, State as Belief};
@@ -126,6 +127,18 @@ impl Shared {
             self.refresh(catalogue, &name);
         }
         present.iter().for_each(|member| self.refresh(catalogue, member.name()));
+    }
+}
+
+impl Participant for Shared {
+    fn on_departure(&self, member: &str) {
+        // The task may be behind, and the member stops serving once this node has confirmed.
+        self.refresh(&mut self.lock().catalogue, member);
+        self.wake.notify_one();
+    }
+
+    fn needs_draining(&self) -> bool {
+        !self.lock().own.is_empty()
     }
 }
 

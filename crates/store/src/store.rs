@@ -132,7 +132,8 @@ impl Store {
 
     /// Closes the store for all handles, and waits until it is saved. Reads still work afterwards.
     ///
-    /// It first waits briefly for a member to get the last writes, as `Cluster::leave` does.
+    /// It first waits briefly for a member to get the last writes. `Cluster::shutdown` waits
+    /// longer and reports the result, but only for stores that are still open.
     /// Dropping the store or stopping the node does not.
     pub async fn close(&self) {
         self.0.close().await;

@@ -124,12 +124,18 @@ pub(crate) fn leave(args: &LeaveArgs) -> Result<(), Failure> {
     if args.json {
         output::print(&output::json(&answer))?;
     }
+    let mut problems = answer.unfinished;
     if !answer.left {
         let reason = answer.error.unwrap_or_default();
-        return Err(Failure::Failed(format!(
-            "the agent is stopping, but {}; others may see it as dead instead of left",
-            escape(&reason)
-        )));
+        problems.push(format!("{reason}; others may see it as dead instead of left"));
+    } else if !problems.is_empty() {
+        problems.push(
+            "keep its state directory, so that a restart can send any unsent writes".to_owned(),
+        );
+    }
+    if !problems.is_empty() {
+        let problems = problems.join("; ");
+        return Err(Failure::Failed(format!("the agent is stopping, but {}", escape(&problems))));
     }
     if args.json {
         return Ok(());

@@ -10,10 +10,12 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use mingle::join::Hold;
+use mingle::shutdown::Unfinished;
 use mingle::{Builder, Cluster, DEFAULT_PORT, StartError, StateFile};
 use mingle_council::Council;
 use tokio::runtime::{Handle, Runtime};
 use tokio::sync::{mpsc, oneshot};
+use tokio::time::{Instant, timeout_at};
 use tracing::{Instrument, info, info_span, warn};
 
 use super::contact::Contact;
@@ -332,6 +334,7 @@ async fn end(
     exporting: Option<Exporting>,
 ) -> Result<ExitCode, Failure> {
     supervisor::stopping();
+    let began = Instant::now();
     let cluster = &agent.cluster;
     let result = match ending {
         Ending::Signal(signal) if !signal.makes_agent_leave(leave_on_signal) => {
@@ -362,7 +365,8 @@ async fn end(
     agent.handlers.finish().await;
     server.stop().await;
     agent.offers.close().await;
-    agent.council.close().await;
+    // Releases that are still waiting for distant voters must not outlast the supervisor's patience.
+    let _ = timeout_at(began + CLOSE_TIMEOUT, agent.council.close()).await;
     if let Some(exporting) = exporting {
         exporting.stop().await;
     }
@@ -370,27 +374,35 @@ async fn end(
     result
 }
 
-/// The timeout for leaving on a LAN, which is longer than the library's own.
-const LEAVE_TIMEOUT: Duration = Duration::from_secs(6);
+/// The time for leaving. Our units and manifests allow 25 s, of which handlers, HTTP responses and the
+/// last export can take 12 s.
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The time for everything before the last export.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(21);
 
 async fn leave(cluster: &Cluster) -> LeaveAnswer {
     leave_and_wait(cluster).instrument(info_span!(target: TARGET, "leave")).await
 }
 
+/// The node keeps running afterwards, because the last handlers need it.
 async fn leave_and_wait(cluster: &Cluster) -> LeaveAnswer {
-    let within = LEAVE_TIMEOUT + cluster.allowance(cluster.members().iter().map(|it| it.name()));
-    let error = match tokio::time::timeout(within, cluster.leave()).await {
-        Ok(Ok(receipt)) => {
-            let confirmed: Vec<_> = receipt.confirmed.iter().map(ToString::to_string).collect();
-            info!(target: TARGET, ?confirmed, "left the cluster");
-            return LeaveAnswer { left: true, confirmed, error: None };
+    let report = cluster.leave_within(LEAVE_TIMEOUT).await;
+    let confirmed: Vec<_> = report.confirmed.iter().map(ToString::to_string).collect();
+    let (mut error, mut unfinished) = (None, Vec::new());
+    for step in report.unfinished {
+        match step {
+            Unfinished::Leave(why) => error = Some(why.to_string()),
+            // An unreachable member loses nothing, because the services outlive the agent.
+            Unfinished::Draining { .. } => {}
+            step => unfinished.push(step.to_string()),
         }
-        Ok(Err(error)) => error.to_string(),
-        Err(_) => format!("no member confirmed the leave within {within:?}"),
-    };
-    warn!(
-        target: TARGET,
-        error, "no member confirmed that this agent left, so others may see it as dead instead"
-    );
-    LeaveAnswer { left: false, confirmed: Vec::new(), error: Some(error) }
+    }
+    match &error {
+        None => info!(target: TARGET, ?confirmed, "left the cluster"),
+        Some(error) => warn!(
+            target: TARGET,
+            error, "no member confirmed that this agent left, so others may see it as dead instead"
+        ),
+    }
+    LeaveAnswer { left: error.is_none(), confirmed, error, unfinished }
 }

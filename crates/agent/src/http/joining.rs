@@ -35,9 +35,9 @@ pub(crate) async fn join(State(agent): AgentState, body: Body) -> Result<Respons
 
 /// Leaves the cluster gracefully and stops the agent.
 ///
-/// Waits until three live members have confirmed it, or all if there are fewer, but at most 6 s. If
-/// no member confirms, the status is still 200, and `left` is `false`. Fails with 409 if the agent
-/// is already leaving. The body is empty or `{}`.
+/// Hands over the last writes, and waits until three live members have confirmed the leave, or all if
+/// there are fewer. That takes at most 10 s. The status is 200 even if a step fails, so check `left`
+/// and `unfinished`. Fails with 409 if the agent is already leaving. The body is empty or `{}`.
 #[utoipa::path(
     post,
     path = "/v1/leave",

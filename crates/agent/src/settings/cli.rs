@@ -158,7 +158,8 @@ pub(crate) enum Command {
     Join(JoinArgs),
     /// Leave the cluster gracefully and stop the agent
     ///
-    /// Other members then list the agent as left instead of dead.
+    /// Other members then list the agent as left instead of dead. Exits with 1 if the leave, the last
+    /// writes, a response or a lock release is not confirmed within 10 s.
     Leave(LeaveArgs),
     /// Mark dead members that will not return as left
     ///

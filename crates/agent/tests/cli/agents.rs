@@ -42,6 +42,23 @@ fn leave_ends_the_agent_and_others_see_it_as_left() {
 }
 
 #[test]
+fn leave_succeeds_only_if_another_agent_has_the_last_write() {
+    let a = Agent::start("a", &[]);
+    let b = Agent::start("b", &["--join", &a.gossip()]);
+    let value = "x".repeat(100_000);
+    b.ask(&["kv", "put", "result", &value]);
+    b.ask(&["leave"]);
+    assert!(a.ask(&["kv", "get", "result"]).trim_end() == value);
+
+    let mut c = Agent::start("c", &["--join", &a.gossip(), "--store", "own"]);
+    c.ask(&["kv", "put", "--store", "own", "result", "1"]);
+    let error = run_refused(&["leave", "--http", &c.http], 1);
+    assert!(error.contains("confirmed the last writes to store.own"), "{error}");
+    assert_eq!(c.exit_code(), Some(0));
+    a.wait_for_state("c", "left");
+}
+
+#[test]
 fn a_member_that_left_is_forgotten_after_the_reap_time() {
     let a = Agent::start("a", &["--reap-time", "1s"]);
     let b = Agent::start("b", &["--join", &a.gossip()]);

@@ -85,8 +85,8 @@ impl Council {
         Leaders::new(self, name)
     }
 
-    /// Releases all locks of this node, stops voting, and waits for both. Call it before the node
-    /// stops, so that waiters do not have to wait for the time to live.
+    /// Releases all locks of this node, stops voting, and waits for both. [`Cluster::shutdown`] and
+    /// [`Cluster::leave`] release the locks too, but [`Cluster::stop`] lets them expire.
     pub async fn close(&self) {
         self.node().closing.send_replace(true);
         drop(self.node().stopped.subscribe().wait_for(|has_stopped| *has_stopped).await);

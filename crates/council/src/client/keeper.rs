@@ -52,14 +52,17 @@ pub(super) fn check_group(node: &Node, name: &Name) -> Result<(), Error> {
 
 impl Keeper {
     pub(super) fn start(node: &Arc<Node>, claim: Claim) -> Self {
-        let state = State { claim, reason: None, is_dropped: false, needs_release: true };
+        // A closing council sends no request, and a program that retries must not prolong the shutdown.
+        let needs_release = claim.deadline().is_some() || !*node.closing.borrow();
+        let state = State { claim, reason: None, is_dropped: false, needs_release };
         let keeper = Self { node: Arc::clone(node), state: watch::Sender::new(state) };
-        tokio::spawn(keeper.clone().run(node.closing.subscribe()));
+        let duty = needs_release.then(|| node.releases.duty());
+        tokio::spawn(keeper.clone().run(node.closing.subscribe(), duty));
         keeper
     }
 
     /// The council waits for all receivers of `closing` before it stops.
-    async fn run(self, mut closing: watch::Receiver<bool>) {
+    async fn run(self, mut closing: watch::Receiver<bool>, _duty: Option<Arc<()>>) {
         let mut state = self.state.subscribe();
         let keep = async {
             tokio::select! {

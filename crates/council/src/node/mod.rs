@@ -1,6 +1,7 @@
 //! The council's part of one node, through which its clients and its voter send requests.
 
 pub(crate) mod calls;
+mod departure;
 pub(crate) mod locator;
 mod packets;
 pub(crate) mod releases;
@@ -30,6 +31,8 @@ pub(crate) struct Node {
     handler: Handler,
     /// `true` when the council closes. The task of each lock has a receiver until it has released.
     pub(crate) closing: watch::Sender<bool>,
+    /// `true` while a node that leaves the cluster waits for its releases.
+    pub(crate) departing: watch::Sender<bool>,
     /// `true` when all tasks have ended.
     pub(crate) stopped: watch::Sender<bool>,
 }
@@ -55,6 +58,7 @@ impl Node {
             releases: Releases::default(),
             handler,
             closing: watch::Sender::new(false),
+            departing: watch::Sender::new(false),
             stopped: watch::Sender::new(false),
         })
     }

@@ -30,6 +30,7 @@ pub(crate) async fn release(node: &Arc<Node>, ticket: Ticket) -> Result<(), Erro
 }
 
 pub(crate) async fn end(node: &Arc<Node>, ticket: Ticket, lease: Lease) -> Result<(), Error> {
+    let _duty = node.releases.duty();
     let mut pending = QueueOnDrop(&node.releases, Some((ticket, lease)));
     apply(node, Command::Release(ticket)).await?;
     pending.1.take();
@@ -41,14 +42,17 @@ struct QueueOnDrop<'a>(&'a Releases, Option<(Ticket, Lease)>);
 impl Drop for QueueOnDrop<'_> {
     fn drop(&mut self) {
         if let Some((ticket, lease)) = self.1 {
-            self.0.0.send_modify(|queue| queue.add(ticket, lease));
+            self.0.queue.send_modify(|queue| queue.add(ticket, lease));
         }
     }
 }
 
 /// The tickets that wait for their release, with those of granted leases first.
 #[derive(Default)]
-pub(crate) struct Releases(watch::Sender<Queue>);
+pub(crate) struct Releases {
+    queue: watch::Sender<Queue>,
+    duties: Arc<()>,
+}
 
 #[derive(Default)]
 struct Queue {
@@ -62,9 +66,22 @@ const MAX_TICKETS: usize = 1024;
 const PAUSE: Duration = Duration::from_millis(100);
 
 impl Releases {
+    /// Returns a token to keep until a lease is released, queued or detached.
+    pub(crate) fn duty(&self) -> Arc<()> {
+        Arc::clone(&self.duties)
+    }
+
+    pub(super) fn has_duties(&self) -> bool {
+        Arc::strong_count(&self.duties) > 1
+    }
+
+    pub(super) fn has_queued(&self) -> bool {
+        !self.queue.borrow().tickets.is_empty()
+    }
+
     /// Reports the releases that are lost when the node stops.
     pub(crate) fn abandon(&self) {
-        if let leases @ 1.. = self.0.borrow().tickets.len() {
+        if let leases @ 1.. = self.queue.borrow().tickets.len() {
             warn!(
                 leases,
                 "lock releases are still waiting for quorum; these leases expire after their TTL"
@@ -74,12 +91,12 @@ impl Releases {
 
     /// Never returns.
     pub(crate) async fn run(&self, node: &Arc<Node>) {
-        let mut queue = self.0.subscribe();
+        let mut queue = self.queue.subscribe();
         while let Ok(ticket) =
             queue.wait_for(|it| !it.tickets.is_empty()).await.map(|it| it.tickets[0])
         {
             match apply(node, Command::Release(ticket)).await {
-                Ok(_) => self.0.send_modify(|queue| queue.remove(ticket)),
+                Ok(_) => self.queue.send_modify(|queue| queue.remove(ticket)),
                 Err(_) => sleep(PAUSE).await,
             }
         }

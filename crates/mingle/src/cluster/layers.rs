@@ -7,7 +7,9 @@ use mingle_wire::messaging::{Note, Publication};
 use mingle_wire::native::Replicated;
 
 use super::replicas::{self, ClusterLink};
+use super::shutdown::departure::Departure;
 use crate::driver::extension::Extension;
+use crate::driver::notices::Confirmation;
 use crate::driver::{Hooks, Task};
 use crate::messaging::{self, Compression, Messaging};
 use crate::replication::{self, ReplicaSet};
@@ -21,6 +23,7 @@ pub(super) struct Layers {
     pub(super) messaging: Arc<Messaging>,
     pub(super) replicas: Arc<ReplicaSet>,
     pub(super) serf: Arc<SerfLayer>,
+    pub(super) departure: Departure,
 }
 
 impl Layers {
@@ -42,7 +45,12 @@ impl Layers {
         ));
         let messaging =
             Messaging::new(Arc::clone(shared), streams, Arc::clone(&replicas), compression);
-        Self { messaging: Arc::new(messaging), replicas, serf: Arc::new(serf) }
+        Self {
+            messaging: Arc::new(messaging),
+            replicas,
+            serf: Arc::new(serf),
+            departure: Departure::new(),
+        }
     }
 }
 
@@ -71,6 +79,18 @@ impl Hooks for Layers {
 
     fn on_publication(&self, publication: &Publication<'_>, message: &[u8]) {
         self.messaging.topics.deliver_short(publication, message);
+    }
+
+    fn has_waiting_publications(&self) -> bool {
+        self.messaging.topics.has_waiting_broadcasts()
+    }
+
+    fn on_departure(&self, member: &str) -> bool {
+        self.departure.on_notice(member)
+    }
+
+    fn on_departure_confirmed(&self, confirmation: Confirmation) {
+        self.departure.on_confirmation(confirmation);
     }
 
     fn on_member_gone(&self, name: &str) {

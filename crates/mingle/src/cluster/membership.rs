@@ -1,6 +1,5 @@
 use std::io;
 use std::net::SocketAddr;
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,6 +9,7 @@ use tokio::time::timeout;
 
 use super::Cluster;
 use super::builder::Builder;
+use super::shutdown::report::Unfinished;
 use crate::addresses::join_address::ResolveError;
 use crate::driver::{Command, join_attempts};
 use crate::error::{ForgetError, LeaveError, NotSaved, SendError};
@@ -236,36 +236,25 @@ impl Cluster {
 
     /// Leaves the cluster, so that other members see this node as left and not as failed.
     ///
-    /// Waits until three live members have acknowledged it, or all if there are fewer, but at most
-    /// for `leave_timeout` (5 s). They inform the others. If there are Serf agents in the cluster,
-    /// the node first sends them Serf's own leave message, which takes two more gossip intervals.
-    /// The node keeps answering pings until [`Cluster::stop`]. Requests that no subscriber has taken
-    /// are refused, so that their callers can ask another member. A node that has written to a store
-    /// or published kept messages first waits up to a second for a member to get them.
+    /// The call takes at most a second longer than `leave_timeout` (5 s). It first takes as many steps of a
+    /// [graceful shutdown](crate::shutdown) as fit, and the receipt lists the rest. Use
+    /// [`Cluster::shutdown`] to choose the time limit. Requests that no subscriber has taken are rejected
+    /// immediately, so that their callers can try another member.
     ///
-    /// While it waits for Serf agents or for its writes, members see that it
-    /// [is leaving](Member::is_leaving). Call [`Cluster::announce_leaving`] to give them more time.
+    /// It then waits until three live members have acknowledged the leave, or all if there are fewer. They
+    /// inform the others. Serf agents first receive Serf's own leave message, which takes two gossip
+    /// intervals. The node keeps answering pings until [`Cluster::stop`].
+    ///
+    /// Members see that the node [is leaving](Member::is_leaving) if it has services or recent callers,
+    /// or if it has to wait. If you drop the future, the node continues to leave, and another call waits
+    /// for the result.
     ///
     /// # Errors
     ///
-    /// Fails if no member has acknowledged it, not even on a stream, or if the node has stopped.
+    /// Fails if no member has acknowledged it, not even on a stream, if an earlier call has already
+    /// returned, or if the node has stopped.
     pub async fn leave(&self) -> Result<LeaveReceipt, LeaveError> {
-        self.layers.messaging.requests.close();
-        if !self.node.shared.published.live_others().is_empty() {
-            self.hand_over().await;
-        }
-        let confirmed = self.node.order(Command::Leave).await.ok_or(LeaveError::Stopped)??;
-        Ok(LeaveReceipt { confirmed })
-    }
-
-    /// Waits until a member has this node's last writes, and announces the leave if that takes long.
-    async fn hand_over(&self) {
-        let mut hand_over = pin!(self.layers.replicas.hand_over());
-        if timeout(QUICK_HANDOVER, &mut hand_over).await.is_err() {
-            // Leaving works without the announcement, and reports the errors that matter.
-            let _ = self.announce_leaving().await;
-            hand_over.await;
-        }
+        self.leave_once().await
     }
 
     /// Marks a dead member as left, so that no member tries to reach it or counts it as failed. It
@@ -345,6 +334,9 @@ impl Cluster {
     }
 
     /// Stops the node, and returns when all its tasks have ended and its sockets are closed.
+    ///
+    /// It does not wait for other members, so responses and writes in transit can be lost. [`Cluster::shutdown`]
+    /// waits for them.
     pub async fn stop(&self) {
         self.node.shared.lifetime.stop.settle(true);
         self.stopped().await;
@@ -358,8 +350,6 @@ impl Cluster {
 
 /// The longest wait for the disk after a member was removed.
 const SAVE_TIMEOUT: Duration = Duration::from_secs(5);
-/// The longest delay of a goodbye without an announcement. One would not be earlier by enough to help.
-const QUICK_HANDOVER: Duration = Duration::from_millis(100);
 
 /// The result of leaving.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -367,4 +357,6 @@ const QUICK_HANDOVER: Duration = Duration::from_millis(100);
 pub struct LeaveReceipt {
     /// The members that have acknowledged that this node leaves: three, or all if there are fewer.
     pub confirmed: Vec<Arc<str>>,
+    /// The steps of a graceful shutdown that did not finish in time.
+    pub unfinished: Vec<Unfinished>,
 }

@@ -6,6 +6,7 @@ use mingle_wire::native::Replicated;
 
 use super::Task;
 use super::extension::Extension;
+use super::notices::Confirmation;
 use crate::streams::exchange::Open;
 
 /// Receives the traffic and the changes that concern the protocols on top of membership.
@@ -24,6 +25,15 @@ pub(crate) trait Hooks: Send + Sync + 'static {
 
     /// Receives a published message that arrived as a broadcast.
     fn on_publication(&self, publication: &Publication<'_>, message: &[u8]);
+
+    /// Returns `true` while such a message waits for a slow subscriber.
+    fn has_waiting_publications(&self) -> bool;
+
+    /// Notes that a member departs. Returns `true` unless this node has begun to depart too.
+    fn on_departure(&self, member: &str) -> bool;
+
+    /// Receives a member's confirmation of this node's departure.
+    fn on_departure_confirmed(&self, confirmation: Confirmation);
 
     /// Notes that a member has failed or was forgotten, before subscribers get the event.
     fn on_member_gone(&self, name: &str);

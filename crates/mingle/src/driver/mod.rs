@@ -11,6 +11,7 @@ mod hooks;
 pub(crate) mod join_attempts;
 mod launch;
 mod neighbours;
+pub(crate) mod notices;
 mod publish;
 mod replies;
 mod rest;
@@ -28,7 +29,7 @@ use mingle_proto::{
     RequestError, RequestId, Room, SendFailure, Sought,
 };
 use mingle_wire::messaging::Note;
-use mingle_wire::native::{Forget, Replicated};
+use mingle_wire::native::{Forget, Native, Replicated};
 use mingle_wire::{Checksum, Scratch, memberlist};
 use tokio::sync::{OwnedSemaphorePermit, mpsc, watch};
 use tokio::task::{self, AbortHandle, JoinSet};
@@ -254,12 +255,17 @@ impl Driver {
         let sealing = self.shared.traffic.sealer.current();
         let Self { node, recorder, hooks, extension, .. } = self;
         let refused = node.counters().refused_in_all();
+        let mut departure = None;
         let opened = sealing.envelope.open_packet(datagram, scratch, |body| {
             let is_allowed = || node.config().allows(from.ip());
             if let Some(packet) = Replicated::decode(body).filter(|_| is_allowed()) {
                 hooks.on_replica_packet(packet);
             } else if let Some(note) = Note::decode(body).filter(|_| is_allowed()) {
-                hooks.on_note(note);
+                if note.name == notices::NAME {
+                    departure = Some((note.sender.to_owned(), note.message.to_vec()));
+                } else {
+                    hooks.on_note(note);
+                }
             } else {
                 let take = |_| extension.take_secrets(node, from, body);
                 let blanked = recorder.as_ref().and_then(take);
@@ -283,6 +289,9 @@ impl Driver {
             }
         }
         self.drain();
+        if let Some((sender, message)) = departure {
+            self.on_departure_note(from, &sender, &message);
+        }
     }
 
     /// Reports an attempt of the node to reach a missing member or seed. Failures are normal while
@@ -516,6 +525,14 @@ impl Driver {
     }
 
     fn send_packet(&mut self, to: SocketAddr, checksum: Checksum, outbox: &mut Outbox) {
+        if self.hooks.has_waiting_publications()
+            && let Ok(Native::Through { ticket, reached }) = Native::decode(&outbox.body)
+        {
+            // Without the checksum of the receivers, the publisher asks for confirmations on streams,
+            // where they can wait for the subscriber.
+            outbox.body.clear();
+            Native::Through { ticket, reached }.encode(&mut outbox.body);
+        }
         let sealing = self.shared.traffic.sealer.current();
         let nonce = sealing.nonce(|nonce| self.nonces.fill(nonce));
         let packet = outbox.seal(&sealing.envelope, checksum, &nonce);

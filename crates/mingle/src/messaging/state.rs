@@ -6,6 +6,7 @@ use tokio::sync::Semaphore;
 use super::publishing::numbers::Numbers;
 use super::publishing::topics::Topics;
 use super::publishing::transfer::Transfers;
+use super::sessions::in_flight::{InFlight, is_for_application};
 use super::sessions::pool::Sessions;
 use super::sessions::reply::IncomingRequest;
 use super::{ByteStream, Compression, Target};
@@ -22,6 +23,7 @@ pub(crate) struct Messaging {
     pub(crate) sessions: Sessions,
     /// Requests that wait for a subscriber.
     pub(crate) requests: WorkQueues<IncomingRequest>,
+    pub(crate) in_flight: InFlight,
     /// Streams of bytes that wait for a subscriber.
     pub(crate) streams: Arc<WorkQueues<ByteStream>>,
     pub(crate) topics: Topics,
@@ -49,6 +51,7 @@ impl Messaging {
             compression,
             sessions: Sessions::default(),
             requests: WorkQueues::default(),
+            in_flight: InFlight::default(),
             streams,
             topics: Topics::new(Arc::clone(&shared)),
             transfers: Transfers::default(),
@@ -83,6 +86,11 @@ impl Messaging {
             });
         }
         members
+    }
+
+    /// Ends the application's subscriptions to requests, and rejects those that wait.
+    pub(crate) fn reject_requests(&self) {
+        self.requests.close_where(is_for_application);
     }
 
     /// Ends all calls and subscriptions.

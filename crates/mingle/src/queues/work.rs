@@ -16,12 +16,20 @@ struct Table<T> {
     queues: BTreeMap<Arc<str>, Weak<WorkQueue<T>>>,
     /// The number of the last subscriber.
     last_consumer: u64,
-    is_closed: bool,
+    /// Selects the names that take no more items.
+    is_closed: fn(&str) -> bool,
+    /// `true` once all names are closed.
+    has_ended: bool,
 }
 
 impl<T> Default for WorkQueues<T> {
     fn default() -> Self {
-        Self(Mutex::new(Table { queues: BTreeMap::new(), last_consumer: 0, is_closed: false }))
+        Self(Mutex::new(Table {
+            queues: BTreeMap::new(),
+            last_consumer: 0,
+            is_closed: |_| false,
+            has_ended: false,
+        }))
     }
 }
 
@@ -43,10 +51,12 @@ impl<T> WorkQueues<T> {
         let mut table = lock(&self.0);
         table.queues.retain(|_, queue| queue.strong_count() > 0);
         let queue = table.queues.get(name).and_then(Weak::upgrade).unwrap_or_else(|| {
-            let is_closed = table.is_closed;
+            let is_closed = table.has_ended || (table.is_closed)(name);
             let state = State { items: VecDeque::new(), consumers: BTreeMap::new(), is_closed };
             let queue = Arc::new(WorkQueue(Mutex::new(state)));
-            table.queues.insert(name.into(), Arc::downgrade(&queue));
+            if !is_closed {
+                table.queues.insert(name.into(), Arc::downgrade(&queue));
+            }
             queue
         });
         table.last_consumer += 1;
@@ -60,9 +70,17 @@ impl<T> WorkQueues<T> {
 
     /// Ends all subscriptions, and drops the items that nobody has taken.
     pub(crate) fn close(&self) {
+        lock(&self.0).has_ended = true;
+        self.close_where(|_| true);
+    }
+
+    /// Closes only the names that `is_closed` selects.
+    pub(crate) fn close_where(&self, is_closed: fn(&str) -> bool) {
         let mut table = lock(&self.0);
-        table.is_closed = true;
-        let queues = std::mem::take(&mut table.queues);
+        table.is_closed = is_closed;
+        let (queues, open): (BTreeMap<_, _>, _) =
+            std::mem::take(&mut table.queues).into_iter().partition(|(name, _)| is_closed(name));
+        table.queues = open;
         drop(table);
         for queue in queues.values().filter_map(Weak::upgrade) {
             let mut items = VecDeque::new();
@@ -76,7 +94,9 @@ impl<T> WorkQueues<T> {
 
 impl<T> WorkQueue<T> {
     pub(crate) fn push(&self, item: T) {
-        self.change(|state| state.items.push_back(item));
+        // The item of a closed queue is dropped outside of the lock.
+        let mut item = Some(item);
+        self.change(|state| state.items.extend(item.take_if(|_| !state.is_closed)));
     }
 
     /// Returns the number of items that nobody has taken.

@@ -79,8 +79,8 @@ pub(crate) struct State {
 }
 
 /// The first pause before confirmations are requested again. It doubles up to [`LONGEST_RETRY`].
-const FIRST_RETRY: Duration = Duration::from_millis(25);
-const LONGEST_RETRY: Duration = Duration::from_millis(400);
+pub(super) const FIRST_RETRY: Duration = Duration::from_millis(25);
+pub(super) const LONGEST_RETRY: Duration = Duration::from_millis(400);
 /// The most peers to ask at once, so that their answers fit into the receive buffer.
 const MAX_ASKED: usize = 512;
 /// The longest wait for peers before an orderly end, besides the round trips for a pull on a new stream.
@@ -207,10 +207,13 @@ impl Core {
         machine.holders(id).filter_map(|peer| Some(listed.get(&peer)?.name().into())).collect()
     }
 
+    pub(super) fn handover_time(&self) -> Duration {
+        HANDOVER + HANDOVER_ROUND_TRIPS * self.lock().machine.round_trip()
+    }
+
     /// Gives peers a moment to pull this node's last writes, before an orderly end.
     pub(super) async fn hand_over(&self) {
-        let rtt = self.lock().machine.round_trip();
-        let deadline = Instant::now() + HANDOVER + HANDOVER_ROUND_TRIPS * rtt;
+        let deadline = Instant::now() + self.handover_time();
         let last = Vec::from_iter(self.lock().machine.replica().last_writes());
         let missing = |machine: &Machine, holders: &[SocketAddr]| {
             holders.is_empty().then(|| machine.contacts().take(4).collect())

@@ -36,6 +36,7 @@ mod error;
 mod feeds;
 mod file;
 mod first_sync;
+mod last_writes;
 mod link;
 mod replica_set;
 mod replicator;
@@ -53,6 +54,7 @@ pub use status::{Fault, Status};
 
 pub(crate) use self::core::{Core, Listed, Reader, Settings};
 pub(crate) use feeds::read_push;
+pub(crate) use last_writes::LastWrites;
 pub(crate) use link::{Link, Purpose};
 pub(crate) use replica_set::{Packet, Plan, ReplicaSet};
 pub(crate) use task::spawn;

@@ -8,7 +8,6 @@ use std::time::Duration;
 use mingle_wire::native::Replicated;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
-use tokio::task::JoinSet;
 
 use super::{Core, DEFAULT_LIMIT, OpenError, Settings, Status};
 use crate::error::StartError;
@@ -141,24 +140,13 @@ impl ReplicaSet {
         self.opening.try_lock().is_ok() && !lock(&self.running).as_ref().is_some_and(is_open)
     }
 
-    fn cores(&self) -> Vec<Arc<Core>> {
+    pub(crate) fn cores(&self) -> Vec<Arc<Core>> {
         lock(&self.running).iter().flatten().filter_map(|(_, it)| it.core.upgrade()).collect()
     }
 
     /// Returns the condition of all open replicas.
     pub(crate) fn statuses(&self) -> Vec<Status> {
         self.cores().iter().filter(|it| !it.stopped.is_set()).map(|it| Status::of(it)).collect()
-    }
-
-    /// Gives peers a moment to pull the last writes of all replicas.
-    pub(crate) async fn hand_over(&self) {
-        let mut tasks = JoinSet::new();
-        for core in self.cores() {
-            if core.lock().machine.replica().last_writes().next().is_some() {
-                tasks.spawn_on(async move { core.hand_over().await }, &self.runtime);
-            }
-        }
-        while tasks.join_next().await.is_some() {}
     }
 
     /// Closes all replicas. The future waits until they are saved.

@@ -58,6 +58,8 @@ pub(crate) struct Run {
     pub(crate) is_leaving: Cell<bool>,
     /// `true` if `Cluster::leave` has succeeded.
     pub(crate) has_left: Cell<bool>,
+    /// `true` if `Cluster::shutdown` has returned a complete report.
+    pub(crate) has_shut_down: Cell<bool>,
     /// `true` if its host has lost power, so that its port was not simply closed.
     pub(crate) is_silent: Cell<bool>,
     /// `true` once an operator has begun to remove the member.
@@ -117,6 +119,7 @@ impl Fleet {
             ended: Cell::new(None),
             is_leaving: Cell::new(false),
             has_left: Cell::new(false),
+            has_shut_down: Cell::new(false),
             is_silent: Cell::new(false),
             is_removed: Cell::new(false),
             member: RefCell::default(),

@@ -4,7 +4,7 @@ use std::iter;
 use std::marker::PhantomData;
 use std::ops::Deref;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -33,6 +33,7 @@ pub struct Requests<R> {
     compression: Compression,
     name: Arc<str>,
     queue: Consumer<IncomingRequest>,
+    tokens: Weak<()>,
     kind: PhantomData<fn() -> R>,
 }
 
@@ -40,7 +41,8 @@ impl<R: Exchange> Requests<R> {
     pub(crate) fn new(messaging: &Messaging, name: &str) -> Self {
         let queue = messaging.requests.subscribe(name);
         let (shared, compression) = (Arc::clone(&messaging.shared), messaging.compression.clone());
-        Self { shared, compression, name: name.into(), queue, kind: PhantomData }
+        let tokens = messaging.in_flight.tokens(name);
+        Self { shared, compression, name: name.into(), queue, tokens, kind: PhantomData }
     }
 
     /// Waits for the next request. Returns `None` when the node leaves or stops.
@@ -52,17 +54,19 @@ impl<R: Exchange> Requests<R> {
 
     fn poll(&self, context: &mut Context<'_>) -> Poll<Option<Call<R>>> {
         loop {
+            // Taken first, so that a shutdown cannot miss a request that is being decoded.
+            let token = self.tokens.upgrade();
             let Some(incoming) = std::task::ready!(self.queue.poll_next(context)) else {
                 return Poll::Ready(None);
             };
-            if let Some(call) = self.open(incoming) {
+            if let Some(call) = self.open(incoming, token) {
                 return Poll::Ready(Some(call));
             }
         }
     }
 
     /// Decodes a request. Refuses it if nobody waits any longer, or if it is of another type.
-    fn open(&self, incoming: IncomingRequest) -> Option<Call<R>> {
+    fn open(&self, incoming: IncomingRequest, token: Option<Arc<()>>) -> Option<Call<R>> {
         let IncomingRequest { from, deadline, payload, mut reply } = incoming;
         if self.shared.clock.until(deadline).is_zero() {
             reply.answer(Outcome::Expired, Payload::default());
@@ -72,6 +76,9 @@ impl<R: Exchange> Requests<R> {
             Ok(request) => {
                 if !reply.take() {
                     return None;
+                }
+                if let Some(token) = token {
+                    reply.track(token);
                 }
                 let (shared, compression) = (Arc::clone(&self.shared), self.compression.clone());
                 let reply = Mutex::new(Some(reply));
@@ -145,7 +152,7 @@ impl<R: Exchange> Call<R> {
         .await;
     }
 
-    /// Sends the answer. It does not wait for the caller.
+    /// Sends the answer. It does not wait for the caller, but a [shutdown](crate::shutdown) does.
     ///
     /// # Errors
     ///

@@ -58,6 +58,11 @@ impl FrameStream {
         Ok(Sent { length: self.outgoing.len() })
     }
 
+    /// Ends this node's direction of the stream after the last frames.
+    pub(super) fn poll_shutdown(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Ended>> {
+        self.records.poll_shutdown(context).map_err(|error| self.broken(&error.into()))
+    }
+
     /// Returns `true` if the stream has accepted everything.
     fn flush(&mut self, context: &mut Context<'_>) -> Result<bool, Ended> {
         match self.records.poll_flush(context) {

@@ -2,6 +2,7 @@
 
 pub(crate) mod calling;
 mod frames;
+pub(crate) mod in_flight;
 pub(crate) mod pool;
 pub(crate) mod reply;
 mod served;

@@ -25,6 +25,8 @@ pub(crate) struct ReplyTo {
     to: Caller,
     is_taken: bool,
     is_answered: bool,
+    /// Makes a shutdown wait for the response.
+    token: Option<Arc<()>>,
 }
 
 enum Caller {
@@ -36,12 +38,25 @@ impl ReplyTo {
     /// Creates the reply to a request of this node itself.
     pub(crate) fn local() -> (Self, oneshot::Receiver<(Outcome, Payload)>) {
         let (sender, answer) = oneshot::channel();
-        (Self { to: Caller::Local(Some(sender)), is_taken: false, is_answered: false }, answer)
+        (
+            Self {
+                to: Caller::Local(Some(sender)),
+                is_taken: false,
+                is_answered: false,
+                token: None,
+            },
+            answer,
+        )
     }
 
     /// Creates the reply to a call on the session of a peer.
     pub(super) fn remote(session: Arc<Served>, id: u32) -> Self {
-        Self { to: Caller::Remote { session, id }, is_taken: false, is_answered: false }
+        Self {
+            to: Caller::Remote { session, id },
+            is_taken: false,
+            is_answered: false,
+            token: None,
+        }
     }
 
     /// Notes that a subscriber has taken the request. Returns `false` if nobody waits for the answer any
@@ -51,6 +66,14 @@ impl ReplyTo {
         match &self.to {
             Caller::Remote { session, id } => session.taken(*id),
             Caller::Local(sender) => sender.as_ref().is_some_and(|sender| !sender.is_closed()),
+        }
+    }
+
+    /// Counts the request as work of the application until this reply is dropped.
+    pub(crate) fn track(&mut self, token: Arc<()>) {
+        self.token = Some(token);
+        if let Caller::Remote { session, .. } = &self.to {
+            session.begin_handler();
         }
     }
 
@@ -83,6 +106,9 @@ impl Drop for ReplyTo {
         if !self.is_answered {
             let outcome = if self.is_taken { Outcome::Unanswered } else { Outcome::NoSubscriber };
             self.answer(outcome, Payload::default());
+        }
+        if let (Some(_), Caller::Remote { session, .. }) = (&self.token, &self.to) {
+            session.end_handler();
         }
     }
 }

@@ -19,9 +19,37 @@ pub(super) struct State {
     /// Subscribers that want to know when a call is cancelled.
     watchers: Vec<(u32, Waker)>,
     is_closed: bool,
+    /// The number of requests that the application works on; `None` before the first.
+    handlers: Option<usize>,
+    /// `true` if the node shuts down.
+    is_finishing: bool,
+}
+
+impl State {
+    /// Returns `true` once the last response before a shutdown has been written.
+    pub(super) fn is_finished(&self) -> bool {
+        self.is_finishing && self.handlers == Some(0) && !self.responder.has_output()
+    }
 }
 
 impl Served {
+    pub(super) fn begin_handler(&self) {
+        *lock(&self.0).handlers.get_or_insert(0) += 1;
+    }
+
+    pub(super) fn end_handler(&self) {
+        self.change(|state| state.handlers = state.handlers.map(|count| count - 1));
+    }
+
+    /// Returns `true` if the application has taken any request of this session.
+    pub(super) fn has_served(&self) -> bool {
+        lock(&self.0).handlers.is_some()
+    }
+
+    pub(super) fn finish(&self) {
+        self.change(|state| state.is_finishing = true);
+    }
+
     /// Notes that a subscriber has taken a call. Returns `false` if nobody waits for the answer.
     pub(super) fn taken(&self, id: u32) -> bool {
         self.change(|state| state.responder.taken(id))
@@ -38,7 +66,8 @@ impl Served {
     fn change<R>(&self, change: impl FnOnce(&mut State) -> R) -> R {
         let mut state = lock(&self.0);
         let result = change(&mut state);
-        let task = if state.responder.has_output() { state.task.take() } else { None };
+        let has_work = state.responder.has_output() || state.is_finished();
+        let task = if has_work { state.task.take() } else { None };
         drop(state);
         if let Some(task) = task {
             task.wake();

@@ -2,7 +2,7 @@
 
 use std::future::poll_fn;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -32,6 +32,15 @@ pub(crate) struct Serving {
     peer: Peer,
     /// Set when the peer sends something.
     is_used: bool,
+    output: Output,
+}
+
+/// The state of this node's direction of the stream.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Output {
+    Open,
+    Closing,
+    Closed,
 }
 
 struct Peer {
@@ -44,7 +53,8 @@ impl Serving {
     pub(crate) fn new(records: Records, messaging: Arc<Messaging>, name: Arc<str>) -> Self {
         let frames = FrameStream::new(records, Arc::clone(&messaging.shared));
         let peer = Peer { name, messaging, session: Arc::default() };
-        Self { frames, peer, is_used: false }
+        peer.messaging.in_flight.add(&peer.name, &peer.session);
+        Self { frames, peer, is_used: false, output: Output::Open }
     }
 
     pub(crate) async fn run(mut self) {
@@ -62,6 +72,9 @@ impl Serving {
 
     /// Sends and receives as much as is possible now. Ready when the session has ended.
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        if self.output != Output::Open {
+            return self.poll_close(context);
+        }
         for _ in 0..ROUNDS {
             let (mut is_behind, waker) = (false, context.waker().clone());
             let sent = self.frames.send(context, |body| {
@@ -73,8 +86,14 @@ impl Serving {
                     state.responder.write(body);
                 }
                 is_behind = state.responder.unsent_answers() >= MAX_UNSENT;
+                if state.is_finished() {
+                    self.output = Output::Closing;
+                }
             });
             let Ok(sent) = sent else { return Poll::Ready(()) };
+            if self.output == Output::Closing {
+                return self.poll_close(context);
+            }
             if is_behind {
                 if sent.is_empty() {
                     return Poll::Pending;
@@ -91,6 +110,29 @@ impl Serving {
         }
         context.waker().wake_by_ref();
         Poll::Pending
+    }
+
+    /// Waits until the peer closes the stream in turn, which proves that it has read every response.
+    /// A completed write only proves that they are in a buffer, which may not outlive the process.
+    fn poll_close(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        if self.output == Output::Closing {
+            match self.frames.poll_shutdown(context) {
+                Poll::Ready(Ok(())) => self.output = Output::Closed,
+                Poll::Ready(Err(Ended)) => return Poll::Ready(()),
+                Poll::Pending => {}
+            }
+        }
+        if ready!(self.frames.poll_receive(context, |_| true)).is_err() {
+            return Poll::Ready(());
+        }
+        context.waker().wake_by_ref();
+        Poll::Pending
+    }
+}
+
+impl Drop for Peer {
+    fn drop(&mut self) {
+        self.messaging.in_flight.remove(&self.session);
     }
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use mingle_council::{Error, Lock, Name, Status};
 use tokio::sync::oneshot;
-use tokio::task::JoinSet;
+use tokio::task::{JoinSet, spawn_local};
 use tokio::time::{sleep, timeout};
 
 use super::{Script, Workload, ensure};
@@ -103,6 +103,16 @@ impl Workload for Locks {
         member.repeat(&self, 1500, Self::list);
     }
 
+    fn before_shutdown<'a>(&'a self, member: &'a Member) -> Script<'a> {
+        let name = member.fleet.unique().to_string();
+        self.long.borrow_mut().push((name.clone(), Rc::clone(&member.run)));
+        Box::pin(async move {
+            if let Ok(Ok(lock)) = timeout(SECOND, member.council().lock(name).ttl(HOUR)).await {
+                spawn_local(async move { lock.lost().await });
+            }
+        })
+    }
+
     fn finish<'a>(&'a self, site: &'a Site) -> Script<'a> {
         Box::pin(async move {
             site.eventually(async || self.are_all_released(site).await).await;
@@ -191,7 +201,8 @@ impl Locks {
         ensure!(status.leader.is_some() && are_well, "the council has not recovered: {status:?}");
         let is_held = |name: &str| status.held.iter().any(|held| held.name == Name::lock(name));
         // A process that was killed could not release its locks.
-        for (name, run) in self.long.borrow().iter().filter(|(_, run)| run.is_running()) {
+        let must_release = |run: &Run| run.is_running() || run.has_shut_down.get();
+        for (name, run) in self.long.borrow().iter().filter(|(_, run)| must_release(run)) {
             ensure!(!is_held(name), "{} has not released the lock {name}", run.name());
         }
         ensure!(!NAMES.into_iter().any(is_held), "an abandoned lease has not expired: {status:?}");

@@ -1,16 +1,18 @@
 //! A request runs at most once, on a member of its target, and never after `NotSent`. Its response
 //! reaches the right caller in time.
 
+use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use mingle::CallError;
-use mingle::messaging::{Call, Raw};
+use mingle::messaging::{Call, Raw, Unclear};
 use tokio::task::spawn_local;
 use tokio::time::{sleep, timeout};
 
 use super::Workload;
 use crate::SECOND;
+use crate::fleet::Fleet;
 use crate::ledger::{Audience, Ledger, any_length, check_receipt, number_of, payload};
 use crate::member::Member;
 
@@ -18,6 +20,8 @@ use crate::member::Member;
 pub(super) struct Requests {
     for_one: Ledger,
     for_all: Ledger,
+    /// The requests for one member whose connections have ended on a healthy network.
+    disconnected: RefCell<Vec<u64>>,
 }
 
 impl Workload for Requests {
@@ -40,6 +44,14 @@ impl Workload for Requests {
         }
         member.repeat(&self, 300, Self::request);
         member.repeat(&self, 2000, Self::request_all);
+    }
+
+    fn observe(&self, _fleet: &Fleet) {
+        for &number in &*self.disconnected.borrow() {
+            let is_lost =
+                self.for_one.get(number).arrivals.iter().any(|run| run.has_shut_down.get());
+            assert!(!is_lost, "a complete shutdown has cut off the response to {number}");
+        }
     }
 }
 
@@ -106,6 +118,11 @@ impl Requests {
             }
             Err(error) => {
                 self.for_one.fail(number, &error);
+                if matches!(error, CallError::Unclear { why: Unclear::Disconnected, .. })
+                    && fleet.witnesses(began).iter().any(|it| it.run.id == member.run.id)
+                {
+                    self.disconnected.borrow_mut().push(number);
+                }
                 member.tolerate("a request", &error);
             }
         }

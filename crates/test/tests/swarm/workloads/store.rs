@@ -4,6 +4,7 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::time::Duration;
 
 use mingle_store::{Change, Entry, Version, Watch, WriteError};
 
@@ -100,6 +101,10 @@ struct Confirmed {
 const PERMANENT: &str = "writes/permanent/";
 const REMOVABLE: &str = "writes/removable/";
 
+fn last_key(member: &Member) -> String {
+    format!("writes/last/{:08}", member.run.id)
+}
+
 impl Workload for Writes {
     fn successes(&self) -> &'static [&'static str] {
         &["put", "removal"]
@@ -118,6 +123,21 @@ impl Workload for Writes {
             }
         });
         member.repeat(&self, 400, Self::write);
+    }
+
+    fn before_shutdown<'a>(&'a self, member: &'a Member) -> Script<'a> {
+        let value = payload(member.run.id, 1 << member.fleet.number(4..=15));
+        Box::pin(async move { drop(member.store().put(last_key(member), value).await.unwrap()) })
+    }
+
+    fn after_shutdown(&self, member: &Member, began: Duration) {
+        let (fleet, key) = (&member.fleet, last_key(member));
+        let is_held = fleet.members().iter().any(|other| other.store().get(&key).is_some());
+        let mut runs =
+            fleet.last_runs().into_iter().flat_map(|it| fleet.runs_since(it.name(), began));
+        let may_have_lost_holder =
+            runs.any(|run| run.id != member.run.id && run.member().is_none());
+        assert!(is_held || may_have_lost_holder, "a complete shutdown has lost {key}");
     }
 
     fn settled(&self, fleet: &Fleet) -> Result<(), String> {
