@@ -16,15 +16,17 @@ use crate::shell::{cargo, oldest_rust, packages, root, run as shell, target_fold
 use crate::tools;
 
 /// Builds and runs each program with the newest versions of its dependencies, and again with the
-/// oldest versions and the oldest Rust that the library allows. Then runs the tests of the guide to
-/// `mingle-test`.
+/// oldest versions and the oldest Rust that the library allows. Then builds the load-balancing programs,
+/// and runs the tests of the guide to `mingle-test`.
 ///
 /// # Errors
 ///
 /// Returns the error of the first program that does not build or run.
 pub(crate) fn run() -> Result<()> {
     let oldest = oldest_versions()?;
-    let programs = [first_program()?, embedding()?];
+    let state =
+        explained("docs/guides/library/embedding.md", "crates/mingle/examples/member_state.rs")?;
+    let programs = [first_program()?, embedding()?, state];
     let old_rustc = tools::rustc(&oldest_rust("mingle")?)?;
     for (which, versions, rustc) in
         [("newest", "", Path::new("rustc")), ("oldest", &oldest, &old_rustc)]
@@ -35,6 +37,12 @@ pub(crate) fn run() -> Result<()> {
                 .run("run", versions, rustc)
                 .with_context(|| format!("{} with the {which} versions", program.page))?;
         }
+    }
+    for file in ["crates/services/examples/balance.rs", "crates/services/tests/downstream/tonic.rs"]
+    {
+        println!("{file} with the newest versions of its dependencies");
+        let program = explained("docs/guides/library/tower.md", file)?;
+        program.run("build", "", Path::new("rustc")).context(file)?;
     }
     let guide = testing()?;
     println!("{} without exact replay", guide.page);
@@ -61,19 +69,18 @@ fn first_program() -> Result<Program> {
     Ok(Program { page, dependencies: dependencies(page, &text)?, source })
 }
 
-/// Returns the program that `docs/guides/library/embedding.md` explains.
 fn embedding() -> Result<Program> {
-    let page = "docs/guides/library/embedding.md";
-    let text = fs::read_to_string(root().join(page))?;
-    let source = fs::read_to_string(root().join("crates/mingle/examples/embedding.rs"))?;
-    Ok(Program { page, dependencies: dependencies(page, &text)?, source })
+    explained("docs/guides/library/embedding.md", "crates/mingle/examples/embedding.rs")
 }
 
-/// Returns the tests that `docs/guides/library/testing.md` explains.
 fn testing() -> Result<Program> {
-    let page = "docs/guides/library/testing.md";
+    explained("docs/guides/library/testing.md", "crates/test/tests/world/fence.rs")
+}
+
+/// Returns the program in a file, with the dependencies from the page that explains it.
+fn explained(page: &'static str, file: &str) -> Result<Program> {
     let text = fs::read_to_string(root().join(page))?;
-    let source = fs::read_to_string(root().join("crates/test/tests/world/fence.rs"))?;
+    let source = fs::read_to_string(root().join(file))?;
     Ok(Program { page, dependencies: dependencies(page, &text)?, source })
 }
 

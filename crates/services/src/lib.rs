@@ -43,6 +43,11 @@
 //! This crate does not run health checks. Your program reports its own health with
 //! [`Services::set_status`]. mingle agents do run checks, and share the same catalogue.
 //!
+//! # Load balancing
+//!
+//! With the `tower` feature, `Services::discover` supplies the healthy instances of a service to the
+//! load balancers of tower and tonic.
+//!
 //! # Tag usage
 //!
 //! Services are announced in a tag. They use up to 100 bytes of the member's tag space, plus one
@@ -52,6 +57,8 @@
 mod services;
 mod shared;
 mod task;
+#[cfg(feature = "tower")]
+pub mod tower;
 mod watch;
 mod zones;
 

@@ -146,6 +146,7 @@ const BUILDS: &[Step] = &[
                 "docs/start/library.md",
                 "docs/guides/library/embedding.md",
                 "docs/guides/library/testing.md",
+                "docs/guides/library/tower.md",
             ],
         ],
     ),

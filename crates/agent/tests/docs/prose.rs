@@ -62,7 +62,9 @@ fn rust_blocks_are_copied_from_tested_code() {
     let library = fs::read_to_string(root().join("crates/mingle/src/lib.rs")).unwrap();
     let first_page = library.lines().filter_map(|line| line.strip_prefix("//!"));
     sources.push(first_page.collect::<Vec<_>>().join("\n"));
-    sources.push(fs::read_to_string(root().join("crates/test/tests/world/fence.rs")).unwrap());
+    for file in ["crates/test/tests/world/fence.rs", "crates/services/tests/downstream/tonic.rs"] {
+        sources.push(fs::read_to_string(root().join(file)).unwrap());
+    }
     let sources: Vec<_> = sources.iter().map(|source| without_indents(source)).collect();
     for page in pages() {
         for block in page.blocks().unwrap_or_else(|error| panic!("{error}")) {
