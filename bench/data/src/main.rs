@@ -1,10 +1,19 @@
-//! Measures the store next to chitchat, and the council next to etcd, on the loopback interface.
+//! Measures the store and per-member state next to chitchat, and the council next to etcd.
 
+mod gauges;
 mod locks;
+mod member_state;
+mod nodes;
 mod stores;
 
+use std::alloc::System;
+
 use anyhow::{Result, bail};
+use stats_alloc::{INSTRUMENTED_SYSTEM, StatsAlloc};
 use tokio::process::Command;
+
+#[global_allocator]
+static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
 
 #[tokio::main]
 async fn main() -> Result<()> {
@@ -12,10 +21,13 @@ async fn main() -> Result<()> {
     match Vec::from_iter(arguments.iter().map(String::as_str))[..] {
         ["stores"] => stores::compare().await,
         ["locks"] => locks::compare().await,
+        ["member-state"] => member_state::compare().await,
+        ["member-state", "mingle"] => member_state::measure_mingle().await,
+        ["member-state", "chitchat"] => member_state::measure_chitchat().await,
         ["store", "mingle"] => stores::measure_mingle().await,
         ["store", interval] => stores::measure_chitchat(interval.parse()?).await,
         ["voter", name, folder, seed] => locks::vote(name, folder, seed).await,
-        _ => bail!("name a comparison: stores or locks"),
+        _ => bail!("name a comparison: stores, member-state or locks"),
     }
 }
 

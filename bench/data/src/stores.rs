@@ -1,18 +1,15 @@
 //! 64 nodes of one system in one process: time until all have a new value, traffic and memory.
 
-use std::fs;
-use std::hash::{BuildHasher, RandomState};
-use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
-use chitchat::transport::UdpTransport;
-use chitchat::{ChitchatConfig, ChitchatId, ProtocolVersion, spawn_chitchat};
+use anyhow::{Result, ensure};
 use mingle::Cluster;
 use mingle_store::Store;
 use tokio::time::sleep;
 
-const NODES: u8 = 64;
+use crate::gauges::{memory, traffic};
+use crate::nodes::{NODES, hexadecimal, start_chitchat, start_mingle};
+
 /// The entries that all nodes have before the measurement.
 const ENTRIES: usize = 1000;
 const ROUNDS: usize = 11;
@@ -32,22 +29,12 @@ pub(crate) async fn compare() -> Result<()> {
     Ok(())
 }
 
-fn address(node: u8) -> SocketAddr {
-    ([127, 78, 0, node + 1], 7946).into()
-}
-
-/// Returns random hexadecimal digits, because chitchat needs text and compresses it.
-fn value() -> String {
-    (0..6).map(|_| format!("{:016x}", RandomState::new().hash_one(()))).collect()
-}
-
 pub(crate) async fn measure_mingle() -> Result<()> {
     let (empty, mut stores) = (memory()?, Vec::new());
     for n in 0..NODES {
-        let node = Cluster::builder(format!("node-{n}")).bind(address(n)).seeds([address(0)]);
-        stores.push(Store::open(&node.start().await?, "bench").await?);
+        stores.push(Store::open(&start_mingle(n).await?, "bench").await?);
     }
-    let put = async |key: &str| Ok(stores[0].put(key, value()).await.map(drop)?);
+    let put = async |key: &str| Ok(stores[0].put(key, hexadecimal()).await.map(drop)?);
     let has = async |node: usize, key: &str| stores[node].get(key).is_some();
     measure("mingle", empty, put, has).await
 }
@@ -55,24 +42,10 @@ pub(crate) async fn measure_mingle() -> Result<()> {
 pub(crate) async fn measure_chitchat(interval: u64) -> Result<()> {
     let (empty, mut nodes) = (memory()?, Vec::new());
     for n in 0..NODES {
-        let config = ChitchatConfig {
-            chitchat_id: ChitchatId::new(format!("node-{n}"), 0, address(n)),
-            cluster_id: "bench".to_owned(),
-            gossip_interval: Duration::from_millis(interval),
-            listen_addr: address(n),
-            seed_nodes: vec![address(0).to_string()],
-            failure_detector_config: Default::default(),
-            marked_for_deletion_grace_period: Duration::from_secs(3600),
-            catchup_callback: None,
-            extra_liveness_predicate: None,
-            protocol_version: ProtocolVersion::V1,
-        };
-        nodes.push(spawn_chitchat(config, Vec::new(), &UdpTransport).await?);
-        // Real nodes do not gossip in step.
-        sleep(Duration::from_millis(interval) / NODES.into()).await;
+        nodes.push(start_chitchat(n, Duration::from_millis(interval)).await?);
     }
     let put = async |key: &str| {
-        nodes[0].chitchat().lock().await.self_node_state().set(key, value());
+        nodes[0].chitchat().lock().await.self_node_state().set(key, hexadecimal());
         Ok(())
     };
     let has = async |node: usize, key: &str| {
@@ -126,7 +99,7 @@ async fn reopen(entries: usize) -> Result<()> {
     let store = Store::open_with_limit(&node, "bench", 1 << 30).await?;
     let began = Instant::now();
     for entry in 0..entries {
-        store.put(format!("route/{entry}"), value()).await?;
+        store.put(format!("route/{entry}"), hexadecimal()).await?;
     }
     store.close().await;
     let (writing, began) = (began.elapsed(), Instant::now());
@@ -135,20 +108,4 @@ async fn reopen(entries: usize) -> Result<()> {
     println!("{entries} entries are written in {writing:.2?}, and open in {:.2?}", began.elapsed());
     node.stop().await;
     Ok(())
-}
-
-/// Returns the bytes on the loopback interface so far, with all headers.
-fn traffic() -> Result<u64> {
-    number_after("/proc/net/dev", "lo:")
-}
-
-/// Returns the resident memory of this process, in kB.
-fn memory() -> Result<u64> {
-    number_after("/proc/self/status", "VmRSS:")
-}
-
-fn number_after(file: &str, label: &str) -> Result<u64> {
-    let text = fs::read_to_string(file)?;
-    let number = text.split_once(label).and_then(|(_, rest)| rest.split_whitespace().next());
-    Ok(number.with_context(|| format!("{file} has no {label}"))?.parse()?)
 }
