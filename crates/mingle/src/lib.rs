@@ -75,6 +75,7 @@
 //! | Task | Use |
 //! |---|---|
 //! | Advertise a fact about this node, such as its role | [`set_tag`](Cluster::set_tag). All current and future members eventually see the latest value. A node's tags can total 512 bytes. |
+//! | Publish up to 1 MiB of keys and values about this node | The [`member_state`] module |
 //! | Exchange events and queries with mingle agents or Serf agents | The [`serf`] module |
 //! | Spread retained messages among peers that you list, without a cluster | [`Rumors::publish`](rumors::Rumors::publish) |
 //! | Share data in a replicated key-value store | The `mingle-store` crate |
@@ -120,6 +121,7 @@ pub mod events;
 #[doc(hidden)]
 pub mod host;
 pub mod join;
+pub mod member_state;
 pub mod messaging;
 pub mod monitoring;
 pub mod placement;
@@ -129,6 +131,7 @@ pub mod replication;
 pub mod ring;
 pub mod rumors;
 pub mod serf;
+pub mod shutdown;
 #[doc(hidden)]
 pub mod sync;
 pub mod tags;

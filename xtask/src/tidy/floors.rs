@@ -38,7 +38,7 @@ const AGENT: Floors = Floors {
 /// Membership begins with `events`, so it knows neither messaging nor replication.
 const LIBRARY: Floors = Floors {
     src: "crates/mingle/src/",
-    order: "serf rumors cluster serf_layer messaging replication placement \
+    order: "member_state serf rumors cluster serf_layer messaging replication placement \
             events tags driver disk streams shared packets user_messages history join registry transport \
             refusals random error encryption addresses queues stats meta histogram durable host ring sync",
     // The state that all tasks share contains the limits and lanes of streams.

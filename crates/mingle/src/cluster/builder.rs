@@ -655,7 +655,14 @@ impl Builder {
                 Layers::new(shared, replicas, self.compression, serf)
             },
         );
-        Ok(Cluster { node, layers, state_file, metadata, changing_meta: Arc::default() })
+        Ok(Cluster {
+            node,
+            layers,
+            state_file,
+            metadata,
+            changing_meta: Arc::default(),
+            member_state: Arc::default(),
+        })
     }
 
     /// Returns the members to dial, and all members that the node knew before this run.

@@ -10,6 +10,7 @@ pub(crate) mod paths;
 mod released;
 mod replicas;
 mod settings;
+pub(crate) mod shutdown;
 mod status;
 
 use std::fmt;
@@ -28,7 +29,7 @@ use crate::tags::Fields;
 /// The handle of a running node. It is cheap to clone, and works from any thread.
 ///
 /// The node stops with [`Cluster::stop`], or when the last handle is dropped. Other members then
-/// see it as failed; call [`Cluster::leave`] first to be seen as left.
+/// see it as failed; call [`Cluster::shutdown`] instead to leave gracefully.
 ///
 /// | I want to | start with |
 /// |---|---|
@@ -47,6 +48,8 @@ pub struct Cluster {
     metadata: Arc<Mutex<Fields>>,
     /// It is locked from reading the meta until it is replaced, so that no hidden tag gets lost.
     changing_meta: Arc<Mutex<()>>,
+    /// It is locked while a `MemberState` is open.
+    pub(crate) member_state: Arc<Mutex<()>>,
 }
 
 impl Cluster {

@@ -16,7 +16,6 @@ use super::Cluster;
 use crate::host;
 use crate::messaging::{
     ByteStream, ByteStreams, CallError, CodecMessage, NotSent, OnlyPostcard, Received, Subscriber,
-    notes,
 };
 use crate::queues::fanout::Item;
 use crate::ring::{Kept, Ring};
@@ -201,7 +200,7 @@ impl Paths {
     }
 
     async fn ask(&self, member: &str, ticket: u64, within: Duration) -> Outcome {
-        let limit = sleep(within + 2 * ROUND * ROUNDS);
+        let limit = sleep(within.saturating_add(2 * ROUND * ROUNDS));
         let failure = match timeout(within, self.cluster.open(member, STREAM)).await {
             Ok(Ok(stream)) => {
                 let path = tokio::select! {
@@ -283,7 +282,7 @@ impl Paths {
 
     fn send_probes(&self, member: &str, ticket: u64) {
         // The mark and the length of the padding take up to 15 bytes.
-        let room = notes::room::<Probe>(&self.cluster.layers.messaging).saturating_sub(15);
+        let room = self.cluster.note_room::<Probe>().saturating_sub(15);
         for (is_long, length) in [(false, 0), (true, room)] {
             let mut padding = vec![0; length];
             // Compression would shorten anything else.

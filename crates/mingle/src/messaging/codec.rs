@@ -193,7 +193,7 @@ impl<T: Serialize + DeserializeOwned> CustomCodec<T> for OnlyPostcard {
 }
 
 impl Codec {
-    const fn number(self) -> u8 {
+    pub(crate) const fn number(self) -> u8 {
         match self {
             Self::Postcard => POSTCARD,
             #[cfg(feature = "messagepack")]
@@ -203,7 +203,7 @@ impl Codec {
         }
     }
 
-    fn serialize<T: Serialize>(self, value: &T) -> Result<Vec<u8>, String> {
+    pub(crate) fn serialize<T: Serialize>(self, value: &T) -> Result<Vec<u8>, String> {
         match self {
             Self::Postcard => postcard::to_stdvec(value).map_err(text),
             #[cfg(feature = "messagepack")]
@@ -214,7 +214,7 @@ impl Codec {
     }
 }
 
-fn deserialize<T: DeserializeOwned>(codec: u8, bytes: &[u8]) -> Result<T, String> {
+pub(crate) fn deserialize<T: DeserializeOwned>(codec: u8, bytes: &[u8]) -> Result<T, String> {
     match codec {
         POSTCARD => from_postcard(bytes),
         #[cfg(feature = "messagepack")]

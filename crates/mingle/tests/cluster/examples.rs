@@ -104,6 +104,12 @@ fn metadata_is_read_and_its_member_leaves_in_two_steps() {
 }
 
 #[test]
+fn member_state_is_read_after_the_join() {
+    let text = output("member_state");
+    assert!(text.starts_with("indexer: shard/7 is at 1200\n"), "{text}");
+}
+
+#[test]
 fn jobs_are_shared_by_all_workers() {
     let text = output("jobs");
     let count = |line: &str| line.split(' ').nth(3)?.parse::<u32>().ok();

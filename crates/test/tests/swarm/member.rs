@@ -4,9 +4,11 @@ use std::fmt::Debug;
 use std::rc::Rc;
 use std::time::Duration;
 
+use mingle::member_state::MemberState;
 use mingle::registry::PeerList;
 use mingle::rumors::Rumors;
 use mingle::serf::Serf;
+use mingle::shutdown::Unfinished;
 use mingle::{Builder, Cluster};
 use mingle_council::Council;
 use mingle_services::Services;
@@ -32,6 +34,7 @@ pub(crate) struct Member {
     rumors: Option<Rumors>,
     services: Option<Services>,
     serf: Option<Serf>,
+    state: Option<MemberState>,
 }
 
 pub(crate) async fn program(host: Machine, fleet: Rc<Fleet>, run: Rc<Run>) -> Rc<Member> {
@@ -54,7 +57,10 @@ pub(crate) async fn program(host: Machine, fleet: Rc<Fleet>, run: Rc<Run>) -> Rc
     }
     let services = fleet.features.contains(&Feature::Services).then(|| Services::open(&node));
     let serf = fleet.uses(Feature::needs_serf).then(|| Serf::open(&node));
-    let member = Rc::new(Member { fleet, run, node, store, council, rumors, services, serf });
+    let has_state = fleet.uses(Feature::needs_member_state);
+    let state = if has_state { Some(MemberState::open(&node).await.unwrap()) } else { None };
+    let member =
+        Rc::new(Member { fleet, run, node, store, council, rumors, services, serf, state });
     for workload in &member.fleet.workloads {
         Rc::clone(workload).start(&member);
     }
@@ -126,6 +132,10 @@ impl Member {
         self.serf.as_ref().unwrap()
     }
 
+    pub(crate) fn state(&self) -> &MemberState {
+        self.state.as_ref().unwrap()
+    }
+
     pub(crate) fn leads_council(&self) -> bool {
         self.council.as_ref().is_some_and(|council| council.local().leads)
     }
@@ -191,8 +201,53 @@ impl Member {
         );
     }
 
-    /// Shuts down in the order that the manual recommends.
+    async fn shut_down(&self) {
+        let fleet = &self.fleet;
+        for workload in &fleet.workloads {
+            workload.before_shutdown(self).await;
+        }
+        self.run.is_leaving.set(true);
+        let (began, is_hasty) = (fleet.now(), fleet.chance(25));
+        let limit = if is_hasty { fleet.spread_time(1, 4000) } else { 20 * SECOND };
+        let mut shutdown = self.node.shutdown(limit);
+        if fleet.chance(30) {
+            shutdown = shutdown.finish(sleep(fleet.time(0..=2000)));
+        }
+        let report = shutdown.await;
+        fleet.world.note(&format!("{}: {report}", self.name()));
+        // A slow disk can delay the stop.
+        if fleet.is_quiet_since(began) {
+            self.check_time_limit("a shutdown", began, limit);
+        }
+        let has_left = !report.unfinished.iter().any(|it| matches!(it, Unfinished::Leave(_)));
+        assert!(
+            has_left || is_hasty || fleet.witnesses(began).is_empty(),
+            "on a healthy network, {report}"
+        );
+        for name in &report.confirmed {
+            fleet.confirmer(name, began, "a shutdown");
+        }
+        self.run.has_left.set(has_left && !report.confirmed.is_empty());
+        self.run.has_shut_down.set(report.is_complete());
+        if report.is_complete() && self.run.has_left.get() {
+            fleet.workloads.iter().for_each(|workload| workload.after_shutdown(self, began));
+        }
+    }
+
+    /// Departs gracefully, with `shutdown` or with `leave` and `stop`.
     pub(crate) async fn leave(&self) {
+        if self.fleet.chance(60) {
+            self.shut_down().await;
+        } else {
+            self.leave_in_steps().await;
+        }
+        if let Some(serf) = &self.serf {
+            serf.flush().await;
+        }
+        self.node.stop().await;
+    }
+
+    async fn leave_in_steps(&self) {
         let began = self.fleet.now();
         self.run.is_leaving.set(true);
         if self.fleet.chance(50) {
@@ -214,9 +269,5 @@ impl Member {
                 "a leave has failed on a healthy network: {error}"
             ),
         }
-        if let Some(serf) = &self.serf {
-            serf.flush().await;
-        }
-        self.node.stop().await;
     }
 }

@@ -7,6 +7,7 @@ mod events;
 mod jobs;
 mod keys;
 mod locks;
+mod member_state;
 mod membership;
 mod messages;
 mod progress;
@@ -22,6 +23,7 @@ mod watches;
 
 use std::pin::Pin;
 use std::rc::Rc;
+use std::time::Duration;
 
 pub(crate) use self::membership::agree;
 use crate::fleet::Fleet;
@@ -52,6 +54,14 @@ pub(crate) trait Workload {
     fn prepare<'a>(&'a self, _site: &'a Site) -> Script<'a> {
         Box::pin(async {})
     }
+
+    /// Gives a member work that its graceful shutdown must not lose.
+    fn before_shutdown<'a>(&'a self, _member: &'a Member) -> Script<'a> {
+        Box::pin(async {})
+    }
+
+    /// Checks the promise of a complete report, for a shutdown that began at this time.
+    fn after_shutdown(&self, _member: &Member, _began: Duration) {}
 
     /// Checks what must hold at any time. It runs twice a second.
     fn observe(&self, _fleet: &Fleet) {}
@@ -119,6 +129,11 @@ impl Feature {
         matches!(self, Self::Events | Self::Keys)
     }
 
+    /// Per-member state announces itself in a tag, so it runs beside the other users of tags.
+    pub(crate) const fn needs_member_state(self) -> bool {
+        matches!(self, Self::Tags | Self::Services)
+    }
+
     fn workload(self) -> Rc<dyn Workload> {
         match self {
             Self::Store => Rc::new(store::Writes::default()),
@@ -148,6 +163,9 @@ pub(crate) fn create(features: &[Feature]) -> Vec<Rc<dyn Workload>> {
     if features.iter().any(|feature| feature.needs_store()) {
         workloads.push(Rc::new(store::Convergence));
         workloads.push(Rc::new(progress::Progress));
+    }
+    if features.iter().any(|feature| feature.needs_member_state()) {
+        workloads.push(Rc::new(member_state::States::default()));
     }
     workloads.extend(features.iter().map(|feature| feature.workload()));
     workloads

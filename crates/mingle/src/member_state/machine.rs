@@ -1,0 +1,337 @@
+//! The protocol, without I/O.
+//!
+//! An owner notifies each reader until that reader has noted the current version. From then on, the
+//! reader is responsible: if the notification lacked the changes, the reader fetches them. A reader
+//! always fetches its first copy, so it can discard a state without telling the owner.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::entries::Changes;
+use super::messages::{Delta, Note, Request, Stamp};
+use super::table::Table;
+use super::versions::Versions;
+use super::{Departure, Error, MAX_STATE, MAX_TOTAL, Value};
+
+/// The first pause before a retry, on a LAN. It doubles up to [`LONGEST_RETRY`].
+const RETRY: Duration = Duration::from_millis(100);
+const LONGEST_RETRY: Duration = Duration::from_secs(5);
+/// The pause after a state that did not fit.
+const FULL_RETRY: Duration = Duration::from_secs(30);
+/// The number of lost notes after which requests accompany them.
+const NOTES: u32 = 3;
+/// The least time between two notes to a reader, which merges the writes of a busy owner.
+const SPACING: Duration = Duration::from_millis(20);
+/// The most concurrent fetches. A fetch counts only for [`FETCH_SLOT`], because its owner may be unreachable.
+const FETCHES: usize = 16;
+const FETCH_SLOT: Duration = Duration::from_millis(500);
+/// Owners that write concurrently can exceed the total together, so readers accept more.
+const HARD_TOTAL: usize = 2 * MAX_TOTAL;
+/// A whole state with its lengths is shorter, and replaces any longer delta.
+const MAX_DELTA: usize = 4 * MAX_STATE;
+
+pub(super) struct Machine {
+    name: Arc<str>,
+    run: u64,
+    pub(super) table: Table,
+    versions: Versions,
+    peers: BTreeMap<Arc<str>, Peer>,
+    /// The peers that may need a notification or a fetch.
+    busy: BTreeSet<Arc<str>>,
+    /// The number of peers that were ever added.
+    added: u64,
+}
+
+/// Another live member that has opened its state.
+#[derive(Default)]
+struct Peer {
+    /// It differs when the same run returns, so that an old response cannot become the first copy.
+    id: u64,
+    run: u64,
+    /// The peer's newest version that this node has heard of.
+    wanted: u64,
+    fetch: Attempts,
+    /// This node's newest version that the peer has noted.
+    noted: u64,
+    notification: Attempts,
+    last_note: Duration,
+}
+
+#[derive(Default)]
+struct Attempts {
+    count: u32,
+    due: Duration,
+    /// The start of a request that has not ended.
+    running: Option<Duration>,
+}
+
+impl Attempts {
+    fn back_off(&mut self, from: Duration) {
+        self.due = from + (RETRY * (1 << self.count.min(8))).min(LONGEST_RETRY);
+        self.count = self.count.saturating_add(1);
+    }
+}
+
+/// A request, whose end goes to [`Machine::handle_response`].
+pub(super) struct Call {
+    pub(super) to: Arc<str>,
+    pub(super) request: Request,
+    peer: u64,
+}
+
+#[derive(Default)]
+pub(super) struct Output {
+    pub(super) notes: Vec<(Arc<str>, Note)>,
+    pub(super) calls: Vec<Call>,
+    /// The time of the next poll, unless an input comes first.
+    pub(super) due: Option<Duration>,
+}
+
+impl Output {
+    fn wake_at(&mut self, time: Duration) {
+        self.due = Some(self.due.map_or(time, |due| due.min(time)));
+    }
+}
+
+impl Machine {
+    pub(super) fn new(name: &str, run: u64) -> Self {
+        let (mut table, versions) = (Table::default(), Versions::default());
+        let stamp = Stamp { run, version: versions.current() };
+        table.apply(name, stamp, &Changes::new(), 0).expect("an empty state fits");
+        let (peers, busy) = Default::default();
+        Self { name: name.into(), run, table, versions, peers, busy, added: 0 }
+    }
+
+    pub(super) fn peers(&self) -> impl Iterator<Item = &Arc<str>> {
+        self.peers.keys()
+    }
+
+    /// Returns the members with changes that this node knows of, but lacks.
+    pub(super) fn behind(&self) -> impl Iterator<Item = &Arc<str>> {
+        self.busy.iter().filter(|&name| self.peers[name].wanted > self.table.version(name))
+    }
+
+    /// Returns `true` if this node waits for the first copy of a member's state.
+    pub(super) fn lacks(&self, member: &str) -> bool {
+        self.peers.contains_key(member) && self.table.version(member) == 0
+    }
+
+    pub(super) fn commit(&mut self, mut changes: Changes) -> Result<(), Error> {
+        let own = self.table.entries(&self.name).ok_or(Error::Stopped)?;
+        changes.retain(|key, value| own.get(key) != value.as_ref());
+        if changes.is_empty() {
+            return Ok(());
+        }
+        let stamp = Stamp { run: self.run, version: self.versions.current() + 1 };
+        self.table.apply(&self.name, stamp, &changes, MAX_TOTAL)?;
+        let own = self.table.entries(&self.name).ok_or(Error::Stopped)?;
+        self.versions.commit(changes.into_keys().map(Arc::from), own);
+        if self.busy.len() < self.peers.len() {
+            self.busy = self.peers.keys().cloned().collect();
+        }
+        Ok(())
+    }
+
+    /// Handles the run of another member, or the reason why it has none.
+    pub(super) fn handle_member(&mut self, name: &str, run: Result<u64, Departure>) {
+        if name == &*self.name || self.peers.get(name).map(|peer| peer.run) == run.ok() {
+            return;
+        }
+        self.peers.remove(name);
+        self.busy.remove(name);
+        self.table.remove(name, run.err().unwrap_or(Departure::Restarted));
+        if let Ok(run) = run {
+            self.added += 1;
+            self.peers
+                .insert(name.into(), Peer { id: self.added, run, wanted: 1, ..Peer::default() });
+            self.busy.insert(name.into());
+        }
+    }
+
+    /// Returns the note to send back.
+    pub(super) fn handle_note(&mut self, from: &str, note: Note) -> Option<Note> {
+        match note {
+            Note::Changed(stamp, delta) => {
+                self.on_changed(from, stamp, &delta);
+                Some(Note::Noted(stamp))
+            }
+            Note::Noted(stamp) => {
+                self.on_noted(from, stamp);
+                None
+            }
+        }
+    }
+
+    pub(super) fn handle_request(&mut self, from: &str, request: Request) -> Option<Bytes> {
+        match request {
+            Request::Changed(stamp) => {
+                self.on_changed(from, stamp, &[]);
+                None
+            }
+            Request::Fetch(stamp) => {
+                let own = self.table.entries(&self.name).filter(|_| stamp.run == self.run)?;
+                let delta = self.versions.delta(own, stamp.version, MAX_DELTA);
+                delta.or_else(|| self.versions.delta(own, 0, MAX_DELTA))
+            }
+        }
+    }
+
+    /// Handles the end of a call. Fails if the response exceeds a limit.
+    pub(super) fn handle_response(
+        &mut self,
+        now: Duration,
+        call: &Call,
+        response: Option<&[u8]>,
+    ) -> Result<(), Error> {
+        let Some(peer) = self.peers.get_mut(&call.to).filter(|peer| peer.id == call.peer) else {
+            return Ok(());
+        };
+        match call.request {
+            Request::Changed(stamp) => {
+                peer.notification.running = None;
+                if response.is_some() {
+                    self.on_noted(&call.to, stamp);
+                }
+                Ok(())
+            }
+            Request::Fetch(stamp) => {
+                let merged =
+                    merge(&mut self.table, &call.to, stamp.run, response.unwrap_or_default());
+                peer.fetch.running = None;
+                if self.table.version(&call.to) > stamp.version {
+                    peer.fetch = Attempts { due: now, ..Attempts::default() };
+                } else {
+                    peer.fetch.back_off(if merged.is_ok() { now } else { now + FULL_RETRY });
+                }
+                merged
+            }
+        }
+    }
+
+    fn on_changed(&mut self, from: &str, stamp: Stamp, delta: &[u8]) {
+        let Some(peer) = self.peers.get_mut(from).filter(|peer| peer.run == stamp.run) else {
+            return;
+        };
+        peer.wanted = peer.wanted.max(stamp.version);
+        if self.table.version(from) > 0 {
+            // The fetch that follows a failure reports it.
+            let _ = merge(&mut self.table, from, stamp.run, delta);
+        }
+        if self.table.version(from) < peer.wanted {
+            self.busy.insert(from.into());
+        }
+    }
+
+    fn on_noted(&mut self, by: &str, stamp: Stamp) {
+        if let Some(peer) = self.peers.get_mut(by)
+            && stamp.run == self.run
+            && (peer.noted + 1..=self.versions.current()).contains(&stamp.version)
+        {
+            peer.noted = stamp.version;
+            (peer.notification.count, peer.notification.due) = (0, peer.last_note + SPACING);
+        }
+    }
+
+    /// Returns what is due. A note has `room` bytes.
+    pub(super) fn poll(
+        &mut self,
+        now: Duration,
+        room: usize,
+        round_trip: impl Fn(&str) -> Duration,
+    ) -> Output {
+        self.busy.retain(|name| {
+            let peer = &self.peers[name];
+            peer.noted < self.versions.current() || self.table.version(name) < peer.wanted
+        });
+        let mut output = Output::default();
+        self.notify(now, room.saturating_sub(Note::OVERHEAD), round_trip, &mut output);
+        self.fetch(now, &mut output);
+        output
+    }
+
+    /// Only one note to each reader is in flight, so a slow link slows the notes down.
+    fn notify(
+        &mut self,
+        now: Duration,
+        room: usize,
+        round_trip: impl Fn(&str) -> Duration,
+        output: &mut Output,
+    ) {
+        let stamp = Stamp { run: self.run, version: self.versions.current() };
+        for name in &self.busy {
+            let Some(peer) = self.peers.get_mut(name).filter(|peer| peer.noted < stamp.version)
+            else {
+                continue;
+            };
+            let attempts = &mut peer.notification;
+            if attempts.due <= now {
+                let own = self.table.entries(&self.name).filter(|_| peer.noted > 0);
+                let delta = own.and_then(|own| self.versions.delta(own, peer.noted, room));
+                output.notes.push((
+                    Arc::clone(name),
+                    Note::Changed(stamp, delta.unwrap_or_default().into()),
+                ));
+                if attempts.count >= NOTES && attempts.running.is_none() {
+                    attempts.running = Some(now);
+                    output.calls.push(Call {
+                        to: Arc::clone(name),
+                        request: Request::Changed(stamp),
+                        peer: peer.id,
+                    });
+                }
+                attempts.back_off(now + round_trip(name) * 3 / 2);
+                peer.last_note = now;
+            }
+            output.wake_at(attempts.due);
+        }
+    }
+
+    fn fetch(&mut self, now: Duration, output: &mut Output) {
+        let (mut free, mut due) = (FETCHES, Vec::new());
+        for name in self.behind() {
+            let fetch = &self.peers[name].fetch;
+            match fetch.running {
+                Some(start) if now < start + FETCH_SLOT => {
+                    free = free.saturating_sub(1);
+                    output.wake_at(start + FETCH_SLOT);
+                }
+                Some(_) => {}
+                None if now < fetch.due => output.wake_at(fetch.due),
+                None => due.push((fetch.due, self.peers[name].run ^ self.run, Arc::clone(name))),
+            }
+        }
+        // The longest wait goes first. Each reader breaks ties differently, which spreads the load.
+        due.sort_unstable();
+        for (_, _, name) in due.into_iter().take(free) {
+            let Some(peer) = self.peers.get_mut(&name) else { continue };
+            peer.fetch.running = Some(now);
+            let request =
+                Request::Fetch(Stamp { run: peer.run, version: self.table.version(&name) });
+            output.calls.push(Call { to: name, request, peer: peer.id });
+            output.wake_at(now + FETCH_SLOT);
+        }
+    }
+}
+
+/// Applies an encoded delta, unless it is malformed or does not continue the copy.
+fn merge(table: &mut Table, member: &str, run: u64, bytes: &[u8]) -> Result<(), Error> {
+    if bytes.len() > MAX_DELTA {
+        return Err(Error::StateFull(bytes.len()));
+    }
+    let Ok(Delta { base, version, changes }) = postcard::from_bytes(bytes) else { return Ok(()) };
+    if !(base..version).contains(&table.version(member)) {
+        return Ok(());
+    }
+    let mut all = Changes::new();
+    if let Some(replaced) = table.entries(member).filter(|_| base == 0) {
+        all.extend(replaced.keys().map(|key| (key.to_owned(), None)));
+    }
+    all.extend(changes.into_iter().map(|(key, value)| (key.to_owned(), value.map(Value::from))));
+    table.apply(member, Stamp { run, version }, &all, HARD_TOTAL)
+}
+
+#[cfg(test)]
+mod tests;

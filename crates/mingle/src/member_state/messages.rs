@@ -1,0 +1,58 @@
+//! The messages between owners and readers. Only members with the hidden tag receive them.
+
+use serde::{Deserialize, Serialize};
+
+use crate::messaging::{CodecMessage, OnlyPostcard};
+
+pub(super) const TAG: &str = "state";
+/// The tag's value after the last handle was dropped. Without any tag, the member has restarted.
+pub(super) const CLOSED: &str = "-";
+/// The name of a [`Request`]. It is raw, so that the responses to all readers share their bytes.
+pub(super) const REQUESTS: &str = "mingle/state";
+
+/// A state that an owner has had.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) struct Stamp {
+    pub(super) run: u64,
+    /// It begins at 1, and each commit increments it.
+    pub(super) version: u64,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum Note {
+    /// The bytes are a [`Delta`], or are empty if that exceeds a packet.
+    Changed(Stamp, Vec<u8>),
+    /// The reader has this version, or will fetch it.
+    Noted(Stamp),
+}
+
+impl Note {
+    /// The most bytes besides the delta.
+    pub(super) const OVERHEAD: usize = 24;
+}
+
+impl CodecMessage for Note {
+    const NAME: &'static str = "mingle/notes/state";
+    type Codec = OnlyPostcard;
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) enum Request {
+    /// Replaces [`Note::Changed`] where packets do not arrive. The response is empty.
+    Changed(Stamp),
+    /// The response is the [`Delta`] since this version, or is empty if the run has ended.
+    Fetch(Stamp),
+}
+
+/// The values at `version` of all keys that changed after `base`. With base 0, it is the whole state.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Delta<'a> {
+    pub(super) base: u64,
+    pub(super) version: u64,
+    #[serde(borrow)]
+    pub(super) changes: Vec<(&'a str, Option<&'a [u8]>)>,
+}
+
+pub(super) fn encode(message: &impl Serialize) -> Vec<u8> {
+    postcard::to_stdvec(message).expect("postcard encodes numbers, strings and lists")
+}
