@@ -76,7 +76,7 @@ impl States {
             match (update.kind, copies.get_mut(&owner)) {
                 (UpdateKind::Appeared(keys), None) => drop(copies.insert(owner.clone(), keys)),
                 (UpdateKind::Gone(why), Some(_)) if why != Departure::Closed => {
-                    drop(copies.remove(&owner))
+                    drop(copies.remove(&owner));
                 }
                 (UpdateKind::Changed(changes), Some(keys)) => {
                     for (key, new) in changes {
