@@ -187,6 +187,31 @@ fn a_full_state_crosses_a_slow_link_once_and_other_members_receive_nothing() {
 }
 
 #[test]
+fn many_large_copies_share_a_slow_link_without_starting_again() {
+    for (owners, at_edge, copies) in [(4..12, 4, 32), (0..1, 1, 11)] {
+        for_seeds(0..1, |world| {
+            let owners = owners.clone();
+            async move {
+                let hosts = cluster(&world, 12, Config::wan).await;
+                let edge = world.site(Uplink::new(300 * MS).bandwidth(256_000).queue(100 * MS));
+                edge.add(&hosts[..at_edge]);
+                world.set_time_limit(3600 * SECOND);
+                world.sleep(900 * SECOND).await;
+                for owner in &hosts[owners.clone()] {
+                    set(owner, "large", noise(320_000)).await;
+                }
+                // The link needs 10 s for each copy.
+                world.sleep(copies * 15 * SECOND).await;
+                for owner in &hosts[owners] {
+                    let has_it = |it: &Program| it.state.get(&owner.name(), "large").is_some();
+                    assert_eq!(hosts.iter().filter(|host| host.is(has_it)).count(), 12);
+                }
+            }
+        });
+    }
+}
+
+#[test]
 fn a_batch_beyond_a_limit_changes_nothing() {
     for_seeds(0..1, |world| async move {
         let test = async |Program { state, .. }: &Program| {

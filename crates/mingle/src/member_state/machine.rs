@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::entries::Changes;
-use super::messages::{Delta, Note, Request, Stamp};
+use super::messages::{Delta, Note, Request, SMALL, Stamp, decode_size, encode_size};
 use super::table::Table;
 use super::versions::Versions;
 use super::{Departure, Error, MAX_STATE, MAX_TOTAL, Value};
@@ -25,9 +25,13 @@ const FULL_RETRY: Duration = Duration::from_secs(30);
 const NOTES: u32 = 3;
 /// The least time between two notes to a reader, which merges the writes of a busy owner.
 const SPACING: Duration = Duration::from_millis(20);
-/// The most concurrent fetches. A fetch counts only for [`FETCH_SLOT`], because its owner may be unreachable.
+/// The most concurrent fetches. A fetch counts only for [`FETCH_SLOT`] and a few round trips, because its
+/// owner may be unreachable.
 const FETCHES: usize = 16;
 const FETCH_SLOT: Duration = Duration::from_millis(500);
+/// The most bytes in concurrent fetches from distant owners, unless there is only one. Many long streams
+/// on a slow link starve each other, and a fetch that times out starts again.
+const DISTANT_BYTES: usize = 64 << 10;
 /// Owners that write concurrently can exceed the total together, so readers accept more.
 const HARD_TOTAL: usize = 2 * MAX_TOTAL;
 /// A whole state with its lengths is shorter, and replaces any longer delta.
@@ -54,6 +58,8 @@ struct Peer {
     /// The peer's newest version that this node has heard of.
     wanted: u64,
     fetch: Attempts,
+    /// The size of the next delta, if the peer has reported it as large; otherwise 0.
+    size: usize,
     /// This node's newest version that the peer has noted.
     noted: u64,
     notification: Attempts,
@@ -171,6 +177,10 @@ impl Machine {
                 self.on_changed(from, stamp, &[]);
                 None
             }
+            Request::FetchIfSmall(stamp) => {
+                let delta = self.handle_request(from, Request::Fetch(stamp))?;
+                Some(if delta.len() <= SMALL { delta } else { encode_size(delta.len()).into() })
+            }
             Request::Fetch(stamp) => {
                 let own = self.table.entries(&self.name).filter(|_| stamp.run == self.run)?;
                 let delta = self.versions.delta(own, stamp.version, MAX_DELTA);
@@ -197,13 +207,15 @@ impl Machine {
                 }
                 Ok(())
             }
-            Request::Fetch(stamp) => {
+            Request::Fetch(stamp) | Request::FetchIfSmall(stamp) => {
+                let size = response.and_then(decode_size).filter(|_| peer.size == 0);
+                peer.size = size.unwrap_or(0).min(MAX_DELTA);
                 let merged =
                     merge(&mut self.table, &call.to, stamp.run, response.unwrap_or_default());
                 peer.fetch.running = None;
                 if self.table.version(&call.to) > stamp.version {
                     peer.fetch = Attempts { due: now, ..Attempts::default() };
-                } else {
+                } else if peer.size == 0 {
                     peer.fetch.back_off(if merged.is_ok() { now } else { now + FULL_RETRY });
                 }
                 merged
@@ -247,8 +259,8 @@ impl Machine {
             peer.noted < self.versions.current() || self.table.version(name) < peer.wanted
         });
         let mut output = Output::default();
-        self.notify(now, room.saturating_sub(Note::OVERHEAD), round_trip, &mut output);
-        self.fetch(now, &mut output);
+        self.notify(now, room.saturating_sub(Note::OVERHEAD), &round_trip, &mut output);
+        self.fetch(now, &round_trip, &mut output);
         output
     }
 
@@ -289,29 +301,38 @@ impl Machine {
         }
     }
 
-    fn fetch(&mut self, now: Duration, output: &mut Output) {
-        let (mut free, mut due) = (FETCHES, Vec::new());
+    fn fetch(&mut self, now: Duration, round_trip: impl Fn(&str) -> Duration, output: &mut Output) {
+        let slot = |name: &str| FETCH_SLOT + 4 * round_trip(name);
+        let (mut running, mut bytes, mut due) = (0, 0, Vec::new());
         for name in self.behind() {
-            let fetch = &self.peers[name].fetch;
-            match fetch.running {
-                Some(start) if now < start + FETCH_SLOT => {
-                    free = free.saturating_sub(1);
-                    output.wake_at(start + FETCH_SLOT);
+            let Peer { fetch, size, run, .. } = &self.peers[name];
+            let size = if *size > 0 && !round_trip(name).is_zero() { *size } else { 0 };
+            match fetch.running.map(|start| start + slot(name)) {
+                Some(end) if now < end => {
+                    (running, bytes) = (running + 1, bytes + size);
+                    output.wake_at(end);
                 }
-                Some(_) => {}
+                Some(_) => bytes += size,
                 None if now < fetch.due => output.wake_at(fetch.due),
-                None => due.push((fetch.due, self.peers[name].run ^ self.run, Arc::clone(name))),
+                None => due.push((fetch.due, run ^ self.run, size, Arc::clone(name))),
             }
         }
         // The longest wait goes first. Each reader breaks ties differently, which spreads the load.
         due.sort_unstable();
-        for (_, _, name) in due.into_iter().take(free) {
+        // A fetch that must wait counts too, so that shorter ones cannot overtake it for ever.
+        due.retain(|&(_, _, size, _)| {
+            bytes = size.saturating_add(bytes);
+            size == 0 || bytes <= DISTANT_BYTES.max(size)
+        });
+        for (.., name) in due.into_iter().take(FETCHES.saturating_sub(running)) {
             let Some(peer) = self.peers.get_mut(&name) else { continue };
             peer.fetch.running = Some(now);
+            let stamp = Stamp { run: peer.run, version: self.table.version(&name) };
+            let is_ready = peer.size > 0 || round_trip(&name).is_zero();
             let request =
-                Request::Fetch(Stamp { run: peer.run, version: self.table.version(&name) });
+                if is_ready { Request::Fetch(stamp) } else { Request::FetchIfSmall(stamp) };
+            output.wake_at(now + slot(&name));
             output.calls.push(Call { to: name, request, peer: peer.id });
-            output.wake_at(now + FETCH_SLOT);
         }
     }
 }

@@ -10,6 +10,9 @@ pub(super) const CLOSED: &str = "-";
 /// The name of a [`Request`]. It is raw, so that the responses to all readers share their bytes.
 pub(super) const REQUESTS: &str = "mingle/state";
 
+/// The longest delta that a reader fetches without knowing its size.
+pub(super) const SMALL: usize = 4 << 10;
+
 /// A state that an owner has had.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct Stamp {
@@ -42,6 +45,8 @@ pub(super) enum Request {
     Changed(Stamp),
     /// The response is the [`Delta`] since this version, or is empty if the run has ended.
     Fetch(Stamp),
+    /// The same, but the response to a delta above [`SMALL`] is only its size: see [`encode_size`].
+    FetchIfSmall(Stamp),
 }
 
 /// The values at `version` of all keys that changed after `base`. With base 0, it is the whole state.
@@ -55,4 +60,13 @@ pub(super) struct Delta<'a> {
 
 pub(super) fn encode(message: &impl Serialize) -> Vec<u8> {
     postcard::to_stdvec(message).expect("postcard encodes numbers, strings and lists")
+}
+
+/// No delta begins like this, because versions begin at 1.
+pub(super) fn encode_size(size: usize) -> Vec<u8> {
+    encode(&(0_u8, 0_u8, size))
+}
+
+pub(super) fn decode_size(response: &[u8]) -> Option<usize> {
+    postcard::from_bytes(response.strip_prefix(&[0, 0])?).ok()
 }

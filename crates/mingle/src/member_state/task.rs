@@ -15,7 +15,7 @@ use tracing::warn;
 use super::Departure;
 use super::backlog::Backlog;
 use super::machine::{Call, Machine};
-use super::messages::{CLOSED, Note, REQUESTS, Request, Stamp, TAG, encode};
+use super::messages::{CLOSED, Note, REQUESTS, Request, TAG, encode};
 use crate::cluster::Cluster;
 use crate::events::{EventKind, Events};
 use crate::messaging::{Raw, Received, Requests, Subscriber};
@@ -23,6 +23,8 @@ use crate::queues::fanout::Item;
 use crate::sync::lock;
 use crate::tags::HiddenTag;
 
+/// Other readers can crowd a fetch out of a slow link for long, and a retry would start from the beginning.
+const DISTANT_STALL: Duration = Duration::from_secs(120);
 /// The most notes in one turn.
 const MAX_NOTES: usize = 256;
 
@@ -169,9 +171,16 @@ impl Task {
         }
         for call in output.calls {
             let request = cluster.raw(REQUESTS).request(&*call.to, encode(&call.request));
-            // Otherwise, a newcomer would keep two connections to every member for a while.
-            let is_first = matches!(call.request, Request::Fetch(Stamp { version: 0, .. }));
-            let request = if is_first { request.once() } else { request };
+            let request = match call.request {
+                // Otherwise, a newcomer would keep two connections to every member for a while.
+                Request::Fetch(stamp) | Request::FetchIfSmall(stamp) if stamp.version == 0 => {
+                    request.once()
+                }
+                _ => request,
+            };
+            let is_long = matches!(call.request, Request::Fetch(_))
+                && !cluster.round_trip([&call.to]).is_zero();
+            let request = if is_long { request.stall_timeout(DISTANT_STALL) } else { request };
             self.calls.spawn(async { (call, request.await.ok()) });
         }
         output.due.map(|due| due.saturating_sub(now))
