@@ -15,6 +15,7 @@ use super::coordinates::{self, Survey};
 use super::keys::KeyQuery;
 use super::outbox::Outbox;
 use super::receiving::{self, Incoming};
+use crate::cluster::shutdown::departure::Participant;
 use crate::cluster::{Cluster, census};
 use crate::queues::fanout::{Item, Subscription, Topic};
 use crate::sync::lock;
@@ -64,6 +65,13 @@ pub(super) struct Owner {
     flushes: OnceLock<mpsc::UnboundedSender<oneshot::Sender<()>>>,
 }
 
+impl Participant for Owner {
+    fn flush_events(&self) -> Option<oneshot::Receiver<()>> {
+        let (done, end) = oneshot::channel();
+        self.flushes.get()?.send(done).ok().map(|()| end)
+    }
+}
+
 pub(super) struct Core {
     pub(super) cluster: Cluster,
     pub(super) outbox: Outbox,
@@ -102,6 +110,7 @@ impl Serf {
         let owner = Arc::new(Owner { core, tasks: Mutex::new(tasks), flushes: OnceLock::new() });
         let weak: std::sync::Weak<Owner> = Arc::downgrade(&owner);
         *slot = Some(weak);
+        cluster.add_participant(Arc::<Owner>::downgrade(&owner));
         Self(owner)
     }
 
@@ -127,8 +136,7 @@ impl Serf {
     /// Waits until the listeners have all events that the node has received, also those that wait to be
     /// coalesced. Call it before a program stops. A flood of events can delay it without end.
     pub async fn flush(&self) {
-        let (done, end) = oneshot::channel();
-        if self.0.flushes.get().is_some_and(|flushes| flushes.send(done).is_ok()) {
+        if let Some(end) = self.0.flush_events() {
             let _ = end.await;
         }
     }

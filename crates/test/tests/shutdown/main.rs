@@ -4,6 +4,7 @@
 
 mod deadlines;
 mod draining;
+mod events;
 mod fleet;
 mod leaving;
 mod locks;

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
-use tokio::sync::broadcast;
+use tokio::sync::{broadcast, oneshot};
 use tokio::time::Instant;
 
 use super::report::{Report, Unfinished};
@@ -35,6 +35,11 @@ pub trait Participant: Send + Sync {
     /// Returns `true` while waiting can still get a lock released.
     fn is_releasing(&self) -> bool {
         false
+    }
+
+    /// Begins to pass received events to their listeners. The channel closes when that is done.
+    fn flush_events(&self) -> Option<oneshot::Receiver<()>> {
+        None
     }
 }
 

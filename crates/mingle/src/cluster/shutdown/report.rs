@@ -52,6 +52,8 @@ pub enum Unfinished {
     },
     /// Some locks may stay held until their TTL expires.
     Locks,
+    /// Some received events may not have reached their [listeners](crate::serf::Serf::listen).
+    Events,
     /// Other members may see this node as failed instead of left.
     Leave(LeaveError),
 }
@@ -82,6 +84,7 @@ impl fmt::Display for Unfinished {
                 write!(f, "no remaining member confirmed the last writes to {replica}")
             }
             Self::Locks => f.write_str("locks may stay held until their TTL expires"),
+            Self::Events => f.write_str("received events may not have reached their listeners"),
             Self::Leave(error) => error.fmt(f),
         }
     }

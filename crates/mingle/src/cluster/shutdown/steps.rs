@@ -61,6 +61,16 @@ pub(super) async fn run(
     {
         left = Err(RequestError::LeaveUnconfirmed { waited: Duration::ZERO, asked: 0 }.into());
     }
+    // Events arrive until the node has left, and their senders count them as delivered.
+    if mode == Mode::Shutdown {
+        for participant in cluster.layers.departure.participants() {
+            if let Some(flushed) = participant.flush_events()
+                && timeout_at(schedule.end, flushed).await.is_err()
+            {
+                unfinished.push(Unfinished::Events);
+            }
+        }
+    }
     cluster.layers.departure.outcome.get_or_init(|| Outcome { unfinished, left });
     cluster.layers.departure.ended.settle(true);
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use mingle::Item;
 use mingle::serf::{Incoming, Listener, Response};
+use mingle::shutdown::Unfinished;
 
 use super::{Workload, ensure};
 
@@ -80,6 +81,14 @@ impl Events {
                 Item::Item(Incoming::Late(event)) => {
                     let (name, number) = (member.name(), number_of(&event.payload));
                     member.fleet.world.note(&format!("{name} drops event {number} as late"));
+                }
+                Item::Gap { .. } if member.run.is_leaving.get() => {
+                    // A second call returns the report of the first.
+                    let report = member.node.shutdown(Duration::MAX).await;
+                    assert!(
+                        report.unfinished.contains(&Unfinished::Events),
+                        "an event is lost, but {report}"
+                    );
                 }
                 other => panic!("a fast listener has received {other:?}"),
             }
