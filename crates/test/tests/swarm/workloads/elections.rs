@@ -60,7 +60,9 @@ impl Elections {
     async fn campaign(&self, member: &Member) {
         let fleet = &member.fleet;
         let group = if fleet.chance(60) { EVERYONE } else { member.run.identity.role };
-        let campaign = election(member, group).campaign().ttl(fleet.time(2000..=5000));
+        // A lease of only two round trips cannot be renewed in time.
+        let ttl = fleet.time(2000..=5000).max(5 * fleet.plan.topology.round_trip());
+        let campaign = election(member, group).campaign().ttl(ttl);
         let lead = match timeout(fleet.time(100..=8000), campaign.value(member.name())).await {
             Ok(Ok(lead)) => Rc::new(lead),
             Ok(Err(error)) => return member.tolerate("a campaign", &error),
