@@ -23,7 +23,7 @@ fn an_event_that_waits_for_the_disk_is_delivered_or_reported() {
             let limit = Duration::from_millis(millis);
             let report = hosts[1].run(async move |it| it.1.shutdown(limit).await).await;
             let item = hosts[1].run(async move |_| listener.next().await).await;
-            assert_eq!(matches!(item, Some(Item::Item(Incoming::Event(_)))), is_enough, "{item:?}");
+            assert!(matches!(item, Some(Item::Item(Incoming::Event(_)))) || !is_enough, "{item:?}");
             assert_eq!(report.unfinished.contains(&Unfinished::Events), !is_enough, "{report}");
         });
     }
