@@ -19,7 +19,8 @@ fn an_event_that_waits_for_the_disk_is_delivered_or_reported() {
             let mut listener = hosts[1].run(async |it| it.0.listen()).await;
             world.sleep(Duration::from_secs(20)).await;
             hosts[1].disk().slow_down(Duration::from_secs(1)).await;
-            hosts[0].run(async |it| it.0.event("deploy", "v2").await).await.unwrap();
+            let receipt = hosts[0].run(async |it| it.0.event("deploy", "v2").await).await.unwrap();
+            assert!(receipt.missing.is_empty());
             let limit = Duration::from_millis(millis);
             let report = hosts[1].run(async move |it| it.1.shutdown(limit).await).await;
             let item = hosts[1].run(async move |_| listener.next().await).await;
