@@ -46,6 +46,9 @@ pub struct Census {
     pub expired: Vec<Arc<str>>,
     /// The dead and the absent members.
     missing: BTreeMap<Arc<str>, Entry>,
+    /// The asked members, and this node, if they have reached none of their seeds. Others can join such a
+    /// member, so all live members may be newcomers that do not know the rest of their cluster.
+    pub(crate) stranded: Vec<Arc<str>>,
 }
 
 /// The node has seeds and has met no member, so it does not know who is in its cluster.
@@ -64,8 +67,14 @@ pub(crate) struct RollCall(u32);
 
 impl CodecRequest for RollCall {
     const NAME: &'static str = "mingle/census/2";
-    type Response = Entries;
+    type Response = Roll;
     type Codec = OnlyPostcard;
+}
+
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct Roll {
+    misses_seeds: bool,
+    entries: Entries,
 }
 
 /// The [`RollCall`] of dialect 3, which knows no ephemeral members and sends nothing for the same checksum.
@@ -102,7 +111,7 @@ impl Census {
         let (live, mut dead): (Vec<_>, Vec<_>) =
             view.into_iter().partition(|member| member.state.is_live());
         dead.retain(|member| missing.contains_key(member.name()));
-        Self { live, dead, absent, expired, missing }
+        Self { live, dead, absent, expired, missing, stranded: Vec::new() }
     }
 
     /// Adds what up to 16 other members know, and waits for silent ones for 2 s or several round trips. Agents
@@ -136,10 +145,15 @@ impl Census {
         let known = entries(cluster);
         let (call, old_call) = (RollCall(checksum(&known)), OldRollCall(old_checksum(&known)));
         drop(known);
+        let mut stranded = Vec::new();
         let from_current = async {
             let mut answers = cluster.request_all(current, &call).stall_timeout(within);
             while let Some(answer) = answers.next().await {
-                enrol(cluster, answer.result.unwrap_or_default()).await;
+                let roll = answer.result.unwrap_or_default();
+                if roll.misses_seeds {
+                    stranded.push(answer.member);
+                }
+                enrol(cluster, roll.entries).await;
             }
         };
         let from_old = async {
@@ -157,7 +171,13 @@ impl Census {
         tokio::join!(from_current, from_old);
         let (reply, awaits_seeds) = oneshot::channel();
         let _ = cluster.node.command(Command::AwaitsSeeds(reply)).await;
-        if awaits_seeds.await == Ok(true) { Err(NotJoined) } else { Ok(Self::local(cluster)) }
+        if awaits_seeds.await == Ok(true) {
+            return Err(NotJoined);
+        }
+        if misses_seeds(cluster).await {
+            stranded.push(cluster.name().into());
+        }
+        Ok(Self { stranded, ..Self::local(cluster) })
     }
 
     /// Returns the names of the dead and the absent members.
@@ -177,6 +197,13 @@ impl Census {
     pub fn missing_permanent(&self) -> impl Iterator<Item = &str> {
         self.missing.iter().filter(|(_, entry)| entry.grace.is_none()).map(|(name, _)| &**name)
     }
+}
+
+async fn misses_seeds(cluster: &Cluster) -> bool {
+    let (reply, misses_seeds) = oneshot::channel();
+    !cluster.node.shared.lifetime.joined.is_set()
+        && cluster.node.command(Command::MissesSeeds(reply)).await.is_ok()
+        && misses_seeds.await == Ok(true)
 }
 
 /// Passes the response of a peer to the driver.
@@ -237,7 +264,9 @@ pub(crate) async fn answer(
         // Responding fails if the member has stopped waiting.
         tokio::select! {
             Some(call) = calls.next() => {
-                let response = response(&cluster, call.0);
+                // In this order, a node that has just reached a seed also lists that seed.
+                let misses_seeds = misses_seeds(&cluster).await;
+                let response = Roll { misses_seeds, entries: response(&cluster, call.0) };
                 let _ = call.respond(&response);
             }
             Some(call) = old_calls.next() => {

@@ -76,9 +76,14 @@ impl Driver {
         }
     }
 
-    /// Returns `true` if the node has met no member, and has a seed that is no known member.
+    /// Returns `true` if the node has met no member, and [misses its seeds](Self::misses_seeds).
     pub(super) fn awaits_seeds(&self) -> bool {
-        if self.shared.lifetime.joined.is_set() || self.node.member_count() > 1 {
+        self.node.member_count() <= 1 && self.misses_seeds()
+    }
+
+    /// Returns `true` if the node has found no member that it looks for, and has a seed that is no known member.
+    pub(super) fn misses_seeds(&self) -> bool {
+        if self.shared.lifetime.joined.is_set() {
             return false;
         }
         let mut strangers: BTreeSet<SocketAddr> = self.node.missing_seeds().collect();

@@ -15,6 +15,8 @@ use crate::host;
 
 /// The time in which a member that has left for a restart usually comes back.
 const RESTART: Duration = Duration::from_secs(5);
+const STRANDED: &str = "it has reached none of its seeds, which may know other members; wait until a \
+                        seed responds, or correct its seeds";
 
 impl Serf {
     /// Begins to replace the keys of all members with a new one. It installs it, uses it, and removes the others.
@@ -123,7 +125,11 @@ impl Rotation {
 
     async fn step(&mut self) -> Result<Option<(KeyRequest, usize)>, RotationError> {
         if self.taking_part.is_empty() {
-            Census::take(&self.serf.0.core.cluster).await.map_err(|_| RotationError::NotJoined)?;
+            let census = Census::take(&self.serf.0.core.cluster).await;
+            let stranded = census.map_err(|_| RotationError::NotJoined)?.stranded;
+            if !self.is_urgent {
+                self.missing.extend(stranded.into_iter().map(|name| (name, STRANDED.to_owned())));
+            }
             self.wait_for_restarts().await;
         }
         if let Some(drained) = self.drained.filter(|&at| !self.is_urgent && at > Instant::now()) {

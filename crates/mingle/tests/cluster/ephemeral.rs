@@ -22,7 +22,11 @@ fn key(byte: u8) -> Key {
 }
 
 /// Starts hosts without seeds. They keep state, answer a census, and take part in key rotations.
-fn start(world: &World, count: usize, adjust: fn(Builder) -> Builder) -> Vec<Host<Cluster>> {
+fn start(
+    world: &World,
+    count: usize,
+    adjust: impl Fn(Builder) -> Builder + Copy + 'static,
+) -> Vec<Host<Cluster>> {
     world.hosts(count, move |host| async move {
         let builder = host.adapt(Cluster::builder(host.name())).state("/state");
         let started = adjust(builder.keyring(Keyring::new(vec![key(1)]))).start().await?;
@@ -340,5 +344,26 @@ fn no_returning_machine_revives_a_removed_member_after_a_full_restart() {
 
         removed.restart().await;
         until_all_meet(&world, &hosts).await;
+    });
+}
+
+#[test]
+fn newcomers_that_have_only_joined_each_other_do_not_rotate_keys() {
+    for_seeds_exactly(0..1, |world| async move {
+        let founder = start(&world, 1, permanent).remove(0);
+        world.sleep(SECOND).await;
+        let seed = founder.address();
+        founder.kill().await;
+        let first = start(&world, 1, move |builder| builder.seeds([seed])).remove(0);
+        let newcomers = [first, start(&world, 1, permanent).remove(0)];
+        world.sleep(SECOND).await;
+        join(&newcomers[1..], &newcomers[0]).await;
+        until_all_meet(&world, &newcomers).await;
+        for host in &newcomers {
+            assert_eq!(rotate(host).await, Err(RotationError::Members));
+        }
+        founder.restart().await;
+        until_all_meet(&world, &[&newcomers[..], &[founder]].concat()).await;
+        assert_eq!(rotate(&newcomers[1]).await, Ok(0));
     });
 }
