@@ -5,6 +5,7 @@
 
 pub(crate) mod council;
 pub(crate) mod departures;
+pub(crate) mod document;
 mod events;
 pub(crate) mod findings;
 pub(crate) mod keys;
@@ -19,7 +20,6 @@ use std::net::SocketAddr;
 use std::time::SystemTime;
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 pub(crate) use self::events::{
     ChangeEvent, GapEvent, LogLine, SnapshotEvent, StatusEvent, StreamEvent, TrafficView,
@@ -40,12 +40,13 @@ use crate::output::{escape, printable, timestamp_millis};
 pub(crate) const MAX_JOIN: usize = 64;
 
 /// A member, as the agent sees it.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct MemberView {
     /// The name, unique in the cluster.
     pub(crate) name: String,
     /// The address for gossip (UDP and TCP), as `ip:port`.
-    #[schema(value_type = String)]
+    #[cfg_attr(test, schema(value_type = String))]
     pub(crate) address: SocketAddr,
     /// `alive`, `suspect`, `dead` or `left`.
     pub(crate) state: String,
@@ -85,7 +86,8 @@ pub(crate) fn place(address: SocketAddr, tags: &BTreeMap<String, String>) -> Str
 }
 
 /// A link that loses packets (UDP) between the agent and a live member, in at least one direction.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct DegradedView {
     /// The way that the member still responds: `streams_only` (TCP works, UDP does not) or
     /// `helpers_only` (UDP works between the member and others, but not between it and this agent).
@@ -101,12 +103,13 @@ impl From<&LinkView> for DegradedView {
 }
 
 /// The agent itself.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct SelfView {
     /// The name, unique in the cluster.
     pub(crate) name: String,
     /// The address for gossip that other members use, as `ip:port`.
-    #[schema(value_type = String)]
+    #[cfg_attr(test, schema(value_type = String))]
     pub(crate) address: SocketAddr,
     /// The version of the program.
     pub(crate) version: String,
@@ -164,7 +167,8 @@ pub(crate) struct SelfView {
 }
 
 /// The system's buffer for packets (UDP) that the agent has not read yet.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct ReceiveBufferView {
     /// The size that the agent requested, in bytes.
     pub(crate) asked_bytes: u64,
@@ -173,7 +177,8 @@ pub(crate) struct ReceiveBufferView {
 }
 
 /// The file that stores the agent's state across restarts.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct StateFileView {
     /// The path of the file.
     pub(crate) path: String,
@@ -186,7 +191,8 @@ pub(crate) struct StateFileView {
 }
 
 /// The number of members in each state.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct MemberCounts {
     /// Members that are alive.
     pub(crate) alive: u64,
@@ -199,7 +205,8 @@ pub(crate) struct MemberCounts {
 }
 
 /// A summary of all members as the agent sees them.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct ViewSummary {
     /// The number of changes since the agent started.
     pub(crate) version: u64,
@@ -216,7 +223,8 @@ pub(crate) struct ViewSummary {
 }
 
 /// The members and seeds that the agent tries to reach.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct MissingView {
     /// The number of members that failed and did not leave.
     pub(crate) failed: u64,
@@ -229,10 +237,11 @@ pub(crate) struct MissingView {
 }
 
 /// The addresses that the agent listens on.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct Listening {
     /// The address for gossip, as `ip:port`.
-    #[schema(value_type = String)]
+    #[cfg_attr(test, schema(value_type = String))]
     pub(crate) gossip: SocketAddr,
     /// The protocols that carry gossip: `udp` (with TCP for streams), `io-uring` (the same), `tcp`,
     /// `tls`, `quic` or `websocket`.
@@ -251,17 +260,19 @@ fn udp() -> String {
 }
 
 /// A request to join the cluster of other nodes.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub(crate) struct JoinRequest {
     /// 1 to 64 addresses: `ip`, `host`, `host:port`, `[ipv6]:port`, or `srv+name` for DNS SRV
     /// records. The default port is this agent's own gossip port. A `name/` in front is ignored.
-    #[schema(min_items = 1, max_items = 64)]
+    #[cfg_attr(test, schema(min_items = 1, max_items = 64))]
     pub(crate) addresses: Vec<String>,
 }
 
 /// The result of a join.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct JoinAnswer {
     /// `true` if at least one address responded, which is enough to be in the cluster.
     pub(crate) joined: bool,
@@ -270,12 +281,13 @@ pub(crate) struct JoinAnswer {
 }
 
 /// The result for one address: `members` if it responded, otherwise `error`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct Attempt {
     /// The address as given in the request.
     pub(crate) given: String,
     /// The `ip:port` that was tried; `null` if the address could not be resolved.
-    #[schema(value_type = Option<String>)]
+    #[cfg_attr(test, schema(value_type = Option<String>))]
     pub(crate) address: Option<SocketAddr>,
     /// The number of live members that the node there reported.
     pub(crate) members: Option<u32>,
@@ -287,7 +299,8 @@ pub(crate) struct Attempt {
 }
 
 /// A change of the agent's own tags. All tags together may take 512 bytes.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub(crate) struct TagsRequest {
     /// The tags to set, by key.
@@ -299,7 +312,8 @@ pub(crate) struct TagsRequest {
 }
 
 /// The agent's own tags after a change.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct TagsAnswer {
     /// All tags of the agent, by key.
     pub(crate) tags: BTreeMap<String, String>,
@@ -309,12 +323,14 @@ pub(crate) struct TagsAnswer {
 }
 
 /// An empty object, for requests without parameters.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Nothing {}
 
 /// A request to mark a dead member as left.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ForceLeaveRequest {
     /// The name of the member.
@@ -326,7 +342,8 @@ pub(crate) struct ForceLeaveRequest {
 }
 
 /// The member that was marked as left.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct ForceLeaveAnswer {
     /// The name of the member.
     pub(crate) name: String,
@@ -337,7 +354,8 @@ pub(crate) struct ForceLeaveAnswer {
 }
 
 /// The other members that were asked to remove a member. Only those of mingle 0.3 or above count.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct PrunedView {
     /// The number of live members that were asked.
     pub(crate) asked: u32,
@@ -346,7 +364,8 @@ pub(crate) struct PrunedView {
 }
 
 /// One change of the agent's keys.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub(crate) enum KeysRequest {
     /// Adds a key for decryption: 16, 24 or 32 bytes in base64. Has no effect if the agent has it
@@ -371,7 +390,8 @@ impl std::fmt::Debug for KeysRequest {
 }
 
 /// The keys of the agent.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct KeysView {
     /// The keys that decrypt. The first one also encrypts. Empty if the agent does not encrypt.
     pub(crate) keys: Vec<KeyView>,
@@ -387,7 +407,8 @@ pub(crate) struct KeysView {
 }
 
 /// One key.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct KeyView {
     /// Eight hexadecimal digits that identify the key but do not reveal it.
     pub(crate) fingerprint: String,
@@ -396,14 +417,16 @@ pub(crate) struct KeyView {
 }
 
 /// The result of a reload.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct ReloadAnswer {
     /// The settings that differ from those that the agent used until now.
     pub(crate) changes: Vec<SettingChange>,
 }
 
 /// A setting that has changed.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct SettingChange {
     /// The name of the setting as in `mingle config print`, or `keys`.
     pub(crate) setting: String,
@@ -416,7 +439,8 @@ pub(crate) struct SettingChange {
 }
 
 /// A counter or gauge.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct StatView {
     /// The name, which stays the same in later versions.
     pub(crate) name: String,
@@ -433,7 +457,8 @@ pub(crate) struct StatView {
 }
 
 /// The result of leaving the cluster.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct LeaveAnswer {
     /// `true` if a member confirmed that the agent left, or if no other member was alive. If
     /// `false`, others may see the agent as dead. It stops in either case.
@@ -448,7 +473,8 @@ pub(crate) struct LeaveAnswer {
 }
 
 /// The reason why a member is in its state.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct WhyView {
     /// The name of the member.
     pub(crate) name: String,
@@ -476,7 +502,8 @@ pub(crate) struct WhyView {
 }
 
 /// The recent events of the agent.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct RecorderView {
     /// The time of this response.
     pub(crate) now: String,
@@ -487,7 +514,8 @@ pub(crate) struct RecorderView {
 }
 
 /// The events that the agent no longer stores.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct DroppedView {
     /// The number of these events.
     pub(crate) count: u64,
@@ -504,7 +532,8 @@ impl DroppedView {
 }
 
 /// An event. Its details are in the field that is named after its `kind`, or in `late_ms`.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct DecisionView {
     /// The time of the event; for a repeated event, the last time.
     pub(crate) at: String,
@@ -521,12 +550,13 @@ pub(crate) struct DecisionView {
     /// text may change.
     pub(crate) text: String,
     #[serde(flatten)]
-    #[schema(ignore)]
+    #[cfg_attr(test, schema(ignore))]
     pub(crate) details: Option<Details>,
 }
 
 /// The details of an event. Each kind has its own field.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Details {
     /// A member joined, changed or was forgotten.
@@ -614,7 +644,8 @@ impl DecisionView {
 }
 
 /// A change of one member. All fields but `evidence` describe the member after it.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct ChangeView {
     /// The name of the member.
     pub(crate) name: String,
@@ -627,27 +658,29 @@ pub(crate) struct ChangeView {
     /// The member's incarnation.
     pub(crate) incarnation: u32,
     /// The member's address, as `ip:port`.
-    #[schema(value_type = String)]
+    #[cfg_attr(test, schema(value_type = String))]
     pub(crate) address: SocketAddr,
     /// The reason for the change.
     pub(crate) evidence: EvidenceView,
 }
 
 /// Two nodes that claim the same name.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct ConflictView {
     /// The name.
     pub(crate) name: String,
     /// The address of the member that has the name, as `ip:port`.
-    #[schema(value_type = String)]
+    #[cfg_attr(test, schema(value_type = String))]
     pub(crate) held: SocketAddr,
     /// The address of the other node, as `ip:port`.
-    #[schema(value_type = String)]
+    #[cfg_attr(test, schema(value_type = String))]
     pub(crate) claimed: SocketAddr,
 }
 
 /// A false claim about the agent, which it refuted.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct RefutedView {
     /// The agent's new incarnation.
     pub(crate) incarnation: u32,
@@ -656,7 +689,8 @@ pub(crate) struct RefutedView {
 }
 
 /// A change of the agent's health score. 0 is healthy.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct HealthView {
     /// The score before.
     pub(crate) before: u32,
@@ -665,10 +699,11 @@ pub(crate) struct HealthView {
 }
 
 /// An attempt to reach a missing member or seed.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct ReconnectView {
     /// The address that was tried, as `ip:port`.
-    #[schema(value_type = String)]
+    #[cfg_attr(test, schema(value_type = String))]
     pub(crate) to: SocketAddr,
     /// `seed` (a configured seed), `remembered` (an expired member, or one from before a restart) or `failed` (a
     /// dead member).
@@ -678,7 +713,8 @@ pub(crate) struct ReconnectView {
 }
 
 /// The time in which the agent stays out of the cluster. Other members see it as dead.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct RestView {
     /// `deaths` (it was declared dead again soon after it had returned) or `loss` (it was accused
     /// again and again, and most of its packets get lost).
@@ -692,7 +728,8 @@ pub(crate) struct RestView {
 }
 
 /// A link between the agent and a member that loses packets, or did until now.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct LinkView {
     /// The name of the member.
     pub(crate) name: String,
@@ -703,7 +740,8 @@ pub(crate) struct LinkView {
 }
 
 /// The reason for a change. The fields after `lag_ms` are present only with some causes.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct EvidenceView {
     /// `announced` (the member announced itself), `probe_failed` (it did not respond to the agent),
     /// `accused` (another member suspected it), `heard_down` (it was suspect or dead in a peer's
@@ -719,7 +757,7 @@ pub(crate) struct EvidenceView {
     /// The source of the claim: `own` (the agent itself), `packet` or `stream`.
     pub(crate) via: String,
     /// The address at the other end of that packet or stream, as `ip:port`.
-    #[schema(value_type = Option<String>)]
+    #[cfg_attr(test, schema(value_type = Option<String>))]
     pub(crate) peer: Option<SocketAddr>,
     /// The time since the member last acknowledged a ping from the agent, in milliseconds; `null` if it
     /// never did.
@@ -745,7 +783,7 @@ pub(crate) struct EvidenceView {
     pub(crate) heard: Option<String>,
     /// The member's new address, as `ip:port`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<String>)]
+    #[cfg_attr(test, schema(value_type = Option<String>))]
     pub(crate) superseded_at: Option<SocketAddr>,
     /// `true` if the member's machine refused connections: its process has exited, or a firewall
     /// rejects them.
@@ -754,7 +792,8 @@ pub(crate) struct EvidenceView {
 }
 
 /// A failed probe: the agent pinged the member, directly and through other members.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct ProbeView {
     /// The total time that the agent waited, in milliseconds.
     pub(crate) waited_ms: f64,

@@ -43,12 +43,14 @@ macro_rules! codes {
         }
 
         /// All codes that an agent sends, for the documentation.
+        #[cfg(test)]
         pub(crate) const CODES: &[Described] =
             &[$(Described { code: Code::$variant, name: $name, cause: $cause.trim_ascii() },)+];
     };
 }
 
 /// A code with its name and its doc comment.
+#[cfg(test)]
 pub(crate) struct Described {
     pub(crate) code: Code,
     pub(crate) name: &'static str,

@@ -1,12 +1,12 @@
 //! The council, its locks and its elections.
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use crate::error::Code;
 
 /// The council, as this agent can reach it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct CouncilView {
     /// The voters, ordered by name.
     pub(crate) voters: Vec<VoterView>,
@@ -20,7 +20,8 @@ pub(crate) struct CouncilView {
 }
 
 /// A voter of the council.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct VoterView {
     /// The name of the member.
     pub(crate) name: String,
@@ -29,7 +30,8 @@ pub(crate) struct VoterView {
 }
 
 /// A lock or an election that has a holder.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct HeldView {
     /// `lock` or `election`.
     pub(crate) kind: String,
@@ -44,7 +46,8 @@ pub(crate) struct HeldView {
 }
 
 /// The holder of a lock, or the leader of an election.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct HolderView {
     /// The name of its member.
     pub(crate) member: String,
@@ -55,7 +58,8 @@ pub(crate) struct HolderView {
 }
 
 /// The state of a lock or an election.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct HolderState {
     /// The holder; `null` if it is free, or if `error` is set.
     pub(crate) holder: Option<HolderView>,
@@ -67,7 +71,8 @@ pub(crate) struct HolderState {
 }
 
 /// A lease that holds a lock, or leads an election.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct LeaseView {
     /// The name of the lease in `/v1/leases/{ticket}`.
     pub(crate) ticket: String,
@@ -78,7 +83,8 @@ pub(crate) struct LeaseView {
 }
 
 /// The last run of a job.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct RunView {
     /// The name of the job, and of its lock.
     pub(crate) name: String,
@@ -98,7 +104,8 @@ pub(crate) struct RunView {
 }
 
 /// One period of a job.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct SlotView {
     /// Its beginning, in milliseconds since 1970.
     pub(crate) start_ms: u64,
@@ -113,7 +120,8 @@ pub(crate) struct SlotView {
 }
 
 /// The state of a job in a slot.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct JobView {
     /// The slot.
     pub(crate) slot: SlotView,
@@ -127,7 +135,8 @@ pub(crate) struct JobView {
 }
 
 /// The beginning or the end of a run.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub(crate) struct RunRequest {
     /// The slot of the client's last response about this job.
@@ -137,7 +146,8 @@ pub(crate) struct RunRequest {
 }
 
 /// The data of a `turn` event, which ends a wait.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct TurnEvent {
     /// The lease, which the client must renew before it starts to work; `null` after an error.
     pub(crate) ticket: Option<String>,
@@ -146,7 +156,8 @@ pub(crate) struct TurnEvent {
 }
 
 /// The first voters of a council.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub(crate) struct InitRequest {
     /// The names of 3 or 5 members with a state directory, or of 1 for tests.
@@ -154,7 +165,8 @@ pub(crate) struct InitRequest {
 }
 
 /// The consent to replace a council.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub(crate) struct RecoverRequest {
     /// Must be `true`.

@@ -1,7 +1,6 @@
 //! Removing several dead members in one request.
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use super::{ForceLeaveAnswer, MissingMember};
 
@@ -9,16 +8,17 @@ use super::{ForceLeaveAnswer, MissingMember};
 pub(crate) const MAX_NAMES: usize = 1000;
 
 /// A request to mark several dead members as left. It needs either `names` or `dead_for_ms`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ForceLeaveBatchRequest {
     /// The names of up to 1,000 members.
     #[serde(default)]
-    #[schema(max_items = 1000)]
+    #[cfg_attr(test, schema(max_items = 1000))]
     pub(crate) names: Vec<String>,
     /// Selects all members that have been dead for at least this many milliseconds, including those that
     /// the agent no longer lists.
-    #[schema(format = "uint64")]
+    #[cfg_attr(test, schema(format = "uint64"))]
     pub(crate) dead_for_ms: Option<u64>,
     /// `true` to also remove the members from the lists of all members.
     #[serde(default)]
@@ -26,7 +26,8 @@ pub(crate) struct ForceLeaveBatchRequest {
 }
 
 /// The result for each member, ordered by name.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct ForceLeaveBatchAnswer {
     /// The members that were marked as left.
     pub(crate) left: Vec<ForceLeaveAnswer>,

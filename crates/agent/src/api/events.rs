@@ -5,7 +5,6 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 use serde_json::from_slice;
-use utoipa::ToSchema;
 
 use super::council::{HolderState, TurnEvent};
 use super::keys::RotationStep;
@@ -125,7 +124,8 @@ impl StreamEvent {
 }
 
 /// The data of a `snapshot` event: all members. It replaces everything that the client knew before.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct SnapshotEvent {
     /// The number of changes of members before this snapshot.
     pub(crate) version: u64,
@@ -136,7 +136,8 @@ pub(crate) struct SnapshotEvent {
 }
 
 /// The data of a `change` event: one change of one member.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct ChangeEvent {
     /// The number of changes so far: one more than in the `snapshot` or `change` before it.
     pub(crate) version: u64,
@@ -148,7 +149,8 @@ pub(crate) struct ChangeEvent {
 }
 
 /// The data of a `gap` event: events are missing, because the client read too slowly or has reconnected.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct GapEvent {
     /// The number of dropped events; 0 after a reconnect, where the number is unknown.
     pub(crate) missed: u64,
@@ -170,7 +172,8 @@ impl fmt::Display for GapEvent {
 }
 
 /// The data of a `log` event: a line of the agent's log.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct LogLine {
     /// The time of the line.
     pub(crate) at: String,
@@ -185,7 +188,8 @@ pub(crate) struct LogLine {
 }
 
 /// The data of a `status` event: the condition of the agent, once a second.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct StatusEvent {
     /// The time of the status.
     pub(crate) at: String,
@@ -217,7 +221,8 @@ pub(crate) struct StatusEvent {
 }
 
 /// The network traffic for gossip since the agent started.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct TrafficView {
     /// Packets (UDP) received.
     pub(crate) datagrams_in: u64,

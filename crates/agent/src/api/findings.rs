@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::mem::take;
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use super::{DecisionView, MemberView, MissingMember, SelfView};
 use crate::output;
 
 /// A problem that an operator should fix.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct Finding {
     /// A stable name, such as `disk_failing`. Later versions add kinds.
     pub(crate) kind: String,
@@ -35,7 +35,8 @@ pub(crate) struct Finding {
 }
 
 /// The members, services, stores or jobs that a problem is about.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct Subject {
     /// `member`, `service`, `store`, `job` or `council`.
     #[serde(rename = "type")]
@@ -75,7 +76,8 @@ impl Finding {
 }
 
 /// The result of an examination of the cluster.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct DoctorView {
     /// The problems, the worst first. It is empty if all is well.
     pub(crate) findings: Vec<Finding>,
@@ -86,7 +88,8 @@ pub(crate) struct DoctorView {
 }
 
 /// The state of an agent for a bug report, without keys, tokens, commands, payloads and stored values.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct DiagnosticsView {
     /// The time on the agent's clock.
     pub(crate) now: String,

@@ -1,19 +1,20 @@
 //! The keys of all members.
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use super::{KeysRequest, MissingMember};
 
 /// The keys of all members that have not left.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct ClusterKeysView {
     /// The members, ordered by name.
     pub(crate) members: Vec<MemberKeys>,
 }
 
 /// The keys of one member.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct MemberKeys {
     /// The name of the member.
     pub(crate) name: String,
@@ -62,7 +63,8 @@ impl ClusterKeysView {
 }
 
 /// A change of the keys of all members.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ClusterKeysRequest {
     /// The change.
@@ -73,7 +75,8 @@ pub(crate) struct ClusterKeysRequest {
 }
 
 /// A request to replace the keys of all members.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub(crate) struct RotationRequest {
     /// `true` to lock out the members that are missing, instead of stopping.
@@ -82,7 +85,8 @@ pub(crate) struct RotationRequest {
 }
 
 /// The data of a `rotation` event: a step that all members have carried out, or the result.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct RotationStep {
     /// `install`, `use` or `remove`, and at last `done` or `stopped`.
     pub(crate) step: String,

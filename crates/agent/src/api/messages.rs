@@ -4,13 +4,13 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 pub(crate) use mingle::serf::MAX_PAYLOAD;
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 /// The reason why an event or a query is not sent to a dead member.
 pub(crate) const SKIPPED: &str = "skipped, because it counts as dead";
 
 /// The content of an event, a query, a response or an entry: text, or bytes in base64.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(untagged)]
 pub(crate) enum Payload {
     /// Text.
@@ -20,7 +20,8 @@ pub(crate) enum Payload {
 }
 
 /// Bytes in base64.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Base64 {
     /// The bytes in base64, with padding.
@@ -57,7 +58,8 @@ impl Payload {
 }
 
 /// A user event to send. Without `nodes` and `tags`, it goes to all live members.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub(crate) struct EventRequest {
     /// The name, which decides who reacts: 1 to 255 bytes without control characters.
@@ -80,7 +82,8 @@ pub(crate) struct EventRequest {
 }
 
 /// The members that have a user event.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct EventAnswer {
     /// The names of the members that have the event, this agent included.
     pub(crate) reached: Vec<String>,
@@ -96,7 +99,8 @@ pub(crate) struct EventAnswer {
 }
 
 /// A member that did not confirm or respond to something.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct MissingMember {
     /// The name of the member.
     pub(crate) name: String,
@@ -105,7 +109,8 @@ pub(crate) struct MissingMember {
 }
 
 /// A query to ask. Without `nodes` and `tags`, it goes to all live members.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub(crate) struct QueryRequest {
     /// The name, which decides who responds: 1 to 255 bytes without control characters.
@@ -129,7 +134,8 @@ pub(crate) struct QueryRequest {
 }
 
 /// The data of an `answer` or `skipped` event: the response of one member to a query.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct AnswerView {
     /// The name of the member.
     pub(crate) member: String,
@@ -147,7 +153,8 @@ pub(crate) struct AnswerView {
 }
 
 /// A response to a query that `GET /v1/events` has sent.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub(crate) struct AnswerRequest {
     /// The `id` of the query.
@@ -158,7 +165,8 @@ pub(crate) struct AnswerRequest {
 }
 
 /// The data of a `user_event` event.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct UserEventView {
     /// The name of the event.
     pub(crate) name: String,
@@ -172,7 +180,8 @@ pub(crate) struct UserEventView {
 }
 
 /// The data of a `query` event. Respond with `POST /v1/answers`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct QueryView {
     /// The number to send with the response.
     pub(crate) id: u64,
@@ -190,7 +199,8 @@ pub(crate) struct QueryView {
 }
 
 /// A user event or a query that the agent received. `GET /v1/events` has the content.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct ReceivedView {
     /// The name of the event or query.
     pub(crate) name: String,
@@ -201,7 +211,8 @@ pub(crate) struct ReceivedView {
 }
 
 /// A handler that failed, was killed, or could not be started.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct HandlerFailedView {
     /// The types that the handler reacts to, as in `--on`.
     pub(crate) handler: String,

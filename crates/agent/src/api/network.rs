@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use super::MissingMember;
 
 /// The round-trip time between two members.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct RttView {
     /// The name of one member.
     pub(crate) member: String,
@@ -21,7 +21,8 @@ pub(crate) struct RttView {
 }
 
 /// The network coordinates of the members.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct CoordinatesView {
     /// The coordinates by name. A member that has just joined may lack one.
     pub(crate) coordinates: BTreeMap<String, CoordinateView>,
@@ -29,7 +30,8 @@ pub(crate) struct CoordinatesView {
 
 /// A position whose distances are round-trip times in seconds: that of the vectors, plus both heights and
 /// both adjustments.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct CoordinateView {
     /// The position in eight dimensions.
     pub(crate) vector: Vec<f64>,
@@ -42,7 +44,8 @@ pub(crate) struct CoordinateView {
 }
 
 /// The live members that the agent can reach directly.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct ReachabilityView {
     /// The names of those that have responded, this agent included.
     pub(crate) reached: Vec<String>,

@@ -1,16 +1,14 @@
 //! Errors in JSON.
 
 use serde::{Deserialize, Serialize};
-use utoipa::openapi::RefOr;
-use utoipa::openapi::schema::{ObjectBuilder, Schema, Type};
-use utoipa::{PartialSchema, ToSchema};
 
-use crate::error::{CODES, Code};
+use crate::error::Code;
 use crate::exit::Failure;
 use crate::output;
 
 /// An error, in the format of RFC 9457.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct Problem {
     /// Always `about:blank`.
     #[serde(rename = "type")]
@@ -20,7 +18,7 @@ pub(crate) struct Problem {
     /// The HTTP status.
     pub(crate) status: u16,
     /// The kind of the error, for programs. Agents before mingle 0.3 do not send it.
-    #[schema(value_type = Code)]
+    #[cfg_attr(test, schema(value_type = Code))]
     pub(crate) code: Option<Code>,
     /// One sentence that says what is wrong and what to change. It is for people and may change.
     pub(crate) detail: String,
@@ -29,16 +27,6 @@ pub(crate) struct Problem {
 impl From<Problem> for Failure {
     fn from(Problem { status, code, detail, .. }: Problem) -> Self {
         Self::Refused { status, code, why: output::escape(&detail) }
-    }
-}
-
-impl ToSchema for Code {}
-
-impl PartialSchema for Code {
-    fn schema() -> RefOr<Schema> {
-        let description = "The kind of an error: a string from the table in [Errors](#errors).";
-        let schema = ObjectBuilder::new().schema_type(Type::String).description(Some(description));
-        schema.enum_values(Some(CODES.iter().map(|it| it.name))).into()
     }
 }
 

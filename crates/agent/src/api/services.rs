@@ -5,10 +5,10 @@ use std::net::SocketAddr;
 
 use mingle_services::{ConsulFields, Status};
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 /// A service registered on an agent.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ServiceDefinition {
     /// The name under which clients look for it: up to 63 letters, digits, dashes and underscores.
@@ -44,7 +44,8 @@ pub(crate) enum Form {
 }
 
 /// A check of a service. It has one of `http`, `tcp`, `grpc`, `ttl` and `command`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct CheckDefinition {
     /// Its name on the agent. By default it is `service:ID`, and with several `service:ID:1` and so on.
@@ -73,7 +74,7 @@ pub(crate) struct CheckDefinition {
     /// The number of bad results in a row that worsen the status. By default it is 2.
     pub(crate) failures: Option<u8>,
     /// The status until the first result. By default it is `critical`.
-    #[schema(value_type = Option<String>)]
+    #[cfg_attr(test, schema(value_type = Option<String>))]
     pub(crate) status: Option<Status>,
     /// Remove a service that a request has added once this check has been critical for so long.
     pub(crate) remove_after: Option<String>,
@@ -104,11 +105,12 @@ impl CheckDefinition {
 }
 
 /// An application's report to a check with `ttl`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ReportRequest {
     /// `passing`, which is the default, `warning` or `critical`.
-    #[schema(value_type = Option<String>)]
+    #[cfg_attr(test, schema(value_type = Option<String>))]
     pub(crate) status: Option<Status>,
     /// The reason, for `mingle why`.
     #[serde(default)]
@@ -116,7 +118,8 @@ pub(crate) struct ReportRequest {
 }
 
 /// A service, with the numbers of its instances by status.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct ServiceView {
     /// The name.
     pub(crate) name: String,
@@ -135,7 +138,8 @@ pub(crate) struct ServiceView {
 }
 
 /// One member's instance of a service.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct InstanceView {
     /// The name of the service.
     pub(crate) service: String,
@@ -162,7 +166,8 @@ pub(crate) struct InstanceView {
 }
 
 /// The state of a check.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct CheckView {
     /// Its name on its agent.
     pub(crate) id: String,
@@ -180,7 +185,8 @@ pub(crate) struct CheckView {
 }
 
 /// An instance with its checks.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct CheckedView {
     /// The instance.
     pub(crate) instance: InstanceView,
@@ -191,14 +197,15 @@ pub(crate) struct CheckedView {
 }
 
 /// A service of this agent.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct OfferView {
     /// The name of the service.
     pub(crate) service: String,
     /// The name of the instance.
     pub(crate) id: String,
     /// The address to which clients connect, as `ip:port`. With `host`, the IP is `0.0.0.0`.
-    #[schema(value_type = String)]
+    #[cfg_attr(test, schema(value_type = String))]
     pub(crate) address: SocketAddr,
     /// The host name that it has instead of an IP address.
     pub(crate) host: Option<String>,
@@ -221,7 +228,8 @@ impl OfferView {
 }
 
 /// A group of targets for the HTTP service discovery of Prometheus.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct TargetGroup {
     /// The address of the instance.
     pub(crate) targets: Vec<String>,

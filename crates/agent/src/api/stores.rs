@@ -1,12 +1,12 @@
 //! Stores and their entries.
 
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use super::Payload;
 
 /// A store, as this agent has it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct StoreView {
     /// The name.
     pub(crate) name: String,
@@ -42,7 +42,8 @@ impl StoreView {
 }
 
 /// The progress of a download by the agent, or by the nearby member that fetches for it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct TransferView {
     /// The bytes that have arrived.
     pub(crate) received_bytes: u64,
@@ -51,7 +52,8 @@ pub(crate) struct TransferView {
 }
 
 /// A key with its value.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct EntryView {
     /// The key.
     pub(crate) key: String,
@@ -68,7 +70,8 @@ pub(crate) struct EntryView {
 }
 
 /// The result of a change of a store.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct WriteAnswer {
     /// Identifies the write.
     pub(crate) version: String,
@@ -82,7 +85,8 @@ pub(crate) struct WriteAnswer {
 pub(crate) const MAX_BATCH: usize = 2 << 20;
 
 /// Entries to write.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub(crate) struct BatchRequest {
     /// The entries.
@@ -90,7 +94,8 @@ pub(crate) struct BatchRequest {
 }
 
 /// An entry to write.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub(crate) struct NewEntry {
     /// The key.
@@ -103,7 +108,8 @@ pub(crate) struct NewEntry {
 }
 
 /// The effect of a batch.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct BatchAnswer {
     /// The number of new keys.
     pub(crate) added: usize,
@@ -116,7 +122,8 @@ pub(crate) struct BatchAnswer {
 }
 
 /// The data of an `entry` event.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct EntryEvent {
     /// `put`, `ready`, `removed`, `expired`, `lost` or `gap`.
     pub(crate) change: String,

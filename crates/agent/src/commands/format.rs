@@ -4,11 +4,33 @@ use std::marker::PhantomData;
 
 use serde::Serialize;
 use serde_json::Value;
-use utoipa::PartialSchema;
-use utoipa::openapi::{RefOr, Schema};
 
+use crate::api::services::{InstanceView, ServiceView};
+use crate::api::{EntryView, MemberView, document};
 use crate::exit::Failure;
 use crate::output::printable;
+
+/// A type that `--format` prints.
+pub(super) trait Row: Serialize {
+    /// The name of its schema in the `OpenAPI` document.
+    const SCHEMA: &str;
+}
+
+impl Row for EntryView {
+    const SCHEMA: &str = "EntryView";
+}
+
+impl Row for InstanceView {
+    const SCHEMA: &str = "InstanceView";
+}
+
+impl Row for MemberView {
+    const SCHEMA: &str = "MemberView";
+}
+
+impl Row for ServiceView {
+    const SCHEMA: &str = "ServiceView";
+}
 
 /// A line with the fields of a `T` in braces, as its JSON has them. An `address` also gives `ip` and `port`,
 /// where a host name takes the place of the IP.
@@ -19,12 +41,19 @@ pub(super) struct Template<T> {
     item: PhantomData<T>,
 }
 
-impl<T: Serialize + PartialSchema> Template<T> {
-    pub(super) fn new(text: &str) -> Result<Self, Failure> {
+impl<T: Serialize> Template<T> {
+    pub(super) fn new(text: &str) -> Result<Self, Failure>
+    where
+        T: Row,
+    {
+        Self::parse(text, &document::part(&format!("/components/schemas/{}/properties", T::SCHEMA)))
+    }
+
+    fn parse(text: &str, properties: &Value) -> Result<Self, Failure> {
         if text == "json" {
             return Err(Failure::Invalid("--format takes a template; use --json for JSON".into()));
         }
-        let fields = fields::<T>();
+        let fields = fields(properties);
         let refuse = |why: String| {
             Failure::Invalid(format!(
                 "--format {why}; write fields in braces: {{{}}}",
@@ -48,7 +77,7 @@ impl<T: Serialize + PartialSchema> Template<T> {
                     .map_or((inner.trim(), None), |(it, key)| (it, Some(key)));
                 let field = fields.iter().find(|known| known.eq_ignore_ascii_case(field));
                 let field = field.ok_or_else(|| refuse(format!("has no field {inner:?}")))?;
-                if key.is_some() && !has_keys::<T>(field) {
+                if key.is_some() && !has_keys(&properties[field]) {
                     return Err(refuse(format!("has no field {inner:?}")));
                 }
                 parts.push((std::mem::take(&mut plain), field.clone(), key.map(str::to_owned)));
@@ -84,9 +113,8 @@ impl<T: Serialize + PartialSchema> Template<T> {
     }
 }
 
-fn fields<T: PartialSchema>() -> Vec<String> {
-    let RefOr::T(Schema::Object(object)) = T::schema() else { return Vec::new() };
-    let mut fields = Vec::from_iter(object.properties.into_keys());
+fn fields(properties: &Value) -> Vec<String> {
+    let mut fields = document::keys(properties);
     if fields.iter().any(|it| it == "address") {
         fields.extend(["ip", "port"].map(str::to_owned));
     }
@@ -94,9 +122,7 @@ fn fields<T: PartialSchema>() -> Vec<String> {
 }
 
 /// Returns `false` for text and numbers. The keys of tags are not known in advance.
-fn has_keys<T: PartialSchema>(field: &str) -> bool {
-    let schema = serde_json::to_value(T::schema()).unwrap_or_default();
-    let field = &schema["properties"][field];
+fn has_keys(field: &Value) -> bool {
     !field.is_null() && field["type"].as_str().is_none_or(|kind| kind == "object")
 }
 
@@ -127,7 +153,17 @@ mod tests {
     }
 
     #[test]
+    fn the_document_describes_every_row() {
+        assert!(Template::<EntryView>::new("{key}").is_ok());
+        assert!(Template::<InstanceView>::new("{port}").is_ok());
+        assert!(Template::<MemberView>::new("{tags.role}").is_ok());
+        assert!(Template::<ServiceView>::new("{name}").is_ok());
+    }
+
+    #[test]
     fn fields_are_filled_in_and_cannot_add_lines() {
+        let schema = serde_json::to_value(<Item as utoipa::PartialSchema>::schema()).unwrap();
+        let parse = |text| Template::parse(text, &schema["properties"]);
         let tags = [("dc.eu", "1"), ("role", "web")]
             .map(|(key, value)| (key.to_owned(), value.to_owned()));
         let item =
@@ -137,10 +173,10 @@ mod tests {
             ("ü{{{port}}} {tags.dc.eu}{tags.none}", "ü{80} 1\n"),
             ("{tags}", "dc.eu=1,role=web\n"),
         ] {
-            assert_eq!(Template::new(template).unwrap().line(&item), expected);
+            assert_eq!(parse(template).unwrap().line(&item), expected);
         }
         for template in ["", "yaml", "{name", "{nmae}", "{name.x}", "{ip.x}", "{{.Name}}"] {
-            let error = Template::<Item>::new(template).err().unwrap();
+            let error = parse(template).err().unwrap();
             assert!(
                 error.sentence().ends_with("{address}, {name}, {tags}, {ip}, {port}"),
                 "{error:?}"

@@ -8,21 +8,24 @@ use futures_util::{StreamExt, stream};
 use super::body::Body;
 use super::events;
 use super::parameters::AgentState;
-use super::problem::Problems;
+#[cfg(test)]
+use super::problem_docs::Problems;
 use super::response::json;
 use crate::agent::cluster_keys;
 use crate::api::StreamEvent;
-use crate::api::keys::{ClusterKeysRequest, ClusterKeysView, RotationRequest};
+#[cfg(test)]
+use crate::api::keys::ClusterKeysView;
+use crate::api::keys::{ClusterKeysRequest, RotationRequest};
 use crate::error::Error;
 
 /// Lists the key fingerprints of all members, including Serf agents.
 ///
 /// Takes up to 10 s if a member does not respond.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     get,
     path = "/v1/cluster/keys",
     responses((status = 200, description = "The keys", body = ClusterKeysView), Problems)
-)]
+))]
 pub(super) async fn list(State(agent): AgentState) -> Result<Response, Error> {
     Ok(json(&cluster_keys::list(&agent.messages.serf).await?))
 }
@@ -31,12 +34,12 @@ pub(super) async fn list(State(agent): AgentState) -> Result<Response, Error> {
 ///
 /// Fails with 409, and changes nothing, if that could lock a member out. A member that rejects the
 /// change has an `error` in the response.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     post,
     path = "/v1/cluster/keys",
     request_body = ClusterKeysRequest,
     responses((status = 200, description = "The keys after the change", body = ClusterKeysView), Problems)
-)]
+))]
 pub(super) async fn change(State(agent): AgentState, body: Body) -> Result<Response, Error> {
     let ClusterKeysRequest { change, force } =
         body.read("the body is not a key change; send {\"change\": {\"install\": KEY}}")?;
@@ -50,7 +53,7 @@ pub(super) async fn change(State(agent): AgentState, body: Body) -> Result<Respo
 /// - `end`: follows the result, or the agent stops.
 ///
 /// The rotation stops if the client disconnects. Fails with 409 if encryption is off.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     post,
     path = "/v1/cluster/keys/rotate",
     request_body = RotationRequest,
@@ -58,7 +61,7 @@ pub(super) async fn change(State(agent): AgentState, body: Body) -> Result<Respo
         (status = 200, description = "The steps as they finish", body = String, content_type = "text/event-stream"),
         Problems
     )
-)]
+))]
 pub(super) async fn rotate(
     State(agent): AgentState,
     headers: HeaderMap,

@@ -8,7 +8,8 @@ use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 
 use super::body::Body;
 use super::parameters::{AgentState, Name, named};
-use super::problem::Problems;
+#[cfg(test)]
+use super::problem_docs::Problems;
 use super::response::json;
 use crate::agent::council::{self, Change};
 use crate::api::council::{CouncilView, HeldView, InitRequest, RECOVERY_RISK, RecoverRequest};
@@ -19,11 +20,11 @@ use crate::output::JsonList;
 /// Returns the voters, the Raft leader, and all lock holders and waiters.
 ///
 /// Fails with 503 if the cluster has no council.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     get,
     path = "/v1/council",
     responses((status = 200, description = "The council", body = CouncilView), Problems)
-)]
+))]
 pub(super) async fn status(State(agent): AgentState) -> Result<Response, Error> {
     let (view, next) = council::status(&agent.council).await?;
     Ok(if next.is_some() { in_pages(view, council::pages(next)) } else { json(&view) })
@@ -47,12 +48,12 @@ fn in_pages(
 /// Bootstraps the council.
 ///
 /// Fails with 409 if a council exists, or if a member cannot be a voter.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     post,
     path = "/v1/council",
     request_body = InitRequest,
     responses((status = 200, description = "The new council", body = CouncilView), Problems)
-)]
+))]
 pub(super) async fn init(agent: AgentState, body: Body) -> Result<Response, Error> {
     let InitRequest { voters } =
         body.read("the body is not a list of voters; send {\"voters\": [\"a\", \"b\", \"c\"]}")?;
@@ -60,23 +61,23 @@ pub(super) async fn init(agent: AgentState, body: Body) -> Result<Response, Erro
 }
 
 /// Makes a member a voter, or replaces a voter that has lost its disk.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     put,
     path = "/v1/council/voters/{name}",
     params(("name" = String, Path, description = "The member name")),
     responses((status = 200, description = "The changed council", body = CouncilView), Problems)
-)]
+))]
 pub(super) async fn add_voter(agent: AgentState, name: Name) -> Result<Response, Error> {
     change(agent, Change::AddVoter(named(name)?)).await
 }
 
 /// Removes a voter.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     delete,
     path = "/v1/council/voters/{name}",
     params(("name" = String, Path, description = "The name of the voter")),
     responses((status = 200, description = "The changed council", body = CouncilView), Problems)
-)]
+))]
 pub(super) async fn remove_voter(agent: AgentState, name: Name) -> Result<Response, Error> {
     change(agent, Change::RemoveVoter(named(name)?)).await
 }
@@ -85,12 +86,12 @@ pub(super) async fn remove_voter(agent: AgentState, name: Name) -> Result<Respon
 ///
 /// This agent becomes the only voter. Locks unknown to this agent are lost, so two holders can
 /// overlap. Fails with 409 if the council still works.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     post,
     path = "/v1/council/recover",
     request_body = RecoverRequest,
     responses((status = 200, description = "The new council", body = CouncilView), Problems)
-)]
+))]
 pub(super) async fn recover(agent: AgentState, body: Body) -> Result<Response, Error> {
     let usage = format!("{RECOVERY_RISK}; send {{\"accept_loss\": true}} to accept that");
     if !body.read::<RecoverRequest>(&usage)?.accept_loss {

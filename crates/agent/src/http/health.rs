@@ -3,19 +3,20 @@
 use axum::extract::State;
 
 use super::parameters::{self, AgentState, Pairs};
-use super::problem::Problems;
+#[cfg(test)]
+use super::problem_docs::Problems;
 use crate::error::Error;
 
 /// Checks the agent's liveness.
 ///
 /// Fails with 503 if the protocol thread does not respond within 0.9 s. Other members may then
 /// declare the agent dead. If this persists, restart the agent.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     get,
     path = "/healthz",
     security(()),
     responses((status = 200, description = "The agent works", body = String), Problems)
-)]
+))]
 pub(super) async fn alive(State(agent): AgentState) -> Result<&'static str, Error> {
     agent.health_check.run(&agent.cluster).await.map(|()| "ok\n")
 }
@@ -25,13 +26,13 @@ pub(super) async fn alive(State(agent): AgentState) -> Result<&'static str, Erro
 /// Succeeds once the agent has joined the cluster, or immediately without `--join` and
 /// `--retry-join`. Fails with 503 before that, while a store is behind because of its size, while
 /// the machine lacks an advertised address that it had at startup, and when the agent leaves.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     get,
     path = "/readyz",
     params(("synced" = Option<bool>, Query, description = "`true` to fail also until all key-value stores have finished their first sync")),
     security(()),
     responses((status = 200, description = "The agent is in the cluster", body = String), Problems)
-)]
+))]
 pub(super) async fn ready(State(agent): AgentState, query: Pairs) -> Result<&'static str, Error> {
     // Deployed probes may send other parameters, which must not make them fail.
     let pairs = parameters::pairs(query).unwrap_or_default();

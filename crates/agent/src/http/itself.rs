@@ -1,22 +1,26 @@
 //! The agent itself, its statistics and its tags.
 
 use axum::extract::State;
-use axum::response::Response;
+use axum::response::{IntoResponse as _, Response};
 
 use super::body::Body;
 use super::parameters::AgentState;
-use super::problem::Problems;
+#[cfg(test)]
+use super::problem_docs::Problems;
 use super::response::json;
 use crate::agent::views;
-use crate::api::{SelfView, StatView, TagsAnswer, TagsRequest};
+#[cfg(test)]
+use crate::api::{SelfView, StatView, TagsAnswer};
+use crate::api::{TagsRequest, document};
 use crate::error::Error;
+use crate::listener::pieces::JSON;
 
 /// Describes the agent itself: its addresses, health, view of the cluster and warnings.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     get,
     path = "/v1/self",
     responses((status = 200, description = "The agent itself", body = SelfView), Problems)
-)]
+))]
 pub(crate) async fn itself(State(agent): AgentState) -> Response {
     json(&agent.describe().await)
 }
@@ -24,11 +28,11 @@ pub(crate) async fn itself(State(agent): AgentState) -> Response {
 /// Lists all counters and gauges.
 ///
 /// `GET /metrics` returns them in Prometheus format.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     get,
     path = "/v1/stats",
     responses((status = 200, description = "All counters and gauges", body = [StatView]), Problems)
-)]
+))]
 pub(super) async fn stats(State(agent): AgentState) -> Response {
     let stats = agent.cluster.stats().await;
     json(&stats.iter().map(views::stat).collect::<Vec<_>>())
@@ -38,7 +42,7 @@ pub(super) async fn stats(State(agent): AgentState) -> Response {
 ///
 /// Fails with 400 if all tags together take more than 512 bytes, and with 409 if the agent runs
 /// with `--delegate none` or is leaving.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     post,
     path = "/v1/tags",
     request_body = TagsRequest,
@@ -46,10 +50,20 @@ pub(super) async fn stats(State(agent): AgentState) -> Response {
         (status = 200, description = "The agent's tags after the change", body = TagsAnswer),
         Problems
     )
-)]
+))]
 pub(super) async fn tags(State(agent): AgentState, body: Body) -> Result<Response, Error> {
     let request: TagsRequest = body.read(
         "the body is not a tag change; send {\"set\": {\"role\": \"web\"}, \"delete\": [\"dc\"]}",
     )?;
     Ok(json(&agent.change_tags(request).await?))
+}
+
+/// Returns the `OpenAPI` 3.1 document for this API.
+#[cfg_attr(test, utoipa::path(
+    get,
+    path = "/v1/openapi.json",
+    responses((status = 200, description = "The OpenAPI document", body = Object), Problems)
+))]
+pub(super) fn document() -> Response {
+    ([JSON], document::TEXT).into_response()
 }

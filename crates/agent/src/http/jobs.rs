@@ -6,9 +6,11 @@ use axum::response::Response;
 use super::body::Body;
 use super::leases::ticket;
 use super::parameters::{self, AgentState, Name, Pairs, named};
-use super::problem::Problems;
+#[cfg(test)]
+use super::problem_docs::Problems;
 use super::response::json;
 use crate::agent::jobs;
+#[cfg(test)]
 use crate::api::council::{JobView, RunRequest, RunView};
 use crate::error::Error;
 use crate::settings::period::Period;
@@ -18,7 +20,7 @@ use crate::settings::period::Period;
 /// If the slot is not `done`, acquire the lock with the job's name, and report the run with the
 /// lease's ticket. Fails with 409 if the job uses another time zone, or if a voter's version does
 /// not support the period.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     get,
     path = "/v1/council/jobs/{name}",
     params(
@@ -27,7 +29,7 @@ use crate::settings::period::Period;
         ("time_zone" = Option<String>, Query, description = "The time zone, such as `Europe/Berlin`; the agent's by default")
     ),
     responses((status = 200, description = "The slot", body = JobView), Problems)
-)]
+))]
 pub(super) async fn inquire(
     State(agent): AgentState,
     name: Name,
@@ -43,12 +45,12 @@ pub(super) async fn inquire(
 /// Deletes a job's run history and time zone.
 ///
 /// Fails with 409 while a voter runs mingle 0.3 or older.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     delete,
     path = "/v1/council/jobs/{name}",
     params(("name" = String, Path, description = "The job name")),
     responses((status = 200, description = "Its last run", body = RunView), Problems)
-)]
+))]
 pub(super) async fn forget(State(agent): AgentState, name: Name) -> Result<Response, Error> {
     Ok(json(&jobs::forget(&agent.council, &named(name)?).await?))
 }
@@ -59,13 +61,13 @@ pub(super) async fn forget(State(agent): AgentState, name: Name) -> Result<Respo
 /// response has `done`. Before releasing the lock, send the result with the slot from that
 /// response, which may be a later slot. Both requests are safe to retry. Fails with 410 if the
 /// lease is lost.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     post,
     path = "/v1/leases/{ticket}/run",
     params(("ticket" = String, Path, description = "The lease ticket")),
     request_body = RunRequest,
     responses((status = 200, description = "The slot afterwards", body = JobView), Problems)
-)]
+))]
 pub(super) async fn report(
     State(agent): AgentState,
     text: Name,

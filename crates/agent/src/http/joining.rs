@@ -5,20 +5,23 @@ use axum::response::Response;
 
 use super::body::Body;
 use super::parameters::AgentState;
-use super::problem::Problems;
+#[cfg(test)]
+use super::problem_docs::Problems;
 use super::response::json;
 use crate::agent::joining;
-use crate::api::departures::{ForceLeaveBatchAnswer, ForceLeaveBatchRequest};
-use crate::api::{
-    ForceLeaveAnswer, ForceLeaveRequest, JoinAnswer, JoinRequest, LeaveAnswer, MemberView, Nothing,
-};
+#[cfg(test)]
+use crate::api::departures::ForceLeaveBatchAnswer;
+use crate::api::departures::ForceLeaveBatchRequest;
+#[cfg(test)]
+use crate::api::{ForceLeaveAnswer, JoinAnswer, LeaveAnswer, MemberView, Nothing};
+use crate::api::{ForceLeaveRequest, JoinRequest};
 use crate::error::Error;
 
 /// Joins a cluster through the given addresses.
 ///
 /// The agent exchanges member lists with each address in turn, and reports each result. If none
 /// responds, the status is still 200, and `joined` is `false`. Fails with 504 after 60 s.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     post,
     path = "/v1/join",
     request_body = JoinRequest,
@@ -26,7 +29,7 @@ use crate::error::Error;
         (status = 200, description = "The result for each address", body = JoinAnswer),
         Problems
     )
-)]
+))]
 pub(crate) async fn join(State(agent): AgentState, body: Body) -> Result<Response, Error> {
     let request: JoinRequest = body
         .read("the body is not a list of addresses; send {\"addresses\": [\"10.0.0.1:7946\"]}")?;
@@ -38,7 +41,7 @@ pub(crate) async fn join(State(agent): AgentState, body: Body) -> Result<Respons
 /// Hands over the last writes, and waits until three live members have confirmed the leave, or all if
 /// there are fewer. That takes at most 10 s. The status is 200 even if a step fails, so check `left`
 /// and `unfinished`. Fails with 409 if the agent is already leaving. The body is empty or `{}`.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     post,
     path = "/v1/leave",
     request_body = Nothing,
@@ -46,7 +49,7 @@ pub(crate) async fn join(State(agent): AgentState, body: Body) -> Result<Respons
         (status = 200, description = "The agent has left and stops now", body = LeaveAnswer),
         Problems
     )
-)]
+))]
 pub(crate) async fn leave(State(agent): AgentState, body: Body) -> Result<Response, Error> {
     body.is_empty_for("leave")?;
     Ok(json(&agent.leave().await?))
@@ -57,12 +60,12 @@ pub(crate) async fn leave(State(agent): AgentState, body: Body) -> Result<Respon
 /// The agent keeps running until `/v1/leave` or a signal. Members show it with `leaving`, and
 /// `/readyz` fails. Only a restart undoes this. Fails with 409 if the agent has already left. The
 /// body is empty or `{}`.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     post,
     path = "/v1/leaving",
     request_body = Nothing,
     responses((status = 200, description = "The agent as a member", body = MemberView), Problems)
-)]
+))]
 pub(super) async fn announce_leaving(
     State(agent): AgentState,
     body: Body,
@@ -80,7 +83,7 @@ pub(super) async fn announce_leaving(
 ///
 /// With `prune`, all members, including Serf agents, also remove a dead or left member from their
 /// lists. The agent responds once they have confirmed or timed out.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     post,
     path = "/v1/force-leave",
     request_body = ForceLeaveRequest,
@@ -88,7 +91,7 @@ pub(super) async fn announce_leaving(
         (status = 200, description = "The member has left", body = ForceLeaveAnswer),
         Problems
     )
-)]
+))]
 pub(super) async fn force_leave(State(agent): AgentState, body: Body) -> Result<Response, Error> {
     let request: ForceLeaveRequest = body.read(
         "the body has no member name, or an invalid field; send {\"name\": \"db-3\"} or \
@@ -101,7 +104,7 @@ pub(super) async fn force_leave(State(agent): AgentState, body: Body) -> Result<
 ///
 /// Each member is handled as by `POST /v1/force-leave`. The status is 200 even if that fails for some
 /// of them, so check `failed`.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     post,
     path = "/v1/force-leave/batch",
     request_body = ForceLeaveBatchRequest,
@@ -109,7 +112,7 @@ pub(super) async fn force_leave(State(agent): AgentState, body: Body) -> Result<
         (status = 200, description = "The result for each member", body = ForceLeaveBatchAnswer),
         Problems
     )
-)]
+))]
 pub(super) async fn force_leave_batch(
     State(agent): AgentState,
     body: Body,

@@ -13,9 +13,11 @@ use mingle_council::{Error as CouncilError, Name, Ticket};
 use super::body::Body;
 use super::events;
 use super::parameters::{self, AgentState, Pairs, named};
-use super::problem::Problems;
+#[cfg(test)]
+use super::problem_docs::Problems;
 use super::response::json;
 use crate::agent::council;
+#[cfg(test)]
 use crate::api::council::{HolderState, LeaseView};
 use crate::api::{Nothing, StreamEvent};
 use crate::error::{Code, Error};
@@ -30,7 +32,7 @@ type Place = Result<Path<(String, String)>, PathRejection>;
 /// With `watch=true`, the response is a stream of server-sent events. An event `holder` with a
 /// `HolderState` is sent immediately and after each change, and `still` after a second without one.
 /// If the request has `Last-Event-ID`, `gap` comes first, because holders may have been missed.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     get,
     path = "/v1/council/{kind}/{name}",
     params(
@@ -47,7 +49,7 @@ type Place = Result<Path<(String, String)>, PathRejection>;
         ),
         Problems
     )
-)]
+))]
 pub(super) async fn holder(
     State(agent): AgentState,
     place: Place,
@@ -73,7 +75,7 @@ pub(super) async fn holder(
 /// of server-sent events: `still` once a second, and then `turn` with a `TurnEvent`. The stream has
 /// the status 200 even if the wait fails, so check `problem` in that event. If too many clients are
 /// already waiting, a request for a held lock fails with 503.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     post,
     path = "/v1/council/{kind}/{name}",
     params(
@@ -93,7 +95,7 @@ pub(super) async fn holder(
         ),
         Problems
     )
-)]
+))]
 pub(super) async fn acquire(
     State(agent): AgentState,
     place: Place,
@@ -127,12 +129,12 @@ pub(super) async fn acquire(
 /// Renews a lease through any agent.
 ///
 /// Renew after a fifth of the TTL, and retry after errors. Fails with 410 if the lease has ended.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     put,
     path = "/v1/leases/{ticket}",
     params(("ticket" = String, Path, description = "The lease ticket")),
     responses((status = 200, description = "The renewed lease", body = LeaseView), Problems)
-)]
+))]
 pub(super) async fn renew(
     State(agent): AgentState,
     text: parameters::Name,
@@ -145,12 +147,12 @@ pub(super) async fn renew(
 ///
 /// Succeeds even if the lease has already ended. Without quorum, the request fails with 503, and
 /// the agent retries the release until quorum returns.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     delete,
     path = "/v1/leases/{ticket}",
     params(("ticket" = String, Path, description = "The lease ticket")),
     responses((status = 200, description = "The lease has ended", body = Nothing), Problems)
-)]
+))]
 pub(super) async fn release(
     State(agent): AgentState,
     text: parameters::Name,
@@ -163,7 +165,7 @@ pub(super) async fn release(
 ///
 /// The lock passes on when that holder releases it, or when its lease expires. Fails with 409 while
 /// a voter runs mingle 0.2.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     delete,
     path = "/v1/council/{kind}/{name}",
     params(
@@ -172,7 +174,7 @@ pub(super) async fn release(
         ("among" = Option<String>, Query, description = "The tag that candidates need, as `KEY=VALUE`")
     ),
     responses((status = 200, description = "The revoked holder", body = HolderState), Problems)
-)]
+))]
 pub(super) async fn revoke(
     State(agent): AgentState,
     place: Place,

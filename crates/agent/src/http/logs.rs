@@ -6,7 +6,8 @@ use futures_util::stream;
 
 use super::events;
 use super::parameters::{self, AgentState, Pairs};
-use super::problem::Problems;
+#[cfg(test)]
+use super::problem_docs::Problems;
 use crate::agent::logs::filter;
 use crate::error::Error;
 use crate::settings::choices::LogLevel;
@@ -23,7 +24,7 @@ use crate::settings::choices::LogLevel;
 /// - `still`: nothing was logged for a second.
 /// - `end`: the agent stops. If a stream ends without it, connect again: the token may have
 ///   changed.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     get,
     path = "/v1/logs",
     params(
@@ -42,7 +43,7 @@ use crate::settings::choices::LogLevel;
         ),
         Problems
     )
-)]
+))]
 pub(super) async fn follow(
     State(agent): AgentState,
     headers: HeaderMap,

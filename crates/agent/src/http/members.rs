@@ -4,9 +4,11 @@ use axum::extract::State;
 use axum::response::Response;
 
 use super::parameters::{self, AgentState, Name, Pairs, named};
-use super::problem::Problems;
+#[cfg(test)]
+use super::problem_docs::Problems;
 use super::response::json;
 use crate::agent::{Agent, members, views};
+#[cfg(test)]
 use crate::api::MemberView;
 use crate::error::Error;
 use crate::listener::pieces;
@@ -19,7 +21,7 @@ use crate::listener::pieces;
 ///
 /// A query may have 64 parameters and 8 KiB. A compiled expression may take 1 MiB, and all together
 /// 4 MiB, in equal shares. Larger queries get 400.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     get,
     path = "/v1/members",
     params(
@@ -37,7 +39,7 @@ use crate::listener::pieces;
         ),
     ),
     responses((status = 200, description = "The members", body = [MemberView]), Problems)
-)]
+))]
 pub(super) async fn list(State(agent): AgentState, query: Pairs) -> Result<Response, Error> {
     let pairs = parameters::pairs(query)?;
     let members = members::select(&agent.cluster, pairs).await?;
@@ -49,12 +51,12 @@ pub(super) async fn list(State(agent): AgentState, query: Pairs) -> Result<Respo
 /// Returns one member.
 ///
 /// Fails with 404 if the agent does not know the name.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     get,
     path = "/v1/members/{name}",
     params(("name" = String, Path, description = "The member's name, percent-encoded")),
     responses((status = 200, description = "The member", body = MemberView), Problems)
-)]
+))]
 pub(super) fn one(agent: &Agent, name: Name) -> Result<Response, Error> {
     let member = members::find(&agent.cluster, &named(name)?)?;
     Ok(json(&views::member(&member)))

@@ -8,9 +8,12 @@ use futures_util::stream;
 use super::body::{self, Body};
 use super::events;
 use super::parameters::{self, AgentState, Pairs};
-use super::problem::Problems;
+#[cfg(test)]
+use super::problem_docs::Problems;
 use super::response::json;
-use crate::api::{AnswerRequest, EventAnswer, EventRequest, MAX_PAYLOAD, Nothing, QueryRequest};
+#[cfg(test)]
+use crate::api::EventAnswer;
+use crate::api::{AnswerRequest, EventRequest, MAX_PAYLOAD, Nothing, QueryRequest};
 use crate::error::Error;
 use crate::settings::handlers::{EventType, USER};
 use crate::settings::tokens::Scope;
@@ -25,7 +28,7 @@ pub(super) const MAX_BODY: usize = 6 * MAX_PAYLOAD + body::MAX_BODY;
 /// members have confirmed, or after about 10 s. The response lists the members that did not confirm
 /// it, and the dead members that were skipped. All members run the events of one agent in the same
 /// order, so an event first waits for those that the agent is sending.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     post,
     path = "/v1/events",
     request_body = EventRequest,
@@ -33,7 +36,7 @@ pub(super) const MAX_BODY: usize = 6 * MAX_PAYLOAD + body::MAX_BODY;
         (status = 200, description = "The members that have the event", body = EventAnswer),
         Problems
     )
-)]
+))]
 pub(super) async fn send(State(agent): AgentState, body: Body) -> Result<Response, Error> {
     let request: EventRequest = body.read(
         "the body is not an event; send {\"name\": \"deploy\", \"payload\": \"version 2\"}",
@@ -52,7 +55,7 @@ pub(super) async fn send(State(agent): AgentState, body: Body) -> Result<Respons
 /// A mingle member without a listener for this query says so immediately, but a Serf agent stays
 /// silent until the timeout. Fails with 404 if no member matches. A name that begins with `_serf_`
 /// needs the scope `admin`, because such queries read and change keys.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     post,
     path = "/v1/queries",
     request_body = QueryRequest,
@@ -65,7 +68,7 @@ pub(super) async fn send(State(agent): AgentState, body: Body) -> Result<Respons
         ),
         Problems
     )
-)]
+))]
 pub(super) async fn ask(
     State(agent): AgentState,
     headers: HeaderMap,
@@ -95,7 +98,7 @@ pub(super) async fn ask(
 /// A client that receives queries should respond to each, because the sender waits. If the client
 /// disconnects, its open queries fail immediately. At most 32 clients can listen; the next one gets
 /// 503.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     get,
     path = "/v1/events",
     params(
@@ -115,7 +118,7 @@ pub(super) async fn ask(
         ),
         Problems
     )
-)]
+))]
 pub(super) async fn receive(
     State(agent): AgentState,
     headers: HeaderMap,
@@ -146,12 +149,12 @@ fn types(query: Pairs) -> Result<Vec<EventType>, Error> {
 /// Responds to a query received from `GET /v1/events`.
 ///
 /// Fails with 409 if the query already has a response, or if the sender has stopped waiting.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     post,
     path = "/v1/answers",
     request_body = AnswerRequest,
     responses((status = 200, description = "The response was sent", body = Nothing), Problems)
-)]
+))]
 pub(super) async fn answer(State(agent): AgentState, body: Body) -> Result<Response, Error> {
     let request: AnswerRequest =
         body.read("the body is not a query response; send {\"id\": 1, \"payload\": \"0.5\"}")?;

@@ -6,20 +6,21 @@ use axum::response::{IntoResponse, Response};
 use mingle::Histogram;
 
 use super::parameters::AgentState;
-use super::problem::Problems;
+#[cfg(test)]
+use super::problem_docs::Problems;
 use crate::agent::metrics::{Family, Sample, Values, families};
 
 /// Returns all counters, gauges and histograms in Prometheus text format.
 ///
 /// The number of time series is bounded. Only job names come from other nodes.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     get,
     path = "/metrics",
     responses(
         (status = 200, description = "The metrics, in version 0.0.4 of the format", body = String),
         Problems
     )
-)]
+))]
 pub(crate) async fn page(State(agent): AgentState) -> Response {
     let mut page = Page::default();
     for family in families(&agent).await {

@@ -17,12 +17,15 @@ mod messages;
 mod metrics;
 mod network;
 mod offers;
+#[cfg(test)]
 mod openapi;
 mod page;
 mod parameters;
 #[cfg(unix)]
 mod private;
 mod problem;
+#[cfg(test)]
+mod problem_docs;
 mod response;
 mod routes;
 mod scopes;

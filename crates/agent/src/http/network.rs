@@ -5,17 +5,20 @@ use axum::response::Response;
 
 use super::body::Body;
 use super::parameters::{self, AgentState, Pairs};
-use super::problem::Problems;
+#[cfg(test)]
+use super::problem_docs::Problems;
 use super::response::json;
 use crate::agent::network;
+#[cfg(test)]
 use crate::api::Nothing;
+#[cfg(test)]
 use crate::api::network::{CoordinatesView, ReachabilityView, RttView};
 use crate::error::Error;
 
 /// Returns the round-trip time between two members.
 ///
 /// Fails with 404 for an unknown member, and with 409 if one is not alive or has not been probed yet.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     get,
     path = "/v1/rtt",
     params(
@@ -23,7 +26,7 @@ use crate::error::Error;
         ("other" = Option<String>, Query, description = "The name of another one. The default is this agent.")
     ),
     responses((status = 200, description = "The time", body = RttView), Problems)
-)]
+))]
 pub(super) async fn rtt(State(agent): AgentState, query: Pairs) -> Result<Response, Error> {
     let usage = || Error::invalid("name the members, as in /v1/rtt?member=db-1&other=web-2");
     let (mut member, mut other) = (None, None);
@@ -41,11 +44,11 @@ pub(super) async fn rtt(State(agent): AgentState, query: Pairs) -> Result<Respon
 ///
 /// Compare only coordinates from the same response. Without Serf agents, the agent computes them
 /// from what up to 33 members have measured, at most every 10 s.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     get,
     path = "/v1/coordinates",
     responses((status = 200, description = "The coordinates", body = CoordinatesView), Problems)
-)]
+))]
 pub(super) async fn coordinates(State(agent): AgentState) -> Response {
     json(&network::coordinates(&agent).await)
 }
@@ -53,12 +56,12 @@ pub(super) async fn coordinates(State(agent): AgentState) -> Response {
 /// Tests whether the agent can reach each live member directly.
 ///
 /// It takes up to 5 s. The body is empty or `{}`.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     post,
     path = "/v1/reachability",
     request_body = Nothing,
     responses((status = 200, description = "The result", body = ReachabilityView), Problems)
-)]
+))]
 pub(super) async fn reachability(State(agent): AgentState, body: Body) -> Result<Response, Error> {
     body.is_empty_for("reachability")?;
     Ok(json(&network::reachability(&agent).await?))

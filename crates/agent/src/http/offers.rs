@@ -6,18 +6,19 @@ use mingle_services::Status;
 
 use super::body::Body;
 use super::parameters::{AgentState, Name, named};
-use super::problem::Problems;
+#[cfg(test)]
+use super::problem_docs::Problems;
 use super::response::json;
 use crate::agent::Agent;
 use crate::api::services::{OfferView, ReportRequest, ServiceDefinition};
 use crate::error::Error;
 
 /// Lists this agent's services and their health checks, ordered by ID.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     get,
     path = "/v1/offers",
     responses((status = 200, description = "The services", body = [OfferView]), Problems)
-)]
+))]
 pub(super) async fn offers(State(agent): AgentState) -> Response {
     json(&agent.offers.views())
 }
@@ -27,12 +28,12 @@ pub(super) async fn offers(State(agent): AgentState) -> Response {
 /// The service keeps its status unless its address changes, so the request is safe to retry. The
 /// agent saves every service change in its state directory, and responds once it has started to
 /// announce the change.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     post,
     path = "/v1/offers",
     request_body = ServiceDefinition,
     responses((status = 200, description = "The service", body = OfferView), Problems)
-)]
+))]
 pub(super) async fn offer(State(agent): AgentState, body: Body) -> Result<Response, Error> {
     let given: ServiceDefinition =
         body.explain(r#"{"name": "web", "port": 8080, "checks": [{"http": "/healthz"}]}"#)?;
@@ -40,47 +41,47 @@ pub(super) async fn offer(State(agent): AgentState, body: Body) -> Result<Respon
 }
 
 /// Deregisters a service that was registered through the API.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     delete,
     path = "/v1/offers/{id}",
     params(("id" = String, Path, description = "The service ID, percent-encoded")),
     responses((status = 200, description = "The service as it was", body = OfferView), Problems)
-)]
+))]
 pub(super) async fn withdraw(State(agent): AgentState, id: Name) -> Result<Response, Error> {
     announced(&agent, agent.offers.remove(&agent.offers.id(named(id)?)).await?).await
 }
 
 /// Drains a service (maintenance mode), so that it receives no new traffic regardless of its
 /// health.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     put,
     path = "/v1/offers/{id}/drain",
     params(("id" = String, Path, description = "The service ID")),
     responses((status = 200, description = "The service", body = OfferView), Problems)
-)]
+))]
 pub(super) async fn drain(State(agent): AgentState, id: Name) -> Result<Response, Error> {
     announced(&agent, agent.offers.drain(&agent.offers.id(named(id)?), Some("")).await?).await
 }
 
 /// Resumes a drained service.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     delete,
     path = "/v1/offers/{id}/drain",
     params(("id" = String, Path, description = "The service ID")),
     responses((status = 200, description = "The service", body = OfferView), Problems)
-)]
+))]
 pub(super) async fn resume(State(agent): AgentState, id: Name) -> Result<Response, Error> {
     announced(&agent, agent.offers.drain(&agent.offers.id(named(id)?), None).await?).await
 }
 
 /// Updates a service's TTL checks, and responds immediately.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     post,
     path = "/v1/offers/{id}/report",
     params(("id" = String, Path, description = "The service ID")),
     request_body = ReportRequest,
     responses((status = 200, description = "The service", body = OfferView), Problems)
-)]
+))]
 pub(super) async fn report(
     State(agent): AgentState,
     id: Name,

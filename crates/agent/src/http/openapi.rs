@@ -1,19 +1,20 @@
-//! The `OpenAPI` document of the HTTP interface. The types in [`crate::api`] and the handlers
+//! Generates `api/openapi.json`. The types in [`crate::api`] and the handlers
 //! describe themselves; `openapi.md` has the rules that hold for all of them.
 
 use std::sync::LazyLock;
 
-use axum::response::Response;
 use utoipa::openapi::path::{PathItem, Paths};
 use utoipa::openapi::schema::{Components, Schema, Type};
 use utoipa::openapi::security::{Http, HttpAuthScheme, SecurityRequirement, SecurityScheme};
 use utoipa::openapi::{self, InfoBuilder, RefOr};
 use utoipa::{Modify, OpenApi};
 
-use super::problem::{self, Problems};
+// A module in the list below would become a tag, by which generated clients name their classes.
+use super::itself::__path_document;
+use super::problem_docs;
 use super::{
     cluster_keys, council, doctor, health, itself, jobs, joining, leases, logs, members, messages,
-    metrics, network, offers, response, services, settings, stores, watch, why,
+    metrics, network, offers, services, settings, stores, watch, why,
 };
 use crate::api::council::TurnEvent;
 use crate::api::keys::RotationStep;
@@ -124,7 +125,9 @@ impl Modify for About {
         document.info = InfoBuilder::new()
             .title("mingle agent")
             .version(env!("CARGO_PKG_VERSION"))
-            .description(Some(include_str!("openapi.md").replace("{codes}\n", &problem::table())))
+            .description(Some(
+                include_str!("openapi.md").replace("{codes}\n", &problem_docs::table()),
+            ))
             .build();
         document.servers = None;
         flatten_details(document.components.get_or_insert_default());
@@ -183,16 +186,6 @@ fn flatten_details(components: &mut Components) {
 }
 
 pub(crate) static DOCUMENT: LazyLock<openapi::OpenApi> = LazyLock::new(Document::openapi);
-
-/// Returns the `OpenAPI` 3.1 document for this API.
-#[utoipa::path(
-    get,
-    path = "/v1/openapi.json",
-    responses((status = 200, description = "The OpenAPI document", body = Object), Problems)
-)]
-pub(super) fn document() -> Response {
-    response::json(&*DOCUMENT)
-}
 
 #[cfg(test)]
 mod tests {

@@ -1,13 +1,10 @@
 //! Errors as responses, in the format of RFC 9457.
 
-use std::fmt::Write;
-
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use utoipa::IntoResponses;
 
 use crate::api::Problem;
-use crate::error::{CODES, Code, Described, Error};
+use crate::error::{Code, Error};
 use crate::{output, secrets};
 
 impl IntoResponse for Error {
@@ -30,7 +27,7 @@ impl From<Error> for Problem {
     }
 }
 
-const fn status(code: Code) -> StatusCode {
+pub(super) const fn status(code: Code) -> StatusCode {
     match code {
         Code::InvalidRequest | Code::InvalidBody => StatusCode::BAD_REQUEST,
         Code::Unauthorized => StatusCode::UNAUTHORIZED,
@@ -76,25 +73,4 @@ const fn status(code: Code) -> StatusCode {
         Code::TimedOut | Code::Unconfirmed => StatusCode::GATEWAY_TIMEOUT,
         Code::StoreFull => StatusCode::INSUFFICIENT_STORAGE,
     }
-}
-
-/// Returns a Markdown table of all codes.
-pub(super) fn table() -> String {
-    let mut table = "| Code | Status | Cause |\n|---|---|---|\n".to_owned();
-    for &Described { code, name, cause } in CODES {
-        let _ = writeln!(table, "| `{name}` | {} | {cause} |", status(code).as_u16());
-    }
-    table
-}
-
-/// The errors that every request may get.
-#[derive(IntoResponses)]
-#[expect(dead_code, reason = "it only describes responses, which `Error` builds")]
-pub(super) enum Problems {
-    /// The request was rejected. `detail` says what to change.
-    #[response(status = "4XX", content_type = "application/problem+json")]
-    Client(Problem),
-    /// The agent cannot answer now. `detail` says why.
-    #[response(status = "5XX", content_type = "application/problem+json")]
-    Agent(Problem),
 }

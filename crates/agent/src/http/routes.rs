@@ -1,7 +1,7 @@
 //! The paths, and their handlers.
 
 use std::future::ready;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use axum::Router;
 use axum::extract::{DefaultBodyLimit, State};
@@ -11,11 +11,10 @@ use axum::routing::{MethodRouter, delete, get, post, put};
 use super::parameters::{AgentState, Name};
 use super::{
     body, cluster_keys, council, doctor, guard, health, itself, jobs, joining, leases, logs,
-    members, messages, metrics, network, offers, openapi, page, services, settings, stores, watch,
-    why,
+    members, messages, metrics, network, offers, page, services, settings, stores, watch, why,
 };
 use crate::agent::Agent;
-use crate::api::MAX_BATCH;
+use crate::api::{MAX_BATCH, document};
 use crate::error::{Code, Error};
 
 pub(super) fn router(agent: Arc<Agent>) -> Router {
@@ -66,7 +65,7 @@ pub(super) fn router(agent: Arc<Agent>) -> Router {
         .route("/v1/leases/{ticket}/run", post(jobs::report))
         .route("/v1/leases/{ticket}", put(leases::renew).delete(leases::release))
         .route("/v1/stats", get(itself::stats))
-        .route("/v1/openapi.json", get(|| ready(openapi::document())))
+        .route("/v1/openapi.json", get(|| ready(itself::document())))
         .route("/v1/tags", post(itself::tags))
         .route("/v1/join", post(joining::join))
         .route("/v1/leave", post(joining::leave))
@@ -96,8 +95,9 @@ fn with_payload(route: MethodRouter<Arc<Agent>>) -> MethodRouter<Arc<Agent>> {
 }
 
 fn unknown_path() -> Error {
-    let paths = Vec::from_iter(openapi::DOCUMENT.paths.paths.keys().map(String::as_str)).join(", ");
-    let detail = format!("there is no endpoint at this path; the paths are /, {paths}");
+    static PATHS: LazyLock<String> =
+        LazyLock::new(|| document::keys(&document::part("/paths")).join(", "));
+    let detail = format!("there is no endpoint at this path; the paths are /, {}", *PATHS);
     Error::new(Code::UnknownPath, detail)
 }
 

@@ -12,13 +12,16 @@ use futures_util::{Stream, StreamExt, stream};
 
 use super::events;
 use super::parameters::{self, AgentState, Name, Pairs, named};
-use super::problem::Problems;
+#[cfg(test)]
+use super::problem_docs::Problems;
 use super::response::json;
 use crate::agent::Agent;
 use crate::agent::services::views::{self, Filter};
 use crate::agent::services::{Catalogue, why};
 use crate::api::StreamEvent;
-use crate::api::services::{CheckedView, InstanceView, ServiceView, TargetGroup};
+#[cfg(test)]
+use crate::api::services::{CheckedView, TargetGroup};
+use crate::api::services::{InstanceView, ServiceView};
 use crate::error::Error;
 use crate::listener::pieces;
 use crate::settings::services;
@@ -27,12 +30,12 @@ use crate::settings::services;
 ///
 /// If the agent has seeds, all service discovery requests fail with 503 and `not_joined` until it
 /// has reached another member.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     get,
     path = "/v1/services",
     operation_id = "services",
     responses((status = 200, description = "The services", body = [ServiceView]), Problems)
-)]
+))]
 pub(super) async fn list(State(agent): AgentState) -> Result<Response, Error> {
     agent.catalogue.read().await?;
     Ok(json(&service_views(&agent.catalogue)))
@@ -45,7 +48,7 @@ fn service_views(catalogue: &Catalogue) -> Vec<ServiceView> {
 /// Lists the instances of a service, ordered by member and id.
 ///
 /// The list is empty if no member has registered the service.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     get,
     path = "/v1/services/{name}",
     params(
@@ -55,7 +58,7 @@ fn service_views(catalogue: &Catalogue) -> Vec<ServiceView> {
         ("hosts" = Option<bool>, Query, description = "Also those with a host name as their address"),
     ),
     responses((status = 200, description = "The instances", body = [InstanceView]), Problems)
-)]
+))]
 pub(super) async fn instances(
     State(agent): AgentState,
     name: Name,
@@ -75,7 +78,7 @@ pub(super) async fn instances(
 /// instances own nothing, nor do those with a host name. The list is shorter than `count` if there
 /// are too few others. While the agent is partitioned, all owners have `last_known`, because the
 /// other agents may have chosen new owners.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     get,
     path = "/v1/services/{name}/owners",
     params(
@@ -84,7 +87,7 @@ pub(super) async fn instances(
         ("count" = Option<u16>, Query, description = "The number of owners, from 1, which is the default", minimum = 1, maximum = 65535),
     ),
     responses((status = 200, description = "The owners", body = [InstanceView]), Problems)
-)]
+))]
 pub(super) async fn owners(
     State(agent): AgentState,
     name: Name,
@@ -107,7 +110,7 @@ pub(super) async fn owners(
 /// Returns the health check output of a service's instances, least healthy first.
 ///
 /// The agent queries up to 32 members, with a 2 s timeout. Fails with 404 if there is no instance.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     get,
     path = "/v1/services/{name}/why",
     params(
@@ -115,7 +118,7 @@ pub(super) async fn owners(
         ("hosts" = Option<bool>, Query, description = "Also those with a host name as their address"),
     ),
     responses((status = 200, description = "The instances", body = [CheckedView]), Problems)
-)]
+))]
 pub(super) async fn explain(
     State(agent): AgentState,
     name: Name,
@@ -130,14 +133,14 @@ pub(super) async fn explain(
 ///
 /// The event `services` contains the whole list of `ServiceView`. It is sent immediately and after
 /// each change.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     get,
     path = "/v1/watch/services",
     responses(
         (status = 200, description = "The events", body = String, content_type = "text/event-stream"),
         Problems
     )
-)]
+))]
 pub(super) async fn watch_services(
     State(agent): AgentState,
     headers: HeaderMap,
@@ -152,7 +155,7 @@ pub(super) async fn watch_services(
 ///
 /// The event `instances` contains the whole list of `InstanceView`. It is sent immediately and
 /// after each change of that list. A client that reads slowly skips lists, and gets the latest.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     get,
     path = "/v1/watch/services/{name}",
     params(
@@ -165,7 +168,7 @@ pub(super) async fn watch_services(
         (status = 200, description = "The events", body = String, content_type = "text/event-stream"),
         Problems
     )
-)]
+))]
 pub(super) async fn watch_instances(
     State(agent): AgentState,
     name: Name,
@@ -184,7 +187,7 @@ pub(super) async fn watch_instances(
 /// Lists instances for Prometheus HTTP service discovery (`http_sd_configs`).
 ///
 /// Unhealthy instances are listed too, so that `up` shows them. Those without a port are not.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     get,
     path = "/v1/targets",
     params(
@@ -193,7 +196,7 @@ pub(super) async fn watch_instances(
         ("tag" = Option<String>, Query, description = "Only those with this tag"),
     ),
     responses((status = 200, description = "A group for each instance", body = [TargetGroup]), Problems)
-)]
+))]
 pub(super) async fn targets(State(agent): AgentState, query: Pairs) -> Result<Response, Error> {
     let [name, healthy, tag] = parameters::read(query, ["service", "healthy", "tag"])?;
     let is_healthy = parameters::flag("healthy", healthy.as_deref())?;

@@ -13,14 +13,14 @@ use futures_util::StreamExt;
 use mingle_store::{Change, Entry, MAX_VALUE, Store, Write};
 
 use super::parameters::{self, AgentState, Name, Pairs, named};
-use super::problem::Problems;
+#[cfg(test)]
+use super::problem_docs::Problems;
 use super::response::json;
 use super::{body, events};
 use crate::agent::stores::{self, Stores, pages};
-use crate::api::{
-    BatchAnswer, BatchRequest, EntryEvent, EntryView, MAX_BATCH, StoreView, StreamEvent,
-    WriteAnswer,
-};
+#[cfg(test)]
+use crate::api::{BatchAnswer, WriteAnswer};
+use crate::api::{BatchRequest, EntryEvent, EntryView, MAX_BATCH, StoreView, StreamEvent};
 use crate::error::Error;
 use crate::listener::pieces::{self, Text, Value};
 use crate::output::{self, timestamp_millis};
@@ -32,11 +32,11 @@ type Key = Result<Path<(String, String)>, PathRejection>;
 ///
 /// While `first_sync` is `receiving`, entries may be missing or stale. Each response to a get, list
 /// or watch request then has the header `Mingle-Sync: receiving`.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     get,
     path = "/v1/kv",
     responses((status = 200, description = "The stores, ordered by name", body = [StoreView]), Problems)
-)]
+))]
 pub(super) async fn stores(State(agent): AgentState) -> Response {
     json(&agent.stores.views())
 }
@@ -47,7 +47,7 @@ pub(super) async fn stores(State(agent): AgentState) -> Response {
 ///
 /// A long list is read from the store while it is sent, so it can include changes from that time. A key
 /// that exists throughout appears exactly once.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     get,
     path = "/v1/kv/{store}",
     params(
@@ -65,7 +65,7 @@ pub(super) async fn stores(State(agent): AgentState) -> Response {
         (status = 304, description = "No entry has changed"),
         Problems
     )
-)]
+))]
 pub(super) async fn entries(
     State(agent): AgentState,
     name: Name,
@@ -134,7 +134,7 @@ impl Fingerprint {
 /// The response has an `ETag` that is the same on all agents. With it in `If-None-Match`, the status
 /// is 304 until the value changes. Fails with 404 if the agent does not have the key. If that
 /// response has the header `Mingle-Sync: receiving`, the key may exist but has not arrived yet.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     get,
     path = "/v1/kv/{store}/{key}",
     params(
@@ -152,7 +152,7 @@ impl Fingerprint {
         (status = 304, description = "The value has not changed"),
         Problems
     )
-)]
+))]
 pub(super) async fn value(
     State(agent): AgentState,
     key: Key,
@@ -196,7 +196,7 @@ fn cached(headers: &HeaderMap, tag: String, response: impl FnOnce() -> Response)
 /// The body is the value, with any content type and at most 1 MiB. Fails with 507 if the store is
 /// full. After 504 (too few members confirmed it) and 500 (the disk failed), the write stays and
 /// continues to spread.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     put,
     path = "/v1/kv/{store}/{key}",
     params(
@@ -207,7 +207,7 @@ fn cached(headers: &HeaderMap, tag: String, response: impl FnOnce() -> Response)
     ),
     request_body(content = String, content_type = "application/octet-stream"),
     responses((status = 200, description = "The members that have it", body = WriteAnswer), Problems)
-)]
+))]
 pub(super) async fn put(
     State(agent): AgentState,
     key: Key,
@@ -230,7 +230,7 @@ pub(super) async fn put(
 /// The body is limited to 2 MiB. If an entry is invalid, none is written. The request is not a
 /// transaction: members can see some of the entries before others, and the earlier ones stay if the
 /// store becomes full.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     post,
     path = "/v1/kv/{store}",
     params(
@@ -240,7 +240,7 @@ pub(super) async fn put(
     ),
     request_body = BatchRequest,
     responses((status = 200, description = "The effect", body = BatchAnswer), Problems)
-)]
+))]
 pub(super) async fn put_all(
     State(agent): AgentState,
     name: Name,
@@ -259,7 +259,7 @@ pub(super) async fn put_all(
 /// Removes a key.
 ///
 /// It also succeeds if the key does not exist.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     delete,
     path = "/v1/kv/{store}/{key}",
     params(
@@ -268,7 +268,7 @@ pub(super) async fn put_all(
         ("held_by" = Option<u8>, Query, description = "The number of members that must confirm it")
     ),
     responses((status = 200, description = "The members that have it", body = WriteAnswer), Problems)
-)]
+))]
 pub(super) async fn remove(
     State(agent): AgentState,
     key: Key,
@@ -281,7 +281,7 @@ pub(super) async fn remove(
 }
 
 /// Removes all keys with a prefix.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     delete,
     path = "/v1/kv/{store}",
     params(
@@ -290,7 +290,7 @@ pub(super) async fn remove(
         ("held_by" = Option<u8>, Query, description = "The number of members that must confirm it")
     ),
     responses((status = 200, description = "The members that have it", body = WriteAnswer), Problems)
-)]
+))]
 pub(super) async fn remove_prefix(
     State(agent): AgentState,
     name: Name,
@@ -338,7 +338,7 @@ fn holders(held_by: Option<&str>) -> Result<usize, Error> {
 ///   all entries, because the stream begins again.
 ///
 /// The event `still` comes after a second without changes, and `end` when the agent stops.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     get,
     path = "/v1/watch/kv/{store}",
     params(
@@ -357,7 +357,7 @@ fn holders(held_by: Option<&str>) -> Result<usize, Error> {
         ),
         Problems
     )
-)]
+))]
 pub(super) async fn watch_store(
     State(agent): AgentState,
     name: Name,

@@ -5,7 +5,8 @@ use futures_util::stream;
 
 use super::events::{self, LAST_EVENT_ID};
 use super::parameters::AgentState;
-use super::problem::Problems;
+#[cfg(test)]
+use super::problem_docs::Problems;
 use crate::error::Error;
 
 /// Streams all members, and then every event, as server-sent events.
@@ -27,7 +28,7 @@ use crate::error::Error;
 /// agent then sends the missed events, or `gap` and a snapshot if it no longer has them (it keeps
 /// 1,024 events and 1 MiB). `status`, `rtts` and `end` have no id. At most 256 clients can watch; the
 /// next one gets 503.
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     get,
     path = "/v1/watch",
     params(
@@ -46,7 +47,7 @@ use crate::error::Error;
         ),
         Problems
     )
-)]
+))]
 pub(super) async fn watch(State(agent): AgentState, headers: HeaderMap) -> Result<Response, Error> {
     let last = headers.get(LAST_EVENT_ID).and_then(|value| value.to_str().ok());
     let watcher = agent.feed.watch(last).await?;

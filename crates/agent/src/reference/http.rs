@@ -27,6 +27,12 @@ const PAGES: [(&str, &str, &[&str]); 11] = [
 ];
 
 #[test]
+fn the_served_document_is_current() {
+    let text = DOCUMENT.to_pretty_json().expect("it is made to be JSON");
+    super::check_file("crates/agent/src/api/openapi.json", &(text + "\n"));
+}
+
+#[test]
 fn the_pages_of_the_http_interface_are_current() {
     let document = serde_json::to_value(&*DOCUMENT).expect("it is made to be JSON");
     let introduction =

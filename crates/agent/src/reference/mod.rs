@@ -16,7 +16,12 @@ const NOTE: &str = "<!-- Generated. Change the source and run `WRITE_REFERENCE=1
 fn check(name: &str, text: &str) {
     let (title, rest) = text.split_once("\n\n").expect("a page begins with its title");
     let text = format!("{title}\n\n{NOTE}{}\n", rest.trim_end());
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference").join(name);
+    check_file(&format!("docs/reference/{name}"), &text);
+}
+
+/// Compares a text with a file of the repository, or writes it.
+fn check_file(name: &str, text: &str) {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(name);
     if std::env::var_os("WRITE_REFERENCE").is_some() {
         fs::create_dir_all(path.parent().expect("it is in a folder"))
             .expect("the folder is writable");
@@ -27,7 +32,7 @@ fn check(name: &str, text: &str) {
     let line = line.unwrap_or_else(|| current.lines().count().min(text.lines().count())) + 1;
     assert!(
         current == text,
-        "docs/reference/{name} is out of date from line {line} on; write it again with \
+        "{name} is out of date from line {line} on; write it again with \
          `WRITE_REFERENCE=1 cargo test -p mingle-agent reference`"
     );
 }

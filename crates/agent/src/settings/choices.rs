@@ -2,7 +2,6 @@
 
 use clap::ValueEnum;
 use mingle::Config;
-use utoipa::ToSchema;
 
 /// Timing presets, from memberlist.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -43,8 +42,9 @@ pub(crate) enum Application {
 }
 
 /// The lowest level of events to log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, ToSchema)]
-#[schema(rename_all = "lowercase")]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+#[cfg_attr(test, schema(rename_all = "lowercase"))]
 pub(crate) enum LogLevel {
     /// Errors that stop the agent
     #[value(alias = "err")]
