@@ -56,12 +56,17 @@ const WRITES: usize = 20;
 const ROUNDS_AT_ONCE: usize = 3;
 
 impl Day {
+    /// Starts the agents. If there are steps, it then measures the rest and each step.
     pub(super) fn run(mut fleet: Fleet, steps: &[Step]) -> Result<()> {
         let (meter, size) = (Meter::start(&fleet)?, fleet.agents.len());
-        fleet.start(0..size)?;
-        fleet.settle()?;
-        let start = meter.print("start", &mut fleet)?;
+        let settled = fleet.start(0..size).and_then(|()| fleet.settle());
+        // The costs and the evidence explain a start that does not settle.
+        let start = meter.print("start", &mut fleet);
+        let start = settled.and(start)?;
         print_share(start, to_f64((size * size) as u64), "agent and member");
+        if steps.is_empty() {
+            return Ok(());
+        }
         let mut day = Self { fleet, rest: Cost::default(), keys: 0 };
         day.rest()?;
         let mut failed = Vec::new();

@@ -5,28 +5,29 @@ use std::io::{BufRead as _, BufReader};
 use std::num::NonZero;
 use std::ops::Range;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
-use serde_json::Value;
 
+use super::evidence::Evidence;
 use super::system::{SEEDS, Site, System};
+use super::throttle::{self, Throttle};
 use crate::bench::crowd::address;
 use crate::bench::gauge;
-use crate::shell::output;
 
 pub(super) struct Fleet {
     pub(super) system: System,
     pub(super) agents: Vec<Agent>,
     pace: Pace,
+    throttle: Option<Throttle>,
     /// The processor time of the processes that have ended.
     spent: Duration,
 }
 
-/// The speed at which agents start.
+/// The speed at which agents start and run.
 #[derive(Clone, Copy, Debug, Args)]
 pub(super) struct Pace {
     /// The time between the starts of two agents, in milliseconds.
@@ -36,6 +37,10 @@ pub(super) struct Pace {
     /// share packets, so groups cost less than a slow pace.
     #[arg(long, value_name = "AGENTS")]
     group: Option<NonZero<usize>>,
+    /// Let every third agent run for only a tenth of each period of so many milliseconds, like a
+    /// container at its CPU limit. Linux uses a period of 100.
+    #[arg(long, value_name = "MS")]
+    throttle: Option<NonZero<u64>>,
 }
 
 impl Pace {
@@ -84,15 +89,21 @@ impl Fleet {
             Ok(Agent { site, process: None, log, runs: Vec::new() })
         };
         let agents = (0..size).map(agent).collect::<Result<_>>()?;
-        Ok(Self { system, agents, pace, spent: Duration::ZERO })
+        let throttle =
+            pace.throttle.map(|period| Throttle::start(Duration::from_millis(period.get())));
+        Ok(Self { system, agents, pace, throttle, spent: Duration::ZERO })
     }
 
     pub(super) fn start(&mut self, numbers: Range<usize>) -> Result<()> {
-        for (started, agent) in (1..).zip(&mut self.agents[numbers]) {
+        for (started, number) in (1..).zip(numbers) {
+            let agent = &mut self.agents[number];
             let log = File::options().append(true).open(agent.site.folder.join("log"))?;
             let mut command = self.system.agent(&agent.site)?;
             command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
-            agent.process = Some(command.spawn().context("can't start an agent")?);
+            let process = agent.process.insert(command.spawn().context("can't start an agent")?);
+            if let Some(throttle) = self.throttle.as_ref().filter(|_| number % 3 == 2) {
+                throttle.add(process.id());
+            }
             agent.runs.push(SystemTime::now()..SystemTime::now() + Duration::from_secs(86_400));
             self.pace.pause(started)?;
         }
@@ -106,8 +117,8 @@ impl Fleet {
             processes.extend(agent.process.take());
             agent.runs.last_mut().into_iter().for_each(|run| run.end = SystemTime::now());
         }
-        let ids = processes.iter().map(|process| process.id().to_string());
-        output(Command::new("kill").args(["-s", signal]).args(ids))?;
+        throttle::signal(signal, processes.iter().map(Child::id))?;
+        self.release(&processes)?;
         for mut process in processes {
             // The kernel keeps the statistics of a process until its parent waits for it.
             while !gauge::has_ended(process.id())? {
@@ -117,6 +128,10 @@ impl Fleet {
             process.wait()?;
         }
         Ok(())
+    }
+
+    fn release(&self, processes: &[Child]) -> Result<()> {
+        self.throttle.iter().try_for_each(|it| it.release(processes.iter().map(Child::id)))
     }
 
     pub(super) fn processes(&self) -> impl Iterator<Item = u32> {
@@ -160,20 +175,25 @@ impl Fleet {
         Ok(())
     }
 
-    /// Returns the number of running agents that mingle's new log lines declare dead.
-    pub(super) fn take_false_deaths(&mut self) -> Result<usize> {
-        let mut verdicts = Vec::new();
+    /// Reads the log lines since the last call.
+    pub(super) fn take_evidence(&mut self) -> Result<Evidence> {
+        let mut evidence = Evidence::default();
         for agent in &mut self.agents {
             for line in (&mut agent.log).lines() {
-                verdicts.extend(verdict(&line?));
+                evidence.read(&agent.site.name, &line?);
             }
         }
-        let is_accused = |agent: &&Agent| {
+        Ok(evidence)
+    }
+
+    /// Returns a report on each agent that was declared dead while it ran.
+    pub(super) fn false_deaths(&self, evidence: &Evidence) -> Vec<String> {
+        let report = |agent: &Agent| {
             let was_running =
                 |at| agent.runs.iter().any(|it| it.start + RESTART < at && at < it.end);
-            verdicts.iter().any(|(name, at)| *name == agent.site.name && was_running(*at))
+            evidence.false_death(&agent.site.name, was_running)
         };
-        Ok(self.agents.iter().filter(is_accused).count())
+        self.agents.iter().filter_map(report).collect()
     }
 }
 
@@ -183,6 +203,7 @@ impl Drop for Fleet {
         let mut processes = Vec::from_iter(self.agents.drain(..).filter_map(|it| it.process));
         // This fails if the agent has already ended.
         processes.iter_mut().for_each(|process| drop(process.kill()));
+        drop(self.release(&processes));
         processes.iter_mut().for_each(|process| drop(process.wait()));
     }
 }
@@ -195,26 +216,5 @@ pub(super) fn wait<T>(mut check: impl FnMut() -> Result<T>) -> Result<T> {
             Err(_) if Instant::now() < deadline => thread::sleep(POLL),
             result => return result,
         }
-    }
-}
-
-/// Returns the member that a log line declares dead, and the time.
-fn verdict(line: &str) -> Option<(String, SystemTime)> {
-    let line: Value = line.contains("failed").then(|| serde_json::from_str(line).ok())??;
-    let at = humantime::parse_rfc3339(line["timestamp"].as_str()?).ok()?;
-    let fields = &line["fields"];
-    (fields["change"] == "failed").then_some((fields["member"].as_str()?.to_owned(), at))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_the_log_line_of_a_failure_is_a_verdict() {
-        let line = r#"{"timestamp":"1970-01-01T00:00:07.000000Z","level":"INFO","fields":{"message":"membership","change":"failed","member":"n56"}}"#;
-        let at = SystemTime::UNIX_EPOCH + Duration::from_secs(7);
-        assert_eq!(verdict(line), Some(("n56".to_owned(), at)));
-        assert_eq!(verdict(&line.replace(r#":"failed""#, r#":"suspected","why":"failed""#)), None);
     }
 }

@@ -1,10 +1,12 @@
 //! `cargo xtask bench agents`: hundreds of real agents go through an operator's day.
 
 mod day;
+mod evidence;
 mod fleet;
 mod http;
 mod report;
 mod system;
+mod throttle;
 
 use std::net::TcpListener;
 use std::path::{self, Path, PathBuf};
@@ -25,7 +27,9 @@ use crate::agent::{self, isolated::Isolated};
   cargo xtask bench agents --nodes 300
   cargo xtask bench agents --nodes 100 --other old/mingle --serf /usr/bin/serf --consul /usr/bin/consul
   cargo xtask bench agents --nodes 300 --steps restart-all,restart-all,restart-all
-  cargo xtask bench agents --nodes 1000 --group 25")]
+  cargo xtask bench agents --nodes 1000 --group 25
+  cargo xtask bench agents --nodes 100 --throttle 100
+  taskset -c 0 cargo xtask bench agents --nodes 300 --shared-listener --steps query")]
 pub(super) struct Options {
     /// The number of agents.
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u16).range(10..=2000))]
@@ -33,6 +37,13 @@ pub(super) struct Options {
     /// The steps after the start and the rest [default: all].
     #[arg(long, value_delimiter = ',', value_name = "STEP")]
     steps: Vec<Step>,
+    /// Measure only the start.
+    #[arg(long, conflicts_with = "steps")]
+    start_only: bool,
+    /// Serve all health checks from one listener. Its queue overflows when the CPUs are saturated,
+    /// so checks time out.
+    #[arg(long)]
+    shared_listener: bool,
     #[command(flatten)]
     pace: Pace,
     /// Also measure this program of mingle, such as an earlier version.
@@ -58,9 +69,13 @@ pub(super) fn run(options: &Options) -> Result<()> {
 }
 
 fn measure(options: &Options, agent: &Path, logs: &Path) -> Result<()> {
-    // With one listener for all, its queue would overflow whenever the processors are full.
-    for number in 0..options.nodes {
-        let service = TcpListener::bind((address(number.into()), SERVICE_PORT))?;
+    let ips = if options.shared_listener {
+        vec!["0.0.0.0".to_owned()]
+    } else {
+        (0..options.nodes).map(|number| address(number.into())).collect()
+    };
+    for ip in ips {
+        let service = TcpListener::bind((ip, SERVICE_PORT))?;
         thread::spawn(move || service.incoming().for_each(drop));
     }
     let programs = [
@@ -69,7 +84,8 @@ fn measure(options: &Options, agent: &Path, logs: &Path) -> Result<()> {
         ("serf", Kind::Serf, options.serf.as_deref()),
         ("consul", Kind::Consul, options.consul.as_deref()),
     ];
-    let steps = if options.steps.is_empty() { Step::value_variants() } else { &options.steps };
+    let runs_all = options.steps.is_empty() && !options.start_only;
+    let steps = if runs_all { Step::value_variants() } else { &options.steps };
     let mut failed = Vec::new();
     for (name, kind, program) in programs {
         let Some(program) = program else { continue };

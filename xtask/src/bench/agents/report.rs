@@ -71,8 +71,10 @@ impl Meter {
             memory.push(gauge::memory_kib(process)?);
         }
         memory.sort_unstable();
+        let evidence = fleet.take_evidence()?;
+        let false_deaths = fleet.false_deaths(&evidence);
         let dead = match fleet.system.kind {
-            Kind::Mingle => fleet.take_false_deaths()?.to_string(),
+            Kind::Mingle => false_deaths.len().to_string(),
             Kind::Serf | Kind::Consul => "-".to_owned(),
         };
         let Cost { seconds, processor_seconds, bytes } = cost;
@@ -81,6 +83,10 @@ impl Meter {
             bytes / 1e6,
             to_f64(memory[memory.len() / 2]) / 1024.0,
         );
+        false_deaths.iter().for_each(|report| println!("{report}"));
+        if evidence.failed_checks > 0 {
+            println!("  failed health checks: {}", evidence.failed_checks);
+        }
         Ok(cost)
     }
 }
