@@ -78,6 +78,7 @@ fn describe(program: &Path, folder: &Path) -> Result<()> {
         fs::write(&page, print(&["man", command])?)?;
         pages.push(page);
     }
+    ensure!(pages.len() > 1, "found no commands in `mingle --help`");
     shell(Command::new("gzip").args(["--best", "--no-name"]).args(pages))?;
     for shell in ["bash", "fish", "zsh"] {
         fs::write(folder.join(format!("mingle.{shell}")), print(&["completions", shell])?)?;
@@ -92,8 +93,8 @@ fn describe(program: &Path, folder: &Path) -> Result<()> {
 /// Returns the commands that a help text lists.
 fn commands(help: &str) -> Vec<&str> {
     let listed = help.lines().skip_while(|line| *line != "Commands:").skip(1);
-    let lines = listed.take_while(|line| !line.is_empty());
-    let names = lines.filter(|line| !line.starts_with("   "));
+    let lines = listed.take_while(|line| !line.ends_with(':'));
+    let names = lines.filter(|line| line.starts_with("  ") && !line.starts_with("   "));
     names.filter_map(|line| line.split_whitespace().next()).collect()
 }
 
@@ -274,7 +275,7 @@ mod tests {
 
     #[test]
     fn commands_are_found_in_a_help_text() {
-        let help = "Usage: x\n\nCommands:\n  one    Does it\n         at once\n  two-b  Too\n\nOptions:\n  -h\n";
+        let help = "Usage: x\n\nCommands:\n\nA group\n  one    Does it\n         at once\n\nMore\n  two-b  Too\n\nOptions:\n  -h\n";
         assert_eq!(commands(help), ["one", "two-b"]);
     }
 }
