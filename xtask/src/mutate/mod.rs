@@ -8,8 +8,8 @@ mod outcome;
 mod patch;
 mod scratch;
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Duration, Instant};
+use std::collections::BTreeSet;
+use std::time::Instant;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::Args;
@@ -35,13 +35,18 @@ pub(crate) struct Options {
     /// Only check that all mutations apply to the sources.
     #[arg(long, conflicts_with_all = ["names", "all"])]
     check: bool,
+    /// Only check that the same seeds pass without a mutation.
+    #[arg(long, conflicts_with_all = ["names", "all", "check"])]
+    baseline: bool,
+    /// Leave that check out.
+    #[arg(long, conflicts_with = "baseline")]
+    no_baseline: bool,
     /// Print the result of each mutation as a line of JSON.
     #[arg(long)]
     json: bool,
 }
 
 const SEEDS: u64 = 300;
-const A_DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// Runs the selected mutations.
 ///
@@ -58,10 +63,15 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     let chosen = choose(&patches, options)?;
     let scratch = Scratch::make()?;
     let searches: BTreeSet<Search> = chosen.iter().map(|patch| patch.search).collect();
-    let limits = verify(&scratch, &searches, options.seeds)?;
+    if !options.no_baseline {
+        verify(&scratch, &searches, options.seeds)?;
+    }
+    if options.baseline {
+        return Ok(());
+    }
     let mut missed = Vec::new();
     for patch in &chosen {
-        let outcome = try_out(&scratch, patch, options.seeds, limits[&patch.search])?;
+        let outcome = try_out(&scratch, patch, options.seeds)?;
         eprintln!("{outcome}");
         if options.json {
             println!("{}", outcome.json());
@@ -100,7 +110,7 @@ fn applicable() -> Result<Vec<Patch>> {
 }
 
 fn choose<'p>(patches: &'p [Patch], options: &Options) -> Result<Vec<&'p Patch>> {
-    if options.all {
+    if options.all || options.baseline {
         return Ok(patches.iter().collect());
     }
     ensure!(!options.names.is_empty(), "name some mutations, or use --all or --check");
@@ -113,39 +123,26 @@ fn choose<'p>(patches: &'p [Patch], options: &Options) -> Result<Vec<&'p Patch>>
     Ok(patches.iter().filter(is_named).collect())
 }
 
-/// Fails if the simulator reports an error without a mutation. Returns the time limits for mutations.
-fn verify(
-    scratch: &Scratch,
-    searches: &BTreeSet<Search>,
-    seeds: u64,
-) -> Result<BTreeMap<Search, Duration>> {
+/// Fails if the simulator reports an error without a mutation.
+fn verify(scratch: &Scratch, searches: &BTreeSet<Search>, seeds: u64) -> Result<()> {
     eprintln!("without mutations: compiling ...");
     scratch.build().context("compiling without mutations")?;
-    let mut limits = BTreeMap::new();
     for &search in searches {
-        let began = Instant::now();
         eprintln!("without mutations: running random worlds ...");
-        if let Swarm::Found { checker, what, seed } = scratch.swarm(search, seeds, A_DAY)? {
+        if let Swarm::Found { checker, what, seed } = scratch.swarm(search, seeds)? {
             bail!("{checker} fails at seed {seed} without a mutation: {what}");
         }
-        limits.insert(search, limit(began.elapsed()));
     }
-    Ok(limits)
+    Ok(())
 }
 
-/// Returns the time limit for a mutation, given the time of a run without one. A mutation may slow
-/// the simulation down, or keep it from ending.
-fn limit(clean: Duration) -> Duration {
-    clean * 10 + Duration::from_secs(60)
-}
-
-fn try_out(scratch: &Scratch, patch: &Patch, seeds: u64, limit: Duration) -> Result<Outcome> {
+fn try_out(scratch: &Scratch, patch: &Patch, seeds: u64) -> Result<Outcome> {
     eprintln!("{}: {}", patch.name, patch.breaks);
     let began = Instant::now();
     scratch.apply(patch)?;
     let verdict = match scratch.build() {
         Err(error) => Verdict::Broken(format!("{error:#}")),
-        Ok(()) => match scratch.swarm(patch.search, seeds, limit)? {
+        Ok(()) => match scratch.swarm(patch.search, seeds)? {
             Swarm::Clean => Verdict::Unnoticed,
             Swarm::Found { checker, what, seed } => Verdict::Caught { checker, what, seeds: seed },
         },

@@ -1,9 +1,8 @@
 use std::collections::BTreeSet;
 use std::fs::{self, File};
+use std::os::unix::process::ExitStatusExt as _;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::Value;
@@ -16,6 +15,8 @@ use crate::shell::{cargo, output, root, target_folder};
 #[derive(Debug)]
 pub(super) struct Scratch {
     folder: PathBuf,
+    /// Keeps another run from changing the copy, such as one that has outlived a release check.
+    _lock: File,
 }
 
 /// The result of a run of the swarm.
@@ -34,7 +35,11 @@ pub(super) enum Swarm {
 impl Scratch {
     /// Copies all files that Git tracks, as they are in the working tree.
     pub(super) fn make() -> Result<Self> {
-        let scratch = Self { folder: target_folder().join("mutate") };
+        let folder = target_folder().join("mutate");
+        fs::create_dir_all(&folder)?;
+        let lock = File::create(folder.join("lock"))?;
+        lock.lock()?;
+        let scratch = Self { folder, _lock: lock };
         let mut git = Command::new("git");
         let listed = output(git.args(["ls-files", "-z"]).current_dir(root()))?;
         let wanted: BTreeSet<&str> =
@@ -64,63 +69,53 @@ impl Scratch {
     /// because the checkers must detect the mutations, not the assertions of the protocol.
     pub(super) fn build(&self) -> Result<()> {
         let mut build = cargo(["build", "--quiet", "--locked", "--release", "-p", "mingle-sim"]);
-        // Other release builds have compiled most of the dependencies already.
-        build.current_dir(self.tree()).env("CARGO_TARGET_DIR", target_folder());
-        build.env("CARGO_INCREMENTAL", "1");
-        build.env("CARGO_PROFILE_RELEASE_CODEGEN_UNITS", "16");
-        build.env("CARGO_PROFILE_RELEASE_DEBUG", "0");
-        build.env("CARGO_PROFILE_RELEASE_DEBUG_ASSERTIONS", "false");
-        output(&mut build)?;
-        // Nobody else must find a simulator with a fault.
-        fs::rename(target_folder().join("release/mingle-sim"), self.program())
-            .context("can't move the simulator")
-    }
-
-    fn program(&self) -> PathBuf {
-        self.folder.join("mingle-sim")
+        // In a shared directory, each mutation would wait for the long builds of other checks.
+        build.current_dir(self.tree()).env("CARGO_TARGET_DIR", self.folder.join("target"));
+        // With small units, a mutation optimises little more than its own module again.
+        build.env("CARGO_INCREMENTAL", "1").env("CARGO_PROFILE_RELEASE_CODEGEN_UNITS", "256");
+        for package in ["mingle-proto", "mingle-wire"] {
+            build.arg(format!("--config=profile.release.package.{package}.codegen-units=256"));
+        }
+        output(&mut build).map(drop)
     }
 
     /// Runs random worlds from seed 1 until a seed fails, or until the time limit.
-    pub(super) fn swarm(&self, search: Search, seeds: u64, limit: Duration) -> Result<Swarm> {
+    pub(super) fn swarm(&self, search: Search, seeds: u64) -> Result<Swarm> {
+        let limit = seeds.saturating_mul(SECONDS_PER_SEED).max(60);
         let (arguments, factor) = search.arguments();
         let seeds = seeds.saturating_mul(factor);
         let said = self.folder.join("swarm.json");
         let errors = self.folder.join("swarm.log");
-        let mut swarm = Command::new(self.program());
+        let mut swarm = limited(limit);
+        swarm.arg(self.folder.join("target/release/mingle-sim"));
         swarm.args(arguments).args(["--from", "1", "--json", "--seeds"]);
         swarm.arg(seeds.to_string()).current_dir(&self.folder);
         swarm.stdin(Stdio::null()).stdout(File::create(&said)?).stderr(File::create(&errors)?);
-        let mut child = swarm.spawn().context("can't start the simulator")?;
-        let Some(code) = wait(&mut child, limit)? else {
-            let what = format!("the swarm did not finish within {} s", limit.as_secs());
+        let status = swarm.status().context("can't start the simulator")?;
+        if status.signal() == Some(SIGXCPU) {
+            let what = format!("the swarm did not finish within {limit} s of CPU time");
             return Ok(Swarm::Found { checker: "timeout".to_owned(), what, seed: seeds });
-        };
+        }
         let (said, errors) = (fs::read_to_string(&said)?, fs::read_to_string(&errors)?);
-        match code {
-            0 => Ok(Swarm::Clean),
-            1 => found(&said),
+        match status.code() {
+            Some(0) => Ok(Swarm::Clean),
+            Some(1) => found(&said),
             _ => panicked(&errors, seeds)
-                .with_context(|| format!("the simulator ended with {code}:\n{errors}")),
+                .with_context(|| format!("the simulator ended with {status}:\n{errors}")),
         }
     }
 }
 
-/// Waits for a process and returns its exit code. Returns `None` if it exceeded the
-/// time limit and was killed.
-fn wait(child: &mut Child, limit: Duration) -> Result<Option<i32>> {
-    let began = Instant::now();
-    loop {
-        if let Some(status) = child.try_wait()? {
-            // A process that a signal ended, for example `SIGABRT`, has no exit code.
-            return Ok(Some(status.code().unwrap_or(-1)));
-        }
-        if began.elapsed() > limit {
-            child.kill()?;
-            child.wait()?;
-            return Ok(None);
-        }
-        thread::sleep(Duration::from_millis(20));
-    }
+/// Several times the CPU time of a seed. A mutation may keep the simulation from ending.
+const SECONDS_PER_SEED: u64 = 4;
+const SIGXCPU: i32 = 24;
+
+/// Returns a command that runs its arguments with limited CPU time. With a limit on the elapsed time,
+/// a busy machine would make any mutation count as detected.
+fn limited(seconds: u64) -> Command {
+    let mut shell = Command::new("sh");
+    shell.args(["-c", &format!("ulimit -c 0; ulimit -St {seconds}; exec \"$@\""), "sh"]);
+    shell
 }
 
 fn found(said: &str) -> Result<Swarm> {
@@ -205,7 +200,7 @@ mod tests {
 
     #[test]
     fn a_process_that_exceeds_its_time_limit_is_killed() {
-        let mut child = Command::new("sleep").arg("600").spawn().unwrap();
-        assert_eq!(wait(&mut child, Duration::from_millis(30)).unwrap(), None);
+        let status = limited(1).args(["sh", "-c", "while :; do :; done"]).status().unwrap();
+        assert_eq!(status.signal(), Some(SIGXCPU));
     }
 }
