@@ -34,9 +34,7 @@ const SETTINGS: &str = "docs/book.toml";
 /// Fails if mdbook cannot be installed, fails or warns, or if a link is broken.
 pub(crate) fn run(options: &Options) -> Result<()> {
     let target = target_folder();
-    let without_server = ["--no-default-features", "--features", "search"];
-    let program =
-        tools::crate_installed(&target.join("tools"), "mdbook", VERSION, &without_server)?;
+    let program = tools::conda("mdbook", &[MDBOOK])?.join("bin/mdbook");
     let (source, book) = (target.join("book-source"), target.join("book"));
     lay_out(root(), &source)?;
     build(&program, &source, &book)?;
@@ -53,7 +51,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
 }
 
 /// The version of mdbook. It is fixed, because each version generates different pages.
-const VERSION: &str = "0.5.4";
+const MDBOOK: &str = "mdbook=0.5.2";
 
 /// Copies the chapters and the files that they link to into mdbook's source folder.
 fn lay_out(root: &Path, source: &Path) -> Result<()> {

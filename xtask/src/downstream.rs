@@ -111,7 +111,7 @@ impl Program {
         let mut run = cargo([command, "--quiet"]);
         run.current_dir(folder.path()).env("CARGO_TARGET_DIR", target_folder().join("downstream"));
         run.env("RUSTC", rustc);
-        shell(run.env("CARGO_PROFILE_DEV_DEBUG", "0").env("CARGO_INCREMENTAL", "0"))
+        shell(run.env("CARGO_PROFILE_DEV_DEBUG", "0"))
     }
 }
 

@@ -15,6 +15,9 @@ pub(crate) struct Options {
     /// Also check each feature of the agent alone, which takes minutes.
     #[arg(long)]
     all: bool,
+    /// Only check the library and the programs without features.
+    #[arg(long, conflicts_with = "all")]
+    none: bool,
 }
 
 /// Checks each program without features, and the library with each feature alone. The programs
@@ -29,13 +32,14 @@ pub(crate) fn check(options: &Options) -> Result<()> {
         let name = package["name"].as_str().context("a package has no name")?;
         let features = package["features"].as_object().context("no table of features")?;
         let none = ["mingle", "mingle-agent", "mingle-sim"].contains(&name).then_some("");
-        let alone = features.keys().filter(|_| options.all || name != "mingle-agent");
+        let is_wanted = options.all || !(options.none || name == "mingle-agent");
+        let alone = features.keys().filter(|_| is_wanted);
         for feature in none.into_iter().chain(alone.map(String::as_str)) {
             println!("{name} with the features [{feature}]");
             let mut check = cargo(["check", "--quiet", "-p", name, "--features", feature]);
             check.arg("--target-dir").arg(target_folder().join("lint"));
             // The state of incremental builds would take a gigabyte for each few features.
-            check.env("CARGO_INCREMENTAL", "0");
+            check.env("CARGO_INCREMENTAL", if feature.is_empty() { "1" } else { "0" });
             // compio needs the current Rust, although it states no version.
             if feature != "io-uring" {
                 check.env("RUSTC", &rustc);

@@ -39,6 +39,14 @@ pub(crate) fn command(program: impl AsRef<OsStr>) -> Command {
     command
 }
 
+/// Returns the commit that optimised agents report: `MINGLE_COMMIT`, or else the current hash,
+/// followed by `+` if files have changed since.
+pub(crate) fn commit() -> Result<String> {
+    let describe = ["describe", "--always", "--abbrev=12", "--exclude=*", "--dirty=+"];
+    let commit = env::var("MINGLE_COMMIT").or_else(|_| output(command("git").args(describe)))?;
+    Ok(commit.trim().to_owned())
+}
+
 /// Returns the members of the workspace, as `cargo metadata` describes them.
 pub(crate) fn packages() -> Result<Vec<Value>> {
     let metadata = output(&mut cargo(["metadata", "--format-version", "1", "--no-deps"]))?;

@@ -39,7 +39,7 @@ pub(crate) fn check(options: &Options) -> Result<()> {
         aim(&mut lint, target)?;
         // This replaces ring's build script, whose C needs the headers of that system.
         lint.arg("--config").arg(format!("target.{target}.{RING}.rustc-link-lib=[]"));
-        lint.arg("--target-dir").arg(target_folder().join("lint")).env("CARGO_INCREMENTAL", "0");
+        lint.arg("--target-dir").arg(target_folder().join("lint"));
         shell(lint.args(["--", "-D", "warnings"]))?;
     }
     Ok(())
@@ -47,11 +47,8 @@ pub(crate) fn check(options: &Options) -> Result<()> {
 
 fn test_on_arm64() -> Result<()> {
     let _emulation = Emulation::start()?;
-    let mut test = cargo(["test", "--no-fail-fast"]);
-    test.args(
-        ["mingle", "mingle-store", "mingle-council", "mingle-services"]
-            .map(|it| format!("-p={it}")),
-    );
+    // Only this crate has sockets and system calls, and emulation makes each test several times slower.
+    let mut test = cargo(["test", "--no-fail-fast", "-p=mingle"]);
     aim(&mut test, ARM64)?;
     shell(test.envs([ARM64_LIBRARIES]).env("RUST_TEST_THREADS", "2"))
 }

@@ -48,7 +48,12 @@ type Figures = BTreeMap<String, BTreeMap<String, u64>>;
 /// or cannot be measured.
 pub(crate) fn run(options: &Options) -> Result<()> {
     tools::require(&[("valgrind", "valgrind")])?;
-    shell(&mut cargo(["build", "--release", "-p", "mingle-bench", "--bin", "guard"]))?;
+    let mut build = cargo(["build", "--release", "-p", "mingle-bench", "--bin", "guard"]);
+    // Full optimisation of the simulator would take most of this check's time.
+    for setting in ["opt-level=1", "codegen-units=256", "incremental=true"] {
+        build.arg(format!("--config=profile.release.package.mingle-sim.{setting}"));
+    }
+    shell(&mut build)?;
     let program = target_folder().join("release/guard");
     let now = taken(&program)?;
     let path = root().join(FIGURES);

@@ -16,7 +16,7 @@ use super::table;
 use super::trial::{Part, Plan, carry_out};
 use crate::interop::interop;
 use crate::shell::{cargo, output, root, run as shell, target_folder};
-use crate::tools;
+use crate::{agent, tools};
 
 /// Options of `cargo xtask bench peers`.
 #[derive(Debug, Args)]
@@ -262,7 +262,7 @@ fn build_rust() -> Result<PathBuf> {
 /// Compiles `bench/peers/go` in each available version. Versions that do not compile are skipped
 /// with a message.
 fn build_go() -> Result<Vec<Recipe>> {
-    shell(&mut cargo(["build", "--quiet", "-p", "mingle-interop"]))?;
+    agent::for_tests(&[])?;
     let printed = output(interop().arg("crowds"))?;
     let mut recipes = Vec::new();
     for line in printed.lines() {

@@ -17,7 +17,7 @@ use crate::shell::{cargo, output, run as shell, target_folder};
 /// A collector that can print everything it receives.
 const ROTEL: &str = "rotel==0.0.1a15";
 
-/// Runs clippy and the tests on an agent with the feature `otel`, and then
+/// Runs the tests of the export on an agent with the feature `otel`, and then
 /// tests it with a collector.
 ///
 /// # Errors
@@ -36,11 +36,12 @@ fn collector() -> Result<PathBuf> {
     Ok(PathBuf::from(folder.trim()).join("rotel-agent"))
 }
 
-/// Runs the usual checks with the feature `otel`, which `cargo xtask ci` does not test.
+/// Runs the tests that need the feature `otel`, which `cargo xtask ci` only lints.
 fn build_and_test() -> Result<PathBuf> {
-    let with = ["-p", "mingle-agent", "--features", "otel"];
-    shell(cargo(["clippy", "--all-targets"]).args(with).args(["--", "-D", "warnings"]))?;
-    shell(cargo(["test"]).args(with))?;
-    shell(cargo(["build"]).args(with))?;
-    Ok(target_folder().join("debug/mingle"))
+    // This reuses the dependencies of the other tests, without replacing the agent that they run.
+    let target = target_folder().join("otel");
+    let mut test = cargo(["test", "--workspace", "--features=mingle-agent/otel"]);
+    test.env("CARGO_BUILD_BUILD_DIR", target_folder()).arg("--target-dir").arg(&target);
+    shell(test.args(["--bin=mingle", "--test=cli", "--", "otel::", "otlp::"]))?;
+    Ok(target.join("debug/mingle"))
 }

@@ -36,7 +36,7 @@ pub(super) fn check() -> Result<()> {
 /// Makes an image of the last release, named like its tag. Returns the folder of its source.
 fn add_last_release(images: &Path) -> Result<PathBuf> {
     agent::for_tests(&[])?;
-    let paths = output(interop().arg("last-release"))?;
+    let paths = output(interop().arg("last-release").env_remove("MINGLE_COMMIT"))?;
     let (agent, source) = paths.trim().split_once('\n').context("a path is missing")?;
     let version = output(Command::new(agent).arg("--version"))?;
     let image = images.join(version.split_whitespace().nth(1).context("it has no version")?);

@@ -20,7 +20,7 @@ use std::time::Instant;
 use anyhow::{Context as _, Result, ensure};
 use clap::{Args, ValueEnum};
 
-use crate::shell::{cargo, output, root, run as shell, target_folder};
+use crate::shell::{cargo, commit, output, root, run as shell, target_folder};
 use crate::{notices, systems, tools};
 
 /// Options of `cargo xtask package`.
@@ -101,7 +101,8 @@ impl Part {
         match self {
             Self::Registry => {
                 let publish = ["publish", "--workspace", "--dry-run", "--allow-dirty"];
-                shell(&mut cargo(publish))
+                // In the usual directory, this would replace the agent that other checks run.
+                shell(cargo(publish).arg("--target-dir").arg(target_folder().join("registry")))
             }
             Self::Manifests => manifests::check(),
             Self::Static => static_binary::check(),
@@ -141,13 +142,6 @@ fn build(target: Option<&str>) -> Result<PathBuf> {
     }
     shell(build.args(LINK))?;
     Ok(target_folder().join(target.unwrap_or_default()).join("dist/mingle"))
-}
-
-/// Returns the hash of the current commit, followed by `+` if files have changed since.
-pub(crate) fn commit() -> Result<String> {
-    let mut describe = Command::new("git");
-    describe.args(["describe", "--always", "--abbrev=12", "--exclude=*", "--dirty=+"]);
-    Ok(output(describe.current_dir(root()))?.trim().to_owned())
 }
 
 /// Creates an empty folder with this name, and removes an earlier one.
