@@ -44,7 +44,8 @@ struct Arguments {
 enum Command {
     /// Run the checks that every change must pass, unless they have passed with the same inputs.
     Ci(ci::Options),
-    /// Run all checks, also of packages and released versions, and the long forms; takes hours.
+    /// Run all checks, also of packages and released versions, and the long forms. Takes hours,
+    /// and resumes after an interruption.
     ReleaseCheck(ci::Options),
     /// Check the conventions that no compiler checks: dependencies, bans, file lengths,
     /// documentation, links.

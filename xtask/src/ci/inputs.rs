@@ -1,19 +1,40 @@
 //! Finds out whether the inputs of a step have changed.
 
 use std::collections::BTreeSet;
-use std::fs;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::process::Command;
+use std::{env, fs};
 
 use anyhow::Result;
 
-use super::steps::{Step, TOOLING};
+use super::steps::Step;
 use crate::shell::output;
 
-/// Returns a line with the hash and the name of each input: the compiler, and the files as they are
-/// in the working tree.
+/// The inputs of every step.
+const TOOLING: [&str; 3] = ["Cargo.toml", "Cargo.lock", ".cargo"];
+/// The beginnings of the environment variables that change builds or tests.
+const VARIABLES: [&str; 4] = ["MINGLE_", "KILLS", "RUSTFLAGS", "CARGO_PROFILE_"];
+/// The modules of xtask that only the command of the same name uses. So a fix in one of them does not
+/// repeat hours of other steps.
+pub(super) const COMMANDS: [&str; 12] = [
+    "alerts",
+    "api",
+    "bench",
+    "book",
+    "ci",
+    "clients",
+    "downstream",
+    "features",
+    "mutate",
+    "otel",
+    "package",
+    "separate",
+];
+
+/// Returns a line with the hash and the name of each input: the compiler, the command, the
+/// environment, and the files as they are in the working tree.
 pub(super) fn list(root: &Path, step: &Step) -> Result<String> {
     let line = |content: Option<Vec<u8>>, mode: Option<u32>, name: &str| {
         let mut hasher = DefaultHasher::new();
@@ -22,10 +43,27 @@ pub(super) fn list(root: &Path, step: &Step) -> Result<String> {
     };
     let compiler = output(Command::new("rustc").arg("-vV"))?;
     let mut lines = line(Some(compiler.into()), None, "the compiler");
-    let mut git = Command::new("git");
-    git.args(["ls-files", "-z", "--cached", "--others", "--exclude-standard", "--"]);
-    git.args(TOOLING).args(step.inputs.concat()).current_dir(root);
-    for name in output(&mut git)?.split_terminator('\0') {
+    lines += &line(Some(step.command.into()), None, "the command");
+    for (name, value) in env::vars_os() {
+        let name = name.to_string_lossy();
+        if VARIABLES.iter().any(|start| name.starts_with(start)) {
+            lines += &line(Some(value.into_encoded_bytes()), None, &format!("${name}"));
+        }
+    }
+    let git = || {
+        let mut git = Command::new("git");
+        git.args(["ls-files", "-z", "--cached", "--others", "--exclude-standard", "--"]);
+        git.current_dir(root);
+        git
+    };
+    let mut names = output(git().args(TOOLING).args(step.inputs.concat()))?;
+    if step.command.contains("cargo xtask") {
+        let unused = COMMANDS.iter().filter(|it| !step.command.contains(&format!("xtask {it}")));
+        names +=
+            &output(git().arg("xtask").args(unused.map(|it| format!(":!xtask/src/{it}[./]*"))))?;
+    }
+    // Git's order changes when a file is committed.
+    for name in BTreeSet::from_iter(names.split_terminator('\0')) {
         let path = root.join(name);
         lines += &line(fs::read(&path).ok(), path.metadata().ok().map(|file| file.mode()), name);
     }

@@ -1,42 +1,63 @@
-//! The steps of `cargo xtask ci` and `cargo xtask release-check`.
+//! The steps of `cargo xtask ci`.
 
 pub(super) struct Step {
     pub(super) name: &'static str,
     /// A line for the shell, in the root of the repository.
     pub(super) command: &'static str,
-    /// Git's pathspecs for the files that can change the result, besides [`TOOLING`].
+    /// Git's pathspecs for the files that can change the result, besides Cargo's and xtask's.
     /// A step without any always runs.
     pub(super) inputs: &'static [&'static [&'static str]],
     /// A later step of the same lane, all of whose checks this one runs too.
     pub(super) includes: Option<&'static Self>,
+    /// A line for the shell that prints a line for each part of a long step. The command runs once
+    /// for each, with the line's last word instead of `PART`. A later run skips the parts that passed.
+    pub(super) parts: Option<&'static str>,
+    /// Whether one part runs on each core.
+    pub(super) is_parallel: bool,
 }
+
+impl Step {
+    pub(super) const fn in_parts(self, parts: &'static str) -> Self {
+        Self { parts: Some(parts), ..self }
+    }
+}
+
+/// Lists of steps that run at the same time, each with its niceness.
+pub(super) type Lanes = &'static [(u8, &'static [Step])];
 
 pub(super) const fn step(
     name: &'static str,
     command: &'static str,
     inputs: &'static [&'static [&'static str]],
 ) -> Step {
-    Step { name, command, inputs, includes: None }
+    Step { name, command, inputs, includes: None, parts: None, is_parallel: false }
 }
-
-/// The inputs of every step.
-pub(super) const TOOLING: &[&str] = &["Cargo.toml", "Cargo.lock", ".cargo", ".ci", "xtask"];
 
 // These name what they leave out, so that a new crate or folder is an input by default.
 const CODE: &[&str] = &[".", ":!docs", ":!*.md"];
-const CRATES: &[&str] = &["crates", ":!crates/*/README.md"];
-const NO_TESTS: &[&str] = &[":!crates/*/tests/*"];
-const NO_AGENT: &[&str] =
+pub(super) const CRATES: &[&str] = &["crates", ":!crates/*/README.md", ":!crates/sim/mutations"];
+const NO_XTASK: &[&str] = &[":!xtask", ":!.ci", ":!crates/sim/mutations"];
+pub(super) const NO_TESTS: &[&str] = &[":!crates/*/tests/*"];
+pub(super) const NO_AGENT: &[&str] =
     &[":!crates/agent/src", ":!crates/agent/page", ":!crates/agent/tests", ":!e2e"];
-const NO_SIMULATOR: &[&str] = &[":!crates/sim/src", ":!crates/sim/scenarios"];
-const NO_LIBRARY: &[&str] = &[
+pub(super) const NO_SIMULATOR: &[&str] = &[":!crates/sim/src", ":!crates/sim/scenarios"];
+pub(super) const NO_LIBRARY: &[&str] = &[
     ":!crates/mingle",
     ":!crates/store",
     ":!crates/council",
     ":!crates/services",
     ":!crates/test",
 ];
-const INTEROP: &[&[&str]] = &[CRATES, NO_TESTS, &["interop", "bench/peers/go", ":!*.md"]];
+pub(super) const INTEROP: &[&[&str]] =
+    &[CRATES, NO_TESTS, &["interop", "bench/peers/go", ":!*.md"]];
+pub(super) const PROGRAM: &[&[&str]] = &[CRATES, NO_TESTS, NO_SIMULATOR];
+pub(super) const SIMULATED: &[&[&str]] = &[CRATES, NO_AGENT, NO_SIMULATOR];
+pub(super) const CLIENTS: &[&[&str]] = &[
+    CRATES,
+    NO_TESTS,
+    NO_SIMULATOR,
+    &["*.py", ":!xtask", "interop/clients", "deploy/services", "docs/reference/consul.md"],
+];
 
 /// The steps that all others wait for.
 pub(super) const FIRST: &[Step] = &[
@@ -45,11 +66,11 @@ pub(super) const FIRST: &[Step] = &[
     step("build", "cargo test --workspace --no-run", &[]),
 ];
 
-/// The lists of steps that run at the same time, each with its niceness. Most steps wait for other
-/// processes, so a single list would leave the machine idle. But more than two lists with real nodes
-/// starve those, and so the other two only compute. They compile outside of `target/debug`,
-/// because Cargo locks that folder during a build.
-pub(super) const LANES: [(u8, &[Step]); 4] = [(0, LIVE), (3, TESTS), (19, LINTS), (19, BUILDS)];
+/// Most steps wait for other processes, so a single lane would leave the machine idle. But more than
+/// two lanes with real nodes starve those, and so the others only compute. Those use about one core
+/// each, and compile outside of `target/debug`, because Cargo locks that folder during a build.
+pub(super) const LANES: Lanes =
+    &[(0, LIVE), (3, TESTS), (19, LINTS), (19, PROTOCOLS), (19, LIBRARY)];
 
 /// The steps with the programs of others, and with deadlines in real time.
 const LIVE: &[Step] = &[
@@ -70,17 +91,10 @@ const LIVE: &[Step] = &[
         "cargo xtask python",
         &[CRATES, NO_TESTS, NO_SIMULATOR, &["python", "docs", "README.md"]],
     ),
-    step(
-        "clients",
-        "cargo xtask clients",
-        &[
-            CRATES,
-            NO_TESTS,
-            NO_SIMULATOR,
-            &["*.py", "interop/clients", "deploy/services", "docs/reference/consul.md"],
-        ],
-    ),
-    step("api", "cargo xtask api", &[CRATES, NO_TESTS, NO_SIMULATOR]),
+    step("clients", "cargo xtask clients", CLIENTS),
+    step("api", "cargo xtask api", PROGRAM),
+    step("types", "cargo xtask types", &[&["*.py", "e2e", "crates/agent/page"]]),
+    step("e2e", "cargo xtask e2e", &[CRATES, NO_TESTS, NO_SIMULATOR, &["e2e"]]),
 ];
 
 const TESTS: &[Step] = &[
@@ -88,17 +102,26 @@ const TESTS: &[Step] = &[
     step("soak", "cargo xtask soak --count --operations 3000", INTEROP),
     Step {
         includes: Some(&AGENT),
-        ..step("test", "cargo test --workspace --no-fail-fast", &[CODE, NO_AGENT])
+        // The steps `swarm` and `worlds` run the skipped tests, with these seeds and more.
+        ..step(
+            "test",
+            "cargo test --workspace --no-fail-fast -- --skip no_seed_breaks_a_guarantee \
+             --skip swarm::random_worlds_pass --skip swarm::seeds_that_failed_once_pass \
+             --skip scenarios::every_regression_scenario_passes",
+            &[CODE, NO_AGENT, NO_XTASK],
+        )
     },
     AGENT,
+    step("xtask", "cargo test -q --workspace --bin xtask --test commands", &[]),
     step("reference", "cargo test -q --workspace --tests -- reference:: the_manual_", &[]),
-    step("types", "cargo xtask types", &[&["*.py", "e2e", "crates/agent/page"]]),
-    step("e2e", "cargo xtask e2e", &[CRATES, NO_TESTS, NO_SIMULATOR, &["e2e"]]),
 ];
 
 /// No package uses the agent, so only its own tests notice a change of it.
-const AGENT: Step =
-    step("agent", "cargo test --workspace --no-fail-fast --bin mingle --test cli", &[CODE]);
+const AGENT: Step = step(
+    "agent",
+    "cargo test --workspace --no-fail-fast --bin mingle --test cli",
+    &[CODE, NO_XTASK],
+);
 
 const LINTS: &[Step] = &[
     step(
@@ -113,27 +136,37 @@ const LINTS: &[Step] = &[
          --all-features",
         &[CODE],
     ),
-    step("features", "cargo xtask features", &[CRATES, NO_TESTS]),
+    step("oldest-rust", "cargo xtask features --none", &[CRATES, NO_TESTS]),
+    // Only these libraries have features. The steps above compile their use of the others' code, both
+    // with all features and without any.
+    step(
+        "features",
+        "cargo xtask features",
+        &[&["crates/mingle/src", "crates/services/src", "crates/*/Cargo.toml"]],
+    ),
     step("systems", "cargo xtask systems", &[CRATES, NO_TESTS]),
     step("deny", "cargo xtask deny", &[]),
 ];
 
-const BUILDS: &[Step] = &[
+const PROTOCOLS: &[Step] = &[
     step(
         "worlds",
         "MINGLE_TESTS=long cargo test --workspace --test worlds",
         &[CRATES, NO_AGENT, NO_LIBRARY],
     ),
-    // These seeds include every feature, every kind of churn and every kind of fault.
-    step(
-        "swarm",
-        "MINGLE_SEED=1..17 cargo test --workspace --test swarm -- --nocapture",
-        &[CRATES, NO_AGENT, NO_SIMULATOR],
-    ),
     step(
         "guard",
         "cargo xtask bench guard",
         &[CRATES, NO_TESTS, NO_AGENT, NO_LIBRARY, &["bench", ":!*.md"]],
+    ),
+];
+
+const LIBRARY: &[Step] = &[
+    // These seeds include every feature, every kind of churn and every kind of fault.
+    step(
+        "swarm",
+        "MINGLE_SEED=1..17 cargo test --workspace --test swarm -- --nocapture",
+        SIMULATED,
     ),
     step(
         "downstream",
@@ -150,48 +183,6 @@ const BUILDS: &[Step] = &[
             ],
         ],
     ),
-];
-
-/// The steps that only `cargo xtask release-check` runs.
-pub(super) const RELEASE: &[Step] = &[
-    step("released", "cargo xtask interop --released", &[]),
-    step("all-features", "cargo xtask features --all", &[]),
-    step("separate", "cargo xtask separate", &[]),
-    step("book", "cargo xtask book", &[]),
-    step("package", "cargo xtask package", &[]),
-    step("arm64", "cargo xtask systems --arm64", &[]),
-    step("alerts", "cargo xtask alerts", &[]),
-    step("otel", "cargo xtask otel", &[]),
-    step("pressure", "cargo xtask bench pressure", &[]),
-    step("mutate", "cargo xtask mutate --all", &[]),
-    step("replicas", "cargo run --release -p mingle-sim -- replicas --seeds 1000000", &[]),
-    step("services", "cargo run --release -p mingle-sim -- services --seeds 10000", &[]),
-    step("leases", "cargo run --release -p mingle-sim -- leases --seeds 100000", &[]),
-    // The test measures the heap of its process, so each core needs its own.
-    step(
-        "long-swarm",
-        "seq 0 100 9900 | xargs -P$(nproc) -I% sh -c 'MINGLE_SEED=%..$((% + 100)) \
-         cargo test --profile swarm -p mingle-test --test swarm -- --nocapture'",
-        &[],
-    ),
-    step("kills", "KILLS=1000 cargo test --workspace --test store kills", &[]),
-    step(
-        "long-tests",
-        "MINGLE_TESTS=long cargo test --workspace --test busy --test many --test cli",
-        &[],
-    ),
-    step(
-        "long-links",
-        "MINGLE_TESTS=long cargo test --workspace --features mingle-agent/quic --test namespaces \
-         -- slow_link --nocapture",
-        &[],
-    ),
-    step("long-count", "cargo xtask soak --count", &[]),
-    step("long-api", "cargo xtask api --examples 300", &[]),
-    step("long-clients", "cargo xtask clients --sequences 1000 test_differences", &[]),
-    step("long-chaos", "cargo xtask chaos --long", &[]),
-    step("long-council", "cargo xtask council --release --runs 1000 --jobs 16", &[]),
-    step("long-soak", "cargo xtask soak", &[]),
 ];
 
 /// The programs that tests use, and the Debian packages that contain them.
