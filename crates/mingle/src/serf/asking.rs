@@ -28,7 +28,7 @@ impl Serf {
     pub fn query(&self, name: impl Into<String>, payload: impl Into<Vec<u8>>) -> SendingQuery {
         let (name, payload, timeout) = (name.into(), payload.into(), TIME_LIMIT);
         let question = Question { id: 0, time: 0, name, payload, timeout, relays: 0 };
-        SendingQuery { serf: self.clone(), question, to: Target::all() }
+        SendingQuery { serf: self.clone(), question, to: Target::all(), is_unhurried: false }
     }
 
     /// Tests whether this node reaches the live members of a target, and returns the result for each.
@@ -77,6 +77,7 @@ pub struct SendingQuery {
     serf: Serf,
     question: Question,
     to: Target,
+    is_unhurried: bool,
 }
 
 impl SendingQuery {
@@ -98,8 +99,14 @@ impl SendingQuery {
         self
     }
 
+    /// See [`Answers::unhurried`].
+    pub(super) const fn unhurried(mut self) -> Self {
+        self.is_unhurried = true;
+        self
+    }
+
     async fn send(self) -> Result<Responses, MessageError> {
-        let Self { serf, mut question, to } = self;
+        let Self { serf, mut question, to, is_unhurried } = self;
         check(&question.name, &question.payload)?;
         let (cluster, seen) =
             (&serf.0.core.cluster, serf.0.core.seen_query.load(Ordering::Relaxed));
@@ -110,7 +117,10 @@ impl SendingQuery {
         let agents = serf.agents(&to);
         let (name, payload) = (question.name.clone(), question.payload.clone());
         let query = wire::Query { name, ltime: question.time, payload };
-        let members = cluster.request_all(to.except(&agents), &query).within(question.timeout);
+        let members = cluster
+            .request_all(to.except(&agents), &query)
+            .within(question.timeout)
+            .unhurried(is_unhurried);
         let mut responses =
             Responses { ready: VecDeque::new(), members, agents: mpsc::unbounded_channel().1 };
         if !agents.is_empty() {

@@ -74,7 +74,9 @@ impl Serf {
         for _ in 0..2 {
             let within = ATTEMPT.max(self.0.core.cluster.allowance(&waiting));
             let to = Target::members(std::mem::take(&mut waiting));
-            let mut responses = self.query(name, &*payload).to(to).within(within).await?;
+            // A rotation sends seven requests in a row, and members write their keyring before they respond.
+            let mut responses =
+                self.query(name, &*payload).to(to).within(within).unhurried().await?;
             while let Some(Answer { member, result }) = responses.next().await {
                 if matches!(result, Err(_) | Ok(Response::Silent)) {
                     waiting.push(Arc::clone(&member));

@@ -85,6 +85,7 @@ impl<R: Exchange> IntoFuture for Requesting<R> {
 pub struct Answers<R> {
     /// `None` when the request has been sent.
     dispatch: Option<Dispatch>,
+    is_unhurried: bool,
     running: JoinSet<Answer<Payload>>,
     kind: PhantomData<fn() -> R>,
 }
@@ -101,7 +102,12 @@ pub struct Answer<T> {
 
 impl<R: Exchange> Answers<R> {
     pub(crate) fn new(dispatch: Dispatch) -> Self {
-        Self { dispatch: Some(dispatch), running: JoinSet::new(), kind: PhantomData }
+        Self {
+            dispatch: Some(dispatch),
+            is_unhurried: false,
+            running: JoinSet::new(),
+            kind: PhantomData,
+        }
     }
 
     /// Sets how long the request may take in total. By default, it fails after 10 seconds without
@@ -118,6 +124,13 @@ impl<R: Exchange> Answers<R> {
         if let Some(dispatch) = &mut self.dispatch {
             dispatch.limit_stall(time);
         }
+        self
+    }
+
+    /// Prefers few connections to speed. Each member's time limit starts with its turn, and a series of
+    /// requests to very many members keeps no sessions.
+    pub(crate) const fn unhurried(mut self, is_unhurried: bool) -> Self {
+        self.is_unhurried = is_unhurried;
         self
     }
 
@@ -151,12 +164,18 @@ impl<R: Exchange> Answers<R> {
 
     fn call(&mut self, mut dispatch: Dispatch) {
         let now = dispatch.node.shared.clock.now();
-        let (deadline, members) =
-            (now + dispatch.within, dispatch.messaging.select(&dispatch.target));
+        let (is_unhurried, members) =
+            (self.is_unhurried, dispatch.messaging.select(&dispatch.target));
         if members.len() > window::SIZE {
-            dispatch.options.reuse = dispatch.messaging.sessions.note_wide_request(now);
+            let sessions = &dispatch.messaging.sessions;
+            dispatch.options.reuse =
+                if is_unhurried { Reuse::Unlikely } else { sessions.note_wide_request(now) };
         }
-        let window = Window::new(members.len(), dispatch.within);
+        let window = if is_unhurried {
+            Window::unhurried(dispatch.within)
+        } else {
+            Window::new(members.len(), dispatch.within)
+        };
         for name in dispatch.target.names_without(&members) {
             let why = NotSent::no_member(&(&*name).into());
             let result = Err(CallError::not_sent(&name, why));
@@ -169,9 +188,13 @@ impl<R: Exchange> Answers<R> {
                 let name: Arc<str> = member.name().into();
                 let result = match payload {
                     Ok(payload) => {
-                        window
-                            .run(dispatch.call(&member, Purpose::Request, payload, deadline, None))
-                            .await
+                        let call = async {
+                            let began =
+                                if is_unhurried { dispatch.node.shared.clock.now() } else { now };
+                            let deadline = began + dispatch.within;
+                            dispatch.call(&member, Purpose::Request, payload, deadline, None).await
+                        };
+                        window.run(call).await
                     }
                     Err(why) => Err(CallError::not_sent(&name, why)),
                 };

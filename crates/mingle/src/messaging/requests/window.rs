@@ -24,6 +24,12 @@ impl Window {
         Self { places: Arc::new(Semaphore::new(SIZE)), patience: within / 10 / waves.max(1) }
     }
 
+    /// Creates a window for calls that each have their own time limit. Even if no member responds, at
+    /// most five times [`SIZE`] calls are open.
+    pub(super) fn unhurried(within: Duration) -> Self {
+        Self { places: Arc::new(Semaphore::new(SIZE)), patience: within / 5 }
+    }
+
     pub(super) async fn run<T>(&self, call: impl Future<Output = T>) -> T {
         let mut call = pin!(call);
         let place = self.places.acquire().await;

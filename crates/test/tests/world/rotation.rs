@@ -1,0 +1,59 @@
+//! A key rotation among more members than a node dials at once.
+
+use mingle::serf::{KeyReport, Serf};
+use mingle::{Cluster, Item, Key, Keyring};
+use mingle_test::{Machine, for_seeds};
+
+use crate::SECOND;
+
+const HOSTS: usize = 120;
+
+fn key(byte: u8) -> Key {
+    Key::from_bytes(&[byte; 32]).unwrap()
+}
+
+async fn program(host: Machine) -> anyhow::Result<Cluster> {
+    let builder = host.adapt(Cluster::builder(host.name())).seeds(["host-0"]);
+    let node = builder.keyring(Keyring::new(vec![key(1)])).start().await?;
+    let (mut queries, output) = (Serf::open(&node).key_queries(), node.clone());
+    tokio::spawn(async move {
+        while let Some(Item::Item(query)) = queries.next().await {
+            // A slow disk must not widen the window.
+            tokio::time::sleep(SECOND * 6 / 10).await;
+            let mut ring = Keyring::new(node.list_keys());
+            query.request().apply(&mut ring).unwrap();
+            node.set_keyring(ring).unwrap();
+            query.answer(&Ok(KeyReport { keys: node.list_keys(), warning: None }));
+        }
+    });
+    Ok(output)
+}
+
+#[test]
+fn a_rotation_connects_to_96_members_at_a_time() {
+    for_seeds(0..1, |world| async move {
+        let hosts = world.hosts(HOSTS, program);
+        let knows_all = |node: &Cluster| node.members().len() == HOSTS;
+        world.until("all know all", || hosts.iter().all(|host| host.is(knows_all))).await;
+        world.sleep(5 * SECOND).await;
+        // A member serves each connection with a task.
+        let idle = Vec::from_iter(hosts.iter().map(|host| host.tasks()));
+        let connected =
+            || hosts.iter().zip(&idle).skip(1).filter(|(host, idle)| host.tasks() > **idle).count();
+        let rotation = hosts[0].run(async |node| {
+            let mut rotation = Serf::open(&node).rotate(key(2));
+            while rotation.next().await.unwrap().is_some() {}
+        });
+        let mut peak = 0;
+        tokio::select! {
+        biased;
+        () = rotation => {}
+        () = world.until("it ends", || { peak = peak.max(connected()); false }) => {}
+        }
+        assert!(hosts.iter().all(|host| host.output().list_keys() == [key(2)]));
+        // The census before the rotation keeps its 16 sessions.
+        assert!((90..=96 + 16).contains(&peak), "{peak} connections at once");
+        world.sleep(SECOND).await;
+        assert!(connected() <= 20, "{} connections remain", connected());
+    });
+}
