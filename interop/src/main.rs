@@ -85,7 +85,7 @@ enum Command {
     /// Run one process of such a council.
     #[command(hide = true)]
     CouncilMember(MemberOptions),
-    /// Use every feature of five agents for an hour, and fail if their costs grow.
+    /// Use every feature of five agents, with restarts and failovers, and fail if their costs grow.
     Soak(SoakOptions),
     /// Fail if agents have more live allocations after 10,000 operations than after 1,000.
     Count(CountOptions),

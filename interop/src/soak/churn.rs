@@ -1,9 +1,12 @@
 //! An autoscaling fleet: three voters, and ephemeral workers that are killed and replaced under a new name at the
 //! same address.
+//!
+//! Connections to the workers make the voters' costs vary by more than a small leak. Each lap therefore
+//! scales the fleet down to the voters before it measures them.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::io::{Read as _, Write as _};
-use std::net::{Ipv4Addr, TcpStream};
+use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
@@ -21,7 +24,11 @@ use crate::poll::{Attempt, wait_until};
 use crate::view::View as _;
 
 const VOTERS: [&str; 3] = ["a", "b", "c"];
-const WORKERS: u32 = 30;
+const WORKERS: usize = 30;
+const REPLACEMENTS: usize = 45;
+/// The members of a lap that are killed immediately. The voters remember 1,024 of them, and compact their
+/// queue of tombstones at twice that number. Any growth after the first lap is a leak.
+const VISITORS: usize = 2100;
 /// The time between two replacements of a worker.
 const PACE: Duration = Duration::from_secs(2);
 const GRACE: Duration = Duration::from_secs(30);
@@ -40,25 +47,27 @@ struct Fleet {
     folder: TempDir,
 }
 
-pub(super) fn soak(time: Duration) -> Result<Record> {
-    let mut fleet = Fleet::start()?;
-    let (mut record, start) = (Record::default(), Instant::now());
-    for number in (WORKERS..).take_while(|_| start.elapsed() < time) {
-        let next = Instant::now() + PACE;
-        fleet.replace_worker(number)?;
-        for agent in fleet.voters.iter().chain(fleet.workers.front()) {
-            fleet.check_dns(agent)?;
-        }
-        if number % 8 == 0 {
-            for voter in &fleet.voters {
-                record.measure(voter, &fleet.folder.path().join(voter.name()), start.elapsed())?;
+pub(super) fn soak() -> Result<Record> {
+    let (start, mut fleet, mut record) = (Instant::now(), Fleet::start()?, Record::default());
+    for lap in 1..=2 {
+        println!("churn     lap {lap} of 2 begins after {} s", start.elapsed().as_secs());
+        fleet.scale_up()?;
+        for _ in 0..REPLACEMENTS {
+            let next = Instant::now() + PACE;
+            let address = fleet.kill_worker()?;
+            fleet.start_worker(address)?;
+            for agent in fleet.voters.iter().chain(fleet.workers.front()) {
+                fleet.check_dns(agent)?;
             }
+            thread::sleep(next.saturating_duration_since(Instant::now()));
         }
-        thread::sleep(next.saturating_duration_since(Instant::now()));
-        interrupt::ensure_not_interrupted()?;
+        fleet.check_that_no_cleanup_is_needed()?;
+        (0..WORKERS).try_for_each(|_| fleet.kill_worker().map(drop))?;
+        fleet.receive_visitors(lap)?;
+        fleet.measure_voters(&mut record)?;
+        record.end_lap(WORKERS + REPLACEMENTS + VISITORS);
     }
-    fleet.check_that_no_cleanup_is_needed()?;
-    fleet.voters.iter().chain(&fleet.workers).try_for_each(ensure_no_panic)?;
+    fleet.voters.iter().try_for_each(ensure_no_panic)?;
     Ok(record)
 }
 
@@ -74,16 +83,16 @@ impl Fleet {
             options.extra.push(format!("--state={}", state.display()));
             fleet.voters.push(MingleAgent::start(&fleet.context, &options)?);
         }
-        fleet.fill_tables()?;
-        for number in 0..WORKERS {
-            let options = fleet.worker_options(number)?;
-            fleet.workers.push_back(MingleAgent::start(&fleet.context, &options)?);
-        }
         fleet.voters[0].call("POST", "/v1/council", &json!({ "voters": VOTERS }))?;
-        for agent in fleet.voters.iter().chain(&fleet.workers) {
+        Ok(fleet)
+    }
+
+    fn scale_up(&mut self) -> Result<()> {
+        (0..WORKERS).try_for_each(|_| self.start_worker(loopback_v4()?))?;
+        for agent in self.voters.iter().chain(&self.workers) {
             wait_until(&format!("{} to resolve all workers", agent.name()), PATIENCE, || {
                 let found = resolve_workers(agent)?.len();
-                let is_complete = found == fleet.workers.len();
+                let is_complete = found == WORKERS;
                 Ok(if is_complete {
                     Attempt::Done(())
                 } else {
@@ -91,39 +100,47 @@ impl Fleet {
                 })
             })?;
         }
-        Ok(fleet)
+        Ok(())
     }
 
-    /// Lets more members expire than the voters remember, which would take over half an hour at the
-    /// usual pace. Any later growth is a leak.
-    fn fill_tables(&self) -> Result<()> {
-        const BATCHES: usize = 22;
-        const VISITORS: usize = 50;
-        let bind = Some(loopback_v4()?);
-        for batch in 0..BATCHES {
-            for number in 0..VISITORS {
-                let mut options = self.options(&format!("visitor-{batch}-{number}"))?;
-                options.extra.push("--ephemeral=1s".to_owned());
-                MingleAgent::start(&self.context, &MingleOptions { bind, ..options })?.kill()?;
+    fn receive_visitors(&self, lap: usize) -> Result<()> {
+        /// Limits the member list, whose capacity would otherwise depend on the speed of the machine.
+        const MAX_LISTED: usize = 50;
+        let options = self.options(&format!("visitors-{lap}"))?;
+        let mut options = MingleOptions { bind: Some(loopback_v4()?), ..options };
+        options.extra.extend(["--ephemeral=1s", "--service=visitor:80,check=none"].map(Into::into));
+        for number in 0..VISITORS {
+            if number % 10 == 0 {
+                wait_for_expiry(&self.voters[0], MAX_LISTED)?;
             }
-            wait_until("killed visitors to be noticed", PATIENCE, || {
-                let alive =
-                    self.voters[0].text("/v1/members?state=alive")?.matches("visitor-").count();
-                Ok(if alive == 0 {
-                    Attempt::Done(())
-                } else {
-                    Attempt::NotYet(format!("{alive} alive"))
-                })
-            })?;
+            options.name = format!("visitor-{lap}-{number:04}");
+            MingleAgent::start(&self.context, &options)?.kill()?;
+        }
+        Ok(())
+    }
+
+    fn measure_voters(&self, record: &mut Record) -> Result<()> {
+        /// Longer than unused connections and threads last.
+        const SECONDS: usize = 45;
+        self.voters.iter().try_for_each(|voter| wait_for_expiry(voter, VOTERS.len()))?;
+        for _ in 0..SECONDS {
+            interrupt::ensure_not_interrupted()?;
+            thread::sleep(Duration::from_secs(1));
+            for voter in &self.voters {
+                record.measure(voter, &self.folder.path().join(voter.name()))?;
+            }
         }
         Ok(())
     }
 
     fn options(&self, name: &str) -> Result<MingleOptions> {
-        let files = self.folder.path().join(name);
-        let (keyring, http) = (files.join("keys.json"), loopback_v4()?);
-        fs::create_dir(&files)?;
-        Key::write_keyring(&keyring, &[Key::of_32_bytes(1)])?;
+        let keyring_of = |name| self.folder.path().join(name).join("keys.json");
+        let (keyring, http) = (keyring_of(name), loopback_v4()?);
+        fs::create_dir(self.folder.path().join(name))?;
+        match self.voters.first() {
+            Some(voter) => drop(fs::copy(keyring_of(voter.name()), &keyring)?),
+            None => Key::write_keyring(&keyring, &[Key::of_32_bytes(1)])?,
+        }
         Ok(MingleOptions {
             http: Some(http),
             profile: Profile::Lan,
@@ -136,23 +153,25 @@ impl Fleet {
         })
     }
 
-    fn worker_options(&self, number: u32) -> Result<MingleOptions> {
+    fn start_worker(&mut self, address: SocketAddr) -> Result<()> {
+        let number = u32::try_from(self.deaths.len() + self.workers.len())?;
         let mut options = self.options(&format!("worker-{number}"))?;
+        options.bind = Some(address);
         let instance = Ipv4Addr::from_bits(FIRST_INSTANCE.to_bits() + number);
         options.extra.push(format!("--service=worker:80,address={instance},check=none"));
         options.extra.push(format!("--ephemeral={}s", GRACE.as_secs()));
-        Ok(options)
+        self.workers.push_back(MingleAgent::start(&self.context, &options)?);
+        Ok(())
     }
 
-    fn replace_worker(&mut self, number: u32) -> Result<()> {
+    /// Kills the oldest worker, and returns its address.
+    fn kill_worker(&mut self) -> Result<SocketAddr> {
         let old = self.workers.pop_front().context("the fleet has no workers")?;
         old.process().ensure_running()?;
         old.kill()?;
         self.deaths.push(Instant::now());
         ensure_no_panic(&old)?;
-        let options = MingleOptions { bind: Some(old.addr()), ..self.worker_options(number)? };
-        self.workers.push_back(MingleAgent::start(&self.context, &options)?);
-        Ok(())
+        Ok(old.addr())
     }
 
     fn check_dns(&self, agent: &MingleAgent) -> Result<()> {
@@ -182,6 +201,18 @@ impl Fleet {
         ensure!(steps.contains(r#""step":"done""#), "the key rotation has stopped: {steps}");
         Ok(())
     }
+}
+
+/// Waits until a voter lists at most this many members.
+fn wait_for_expiry(voter: &MingleAgent, most: usize) -> Result<()> {
+    wait_until("killed members to expire", PATIENCE, || {
+        let listed = voter.members()?.len();
+        Ok(if listed <= most {
+            Attempt::Done(())
+        } else {
+            Attempt::NotYet(format!("{listed} members"))
+        })
+    })
 }
 
 /// Returns the numbers of the workers in an agent's DNS response. TCP has room for all of them.

@@ -10,7 +10,7 @@ use serde_json::json;
 
 use super::failover::leader;
 use super::heap::Heap;
-use super::operations::{ASKED, OPERATIONS, Operation, fill_histories, repeat};
+use super::operations::{ASKED, OPERATIONS, Operation, WATCHED, fill_histories, repeat};
 use super::stage::Stage;
 use crate::interrupt;
 use crate::peers::Transport;
@@ -32,8 +32,6 @@ pub(crate) struct CountOptions {
 }
 
 const FEW: usize = 1_000;
-/// The number of operations in which a voter shortens its log at least once.
-const WATCHED: usize = 300;
 /// The noise of timers, connections and buffers. With 10,000 operations, it hides a leak only if that
 /// affects less than one in ninety, and takes less than 15 bytes for each. With 3,000, these limits are
 /// one in twenty and 66 bytes.
@@ -75,7 +73,7 @@ pub(crate) fn run_count(options: &CountOptions) -> Result<()> {
 /// Counts these kinds in a new cluster, and returns the number of those that failed.
 fn count_all(options: &CountOptions, kinds: &[&Operation]) -> Result<usize> {
     let stage = Stage::start(options.transport)?;
-    fill_histories(&stage)?;
+    fill_histories(&stage.agents)?;
     let mut failed = 0;
     for operation in kinds {
         let start = Instant::now();

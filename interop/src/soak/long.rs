@@ -1,7 +1,8 @@
-//! The long form: a cluster on each transport works for an hour, with restarts, failovers, rests and clients that
+//! The long form: a cluster on each transport repeats all operations, with restarts, failovers, rests and clients that
 //! vanish. So do one with Serf agents, and an autoscaling fleet.
 
 use std::collections::VecDeque;
+use std::net::TcpStream;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -10,10 +11,11 @@ use clap::{Args, ValueEnum as _};
 use serde_json::json;
 
 use super::failover::fail_over;
-use super::operations::{JOB, OPERATIONS, fill_histories, repeat, stall};
-use super::pace::{self, ROUND};
+use super::operations::{
+    ASKED, JOB, OPERATIONS, Operation, WATCHED, fill_histories, lock, repeat, stall,
+};
 use super::programs::Programs;
-use super::record::{Record, data};
+use super::record::Record;
 use super::stage::{End, RESTARTED, Stage, VISITOR};
 use super::{churn, doctor, flapping, mixed};
 use crate::interrupt;
@@ -23,9 +25,6 @@ use crate::view::View as _;
 /// The options of the long form.
 #[derive(Debug, Args)]
 pub(crate) struct SoakOptions {
-    /// The length of the run. Its first third does not count, because histories and caches fill up.
-    #[arg(long, default_value = "1h", value_parser = humantime::parse_duration)]
-    time: Duration,
     /// Run only on this transport. By default a cluster on each transport runs at the same time. The one with
     /// Serf agents and the autoscaling fleet use UDP.
     #[arg(long, value_enum)]
@@ -36,28 +35,37 @@ pub(crate) struct SoakOptions {
 }
 
 /// The number of clients that stay connected without reading.
-const STALLED: usize = 10;
+const STALLED: usize = ROUNDS;
+/// The number of laps after the warm-up lap.
+const LAPS: usize = 4;
+/// The rounds of a lap. Each ends with the restart of an agent.
+const ROUNDS: usize = 8;
+/// The steps of a round. Each ends with a measurement.
+const STEPS: usize = 5;
+/// The time in which the tasks of vanished clients and unused threads end.
+const IDLE: Duration = Duration::from_secs(10);
+/// The number of concurrent clients of each agent in [`ASKED`].
+const CLIENTS: usize = 6;
 
-/// Runs the clusters, and prints the slopes of their costs.
+/// Runs the clusters, and prints the growth of their costs.
 ///
 /// # Errors
 ///
 /// Fails if a cost grows, if an agent ends or panics, or if many operations fail.
 pub(crate) fn run_soak(options: &SoakOptions) -> Result<()> {
     interrupt::install_handlers()?;
-    ensure!(options.time >= ROUND * 12, "a soak needs at least 3 minutes to see a trend");
     let is_wanted = |transport: &&Transport| {
         !options.churn && options.transport.is_none_or(|only| only == **transport)
     };
     let results: Vec<_> = thread::scope(|scope| {
-        let start = |&it: &Transport| (it.to_string(), scope.spawn(move || soak(it, options.time)));
+        let start = |&it: &Transport| (it.to_string(), scope.spawn(move || soak(it)));
         let mut runs: Vec<_> =
             Transport::value_variants().iter().filter(is_wanted).map(start).collect();
         if is_wanted(&&Transport::Udp) {
-            runs.push(("with serf".to_owned(), scope.spawn(|| mixed::soak(options.time))));
+            runs.push(("with serf".to_owned(), scope.spawn(mixed::soak)));
         }
         if options.churn || is_wanted(&&Transport::Udp) {
-            runs.push(("churn".to_owned(), scope.spawn(|| churn::soak(options.time))));
+            runs.push(("churn".to_owned(), scope.spawn(churn::soak)));
         }
         runs.into_iter().map(|(of, run)| (of, run.join().expect("a soak does not panic"))).collect()
     });
@@ -74,61 +82,109 @@ pub(crate) fn run_soak(options: &SoakOptions) -> Result<()> {
     Ok(())
 }
 
-fn soak(transport: Transport, time: Duration) -> Result<Record> {
-    let mut stage = Stage::start(transport)?;
-    fill_histories(&stage)?;
-    let operations = || OPERATIONS.iter().chain([&JOB]);
+fn operations() -> impl Iterator<Item = &'static Operation> {
+    OPERATIONS.iter().chain([&JOB])
+}
+
+fn soak(transport: Transport) -> Result<Record> {
+    let (start, stage) = (Instant::now(), Stage::start(transport)?);
+    fill_histories(&stage.agents)?;
     operations().try_for_each(|it| repeat(&stage, it, 0..it.remembered))?;
-    let (mut record, mut stalled) = (Record::default(), VecDeque::new());
-    let programs = Programs::start(&stage)?;
-    let (start, mut number) = (Instant::now(), 0);
-    for round in (0_usize..).take_while(|_| start.elapsed() < time) {
-        pace::round(|| {
-            let agent = &stage.agents[number % stage.agents.len()];
-            for operation in operations() {
-                record.note(operation.name, (operation.run)(&stage, agent, number));
-            }
-            record.note("relay", programs.relay(agent, number));
-            number += 1;
-        })?;
-        let agent = &stage.agents[round % stage.agents.len()];
-        doctor::examine(&stage, agent)?;
+    let (record, stalled) = Default::default();
+    let mut soak = Soak { programs: Programs::start(&stage)?, stage, record, stalled };
+    for lap in 0..=LAPS {
+        println!("{transport:9} lap {lap} of {LAPS} begins after {} s", start.elapsed().as_secs());
+        if lap == 2 {
+            soak.record.note("rest", flapping::rest(&soak.stage));
+        }
+        (lap * ROUNDS..).take(ROUNDS).try_for_each(|round| soak.round(round))?;
+        soak.settle()?;
+        match lap {
+            0 => soak.record.end_warm_up(),
+            _ => soak.record.end_lap(ROUNDS * STEPS * CLIENTS * operations().count()),
+        }
+    }
+    soak.stage.ensure_sound()?;
+    Ok(soak.record)
+}
+
+struct Soak {
+    programs: Programs,
+    stage: Stage,
+    record: Record,
+    stalled: VecDeque<TcpStream>,
+}
+
+impl Soak {
+    fn round(&mut self, round: usize) -> Result<()> {
+        for step in (round * STEPS..).take(STEPS) {
+            interrupt::ensure_not_interrupted()?;
+            self.work(step);
+            self.measure()?;
+        }
+        let Self { programs, stage, record, stalled } = self;
+        let agent = &stage.agents[round % ROUNDS % stage.agents.len()];
+        doctor::examine(stage, agent)?;
         record.note("stall", stall(agent, round).map(|client| stalled.push_front(client)));
         stalled.truncate(STALLED);
         record.note("restore", programs.restore(agent));
-        for (name, program) in &programs.running {
-            record.measure_program(name, program, start.elapsed())?;
-        }
-        let agents = stage.agents.iter().enumerate();
-        for (_, agent) in agents.filter(|(index, _)| ![RESTARTED, VISITOR].contains(index)) {
-            record.measure(agent, &stage.files_of(agent.name()), start.elapsed())?;
-        }
-        if round % 50 == 4 {
-            record.note("rest", flapping::rest(&stage));
-        }
-        // A leader needs more than a follower. With regular changes, a voter is both in each third of the run.
-        if round % 8 == 1 {
-            record.note("failover", fail_over(&stage));
-        }
         let end = if round % 4 < 2 { End::Kill } else { End::Terminate };
         match round % 2 {
             0 => stage.restart_voter(end)?,
             _ => stage.replace_visitor(&format!("visitor-{round}"), end)?,
         }
-        // Half of the visitors are removed long after their end, and the others expire.
-        if round > 8 && [1, 3].contains(&(round % 8)) {
+        // Half of the visitors are removed some time after their end, and the others expire.
+        if round > 8 && [3, 5].contains(&(round % 8)) {
             let request = json!({ "name": format!("visitor-{}", round - 4), "prune": true });
             record
                 .note("prune", stage.agents[0].call("POST", "/v1/force-leave", &request).map(drop));
         }
-        if round % 20 == 0 {
-            let (minutes, data) =
-                (start.elapsed().as_secs() / 60, data(stage.agents[0].process())?);
-            println!(
-                "{transport:9} {minutes:3} min: {number} operations of each kind, a has {data:.0} kB"
-            );
-        }
+        Ok(())
     }
-    stage.ensure_sound()?;
-    Ok(record)
+
+    /// Runs each operation on the next agent, and then in all concurrent clients.
+    fn work(&mut self, step: usize) {
+        let stage = &self.stage;
+        let client = |agent: usize, number| {
+            let run = |it: &Operation| (it.name, (it.run)(stage, &stage.agents[agent], number));
+            Vec::from_iter(operations().map(run))
+        };
+        let (next, asked) = (step % stage.agents.len(), ASKED.map(|it| [it; CLIENTS]).concat());
+        let first = step * (1 + asked.len());
+        let mut results = client(next, first);
+        thread::scope(|scope| {
+            let start = |(agent, number)| scope.spawn(move || client(agent, number));
+            let clients = Vec::from_iter(asked.into_iter().zip(first + 1..).map(start));
+            results.extend(clients.into_iter().flat_map(|it| it.join().expect("no panic")));
+        });
+        results.push(("relay", self.programs.relay(&stage.agents[next], step)));
+        results.into_iter().for_each(|(name, result)| self.record.note(name, result));
+    }
+
+    /// Takes each agent through its cheapest state. A voter needs about 300 kB more as the leader,
+    /// and 400 kB more just before it shortens its log.
+    fn settle(&mut self) -> Result<()> {
+        thread::sleep(IDLE);
+        for number in 0..2 * WATCHED {
+            if number == WATCHED {
+                self.record.note("failover", fail_over(&self.stage));
+            }
+            self.record.note("lock", lock(&self.stage, &self.stage.agents[0], number));
+            if number.is_multiple_of(20) {
+                self.measure()?;
+            }
+        }
+        Ok(())
+    }
+
+    fn measure(&mut self) -> Result<()> {
+        for (name, program) in &self.programs.running {
+            self.record.measure_program(name, program)?;
+        }
+        let agents = self.stage.agents.iter().enumerate();
+        for (_, agent) in agents.filter(|(index, _)| ![RESTARTED, VISITOR].contains(index)) {
+            self.record.measure(agent, &self.stage.files_of(agent.name()))?;
+        }
+        Ok(())
+    }
 }

@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use serde_json::json;
 
-use super::pace;
+use super::operations::fill_histories;
 use super::record::Record;
 use super::stage::{PATIENCE, ensure_no_panic};
 use crate::context::Context;
+use crate::interrupt;
 use crate::peers::{
     Key, MingleAgent, MingleOptions, Peers, Profile, SerfAgent, SerfOptions, SerfVersion,
 };
@@ -21,6 +21,14 @@ use crate::view::{Expectation, View as _, wait_until_views_agree};
 /// Each counted event adds its payload to a file of the member.
 const HANDLERS: [&str; 2] =
     ["user:counted=echo $(cat) >> FOLDER/$SERF_SELF_NAME.events", "query:echo=cat"];
+
+/// The rounds in which the agents fill their histories of 512 events and queries.
+const WARM_UP: usize = 28;
+const LAPS: usize = 9;
+/// The rounds of a lap, each with another Serf agent as a visitor.
+const ROUNDS: usize = 4;
+/// How often a round runs each operation.
+const TURNS: usize = 10;
 
 type Operation = fn(&MingleAgent, &SerfAgent, &str) -> Result<()>;
 
@@ -49,7 +57,7 @@ fn has(output: &str, expected: &str) -> Result<()> {
     Ok(())
 }
 
-pub(super) fn soak(time: Duration) -> Result<Record> {
+pub(super) fn soak() -> Result<Record> {
     let folder = tempfile::Builder::new().prefix("mingle-soak-").tempdir()?;
     let machines = Machines(Context::new(Peers::from_env(), folder.path().to_owned()));
     fs::create_dir(machines.files_of("a"))?;
@@ -63,20 +71,25 @@ pub(super) fn soak(time: Duration) -> Result<Record> {
         &Expectation::alive(["a", "b", "s"]),
         PATIENCE,
     )?;
-    let (mut record, start, mut number) = (Record::default(), Instant::now(), 0);
-    for round in (0_usize..).take_while(|_| start.elapsed() < time) {
+    fill_histories(&agents)?;
+    let (mut record, mut number) = (Record::default(), 0);
+    for round in 0..WARM_UP + LAPS * ROUNDS {
         let visitor = machines.start_serf(&format!("visitor-{round}"), round, &agents[0])?;
-        pace::round(|| {
+        for _ in 0..TURNS {
+            interrupt::ensure_not_interrupted()?;
             for (name, operation) in OPERATIONS {
                 record.note(name, operation(&agents[number % 2], &serf, &text(name, number)));
             }
             number += 1;
-        })?;
+            for agent in agents.iter().filter(|_| round >= WARM_UP) {
+                record.measure(agent, &machines.files_of(agent.name()))?;
+            }
+        }
         let steps = agents[round % 2].call("POST", "/v1/cluster/keys/rotate", &json!({}));
         record.note("rotation", steps.and_then(|it| has(&it, r#""step":"done""#)));
         visitor.leave()?;
-        for agent in &agents {
-            record.measure(agent, &machines.files_of(agent.name()), start.elapsed())?;
+        if round >= WARM_UP && (round + 1 - WARM_UP).is_multiple_of(ROUNDS) {
+            record.end_lap(ROUNDS * TURNS * OPERATIONS.len());
         }
     }
     // The last events may still wait for a handler, or for the next push/pull.
@@ -135,7 +148,7 @@ impl Machines {
     fn start_mingle(&self, name: &str, seed: Option<&MingleAgent>) -> Result<MingleAgent> {
         let mut extra = self.flags(name, seed, "on")?;
         extra.push(format!("--state={}", self.files_of(name).join("state").display()));
-        extra.push("--reap-time=5m".to_owned());
+        extra.push("--reap-time=2m".to_owned());
         let join = Vec::from_iter(seed.map(MingleAgent::addr));
         MingleAgent::start(
             &self.0,

@@ -68,6 +68,9 @@ pub(super) const JOB: Operation = Operation {
     ..Operation::new("job", |_, agent, number| jobs::run(agent, number, Afterwards::Keep))
 };
 
+/// The number of operations in which a voter shortens its log at least once.
+pub(super) const WATCHED: usize = 300;
+
 /// The agents that the clients use: a voter, and another agent.
 pub(super) const ASKED: [usize; 2] = [0, 3];
 
@@ -93,9 +96,9 @@ pub(super) fn repeat(stage: &Stage, operation: &Operation, numbers: Range<usize>
 }
 
 /// Causes more events than an agent's histories keep, so that those no longer grow.
-pub(super) fn fill_histories(stage: &Stage) -> Result<()> {
+pub(super) fn fill_histories(agents: &[MingleAgent]) -> Result<()> {
     let fill = |agent| (0..1_100).try_for_each(|number| tag(agent, number));
-    stage.agents.iter().try_for_each(fill)
+    agents.iter().try_for_each(fill)
 }
 
 fn read(agent: &MingleAgent, number: usize) -> Result<()> {
@@ -180,7 +183,7 @@ fn write(agent: &MingleAgent, number: usize) -> Result<()> {
     .map(drop)
 }
 
-fn lock(_: &Stage, agent: &MingleAgent, number: usize) -> Result<()> {
+pub(super) fn lock(_: &Stage, agent: &MingleAgent, number: usize) -> Result<()> {
     if number.is_multiple_of(13) {
         return jobs::run(agent, number, Afterwards::Forget);
     }

@@ -3,46 +3,66 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
-use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 
+use super::floors::Floors;
 use super::heap::Heap;
-use super::trend::Trend;
 use crate::peers::{MingleAgent, Process};
 use crate::view::View as _;
 
 /// Something that an agent or a program uses up.
 struct Cost {
     name: &'static str,
-    /// The growth in a third of the run that does not count as a leak.
-    noise: f64,
+    /// The growth that does not count as a leak, for a number of operations.
+    allowance: fn(f64) -> f64,
     measure: Measure,
 }
 
 enum Measure {
     Agent(fn(&Path, &MingleAgent) -> Result<f64>),
+    /// For the programs next to an agent, which do not count their allocations.
+    Program(fn(&Process) -> Result<f64>),
     Process(fn(&Process) -> Result<f64>),
 }
 
-const COSTS: [Cost; 6] = [
+/// The smallest leak that fails a soak. A run has enough operations that noise stays well below it.
+const BYTES_PER_OPERATION: f64 = 50.0;
+/// Fewer than the visitors between the first lap and the last, so that one leak for each of them fails.
+const HANDLES: f64 = 7.0;
+
+const COSTS: [Cost; 7] = [
     Cost {
         name: "heap, kB",
-        noise: 100.0,
+        allowance: |operations| operations * BYTES_PER_OPERATION / 1000.0,
         measure: Measure::Agent(|_, agent| Ok(Heap::of(agent)?.bytes / 1000.0)),
     },
-    // The allocator returns memory in steps, so this moves by a megabyte while the heap is flat.
-    Cost { name: "data, kB", noise: 1500.0, measure: Measure::Process(data) },
+    // The allocator keeps the memory of the largest burst, so this moves by megabytes while the heap is flat.
+    Cost {
+        name: "data, kB",
+        allowance: |_| 4000.0,
+        measure: Measure::Agent(|_, it| data(it.process())),
+    },
+    Cost { name: "client, kB", allowance: |_| 250.0, measure: Measure::Program(data) },
     Cost {
         name: "tasks",
-        noise: 3.0,
+        allowance: |_| HANDLES,
         measure: Measure::Agent(|_, agent| agent.metrics()?.sum("mingle_tasks")),
     },
-    Cost { name: "threads", noise: 3.0, measure: Measure::Process(|it| count(it, "task")) },
-    Cost { name: "descriptors", noise: 3.0, measure: Measure::Process(|it| count(it, "fd")) },
+    Cost {
+        name: "threads",
+        allowance: |_| HANDLES,
+        measure: Measure::Process(|it| count(it, "task")),
+    },
+    Cost {
+        name: "descriptors",
+        allowance: |_| HANDLES,
+        measure: Measure::Process(|it| count(it, "fd")),
+    },
+    // The journal of a store and the recordings are rarely at their smallest at the same time.
     Cost {
         name: "files, kB",
-        noise: 200.0,
+        allowance: |_| 400.0,
         measure: Measure::Agent(|files, _| Ok(size(files) as f64 / 1000.0)),
     },
 ];
@@ -51,7 +71,9 @@ const COSTS: [Cost; 6] = [
 #[derive(Default)]
 pub(super) struct Record {
     /// The costs of the agents and the programs that never restart, by name.
-    trends: BTreeMap<String, [Option<Trend>; COSTS.len()]>,
+    costs: BTreeMap<String, [Option<Floors>; COSTS.len()]>,
+    /// The number of operations in each finished lap.
+    laps: Vec<usize>,
     outcomes: BTreeMap<&'static str, Outcomes>,
 }
 
@@ -72,23 +94,23 @@ impl Record {
         }
     }
 
-    /// Measures an agent that has this folder.
-    pub(super) fn measure(
-        &mut self,
-        agent: &MingleAgent,
-        files: &Path,
-        elapsed: Duration,
-    ) -> Result<()> {
-        self.add(agent.name(), agent.process(), Some((files, agent)), elapsed)
+    /// Discards the costs so far, because histories and caches were still filling up.
+    pub(super) fn end_warm_up(&mut self) {
+        self.costs.clear();
     }
 
-    pub(super) fn measure_program(
-        &mut self,
-        name: &str,
-        process: &Process,
-        elapsed: Duration,
-    ) -> Result<()> {
-        self.add(name, process, None, elapsed)
+    /// Ends a lap in which the busiest agent has handled this many operations.
+    pub(super) fn end_lap(&mut self, operations: usize) {
+        self.laps.push(operations);
+    }
+
+    /// Measures an agent that has this folder.
+    pub(super) fn measure(&mut self, agent: &MingleAgent, files: &Path) -> Result<()> {
+        self.add(agent.name(), agent.process(), Some((files, agent)))
+    }
+
+    pub(super) fn measure_program(&mut self, name: &str, process: &Process) -> Result<()> {
+        self.add(name, process, None)
     }
 
     fn add(
@@ -96,42 +118,47 @@ impl Record {
         name: &str,
         process: &Process,
         agent: Option<(&Path, &MingleAgent)>,
-        elapsed: Duration,
     ) -> Result<()> {
         process.ensure_running()?;
-        let trends = self.trends.entry(name.to_owned()).or_default();
-        for (trend, cost) in trends.iter_mut().zip(&COSTS) {
+        let costs = self.costs.entry(name.to_owned()).or_default();
+        for (floors, cost) in costs.iter_mut().zip(&COSTS) {
             let value = match (&cost.measure, agent) {
-                (Measure::Process(measure), _) => measure(process)?,
+                (Measure::Process(measure), _) | (Measure::Program(measure), None) => {
+                    measure(process)?
+                }
                 (Measure::Agent(measure), Some((files, agent))) => measure(files, agent)?,
-                (Measure::Agent(_), None) => continue,
+                (Measure::Agent(_), None) | (Measure::Program(_), Some(_)) => continue,
             };
-            trend.get_or_insert_default().add(elapsed.as_secs_f64() / 3600.0, value);
+            floors.get_or_insert_default().add(self.laps.len(), value);
         }
         Ok(())
     }
 
     pub(super) fn print_heading() {
-        print!("\n{:16}", "last value, and");
-        COSTS.iter().for_each(|cost| print!("{:>22}", cost.name));
-        println!("\nslope per hour");
+        print!("\n{:17}", "last floor, and");
+        COSTS.iter().for_each(|cost| print!("{:>16}", cost.name));
+        println!("\nits growth");
     }
 
-    /// Prints the slopes and the failed operations, and returns the problems.
+    /// Prints the costs and the failed operations, and returns the problems.
     pub(super) fn report(&self, cluster: &str) -> Vec<String> {
+        let operations = self.laps[1..].iter().sum::<usize>() as f64;
+        print!("{cluster:9} allowed");
+        COSTS.iter().for_each(|cost| print!("{:>+16.0}", (cost.allowance)(operations)));
+        println!();
         let mut problems = Vec::new();
-        for (agent, trends) in &self.trends {
-            print!("{cluster:9} {agent:6}");
-            for (trend, cost) in trends.iter().zip(&COSTS) {
-                let Some(trend) = trend else {
-                    print!("{:22}", "");
+        for (agent, costs) in &self.costs {
+            print!("{cluster:9} {agent:7}");
+            for (floors, cost) in costs.iter().zip(&COSTS) {
+                let Some(floors) = floors else {
+                    print!("{:16}", "");
                     continue;
                 };
-                print!("{:>13.0} {:>+8.1}", trend.last(), trend.slope());
-                if trend.grows(cost.noise) {
-                    let (name, rises, course) = (cost.name, trend.rises(), trend.course());
+                print!("{:>9.0} {:>+6.0}", floors.last(), floors.growth());
+                if floors.growth() > (cost.allowance)(operations) {
+                    let (name, floors) = (cost.name, &floors.0);
                     problems.push(format!(
-                        "{cluster}: {agent} grows in {name}; its lowest, median and highest values rose by {rises:.0?}, and its course was {course:.0?}"
+                        "{cluster}: {agent} grows in {name}: {floors:.0?} in {operations} operations"
                     ));
                 }
             }
@@ -157,7 +184,7 @@ fn count(process: &Process, folder: &str) -> Result<f64> {
 }
 
 /// Returns the kilobytes of a process's memory that are not code.
-pub(super) fn data(process: &Process) -> Result<f64> {
+fn data(process: &Process) -> Result<f64> {
     let status = fs::read_to_string(format!("/proc/{}/status", process.pid()))?;
     let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:"));
     let kibibytes: f64 =
