@@ -76,7 +76,11 @@ impl MemberTexts {
     }
 
     pub(super) fn remove(&mut self, name: &str) {
-        self.chunk(name).members.remove(name);
+        let members = &mut self.chunk(name).members;
+        // With ascending names, as in an autoscaling group, an empty chunk would never be used again.
+        if members.remove(name).is_some() && members.is_empty() {
+            self.chunks.retain(|begin, chunk| begin.is_empty() || !chunk.members.is_empty());
+        }
     }
 
     /// Discards the text of a member that has changed without a new version.
@@ -203,5 +207,6 @@ mod tests {
             member_texts.remove(name);
         }
         assert!(member_texts.format().is_empty() && member_texts.members().next().is_none());
+        assert_eq!(member_texts.chunks.len(), 1, "empty chunks are freed");
     }
 }
