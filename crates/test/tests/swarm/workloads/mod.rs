@@ -161,7 +161,7 @@ pub(crate) fn create(features: &[Feature]) -> Vec<Rc<dyn Workload>> {
     let mut workloads: Vec<Rc<dyn Workload>> =
         vec![Rc::new(membership::Membership), Rc::new(ephemeral::Expiry)];
     if features.iter().any(|feature| feature.needs_store()) {
-        workloads.push(Rc::new(store::Convergence));
+        workloads.push(Rc::new(store::Convergence::default()));
         workloads.push(Rc::new(progress::Progress));
     }
     if features.iter().any(|feature| feature.needs_member_state()) {

@@ -15,7 +15,13 @@ use crate::member::Member;
 use crate::site::Site;
 
 /// The checks for every workload that uses the store.
-pub(super) struct Convergence;
+#[derive(Default)]
+pub(super) struct Convergence {
+    /// What each run has seen. It outlives the process, so it does not count as that member's memory.
+    seen: RefCell<Vec<Rc<Seen>>>,
+}
+
+type Seen = RefCell<BTreeMap<String, Vec<Version>>>;
 
 impl Workload for Convergence {
     fn successes(&self) -> &'static [&'static str] {
@@ -24,7 +30,9 @@ impl Workload for Convergence {
 
     fn start(self: Rc<Self>, member: &Rc<Member>) {
         let changes = member.store().watch("");
-        member.spawn(&self, async |_, member| check_changes(member, changes).await);
+        let seen = Rc::<Seen>::default();
+        self.seen.borrow_mut().push(Rc::clone(&seen));
+        member.spawn(&self, async move |_, member| check_changes(member, changes, &seen).await);
     }
 
     fn settled(&self, fleet: &Fleet) -> Result<(), String> {
@@ -58,14 +66,14 @@ impl Workload for Convergence {
 }
 
 /// Checks that all values come from this cluster, and that none returns after it was replaced or removed.
-async fn check_changes(member: &Member, mut changes: Watch) {
-    let mut seen = BTreeMap::<_, Vec<Version>>::new();
+async fn check_changes(member: &Member, mut changes: Watch, seen: &Seen) {
     while let Some(change) = changes.next().await {
+        let mut seen = seen.borrow_mut();
         // After a restart, an expiry is an estimate, which a peer may correct.
         if let Change::Expired(entry) = &change
             && member.fleet.last_runs().iter().any(|run| member.fleet.runs_of(run.name()).len() > 1)
         {
-            seen.entry(entry.key.clone()).or_default().retain(|it| *it != entry.version);
+            seen.entry(entry.key.to_string()).or_default().retain(|it| *it != entry.version);
         }
         let Change::Put(entry) = change else { continue };
         let (key, writer) = (&entry.key, &entry.writer);
@@ -73,7 +81,7 @@ async fn check_changes(member: &Member, mut changes: Watch) {
             !member.fleet.runs_of(writer).is_empty(),
             "{key} is from {writer} of another cluster"
         );
-        let versions = seen.entry(key.clone()).or_default();
+        let versions = seen.entry(key.to_string()).or_default();
         assert!(
             !versions.contains(&entry.version),
             "the value {} of {key} has returned",
