@@ -44,7 +44,11 @@ impl Node {
             state.extend(postcard::to_stdvec(&self.neighbours)?);
         }
         if version >= 8 {
-            state.extend(postcard::to_stdvec(&(&self.remembered, &self.receipts))?);
+            state.extend(postcard::to_stdvec(&(
+                &self.remembered,
+                &self.receipts,
+                &self.reprieves,
+            ))?);
             let firewalled = &self.closed_ports.firewalled;
             state.extend(postcard::to_stdvec(&(&self.surveys, &self.clones, firewalled))?);
         }
@@ -63,7 +67,8 @@ impl Node {
             (node.neighbours, rest) = postcard::take_from_bytes(rest)?;
         }
         if version >= 8 {
-            ((node.remembered, node.receipts), rest) = postcard::take_from_bytes(rest)?;
+            ((node.remembered, node.receipts, node.reprieves), rest) =
+                postcard::take_from_bytes(rest)?;
             (node.surveys, node.clones, node.closed_ports.firewalled) = postcard::from_bytes(rest)?;
         }
         Ok(node)

@@ -124,7 +124,10 @@ impl Node {
             }
         }
         match judgement {
-            Judgement::Adopt => self.adopt_alive(key, alive, port, via),
+            Judgement::Adopt => {
+                self.note_refutation(key);
+                self.adopt_alive(key, alive, port, via);
+            }
             Judgement::Known | Judgement::Stale => self.on_old_alive(key, alive, port, via),
         }
     }
@@ -268,6 +271,7 @@ impl Node {
         match self.members.find(node) {
             None => self.counters.count(Counter::ClaimsAboutStrangers),
             Some(MemberKey::LOCAL) => {
+                self.correct_accuser(suspect, via);
                 self.on_accused(incarnation, Cause::Accused { by: from.into() }, via);
             }
             Some(key) => {
@@ -414,6 +418,9 @@ impl Node {
         if !is_limited && self.accusation_may_be_lost(key) {
             return self.repeat_accusation(key);
         }
+        if !is_limited && self.grant_reprieve(key) {
+            return self.wait_for_others(key);
+        }
         self.declare_dead(key);
     }
 
@@ -428,7 +435,7 @@ impl Node {
         self.schedule_suspicion(key);
     }
 
-    /// Extends a suspicion instead of ending it, because this node does not trust its own network.
+    /// Extends a suspicion instead of ending it, because the silence may not be the suspect's fault.
     fn wait_for_others(&mut self, key: MemberKey) {
         self.continue_suspicion(key);
         if let Some(suspicion) = self.suspicions.get_mut(&key) {
@@ -511,6 +518,7 @@ impl Node {
 
     fn end_suspicion(&mut self, key: MemberKey) {
         if let Some(suspicion) = self.suspicions.remove(&key) {
+            self.reprieves.forget(key);
             self.forget_silence(key);
             self.timers.cancel(Timer::Suspicion(key));
             if let Some((_, seq)) = suspicion.asked {

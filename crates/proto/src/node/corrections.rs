@@ -1,4 +1,4 @@
-//! Corrects members whose claims about themselves are older than what we believe of them.
+//! Corrects members whose claims about themselves, or about this node, are outdated.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use mingle_wire::{Alive, Dead, Message, State, Suspect, memberlist};
 use serde::{Deserialize, Serialize};
 
 use super::writing::Intent;
-use super::{Edition, Node};
+use super::{Edition, Leaving, Node};
 use crate::law::Belief;
 use crate::members::MemberKey;
 use crate::{Beliefs, Counter, Instant, Profile, Via};
@@ -51,6 +51,29 @@ impl Node {
             let slot = self.members.get(key);
             let (held, profile) = (slot.belief(), slot.profile.clone());
             self.send_correction(alive, port, held, Some(&profile));
+        }
+    }
+
+    /// Repeats our refutation to a member that still accuses us itself, as in its last ping. Unlike
+    /// an ack, that ends its suspicion, and counts however late it arrives.
+    pub(super) fn correct_accuser(&mut self, accusation: &Suspect<'_>, via: Via) {
+        let Some(accuser) = self.members.find(accusation.from) else { return };
+        let (accuser, local) = (&self.members.get(accuser).profile, self.members.local());
+        let to = accuser.address().socket_addr();
+        // A packet full of accusations gets one response.
+        let is_sent =
+            matches!(self.intents.back(), Some(Intent::Correction { to: at, .. }) if *at == to);
+        if accusation.incarnation < local.incarnation
+            && via == Via::Packet(to)
+            && !is_sent
+            && self.marks_recipient(accuser.versions())
+            && self.leaving == Leaving::No
+            && !self.is_resting()
+        {
+            let mut claim = Vec::new();
+            Message::Alive(local.profile.alive(local.incarnation)).encode(&mut claim);
+            memberlist::mark_recipient(&mut claim, accuser.name());
+            self.intents.push_back(Intent::Correction { to, claim });
         }
     }
 

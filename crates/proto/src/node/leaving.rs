@@ -143,6 +143,13 @@ impl Node {
         let asked = &goodbye.asked;
         let pass = |key: MemberKey, slot: &Slot| slot.state.is_live() && !asked.contains(&key);
         self.members.pick(&mut self.rng, missing, pass, &mut chosen);
+        if asked.is_empty() && self.checks_concurrently() {
+            // The observers would take the closed port for a crash, sooner than busy gossip arrives.
+            let observers = self.other_observers(MemberKey::LOCAL);
+            chosen.retain(|key| !observers.contains(key));
+            chosen.splice(..0, observers);
+            chosen.truncate(missing);
+        }
         for &key in &chosen {
             self.send_goodbye(key);
         }

@@ -25,6 +25,7 @@ mod probing;
 mod receipts;
 mod reconnecting;
 mod remembered;
+mod reprieves;
 mod resting;
 mod silences;
 mod spreading;
@@ -74,6 +75,7 @@ use origins::Origin;
 use packets::Relay;
 use receipts::Receipts;
 use remembered::Remembered;
+use reprieves::Reprieves;
 use resting::Rests;
 use silences::Silences;
 use spreading::Spreading;
@@ -185,6 +187,8 @@ pub struct Node {
     #[serde(skip)]
     pub(crate) clones: Clones,
     #[serde(skip)]
+    pub(crate) reprieves: Reprieves,
+    #[serde(skip)]
     pub(crate) wellness: Wellness,
     #[serde(skip)]
     pub(crate) flapping: Flapping,
@@ -294,6 +298,7 @@ impl Node {
             silences: Silences::default(),
             surveys: Surveys::default(),
             clones: Clones::default(),
+            reprieves: Reprieves::default(),
             wellness: Wellness::default(),
             flapping: Flapping::default(),
             rests: Rests::default(),

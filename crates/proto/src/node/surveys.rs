@@ -134,6 +134,10 @@ impl Node {
         if self.surveys.running.is_some() || !self.may_survey() {
             return;
         }
+        // Slow members look like an outage, and the connections of all surveys would keep them slow.
+        if self.has_slow_members() && !failed.is_some_and(|key| self.was_refused(key)) {
+            return;
+        }
         self.surveys.accused.retain(|key| self.suspicions.contains_key(key));
         self.surveys.firewalled.clear();
         let mut sample = Vec::new();

@@ -18,6 +18,7 @@ mod links;
 mod neighbours;
 mod origins;
 mod replay;
+mod reprieves;
 mod resting;
 mod silences;
 mod size;

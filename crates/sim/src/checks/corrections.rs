@@ -80,9 +80,10 @@ impl Corrections {
         let about = match first {
             Message::Dead(claim) => claim.node,
             Message::Suspect(claim) => claim.node,
-            // This introduces a member to its observers, which no peer can ask for.
+            // This introduces a member to its observers, or repeats a refutation to an accuser.
             Message::Alive(claim)
-                if self.announcements.is_empty() && claim.address.socket_addr() != to =>
+                if claim.address.socket_addr() != to
+                    && self.announcements.iter().all(|it| names.name(it.about) != claim.node) =>
             {
                 return;
             }

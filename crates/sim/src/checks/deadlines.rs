@@ -37,6 +37,8 @@ struct Host {
     repeated: u64,
     /// The node's health score after its last step.
     health: u32,
+    /// The time of each member's last refutation that took more than a probe interval.
+    late_refutations: BTreeMap<NameId, Instant>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -61,7 +63,8 @@ struct Suspicion {
     /// accusation once.
     is_own: bool,
     is_repeated: bool,
-    /// `true` if the observer has rested since, so that only its last ping shows when the end is.
+    /// `true` if the observer has rested or may have granted a reprieve since, so that only its last
+    /// ping shows when the end is.
     has_rested: bool,
     /// The extra time that the suspect gets because the observer was late.
     extension: Duration,
@@ -138,7 +141,10 @@ impl Deadlines {
             host.down.entry(about).or_insert(shown + config.reap_time);
         }
         if member.state != State::Suspect {
-            host.suspicions.remove(&about);
+            let ran = host.suspicions.remove(&about).map(|it| shown.since(it.since));
+            if member.state == State::Alive && ran > Some(config.probe_interval) {
+                host.late_refutations.insert(about, shown);
+            }
         } else if matches!(change, Change::Suspected | Change::Renewed) {
             let suspicion = Suspicion::new(names, config, case, self.steps);
             host.suspicions.insert(about, suspicion);
@@ -209,6 +215,7 @@ impl Deadlines {
             }
             host.first = None;
         }
+        host.allow_reprieves(&step);
         let due = step.node.poll_timeout();
         host.first = host.first.or_else(|| host.find_first());
         let Some((at, about)) = host.first else { return };
@@ -246,6 +253,26 @@ impl Host {
         let down = self.down.iter().map(|(&about, &at)| (at, about));
         let suspected = self.suspicions.iter().map(|(&about, suspicion)| (suspicion.ends, about));
         down.chain(suspected).min()
+    }
+
+    /// Lets suspicions outlast their last pings if two members have recently refuted late.
+    fn allow_reprieves(&mut self, step: &Handled<'_>) {
+        if !step.is_woken || self.suspicions.is_empty() || self.late_refutations.len() < 2 {
+            return;
+        }
+        let bounds = Bounds::of(step.node.config(), step.node.member_count());
+        let memory = (bounds.least(bounds.wanted) + ROUNDING) * 3;
+        if self.late_refutations.values().filter(|&&at| step.shown.since(at) <= memory).count() < 2
+        {
+            return;
+        }
+        for suspicion in self.suspicions.values_mut() {
+            if suspicion.pinged.is_some_and(|at| step.shown >= at + suspicion.ping_timeout) {
+                suspicion.has_rested = true;
+                suspicion.spare(step.shown);
+                self.first = None;
+            }
+        }
     }
 
     fn grant(&mut self, lag: Duration, shown: Instant, step: u64) {

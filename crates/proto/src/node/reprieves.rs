@@ -1,0 +1,61 @@
+//! Postpones verdicts while members need seconds to refute their accusations.
+//!
+//! Every node times a suspicion, and the first verdict spreads to all. A node's own health score is
+//! therefore no protection: even in an overloaded cluster, some node is always on time. Late
+//! refutations reveal the overload to all of them.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::Node;
+use crate::members::MemberKey;
+use crate::{Instant, Lateness};
+
+/// A late refutation counts for this many times the shortest suspicion.
+const MEMORY: u32 = 3;
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Reprieves {
+    /// The last two members that refuted late, the latest first. One alone may be flapping.
+    late: [Option<(MemberKey, Instant)>; 2],
+    /// The number of reprieves in each running suspicion.
+    granted: BTreeMap<MemberKey, u32>,
+}
+
+impl Reprieves {
+    pub(super) fn forget(&mut self, key: MemberKey) {
+        self.granted.remove(&key);
+    }
+}
+
+impl Node {
+    /// Notes that a member has announced itself, before that ends its suspicion.
+    pub(super) fn note_refutation(&mut self, key: MemberKey) {
+        let Some(suspicion) = self.suspicions.get(&key) else { return };
+        if self.now.since(suspicion.started) > self.config.probe_interval {
+            let [latest, earlier] = self.reprieves.late;
+            let other = latest.filter(|&(member, _)| member != key).or(earlier);
+            self.reprieves.late = [Some((key, self.now)), other];
+        }
+    }
+
+    /// Returns whether several members have recently been silent for a while, although they were alive.
+    pub(super) fn has_slow_members(&self) -> bool {
+        let memory = || self.suspicion_bounds().min.saturating_mul(MEMORY);
+        self.reprieves.late[1].is_some_and(|(_, at)| self.now.since(at) <= memory())
+            && self.checks_concurrently()
+            && self.config.rules.lateness == Lateness::DoubtsItself
+    }
+
+    /// Returns whether an expired suspicion should run for its minimum again.
+    pub(super) fn grant_reprieve(&mut self, key: MemberKey) -> bool {
+        if !self.has_slow_members() || self.config.pause_tolerance.is_some() {
+            return false;
+        }
+        // A confirmed suspicion may become as long as an unconfirmed one.
+        let granted = self.reprieves.granted.entry(key).or_default();
+        *granted += 1;
+        *granted < self.config.suspicion_max_timeout_mult
+    }
+}

@@ -1,0 +1,94 @@
+//! Slow members and slow gossip cause no verdicts.
+
+use std::time::Duration;
+
+use mingle_proto::{Change, Command, Config, RequestId};
+use mingle_wire::{Incarnation, Message, State, Suspect};
+
+use crate::world::{Carrier, World, address, name};
+
+const SECOND: Duration = Duration::from_secs(1);
+const NODES: usize = 8;
+
+fn accuse(world: &mut World, at: usize, member: usize, incarnation: Incarnation) {
+    for accuser in 5..NODES {
+        let (node, from, mut body) = (&name(member), &name(accuser), Vec::new());
+        Message::Suspect(Suspect { incarnation, node, from }).encode(&mut body);
+        world.inject(at, address(accuser), &body);
+    }
+}
+
+fn refute_late(world: &mut World, member: usize) {
+    let incarnation = world.nodes[member].local_incarnation();
+    accuse(world, 0, member, incarnation);
+    world.run_without(member, SECOND * 5 / 2);
+    world.run(SECOND / 2);
+}
+
+/// Stops the second node after these members have refuted late, and keeps them slow if `goes_on`.
+/// Returns the seconds until the first node considers it dead.
+fn verdict_after(config: &Config, slow: [usize; 3], goes_on: bool, is_closed: bool) -> u64 {
+    let mut world = World::joined(NODES, config);
+    for member in slow {
+        refute_late(&mut world, member);
+    }
+    let began = world.now;
+    world.up[1] = false;
+    world.refused.extend((0..NODES).map(|node| (node, 1)).filter(|_| is_closed));
+    for member in slow.into_iter().cycle().take(60) {
+        if world.state(0, 1) == Some(State::Dead) {
+            break;
+        }
+        if goes_on { refute_late(&mut world, member) } else { world.run(SECOND) }
+    }
+    world.now.since(began).as_secs()
+}
+
+fn config() -> Config {
+    Config { silence_tolerance: Some(Duration::ZERO), ..Config::lan() }
+}
+
+#[test]
+fn late_refutations_of_several_members_postpone_a_verdict_while_they_last_up_to_a_limit() {
+    let seconds = [false, true].map(|goes_on| verdict_after(&config(), [2, 3, 4], goes_on, false));
+    assert!(matches!(seconds, [..=12, 24..=33]), "{seconds:?}");
+}
+
+#[test]
+fn one_slow_member_a_configured_tolerance_and_a_closed_port_postpone_nothing() {
+    let configured = Config { pause_tolerance: Some(4 * SECOND), ..config() };
+    let seconds = [
+        verdict_after(&config(), [2, 2, 2], true, false),
+        verdict_after(&configured, [2, 3, 4], true, false),
+        verdict_after(&config(), [2, 3, 4], true, true),
+    ];
+    assert!(matches!(seconds, [..=12, ..=12, ..=6]), "{seconds:?}");
+}
+
+#[test]
+fn a_node_that_has_missed_a_refutation_gets_it_from_the_suspect() {
+    let mut world = World::joined(NODES, &config());
+    let (uninformed, outdated) = (world.nodes[0].clone(), world.nodes[1].local_incarnation());
+    world.command(1, Command::SetMeta { request: RequestId(9), meta: b"new" });
+    world.run(3 * SECOND);
+    world.nodes[0] = uninformed;
+    // An exchange of views would bring the refutation too.
+    world.set_rule(|_, _, carrier| carrier != Carrier::Stream);
+    accuse(&mut world, 0, 1, outdated);
+    world.run(5 * SECOND);
+    assert!(world.changes(0, 1).contains(&Change::Recovered));
+}
+
+#[test]
+fn a_leave_is_no_failure_even_if_gossip_is_slow() {
+    let mut world = World::joined(40, &Config { gossip_interval: 5 * SECOND, ..Config::lan() });
+    for leaver in 1..10 {
+        world.command(leaver, Command::Leave { request: RequestId(99) });
+        world.run(SECOND / 100);
+        world.up[leaver] = false;
+        world.refused.extend((0..40).map(|node| (node, leaver)));
+        world.run(20 * SECOND);
+        let has_failed = |viewer| world.changes(viewer, leaver).contains(&Change::Failed);
+        assert!(!(0..40).any(has_failed), "{leaver} has failed");
+    }
+}
