@@ -21,7 +21,8 @@ const FANOUT: u64 = 8;
 /// Returns the parent and the children of a node. `others` does not contain its own address.
 pub(crate) fn neighbours(own: SocketAddr, others: &[SocketAddr]) -> Vec<SocketAddr> {
     let own = rank(own);
-    let ranked = || others.iter().map(|&peer| (rank(peer), peer));
+    let ranks = Vec::from_iter(others.iter().map(|&peer| (rank(peer), peer)));
+    let ranked = || ranks.iter().copied();
     let lower = || ranked().filter(|&(rank, _)| rank < own);
     let parent = lower().filter(|&(rank, _)| rank <= own / FANOUT).max().or_else(|| lower().min());
     let next = ranked().map(|(rank, _)| rank).filter(|&rank| rank > own).min();
