@@ -32,7 +32,10 @@ const ALLOWED: [(&str, &[&str]); 19] = [
     ("mingle-catalogue", &[]),
     ("mingle-services", &["mingle", "mingle-catalogue", "mingle-test"]),
     // Its swarm tests the crates on top of the library, and their tests use it in turn.
-    ("mingle-test", &["mingle", "mingle-store", "mingle-council", "mingle-services"]),
+    (
+        "mingle-test",
+        &["mingle", "mingle-store", "mingle-council", "mingle-services", "mingle-wire"],
+    ),
     (
         "mingle",
         &[

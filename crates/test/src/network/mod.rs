@@ -37,6 +37,8 @@ pub(crate) struct Network {
     ends: BTreeMap<EndId, End>,
     /// The things in transit, by their time and a number, each with the host that it goes to.
     agenda: BTreeMap<(Millis, u64), (IpAddr, Arrival)>,
+    /// The same by host, so that a step of one host need not search the traffic of all.
+    arrivals: BTreeSet<(IpAddr, Millis)>,
     /// The number of writes to streams, for each host.
     stream_writes: BTreeMap<IpAddr, u64>,
     last_number: u64,
@@ -83,6 +85,7 @@ impl Network {
             ports: BTreeMap::new(),
             ends: BTreeMap::new(),
             agenda: BTreeMap::new(),
+            arrivals: BTreeSet::new(),
             stream_writes: BTreeMap::new(),
             last_number: 0,
             checksum: crc32fast::Hasher::new(),
@@ -129,8 +132,8 @@ impl Network {
     /// next one. The wait never exceeds the longest delay of the network.
     pub(crate) fn next_look(&self, host: Option<IpAddr>) -> Millis {
         let latest = self.now + self.links.delay.end().min(DELAY.end());
-        let mut earlier = self.agenda.range(..(latest, 0));
-        earlier.find(|(_, (to, _))| Some(*to) == host).map_or(latest, |(&(time, _), _)| time)
+        let first = host.and_then(|host| self.arrivals.range((host, 0)..(host, latest)).next());
+        first.map_or(latest, |&(_, time)| time)
     }
 
     /// Delivers everything that arrives until this time.
@@ -139,6 +142,7 @@ impl Network {
             self.probe_idle_streams();
         }
         while let Some(first) = self.agenda.first_entry().filter(|first| first.key().0 <= now) {
+            self.arrivals.remove(&(first.get().0, first.key().0));
             match first.remove() {
                 (to, Arrival::Packet { from, port, bytes }) => {
                     self.deliver(from, (to, port).into(), bytes);
@@ -152,6 +156,7 @@ impl Network {
     fn schedule(&mut self, time: Millis, to: IpAddr, arrival: Arrival) {
         let number = self.next_number();
         self.agenda.insert((time, number), (to, arrival));
+        self.arrivals.insert((to, time));
     }
 
     pub(crate) fn next_number(&mut self) -> u64 {

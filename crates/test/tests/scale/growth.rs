@@ -1,0 +1,44 @@
+//! Computing takes no time here, so all growth is the protocol's own.
+
+use std::cell::Cell;
+use std::rc::Rc;
+
+use mingle_test::for_seeds;
+
+use crate::fleet::Fleet;
+
+/// Prints the bytes per agent and joining member by kind, and returns their sum.
+fn report(step: &str, fleet: &Fleet) -> f64 {
+    fleet.assert_no_verdicts();
+    let (size, mut traffic) = (fleet.hosts.len(), fleet.take_traffic());
+    traffic.values_mut().for_each(|bytes| *bytes /= size * size);
+    let sum: usize = traffic.values().sum();
+    println!("{step} of {size}: {sum} B per agent and joining member, {traffic:?}");
+    u32::try_from(sum).unwrap().into()
+}
+
+/// Returns the costs of a start and of a rolling restart, divided by the logarithm of the size.
+fn relative_costs(size: u16) -> [f64; 2] {
+    let costs = Rc::new(Cell::new([0.0; 2]));
+    for_seeds(0..1, |world| {
+        let costs = Rc::clone(&costs);
+        async move {
+            let fleet = Fleet::start(&world, size.into()).await;
+            let start = report("start", &fleet);
+            fleet.roll(20).await;
+            costs.set([start, report("rolling restart", &fleet)]);
+        }
+    });
+    costs.get().map(|bytes| bytes / f64::from(size).ln())
+}
+
+#[test]
+fn the_traffic_for_each_joining_member_grows_at_most_logarithmically() {
+    let sizes: &[u16] = if crate::is_long() { &[100, 300, 1000] } else { &[20, 40] };
+    let mut limits = [f64::INFINITY; 2];
+    for &size in sizes {
+        let costs = relative_costs(size);
+        assert!(costs[0] <= limits[0] && costs[1] <= limits[1], "{costs:?} after {limits:?}");
+        limits = costs;
+    }
+}
