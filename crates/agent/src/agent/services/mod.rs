@@ -2,6 +2,7 @@
 
 mod attempts;
 mod catalogue;
+mod damping;
 mod grpc;
 mod lookup;
 mod monitor;

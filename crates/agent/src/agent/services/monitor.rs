@@ -13,6 +13,7 @@ use tracing::{info, warn};
 
 use super::TARGET;
 use super::attempts::{self, MAX_OUTPUT, Outcome};
+use super::damping::Damping;
 use super::results::LastResult;
 use crate::api::services::{CheckView, Form};
 use crate::output;
@@ -38,12 +39,15 @@ struct Shared {
 
 struct Health {
     status: Status,
+    /// The status that the results alone give. It differs while `damping` delays a recovery.
+    measured: Status,
+    damping: Damping,
     since: (Instant, SystemTime),
     output: String,
     /// The time of the last result, or of the start.
     heard: (Instant, SystemTime),
     has_result: bool,
-    /// The number of results in a row that were better than the status, or else worse.
+    /// The number of results in a row that were better than `measured`, or else worse.
     streak: (bool, u8),
     /// The time since which the status and all results have been critical.
     failing_since: Option<Instant>,
@@ -138,7 +142,7 @@ impl Monitor {
     /// Takes the report of an application, which counts at once.
     pub(super) fn report(&self, status: Status, output: &str) {
         let output = crate::text::truncated(output, MAX_OUTPUT);
-        self.shared.record((status, output.to_owned()), (1, 1));
+        self.shared.record((status, output.to_owned()), (1, 1), false);
     }
 
     /// Returns the time at which its service is to be removed, unless it recovers.
@@ -188,8 +192,9 @@ impl Shared {
             };
             // Consul counts a warning as a success, so it changes between that and passing at once.
             let is_mild =
-                *form == Form::Consul && outcome.0.max(self.health().status) < Status::Critical;
-            self.record(outcome, if is_mild { (1, 1) } else { (*successes, *failures) });
+                *form == Form::Consul && outcome.0.max(self.health().measured) < Status::Critical;
+            let needed = if is_mild { (1, 1) } else { (*successes, *failures) };
+            self.record(outcome, needed, began.elapsed() >= *timeout);
             starting_since.take_if(|_| self.health().status != Status::Critical);
             let pause = starting_since
                 .map_or(*interval, |since| (since.elapsed() / 4).max(EAGER).min(*interval));
@@ -205,15 +210,15 @@ impl Shared {
             let heard = self.health().heard;
             sleep_until(heard.0 + ttl).await;
             if self.health().heard == heard {
-                self.record(expired(ttl), (1, 1));
+                self.record(expired(ttl), (1, 1), false);
             }
         }
     }
 
-    fn record(&self, outcome: Outcome, needed: (u8, u8)) {
+    fn record(&self, outcome: Outcome, needed: (u8, u8), has_timed_out: bool) {
         let (mut health, check) = (self.health(), &self.check.id);
         let (is_first, was_failing) = (!health.has_result, health.failing_since);
-        if !health.add(outcome, needed) && !is_first {
+        if !health.add(outcome, needed, has_timed_out) && !is_first {
             if health.failing_since != was_failing {
                 self.changed.notify_one();
             }
@@ -242,6 +247,8 @@ impl Health {
         let (since, output) = ((Instant::now(), SystemTime::now()), "no result yet".to_owned());
         Self {
             status,
+            measured: status,
+            damping: Damping::new(fastrand::f64()),
             since,
             output,
             heard: since,
@@ -260,24 +267,44 @@ impl Health {
             None if matches!(kind, Kind::Ttl(_)) => (self.status, self.output) = expired(lasts),
             None => {}
         }
+        self.measured = self.status;
     }
 
     /// Adds a result, and returns whether the status has changed. The first result counts at once.
-    fn add(&mut self, (status, output): Outcome, (successes, failures): (u8, u8)) -> bool {
+    fn add(
+        &mut self,
+        (status, output): Outcome,
+        (successes, failures): (u8, u8),
+        has_timed_out: bool,
+    ) -> bool {
         let is_first = !std::mem::replace(&mut self.has_result, true);
         self.heard = (Instant::now(), SystemTime::now());
-        let is_better = status < self.status;
+        let is_better = status < self.measured;
         let before = if self.streak.0 == is_better { self.streak.1 } else { 0 };
-        let count = if status == self.status { 0 } else { before.saturating_add(1) };
+        let count = if status == self.measured { 0 } else { before.saturating_add(1) };
         (self.streak, self.output) = ((is_better, count), output);
-        let is_new =
-            count > 0 && (is_first || count >= if is_better { successes } else { failures });
-        if is_new {
-            (self.status, self.since) = (status, self.heard);
-            self.streak.1 = 0;
+        if count > 0 && (is_first || count >= if is_better { successes } else { failures }) {
+            (self.measured, self.streak.1) = (status, 0);
         }
-        let is_failing = status.min(self.status) == Status::Critical;
+        let is_failing = status.min(self.measured) == Status::Critical;
         self.failing_since = is_failing.then(|| self.failing_since.unwrap_or(self.heard.0));
+        if is_failing {
+            self.damping.fail(has_timed_out);
+        } else if self.measured != Status::Critical {
+            let delay = self.damping.pass();
+            if !delay.is_zero() {
+                let seconds = delay.as_secs() + 1;
+                self.output = format!(
+                    "flap damping after repeated timeouts ends in {seconds}s; {}",
+                    self.output
+                );
+                return false;
+            }
+        }
+        let is_new = self.status != self.measured;
+        if is_new {
+            (self.status, self.since) = (self.measured, self.heard);
+        }
         is_new
     }
 }
@@ -286,12 +313,74 @@ impl Health {
 mod tests {
     use super::*;
 
+    const INTERVAL: Duration = Duration::from_secs(2);
+
+    fn passing(random: f64) -> Health {
+        Health { has_result: true, damping: Damping::new(random), ..Health::new(Status::Passing) }
+    }
+
+    /// Repeats a result until it is the status, and returns the seconds that this takes.
+    async fn seconds_until(health: &mut Health, status: Status, has_timed_out: bool) -> u64 {
+        let began = Instant::now();
+        while health.status != status {
+            tokio::time::advance(INTERVAL).await;
+            health.add((status, String::new()), (2, 2), has_timed_out);
+            assert!(status == Status::Critical || health.failing_since.is_none());
+        }
+        began.elapsed().as_secs()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn repeated_timeouts_delay_recoveries_but_never_failures() {
+        let mut health = passing(1.0);
+        let mut recovery = async |has_timed_out| {
+            assert_eq!(seconds_until(&mut health, Status::Critical, has_timed_out).await, 4);
+            seconds_until(&mut health, Status::Passing, false).await
+        };
+        for expected in [4, 20, 34, 64, 64] {
+            assert_eq!(recovery(true).await, expected);
+        }
+        tokio::time::advance(30 * INTERVAL).await;
+        for (has_timed_out, expected) in [(true, 4), (true, 20), (false, 4), (false, 4)] {
+            assert_eq!(recovery(has_timed_out).await, expected);
+        }
+    }
+
+    /// Runs 300 checks on a machine that can spread ten status changes per second, and is busy for the
+    /// first ten seconds. While it is behind, half of the checks fail. Returns whether it settles.
+    async fn settles(seed: u64, is_damped: bool) -> bool {
+        let mut random = fastrand::Rng::with_seed(seed);
+        let mut checks = Vec::from_iter((0..300).map(|_| passing(random.f64())));
+        let mut backlog = 100_usize;
+        for _ in 0..300 {
+            tokio::time::advance(INTERVAL).await;
+            let is_behind = backlog > 0;
+            for health in &mut checks {
+                let fails = is_behind && random.bool();
+                let status = if fails { Status::Critical } else { Status::Passing };
+                backlog +=
+                    usize::from(health.add((status, String::new()), (2, 2), fails && is_damped));
+            }
+            // A member's new status replaces its old one in the gossip queues.
+            backlog = backlog.min(checks.len()).saturating_sub(20);
+        }
+        backlog == 0 && checks.iter().all(|health| health.status == Status::Passing)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn status_changes_do_not_sustain_the_overload_that_causes_them() {
+        for seed in 0..5 {
+            assert!(!settles(seed, false).await, "the model has no feedback with seed {seed}");
+            assert!(settles(seed, true).await, "seed {seed}");
+        }
+    }
+
     #[test]
     fn a_service_is_not_removed_before_its_first_result_or_while_it_recovers() {
         let mut health = Health::new(Status::Critical);
         assert_eq!(health.failing_since, None);
         for (result, is_failing) in [(Status::Critical, true), (Status::Passing, false)] {
-            health.add((result, String::new()), (2, 2));
+            health.add((result, String::new()), (2, 2), false);
             assert_eq!(
                 (health.status, health.failing_since.is_some()),
                 (Status::Critical, is_failing)
@@ -329,7 +418,7 @@ mod tests {
             let mut health = Health::new(Status::Critical);
             let statuses = results.split_inclusive(|_| true).map(|result| {
                 let status = Status::ALL.into_iter().find(|&it| letter(it) == result).unwrap();
-                health.add((status, String::new()), (2, 2));
+                health.add((status, String::new()), (2, 2), false);
                 letter(health.status)
             });
             assert_eq!(statuses.collect::<String>(), expected, "{results}");
