@@ -385,7 +385,7 @@ impl Catalogue {
         }
         if record.missing() != was_missing {
             was_missing.into_iter().for_each(|hash| self.fetches.forget(hash, name));
-            record.missing().into_iter().for_each(|hash| self.fetches.want(hash, name));
+            record.missing().into_iter().for_each(|hash| self.fetches.want(now, hash, name));
         }
         let later = record.deadlines().filter(|&at| at > now);
         self.deadlines.extend(later.map(|at| (at, Arc::clone(name))));

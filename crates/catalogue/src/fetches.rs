@@ -24,6 +24,10 @@ pub(crate) struct Fetches {
     asked: BTreeMap<Hash, Duration>,
     /// The time until which earlier requests have used up the rate.
     paid_until: Duration,
+    /// The time at which a member last announced a missing list.
+    last_wanted: Duration,
+    /// `true` if a request has brought a list, and no other has started since.
+    has_progressed: bool,
 }
 
 #[derive(Debug, Default)]
@@ -50,7 +54,10 @@ const MAX_RUNNING: usize = 4;
 /// When many members start, their lists therefore share requests.
 const INTERVAL: Duration = Duration::from_millis(500);
 /// The requests that need not wait after a quiet time.
-const BURST: u32 = 8;
+const BURST: u32 = 4;
+/// Waiting only saves requests while announcements keep coming. After this time without one, each request that
+/// brings a list lets the next one start.
+const QUIET: Duration = Duration::from_millis(200);
 /// A slow request uses up twice its own time too, up to this. The retries of all members would otherwise
 /// keep an overloaded machine from running the owners.
 const MAX_SURCHARGE: Duration = Duration::from_secs(3);
@@ -67,7 +74,8 @@ impl Fetches {
         self.missing.len()
     }
 
-    pub(crate) fn want(&mut self, hash: Hash, member: &Arc<str>) {
+    pub(crate) fn want(&mut self, now: Duration, hash: Hash, member: &Arc<str>) {
+        self.last_wanted = now;
         self.missing.entry(hash).or_default().members.insert(Arc::clone(member));
     }
 
@@ -106,7 +114,8 @@ impl Fetches {
 
     pub(crate) fn due(&self) -> Option<Duration> {
         let due = self.waiting().map(|(_, missing)| missing.due).min()?;
-        Some(due.max(self.paid_until.saturating_sub(INTERVAL * (BURST - 1))))
+        let turn = self.paid_until.saturating_sub(INTERVAL * (BURST - 1));
+        Some(due.max(if self.has_progressed { turn.min(self.last_wanted + QUIET) } else { turn }))
     }
 
     /// Returns the next request. The first attempt goes to the source, so that not all members dial the
@@ -132,7 +141,8 @@ impl Fetches {
         let from = from.or_else(owner)?;
         let hashes = Vec::from_iter(due.iter().take(MAX_HASHES).map(|&(&hash, _)| hash));
         self.asked.insert(hashes[0], now);
-        self.paid_until = self.paid_until.max(now) + INTERVAL;
+        self.paid_until = (self.paid_until.max(now) + INTERVAL).min(now + INTERVAL * BURST);
+        self.has_progressed = false;
         self.postpone(&hashes[1..], now + PATIENCE);
         Some(Fetch { from, hashes })
     }
@@ -140,11 +150,15 @@ impl Fetches {
     /// Ends a request. Returns `true` if it has not brought the list for which its member was chosen.
     pub(crate) fn end(&mut self, now: Duration, fetch: &Fetch) -> bool {
         let took = now.saturating_sub(self.asked.remove(&fetch.hashes[0]).unwrap_or(now));
-        if fetch.hashes.iter().filter(|hash| !self.wants(**hash)).count() >= PLENTY {
+        let arrived = fetch.hashes.iter().filter(|hash| !self.wants(**hash)).count();
+        self.has_progressed |= arrived > 0;
+        if arrived >= PLENTY {
             self.paid_until = self.paid_until.saturating_sub(INTERVAL);
         } else {
-            let until = self.paid_until.max(now) + (2 * took).min(MAX_SURCHARGE);
-            self.paid_until = until.min(now + LONGEST_PAUSE);
+            let surcharge = (2 * took).min(MAX_SURCHARGE);
+            // The pause depends on the latest request alone, so it does not outlast an overload.
+            let limit = now + INTERVAL * (BURST - 1) + surcharge.max(INTERVAL);
+            self.paid_until = (self.paid_until.max(now) + surcharge).min(limit);
         }
         let Some(missing) = self.missing.get_mut(&fetch.hashes[0]) else {
             self.postpone(&fetch.hashes[1..], now);

@@ -431,6 +431,25 @@ fn the_definitions_of_many_members_that_start_together_take_few_requests() {
 }
 
 #[test]
+fn successful_requests_follow_each_other_once_announcements_have_stopped() {
+    let (mut script, round_trip) = (Script::new(0), Duration::from_millis(50));
+    for port in 1..=20 {
+        script.publish(&web(port, Passing));
+        let (name, tag) = (port.to_string(), web(port, Passing).tag());
+        script.here.handle_member(script.now, Member::new(&name, IP, Alive, tag.as_deref()));
+    }
+    for _ in 0..20 {
+        let Some(Output::Fetch(fetch)) = script.here.poll_output(script.now) else {
+            panic!("it waits at {:?}", script.now)
+        };
+        script.now += 2 * round_trip;
+        let owner = &script.owners[fetch.from.parse::<usize>().unwrap()];
+        script.here.handle_definitions(script.now, &fetch, owner.definitions(&fetch.hashes));
+    }
+    assert_eq!(script.statuses().len(), 20);
+}
+
+#[test]
 fn a_new_member_fetches_thousands_of_definitions_at_once() {
     let (mut script, mut seed) = (Script::new(0), Catalogue::new("seed", IP, 1));
     for port in 1..=3000 {

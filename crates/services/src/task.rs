@@ -38,6 +38,8 @@ const MAX_EVENTS: usize = 1024;
 const FETCH_WITHIN: Duration = Duration::from_secs(3);
 /// The longest time for which a request waits for lists that this node is fetching too.
 const HOLD: Duration = Duration::from_secs(2);
+/// The same while several lists are missing, when two members may each wait for a response of the other.
+const SHORT_HOLD: Duration = Duration::from_millis(300);
 const MAX_HELD: usize = 64;
 
 pub(crate) struct Task {
@@ -77,14 +79,18 @@ impl Task {
         self.answer();
         self.carry_out().await;
         let shared = &*self.shared;
-        let due = [shared.lock().catalogue.poll_timeout(), self.held.front().map(|held| held.0)];
+        let due =
+            [shared.lock().catalogue.poll_timeout(), self.held.iter().map(|held| held.0).min()];
         let due = due.into_iter().flatten().min().map(|due| shared.instant(due));
         tokio::select! {
             event = self.events.next() => {
                 let Some(event) = event else { return false };
                 self.on_events(event);
             }
-            Some(call) = self.requests.next() => self.held.push_back((shared.now() + HOLD, call)),
+            Some(call) = self.requests.next() => {
+                let hold = if shared.lock().catalogue.counters().missing > 1 { SHORT_HOLD } else { HOLD };
+                self.held.push_back((shared.now() + hold, call));
+            }
             Some(Ok((fetch, lists))) = self.fetches.join_next() => {
                 shared.lock().catalogue.handle_definitions(shared.now(), &fetch, lists);
             }

@@ -159,3 +159,55 @@ fn overloaded_members_still_notice_a_power_cut() {
         assert!(hosts[1..].iter().all(|host| host.is(has_noticed)));
     });
 }
+
+/// Lets the hosts run for a tenth of each period, like containers at their CPU limit.
+async fn throttle(world: &World, hosts: &[Host<Member>], period: Duration, time: Duration) {
+    let end = world.elapsed() + time;
+    while world.elapsed() < end {
+        for host in hosts {
+            host.pause().await;
+        }
+        world.sleep(period * 9 / 10).await;
+        for host in hosts {
+            host.resume().await;
+        }
+        world.sleep(period / 10).await;
+    }
+}
+
+#[test]
+fn a_throttled_third_stays_alive_and_adds_little_traffic() {
+    for_seeds(0..1, |world| async move {
+        let hosts = start(&world).await;
+        let fast = restart(&world, &hosts, world.sleep(MINUTE)).await;
+        for period in [SECOND / 10, SECOND] {
+            let third = &hosts[HOSTS * 2 / 3..];
+            let slow = restart(&world, &hosts, throttle(&world, third, period, MINUTE)).await;
+            assert!(
+                slow[0] < fast[0] * 2 && slow[1] < fast[1] * 5 / 4,
+                "{slow:?} against {fast:?}"
+            );
+            assert_eq!(sum(&hosts, &["deads_received"]).await, 0, "period of {period:?}");
+        }
+    });
+}
+
+#[test]
+fn members_that_start_together_fetch_their_definitions_within_two_seconds() {
+    const ALL: usize = 3 * HOSTS;
+    for_seeds(0..2, |world| async move {
+        world.set_delay(SECOND / 200..=SECOND / 50);
+        let mut hosts = Vec::new();
+        for _ in 0..ALL {
+            hosts.extend(world.hosts(1, program));
+            world.sleep(SECOND / 30).await;
+        }
+        world.sleep(2 * SECOND).await;
+        let counters = || hosts.iter().map(|host| host.output().services.counters());
+        assert_eq!(counters().map(|it| it.missing).sum::<usize>(), 0);
+        let knows = |member: &Member| member.services.instances("web").len() == ALL;
+        world.until("all know all", || hosts.iter().all(|host| host.is(knows))).await;
+        let requests: u64 = counters().map(|it| it.fetches).sum();
+        assert!(requests < 14 * ALL as u64, "{requests} requests");
+    });
+}
