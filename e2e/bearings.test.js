@@ -5,7 +5,7 @@ import { readFileSync } from 'node:fs';
 import { expect, test } from '@playwright/test';
 
 // Node takes a file without a package.json for CommonJS.
-const source = readFileSync(new URL('../crates/agent/page/bearings.js', import.meta.url), 'base64');
+const source = readFileSync(new URL('../crates/agent-daemon/page/bearings.js', import.meta.url), 'base64');
 const { bearingsOf } = await import(`data:text/javascript;base64,${source}`);
 
 test('members of one site lie in one direction, and near ones have none', () => {

@@ -1,4 +1,4 @@
-//! Determines the commit that is compiled, for `mingle version`, and lets debug builds count allocations.
+//! Determines the commit that is compiled, for `mingle version`.
 
 use std::path::Path;
 use std::process::Command;
@@ -8,10 +8,6 @@ fn main() {
     println!("cargo::rerun-if-changed=build.rs");
     println!("cargo::rerun-if-env-changed=MINGLE_COMMIT");
     let is_release = env::var("PROFILE").is_ok_and(|profile| profile == "release");
-    if !is_release {
-        // So the agent of the tests also serves `cargo xtask soak --count`, which saves a build.
-        println!("cargo::rustc-cfg=feature=\"count-allocations\"");
-    }
     // Package builds set the variable themselves. Debug builds contain no commit, because a new one
     // would recompile all tests.
     if env::var_os("MINGLE_COMMIT").is_some() || !is_release {

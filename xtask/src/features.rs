@@ -30,6 +30,10 @@ pub(crate) fn check(options: &Options) -> Result<()> {
     let rustc = tools::rustc(&oldest_rust("mingle-agent")?)?;
     for package in packages()? {
         let name = package["name"].as_str().context("a package has no name")?;
+        // The agent passes its features on to its parts.
+        if name.starts_with("mingle-agent-") {
+            continue;
+        }
         let features = package["features"].as_object().context("no table of features")?;
         let none = ["mingle", "mingle-agent", "mingle-sim"].contains(&name).then_some("");
         let is_wanted = options.all || !(options.none || name == "mingle-agent");

@@ -1,38 +1,22 @@
 //! `mingle`: an agent that makes a machine a member of a cluster, and the commands that control it.
 
-mod agent;
-mod api;
-mod commands;
-mod consul;
-mod daemon;
-mod demo;
-mod dns;
-mod error;
-mod exit;
-mod http;
-mod listener;
-mod mdns;
-mod output;
-mod process;
-#[cfg(test)]
-mod reference;
-mod secrets;
-mod serf_rpc;
-mod settings;
-mod task;
-mod text;
-
 use std::ffi::OsString;
 use std::process::ExitCode;
 
-use crate::agent::reload::Source;
-use crate::commands::{
-    about, council, doctor, lock, members, messages, monitor, network, services, stores, top, why,
+use mingle_agent_base::exit::{self, Failure};
+use mingle_agent_base::process;
+use mingle_agent_base::settings::cli::Command;
+use mingle_agent_base::settings::config::{self, Parsed, Stop};
+use mingle_agent_base::settings::keys;
+use mingle_agent_cli::commands::{
+    self, about, council, doctor, lock, members, messages, monitor, network, services, stores, top,
+    why,
 };
-use crate::exit::Failure;
-use crate::settings::cli::Command;
-use crate::settings::config::{self, Parsed, Stop};
-use crate::settings::keys;
+use mingle_agent_core::agent::reload::Source;
+use mingle_agent_daemon::{daemon, demo};
+
+/// The commit of this build. The build script or the package build sets it.
+const COMMIT: Option<&str> = option_env!("MINGLE_COMMIT");
 
 fn main() -> ExitCode {
     let line: Vec<_> = std::env::args_os().collect();
@@ -80,7 +64,7 @@ fn run(Parsed { cli, settings }: Parsed, line: Vec<OsString>) -> Result<ExitCode
         Command::Reload(args) => commands::reload(&args)?,
         Command::Completions(args) => about::completions(&args)?,
         Command::Man(args) => about::man(&args)?,
-        Command::Version(args) => about::version(&args)?,
+        Command::Version(args) => about::version(&args, COMMIT)?,
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -39,7 +39,7 @@ pub(super) const CRATES: &[&str] = &["crates", ":!crates/*/README.md", ":!crates
 const NO_XTASK: &[&str] = &[":!xtask", ":!.ci", ":!crates/sim/mutations"];
 pub(super) const NO_TESTS: &[&str] = &[":!crates/*/tests/*"];
 pub(super) const NO_AGENT: &[&str] =
-    &[":!crates/agent/src", ":!crates/agent/page", ":!crates/agent/tests", ":!e2e"];
+    &[":!crates/agent/src", ":!crates/agent-*", ":!crates/agent/tests", ":!e2e"];
 pub(super) const NO_SIMULATOR: &[&str] = &[":!crates/sim/src", ":!crates/sim/scenarios"];
 pub(super) const NO_LIBRARY: &[&str] = &[
     ":!crates/mingle",
@@ -93,7 +93,7 @@ const LIVE: &[Step] = &[
     ),
     step("clients", "cargo xtask clients", CLIENTS),
     step("api", "cargo xtask api", PROGRAM),
-    step("types", "cargo xtask types", &[&["*.py", "e2e", "crates/agent/page"]]),
+    step("types", "cargo xtask types", &[&["*.py", "e2e", "crates/agent-daemon/page"]]),
     step("e2e", "cargo xtask e2e", &[CRATES, NO_TESTS, NO_SIMULATOR, &["e2e"]]),
 ];
 
@@ -119,7 +119,7 @@ const TESTS: &[Step] = &[
 /// No package uses the agent, so only its own tests notice a change of it.
 const AGENT: Step = step(
     "agent",
-    "cargo test --workspace --no-fail-fast --bin mingle --test cli",
+    "cargo test --workspace --no-fail-fast --lib --test cli",
     &[CODE, NO_XTASK],
 );
 

@@ -42,6 +42,6 @@ fn build_and_test() -> Result<PathBuf> {
     let target = target_folder().join("otel");
     let mut test = cargo(["test", "--workspace", "--features=mingle-agent/otel"]);
     test.env("CARGO_BUILD_BUILD_DIR", target_folder()).arg("--target-dir").arg(&target);
-    shell(test.args(["--bin=mingle", "--test=cli", "--", "otel::", "otlp::"]))?;
+    shell(test.args(["--lib", "--test=cli", "--", "otel::", "otlp::"]))?;
     Ok(target.join("debug/mingle"))
 }

@@ -18,8 +18,13 @@ pub(super) const PURE: [&str; 8] = [
     "mingle-rumor",
 ];
 
+const BASE: &str = "mingle-agent-base";
+const CLI: &str = "mingle-agent-cli";
+const CORE: &str = "mingle-agent-core";
+const DAEMON: &str = "mingle-agent-daemon";
+
 /// The packages of the workspace, each with those that it may depend on.
-const ALLOWED: [(&str, &[&str]); 19] = [
+const ALLOWED: [(&str, &[&str]); 23] = [
     ("mingle-wire", &[]),
     ("mingle-proto", &["mingle-wire"]),
     ("mingle-serf", &["mingle-wire", "mingle-proto"]),
@@ -51,8 +56,24 @@ const ALLOWED: [(&str, &[&str]); 19] = [
     // The simulator is only for tests, which replay an agent's recordings.
     (
         "mingle-agent",
-        &["mingle", "mingle-store", "mingle-council", "mingle-services", "mingle-sim"],
+        &[
+            "mingle",
+            "mingle-store",
+            "mingle-council",
+            "mingle-services",
+            "mingle-sim",
+            BASE,
+            CLI,
+            CORE,
+            DAEMON,
+        ],
     ),
+    (BASE, &["mingle", "mingle-store", "mingle-council", "mingle-services"]),
+    // The commands are a client of the HTTP interface, so they must not use the core.
+    (CLI, &["mingle", "mingle-store", "mingle-council", "mingle-services", BASE]),
+    // A test prints the core's answer as a command does.
+    (CORE, &["mingle", "mingle-store", "mingle-council", "mingle-services", BASE, CLI]),
+    (DAEMON, &["mingle", "mingle-store", "mingle-council", "mingle-services", BASE, CORE]),
     (
         "mingle-sim",
         &[

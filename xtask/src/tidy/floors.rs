@@ -16,16 +16,19 @@ struct Floors {
     apart: &'static [(&'static str, &'static str)],
 }
 
-const AGENT: Floors = Floors {
-    src: "crates/agent/src/",
-    order: "main demo commands daemon http consul dns serf_rpc mdns listener agent \
-            process settings api output exit error secrets task text",
+const AGENT_BASE: Floors = Floors {
+    src: "crates/agent-base/src/",
+    order: "process settings api output exit error secrets task text",
     upward: &[],
-    // The commands are a client of the HTTP interface, and front ends do not know each other.
+    apart: &[],
+};
+
+const DAEMON: Floors = Floors {
+    src: "crates/agent-daemon/src/",
+    order: "demo daemon http consul dns serf_rpc mdns listener",
+    upward: &[],
+    // Front ends do not know each other.
     apart: &[
-        ("commands", "daemon"),
-        ("commands", "http"),
-        ("commands", "agent"),
         ("http", "consul"),
         ("http", "dns"),
         ("http", "serf_rpc"),
@@ -68,17 +71,16 @@ const MAX_CIRCLE: usize = 5;
 
 /// Checks that modules only use lower ones, and that the agent and the council have no large circle of files.
 pub(super) fn hold(tree: &Tree) -> Vec<Finding> {
-    let (agent, library) = (arrows(tree, AGENT.src), arrows(tree, LIBRARY.src));
-    let (simulator, council) = (arrows(tree, SIMULATOR.src), arrows(tree, COUNCIL.src));
-    [
-        AGENT.check(&agent),
-        LIBRARY.check(&library),
-        SIMULATOR.check(&simulator),
-        COUNCIL.check(&council),
-        circles(AGENT.src, &agent),
-        circles(COUNCIL.src, &council),
-    ]
-    .concat()
+    let layered = [AGENT_BASE, DAEMON, LIBRARY, SIMULATOR, COUNCIL];
+    let untangled = [
+        AGENT_BASE.src,
+        "crates/agent-cli/src/",
+        "crates/agent-core/src/",
+        DAEMON.src,
+        COUNCIL.src,
+    ];
+    let upward = layered.iter().flat_map(|floors| floors.check(&arrows(tree, floors.src)));
+    upward.chain(untangled.iter().flat_map(|src| circles(src, &arrows(tree, src)))).collect()
 }
 
 impl Floors {
@@ -141,14 +143,14 @@ mod tests {
     #[test]
     fn upward_forbidden_and_unplaced_arrows_are_reported() {
         let arrows = [
-            arrow("http/mod.rs", "agent/tags.rs"),
-            arrow("agent/tags.rs", "agent/mod.rs"),
-            arrow("agent/up.rs", "http/mod.rs"),
-            arrow("commands/beside.rs", "agent/tags.rs"),
+            arrow("http/mod.rs", "listener/tags.rs"),
+            arrow("listener/tags.rs", "listener/mod.rs"),
+            arrow("listener/up.rs", "http/mod.rs"),
+            arrow("http/beside.rs", "dns/mod.rs"),
             arrow("new.rs", "exit.rs"),
         ];
-        let expected = ["agent/up.rs:3", "commands/beside.rs:3", "new.rs:3"];
-        assert_eq!(places(&AGENT.check(&arrows)), expected.map(|it| AGENT.src.to_owned() + it));
+        let expected = ["listener/up.rs:3", "http/beside.rs:3", "new.rs:3"];
+        assert_eq!(places(&DAEMON.check(&arrows)), expected.map(|it| DAEMON.src.to_owned() + it));
     }
 
     #[test]

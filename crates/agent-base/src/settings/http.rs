@@ -1,0 +1,86 @@
+use std::path::PathBuf;
+
+use clap::{ArgAction, Args};
+
+use crate::settings::endpoint;
+use crate::settings::heading;
+
+/// HTTP interface of an agent.
+#[derive(Args)]
+pub struct HttpArgs {
+    /// Serve the HTTP API and web UI on this address, as IP:PORT or unix:PATH [default:
+    /// 127.0.0.1:7374]
+    ///
+    /// An IP alone means port 7374, and :PORT means every address. If other machines can reach the
+    /// address, the agent starts only with --http-token-file, and with TLS or --http-insecure. On a
+    /// loopback address without a token, every user of this machine can control the agent. Only the
+    /// agent's user and root can open a unix socket.
+    ///
+    /// The other commands read the same environment variable to find the agent.
+    #[arg(long, value_name = "ADDR", env = endpoint::VARIABLE, help_heading = heading::HTTP)]
+    pub http: Option<String>,
+    /// Require HTTP clients to send a token from this file
+    ///
+    /// The file holds one line of 16 to 256 printable characters, for example from `mingle keygen`.
+    /// Such a token grants full access. To restrict a token, write lines such as "read TOKEN", with
+    /// the scope read, write or admin.
+    ///
+    /// The file must not be world-readable. Clients send the token as a bearer token, or as the
+    /// basic authentication password. /healthz and /readyz need no token. `mingle reload` applies
+    /// new tokens.
+    #[arg(long, value_name = "FILE", env = "MINGLE_HTTP_TOKEN_FILE", help_heading = heading::HTTP)]
+    pub http_token_file: Option<PathBuf>,
+    /// Serve HTTPS with the certificates in this PEM file
+    ///
+    /// Requires --http-tls-key. The agent does not start with an expired certificate. It warns from
+    /// 7 days before expiry, and `mingle reload` applies a renewed certificate.
+    #[arg(
+        long,
+        value_name = "FILE",
+        env = "MINGLE_HTTP_TLS_CERT",
+        hide_short_help = true,
+        help_heading = heading::HTTP
+    )]
+    pub http_tls_cert: Option<PathBuf>,
+    /// Private key for --http-tls-cert, in a PEM file
+    ///
+    /// The file must not be world-readable.
+    #[arg(
+        long,
+        value_name = "FILE",
+        env = "MINGLE_HTTP_TLS_KEY",
+        hide_short_help = true,
+        help_heading = heading::HTTP
+    )]
+    pub http_tls_key: Option<PathBuf>,
+    /// Also accept requests for this host name (repeatable)
+    ///
+    /// By default the agent accepts requests for localhost and loopback addresses, and for all IP
+    /// addresses if other machines can reach it. Requests for other names get status 403, which
+    /// prevents DNS rebinding attacks.
+    #[arg(
+        long,
+        value_name = "HOST",
+        env = "MINGLE_HTTP_ALLOWED_HOST",
+        value_delimiter = ',',
+        hide_short_help = true,
+        help_heading = heading::HTTP
+    )]
+    pub(crate) http_allowed_host: Vec<String>,
+    /// Serve other machines without TLS, in a trusted network
+    ///
+    /// The token is still required. Anyone who can read the traffic sees it.
+    #[arg(
+        long,
+        value_name = "BOOL",
+        num_args = 0..=1,
+        require_equals = true,
+        default_value_t = false,
+        default_missing_value = "true",
+        action = ArgAction::Set,
+        env = "MINGLE_HTTP_INSECURE",
+        hide_short_help = true,
+        help_heading = heading::HTTP
+    )]
+    pub http_insecure: bool,
+}

@@ -1,0 +1,146 @@
+//! `mingle council`.
+
+use std::time::Duration;
+
+use mingle_council::Council;
+
+use crate::api::council::{
+    CouncilView, HeldView, HolderState, InitRequest, RECOVERY_RISK, RecoverRequest, RunView,
+    VoterView,
+};
+use crate::commands::client::{Client, encode};
+use crate::commands::{LONG_TIMEOUT, needs_current_agent, too_old};
+use crate::error::Code;
+use crate::exit::Failure;
+use crate::output::{self, cell, printable};
+use crate::settings::council::{CouncilArgs, CouncilCommand, ReleaseArgs, VoterArgs};
+
+/// Runs a subcommand of `mingle council`, and prints the council.
+pub fn council(command: CouncilCommand) -> Result<(), Failure> {
+    let voter = |name: &str| format!("/v1/council/voters/{}", encode(name));
+    match command {
+        CouncilCommand::Init { voters, if_missing, of } => {
+            let names = voters.iter().map(|name| name.trim()).filter(|name| !name.is_empty());
+            let voters = Vec::from_iter(names.map(str::to_owned));
+            Council::check_voters(&voters).map_err(|error| Failure::Invalid(error.to_string()))?;
+            show(&of, |client| match client.post("/v1/council", InitRequest { voters }) {
+                Err(Failure::Refused { code: Some(Code::CouncilExists), .. }) if if_missing => {
+                    client.get("/v1/council")
+                }
+                result => result,
+            })
+        }
+        CouncilCommand::Status(of) => show(&of, |client| client.get("/v1/council")),
+        CouncilCommand::Release(args) => release(&args),
+        CouncilCommand::Forget { job, of } => forget(&job, &of),
+        CouncilCommand::Add(VoterArgs { name, of }) => show(&of, |it| it.put(&voter(&name), &[])),
+        CouncilCommand::Remove(VoterArgs { name, of }) => show(&of, |it| it.delete(&voter(&name))),
+        CouncilCommand::Recover { accept_loss: false, .. } => {
+            Err(Failure::Invalid(format!("{RECOVERY_RISK}; add --accept-loss to accept that")))
+        }
+        CouncilCommand::Recover { accept_loss, of } => {
+            show(&of, |client| client.post("/v1/council/recover", RecoverRequest { accept_loss }))
+        }
+    }
+}
+
+fn release(ReleaseArgs { name, election, among, of }: &ReleaseArgs) -> Result<(), Failure> {
+    let kind = if *election { "election" } else { "lock" };
+    let among = among.as_ref().map(|tag| format!("?among={}", encode(tag))).unwrap_or_default();
+    let path = format!("/v1/council/{kind}s/{}{among}", encode(name));
+    let state = Client::new(&of.agent, LONG_TIMEOUT)?.delete::<HolderState>(&path);
+    let state = state.map_err(|failure| needs_current_agent("this command", failure))?;
+    let free = || {
+        Failure::Failed(format!("the {kind} {name:?} has no holder; see \"mingle council status\""))
+    };
+    let member = cell(&state.holder.as_ref().ok_or_else(free)?.member);
+    let text = format!("{member} can no longer renew its lease, which expires within one TTL\n");
+    output::print(&if of.json { output::json(&state) } else { text })
+}
+
+fn forget(job: &str, of: &CouncilArgs) -> Result<(), Failure> {
+    let path = format!("/v1/council/jobs/{}", encode(job));
+    let run: RunView = match Client::new(&of.agent, LONG_TIMEOUT)?.delete(&path) {
+        Err(Failure::Refused { status: 405, .. }) => return Err(too_old("this command", "0.4")),
+        result => result?,
+    };
+    let text = format!("deleted the record of {}, so the next caller runs the job\n", cell(job));
+    output::print(&if of.json { output::json(&run) } else { text })
+}
+
+fn show(
+    of: &CouncilArgs,
+    request: impl FnOnce(&Client) -> Result<CouncilView, Failure>,
+) -> Result<(), Failure> {
+    let view = request(&Client::new(&of.agent, LONG_TIMEOUT)?)?;
+    output::print(&if of.json { output::json(&view) } else { text(&view) })?;
+    check_leader(&view)
+}
+
+/// Fails unless all voters vote, and the council would outlast the loss of one.
+pub(super) fn check_voters(client: &Client) -> Result<(), Failure> {
+    let view: CouncilView = client.get("/v1/council")?;
+    let sentence = |VoterView { name, problem }: &VoterView| {
+        Some(format!("the voter {name:?} {}", printable(problem.as_ref()?)))
+    };
+    match Vec::from_iter(view.voters.iter().filter_map(sentence)) {
+        problems if !problems.is_empty() => Err(Failure::Failed(problems.join("; "))),
+        _ if view.voters.len() < 3 => Err(Failure::Failed(
+            "the council has fewer than three voters, so stopping any voter loses quorum; see \
+             \"mingle council add --help\""
+                .to_owned(),
+        )),
+        _ => check_leader(&view),
+    }
+}
+
+fn check_leader(view: &CouncilView) -> Result<(), Failure> {
+    let sentence = "this agent can't reach a council leader with quorum, so locks are unavailable; restart \
+         the missing voters, or see \"mingle council recover --help\"";
+    view.leader.as_ref().map(drop).ok_or_else(|| Failure::Failed(sentence.to_owned()))
+}
+
+fn text(CouncilView { voters, leader, runs, held }: &CouncilView) -> String {
+    let voter = |VoterView { name, problem }: &VoterView| {
+        let role = if leader.as_ref() == Some(name) { "leads" } else { "votes" };
+        vec![cell(name), printable(problem.as_deref().unwrap_or(role))]
+    };
+    let header = ["VOTER", "STATE"].map(str::to_owned);
+    let mut text = output::table(&header, &Vec::from_iter(voters.iter().map(voter)));
+    if voters.iter().filter(|voter| voter.problem.is_none()).count() == voters.len() / 2 + 1 {
+        text += "If one more voter fails, the council loses quorum.\n";
+    }
+    if !runs.is_empty() {
+        let header =
+            ["JOB", "PERIOD", "LAST RUN", "MEMBER", "OUTCOME", "LAST SUCCESS"].map(str::to_owned);
+        text = text + "\n" + &output::table(&header, &Vec::from_iter(runs.iter().map(run_row)));
+    }
+    if !held.is_empty() {
+        let header = ["KIND", "NAME", "HOLDER", "FENCE", "WAITING"].map(str::to_owned);
+        text = text + "\n" + &output::table(&header, &Vec::from_iter(held.iter().map(row)));
+    }
+    text
+}
+
+fn row(HeldView { kind, name, among, holder, waiters }: &HeldView) -> Vec<String> {
+    const SHOWN: usize = 5;
+    let among = among.as_ref().map(|tag| format!(" among {}", cell(tag))).unwrap_or_default();
+    let mut waiting: Vec<_> = waiters.iter().take(SHOWN).map(|name| cell(name)).collect();
+    waiting.extend((waiters.len() > SHOWN).then(|| format!("{} more", waiters.len() - SHOWN)));
+    let waiting = if waiting.is_empty() { "-".to_owned() } else { waiting.join(", ") };
+    vec![cell(kind), cell(name) + &among, cell(&holder.member), holder.fence.to_string(), waiting]
+}
+
+fn run_row(
+    RunView { name, member, began, outcome, slot, last_success, overdue }: &RunView,
+) -> Vec<String> {
+    let period = match slot.unit.as_ref().zip(slot.time_zone.as_ref()) {
+        Some((unit, zone)) => cell(&format!("{unit}@{zone}")),
+        None => humantime::format_duration(Duration::from_millis(slot.period_ms))
+            .to_string()
+            .replace(' ', ""),
+    };
+    let success = last_success.as_deref().map_or_else(|| "none".to_owned(), cell)
+        + if *overdue { " (overdue)" } else { "" };
+    vec![cell(name), period, cell(began), cell(member), cell(outcome), success]
+}

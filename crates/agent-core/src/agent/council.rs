@@ -1,0 +1,128 @@
+//! Shows and changes the council, and grants leases that clients renew themselves.
+
+use futures_util::{Stream, stream};
+use mingle_council::{
+    Council, Error as CouncilError, Held, Holder, Lock, Locking, Name, NextPage, Renewal, Status,
+    Ticket, VoterStatus,
+};
+
+use super::jobs::run_view;
+use crate::api::council::{
+    CouncilView, HeldView, HolderState, HolderView, LeaseView, TurnEvent, VoterView,
+};
+use crate::error::{Code, Error};
+use crate::task::spawn;
+
+/// Returns the voters, their leader, and the first page of the holders. [`pages`] fetches the rest.
+pub async fn status(council: &Council) -> Result<(CouncilView, Option<NextPage>), Error> {
+    let (Status { voters, leader, held, jobs, .. }, next) = council.status_in_pages().await?;
+    let voter =
+        |it: VoterStatus| VoterView { name: it.name, problem: it.problem.map(|it| it.to_string()) };
+    let (voters, held) = (voters.into_iter().map(voter), held.into_iter().map(held_view));
+    let runs = jobs.into_iter().map(run_view).collect();
+    Ok((CouncilView { voters: voters.collect(), leader, runs, held: held.collect() }, next))
+}
+
+/// Fetches each further page of holders from the leader when it is needed.
+pub fn pages(next: Option<NextPage>) -> impl Stream<Item = Result<Vec<HeldView>, Error>> {
+    stream::try_unfold(next, |next| async {
+        let Some(page) = next else { return Ok(None) };
+        let (held, next) = page.fetch().await?;
+        Ok(Some((held.into_iter().map(held_view).collect(), next)))
+    })
+}
+
+/// A change of the voters.
+pub enum Change {
+    Found(Vec<String>),
+    AddVoter(String),
+    RemoveVoter(String),
+    /// Makes this agent the only voter.
+    Recover,
+}
+
+/// Makes a change, which finishes even if the caller stops waiting.
+pub async fn change(council: &Council, change: Change) -> Result<(), Error> {
+    let council = council.clone();
+    let changing = spawn(async move {
+        match change {
+            Change::Found(voters) => council.create(voters).await,
+            Change::AddVoter(name) => council.add_voter(&name).await,
+            Change::RemoveVoter(name) => council.remove_voter(&name).await,
+            Change::Recover => council.recover().await,
+        }
+    });
+    Ok(changing.await.expect("a change does not panic")?)
+}
+
+/// Returns the holder of a lock, as confirmed by a majority.
+pub async fn holder(council: &Council, name: &Name) -> Result<HolderState, Error> {
+    Ok(known(council.holder(name).await?))
+}
+
+/// Refuses further renewals of the holder, and returns it.
+pub async fn revoke(council: &Council, name: &Name) -> Result<HolderState, Error> {
+    Ok(known(council.revoke(name).await?))
+}
+
+/// Returns the holder at once and after each change, or the reason why it is unknown.
+pub fn watch(council: &Council, name: Name) -> impl Stream<Item = HolderState> + use<> {
+    stream::unfold(council.watch(name), async |mut holders| {
+        Some((holders.next().await?.map_or_else(|error| unknown(error.into()), known), holders))
+    })
+}
+
+fn known(holder: Option<Holder>) -> HolderState {
+    HolderState { holder: holder.map(holder_view), error: None, code: None }
+}
+
+fn unknown(Error { code, detail }: Error) -> HolderState {
+    HolderState { holder: None, error: Some(detail), code: Some(code) }
+}
+
+/// Acquires a lock if it is free, and leaves its renewal to the caller.
+pub async fn try_acquire(request: Locking) -> Result<LeaseView, Error> {
+    let lock = request.no_wait().await?;
+    Ok(lease(lock.as_renewal(), lock.detach()))
+}
+
+/// Returns the end of a wait for a lock, and leaves its renewal to the client.
+pub fn turn(lock: Result<Lock, CouncilError>) -> TurnEvent {
+    match lock {
+        Ok(lock) => TurnEvent { ticket: Some(lock.detach().to_string()), problem: None },
+        Err(error) => TurnEvent { ticket: None, problem: Some(Error::from(error).into()) },
+    }
+}
+
+pub async fn renew(council: &Council, ticket: Ticket) -> Result<LeaseView, Error> {
+    Ok(lease(council.renew(ticket).await?, ticket))
+}
+
+pub async fn release(council: &Council, ticket: Ticket) -> Result<(), Error> {
+    council.release(ticket).await.map_err(|error| match Error::from(error) {
+        Error { code: code @ (Code::NoMajority | Code::Undecided), detail } => Error::new(
+            code,
+            format!("the agent will release it as soon as the council responds; {detail}"),
+        ),
+        other => other,
+    })
+}
+
+fn lease(renewal: Renewal, ticket: Ticket) -> LeaseView {
+    let valid_ms = u64::try_from(renewal.valid_for.as_millis()).unwrap_or(0);
+    LeaseView { ticket: ticket.to_string(), fence: renewal.fence, valid_ms }
+}
+
+fn held_view(Held { name, holder, waiters, .. }: Held) -> HeldView {
+    HeldView {
+        kind: if name.is_election { "election" } else { "lock" }.to_owned(),
+        name: name.text,
+        among: name.group.map(|(tag, value)| format!("{tag}={value}")),
+        holder: holder_view(holder),
+        waiters,
+    }
+}
+
+fn holder_view(Holder { member, value, fence, .. }: Holder) -> HolderView {
+    HolderView { member, value, fence }
+}
