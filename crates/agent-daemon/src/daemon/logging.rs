@@ -40,8 +40,10 @@ pub(crate) fn start(
         .with_ansi(io::stderr().is_terminal())
         .log_internal_errors(false);
     let (filter, handle) = tracing_subscriber::reload::Layer::new(events_up_to(level));
-    let registry =
-        tracing_subscriber::registry().with(export.map(Export::layer)).with(logs.layer());
+    // An absent layer without a filter would ask for every span.
+    let exported = if export.is_some() { LevelFilter::INFO } else { LevelFilter::OFF };
+    let export = export.map(Export::layer).with_filter(exported);
+    let registry = tracing_subscriber::registry().with(export).with(logs.layer());
     match format {
         LogFormat::Text => registry.with(lines.fmt_fields(Logfmt).with_filter(filter)).init(),
         LogFormat::Json => registry.with(lines.json().with_filter(filter)).init(),
