@@ -117,11 +117,8 @@ const TESTS: &[Step] = &[
 ];
 
 /// No package uses the agent, so only its own tests notice a change of it.
-const AGENT: Step = step(
-    "agent",
-    "cargo test --workspace --no-fail-fast --lib --test cli",
-    &[CODE, NO_XTASK],
-);
+const AGENT: Step =
+    step("agent", "cargo test --workspace --no-fail-fast --lib --test cli", &[CODE, NO_XTASK]);
 
 const LINTS: &[Step] = &[
     step(

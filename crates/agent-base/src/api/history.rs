@@ -5,7 +5,7 @@ use std::time::SystemTime;
 
 use serde::{Deserialize, Serialize};
 
-use super::{HandlerFailedView, MemberView, ReceivedView};
+use super::{GapEvent, HandlerFailedView, MemberView, ReceivedView};
 use crate::output::{printable, timestamp_millis};
 
 /// The reason why a member is in its state.

@@ -65,7 +65,8 @@ impl Fleet {
         let (seeds, others) = self.hosts.split_at(SEEDS.len());
         for group in seeds.chunks(1).chain(others.chunks(self.hosts.len().div_ceil(groups))) {
             let mut shutdowns = JoinSet::new();
-            for host in group.iter().cloned() {
+            for host in group {
+                let host = host.clone();
                 shutdowns.spawn_local(async move {
                     let _ = host.run(async |it| it.node.shutdown(10 * SECOND).await).await;
                     host.kill().await;

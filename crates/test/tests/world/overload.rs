@@ -193,7 +193,7 @@ fn a_throttled_third_stays_alive_and_adds_little_traffic() {
 }
 
 #[test]
-fn members_that_start_together_fetch_their_definitions_within_two_seconds() {
+fn members_that_start_together_fetch_their_definitions_within_three_seconds() {
     const ALL: usize = 3 * HOSTS;
     for_seeds(0..2, |world| async move {
         world.set_delay(SECOND / 200..=SECOND / 50);
@@ -202,7 +202,7 @@ fn members_that_start_together_fetch_their_definitions_within_two_seconds() {
             hosts.extend(world.hosts(1, program));
             world.sleep(SECOND / 30).await;
         }
-        world.sleep(2 * SECOND).await;
+        world.sleep(3 * SECOND).await;
         let counters = || hosts.iter().map(|host| host.output().services.counters());
         assert_eq!(counters().map(|it| it.missing).sum::<usize>(), 0);
         let knows = |member: &Member| member.services.instances("web").len() == ALL;

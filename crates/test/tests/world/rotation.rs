@@ -41,7 +41,7 @@ fn a_rotation_connects_to_96_members_at_a_time() {
         let connected =
             || hosts.iter().zip(&idle).skip(1).filter(|(host, idle)| host.tasks() > **idle).count();
         let rotation = hosts[0].run(async |node| {
-            let mut rotation = Serf::open(&node).rotate(key(2));
+            let mut rotation = Serf::open(node).rotate(key(2));
             while rotation.next().await.unwrap().is_some() {}
         });
         let mut peak = 0;
