@@ -49,6 +49,9 @@ pub struct Census {
     /// The asked members, and this node, if they have reached none of their seeds. Others can join such a
     /// member, so all live members may be newcomers that do not know the rest of their cluster.
     pub(crate) stranded: Vec<Arc<str>>,
+    /// The live members that were silent or have only just joined, unless enough others have responded.
+    /// They may know further members.
+    pub(crate) unheard: Vec<Arc<str>>,
 }
 
 /// The node has seeds and has met no member, so it does not know who is in its cluster.
@@ -71,7 +74,7 @@ impl CodecRequest for RollCall {
     type Codec = OnlyPostcard;
 }
 
-#[derive(Default, Serialize, Deserialize)]
+#[derive(Serialize, Deserialize)]
 pub(crate) struct Roll {
     misses_seeds: bool,
     entries: Entries,
@@ -111,7 +114,7 @@ impl Census {
         let (live, mut dead): (Vec<_>, Vec<_>) =
             view.into_iter().partition(|member| member.state.is_live());
         dead.retain(|member| missing.contains_key(member.name()));
-        Self { live, dead, absent, expired, missing, stranded: Vec::new() }
+        Self { live, dead, absent, expired, missing, stranded: Vec::new(), unheard: Vec::new() }
     }
 
     /// Adds what up to 16 other members know, and waits for silent ones for 2 s or several round trips. Agents
@@ -145,11 +148,12 @@ impl Census {
         let known = entries(cluster);
         let (call, old_call) = (RollCall(checksum(&known)), OldRollCall(old_checksum(&known)));
         drop(known);
-        let mut stranded = Vec::new();
+        let (mut stranded, mut heard, mut heard_old) = (Vec::new(), Vec::new(), Vec::new());
         let from_current = async {
             let mut answers = cluster.request_all(current, &call).stall_timeout(within);
             while let Some(answer) = answers.next().await {
-                let roll = answer.result.unwrap_or_default();
+                let Ok(roll) = answer.result else { continue };
+                heard.push(Arc::clone(&answer.member));
                 if roll.misses_seeds {
                     stranded.push(answer.member);
                 }
@@ -159,7 +163,9 @@ impl Census {
         let from_old = async {
             let mut answers = cluster.request_all(old, &old_call).stall_timeout(within);
             while let Some(answer) = answers.next().await {
-                let entries = answer.result.unwrap_or_default().into_iter().map(|(name, it)| {
+                let Ok(entries) = answer.result else { continue };
+                heard_old.push(answer.member);
+                let entries = entries.into_iter().map(|(name, it)| {
                     (
                         name,
                         Entry { has_left: it.has_left, ..Entry::new(it.address, it.incarnation) },
@@ -177,7 +183,15 @@ impl Census {
         if misses_seeds(cluster).await {
             stranded.push(cluster.name().into());
         }
-        Ok(Self { stranded, ..Self::local(cluster) })
+        let mut census = Self { stranded, ..Self::local(cluster) };
+        heard.append(&mut heard_old);
+        if heard.len() < members / 2 {
+            heard.push(cluster.name().into());
+            let able = census.live.iter().filter(|it| it.versions().dialect() >= Some(3));
+            census.unheard =
+                able.map(|it| Arc::from(it.name())).filter(|name| !heard.contains(name)).collect();
+        }
+        Ok(census)
     }
 
     /// Returns the names of the dead and the absent members.

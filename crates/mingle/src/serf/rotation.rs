@@ -15,6 +15,7 @@ use crate::host;
 
 /// The time in which a member that has left for a restart usually comes back.
 const RESTART: Duration = Duration::from_secs(5);
+const UNHEARD: &str = "it has not listed the members that it knows in time";
 const STRANDED: &str = "it has reached none of its seeds, which may know other members; wait until a \
                         seed responds, or correct its seeds";
 
@@ -125,12 +126,8 @@ impl Rotation {
 
     async fn step(&mut self) -> Result<Option<(KeyRequest, usize)>, RotationError> {
         if self.taking_part.is_empty() {
-            let census = Census::take(&self.serf.0.core.cluster).await;
-            let stranded = census.map_err(|_| RotationError::NotJoined)?.stranded;
-            if !self.is_urgent {
-                self.missing.extend(stranded.into_iter().map(|name| (name, STRANDED.to_owned())));
-            }
             self.wait_for_restarts().await;
+            self.take_census().await.map_err(|_| RotationError::NotJoined)?;
         }
         if let Some(drained) = self.drained.filter(|&at| !self.is_urgent && at > Instant::now()) {
             sleep_until(drained).await;
@@ -149,6 +146,22 @@ impl Rotation {
             Step::Done => Ok(None),
             Step::Disturbed => Err(RotationError::Disturbed),
         }
+    }
+
+    /// Learns of the members that only others know. If some may still be unknown, the rotation stops.
+    async fn take_census(&mut self) -> Result<(), NotJoined> {
+        let cluster = &self.serf.0.core.cluster;
+        let mut census = Census::take(cluster).await?;
+        if self.is_urgent {
+            return Ok(());
+        }
+        if !census.unheard.is_empty() {
+            census = Census::take(cluster).await?;
+        }
+        for (names, why) in [(census.stranded, STRANDED), (census.unheard, UNHEARD)] {
+            self.missing.extend(names.into_iter().map(|name| (name, why.to_owned())));
+        }
+        Ok(())
     }
 
     /// Waits for members that have only just left, because they would come back with the old key.

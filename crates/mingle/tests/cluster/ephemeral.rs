@@ -367,3 +367,22 @@ fn newcomers_that_have_only_joined_each_other_do_not_rotate_keys() {
         assert_eq!(rotate(&newcomers[1]).await, Ok(0));
     });
 }
+
+#[test]
+fn a_rotation_does_not_overlook_what_a_slow_member_knows() {
+    for_seeds_exactly(0..1, |world| async move {
+        let hosts = fleet(&world, 2, 0).await;
+        hosts[1].kill().await;
+        power_cycle(&hosts[..1]).await;
+        let newcomer = start(&world, 1, permanent);
+        world.sleep(SECOND).await;
+        join(&newcomer, &hosts[0]).await;
+        hosts[0].pause().await;
+        let resuming = async {
+            world.sleep(SECOND * 9 / 4).await;
+            hosts[0].resume().await;
+        };
+        assert_eq!(tokio::join!(rotate(&newcomer[0]), resuming).0, Err(RotationError::Members));
+        assert_eq!(Census::local(&newcomer[0].output()).absent, [hosts[1].name().into()]);
+    });
+}
