@@ -247,12 +247,11 @@ impl Node {
         local.check()?;
         let Local { name, address, bind_port, meta, versions, incarnation } = local;
         let alive = Alive { incarnation, node: &name, address, meta: &meta, versions };
-        let profile = Profile::of(&alive, address.port);
         let mut rng = Rng::new(seed);
         let mut node = Self {
             bind_port,
             now,
-            members: Members::new(profile, incarnation, rng.next(), now),
+            members: Members::new(Profile::of(&alive, address.port), incarnation, rng.next(), now),
             tombstones: Tombstones::default(),
             timers: Timers::default(),
             next_gossip: now,
