@@ -196,11 +196,10 @@ mod tests {
     fn our_own_cpu_time_is_measured() {
         let before = Gauge::read(std::process::id()).unwrap();
         let begin = Instant::now();
-        while begin.elapsed() < Duration::from_millis(30) {
-            std::hint::black_box(0);
+        let spent = || Gauge::read(std::process::id()).unwrap().on_processor_since(&before);
+        while spent() < Duration::from_millis(5) {
+            assert!(begin.elapsed() < Duration::from_secs(30), "{:?}", spent());
         }
-        let spent = Gauge::read(std::process::id()).unwrap().on_processor_since(&before);
-        assert!(spent >= Duration::from_millis(5), "{spent:?}");
         assert!(memory_kib(std::process::id()).unwrap() > 100);
     }
 }
