@@ -82,7 +82,6 @@ pub struct Plan {
 #[derive(Clone, Copy, Debug)]
 pub struct LeaveOnSignal {
     pub on_interrupt: bool,
-    #[cfg_attr(windows, expect(dead_code, reason = "Windows has no such signal"))]
     pub on_terminate: bool,
 }
 

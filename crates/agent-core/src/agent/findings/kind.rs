@@ -6,7 +6,6 @@ use crate::api::findings::Finding;
 macro_rules! kinds {
     ($($severity:literal: $($variant:ident = $name:literal),+;)+) => {
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-        #[cfg_attr(windows, expect(dead_code, reason = "free space is not read there"))]
         pub enum Kind {
             $($($variant,)+)+
         }
