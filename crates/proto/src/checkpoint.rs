@@ -48,6 +48,7 @@ impl Node {
                 &self.remembered,
                 &self.receipts,
                 &self.reprieves,
+                &self.delays,
             ))?);
             let firewalled = &self.closed_ports.firewalled;
             state.extend(postcard::to_stdvec(&(&self.surveys, &self.clones, firewalled))?);
@@ -67,7 +68,7 @@ impl Node {
             (node.neighbours, rest) = postcard::take_from_bytes(rest)?;
         }
         if version >= 8 {
-            ((node.remembered, node.receipts, node.reprieves), rest) =
+            ((node.remembered, node.receipts, node.reprieves, node.delays), rest) =
                 postcard::take_from_bytes(rest)?;
             (node.surveys, node.clones, node.closed_ports.firewalled) = postcard::from_bytes(rest)?;
         }

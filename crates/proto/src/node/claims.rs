@@ -400,6 +400,9 @@ impl Node {
         let asked = self.suspicions.get(&key).map(|suspicion| suspicion.asked.is_some());
         // Ping the suspect once more. A node must not declare a member dead that still answers it.
         if self.config.rules.verdicts == Verdicts::Asked && asked == Some(false) {
+            if self.grant_reprieve_without_ping(key) {
+                return self.wait_for_others(key);
+            }
             let seq = self.send_last_ping(key);
             self.try_port_again(key, seq);
             let last_ping = Some((self.now, seq));

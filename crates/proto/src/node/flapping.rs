@@ -185,7 +185,8 @@ impl Node {
         if has_died {
             self.flapping.died = Some(now);
         }
-        let loses_packets = is_accused && most_say(well) && answers <= FEW_ANSWERS;
+        let loses_packets =
+            is_accused && most_say(well) && answers <= FEW_ANSWERS && !self.is_starved();
         let reason = match (died_again, loses_packets) {
             (true, _) => Some(RestReason::Deaths),
             (false, true) => Some(RestReason::Loss),

@@ -23,7 +23,7 @@ impl Node {
     /// Sends queued claims to random members. Each member counts as one transmission.
     pub(super) fn on_gossip_tick(&mut self) {
         let is_late = self.is_gossip_late();
-        self.next_gossip = self.now + self.config.gossip_interval;
+        self.next_gossip = self.now + self.gossip_pause();
         if self.broadcasts.is_empty() {
             return;
         }

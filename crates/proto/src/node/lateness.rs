@@ -3,15 +3,23 @@
 
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
+
 use super::{Edition, Leaving, Node};
 use crate::members::MemberKey;
 use crate::timers::Timer;
-use crate::{Counter, Gossip, Lateness};
+use crate::{Counter, Gossip, Instant, Lateness};
 
 /// Shorter delays are the normal inaccuracy of timers.
 const MIN_LAG: Duration = Duration::from_millis(20);
 /// The health score from which a node counts as overloaded. One pause or one lost answer gives less.
 const OVERLOADED: u32 = 3;
+/// A node is starved if its last three delays fall within this many probe intervals.
+const STARVED_WITHIN: u32 = 20;
+
+/// The times of the last delays above a quarter of the probe interval, the latest first.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Delays([Option<Instant>; 3]);
 
 impl Node {
     /// Records how late our timers fired. A long pause counts against our own health.
@@ -31,6 +39,19 @@ impl Node {
         if self.config.rules.lateness == Lateness::DoubtsItself && lag > self.tolerated_lag() {
             self.compensate_for_pause(lag);
         }
+        if lag > self.config.probe_interval / 4 {
+            let [latest, earlier, _] = self.delays.0;
+            self.delays.0 = [Some(self.now), latest, earlier];
+        }
+    }
+
+    /// Returns whether this node keeps waiting for a CPU. Members often share the cause, so a
+    /// response that misses its timeout is then probably late, and not lost.
+    pub(super) fn is_starved(&self) -> bool {
+        let window = || self.config.probe_interval.saturating_mul(STARVED_WITHIN);
+        self.delays.0[2].is_some_and(|at| self.now.since(at) <= window())
+            && self.checks_concurrently()
+            && self.config.rules.lateness == Lateness::DoubtsItself
     }
 
     /// Returns the longest delay that leaves a probe enough time. It grows with the health score,
@@ -76,6 +97,16 @@ impl Node {
     /// its sender. Anything that only makes claims faster would then make them slower.
     pub(super) fn is_overloaded(&self) -> bool {
         self.awareness.score() >= OVERLOADED && self.edition >= Edition::V7
+    }
+
+    /// Returns the time until the next round of gossip. Fewer and fuller packets leave CPU time for
+    /// the members that have fallen behind, whose accusations would keep gossip going.
+    pub(super) fn gossip_pause(&self) -> Duration {
+        let usual = self.config.gossip_interval;
+        let is_slowed = self.is_starved()
+            && self.config.rules.gossip == Gossip::Adaptive
+            && self.leaving == Leaving::No;
+        if is_slowed { usual.max(self.config.probe_interval) } else { usual }
     }
 
     /// Returns whether the tick of gossip that is due comes so late that the processors are full.

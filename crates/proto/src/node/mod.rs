@@ -66,6 +66,7 @@ use exchanges::Purpose;
 use flapping::Flapping;
 use inquiries::{Inquiry, NameConflict};
 use joining::Comparison;
+use lateness::Delays;
 use leaving::Leaving;
 use links::Link;
 use neighbours::Neighbours;
@@ -189,6 +190,8 @@ pub struct Node {
     #[serde(skip)]
     pub(crate) reprieves: Reprieves,
     #[serde(skip)]
+    pub(crate) delays: Delays,
+    #[serde(skip)]
     pub(crate) wellness: Wellness,
     #[serde(skip)]
     pub(crate) flapping: Flapping,
@@ -243,8 +246,7 @@ impl Node {
     ///
     /// Returns the first invalid setting in `config` or `local`.
     pub fn new(config: Config, local: Local, seed: u64, now: Instant) -> Result<Self, ConfigError> {
-        config.check()?;
-        local.check()?;
+        config.check().and(local.check())?;
         let Local { name, address, bind_port, meta, versions, incarnation } = local;
         let alive = Alive { incarnation, node: &name, address, meta: &meta, versions };
         let mut rng = Rng::new(seed);
@@ -298,6 +300,7 @@ impl Node {
             surveys: Surveys::default(),
             clones: Clones::default(),
             reprieves: Reprieves::default(),
+            delays: Delays::default(),
             wellness: Wellness::default(),
             flapping: Flapping::default(),
             rests: Rests::default(),

@@ -126,7 +126,8 @@ impl Node {
         self.note_response();
         self.flapping.in_touch = Some(probe.sent);
         self.forget_origin(probe.target);
-        if !probe.unsent {
+        // Most probes succeed even in an overload, and a shorter one would accuse the next slow member.
+        if !probe.unsent && !self.is_starved() {
             self.improve_health();
         }
         self.end_probe();

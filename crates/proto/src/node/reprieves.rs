@@ -2,7 +2,8 @@
 //!
 //! Every node times a suspicion, and the first verdict spreads to all. A node's own health score is
 //! therefore no protection: even in an overloaded cluster, some node is always on time. Late
-//! refutations reveal the overload to all of them.
+//! refutations reveal the overload to all of them. A node that has just started has seen none, but
+//! notices its own delays.
 
 use std::collections::BTreeMap;
 
@@ -14,6 +15,8 @@ use crate::{Instant, Lateness};
 
 /// A late refutation counts for this many times the shortest suspicion.
 const MEMORY: u32 = 3;
+/// The approximate number of nodes that ping a suspect before each reprieve.
+const PINGERS: usize = 16;
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Reprieves {
@@ -48,9 +51,23 @@ impl Node {
             && self.config.rules.lateness == Lateness::DoubtsItself
     }
 
+    fn is_lenient(&self) -> bool {
+        (self.has_slow_members() || self.is_starved()) && self.config.pause_tolerance.is_none()
+    }
+
+    /// Returns whether a suspicion should run again instead of its last ping. The pings of a whole
+    /// cluster would fill a slow member's queue faster than it can respond.
+    pub(super) fn grant_reprieve_without_ping(&mut self, key: MemberKey) -> bool {
+        self.is_lenient()
+            && !self.was_refused(key)
+            && self.members.live() > PINGERS
+            && self.rng.index(self.members.live()) >= PINGERS
+            && self.grant_reprieve(key)
+    }
+
     /// Returns whether an expired suspicion should run for its minimum again.
     pub(super) fn grant_reprieve(&mut self, key: MemberKey) -> bool {
-        if !self.has_slow_members() || self.config.pause_tolerance.is_some() {
+        if !self.is_lenient() {
             return false;
         }
         // A confirmed suspicion may become as long as an unconfirmed one.

@@ -318,7 +318,7 @@ impl Node {
 
     /// Handles a member that did not answer, or did not finish its share in time.
     pub(super) fn on_spread_timeout(&mut self, ticket: u32) {
-        let is_overloaded = self.is_overloaded() || self.has_slow_members();
+        let is_overloaded = self.is_overloaded() || self.is_starved() || self.has_slow_members();
         let Some(assignment) = self.spreading.assignments.get_mut(&ticket) else { return };
         // A slow member still passes its share on, so each substitute doubles the work below it. Gossip
         // carries the claim too.

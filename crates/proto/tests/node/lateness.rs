@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use mingle_proto::{Command, Config, Counter, RequestId};
 use mingle_wire::native::{Native, Part, Spread, UrgentClaim};
-use mingle_wire::{Dead, Incarnation, Message, State, memberlist};
+use mingle_wire::{Dead, Incarnation, Message, State, Suspect, memberlist};
 
 use crate::world::{World, address, count, name};
 
@@ -40,6 +40,83 @@ fn a_node_that_is_always_late_still_declares_a_member_dead() {
     }
 }
 
+/// Makes the timers of the first node fire 600 ms late, this many times.
+fn delay(world: &mut World, times: u32) {
+    for _ in 0..times {
+        let due = world.nodes[0].poll_timeout().unwrap();
+        world.run_without(0, due.since(world.now) + 600 * MILLI);
+        world.run(20 * MILLI);
+    }
+}
+
+#[test]
+fn three_delays_keep_the_health_score_up_for_twenty_intervals() {
+    for (delays, is_raised) in [(2, false), (3, true)] {
+        let mut world = World::joined(4, &Config::lan());
+        delay(&mut world, delays);
+        world.run(12_000 * MILLI);
+        assert_eq!(world.nodes[0].health() > 0, is_raised, "after {delays} delays");
+        world.run(12_000 * MILLI);
+        assert_eq!(world.nodes[0].health(), 0);
+    }
+}
+
+#[test]
+fn a_starved_node_postpones_its_verdict_about_a_paused_or_unreachable_member() {
+    for is_reachable in [true, false] {
+        for (delays, state) in [(2, State::Dead), (3, State::Suspect)] {
+            let mut world = World::joined(2, &Config::lan());
+            delay(&mut world, delays);
+            world.up[1] = false;
+            world.set_rule(move |_, _, _| is_reachable);
+            world.run(14_000 * MILLI);
+            assert_eq!(world.state(0, 1), Some(state), "{delays} delays, {is_reachable}");
+            world.run(12_000 * MILLI);
+            assert_eq!(world.state(0, 1), Some(State::Dead));
+        }
+    }
+}
+
+#[test]
+fn a_starved_node_does_not_take_late_responses_for_packet_loss() {
+    for (delays, withdraws) in [(2, true), (3, false)] {
+        let mut world = World::joined(17, &Config::lan());
+        for accusation in 1..=3 {
+            world.run(6_000 * MILLI);
+            if accusation == 3 {
+                delay(&mut world, delays);
+                world.run(2_000 * MILLI);
+                world.far.extend((5..17).map(|node| (node, 400 * MILLI)));
+            }
+            let (incarnation, mut body) = (world.nodes[0].local_incarnation(), Vec::new());
+            Message::Suspect(Suspect { incarnation, node: "n0", from: "n1" }).encode(&mut body);
+            world.inject(0, address(1), &body);
+        }
+        world.run(1_000 * MILLI);
+        assert_eq!(world.nodes[0].rest().is_some(), withdraws, "after {delays} delays");
+    }
+}
+
+#[test]
+fn a_starved_node_gossips_once_in_a_probe_interval() {
+    for (delays, rounds) in [(2, 10), (3, 2)] {
+        let mut world = World::joined(8, &Config::lan());
+        delay(&mut world, delays);
+        world.packets.clear();
+        for change in 0..20 {
+            world.command(0, Command::SetMeta { request: RequestId(9), meta: &[change] });
+            world.run(100 * MILLI);
+        }
+        assert_eq!(gossip_of_the_first(&world).div_ceil(3), rounds, "after {delays} delays");
+    }
+}
+
+fn gossip_of_the_first(world: &World) -> usize {
+    let is_gossip =
+        |body: &[u8]| matches!(memberlist::messages(body).next(), Some(Ok(Message::Alive(_))));
+    world.packets.iter().filter(|(_, from, _, body)| *from == 0 && is_gossip(body)).count()
+}
+
 #[test]
 fn a_late_round_of_gossip_has_one_packet() {
     for (lag, packets) in [(40, 3), (60, 1)] {
@@ -50,10 +127,7 @@ fn a_late_round_of_gossip_has_one_packet() {
         world.run_without(0, due.since(world.now) + lag * MILLI);
         world.packets.clear();
         world.run(Duration::ZERO);
-        let is_gossip =
-            |body: &[u8]| matches!(memberlist::messages(body).next(), Some(Ok(Message::Alive(_))));
-        let sent = world.packets.iter().filter(|(_, from, _, body)| *from == 0 && is_gossip(body));
-        assert_eq!(sent.count(), packets, "after {lag} ms");
+        assert_eq!(gossip_of_the_first(&world), packets, "after {lag} ms");
     }
 }
 

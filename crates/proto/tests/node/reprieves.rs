@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use mingle_proto::{Change, Command, Config, RequestId};
-use mingle_wire::{Incarnation, Message, State, Suspect};
+use mingle_proto::{Change, Command, Config, Node, RequestId};
+use mingle_wire::{Incarnation, Message, State, Suspect, memberlist};
 
 use crate::world::{Carrier, World, address, name};
 
@@ -63,6 +63,20 @@ fn one_slow_member_a_configured_tolerance_and_a_closed_port_postpone_nothing() {
         verdict_after(&config(), [2, 3, 4], true, true),
     ];
     assert!(matches!(seconds, [..=12, ..=12, ..=6]), "{seconds:?}");
+}
+
+#[test]
+fn few_members_of_a_large_cluster_ping_a_suspect_before_its_reprieve() {
+    let mut world = World::joined(64, &config());
+    (2..5).for_each(|member| refute_late(&mut world, member));
+    world.packets.clear();
+    world.up[1] = false;
+    world.run(12 * SECOND);
+    assert!((2..64).all(|viewer| world.state(viewer, 1) == Some(State::Suspect)));
+    let is_ping = |body| matches!(memberlist::messages(body).next(), Some(Ok(Message::Ping(it))) if it.seq.0 >= Node::INQUIRIES);
+    let pings =
+        world.packets.iter().filter(|(.., to, body)| *to == address(1) && is_ping(body)).count();
+    assert!((8..32).contains(&pings), "{pings} pings");
 }
 
 #[test]

@@ -317,7 +317,9 @@ impl Answers {
                 self.answered.insert((host, probe.target), shown);
             }
         }
-        if let Some(outcome) = outcome {
+        if let Some(outcome) =
+            outcome.filter(|&it| it != ProbeOutcome::Answered || !step.is_starved)
+        {
             here.health.probed(config, node, outcome);
         }
         if let Some((seq, target, incarnation)) = next {

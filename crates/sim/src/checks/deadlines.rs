@@ -255,19 +255,23 @@ impl Host {
         down.chain(suspected).min()
     }
 
-    /// Lets suspicions outlast their last pings if two members have recently refuted late.
+    /// Lets suspicions outlast their last pings if the node is starved, or if two members have
+    /// recently refuted late.
     fn allow_reprieves(&mut self, step: &Handled<'_>) {
-        if !step.is_woken || self.suspicions.is_empty() || self.late_refutations.len() < 2 {
+        if !step.is_woken || self.suspicions.is_empty() {
             return;
         }
         let bounds = Bounds::of(step.node.config(), step.node.member_count());
         let memory = (bounds.least(bounds.wanted) + ROUNDING) * 3;
-        if self.late_refutations.values().filter(|&&at| step.shown.since(at) <= memory).count() < 2
-        {
+        let recent = self.late_refutations.values().filter(|&&at| step.shown.since(at) <= memory);
+        if recent.count() < 2 && !step.is_starved {
             return;
         }
+        let may_skip_ping = step.node.live_count() > 16;
         for suspicion in self.suspicions.values_mut() {
-            if suspicion.pinged.is_some_and(|at| step.shown >= at + suspicion.ping_timeout) {
+            if may_skip_ping
+                || suspicion.pinged.is_some_and(|at| step.shown >= at + suspicion.ping_timeout)
+            {
                 suspicion.has_rested = true;
                 suspicion.spare(step.shown);
                 self.first = None;

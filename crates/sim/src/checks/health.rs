@@ -2,8 +2,12 @@
 //! section IV-A). It scales the probe interval, so a wrong score makes a node accuse others too
 //! early or too late.
 
-use mingle_proto::{Config, Node};
+use std::collections::BTreeMap;
+use std::time::Duration;
 
+use mingle_proto::{Config, Instant, Lateness, Node};
+
+use super::lags::WORTH_NOTING;
 use super::results::{Checker, Results};
 
 /// The health score that a node should have.
@@ -54,5 +58,33 @@ impl Health {
         results.check(Checker::Health, is == must, || {
             format!("the node has a health score of {is}; expected {must} from its probes")
         });
+    }
+}
+
+/// The times at which each node was recently late by over a quarter of a probe interval.
+#[derive(Debug, Default)]
+pub(super) struct Delays(BTreeMap<u32, Vec<Instant>>);
+
+impl Delays {
+    pub(super) fn started(&mut self, host: u32) {
+        self.0.remove(&host);
+    }
+
+    /// Notes the delay of a step, and returns whether the node counts as starved.
+    pub(super) fn handled(
+        &mut self,
+        config: &Config,
+        host: u32,
+        lag: Duration,
+        shown: Instant,
+    ) -> bool {
+        if lag >= WORTH_NOTING && lag > config.probe_interval / 4 {
+            self.0.entry(host).or_default().push(shown);
+        }
+        let Some(times) = self.0.get_mut(&host) else { return false };
+        times.retain(|&at| shown.since(at) <= config.probe_interval.saturating_mul(20));
+        times.len() >= 3
+            && config.has_observers()
+            && config.rules.lateness == Lateness::DoubtsItself
     }
 }

@@ -172,7 +172,7 @@ impl Observer for Checks {
         }
         self.configs[host as usize].clone_from(node.config());
         self.incarnations.started(host, node);
-        self.progress.started(host);
+        self.progress.started(host, node);
         if !self.is_large {
             self.broadcasts.started(host, node);
             self.shadows.started(host, shown, node);
@@ -279,7 +279,7 @@ impl Observer for Checks {
         self.incarnations.handled(&mut self.results, host, node);
         bounds::handled(&mut self.results, node);
         self.requests.handled(&mut self.results, host, node.config());
-        Progress::handled(&mut self.results, shown, node);
+        self.progress.handled(&mut self.results, (host, self.is_woken), shown, node);
         if self.is_woken {
             self.progress.woken(&mut self.results, host, shown, node);
         }

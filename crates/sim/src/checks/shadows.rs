@@ -15,6 +15,7 @@ use super::corrections::Corrections;
 use super::deadlines::Deadlines;
 use super::fingerprints::Fingerprints;
 use super::gossip::Gossip;
+use super::health::Delays;
 use super::inquiries::{Acked, Inquiries};
 use super::lags::WORTH_NOTING;
 use super::links::Links;
@@ -43,6 +44,7 @@ pub(super) struct Shadows {
     due: Vec<Option<Instant>>,
     /// The health score of each node after its last step.
     scores: Vec<u32>,
+    delays: Delays,
     verdicts: Verdicts,
     refutations: Refutations,
     resurrection: Resurrection,
@@ -80,6 +82,8 @@ pub(super) struct Handled<'a> {
     pub(super) lag: Duration,
     /// The node's health score before this step.
     score: u32,
+    /// `true` if the node has been late repeatedly.
+    pub(super) is_starved: bool,
     pub(super) node: &'a Node,
 }
 
@@ -121,6 +125,7 @@ impl Shadows {
         self.pings.started(host, node);
         self.corrections.started(host, shown);
         self.links.started(host);
+        self.delays.started(host);
         self.refutations.started(host);
         self.rests.started(host, node);
         let host = host as usize;
@@ -343,7 +348,8 @@ impl Shadows {
         let (lag, is_woken) = (self.lag(host, shown), self.occasion == Occasion::Woken);
         let score = self.scores.get_mut(host as usize);
         let score = score.map_or(0, |score| std::mem::replace(score, node.health()));
-        let step = Handled { host, shown, is_woken, lag, score, node };
+        let is_starved = self.delays.handled(node.config(), host, lag, shown);
+        let step = Handled { host, shown, is_woken, lag, score, is_starved, node };
         if self.answers.is_refused() {
             self.verdicts.refused(host, shown);
         }

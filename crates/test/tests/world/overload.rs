@@ -153,7 +153,8 @@ fn overloaded_members_still_notice_a_power_cut() {
         let hosts = start(&world).await;
         overload(&world, &hosts, 20 * SECOND).await;
         hosts[0].power_cut().await;
-        overload(&world, &hosts[1..], MINUTE).await;
+        // Starved nodes wait six times the usual 5 s, and their own delays do not count.
+        overload(&world, &hosts[1..], 2 * MINUTE).await;
         let name = hosts[0].name();
         let has_noticed = |member: &Member| member.node.member(&name).unwrap().state == State::Dead;
         assert!(hosts[1..].iter().all(|host| host.is(has_noticed)));
