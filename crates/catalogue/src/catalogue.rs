@@ -199,6 +199,12 @@ impl Catalogue {
         self.isolation.set_isolated(false);
     }
 
+    /// Takes the node's health score. A higher score lowers the rate of requests, which could
+    /// otherwise sustain an overload in a large cluster.
+    pub fn handle_health(&mut self, score: u32) {
+        self.fetches.set_health(score, self.answering);
+    }
+
     /// Returns `true` if [`Catalogue::handle_contact`] would have an effect.
     #[must_use]
     pub const fn awaits_contact(&self) -> bool {
@@ -342,7 +348,7 @@ impl Catalogue {
         self.fetches.due().filter(|&due| due <= now)?;
         let seed = postcard::to_stdvec(&(&self.local, self.version(), self.counters.fetches));
         let random = usize::try_from(Hash::of(&seed.unwrap_or_default()).0 >> 32).unwrap_or(0);
-        let fetch = self.fetches.poll(now, random, |owners| {
+        let fetch = self.fetches.poll(now, random, self.answering, |owners| {
             let others = self.members.iter().filter(|(name, record)| {
                 can_ask(&self.local, name, record) && !owners.contains(*name)
             });

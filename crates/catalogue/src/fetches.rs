@@ -28,6 +28,10 @@ pub(crate) struct Fetches {
     last_wanted: Duration,
     /// `true` if a request has brought a list, and no other has started since.
     has_progressed: bool,
+    /// The last start or end of a request, unless that brought [`PLENTY`].
+    last_active: Option<Duration>,
+    /// The pause after that, while the node is overloaded.
+    pause: Duration,
 }
 
 #[derive(Debug, Default)]
@@ -66,6 +70,10 @@ const PLENTY: usize = MAX_HASHES / 2;
 /// The time after which the other hashes of a request are asked for elsewhere. Its member may be silent,
 /// and must not hide the services of others.
 const PATIENCE: Duration = Duration::from_millis(300);
+/// The pause between requests for each member, and each point of the health score above 1.
+const PAUSE_PER_POINT: Duration = Duration::from_millis(4);
+/// The number of members that turn to an owner when others lack its list. It doubles with each retry.
+const OWNER_ASKERS: usize = 64;
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 const LONGEST_PAUSE: Duration = Duration::from_secs(10);
 
@@ -77,6 +85,11 @@ impl Fetches {
     pub(crate) fn want(&mut self, now: Duration, hash: Hash, member: &Arc<str>) {
         self.last_wanted = now;
         self.missing.entry(hash).or_default().members.insert(Arc::clone(member));
+    }
+
+    pub(crate) fn set_health(&mut self, score: u32, peers: usize) {
+        let points = score.saturating_sub(1).saturating_mul(peers.try_into().unwrap_or(u32::MAX));
+        self.pause = LONGEST_PAUSE.min(PAUSE_PER_POINT * points);
     }
 
     pub(crate) fn is_asking(&self) -> bool {
@@ -114,6 +127,7 @@ impl Fetches {
 
     pub(crate) fn due(&self) -> Option<Duration> {
         let due = self.waiting().map(|(_, missing)| missing.due).min()?;
+        let due = self.last_active.map_or(due, |at| due.max(at + self.pause));
         let turn = self.paid_until.saturating_sub(INTERVAL * (BURST - 1));
         Some(due.max(if self.has_progressed { turn.min(self.last_wanted + QUIET) } else { turn }))
     }
@@ -121,10 +135,12 @@ impl Fetches {
     /// Returns the next request. The first attempt goes to the source, so that not all members dial the
     /// owner at once. `random` spreads the requests of all nodes. `other` returns a member with a
     /// catalogue besides the owners. It gets every second attempt, because this node may not reach them.
+    /// With many `peers` it gets more, because a slow owner would never catch up with all of them.
     pub(crate) fn poll(
         &mut self,
         now: Duration,
         random: usize,
+        peers: usize,
         other: impl FnOnce(&BTreeSet<Arc<str>>) -> Option<Arc<str>>,
     ) -> Option<Fetch> {
         let mut due = Vec::from_iter(self.waiting().filter(|(_, missing)| missing.due <= now));
@@ -134,15 +150,17 @@ impl Fetches {
         due.swap(0, first.unwrap_or(0));
         let Missing { members, source, failures, .. } = due[0].1;
         let owner = || members.iter().nth(random % members.len()).cloned();
+        let askers = OWNER_ASKERS << (failures / 2).saturating_sub(1).min(16);
+        let spares_owner = failures % 2 == 1 || random % peers.max(1) >= askers;
         let from = match failures {
             0 => source.clone(),
-            _ => (failures % 2 == 1).then(|| other(members)).flatten(),
+            _ => spares_owner.then(|| other(members)).flatten(),
         };
         let from = from.or_else(owner)?;
         let hashes = Vec::from_iter(due.iter().take(MAX_HASHES).map(|&(&hash, _)| hash));
         self.asked.insert(hashes[0], now);
         self.paid_until = (self.paid_until.max(now) + INTERVAL).min(now + INTERVAL * BURST);
-        self.has_progressed = false;
+        (self.has_progressed, self.last_active) = (false, Some(now));
         self.postpone(&hashes[1..], now + PATIENCE);
         Some(Fetch { from, hashes })
     }
@@ -152,6 +170,7 @@ impl Fetches {
         let took = now.saturating_sub(self.asked.remove(&fetch.hashes[0]).unwrap_or(now));
         let arrived = fetch.hashes.iter().filter(|hash| !self.wants(**hash)).count();
         self.has_progressed |= arrived > 0;
+        self.last_active = (arrived < PLENTY).then_some(now);
         if arrived >= PLENTY {
             self.paid_until = self.paid_until.saturating_sub(INTERVAL);
         } else {

@@ -356,6 +356,34 @@ fn slow_answers_cause_fewer_requests() {
 }
 
 #[test]
+fn the_rate_of_requests_follows_the_health_score() {
+    let mut script = Script::new(0);
+    (1..500).for_each(|port| script.announce(port.into(), Alive, &web(port + 80, Passing)));
+    let requests = [1, 3, 7, 0].map(|score| {
+        script.fetches.clear();
+        script.here.handle_health(score);
+        script.wait(60);
+        script.fetches.len()
+    });
+    assert!(matches!(requests, [110..=125, 15, 6, 110..=125]), "{requests:?}");
+}
+
+#[test]
+fn few_members_of_a_large_cluster_turn_to_a_slow_owner_at_first() {
+    let (mut script, mut early) = (Script::new(320), 0);
+    for port in 100..200 {
+        let tag = web(port, Passing).tag();
+        script.here.handle_member(script.now, Member::new("new", IP, Alive, tag.as_deref()));
+        script.here.handle_source("new", "m1");
+        script.fetches.clear();
+        script.wait(70);
+        let attempt = script.fetches.iter().position(|fetch| &*fetch.from == "new");
+        early += usize::from(attempt.expect("only the owner may have the list") == 2);
+    }
+    assert!((10..=30).contains(&early), "{early} of 100");
+}
+
+#[test]
 fn a_member_that_returns_after_a_goodbye_needs_no_request() {
     let mut script = Script::new(1);
     script.here.handle_goodbye(script.now, "m0");

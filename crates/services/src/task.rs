@@ -35,6 +35,7 @@ impl CodecRequest for Definitions {
 const TARGET: &str = "mingle::services";
 /// The most events in one turn.
 const MAX_EVENTS: usize = 1024;
+/// The timeout of a request. It grows with the health score, because a retry adds to an overload.
 const FETCH_WITHIN: Duration = Duration::from_secs(3);
 /// The longest time for which a request waits for lists that this node is fetching too.
 const HOLD: Duration = Duration::from_secs(2);
@@ -158,13 +159,16 @@ impl Task {
 
     async fn carry_out(&mut self) {
         let shared = Arc::clone(&self.shared);
+        let health = shared.cluster.health_score();
+        shared.lock().catalogue.handle_health(health);
         let next = || shared.lock().catalogue.poll_output(shared.now());
         while let Some(output) = next() {
             match output {
                 Output::Announce(tag) => announce(&shared, tag).await,
                 Output::Fetch(fetch) => {
                     let request = Definitions(fetch.hashes.clone());
-                    let within = FETCH_WITHIN + shared.cluster.allowance([&fetch.from]);
+                    let within =
+                        FETCH_WITHIN * health.max(1) + shared.cluster.allowance([&fetch.from]);
                     let asking =
                         shared.cluster.request(&*fetch.from, &request).stall_timeout(within);
                     self.fetches.spawn(async { (fetch, asking.await.unwrap_or_default()) });

@@ -48,6 +48,13 @@ impl Cluster {
         self.node.shared.published.isolation.subscribe()
     }
 
+    /// Returns the node's health score. This is for mingle's own crates, and may change with any version.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn health_score(&self) -> u32 {
+        self.node.shared.published.timeline.health()
+    }
+
     /// Returns the present rest, if this node stays out of the cluster because it kept failing and
     /// returning. It returns by itself when its network works again, or with [`Cluster::join`].
     ///
