@@ -69,3 +69,14 @@ pub(super) fn report(rows: &[Row<'_>]) -> Result<()> {
     ensure!(count(Verdict::Stale) == 0, "files have changed during the run; run it again");
     Ok(())
 }
+
+/// Returns the first panics and the end of a failed step's output. Other tests often run after the one
+/// that failed, and a CI service may keep only the end of the log.
+pub(super) fn excerpt(printed: &str) -> String {
+    const LINES: usize = 30;
+    let lines = Vec::from_iter(printed.lines().filter(|line| !line.is_empty()));
+    let end = lines.len().saturating_sub(LINES);
+    let panics = (0..end).filter(|&at| lines[at].contains(" panicked at "));
+    let messages = panics.flat_map(|at| lines[at..end].iter().take(4)).take(LINES);
+    Vec::from_iter(messages.chain(&lines[end..]).copied()).join("\n")
+}

@@ -11,13 +11,11 @@ use std::time::Instant;
 use anyhow::{Context as _, Result, ensure};
 
 use super::record::{Cost, Record};
-use super::report::{Row, Verdict};
+use super::report::{Row, Verdict, excerpt};
 use super::steps::Step;
 use super::{Options, Scope, inputs};
 use crate::shell::{command, output};
 
-/// The number of lines of a failed step that the report repeats.
-const REPEATED_LINES: usize = 30;
 /// After this many failed parts, the others would probably fail for the same reason.
 const MOST_FAILURES: usize = 8;
 
@@ -201,9 +199,7 @@ impl Runner<'_> {
             print!("{printed}");
         }
         let failure = (!has_passed).then(|| {
-            let lines = Vec::from_iter(printed.lines().filter(|line| !line.is_empty()));
-            let end = lines[lines.len().saturating_sub(REPEATED_LINES)..].join("\n");
-            format!("== {} failed; repeat it with: {line}\n{end}", step.name)
+            format!("== {} failed; repeat it with: {line}\n{}", step.name, excerpt(&printed))
         });
         Ok(([began.elapsed().as_secs_f64(), core], failure))
     }

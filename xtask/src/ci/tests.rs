@@ -166,6 +166,13 @@ fn the_report_repeats_the_end_of_a_failed_step() {
 }
 
 #[test]
+fn the_report_repeats_a_panic_from_before_the_end() {
+    let panic = "thread 'sums' panicked at sums.rs:1:1:\nnot equal\nleft: 1\nright: 2\n";
+    let excerpt = report::excerpt(&format!("first\n{panic}{}", "ok\n".repeat(99)));
+    assert_eq!(excerpt.strip_prefix(panic).map(|end| end.lines().count()), Some(30), "{excerpt}");
+}
+
+#[test]
 fn a_step_is_skipped_after_one_that_includes_it() {
     const PART: Step = step("part", "true", &[&["all", "part"]]);
     in_repository(|run, shell| {
