@@ -65,7 +65,8 @@ async fn a_short_message_of_every_length_arrives() {
         let receipt = nodes[0].publish(Target::others(), &sent).await.unwrap();
         assert!(receipt.is_complete() && next(&mut subscriber).await == sent, "{size}");
     }
-    let too_long = nodes[0].publish(Target::others(), &news(1, 64 << 20)).await;
+    let huge = News { number: 1, text: "x".repeat(64 << 20) };
+    let too_long = nodes[0].publish(Target::others(), &huge).await;
     assert!(too_long.unwrap_err().to_string().contains("at most 67108864 are allowed"));
 }
 

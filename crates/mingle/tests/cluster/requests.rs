@@ -34,6 +34,19 @@ impl Request for Other {
     type Response = ();
 }
 
+/// A long text, which is passed back and forth. A debug build encodes a `Vec<u8>` byte by byte, which
+/// can take until the deadline on a busy machine.
+#[derive(Debug, Serialize, Deserialize)]
+struct Relay {
+    hops: u8,
+    text: String,
+}
+
+impl Request for Relay {
+    const NAME: &'static str = "relay";
+    type Response = String;
+}
+
 async fn start(names: &[&str]) -> Vec<Cluster> {
     let mut nodes = Vec::new();
     for name in names {
@@ -106,7 +119,8 @@ async fn the_reason_says_whether_the_request_was_carried_out() {
     assert_eq!(why, NotSent::NoSubscriber { name: "double".into() });
 
     let mut requests = nodes[1].requests::<Double>();
-    let why = not_sent(nodes[0].request("b", &Double(vec![1; (64 << 20) + 1])).await);
+    let too_long = Relay { hops: 0, text: "x".repeat(64 << 20) };
+    let why = not_sent(nodes[0].request("b", &too_long).await.map(String::into_bytes));
     assert!(matches!(why, NotSent::TooLong { .. }), "{why}");
 
     // Nobody takes it in time.
@@ -201,19 +215,18 @@ async fn every_member_of_a_group_answers_once() {
 async fn two_nodes_that_request_from_each_other_do_not_block() {
     let nodes = start(&["a", "b"]).await;
     for (node, other) in [(&nodes[0], "b"), (&nodes[1], "a")] {
-        let mut requests = node.requests::<Double>();
+        let mut requests = node.requests::<Relay>();
         let node = node.clone();
         tokio::spawn(async move {
             while let Some(request) = requests.next().await {
                 let node = node.clone();
                 tokio::spawn(async move {
-                    let (depth, rest) = request.0.split_first().unwrap();
-                    let answer = match depth.checked_sub(1) {
-                        Some(depth) => {
-                            let next = Double([&[depth], rest].concat());
-                            node.request(other, &next).within(NEVER).await.unwrap()
+                    let text = request.text.clone();
+                    let answer = match request.hops.checked_sub(1) {
+                        Some(hops) => {
+                            node.request(other, &Relay { hops, text }).within(NEVER).await.unwrap()
                         }
-                        None => rest.to_vec(),
+                        None => text,
                     };
                     request.respond(&answer).unwrap();
                 });
@@ -226,9 +239,8 @@ async fn two_nodes_that_request_from_each_other_do_not_block() {
         let (node, to) = if i % 2 == 0 { (&nodes[0], "b") } else { (&nodes[1], "a") };
         let node = node.clone();
         calls.spawn(async move {
-            let payload = [vec![3], vec![i; 20_000]].concat();
-            let answer = node.request(to, &Double(payload)).within(NEVER).await;
-            assert_eq!(answer.unwrap(), vec![i; 20_000]);
+            let request = Relay { hops: 3, text: format!("{i:4}").repeat(5000) };
+            assert_eq!(node.request(to, &request).within(NEVER).await.unwrap(), request.text);
         });
     }
     soon(calls.join_all()).await;
