@@ -17,9 +17,14 @@ const OVERLOADED: u32 = 3;
 /// A node is starved if its last three delays fall within this many probe intervals.
 const STARVED_WITHIN: u32 = 20;
 
-/// The times of the last delays above a quarter of the probe interval, the latest first.
+/// The times at which our timers were late.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Delays([Option<Instant>; 3]);
+pub(crate) struct Delays {
+    /// The last delays above a quarter of the probe interval, the latest first.
+    long: [Option<Instant>; 3],
+    /// The last delay above a tenth of the probe interval.
+    last: Option<Instant>,
+}
 
 impl Node {
     /// Records how late our timers fired. A long pause counts against our own health.
@@ -40,16 +45,26 @@ impl Node {
             self.compensate_for_pause(lag);
         }
         if lag > self.config.probe_interval / 4 {
-            let [latest, earlier, _] = self.delays.0;
-            self.delays.0 = [Some(self.now), latest, earlier];
+            let [latest, earlier, _] = self.delays.long;
+            self.delays.long = [Some(self.now), latest, earlier];
         }
+        if lag > self.config.probe_interval / 10 {
+            self.delays.last = Some(self.now);
+        }
+    }
+
+    /// Returns whether this node has waited for a CPU within the length of the shortest suspicion.
+    pub(super) fn was_late(&self) -> bool {
+        self.delays.last.is_some_and(|at| self.now.since(at) <= self.suspicion_bounds().min)
+            && self.checks_concurrently()
+            && self.config.rules.lateness == Lateness::DoubtsItself
     }
 
     /// Returns whether this node keeps waiting for a CPU. Members often share the cause, so a
     /// response that misses its timeout is then probably late, and not lost.
     pub(super) fn is_starved(&self) -> bool {
         let window = || self.config.probe_interval.saturating_mul(STARVED_WITHIN);
-        self.delays.0[2].is_some_and(|at| self.now.since(at) <= window())
+        self.delays.long[2].is_some_and(|at| self.now.since(at) <= window())
             && self.checks_concurrently()
             && self.config.rules.lateness == Lateness::DoubtsItself
     }

@@ -52,7 +52,11 @@ impl Node {
     }
 
     fn is_lenient(&self) -> bool {
-        (self.has_slow_members() || self.is_starved()) && self.config.pause_tolerance.is_none()
+        // Among many nodes, a few always miss the stronger signs of an overload. One short delay is
+        // enough here, because it only matters if no other node is on time either.
+        let leaves_it_to_others = self.was_late() && self.members.live() > PINGERS;
+        (leaves_it_to_others || self.has_slow_members() || self.is_starved())
+            && self.config.pause_tolerance.is_none()
     }
 
     /// Returns whether a suspicion should run again instead of its last ping. The pings of a whole

@@ -79,6 +79,37 @@ fn few_members_of_a_large_cluster_ping_a_suspect_before_its_reprieve() {
     assert!((8..32).contains(&pings), "{pings} pings");
 }
 
+/// Pauses the second node, and briefly delays the others during its suspicion, except `on_time`.
+/// Returns the seconds for which the first node suspects it.
+fn verdict_after_delay(size: usize, delay: Duration, on_time: Option<usize>) -> u64 {
+    let mut world = World::joined(size, &config());
+    world.up[1] = false;
+    while world.state(0, 1) == Some(State::Alive) {
+        world.run(SECOND / 10);
+    }
+    let began = world.now;
+    world.run(2 * SECOND);
+    world.lags.extend((0..size).filter(|&node| Some(node) != on_time).map(|node| (node, delay)));
+    world.run(SECOND * 3 / 2);
+    world.lags.clear();
+    while world.state(0, 1) != Some(State::Dead) {
+        world.run(SECOND / 10);
+    }
+    world.now.since(began).as_secs()
+}
+
+#[test]
+fn a_large_cluster_waits_for_one_more_suspicion_if_none_of_its_nodes_is_on_time() {
+    let (short, long) = (SECOND / 20, SECOND / 5);
+    let seconds = [
+        verdict_after_delay(24, long, None),
+        verdict_after_delay(24, long, Some(2)),
+        verdict_after_delay(24, short, None),
+        verdict_after_delay(NODES, long, None),
+    ];
+    assert!(matches!(seconds, [10..=12, ..=6, ..=6, ..=4]), "{seconds:?}");
+}
+
 #[test]
 fn a_node_that_has_missed_a_refutation_gets_it_from_the_suspect() {
     let mut world = World::joined(NODES, &config());

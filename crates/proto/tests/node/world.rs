@@ -48,6 +48,8 @@ pub(crate) struct World {
     pub(crate) user_states: Vec<Vec<u8>>,
     /// Extra latency of a node, for messages to and from it.
     pub(crate) far: BTreeMap<usize, Duration>,
+    /// The delay with which a node's timers fire.
+    pub(crate) lags: BTreeMap<usize, Duration>,
     /// The connections that are refused, as the dialling node and the other one.
     pub(crate) refused: BTreeSet<(usize, usize)>,
     /// The address of a load balancer, and the node that it leads to.
@@ -92,6 +94,7 @@ impl World {
             wakes: Vec::new(),
             user_states: Vec::new(),
             far: BTreeMap::new(),
+            lags: BTreeMap::new(),
             refused: BTreeSet::new(),
             rule: Box::new(|_, _, _| true),
             balancer: None,
@@ -193,16 +196,20 @@ impl World {
         true
     }
 
+    fn wakes_at(&self, node: usize) -> Option<Instant> {
+        Some(self.nodes[node].poll_timeout()? + self.lags.get(&node).copied().unwrap_or_default())
+    }
+
     fn next_instant(&self, without: Option<usize>) -> Option<Instant> {
         let timers = (0..self.nodes.len())
             .filter(|&i| self.up[i] && Some(i) != without)
-            .filter_map(|i| self.nodes[i].poll_timeout());
+            .filter_map(|i| self.wakes_at(i));
         timers.chain(self.queue.keys().next().map(|&(at, _)| at)).min()
     }
 
     fn fire(&mut self, without: Option<usize>) {
         for i in (0..self.nodes.len()).filter(|&i| Some(i) != without) {
-            if self.up[i] && self.nodes[i].poll_timeout().is_some_and(|at| at <= self.now) {
+            if self.up[i] && self.wakes_at(i).is_some_and(|at| at <= self.now) {
                 self.wakes[i] += 1;
                 self.input(i, Input::Timeout);
             }

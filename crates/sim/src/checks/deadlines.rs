@@ -6,7 +6,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use mingle_proto::{Cause, Change, Config, Counter, Instant};
+use mingle_proto::{Cause, Change, Config, Counter, Instant, Lateness};
 use mingle_wire::{Incarnation, Message, State};
 
 use super::formulas::Bounds;
@@ -39,6 +39,8 @@ struct Host {
     health: u32,
     /// The time of each member's last refutation that took more than a probe interval.
     late_refutations: BTreeMap<NameId, Instant>,
+    /// The last time at which the node was late by over a tenth of a probe interval.
+    last_delay: Option<Instant>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -204,6 +206,11 @@ impl Deadlines {
         if step.doubts_itself() {
             host.grant(step.lag, step.shown, self.steps);
         }
+        let config = step.node.config();
+        if config.rules.lateness == Lateness::DoubtsItself && step.lag > config.probe_interval / 10
+        {
+            host.last_delay = Some(step.shown);
+        }
         for accusation in self.accusations.drain(..) {
             host.confirm(accusation, self.steps);
         }
@@ -255,19 +262,21 @@ impl Host {
         down.chain(suspected).min()
     }
 
-    /// Lets suspicions outlast their last pings if the node is starved, or if two members have
-    /// recently refuted late.
+    /// Lets suspicions outlast their last pings if the node is starved, if two members have
+    /// recently refuted late, or if the node was recently late in a large cluster.
     fn allow_reprieves(&mut self, step: &Handled<'_>) {
         if !step.is_woken || self.suspicions.is_empty() {
             return;
         }
         let bounds = Bounds::of(step.node.config(), step.node.member_count());
-        let memory = (bounds.least(bounds.wanted) + ROUNDING) * 3;
-        let recent = self.late_refutations.values().filter(|&&at| step.shown.since(at) <= memory);
-        if recent.count() < 2 && !step.is_starved {
+        let shortest = bounds.least(bounds.wanted) + ROUNDING;
+        let is_within = |at, times| step.shown.since(at) <= shortest * times;
+        let recent = self.late_refutations.values().filter(|&&at| is_within(at, 3));
+        let may_skip_ping = step.node.live_count() > 16;
+        let was_late = may_skip_ping && self.last_delay.is_some_and(|at| is_within(at, 1));
+        if recent.count() < 2 && !step.is_starved && !was_late {
             return;
         }
-        let may_skip_ping = step.node.live_count() > 16;
         for suspicion in self.suspicions.values_mut() {
             if may_skip_ping
                 || suspicion.pinged.is_some_and(|at| step.shown >= at + suspicion.ping_timeout)
