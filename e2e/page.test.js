@@ -23,7 +23,7 @@ test('all five members are shown as alive and in agreement', async ({ page, clus
 test('members that fail, come back and leave are shown with the reasons', async ({ page, cluster }) => {
   await openPage(page, cluster);
   await cluster.kill('c');
-  await expect(row(page, 'c')).toHaveAttribute('data-state', 'suspect');
+  // The suspicion lasts only for a second, so polling can miss it. The timeline keeps it.
   await expect(row(page, 'c')).toHaveAttribute('data-state', 'dead');
   await expect(entries(page).filter({ hasText: /c suspected: / })).toHaveCount(1);
   await expect(entries(page).filter({ hasText: /c dead: / })).toHaveCount(1);
