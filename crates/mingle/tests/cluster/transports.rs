@@ -218,6 +218,7 @@ mod tls {
     #[cfg(feature = "quic")]
     use mingle::transport::Quic;
     use mingle::transport::{Identity, IdentityError, Tls};
+    use mingle_proto::Lateness;
     use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 
     use super::*;
@@ -312,18 +313,23 @@ mod tls {
     async fn impostor_is_out<T: Transport>(transport: impl AsyncFn(Identity) -> T) {
         let folder = tempfile::tempdir().unwrap();
         let issuer = issue(folder.path());
+        // On a busy machine, nodes with such short intervals would keep postponing their verdicts.
+        let mut config = quick();
+        config.rules.lateness = Lateness::Ignored;
         let mut nodes: Vec<Cluster> = Vec::new();
         for (name, host) in [("a", "a"), ("b", "b"), ("other", "a")] {
             renew_for(folder.path(), &issuer, 4000, host);
             let identity = read(folder.path()).unwrap();
             assert_eq!(identity.is_for(name), name == host);
-            let builder = Cluster::builder(name).config(quick());
+            let builder = Cluster::builder(name).config(config.clone());
             let node = builder.start_on(transport(identity).await).unwrap();
             if let Some(first) = nodes.first() {
                 assert!(node.join([first.local_addr()]).await.succeeded());
             }
             nodes.push(node);
         }
+        let names_cause = || nodes[0].refused().iter().any(|it| it.remedy.contains("for its name"));
+        eventually("the certificate is rejected", names_cause).await;
         eventually("the impostor is out", || {
             state_of(&nodes[0], "other") == Some(State::Dead)
                 && state_of(&nodes[1], "a") == Some(State::Alive)
