@@ -1,7 +1,8 @@
 //! Tests of real nodes: in memory, on the loopback interface, and in a simulated world.
 //!
 //! All of them are one program, because linking takes longer than most of the tests. Tests that
-//! need the process for themselves are in `hostile.rs` and `many.rs`, next to this folder.
+//! need the process for themselves are in `hostile.rs` and `many.rs`, next to this folder. Tests that
+//! start processes are in `programs`.
 
 #![expect(clippy::unwrap_used, reason = "a test that panics has failed, as it should")]
 
@@ -20,7 +21,6 @@ mod deprecated;
 #[cfg(all(feature = "passphrase", feature = "xchacha"))]
 mod encryption;
 mod ephemeral;
-mod examples;
 mod failures;
 mod identity;
 mod kept;
@@ -31,8 +31,6 @@ mod message_streams;
 mod metadata;
 mod names;
 mod outages;
-#[cfg(unix)]
-mod processes;
 mod publish;
 #[cfg(all(feature = "quic", feature = "websocket"))]
 mod quic;

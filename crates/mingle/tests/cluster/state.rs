@@ -58,14 +58,13 @@ async fn a_restarted_node_begins_above_its_last_incarnation() {
     node.stop().await;
 }
 
-#[cfg(unix)]
+#[cfg(target_os = "linux")]
 #[tokio::test]
 async fn a_named_pipe_in_the_folder_is_refused() {
     for name in ["a.state", "mingle.lock"] {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join(name);
-        let status = std::process::Command::new("mkfifo").arg(&file).status().unwrap();
-        assert!(status.success());
+        rustix::fs::mkfifoat(rustix::fs::CWD, &file, 0o600.into()).unwrap();
         let error = alone(builder("a", folder.path())).unwrap_err();
         assert_eq!(error, StartError::StateNoFile { file });
     }

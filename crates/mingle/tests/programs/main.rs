@@ -1,4 +1,12 @@
 //! Runs the examples, and checks what they print.
+//!
+//! A child process holds copies of all our sockets until it has started. In the program `cluster`,
+//! these tests would therefore keep the ports of other tests in use.
+
+#![expect(clippy::unwrap_used, reason = "a test that panics has failed, as it should")]
+
+#[cfg(unix)]
+mod processes;
 
 use std::io::{BufRead, BufReader};
 use std::path::PathBuf;
@@ -6,7 +14,7 @@ use std::process::{Command, Stdio};
 
 /// Returns the program of an example. Builds it first if cargo has not, as with `cargo test
 /// --test`.
-pub(crate) fn path(name: &str) -> PathBuf {
+fn path(name: &str) -> PathBuf {
     let test = std::env::current_exe().unwrap();
     let target = test.parent().and_then(|deps| deps.parent()).unwrap();
     let path = target.join("examples").join(format!("{name}{}", std::env::consts::EXE_SUFFIX));

@@ -5,7 +5,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
-use crate::examples::path;
+use crate::path;
 
 /// A running example. It is killed when it is dropped.
 struct Process {
