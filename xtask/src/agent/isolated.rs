@@ -53,7 +53,9 @@ impl Isolated {
 
 fn unshare() -> Result<Command> {
     let unshare = |more: &[&str]| {
-        let mut command = Command::new("unshare");
+        // `unshare` and the first process inside ignore Ctrl-C, so they must end with this program.
+        let mut command = Command::new("setpriv");
+        command.args(["--pdeathsig", "KILL", "unshare"]);
         // With its own `/proc`, a check finds processes by the ids that they have inside.
         command.args(["--net", "--pid", "--mount-proc", "--fork", "--kill-child"]).args(more);
         command
