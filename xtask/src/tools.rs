@@ -27,6 +27,9 @@ pub(crate) fn install(tools: &[(&str, &str)]) {
         shell(apt.args(words).env("DEBIAN_FRONTEND", "noninteractive"))
     };
     let result = apt_lock().and_then(|_lock| {
+        // apt refuses to work if an earlier check was killed during an installation.
+        let mut dpkg = Command::new("dpkg");
+        shell(dpkg.args(["--configure", "--pending"]).env("DEBIAN_FRONTEND", "noninteractive"))?;
         install(&["-qq", "update"])?;
         install(&[&["-qq", "install", "-y", "--no-install-recommends"], &packages[..]].concat())
     });
