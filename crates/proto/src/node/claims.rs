@@ -506,7 +506,9 @@ impl Node {
         self.declare(key, State::Dead, incarnation, local.name(), evidence);
         if is_observed {
             let dead = Dead { incarnation, node: member.name(), from: local.name() };
-            self.spread_at_once(Message::Dead(dead), port_closed);
+            // Receivers do not check a closed port. But this node may be on the small side of a
+            // split, and its broadcast may arrive when that has healed.
+            self.spread_at_once(Message::Dead(dead), port_closed && !self.sees_outage());
         }
     }
 
@@ -589,6 +591,9 @@ impl Node {
                 } else if from == Self::WITHDRAWN && self.checks_concurrently() {
                     // A resting node ends connections without an ack, although its port is open.
                     self.closed_ports.forget_ended(key);
+                } else if state == State::Dead && self.is_limited(key) {
+                    // The sender did not vouch for the closed port, but this node has seen it.
+                    self.closed_ports.note_ended(key);
                 }
                 self.declare(key, state, incarnation, from, evidence);
             }

@@ -13,6 +13,7 @@ use super::writing::Intent;
 use super::{Edition, Node};
 use crate::law::{Belief, Judgement, judge};
 use crate::members::MemberKey;
+use crate::suspicion::Suspicion;
 use crate::timers::Timer;
 use crate::{Cause, Counter, Hearsay, Via};
 
@@ -34,7 +35,10 @@ pub(super) struct Verdict {
 impl Node {
     /// Returns whether a verdict about this member must be checked first.
     pub(super) fn is_surprising(&self, key: MemberKey, dead: &Dead<'_>) -> bool {
-        self.members.get(key).state == State::Alive
+        // After a split, an accusation and its verdict arrive together.
+        let is_new = |it: &Suspicion| self.now.since(it.started) < self.config.probe_timeout;
+        (self.members.get(key).state == State::Alive
+            || self.checks_concurrently() && self.suspicions.get(&key).is_some_and(is_new))
             && dead.from != Self::WITHDRAWN
             && self.config.rules.hearsay == Hearsay::Asked
             && self.edition >= Edition::V6

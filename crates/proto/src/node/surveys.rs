@@ -108,6 +108,17 @@ impl Node {
         self.surveys.is_isolated
     }
 
+    /// Returns whether a third of the members may be out of this node's reach: a survey misses them, or
+    /// has just ended without a result.
+    pub(super) fn sees_outage(&self) -> bool {
+        let is_alarmed = |it: &Survey| it.scope != Scope::Sample || it.shows_outage();
+        self.surveys.running.as_ref().is_some_and(is_alarmed) || self.are_surveys_paused()
+    }
+
+    fn are_surveys_paused(&self) -> bool {
+        self.surveys.paused_until.is_some_and(|until| self.now < until)
+    }
+
     /// Notes that a member has responded to a ping, directly or through a helper.
     pub(super) const fn note_response(&mut self) {
         (self.surveys.last_response, self.surveys.is_isolated) = (Some(self.now), false);
@@ -258,8 +269,7 @@ impl Node {
     }
 
     fn finish_sample(&mut self, sample: &Survey) {
-        let is_paused = self.surveys.paused_until.is_some_and(|until| self.now < until);
-        if sample.shows_outage() && !is_paused {
+        if sample.shows_outage() && !self.are_surveys_paused() {
             self.survey_all(Scope::All);
         } else if sample.has_response && self.is_isolated() {
             // A probe has failed since these responses.

@@ -90,7 +90,8 @@ impl Peer {
         let claims = [
             Message::Alive(Alive { incarnation, node, address, meta: &[], versions }),
             Message::Suspect(Suspect { incarnation, node, from: "other" }),
-            Message::Dead(Dead { incarnation, node, from: "other" }),
+            // The node would check another verdict first.
+            Message::Dead(Dead { incarnation, node, from: Node::WITHDRAWN }),
             Message::Dead(Dead { incarnation, node, from: node }),
         ];
         for claim in &claims[..=state as usize] {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use mingle_proto::{Change, Config, Counter, Hearsay, Rules};
 use mingle_wire::{Dead, Message, State};
 
-use crate::world::{World, address, count, name};
+use crate::world::{Carrier, World, address, count, name};
 
 const MS: Duration = Duration::from_millis(1);
 
@@ -47,4 +47,27 @@ fn with_the_rule_of_memberlist_it_is_believed_at_once() {
     let mut world = World::joined(8, &Config { rules, ..Config::lan() });
     spread_verdict(&mut world);
     assert_eq!(world.changes(2, 1), [Change::Failed]);
+}
+
+/// A wrong key or a rejecting firewall makes each side believe that the other's processes have ended.
+#[test]
+fn the_verdicts_of_a_minority_remove_no_member_when_a_split_heals() {
+    for (size, minority) in [(8, 2), (24, 2), (24, 5), (24, 8)] {
+        for length in (1000..4000).step_by(100) {
+            let mut world = World::joined(size, &Config::lan());
+            let is_across = move |one, other| (one < minority) != (other < minority);
+            let pairs = (0..size).flat_map(|one| (0..size).map(move |other| (one, other)));
+            world.refused.extend(pairs.filter(|&(one, other)| is_across(one, other)));
+            world.set_rule(move |from, to, it| it == Carrier::Stream || !is_across(from, to));
+            world.run(length * MS);
+            world.refused.clear();
+            world.heal();
+            world.run(10_000 * MS);
+            for viewer in minority..size {
+                let has_failed = |&of: &usize| world.changes(viewer, of).contains(&Change::Failed);
+                let victim = (minority..size).find(has_failed);
+                assert_eq!(victim, None, "at {viewer}, {minority} of {size} for {length} ms");
+            }
+        }
+    }
 }
