@@ -54,6 +54,8 @@ pub struct Counters {
     pub definitions: usize,
     /// The lists that live members announce, and that have not arrived.
     pub missing: usize,
+    /// Those of them for which at least two requests have failed.
+    pub overdue: usize,
     /// The requests for definitions.
     pub fetches: u64,
     /// Those that did not bring the list that their member should have had.
@@ -340,6 +342,7 @@ impl Catalogue {
         Counters {
             definitions: self.definitions.len(),
             missing: self.fetches.len(),
+            overdue: self.fetches.overdue(),
             ..self.counters
         }
     }

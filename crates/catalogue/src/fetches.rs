@@ -82,6 +82,11 @@ impl Fetches {
         self.missing.len()
     }
 
+    /// The first request may have gone to a member that only passed the tag on.
+    pub(crate) fn overdue(&self) -> usize {
+        self.missing.values().filter(|missing| missing.failures >= 2).count()
+    }
+
     pub(crate) fn want(&mut self, now: Duration, hash: Hash, member: &Arc<str>) {
         self.last_wanted = now;
         self.missing.entry(hash).or_default().members.insert(Arc::clone(member));

@@ -258,6 +258,20 @@ fn bad_tags_and_definitions_that_were_not_asked_for_are_counted() {
 }
 
 #[test]
+fn a_list_is_overdue_only_after_its_own_requests_have_failed() {
+    let mut here = Catalogue::new("here", IP, 1);
+    here.handle_member(Duration::ZERO, Member::new("a", IP, Alive, Some("00ff.p")));
+    for (now, overdue) in [(Duration::ZERO, 0), (Duration::from_secs(1), 1)] {
+        let Some(Output::Fetch(fetch)) = here.poll_output(now) else { panic!("no fetch") };
+        here.handle_definitions(now, &fetch, Vec::new());
+        assert_eq!(here.counters().overdue, overdue);
+    }
+    here.handle_member(Duration::from_secs(2), Member::new("a", IP, Alive, Some("00fe.p")));
+    let counters = here.counters();
+    assert_eq!((counters.missing, counters.fetches_failed, counters.overdue), (1, 2, 0));
+}
+
+#[test]
 fn a_member_that_does_not_answer_delays_the_definitions_of_others_only_briefly() {
     let mut script = Script::new(0);
     for (name, port) in [("a", 1), ("b", 2), ("c", 3)] {

@@ -113,7 +113,7 @@ impl Catalogue {
             )
         });
         let counters = self.services.counters();
-        let missing = (counters.missing > 0 && counters.fetches_failed > 0).then(|| {
+        let missing = (counters.overdue > 0).then(|| {
             format!(
                 "service definitions have not arrived ({} in all), so their instances are old or \
                  missing; if this persists, check that TCP connections reach their members",
