@@ -44,6 +44,10 @@ const ROUNDS: usize = 8;
 const STEPS: usize = 5;
 /// The time in which the tasks of vanished clients and unused threads end.
 const IDLE: Duration = Duration::from_secs(10);
+/// Longer than an agent keeps an idle session or stream.
+const TIMEOUTS: Duration = Duration::from_secs(130);
+/// The time for which the agents keep dialling a killed visitor.
+const REAPING: Duration = Duration::from_secs(300);
 /// The number of concurrent clients of each agent in [`ASKED`].
 const CLIENTS: usize = 6;
 
@@ -94,14 +98,11 @@ fn soak(transport: Transport) -> Result<Record> {
     let mut soak = Soak { programs: Programs::start(&stage)?, stage, record, stalled };
     for lap in 0..=LAPS {
         println!("{transport:9} lap {lap} of {LAPS} begins after {} s", start.elapsed().as_secs());
-        if lap == 2 {
-            soak.record.note("rest", flapping::rest(&soak.stage));
-        }
-        (lap * ROUNDS..).take(ROUNDS).try_for_each(|round| soak.round(round))?;
-        soak.settle()?;
-        match lap {
-            0 => soak.record.end_warm_up(),
-            _ => soak.record.end_lap(ROUNDS * STEPS * CLIENTS * operations().count()),
+        if let Err(error) = soak.lap(lap) {
+            let error = error.context(format!("see {}", soak.stage.keep_files().display()));
+            // The other clusters may run for another hour.
+            println!("{transport:9} has failed: {error:#}");
+            return Err(error);
         }
     }
     soak.stage.ensure_sound()?;
@@ -116,6 +117,39 @@ struct Soak {
 }
 
 impl Soak {
+    fn lap(&mut self, lap: usize) -> Result<()> {
+        if lap == 2 {
+            self.record.note("rest", flapping::rest(&self.stage));
+        }
+        (lap * ROUNDS..).take(ROUNDS).try_for_each(|round| self.round(round))?;
+        self.settle()?;
+        let per_lap = ROUNDS * STEPS * CLIENTS * operations().count();
+        // The verdict compares these two laps. The faster a lap was, the more connections to ended
+        // agents are still waiting for their timeouts. Waiting removes those, but no leak.
+        if lap == 1 {
+            self.watch(TIMEOUTS, |_| false)?;
+        } else if lap == LAPS {
+            self.watch(TIMEOUTS, |_| false)?;
+            self.watch(REAPING, |record| !record.has_grown((LAPS - 1) * per_lap))?;
+        }
+        match lap {
+            0 => self.record.end_warm_up(),
+            _ => self.record.end_lap(per_lap),
+        }
+        Ok(())
+    }
+
+    /// Measures the idle agents once a second, for at most this time.
+    fn watch(&mut self, time: Duration, is_done: impl Fn(&Record) -> bool) -> Result<()> {
+        let start = Instant::now();
+        while start.elapsed() < time && !is_done(&self.record) {
+            interrupt::ensure_not_interrupted()?;
+            thread::sleep(Duration::from_secs(1));
+            self.measure()?;
+        }
+        Ok(())
+    }
+
     fn round(&mut self, round: usize) -> Result<()> {
         for step in (round * STEPS..).take(STEPS) {
             interrupt::ensure_not_interrupted()?;

@@ -1,7 +1,7 @@
 //! Soak tests: five agents use every feature in a loop, and their costs must not grow.
 //!
 //! The long form mixes all operations with restarts and failovers. The short form runs one kind at a
-//! time. Both count operations instead of time, so the speed of the machine does not matter.
+//! time. Both count operations instead of time, and wait for timeouts, so the speed of the machine does not matter.
 
 mod churn;
 mod count;

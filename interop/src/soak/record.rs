@@ -134,6 +134,14 @@ impl Record {
         Ok(())
     }
 
+    /// Returns whether a cost has grown by more than this number of operations allows.
+    pub(super) fn has_grown(&self, operations: usize) -> bool {
+        let mut costs = self.costs.values().flat_map(|costs| costs.iter().zip(&COSTS));
+        costs.any(|(floors, cost)| {
+            floors.as_ref().is_some_and(|it| it.growth() > (cost.allowance)(operations as f64))
+        })
+    }
+
     pub(super) fn print_heading() {
         print!("\n{:17}", "last floor, and");
         COSTS.iter().for_each(|cost| print!("{:>16}", cost.name));

@@ -1,7 +1,7 @@
 //! The cluster of a soak test.
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
@@ -102,6 +102,12 @@ impl Stage {
     /// Returns the folder with the state and the recording of an agent.
     pub(super) fn files_of(&self, name: &str) -> PathBuf {
         self.folder.path().join(name)
+    }
+
+    /// Keeps the logs and the state of all agents after the test, and returns their folder.
+    pub(super) fn keep_files(&mut self) -> &Path {
+        self.folder.disable_cleanup(true);
+        self.folder.path()
     }
 
     /// Restarts a voter with its state.
