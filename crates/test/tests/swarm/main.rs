@@ -95,7 +95,7 @@ impl Drop for PlanOnFailure {
 
 /// Returns the numbers of operations that succeeded.
 async fn swarm(world: World, plan: Plan) -> Counts {
-    world.set_time_limit(plan.profile.scale(1200));
+    world.set_time_limit(plan.profile.scale(1500));
     let site = Rc::new(found(Rc::new(Conditions::new(world, plan))).await);
     let observing = spawn_local(observe(Rc::clone(&site)));
     work_until_all_succeed(&site).await;

@@ -26,6 +26,8 @@ const SPARE_TASKS: usize = 4;
 const IDLE_SESSION: Duration = Duration::from_secs(35);
 /// The longest time for which a node keeps the session of a machine that has lost power.
 const DEAD_SESSION: Duration = Duration::from_secs(240);
+/// The time for which a store keeps the entries of an interrupted download, so that it can resume.
+const SNAPSHOT: Duration = Duration::from_secs(300);
 /// About twice the largest usual heap of a member, its store, a voter's database cache, and a peer.
 const OWN_HEAP: usize = 1_000_000;
 const STORE_HEAP: usize = 800_000;
@@ -34,7 +36,10 @@ const HEAP_PER_PEER: usize = 60_000;
 
 /// Kills all processes, because only that shows how much of the heap each one has.
 pub(crate) async fn check(site: &Site) {
-    site.world.sleep(IDLE_SESSION).await;
+    // On a slow link, a member may cancel a download before it has learnt how to release it.
+    let has_snapshots =
+        site.plan.topology.is_distant() && site.fleets[0].uses(Feature::needs_store);
+    site.world.sleep(if has_snapshots { SNAPSHOT } else { IDLE_SESSION }).await;
     let slots = site.claim(usize::MAX, |_| true);
     let peers = slots.len() - 1;
     let has_spares = site.plan.voters > 0 && site.plan.topology.is_distant();
