@@ -108,11 +108,14 @@ impl Node {
         self.surveys.is_isolated
     }
 
-    /// Returns whether a third of the members may be out of this node's reach: a survey misses them, or
-    /// has just ended without a result.
+    /// Returns whether a third of the members may be out of this node's reach: they are suspect or
+    /// recently gone, a survey misses them, or one has just ended without a result.
     pub(super) fn sees_outage(&self) -> bool {
         let is_alarmed = |it: &Survey| it.scope != Scope::Sample || it.shows_outage();
-        self.surveys.running.as_ref().is_some_and(is_alarmed) || self.are_surveys_paused()
+        let down = self.members.size() - self.members.live() + self.suspicions.len();
+        down >= 2 && 3 * down >= self.members.size()
+            || self.surveys.running.as_ref().is_some_and(is_alarmed)
+            || self.are_surveys_paused()
     }
 
     fn are_surveys_paused(&self) -> bool {

@@ -52,8 +52,11 @@ fn with_the_rule_of_memberlist_it_is_believed_at_once() {
 /// A wrong key or a rejecting firewall makes each side believe that the other's processes have ended.
 #[test]
 fn the_verdicts_of_a_minority_remove_no_member_when_a_split_heals() {
-    for (size, minority) in [(8, 2), (24, 2), (24, 5), (24, 8)] {
-        for length in (1000..4000).step_by(100) {
+    let small = [(8, 2), (24, 2), (24, 5), (24, 8)].map(|it| (it, (1000..4000).step_by(100)));
+    // Here a second survey accuses the last members, and ends before their verdicts.
+    let large = ((140, 2), (5000..9000).step_by(500));
+    for ((size, minority), lengths) in [large].into_iter().chain(small) {
+        for length in lengths {
             let mut world = World::joined(size, &Config::lan());
             let is_across = move |one, other| (one < minority) != (other < minority);
             let pairs = (0..size).flat_map(|one| (0..size).map(move |other| (one, other)));
