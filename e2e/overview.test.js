@@ -113,6 +113,10 @@ test.describe('in a simulated cluster', () => {
     ]);
     await expect(summaryRow(page, 'members', 'node-1').locator('.verdict')).toHaveText('critical');
     await expect(page.locator('img, b')).toHaveCount(0);
+    // The two problems without a link look the same, and a redraw must keep both.
+    invented.setState(4, 'suspect');
+    await expect(page.locator('#health')).toHaveText('10 problems');
+    await expect(problems(page)).toHaveCount(10);
   });
 
   test('nothing looks healthy while the checks are unknown', async ({ page, invent }) => {

@@ -64,9 +64,14 @@ export function arrange(parent, nodes) {
  * @param {HTMLElement[]} nodes
  */
 export function showChildren(parent, nodes) {
-  const before = [...parent.children];
+  const unused = [...parent.children];
+  const children = nodes.map((node) => {
+    // Two nodes can be equal, and each needs its own child.
+    const place = unused.findIndex((old) => old.isEqualNode(node));
+    return place < 0 ? node : unused.splice(place, 1)[0];
+  });
   const target = document.activeElement.getAttribute('href');
-  if (!arrange(parent, nodes.map((node) => before.find((old) => old.isEqualNode(node)) ?? node))) return;
+  if (!arrange(parent, children)) return;
   const links = [...parent.querySelectorAll('a')];
   (links.find((link) => link.getAttribute('href') === target) ?? links[0])?.focus({ preventScroll: true });
 }
