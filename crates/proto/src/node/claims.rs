@@ -125,7 +125,7 @@ impl Node {
         }
         match judgement {
             Judgement::Adopt => {
-                self.note_refutation(key);
+                self.note_refutation(key, alive.incarnation);
                 self.adopt_alive(key, alive, port, via);
             }
             Judgement::Known | Judgement::Stale => self.on_old_alive(key, alive, port, via),

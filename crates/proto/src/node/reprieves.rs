@@ -7,6 +7,7 @@
 
 use std::collections::BTreeMap;
 
+use mingle_wire::Incarnation;
 use serde::{Deserialize, Serialize};
 
 use super::Node;
@@ -17,6 +18,9 @@ use crate::{Instant, Lateness};
 const MEMORY: u32 = 3;
 /// The approximate number of nodes that ping a suspect before each reprieve.
 const PINGERS: usize = 16;
+/// A slow member raises its incarnation in a few single steps. A restarted one takes it from the
+/// clock, and was silent because it was down.
+const MOST_STEPS: u32 = 8;
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Reprieves {
@@ -34,9 +38,10 @@ impl Reprieves {
 
 impl Node {
     /// Notes that a member has announced itself, before that ends its suspicion.
-    pub(super) fn note_refutation(&mut self, key: MemberKey) {
+    pub(super) fn note_refutation(&mut self, key: MemberKey, claimed: Incarnation) {
         let Some(suspicion) = self.suspicions.get(&key) else { return };
-        if self.now.since(suspicion.started) > self.config.probe_interval {
+        let steps = claimed.get().saturating_sub(self.members.get(key).incarnation.get());
+        if self.now.since(suspicion.started) > self.config.probe_interval && steps <= MOST_STEPS {
             let [latest, earlier] = self.reprieves.late;
             let other = latest.filter(|&(member, _)| member != key).or(earlier);
             self.reprieves.late = [Some((key, self.now)), other];

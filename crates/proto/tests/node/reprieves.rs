@@ -65,6 +65,35 @@ fn one_slow_member_a_configured_tolerance_and_a_closed_port_postpone_nothing() {
     assert!(matches!(seconds, [..=12, ..=12, ..=6]), "{seconds:?}");
 }
 
+/// Lets three suspects return late, with incarnations that are this much higher, and then stops the
+/// second node. Returns the seconds for which the first node suspects it.
+fn verdict_after_returns(steps: u32) -> u64 {
+    let mut world = World::joined(NODES, &config());
+    for member in 2..5 {
+        let earlier = world.nodes[member].local_incarnation();
+        world.up[member] = false;
+        accuse(&mut world, 0, member, earlier);
+        world.run(2 * SECOND);
+        world.up[member] = true;
+        // A new process would have seen no other return, and its verdict would end the test early.
+        accuse(&mut world, member, member, Incarnation::new(earlier.get() + steps - 1).unwrap());
+        world.run(SECOND / 2);
+    }
+    world.up[1] = false;
+    let (began, incarnation) = (world.now, world.nodes[1].local_incarnation());
+    accuse(&mut world, 0, 1, incarnation);
+    while world.state(0, 1) != Some(State::Dead) {
+        world.run(SECOND / 10);
+    }
+    world.now.since(began).as_secs()
+}
+
+#[test]
+fn suspects_that_return_after_a_restart_postpone_nothing() {
+    let seconds = [1, 60].map(verdict_after_returns);
+    assert!(matches!(seconds, [8..=13, ..=4]), "{seconds:?}");
+}
+
 #[test]
 fn few_members_of_a_large_cluster_ping_a_suspect_before_its_reprieve() {
     let mut world = World::joined(64, &config());
