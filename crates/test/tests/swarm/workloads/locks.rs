@@ -276,12 +276,14 @@ async fn check_short_outage(site: &Site) {
 /// Checks that a partitioned holder learns that it has lost its lock.
 async fn check_long_outage(site: &Site) {
     let slot = site.pick(&site.slots_of(&site.fleets[0])).unwrap();
-    let take = async |member: &Member| member.council().lock("long").ttl(2 * SECOND).await;
+    // A lease counts from its request, which may cross a slow link to the leader and again to a majority.
+    let ttl = 2 * SECOND + 4 * site.plan.topology.round_trip();
+    let take = async move |member: &Member| member.council().lock("long").ttl(ttl).await;
     let lock = slot.call(take).await.unwrap();
     // The only voter of a council keeps its lock.
     let wait = slot.call(async move |_| {
-        let is_told = timeout(3 * SECOND, lock.lost()).await.is_ok();
+        let is_told = timeout(ttl + SECOND, lock.lost()).await.is_ok();
         assert!(is_told || lock.is_held(), "a lock has expired, and its holder was not told");
     });
-    tokio::join!(site.during_fault(isolate(site, &slot, 3 * SECOND)), wait);
+    tokio::join!(site.during_fault(isolate(site, &slot, ttl + SECOND)), wait);
 }
