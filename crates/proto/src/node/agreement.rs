@@ -77,6 +77,15 @@ impl Node {
         }
     }
 
+    /// Exchanges views with a member that no longer reports its view, because it has forgotten this
+    /// node. After a quick restart without state, a cluster's only seed has nobody else to ask.
+    pub(super) fn on_missing_view_note(&mut self, key: MemberKey) {
+        let has_reported = self.members.get(key).reported_view != ReportedView::Nothing;
+        if has_reported && self.edition >= Edition::V8 {
+            self.reconcile(key);
+        }
+    }
+
     /// Decides whether to skip the periodic exchange that is due. It would change nothing if the
     /// view is settled, every live member reports its view, and the latest reports all matched
     /// ours. Application state travels only with views, so it prevents skipping.

@@ -118,6 +118,8 @@ impl Node {
         self.succeed(&probe);
         if let Some(note) = note {
             self.on_view_note(target, note);
+        } else if reports_view && from == place {
+            self.on_missing_view_note(target);
         }
     }
 

@@ -171,6 +171,17 @@ fn restart(world: &mut World, node: usize) {
 }
 
 #[test]
+fn a_member_that_restarts_unnoticed_without_state_or_seeds_gets_the_view_at_once() {
+    for size in [2, 8, 40] {
+        let mut world = World::joined(size, &Config::lan());
+        world.run(30 * SECOND);
+        restart(&mut world, 0);
+        world.run(3 * SECOND);
+        assert!(world.all_see_all(), "with {size} members");
+    }
+}
+
+#[test]
 fn a_seed_that_answered_without_being_a_member_is_tried_again() {
     let mut world = World::new(3, &Config::lan());
     world.join(2, 1);
