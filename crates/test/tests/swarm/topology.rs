@@ -73,6 +73,12 @@ impl Topology {
         self.latency * 2 * u32::try_from(self.sites - 1).unwrap() + self.queue
     }
 
+    /// Raises a TTL that is too short for the links. A renewal may cross the slowest one to the
+    /// leader and again to a majority, and must take less than half of the lease.
+    pub(crate) fn usable_ttl(&self, ttl: Duration) -> Duration {
+        ttl.max(5 * self.round_trip())
+    }
+
     /// Returns the time that a new stream needs to open, and to gain speed for a long message.
     pub(crate) fn transit(&self) -> Duration {
         15 * self.round_trip()

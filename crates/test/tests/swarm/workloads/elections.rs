@@ -60,8 +60,7 @@ impl Elections {
     async fn campaign(&self, member: &Member) {
         let fleet = &member.fleet;
         let group = if fleet.chance(60) { EVERYONE } else { member.run.identity.role };
-        // A lease of only two round trips cannot be renewed in time.
-        let ttl = fleet.time(2000..=5000).max(5 * fleet.plan.topology.round_trip());
+        let ttl = fleet.plan.topology.usable_ttl(fleet.time(2000..=5000));
         let campaign = election(member, group).campaign().ttl(ttl);
         let lead = match timeout(fleet.time(100..=8000), campaign.value(member.name())).await {
             Ok(Ok(lead)) => Rc::new(lead),

@@ -55,7 +55,8 @@ impl Jobs {
             self.skip(member, asked);
             return Ok(());
         }
-        let lock = council.lock("job").ttl(4 * SECOND).await?;
+        let ttl = fleet.plan.topology.usable_ttl(4 * SECOND);
+        let lock = council.lock("job").ttl(ttl).await?;
         let Some(slot) = council.begin_run(lock.ticket(), asked).await? else {
             self.skip(member, asked);
             return Ok(());

@@ -126,7 +126,7 @@ impl Workload for Locks {
 impl Locks {
     async fn contend(&self, member: &Member) {
         let (fleet, name) = (&member.fleet, member.fleet.pick(&NAMES).unwrap());
-        let (ttl, asked) = (fleet.time(2000..=8000), fleet.now());
+        let (ttl, asked) = (fleet.plan.topology.usable_ttl(fleet.time(2000..=8000)), fleet.now());
         let request = member.council().lock(name).ttl(ttl);
         let request = if fleet.chance(40) { request.no_wait() } else { request };
         let lock = match timeout(fleet.time(100..=10_000), request).await {
@@ -276,8 +276,7 @@ async fn check_short_outage(site: &Site) {
 /// Checks that a partitioned holder learns that it has lost its lock.
 async fn check_long_outage(site: &Site) {
     let slot = site.pick(&site.slots_of(&site.fleets[0])).unwrap();
-    // A lease counts from its request, which may cross a slow link to the leader and again to a majority.
-    let ttl = 2 * SECOND + 4 * site.plan.topology.round_trip();
+    let ttl = site.plan.topology.usable_ttl(2 * SECOND);
     let take = async move |member: &Member| member.council().lock("long").ttl(ttl).await;
     let lock = slot.call(take).await.unwrap();
     // The only voter of a council keeps its lock.
