@@ -77,11 +77,12 @@ impl Node {
         }
     }
 
-    /// Exchanges views with a member that no longer reports its view, because it has forgotten this
+    /// Exchanges views with a member that does not report its view, because it does not know this
     /// node. After a quick restart without state, a cluster's only seed has nobody else to ask.
     pub(super) fn on_missing_view_note(&mut self, key: MemberKey) {
+        // During joins, a member that has never reported may just not know this node yet.
         let has_reported = self.members.get(key).reported_view != ReportedView::Nothing;
-        if has_reported && self.edition >= Edition::V8 {
+        if (has_reported || self.is_settled()) && self.edition >= Edition::V8 {
             self.reconcile(key);
         }
     }

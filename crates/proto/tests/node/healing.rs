@@ -182,6 +182,21 @@ fn a_member_that_restarts_unnoticed_without_state_or_seeds_gets_the_view_at_once
 }
 
 #[test]
+fn a_restarted_member_also_gets_the_view_if_its_observer_has_just_left() {
+    const SIZE: usize = 24;
+    for leaver in 1..SIZE {
+        let mut world = World::joined(SIZE, &Config::lan());
+        world.command(leaver, Command::Leave { request: RequestId(7) });
+        world.run(SECOND / 10);
+        world.up[leaver] = false;
+        restart(&mut world, 0);
+        world.run(5 * SECOND);
+        let knows = |member| member == leaver || world.state(0, member) == Some(State::Alive);
+        assert!((1..SIZE).all(knows), "after {leaver} has left");
+    }
+}
+
+#[test]
 fn a_seed_that_answered_without_being_a_member_is_tried_again() {
     let mut world = World::new(3, &Config::lan());
     world.join(2, 1);
