@@ -73,14 +73,24 @@ impl Workload for Membership {
 /// Returns the time within which all members learn that a process has ended.
 pub(super) fn time_to_notice(fleet: &Fleet, run: &Run) -> Duration {
     let (profile, config) = (fleet.plan.profile, fleet.plan.profile.config());
+    // The port is closed or has a new owner, so the first probe settles the matter.
+    let usual = config.restart_grace + 5 * config.probe_interval;
+    let is_gone_too = |other: &Rc<Run>| {
+        let ends = other.ended.get().zip(run.ended.get());
+        other.name() != run.name() && ends.is_some_and(|(its, own)| its.abs_diff(own) < usual)
+    };
+    // The members that probe it may be gone, or wait for unreachable hosts.
+    let may_be_unobserved = match fleet.plan.churn {
+        Churn::MassLoss | Churn::NewNames | Churn::CrashLoops => true,
+        Churn::ReusedAddresses => fleet.last_runs().iter().any(is_gone_too),
+        _ => false,
+    };
     if run.is_silent.get() && !run.has_left.get() {
         profile.scale(60)
-    } else if matches!(fleet.plan.churn, Churn::MassLoss | Churn::NewNames | Churn::CrashLoops) {
-        // With this churn, the members that probe it may be gone or wait for unreachable hosts.
+    } else if may_be_unobserved {
         profile.scale(15)
     } else {
-        // The port is closed or has a new owner, so the first probe settles the matter.
-        config.restart_grace + 5 * config.probe_interval
+        usual
     }
 }
 
