@@ -68,13 +68,22 @@ impl Scratch {
     /// Compiles the simulator with settings for short compile times. Debug assertions are off,
     /// because the checkers must detect the mutations, not the assertions of the protocol.
     pub(super) fn build(&self) -> Result<()> {
+        let target = self.folder.join("target");
         let mut build = cargo(["build", "--quiet", "--locked", "--release", "-p", "mingle-sim"]);
         // In a shared directory, each mutation would wait for the long builds of other checks.
-        build.current_dir(self.tree()).env("CARGO_TARGET_DIR", self.folder.join("target"));
+        build.current_dir(self.tree()).env("CARGO_TARGET_DIR", &target);
         // With small units, a mutation optimises little more than its own module again.
         build.env("CARGO_INCREMENTAL", "1").env("CARGO_PROFILE_RELEASE_CODEGEN_UNITS", "256");
         for package in ["mingle-proto", "mingle-wire"] {
             build.arg(format!("--config=profile.release.package.{package}.codegen-units=256"));
+        }
+        if output(&mut build).is_ok() {
+            return Ok(());
+        }
+        // A killed compiler can corrupt its incremental cache, so that no later build links.
+        eprintln!("the build failed; compiling again without the cache ...");
+        if target.exists() {
+            fs::remove_dir_all(&target)?;
         }
         output(&mut build).map(drop)
     }
