@@ -3,6 +3,7 @@
 
 use std::collections::VecDeque;
 use std::net::TcpStream;
+use std::sync::Mutex;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -12,7 +13,7 @@ use serde_json::json;
 
 use super::failover::fail_over;
 use super::operations::{
-    ASKED, JOB, OPERATIONS, Operation, WATCHED, fill_histories, lock, repeat, stall,
+    ASKED, JOB, OPERATIONS, Operation, WATCHED, fill_histories, lock, repeat_with, stall,
 };
 use super::programs::Programs;
 use super::record::Record;
@@ -91,35 +92,51 @@ fn operations() -> impl Iterator<Item = &'static Operation> {
 }
 
 fn soak(transport: Transport) -> Result<Record> {
-    let (start, stage) = (Instant::now(), Stage::start(transport)?);
-    fill_histories(&stage.agents)?;
-    operations().try_for_each(|it| repeat(&stage, it, 0..it.remembered))?;
-    let (record, stalled) = Default::default();
-    let mut soak = Soak { programs: Programs::start(&stage)?, stage, record, stalled };
+    let mut stage = Stage::start(transport)?;
+    run(&mut stage, transport).map_err(|error| {
+        let error = error.context(format!("see {}", stage.keep_files().display()));
+        // The other clusters may run for another half hour.
+        println!("{transport:9} has failed: {error:#}");
+        error
+    })
+}
+
+fn run(stage: &mut Stage, transport: Transport) -> Result<Record> {
+    let (start, record) = (Instant::now(), fill_tables(stage)?);
+    let programs = Programs::start(stage)?;
+    let mut soak = Soak { programs, stage, record, stalled: VecDeque::new() };
     for lap in 0..=LAPS {
         println!("{transport:9} lap {lap} of {LAPS} begins after {} s", start.elapsed().as_secs());
-        if let Err(error) = soak.lap(lap) {
-            let error = error.context(format!("see {}", soak.stage.keep_files().display()));
-            // The other clusters may run for another hour.
-            println!("{transport:9} has failed: {error:#}");
-            return Err(error);
-        }
+        soak.lap(lap)?;
     }
     soak.stage.ensure_sound()?;
     Ok(soak.record)
 }
 
-struct Soak {
+/// Fills what the agents remember by design. All clusters do this at once, which overloads a small
+/// machine. The share of failed operations therefore has the same limit as in a lap.
+fn fill_tables(stage: &Stage) -> Result<Record> {
+    fill_histories(&stage.agents)?;
+    let record = Mutex::new(Record::default());
+    let note = |result| {
+        record.lock().expect("no panic").note("filling", result);
+        Ok(())
+    };
+    operations().try_for_each(|it| repeat_with(stage, it, 0..it.remembered, note))?;
+    Ok(record.into_inner().expect("no panic"))
+}
+
+struct Soak<'s> {
     programs: Programs,
-    stage: Stage,
+    stage: &'s mut Stage,
     record: Record,
     stalled: VecDeque<TcpStream>,
 }
 
-impl Soak {
+impl Soak<'_> {
     fn lap(&mut self, lap: usize) -> Result<()> {
         if lap == 2 {
-            self.record.note("rest", flapping::rest(&self.stage));
+            self.record.note("rest", flapping::rest(self.stage));
         }
         (lap * ROUNDS..).take(ROUNDS).try_for_each(|round| self.round(round))?;
         self.settle()?;
@@ -178,7 +195,7 @@ impl Soak {
 
     /// Runs each operation on the next agent, and then in all concurrent clients.
     fn work(&mut self, step: usize) {
-        let stage = &self.stage;
+        let stage = &*self.stage;
         let client = |agent: usize, number| {
             let run = |it: &Operation| (it.name, (it.run)(stage, &stage.agents[agent], number));
             Vec::from_iter(operations().map(run))
@@ -201,9 +218,9 @@ impl Soak {
         thread::sleep(IDLE);
         for number in 0..2 * WATCHED {
             if number == WATCHED {
-                self.record.note("failover", fail_over(&self.stage));
+                self.record.note("failover", fail_over(self.stage));
             }
-            self.record.note("lock", lock(&self.stage, &self.stage.agents[0], number));
+            self.record.note("lock", lock(self.stage, &self.stage.agents[0], number));
             if number.is_multiple_of(20) {
                 self.measure()?;
             }

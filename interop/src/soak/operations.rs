@@ -76,13 +76,23 @@ pub(super) const ASKED: [usize; 2] = [0, 3];
 
 /// Carries out the operations with these numbers.
 pub(super) fn repeat(stage: &Stage, operation: &Operation, numbers: Range<usize>) -> Result<()> {
+    repeat_with(stage, operation, numbers, |result| result)
+}
+
+/// Passes the result of each operation to `judge`. A client stops when that returns an error.
+pub(super) fn repeat_with(
+    stage: &Stage,
+    operation: &Operation,
+    numbers: Range<usize>,
+    judge: impl Fn(Result<()>) -> Result<()> + Sync,
+) -> Result<()> {
     let clients = operation.clients;
     let share = numbers.len() / clients;
     let client = |client: usize| {
         let agent = &stage.agents[ASKED[client % 2]];
         numbers.clone().skip(client * share).take(share).try_for_each(|number| {
             interrupt::ensure_not_interrupted()?;
-            (operation.run)(stage, agent, number)
+            judge((operation.run)(stage, agent, number))
         })
     };
     thread::scope(|scope| {
