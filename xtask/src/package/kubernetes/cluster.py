@@ -288,7 +288,11 @@ def the_manifests_replace_those_of_the_last_release(cluster: Cluster, released: 
     cluster.await_available(3)
     version = cluster.mingle("mingle-0", "--version")
     cluster.mingle("mingle-0", "kv", "put", "kept", "yes")
-    cluster.apply(cluster.manifests / "agents")
+    # As the manual says, the founder keeps its image, because a Job cannot be changed.
+    new = cluster.manifests / "agents/kustomization.yaml"
+    entry = "  - name: mingle-founder\n"
+    new.write_text(new.read_text().partition(entry)[0] + entry + (old / new.name).read_text().partition(entry)[2])
+    cluster.apply(new.parent)
     cluster.await_founder()
     cluster.await_rollout("statefulset/mingle")
     for name in VOTERS:
