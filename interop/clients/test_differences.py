@@ -16,6 +16,7 @@ SEQUENCES, PAIRS, WRITES, READS = int(os.environ["SEQUENCES"]), 8, 12, 4
 UNREAD = """CreateIndex ModifyIndex ContentHash Output Definition Proxy Connect ServiceProxy ServiceConnect ServiceKind
     consul consul-network-segment""".split()
 REFUSAL = "two checks have the id"
+ALIAS = "an alias"
 
 
 def read(value, node):
@@ -54,7 +55,7 @@ class System:
         if kind == "SRV":
             return {(it.weight, it.port, addresses.get(it.target, str(it.target).lower())) for it in own}
         # Each system picks one of the host names.
-        return {getattr(it, "address", "an alias") for it in own}
+        return {getattr(it, "address", ALIAS) for it in own}
 
 
 class Differences(Stage):
@@ -72,11 +73,14 @@ class Differences(Stage):
         instances = [it for name in {name, "db"} for it in consul.get(f"health/service/{name}")]
         worst = {min((check["Status"] for check in it["Checks"]), key=["critical", "warning", "passing"].index) for it in instances}
         if not {"passing", "warning"} <= worst:
-            for kind in ["A", "AAAA", "SRV"]:
-                question = (f"{name.lower()}.service.consul.", kind)
-                theirs = consul.look_up(*question)
-                self.assertEqual(mingle.look_up(*question), theirs, (question, instances))
-                counts["records"] += len(theirs)
+            domain = f"{name.lower()}.service.consul."
+            expected = {kind: consul.look_up(domain, kind) for kind in ["A", "AAAA", "SRV"]}
+            if (expected["A"] | expected["AAAA"]) - {ALIAS}:
+                self.assertIn("no CNAME", DIFFERENCES)
+                expected = {kind: records - {ALIAS} for kind, records in expected.items()}
+            for kind, records in expected.items():
+                self.assertEqual(mingle.look_up(domain, kind), records, (domain, kind, instances))
+                counts["records"] += len(records)
 
     def play(self, seed, consul, mingle, other, counts):
         draw = Sequence(seed)
