@@ -68,7 +68,7 @@ fn check(program: &Path, options: &Options) -> Result<()> {
     shell(
         Command::new(schemathesis()?)
             .arg("--config-file")
-            .arg(root().join("xtask/schemathesis.toml"))
+            .arg(root().join("xtask/src/api/schemathesis.toml"))
             .args(["run", &format!("http://{HTTP}/v1/openapi.json"), "--checks", "all"])
             .args(["--max-examples", &options.examples.to_string()])
             .args(["--seed", &options.seed.to_string()])
