@@ -38,7 +38,11 @@ const LIVE: &[Step] = &[
     step(
         "long-soak",
         optimised!("MINGLE_COMMIT=unreleased cargo xtask soak"),
-        &[CRATES, NO_TESTS, &["interop", "python", "deploy/systemd", ":!*.md"]],
+        &[
+            CRATES,
+            NO_TESTS,
+            &["interop", ":!interop/clients", "python", "deploy/systemd", ":!*.md"],
+        ],
     ),
     step("long-count", optimised!("MINGLE_AGENT=$agent cargo xtask soak --count"), INTEROP),
     step(

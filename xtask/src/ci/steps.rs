@@ -49,7 +49,7 @@ pub(super) const NO_LIBRARY: &[&str] = &[
     ":!crates/test",
 ];
 pub(super) const INTEROP: &[&[&str]] =
-    &[CRATES, NO_TESTS, &["interop", "bench/peers/go", ":!*.md"]];
+    &[CRATES, NO_TESTS, &["interop", ":!interop/clients", "bench/peers/go", ":!*.md"]];
 pub(super) const PROGRAM: &[&[&str]] = &[CRATES, NO_TESTS, NO_SIMULATOR];
 pub(super) const SIMULATED: &[&[&str]] = &[CRATES, NO_AGENT, NO_SIMULATOR];
 pub(super) const CLIENTS: &[&[&str]] = &[
