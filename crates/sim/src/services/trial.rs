@@ -1,4 +1,4 @@
-//! One random world: two minutes of changes and faults, and then time to heal.
+//! One random world: two minutes of changes and faults, sometimes a long outage, and then time to heal.
 
 use std::time::Duration;
 
@@ -17,6 +17,8 @@ use crate::world::{Launch, converged};
 
 const STEP: Duration = Duration::from_millis(50);
 const FAULTS: Duration = Duration::from_secs(120);
+/// Longer than a node may fail open.
+const OUTAGE: Duration = Duration::from_secs(330);
 /// Longer than a node stays cut off, with time to find the members again.
 const HEALING: Duration = Duration::from_secs(480);
 
@@ -57,6 +59,10 @@ impl Trial {
             let pause = self.rng.time_within(Duration::ZERO, longest);
             self.wait(pause)?;
             self.act();
+        }
+        if self.rng.below(4) == 0 {
+            self.tell("the faults last");
+            self.wait(OUTAGE)?;
         }
         self.tell("the network heals");
         self.agents.world.network.clear();

@@ -35,6 +35,8 @@ pub(super) fn draw(rng: &mut Rng, scenario: &mut Scenario) {
     let lasts = Duration::from_millis(rng.within(4000, 20_000));
     let again = lasts + Duration::from_millis(rng.within(500, 15_000));
     let at = Duration::from_millis(rng.below(10_000));
+    // A rest begins only after several outages.
+    scenario.duration = scenario.duration.max(at + 6 * again);
     scenario.faults.push(Timed { at, lasts: Some(lasts), again: Some(again), fault });
     scenario.faults.sort_by_key(|timed| timed.at);
 }
