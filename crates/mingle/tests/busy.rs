@@ -12,7 +12,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use mingle::{CallError, Change, Cluster, Config, EventKind, Item, Request, Target, TypedMessage};
+use mingle::{
+    CallError, Change, Cluster, Config, EventKind, Item, Receipt, Request, Target, TypedMessage,
+};
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::task::JoinSet;
@@ -57,6 +59,14 @@ struct Truth {
 
 /// The time in which other nodes may still declare a node dead that has come back.
 const LATE: Duration = Duration::from_secs(20);
+
+/// A message that was sent.
+struct Published {
+    number: u64,
+    receipt: Receipt,
+    /// A publisher that is killed during the call cannot reach everybody.
+    has_survived: bool,
+}
 
 struct Party {
     nodes: Mutex<Vec<Cluster>>,
@@ -166,15 +176,17 @@ impl Party {
         }
     }
 
-    /// Publishes messages, and returns those that each member is said to have.
-    async fn publish(self: Arc<Self>) -> Vec<(u64, Vec<Arc<str>>)> {
+    /// Publishes messages, and returns their receipts.
+    async fn publish(self: Arc<Self>) -> Vec<Published> {
         let mut told = Vec::new();
         while !self.is_over() {
             let (from, number) = (self.any(), self.next());
             let length = if told.len() % 5 == 0 { 200_000 } else { 100 };
             let news = News { number, text: "y".repeat(length) };
             if let Ok(receipt) = from.publish(Target::all(), &news).await {
-                told.push((number, receipt.reached));
+                let is_publisher = |node: &Cluster| node.local_addr() == from.local_addr();
+                let has_survived = self.nodes.lock().unwrap().iter().any(is_publisher);
+                told.push(Published { number, receipt, has_survived });
             }
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
@@ -240,15 +252,17 @@ async fn run(size: usize, time: Duration) {
     tokio::time::sleep(Duration::from_millis(500)).await;
     let truth = &party.truth;
     let (received, killed) = (truth.received.lock().unwrap(), truth.killed.lock().unwrap());
-    for (number, names) in &told {
-        for name in names.iter().filter(|name| !killed.contains(&***name)) {
-            let has = received.get(&**name).is_some_and(|numbers| numbers.contains(number));
-            assert!(has, "{name} is said to have message {number}");
+    for Published { number, receipt, has_survived } in &told {
+        for name in (0..size).map(|n| format!("node-{n}")).filter(|name| !killed.contains(name)) {
+            if receipt.reached.iter().any(|it| **it == name) {
+                let has = received.get(&name).is_some_and(|numbers| numbers.contains(number));
+                assert!(has, "{name} is said to have message {number}");
+            } else {
+                assert!(!has_survived, "message {number} is missing at {name}: {receipt}");
+                let is_named = receipt.missing.iter().any(|it| it.member() == Some(&name));
+                assert!(is_named, "message {number} was lost in silence at {name}: {receipt}");
+            }
         }
-        let steady = (0..size).map(|n| format!("node-{n}")).filter(|name| !killed.contains(name));
-        let reached: BTreeSet<&str> = names.iter().map(|name| &**name).collect();
-        let missing: Vec<_> = steady.filter(|name| !reached.contains(&**name)).collect();
-        assert!(missing.is_empty(), "message {number} is missing at {missing:?}");
     }
     let worked = truth.worked.lock().unwrap();
     println!("{} requests, {} messages, {} killed", worked.len(), told.len(), killed.len());
