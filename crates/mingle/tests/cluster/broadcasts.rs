@@ -1,6 +1,6 @@
 //! Broadcasts between real nodes.
 
-use mingle::{Cluster, Item, SendError};
+use mingle::{Cluster, Config, Item, SendError};
 
 use crate::common::{all_see_alive, eventually, loopback, stop_all};
 
@@ -8,7 +8,8 @@ use crate::common::{all_see_alive, eventually, loopback, stop_all};
 async fn every_other_member_receives_a_broadcast_once_and_acknowledges_it() {
     let mut nodes = Vec::new();
     for n in 0..20 {
-        nodes.push(loopback(&format!("node-{n}")).start().await.unwrap());
+        // On a busy machine, the tests' short timeouts would give up on a healthy member.
+        nodes.push(loopback(&format!("node-{n}")).config(Config::lan()).start().await.unwrap());
     }
     for node in &nodes[1..] {
         assert!(node.join([nodes[0].local_addr()]).await.succeeded());

@@ -152,12 +152,12 @@ async fn the_dns_registry_follows_records_that_appear_and_change() {
 mod urls {
     use mingle::registry::PeerList;
     use mingle::transport::{Dialer as _, Framed, Tcp, Tls, Tokens, WebSocket};
-    use mingle::{Builder, Cluster};
+    use mingle::{Builder, Cluster, Config};
     use rcgen::SanType;
 
     use super::{NameServer, SERVICE};
     use crate::certificates::Signer;
-    use crate::common::{all_see_alive, eventually, eventually_stats, loopback, soon};
+    use crate::common::{all_see_alive, eventually, eventually_stats, loopback, quick, soon};
 
     const SEED: &str = "srv+https://_mingle._tcp.example.test/gossip";
 
@@ -189,7 +189,10 @@ mod urls {
         }
 
         async fn start(&self, name: &str, change: impl Fn(Builder) -> Builder) -> Cluster {
-            change(loopback(name)).start_on(Framed::new(self.transport(name).await)).unwrap()
+            // Unoptimised TLS handshakes take seconds on a busy machine.
+            let config = Config { tcp_timeout: Config::lan().tcp_timeout, ..quick() };
+            let builder = change(loopback(name).config(config));
+            builder.start_on(Framed::new(self.transport(name).await)).unwrap()
         }
     }
 
