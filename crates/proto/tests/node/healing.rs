@@ -182,6 +182,20 @@ fn a_member_that_restarts_unnoticed_without_state_or_seeds_gets_the_view_at_once
 }
 
 #[test]
+fn a_restarted_member_also_gets_the_view_while_gossip_never_settles() {
+    let mut world = World::joined(24, &Config::lan());
+    world.run(30 * SECOND);
+    for tick in 0..50 {
+        if tick == 10 {
+            restart(&mut world, 0);
+        }
+        world.command(1, Command::SetMeta { request: RequestId(tick), meta: &tick.to_be_bytes() });
+        world.run(SECOND / 10);
+    }
+    assert!(world.all_see_all());
+}
+
+#[test]
 fn a_restarted_member_also_gets_the_view_if_its_observer_has_just_left() {
     const SIZE: usize = 24;
     for leaver in 1..SIZE {
