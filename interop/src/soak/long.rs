@@ -118,11 +118,14 @@ fn run(stage: &mut Stage, transport: Transport) -> Result<Record> {
 fn fill_tables(stage: &Stage) -> Result<Record> {
     fill_histories(&stage.agents)?;
     let record = Mutex::new(Record::default());
-    let note = |result| {
-        record.lock().expect("no panic").note("filling", result);
-        Ok(())
-    };
-    operations().try_for_each(|it| repeat_with(stage, it, 0..it.remembered, note))?;
+    for operation in operations() {
+        let name = format!("{} to fill a table", operation.name);
+        let note = |result| {
+            record.lock().expect("no panic").note(&name, result);
+            Ok(())
+        };
+        repeat_with(stage, operation, 0..operation.remembered, note)?;
+    }
     Ok(record.into_inner().expect("no panic"))
 }
 

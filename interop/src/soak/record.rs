@@ -74,7 +74,7 @@ pub(super) struct Record {
     costs: BTreeMap<String, [Option<Floors>; COSTS.len()]>,
     /// The number of operations in each finished lap.
     laps: Vec<usize>,
-    outcomes: BTreeMap<&'static str, Outcomes>,
+    outcomes: BTreeMap<String, Outcomes>,
 }
 
 #[derive(Default)]
@@ -85,8 +85,8 @@ struct Outcomes {
 }
 
 impl Record {
-    pub(super) fn note(&mut self, operation: &'static str, result: Result<()>) {
-        let outcomes = self.outcomes.entry(operation).or_default();
+    pub(super) fn note(&mut self, operation: &str, result: Result<()>) {
+        let outcomes = self.outcomes.entry(operation.to_owned()).or_default();
         outcomes.all += 1;
         if let Err(error) = result {
             outcomes.failed += 1;
