@@ -70,11 +70,17 @@ pub(super) fn list(root: &Path, step: &Step) -> Result<String> {
     Ok(lines)
 }
 
-/// Describes the difference between two lists, if there is one.
-pub(super) fn change(before: &str, now: &str) -> Option<String> {
-    let (before, now): (BTreeSet<_>, _) = (before.lines().collect(), now.lines().collect());
-    let lines = before.symmetric_difference(&now).filter_map(|line| line.split_once(' '));
-    let names: BTreeSet<_> = lines.map(|(_, name)| name).collect();
+/// Describes the difference between two lists, if there is one. A file that still exists, but no
+/// longer counts as an input, is not a difference.
+pub(super) fn change(root: &Path, before: &str, now: &str) -> Option<String> {
+    fn name(line: &str) -> Option<&str> {
+        line.split_once(' ').map(|(_, name)| name)
+    }
+    let [before, now] = [before, now].map(|list| BTreeSet::from_iter(list.lines()));
+    let inputs: BTreeSet<_> = now.iter().copied().filter_map(name).collect();
+    let names = before.symmetric_difference(&now).copied().filter_map(name);
+    let names: BTreeSet<_> =
+        names.filter(|name| inputs.contains(name) || !root.join(name).exists()).collect();
     names.first().map(|first| match names.len() - 1 {
         0 => format!("{first} has changed"),
         others => format!("{first} and {others} more have changed"),

@@ -94,7 +94,7 @@ const BUILDS: &[Step] = &[
     )
     .in_parts("printf '%s\\n' wheels registry"),
     step("all-features", "cargo xtask features --all", &[CRATES, NO_TESTS]),
-    step("arm64", "cargo xtask systems --arm64", SIMULATED),
+    step("arm64", "cargo xtask systems --arm64", &[CRATES, NO_AGENT, NO_SIMULATOR]),
 ];
 
 const PACKAGED: &[&str] =

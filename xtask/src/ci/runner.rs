@@ -65,7 +65,7 @@ impl Runner<'_> {
         } else if record.parts.is_empty() {
             Some("it is not known to have passed here".into())
         } else {
-            inputs::change(&record.inputs, &inputs)
+            inputs::change(self.root, &record.inputs, &inputs)
         };
         record.parts.retain(|part, _| restart.is_none() && parts.contains(part));
         record.inputs = inputs;

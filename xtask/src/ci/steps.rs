@@ -51,7 +51,8 @@ pub(super) const NO_LIBRARY: &[&str] = &[
 pub(super) const INTEROP: &[&[&str]] =
     &[CRATES, NO_TESTS, &["interop", ":!interop/clients", "bench/peers/go", ":!*.md"]];
 pub(super) const PROGRAM: &[&[&str]] = &[CRATES, NO_TESTS, NO_SIMULATOR];
-pub(super) const SIMULATED: &[&[&str]] = &[CRATES, NO_AGENT, NO_SIMULATOR];
+pub(super) const SIMULATED: &[&[&str]] =
+    &[CRATES, NO_AGENT, NO_SIMULATOR, &[":!crates/mingle/tests", ":!crates/proto/tests"]];
 pub(super) const CLIENTS: &[&[&str]] = &[
     CRATES,
     NO_TESTS,

@@ -43,6 +43,24 @@ fn a_step_runs_unless_it_has_passed_with_the_same_inputs() {
     });
 }
 
+#[test]
+fn more_inputs_repeat_a_step_but_fewer_do_not() {
+    const NARROW: Step = step("check", "true", &[&["src"]]);
+    const WIDE: Step = step("check", "true", &[&["src", "other"]]);
+    in_repository(|run, shell| {
+        for (change, step, verdict) in [
+            ("touch src other", NARROW, Passed),
+            ("", WIDE, Passed),
+            ("echo > other", NARROW, Cached),
+            ("", WIDE, Passed),
+            ("echo > src", NARROW, Passed),
+        ] {
+            shell(change);
+            assert_eq!(resume(&run, &step).0.verdict, verdict, "after {change:?}");
+        }
+    });
+}
+
 /// Runs the scripts `parts/*`, and notes their names.
 const LONG: Step =
     step("long", "printf PART >> ran; . parts/PART", &[&["src"]]).in_parts("cd parts; cksum *");
