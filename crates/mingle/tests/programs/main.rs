@@ -22,7 +22,12 @@ fn path(name: &str) -> PathBuf {
         let mut cargo = Command::new(env!("CARGO"));
         cargo.args(["build", "--quiet", "--workspace", "--example", name]);
         cargo.args(cfg!(feature = "websocket").then_some("--features=mingle/websocket"));
+        // With `--target`, Cargo adds a folder that is named after the platform.
+        let folder = target.parent().and_then(|it| it.file_name()?.to_str());
+        let platform = folder.filter(|it| it.starts_with(std::env::consts::ARCH));
+        cargo.args(platform.map(|it| format!("--target={it}")));
         assert!(cargo.status().unwrap().success(), "the example {name} does not build");
+        assert!(path.exists(), "Cargo did not put the example at {}", path.display());
     }
     path
 }
