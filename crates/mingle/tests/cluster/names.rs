@@ -189,7 +189,7 @@ mod urls {
         }
 
         async fn start(&self, name: &str, change: impl Fn(Builder) -> Builder) -> Cluster {
-            // Unoptimised TLS handshakes take seconds on a busy machine.
+            // An overloaded machine can exceed the tests' short timeout for streams.
             let config = Config { tcp_timeout: Config::lan().tcp_timeout, ..quick() };
             let builder = change(loopback(name).config(config));
             builder.start_on(Framed::new(self.transport(name).await)).unwrap()
