@@ -508,7 +508,8 @@ impl Node {
             let dead = Dead { incarnation, node: member.name(), from: local.name() };
             // Receivers do not check a closed port. But this node may be on the small side of a
             // split, and its broadcast may arrive when that has healed.
-            self.spread_at_once(Message::Dead(dead), port_closed && !self.sees_outage());
+            let may_be_split = self.edition >= Edition::V8 && self.sees_outage();
+            self.spread_at_once(Message::Dead(dead), port_closed && !may_be_split);
         }
     }
 

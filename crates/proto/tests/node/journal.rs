@@ -188,3 +188,18 @@ fn a_recording_of_mingle_0_1_0_replays_with_its_old_behaviour() {
     of_today[4] = 5;
     assert!(matches!(replay(&of_today), Err(RecordingError::Differs { .. })));
 }
+
+/// Each of these recordings is from one of four released agents that were killed, paused and
+/// partitioned at random.
+#[test]
+fn recordings_of_later_releases_replay_with_their_old_behaviour() {
+    let recordings: [(&str, &[u8]); 3] = [
+        ("0.2.0", include_bytes!("../../vectors/recording-of-0.2.0.mgl")),
+        ("0.3.0", include_bytes!("../../vectors/recording-of-0.3.0.mgl")),
+        ("0.4.0", include_bytes!("../../vectors/recording-of-0.4.0.mgl")),
+    ];
+    for (release, recorded) in recordings {
+        let (lines, ..) = replay(recorded).unwrap_or_else(|error| panic!("{release}: {error}"));
+        assert!(lines.iter().any(|line| line.contains("SuspicionExpired")), "{release}");
+    }
+}
