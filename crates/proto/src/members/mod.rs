@@ -5,6 +5,7 @@ mod ring;
 mod slot;
 mod stored;
 mod sums;
+mod walks;
 
 use std::collections::{BTreeSet, VecDeque};
 use std::hash::{BuildHasher, Hasher};
@@ -19,6 +20,8 @@ use serde::{Deserialize, Serialize};
 use self::slot::{Position, Stamp, Standing};
 pub(crate) use self::slot::{ReportedView, Slot};
 use self::stored::Stored;
+use self::walks::Indexes;
+pub(crate) use self::walks::Walk;
 use crate::law::Belief;
 use crate::rng::Rng;
 use crate::rtt::Rtt;
@@ -58,6 +61,7 @@ pub(crate) struct Members {
     fingerprint: u64,
     /// The versions of the members that count towards the size.
     stated: Stated,
+    walks: Indexes,
 }
 
 impl Members {
@@ -75,6 +79,7 @@ impl Members {
             recent: BTreeSet::new(),
             fingerprint: 0,
             stated: Stated::default(),
+            walks: Indexes::default(),
         };
         let key = members.store(local, incarnation, now);
         assert_eq!(key, MemberKey::LOCAL, "the first slot is the local node's");
@@ -243,6 +248,7 @@ impl Members {
         let (slots, seed) = (&self.slots, self.seed);
         self.index.insert_unique(hash, place, |&other| rehash(seed, slots, other));
         self.count(MemberKey(place), standing);
+        self.update_walks(MemberKey(place));
         MemberKey(place)
     }
 
@@ -361,6 +367,7 @@ impl Members {
         if before != after && (self.discount(key, before) || before.state != after.state) {
             self.count(key, after);
         }
+        self.update_walks(key);
     }
 
     fn fall(&mut self, key: MemberKey, state: State, now: Instant) {

@@ -6,7 +6,7 @@ use hashbrown::HashTable;
 use mingle_wire::State;
 use serde::{Deserialize, Serialize};
 
-use super::{MemberKey, Members, Slot, rehash};
+use super::{Indexes, MemberKey, Members, Slot, rehash};
 use crate::Instant;
 use crate::versions::Stated;
 
@@ -35,6 +35,7 @@ impl From<Members> for Stored {
             recent: _,
             fingerprint,
             stated: _,
+            walks: _,
         } = members;
         Self { slots, free, seed, ring, cursor, fallen, fingerprint }
     }
@@ -62,6 +63,7 @@ impl From<Stored> for Members {
             recent: BTreeSet::new(),
             fingerprint,
             stated: Stated::default(),
+            walks: Indexes::default(),
         };
         let is_dead = |(key, slot): (MemberKey, &Slot)| (slot.state == State::Dead).then_some(key);
         members.dead = members.entries().filter_map(is_dead).collect();

@@ -297,7 +297,7 @@ impl Node {
             refusal.is_ours
                 && refusal.others < MOST_OTHERS
                 && !(self.checks_concurrently() && self.suspects_firewall(key))
-                && (!refusal.by.is_empty() || self.other_observers(key).is_empty())
+                && (!refusal.by.is_empty() || !self.has_other_observer(key))
         })
     }
 

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::writing::Intent;
 use super::{Edition, Node};
-use crate::members::{MemberKey, Slot};
+use crate::members::{MemberKey, Walk};
 use crate::suspicion::Suspicion;
 use crate::{Counter, Via};
 
@@ -106,29 +106,24 @@ impl Node {
         if self.observing.range.is_some() {
             return;
         }
-        let before = self.predecessors();
-        let can_observe = |&(_, key): &(u32, MemberKey)| can_observe(self.members.get(key));
-        let mut ends =
-            (0..before.len()).filter(|&index| can_observe(&before[index])).map(|i| i + 1);
+        let before = self.predecessors(MAX_OBSERVED + 1);
+        let slot = |index: usize| self.members.get(before[index]);
+        let mut ends = (0..before.len()).filter(|&index| slot(index).can_observe()).map(|i| i + 1);
         let watched = ends.next().unwrap_or(before.len());
         let observed = ends.nth(OBSERVERS - 2).unwrap_or(before.len());
         let observed = observed.min(MAX_OBSERVED);
+        let distance = |index| self.members.local().place().wrapping_sub(slot(index).place());
         // Without a member behind the list, every change matters.
-        let range = if observed < before.len() { before[observed - 1].0 } else { u32::MAX };
-        self.observing.members = before[..observed].iter().map(|&(_, key)| key).collect();
+        let range = if observed < before.len() { distance(observed - 1) } else { u32::MAX };
+        self.observing.members = before[..observed].to_vec();
         self.observing.watched = watched.min(observed);
         self.observing.range = Some(range);
         self.keep_paths_to_observed();
     }
 
-    /// Returns the other live members with their distances before this node on the ring, nearest first.
-    pub(super) fn predecessors(&self) -> Vec<(u32, MemberKey)> {
-        let here = self.members.local().place();
-        let live = self.members.entries().filter(|(key, slot)| is_live_other(*key, slot));
-        let mut before: Vec<_> =
-            live.map(|(key, slot)| (here.wrapping_sub(slot.place()), key)).collect();
-        before.sort_unstable();
-        before
+    /// Returns at most this many live members before this node on the ring, nearest first.
+    pub(super) fn predecessors(&mut self, most: usize) -> Vec<MemberKey> {
+        self.members.walk(Walk::Predecessors, MemberKey::LOCAL).take(most).collect()
     }
 
     /// Notes that a member has come, gone or changed.
@@ -140,22 +135,16 @@ impl Node {
         }
     }
 
+    /// Returns whether [`Self::other_observers`] has any, and stops at the first candidate.
+    pub(super) fn has_other_observer(&self, of: MemberKey) -> bool {
+        let mut members = self.members.entries();
+        members.any(|(key, slot)| key != of && key != MemberKey::LOCAL && slot.can_observe())
+    }
+
     /// Returns the observers of a member, apart from this node.
-    pub(super) fn other_observers(&self, of: MemberKey) -> Vec<MemberKey> {
-        let there = self.members.get(of).place();
-        let mut nearest: Vec<(u32, MemberKey)> = Vec::with_capacity(OBSERVERS + 1);
-        for (key, slot) in self.members.entries() {
-            if key == of || !can_observe(slot) {
-                continue;
-            }
-            let distance = slot.place().wrapping_sub(there);
-            if nearest.len() < OBSERVERS || nearest.last().is_some_and(|last| distance < last.0) {
-                nearest.push((distance, key));
-                nearest.sort_unstable();
-                nearest.truncate(OBSERVERS);
-            }
-        }
-        nearest.into_iter().map(|(_, key)| key).filter(|&key| key != MemberKey::LOCAL).collect()
+    pub(super) fn other_observers(&mut self, of: MemberKey) -> Vec<MemberKey> {
+        let observers = self.members.walk(Walk::Observers, of).take(OBSERVERS);
+        observers.filter(|&key| key != MemberKey::LOCAL).collect()
     }
 
     /// Asks the observers of a member that did not answer to check it too. While none of them has
@@ -165,14 +154,16 @@ impl Node {
         if !self.has_observers() || self.suspicions.get(&about).is_none_or(is_confirmed) {
             return;
         }
-        self.send_doubt(about, incarnation, &self.other_observers(about));
+        let observers = self.other_observers(about);
+        self.send_doubt(about, incarnation, &observers);
     }
 
     /// Sends the observers of a suspect its announcement, and then the doubt. A process can crash
     /// before they have heard of it, and they cannot confirm a doubt about an unknown name.
     pub(super) fn introduce_suspect(&mut self, key: MemberKey) {
+        let observers = self.other_observers(key);
         let slot = self.members.get(key);
-        for observer in self.other_observers(key) {
+        for &observer in &observers {
             let observer = &self.members.get(observer).profile;
             if self.marks_recipient(observer.versions()) {
                 let mut claim = Vec::new();
@@ -182,7 +173,7 @@ impl Node {
                 self.intents.push_back(Intent::Correction { to, claim });
             }
         }
-        self.send_doubt(key, slot.incarnation, &self.other_observers(key));
+        self.send_doubt(key, slot.incarnation, &observers);
     }
 
     /// Sends this node's accusation of a member directly to some others.
@@ -198,7 +189,7 @@ impl Node {
         let doubt = Doubt { incarnation, port_closed, node: node.name(), from: from.name() };
         for &observer in to {
             let slot = self.members.get(observer);
-            if can_observe(slot) {
+            if slot.can_observe() {
                 self.send_native(slot.profile.address().socket_addr(), Native::Doubt(doubt));
             }
         }
@@ -229,14 +220,4 @@ impl Node {
             self.inquire_on_stream(about, seq);
         }
     }
-}
-
-fn is_live_other(key: MemberKey, slot: &Slot) -> bool {
-    key != MemberKey::LOCAL && slot.state.is_live()
-}
-
-/// Returns whether a member can observe others. It must understand [`Doubt`], and the next one
-/// takes over from a suspect.
-fn can_observe(slot: &Slot) -> bool {
-    slot.state == State::Alive && slot.profile.versions().dialect() >= Some(1)
 }

@@ -29,6 +29,9 @@ impl Node {
         self.timers.set(Timer::Probe, self.now + pause);
         self.explore_paths();
         self.check_clones();
+        if self.suspicions.is_empty() {
+            self.members.release_walks();
+        }
         if self.probe.is_some() {
             self.probe_due = true;
         } else {

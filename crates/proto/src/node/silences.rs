@@ -141,7 +141,8 @@ impl Node {
     fn judge_silence(&mut self, key: MemberKey) {
         let is_over = |it: &&Silence| it.step == Step::Repeating { connection: true, ping: true };
         let Some(silence) = self.silences.0.get(&key).filter(is_over) else { return };
-        let all_agree = self.other_observers(key).iter().all(|other| silence.by.contains(other));
+        let by = silence.by.clone();
+        let all_agree = self.other_observers(key).iter().all(|other| by.contains(other));
         if all_agree && !self.is_network_silent(key) && !self.is_resting() && !self.is_starved() {
             self.counters.count(Counter::MachinesSilent);
             self.declare_dead(key);

@@ -165,7 +165,7 @@ impl Node {
     }
 
     fn survey_all(&mut self, scope: Scope) {
-        let before = self.predecessors().into_iter().map(|(_, key)| key).take(MAX_SURVEYED);
+        let before = self.predecessors(MAX_SURVEYED).into_iter();
         let members = before.filter(|key| !self.surveys.accused.contains(key)).collect();
         self.survey(scope, members);
     }
