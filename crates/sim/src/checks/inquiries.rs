@@ -105,6 +105,12 @@ impl Inquiries {
             .map(|Inquiry { about, accuses, .. }| Acked { about, accuses })
     }
 
+    /// Returns whether the member has not answered a ping with an accusation from this node.
+    pub(super) fn is_accusing(&self, host: u32, about: NameId) -> bool {
+        let mut of_host = self.open.range((host, SeqNo(0))..=(host, SeqNo(u32::MAX)));
+        of_host.any(|(_, inquiry)| inquiry.about == about && inquiry.accuses)
+    }
+
     /// Returns whether a survey justifies this accusation: the member has missed enough rounds of
     /// pings, and another member has responded in the last one.
     pub(super) fn is_surveyed(

@@ -13,6 +13,7 @@ mod bounds;
 mod broadcasts;
 mod corrections;
 mod deadlines;
+mod departures;
 mod differences;
 mod evidence;
 mod exchanges;

@@ -40,6 +40,8 @@ checkers! {
     /// A node answers a false claim about itself with a higher incarnation: an accusation in the same
     /// step, and a verdict after `probe_timeout` at the latest, unless it rests.
     Refutations = "refutations", Small;
+    /// A node believes a goodbye in a packet at once. It believes a verdict too, or asks the member.
+    Departures = "departures", Small;
     /// A dead or left member becomes live again only at a higher incarnation.
     Resurrection = "resurrection", Small;
     /// Each event about a member is a valid successor of the events before it.

@@ -13,6 +13,7 @@ use mingle_wire::{Message, Opinion, SECOND_DIALECT, StreamMessage, memberlist};
 use super::answers::Answers;
 use super::corrections::Corrections;
 use super::deadlines::Deadlines;
+use super::departures::Departures;
 use super::fingerprints::Fingerprints;
 use super::gossip::Gossip;
 use super::health::Delays;
@@ -47,6 +48,7 @@ pub(super) struct Shadows {
     delays: Delays,
     verdicts: Verdicts,
     refutations: Refutations,
+    departures: Departures,
     resurrection: Resurrection,
     fingerprints: Fingerprints,
     transmits: Transmits,
@@ -199,7 +201,7 @@ impl Shadows {
         let (is_resting, port_closed) =
             (self.rests.is_resting(host), packets::has_closed_port(body));
         let Self { names, views, answers, pings, deadlines, verdicts, inquiries, .. } = self;
-        let Self { refutations, resurrection, corrections, probing, .. } = self;
+        let Self { refutations, departures, resurrection, corrections, probing, .. } = self;
         let view = views.get(host as usize).and_then(Option::as_ref);
         let me = view.and_then(Myself::of);
         let is_forged = self.has_forgers && !self.addresses.contains(&from);
@@ -228,6 +230,10 @@ impl Shadows {
             inquiries.received(names, &message, port_closed);
             if let (Some(view), Some(me)) = (view, me) {
                 refutations.received(me, &message);
+                // A native packet can be a copy of a broadcast that the node has handled before.
+                if !is_native && !memberlist::is_marked_for_another(body, me.name) {
+                    departures.received(names, view, &message);
+                }
                 resurrection.received(names, view, &message);
             }
             if is_forged {
@@ -315,6 +321,7 @@ impl Shadows {
         let silence = self.silences.member_changed(config, view, (host, id), (change, member));
         view.change(id, change, member, evidence);
         self.transmits.member_changed(&mut self.names, config, (me, id), change, member, evidence);
+        self.departures.member_changed(id, member);
         self.corrections.member_changed((host, id), change);
         self.links.member_changed((host, id), change);
         self.answers.late(host, lag, shown);
@@ -370,6 +377,7 @@ impl Shadows {
         for about in self.inquiries.handled(host, shown) {
             self.deadlines.pinged(host, about, shown);
         }
+        self.departures.handled(results, &self.names, host, &self.inquiries);
         for (about, incarnation) in self.deadlines.repeated(&step) {
             self.transmits.repeated(view.me(), about, incarnation);
         }

@@ -4,6 +4,7 @@ mod altered;
 mod clean;
 mod doubts;
 mod history;
+mod ignored;
 mod packets;
 mod tampered;
 mod timely;

@@ -14,7 +14,11 @@ fn alive(me: &Member, incarnation: Incarnation) -> Alive<'_> {
 }
 
 /// Returns the position of the first input that matches, after which the node matches `ends`.
-fn taken_in(calls: &[Call], is: impl Fn(&What) -> bool, ends: impl Fn(&Node) -> bool) -> usize {
+pub(super) fn taken_in(
+    calls: &[Call],
+    is: impl Fn(&What) -> bool,
+    ends: impl Fn(&Node) -> bool,
+) -> usize {
     let found = calls.windows(2).position(|pair| match &pair[1].what {
         What::Handled { node, .. } => is(&pair[0].what) && ends(node),
         _ => false,
