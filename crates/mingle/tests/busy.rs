@@ -53,6 +53,8 @@ struct Truth {
     down: Mutex<BTreeMap<String, Instant>>,
     /// Nodes that were declared dead while they ran.
     wronged: Mutex<Vec<String>>,
+    /// The number of messages with a receipt.
+    published: AtomicU64,
     last: AtomicU64,
     is_over: AtomicBool,
 }
@@ -187,6 +189,7 @@ impl Party {
                 let is_publisher = |node: &Cluster| node.local_addr() == from.local_addr();
                 let has_survived = self.nodes.lock().unwrap().iter().any(is_publisher);
                 told.push(Published { number, receipt, has_survived });
+                self.truth.published.fetch_add(1, Ordering::Relaxed);
             }
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
@@ -217,6 +220,15 @@ impl Party {
     }
 }
 
+/// Waits for a condition. The limit only keeps a broken test from hanging.
+async fn wait_until(what: &str, holds: impl Fn() -> bool) {
+    let begin = Instant::now();
+    while !holds() {
+        assert!(begin.elapsed() < Duration::from_secs(120), "timed out waiting until {what}");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
+
 async fn run(size: usize, time: Duration) {
     let party = Arc::new(Party { nodes: Mutex::default(), truth: Truth::default() });
     let mut first = None;
@@ -225,12 +237,8 @@ async fn run(size: usize, time: Duration) {
         first.get_or_insert(node.local_addr());
         party.nodes.lock().unwrap().push(node);
     }
-    let begin = Instant::now();
     let see_all = || party.nodes.lock().unwrap().iter().all(|node| node.members().len() == size);
-    while !see_all() {
-        assert!(begin.elapsed() < Duration::from_secs(60), "the nodes do not see each other");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    wait_until("the nodes see each other", see_all).await;
 
     let mut work = JoinSet::new();
     for _ in 0..8 {
@@ -242,21 +250,30 @@ async fn run(size: usize, time: Duration) {
     work.spawn(Arc::clone(&party).kill());
     let publishing = tokio::spawn(Arc::clone(&party).publish());
     tokio::time::sleep(time).await;
-    party.truth.is_over.store(true, Ordering::Relaxed);
+    let truth = &party.truth;
+    // A slow machine needs more time for the least work that makes the checks meaningful.
+    let is_enough = || {
+        truth.worked.lock().unwrap().len() > 100
+            && truth.published.load(Ordering::Relaxed) > 5
+            && !truth.killed.lock().unwrap().is_empty()
+    };
+    wait_until("there are enough requests, messages and kills", is_enough).await;
+    truth.is_over.store(true, Ordering::Relaxed);
     let told = publishing.await.unwrap();
     while let Some(done) = work.join_next().await {
         done.unwrap();
     }
 
-    // Subscribers may still have to read the last messages.
-    tokio::time::sleep(Duration::from_millis(500)).await;
-    let truth = &party.truth;
-    let (received, killed) = (truth.received.lock().unwrap(), truth.killed.lock().unwrap());
+    let killed = truth.killed.lock().unwrap().clone();
     for Published { number, receipt, has_survived } in &told {
         for name in (0..size).map(|n| format!("node-{n}")).filter(|name| !killed.contains(name)) {
             if receipt.reached.iter().any(|it| **it == name) {
-                let has = received.get(&name).is_some_and(|numbers| numbers.contains(number));
-                assert!(has, "{name} is said to have message {number}");
+                // The subscriber may still have to read it.
+                let has = || {
+                    let received = truth.received.lock().unwrap();
+                    received.get(&name).is_some_and(|numbers| numbers.contains(number))
+                };
+                wait_until(&format!("{name} has message {number}, as its receipt says"), has).await;
             } else {
                 assert!(!has_survived, "message {number} is missing at {name}: {receipt}");
                 let is_named = receipt.missing.iter().any(|it| it.member() == Some(&name));
@@ -266,7 +283,6 @@ async fn run(size: usize, time: Duration) {
     }
     let worked = truth.worked.lock().unwrap();
     println!("{} requests, {} messages, {} killed", worked.len(), told.len(), killed.len());
-    assert!(worked.len() > 100 && told.len() > 5 && !killed.is_empty());
     assert!(worked.values().all(|&times| times == 1), "a request was carried out twice");
     assert_eq!(*truth.wronged.lock().unwrap(), Vec::<String>::new());
 }
