@@ -207,7 +207,9 @@ func (p *peer) setMeta(text string) error {
 	p.metaLock.Lock()
 	p.meta = meta
 	p.metaLock.Unlock()
-	return p.members.UpdateNode(updateTimeout)
+	// The only error is a timeout after the change; see set_tag in src/peers/serf.rs.
+	_ = p.members.UpdateNode(updateTimeout)
+	return nil
 }
 
 func (p *peer) send(rest string, by func(*memberlist.Node, []byte) error) error {

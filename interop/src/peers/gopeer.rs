@@ -189,7 +189,7 @@ impl GoPeer {
     ///
     /// # Errors
     ///
-    /// Fails if memberlist rejects the meta, or cannot announce it in time.
+    /// Fails if memberlist rejects the meta.
     pub(crate) fn set_meta(&self, meta: &[u8]) -> Result<()> {
         self.command(&format!("meta {}", hex::encode(meta)), COMMAND_TIMEOUT).map(drop)
     }

@@ -159,7 +159,13 @@ impl SerfAgent {
     ///
     /// Fails if the agent rejects the tag.
     pub(crate) fn set_tag(&self, key: &str, value: &str) -> Result<()> {
-        self.command("tags", &["-set", &format!("{key}={value}")]).map(drop)
+        match self.command("tags", &["-set", &format!("{key}={value}")]) {
+            // The tag is set, but Serf missed the end of its gossip: memberlist's queue reuses
+            // numbers, so a claim of the same length can replace another one without notice.
+            // Callers check that the members see the tag.
+            Err(error) if format!("{error:#}").contains("waiting for update broadcast") => Ok(()),
+            result => result.map(drop),
+        }
     }
 
     /// Leaves the cluster and waits until the agent has exited.
