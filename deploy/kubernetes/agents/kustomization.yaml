@@ -36,8 +36,8 @@ secretGenerator:
 images:
   - name: mingle
     newName: registry.example.org/mingle
-    newTag: 0.5.0
+    newTag: 0.6.0
   # The same image. Keep this entry when you upgrade, because a Job cannot be changed.
   - name: mingle-founder
     newName: registry.example.org/mingle
-    newTag: 0.5.0
+    newTag: 0.6.0

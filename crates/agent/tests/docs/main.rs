@@ -36,7 +36,7 @@ const BY_HAND: &[(&str, &str, &str)] = &[
     ),
     (
         "docs/operating/systemd.md",
-        "apt install ./mingle_0.5.0-1_amd64.deb",
+        "apt install ./mingle_0.6.0-1_amd64.deb",
         "changes the machine; `cargo xtask package` installs the package in a separate root folder",
     ),
     (
