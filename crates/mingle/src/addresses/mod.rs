@@ -1,6 +1,8 @@
 //! Addresses that users write: the only parser for them, and the lookup of their names.
 
 pub(crate) mod bind;
+mod dns_client;
+mod dns_settings;
 pub(crate) mod host_port;
 pub(crate) mod join_address;
 mod name_servers;

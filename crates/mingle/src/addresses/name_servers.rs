@@ -1,55 +1,55 @@
-//! Queries DNS servers for records that the system's resolver does not return.
+//! Decides which DNS servers to query for records that the system's resolver does not return.
+//!
+//! The order of the servers matters, because a later one is often a public fallback. It does not
+//! know internal names, and should not learn them.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
 
-use hickory_resolver::TokioResolver;
-use hickory_resolver::config::{NameServerConfig, ResolverConfig, ResolverOpts};
-use hickory_resolver::net::runtime::TokioRuntimeProvider;
-use hickory_resolver::net::{DnsError, NetError};
-use hickory_resolver::proto::op::ResponseCode;
+use hickory_resolver::net::NetError;
 use hickory_resolver::proto::rr::{Name, RData};
-use hickory_resolver::system_conf;
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+use super::dns_client::{self, Wanted};
+use super::dns_settings::DnsSettings;
 
 /// DNS servers, and the search domains for relative names.
 pub(super) struct NameServers {
-    config: ResolverConfig,
-    options: ResolverOpts,
+    settings: DnsSettings,
+    /// The positions of the servers whose last query has timed out. They keep their head start, in
+    /// case only one domain has failed, but do not cost another timeout for each search domain.
+    silent: BTreeSet<usize>,
 }
+
+/// The time for which a server is the only one to receive a query. Hickory repeats a lost packet
+/// twice within this time.
+const HEAD_START: Duration = Duration::from_secs(1);
 
 impl NameServers {
     pub(super) fn at(address: SocketAddr) -> Self {
-        let mut server = NameServerConfig::udp_and_tcp(address.ip());
-        for connection in &mut server.connections {
-            connection.port = address.port();
-        }
-        let config = ResolverConfig::from_name_servers(vec![server]);
-        Self { config, options: ResolverOpts::default() }
+        Self { settings: DnsSettings::new(vec![address]), silent: BTreeSet::new() }
     }
 
     pub(super) fn of_system() -> io::Result<Self> {
-        let (config, mut options) = system_settings().map_err(|error| {
+        let settings = DnsSettings::of_system().map_err(|error| {
             io::Error::other(format!("can't read the DNS settings of this machine: {error}"))
         })?;
-        let (domain, search, servers) = config.into_parts();
-        // A search list replaces the domain of the hostname (resolv.conf(5)), but hickory tries both.
-        let domain = domain.filter(|_| search.is_empty());
-        // By default, two servers that are down use up the timeout before the third is queried.
-        options.num_concurrent_reqs = servers.len();
-        Ok(Self { config: ResolverConfig::from_parts(domain, search, servers), options })
+        Ok(Self { settings, silent: BTreeSet::new() })
     }
 
     /// Returns the addresses of a host. `/etc/hosts` takes precedence.
-    pub(super) async fn host(&self, name: &str) -> io::Result<Vec<IpAddr>> {
-        let found = self.query(name, |client, name| async move { client.lookup_ip(name).await });
-        Ok(found.await?.map(|found| found.iter().collect()).unwrap_or_default())
+    pub(super) async fn host(self, name: &str) -> io::Result<Vec<IpAddr>> {
+        let records = self.search(name, Wanted::Addresses).await?;
+        Ok(records.iter().filter_map(RData::ip_addr).collect())
     }
 
     /// Returns the hosts and ports of a service by priority.
-    pub(super) async fn service(&self, name: &str) -> io::Result<Vec<(String, u16)>> {
-        let found = self.query(name, |client, name| async move { client.srv_lookup(name).await });
-        let Some(found) = found.await? else { return Ok(Vec::new()) };
-        let services = found.answers().iter().filter_map(|record| match &record.data {
+    pub(super) async fn service(self, name: &str) -> io::Result<Vec<(String, u16)>> {
+        let records = self.search(name, Wanted::Services).await?;
+        let services = records.iter().filter_map(|record| match record {
             RData::SRV(service) => Some(service),
             _ => None,
         });
@@ -59,71 +59,65 @@ impl NameServers {
         Ok(services.iter().map(|service| (service.target.to_ascii(), service.port)).collect())
     }
 
-    /// Runs a lookup, and returns `None` if the name has no such records.
-    async fn query<T, F: Future<Output = Result<T, NetError>>>(
-        &self,
-        name: &str,
-        lookup: impl Fn(TokioResolver, Name) -> F,
-    ) -> io::Result<Option<T>> {
+    /// Returns the records of the first candidate for a name that has any.
+    async fn search(mut self, name: &str, wanted: Wanted) -> io::Result<Vec<RData>> {
         // The strict parser rejects names such as `web_1`.
         let name = Name::from_str_relaxed(name).map_err(io::Error::other)?;
-        let mut options = self.options.clone();
-        let all = self.config.name_servers();
-        let (mut servers, mut each) = (all, all.chunks(1));
-        loop {
-            match lookup(self.client(servers, &options)?, name.clone()).await {
-                Ok(found) => return Ok(Some(found)),
-                Err(error) if error.is_no_records_found() => return Ok(None),
-                // A server without EDNS responds with FORMERR (RFC 6891, section 7).
-                Err(NetError::Dns(DnsError::ResponseCode(ResponseCode::FormErr)))
-                    if options.edns0 =>
-                {
-                    options.edns0 = false;
-                }
-                // Hickory gives up if the fastest server refuses the query, although another may respond.
-                Err(error) => {
-                    let is_refused = matches!(
-                        error,
-                        NetError::Dns(DnsError::ResponseCode(ResponseCode::Refused))
-                    );
-                    let may_continue = is_refused && all.len() > 1 || servers.len() < all.len();
-                    servers = each
-                        .next()
-                        .filter(|_| may_continue)
-                        .ok_or_else(|| io::Error::other(error))?;
+        let mut otherwise = Ok(Vec::new());
+        for candidate in self.settings.candidates(name) {
+            for attempts_left in (0..self.settings.attempts).rev() {
+                match self.query(&candidate, wanted).await {
+                    Ok(records) if records.is_empty() => break,
+                    Ok(records) => return Ok(records),
+                    Err(error) if attempts_left == 0 => otherwise = otherwise.and(Err(error)),
+                    Err(_) => {}
                 }
             }
         }
+        otherwise
     }
 
-    fn client(
-        &self,
-        servers: &[NameServerConfig],
-        options: &ResolverOpts,
-    ) -> io::Result<TokioResolver> {
-        let (domain, search, _) = self.config.clone().into_parts();
-        let config = ResolverConfig::from_parts(domain, search, servers.to_vec());
-        TokioResolver::builder_with_config(config, TokioRuntimeProvider::default())
-            .with_options(options.clone())
-            .build()
-            .map_err(io::Error::other)
+    /// Queries each server once the previous one has failed or used up its head start. Records count
+    /// immediately, but their absence counts only when all earlier servers have failed.
+    async fn query(&mut self, name: &Name, wanted: Wanted) -> io::Result<Vec<RData>> {
+        let Self { settings, silent } = self;
+        let mut unused = settings.servers.iter().copied().enumerate();
+        let (mut queries, mut pending) = (JoinSet::new(), BTreeSet::new());
+        // The position of the first server that has found no records.
+        let mut denial: Option<usize> = None;
+        let mut failures = Vec::new();
+        loop {
+            let mut has_started = false;
+            if let Some(denial) = denial {
+                if pending.range(..denial).all(|earlier| silent.contains(earlier)) {
+                    return Ok(Vec::new());
+                }
+            } else if let Some((position, server)) = unused.next() {
+                let query = dns_client::query(server, settings.query, name.clone(), wanted);
+                queries.spawn(async move { (position, server, Box::pin(query).await) });
+                pending.insert(position);
+                has_started = true;
+            }
+            let ended = tokio::select! {
+                biased;
+                ended = queries.join_next() => ended,
+                () = sleep(HEAD_START), if has_started => continue,
+            };
+            let Some(ended) = ended else { return Err(io::Error::other(failures.join(", and "))) };
+            let (position, server, result) = ended?;
+            pending.remove(&position);
+            if matches!(result, Err(NetError::Timeout)) {
+                silent.insert(position);
+            } else {
+                silent.remove(&position);
+            }
+            match result {
+                Ok(records) if records.is_empty() => {
+                    denial = Some(denial.map_or(position, |other| other.min(position)));
+                }
+                Ok(records) => return Ok(records),
+                Err(error) => failures.push(format!("the name server {server} failed ({error})")),
+            }
+        }
     }
-}
-
-#[cfg(target_os = "linux")]
-fn system_settings() -> io::Result<(ResolverConfig, ResolverOpts)> {
-    let text = match crate::host::files::read("/etc/resolv.conf".as_ref(), u64::MAX) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
-        read => read?,
-    };
-    // Without a listed server, resolv.conf(5) selects the local machine, but hickory fails.
-    let with_default = [&text[..], b"\nnameserver 127.0.0.1"].concat();
-    system_conf::parse_resolv_conf(text)
-        .or_else(|_| system_conf::parse_resolv_conf(with_default))
-        .map_err(io::Error::other)
-}
-
-#[cfg(not(target_os = "linux"))]
-fn system_settings() -> io::Result<(ResolverConfig, ResolverOpts)> {
-    system_conf::read_system_conf().map_err(io::Error::other)
 }
