@@ -10,6 +10,7 @@ use hyper::server::conn::http1;
 use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
+use tokio::io::{AsyncReadExt as _, copy, sink};
 use tokio::sync::{oneshot, watch};
 use tokio::task::{JoinSet, yield_now};
 use tokio::time::timeout;
@@ -24,6 +25,8 @@ const HEAD: Duration = Duration::from_secs(20);
 pub(crate) const BUFFER: usize = 128 << 10;
 /// The time that requests in progress get when the agent stops.
 const LAST_ANSWERS: Duration = Duration::from_secs(2);
+/// The time and the bytes for the rest of a rejected request. The longest valid body has 1 MiB.
+const LINGER: (Duration, u64) = (Duration::from_secs(2), 2 << 20);
 
 /// Serves connections until `stop` is triggered, and then waits for the requests in progress.
 pub(crate) async fn serve(
@@ -56,7 +59,7 @@ pub(crate) async fn serve(
 /// Serves one connection until it loses its slot. If the agent stops, it closes the connection after
 /// the present request.
 async fn answer(accepted: Accepted, router: Router, mut listening: watch::Receiver<()>) {
-    let Accepted { connection, slot, eviction } = accepted;
+    let Accepted { connection, slot, mut eviction } = accepted;
     let (slot, router) = (Arc::new(slot), TowerToHyperService::new(router));
     let service = service_fn(move |mut request: Request<Incoming>| {
         request.extensions_mut().insert(Arc::clone(&slot));
@@ -64,13 +67,27 @@ async fn answer(accepted: Accepted, router: Router, mut listening: watch::Receiv
     });
     let mut http = http1::Builder::new();
     http.timer(TokioTimer::new()).header_read_timeout(HEAD).max_buf_size(BUFFER);
-    let mut answering = std::pin::pin!(http.serve_connection(TokioIo::new(connection), service));
+    let mut answering = http.serve_connection(TokioIo::new(connection), service);
+    let result = tokio::select! {
+        result = &mut answering => result,
+        _ = &mut eviction => return,
+        _ = listening.changed() => {
+            std::pin::Pin::new(&mut answering).graceful_shutdown();
+            let _ = answering.await;
+            return;
+        }
+    };
+    // After an error, the client has disconnected or was too slow.
+    if result.is_err() {
+        return;
+    }
+    // Closing with unread data resets the connection, so a client that is still sending would not
+    // receive its rejection (RFC 9112, section 9.6). The service keeps the slot meanwhile.
+    let http1::Parts { io, service: _service, .. } = answering.into_parts();
+    let (mut rest, mut nowhere) = (io.into_inner().take(LINGER.1), sink());
     tokio::select! {
-        // Ignore errors: the client has disconnected or was too slow.
-        _ = answering.as_mut() => return,
-        _ = eviction => return,
+        _ = timeout(LINGER.0, copy(&mut rest, &mut nowhere)) => {}
+        _ = eviction => {}
         _ = listening.changed() => {}
     }
-    answering.as_mut().graceful_shutdown();
-    let _ = answering.await;
 }
