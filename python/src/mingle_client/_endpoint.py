@@ -25,15 +25,16 @@ class Endpoint:
         self.url = "http://127.0.0.1" if self.socket else _url(address, insecure)
         self.shown = address if self.socket else self.url
         self.trust = _trust(ca or os.environ.get("MINGLE_HTTP_CA")) if self.url.startswith("https:") else None
-        self._token_file = token_file or os.environ.get("MINGLE_HTTP_TOKEN_FILE")
+        token_file = token_file or os.environ.get("MINGLE_HTTP_TOKEN_FILE")
+        # A daemon changes its working directory before the file is read again.
+        self._token_file = Path(token_file).absolute() if token_file else None
         self.headers: dict[str, str] = {}
         self.read_token()
 
-    def read_token(self) -> bool:
-        """Reads the token file again, and returns True if the token has changed."""
-        before = self.headers
-        self.headers = {"Authorization": f"Bearer {_token(Path(self._token_file))}"} if self._token_file else {}
-        return self.headers != before
+    def read_token(self) -> dict[str, str]:
+        """Reads the token file again, and returns the headers for its token."""
+        self.headers = headers = {"Authorization": f"Bearer {_token(self._token_file)}"} if self._token_file else {}
+        return headers
 
 
 def _url(address: str, insecure: bool) -> str:

@@ -28,9 +28,9 @@ class Call:
     parameters: Parameters = field(default_factory=dict)
     body: Json = None
 
-    def request(self, endpoint: Endpoint, timeout: float) -> httpx.Request:
+    def request(self, endpoint: Endpoint, headers: Mapping[str, str], timeout: float) -> httpx.Request:
         query = urlencode({name: value for name, value in self.parameters.items() if value is not None}, True, quote_via=quote)
-        headers, content = endpoint.headers, self.body
+        content = self.body
         if content is not None and not isinstance(content, bytes):
             headers, content = {**headers, "Content-Type": "application/json"}, json.dumps(content).encode()
         limits = {"timeout": dict.fromkeys(("connect", "read", "write", "pool"), timeout)}

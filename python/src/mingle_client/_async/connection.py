@@ -34,15 +34,18 @@ class AsyncConnection:
             await pool.aclose()
 
     async def _open(self, transport: httpx.AsyncHTTPTransport, call: Call, timeout: float) -> httpx.Response:
+        headers = self.endpoint.headers
         while True:
-            response = await transport.handle_async_request(call.request(self.endpoint, timeout))
+            response = await transport.handle_async_request(call.request(self.endpoint, headers, timeout))
             await self._warn_if_syncing(response)
             if response.is_success:
                 return response
             error = _http.failure(self.endpoint, await response.aread())
             if response.status_code != 401:
                 raise error
-            if not self.endpoint.read_token():
+            # Another request may have read the new token already, so compare with the token that this one has sent.
+            rejected, headers = headers, self.endpoint.read_token()
+            if headers == rejected:
                 raise Unauthorized(
                     "the agent needs another token; give token_file= or MINGLE_HTTP_TOKEN_FILE", 401, "unauthorized"
                 )

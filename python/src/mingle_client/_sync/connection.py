@@ -35,15 +35,18 @@ class Connection:
             pool.close()
 
     def _open(self, transport: httpx.HTTPTransport, call: Call, timeout: float) -> httpx.Response:
+        headers = self.endpoint.headers
         while True:
-            response = transport.handle_request(call.request(self.endpoint, timeout))
+            response = transport.handle_request(call.request(self.endpoint, headers, timeout))
             self._warn_if_syncing(response)
             if response.is_success:
                 return response
             error = _http.failure(self.endpoint, response.read())
             if response.status_code != 401:
                 raise error
-            if not self.endpoint.read_token():
+            # Another request may have read the new token already, so compare with the token that this one has sent.
+            rejected, headers = headers, self.endpoint.read_token()
+            if headers == rejected:
                 raise Unauthorized(
                     "the agent needs another token; give token_file= or MINGLE_HTTP_TOKEN_FILE", 401, "unauthorized"
                 )
