@@ -63,6 +63,8 @@ def test_a_service_from_its_offer_to_its_removal(client):
         assert next(lists) == []
         assert client.services.owners("web", "key") == []
         client.services.resume("web")
+        assert client.services.instances("web") == []
+        client.services.report("web")
         assert (next(lists), client.services.names()) == ([instance], ["web"])
         client.services.remove("web")
         assert next(lists) == []

@@ -63,7 +63,8 @@ pub(super) async fn drain(State(agent): AgentState, id: Name) -> Result<Response
     announced(&agent, agent.offers.drain(&agent.offers.id(named(id)?), Some("")).await?).await
 }
 
-/// Resumes a drained service.
+/// Resumes a drained service. It receives traffic once its checks have passed again, so a TTL check
+/// needs a new report.
 #[cfg_attr(test, utoipa::path(
     delete,
     path = "/v1/offers/{id}/drain",

@@ -73,7 +73,7 @@ class Services:
         self._connection.json(Call("PUT", f"/v1/offers/{segment(id)}/drain"))
 
     def resume(self, id: str) -> None:
-        """Ends the draining of a service."""
+        """Ends the draining of a service. It receives traffic once its checks pass again, so a TTL check needs a new report."""
         self._connection.json(Call("DELETE", f"/v1/offers/{segment(id)}/drain"))
 
     def report(self, id: str, status: Literal["passing", "warning", "critical"] = "passing", output: str = "") -> None:

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+#[derive(Clone)]
 pub(super) struct Damping {
     /// Scales the delays, so that the checks of a cluster do not all recover together.
     share: f64,

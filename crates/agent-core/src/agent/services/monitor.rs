@@ -35,8 +35,11 @@ struct Shared {
     changed: Arc<Notify>,
     /// Wakes the check after its service has registered again.
     registered: Notify,
+    /// Wakes all who wait for the first result.
+    recorded: Notify,
 }
 
+#[derive(Clone)]
 struct Health {
     status: Status,
     /// The status that the results alone give. It differs while `damping` delays a recovery.
@@ -78,12 +81,26 @@ impl Monitor {
         ) {
             health.failing_since = Some(Instant::now());
         }
+        Self::spawn(check, address, health, changed)
+    }
+
+    /// Starts the same check again. It is critical until it has a new result, which the run in
+    /// progress cannot supply.
+    pub(super) fn restarted(&self) -> Self {
+        let Shared { check, address, changed, .. } = &*self.shared;
+        let mut health = self.shared.health().clone();
+        health.discard_successes(&check.kind);
+        Self::spawn(check.clone(), address.clone(), health, changed)
+    }
+
+    fn spawn(check: Check, address: Endpoint, health: Health, changed: &Arc<Notify>) -> Self {
         let shared = Arc::new(Shared {
             check,
             address,
             health: health.into(),
             changed: Arc::clone(changed),
             registered: Notify::new(),
+            recorded: Notify::new(),
         });
         Self { task: spawn(Arc::clone(&shared).run()).abort_handle(), shared }
     }
@@ -91,6 +108,14 @@ impl Monitor {
     /// Returns `true` while the first run of the check is in progress.
     pub(super) fn is_pending(&self) -> bool {
         !self.check().takes_reports() && !self.shared.health().has_result
+    }
+
+    /// Waits while [`Monitor::is_pending`].
+    pub(super) async fn first_result(&self) {
+        let recorded = self.shared.recorded.notified();
+        if self.is_pending() {
+            recorded.await;
+        }
     }
 
     pub(super) fn last_result(&self) -> LastResult {
@@ -218,6 +243,7 @@ impl Shared {
     fn record(&self, outcome: Outcome, needed: (u8, u8), has_timed_out: bool) {
         let (mut health, check) = (self.health(), &self.check.id);
         let (is_first, was_failing) = (!health.has_result, health.failing_since);
+        self.recorded.notify_waiters();
         if !health.add(outcome, needed, has_timed_out) && !is_first {
             if health.failing_since != was_failing {
                 self.changed.notify_one();
@@ -268,6 +294,21 @@ impl Health {
             None => {}
         }
         self.measured = self.status;
+    }
+
+    /// Makes the check critical. One that was critical already still needs its `successes`, and
+    /// stays damped.
+    fn discard_successes(&mut self, kind: &Kind) {
+        if self.status != Status::Critical {
+            let awaited = if matches!(kind, Kind::Ttl(_)) { "report" } else { "result" };
+            self.output = format!("no {awaited} since the drain ended");
+            self.since = (Instant::now(), SystemTime::now());
+            self.has_result = false;
+        }
+        (self.status, self.measured) = (Status::Critical, Status::Critical);
+        self.streak = (false, 0);
+        // The time for which a drained service was stopped must not count towards its removal.
+        self.failing_since = self.failing_since.map(|_| Instant::now());
     }
 
     /// Adds a result, and returns whether the status has changed. The first result counts at once.
@@ -385,6 +426,20 @@ mod tests {
                 (health.status, health.failing_since.is_some()),
                 (Status::Critical, is_failing)
             );
+        }
+    }
+
+    #[test]
+    fn the_end_of_a_drain_does_not_shorten_the_recovery_of_a_failed_check() {
+        use Status::{Critical, Passing};
+        for (before, needed) in [(&[Passing][..], 1), (&[Critical], 2), (&[Critical, Passing], 2)] {
+            let mut health = Health::new(Critical);
+            for &result in before {
+                health.add((result, String::new()), (2, 2), false);
+            }
+            health.discard_successes(&Kind::Tcp(None));
+            let recovers = |_: &u8| health.add((Passing, String::new()), (2, 2), false);
+            assert_eq!((1..9).find(recovers), Some(needed), "{before:?}");
         }
     }
 

@@ -23,6 +23,7 @@ use crate::error::{Code, Error};
 use crate::exit::Failure;
 use crate::output;
 use crate::settings::services::{Definition, Definitions, NodeCheck, Source, check};
+use crate::task::spawn;
 
 pub struct Offers {
     cluster: Cluster,
@@ -43,7 +44,8 @@ pub struct Offers {
 
 /// The time after which a write that has failed is repeated.
 const RETRY: Duration = Duration::from_secs(2);
-/// The longest time for which a starting agent waits for the first results of its checks.
+/// The longest time for which a starting agent, or a request that ends a drain, waits for the first
+/// results of checks.
 const FIRST_RESULTS: Duration = Duration::from_millis(500);
 
 impl Offers {
@@ -99,16 +101,20 @@ impl Offers {
 
     /// Waits a moment for the first results, and until the node's tag has them.
     pub async fn settle(&self) {
-        let is_pending = || lock(&self.table).monitors().any(|it| it.is_pending());
+        let monitors = lock(&self.table).monitors().cloned().collect();
+        self.announce_first_results(monitors).await;
+        // A failure becomes a warning of the agent.
+        let _ = self.announced().await;
+    }
+
+    async fn announce_first_results(&self, monitors: Vec<Arc<Monitor>>) {
         let first_results = async {
-            while is_pending() {
-                self.changed.notified().await;
+            for monitor in monitors {
+                monitor.first_result().await;
             }
         };
         let _ = timeout(FIRST_RESULTS, first_results).await;
         self.announce();
-        // A failure becomes a warning of the agent.
-        let _ = self.announced().await;
     }
 
     /// Announces the results of checks, and removes services that stay critical, until the node stops.
@@ -291,12 +297,15 @@ impl Offers {
 
     /// Drains all services, also later ones, or ends that with `None`.
     pub async fn drain_node(self: &Arc<Self>, reason: Option<&str>) -> Result<(), Error> {
-        self.change(|table| {
+        let restarted = self.change(|table| {
+            let before = table.clone();
             Drain::set(&mut table.maintenance, reason);
-            Ok(())
+            Ok(table.restart_resumed_checks(&before))
         })?;
         info!(target: TARGET, enabled = reason.is_some(), "a request changed the node's maintenance mode");
-        self.commit().await
+        self.commit().await?;
+        self.announce_first_results(restarted).await;
+        Ok(())
     }
 
     /// Adds or replaces the check of the node with this id, or removes it with `None`.
@@ -412,12 +421,14 @@ impl Offers {
         id: &str,
         change: impl FnOnce(&mut Table) -> Result<(), Error>,
     ) -> Result<OfferView, Error> {
-        let (offer, is_new) = self.change(|table| {
-            let before = table.services.get(id).cloned();
+        let (offer, is_new, restarted) = self.change(|table| {
+            let before = table.clone();
             change(table)?;
+            let restarted = table.restart_resumed_checks(&before);
+            let (old, new) = (before.services.get(id), table.services.get(id));
             let kept = |offer: &Offer| (Arc::clone(&offer.definition), offer.drain.is_some());
-            let is_new = before.as_ref().map(kept) != table.services.get(id).map(kept);
-            Ok((table.services.get(id).cloned().or(before).expect("it was added or found"), is_new))
+            let is_new = old.map(kept) != new.map(kept);
+            Ok((new.or(old).expect("it was added or found").clone(), is_new, restarted))
         })?;
         if is_new {
             let what =
@@ -425,6 +436,9 @@ impl Offers {
             info!(target: TARGET, id, drained = offer.drain.is_some(), "a request has {what} a service");
         }
         self.commit().await?;
+        if !restarted.is_empty() {
+            self.announce_first_results(restarted).await;
+        }
         Ok(self.view(&lock(&self.table), &offer))
     }
 
@@ -432,9 +446,14 @@ impl Offers {
     async fn commit(self: &Arc<Self>) -> Result<(), Error> {
         // The time of a removal may have changed.
         self.changed.notify_one();
-        self.save().await?;
-        self.flush_results().await;
-        Ok(())
+        // A crash must not leave a resumed service with the reports from before, so those are
+        // replaced first. The task continues if the caller stops waiting.
+        let this = Arc::clone(self);
+        let saving = spawn(async move {
+            this.flush_results().await;
+            this.save().await
+        });
+        saving.await.expect("saving does not panic")
     }
 
     /// Offers the same services again, with the latest results of their checks.

@@ -63,8 +63,37 @@ impl Table {
         check_together(self.services.values().map(|it| &*it.definition), node_checks)
     }
 
+    const fn is_drained(&self, offer: &Offer) -> bool {
+        offer.drain.is_some() || self.maintenance.is_some()
+    }
+
+    /// Restarts the checks of everything that is no longer drained, and returns them. Their results
+    /// may be those of a process that has stopped since, even if they arrived during the drain.
+    pub(super) fn restart_resumed_checks(&mut self, before: &Self) -> Vec<Arc<Monitor>> {
+        if self.maintenance.is_some() {
+            return Vec::new();
+        }
+        let mut resumed = Vec::new();
+        for (id, offer) in self.services.iter_mut().filter(|(_, offer)| offer.drain.is_none()) {
+            let Some(old) = before.services.get(id).filter(|old| before.is_drained(old)) else {
+                continue;
+            };
+            let is_old = |id: &str| old.monitors.iter().any(|monitor| monitor.check().id == id);
+            resumed.extend(offer.monitors.iter_mut().filter(|monitor| is_old(&monitor.check().id)));
+        }
+        // After the drain of one service, other services still depend on the checks of the node.
+        if before.maintenance.is_some() {
+            resumed.extend(self.node_checks.values_mut().map(|check| &mut check.monitor));
+        }
+        let restart = |monitor: &mut Arc<Monitor>| {
+            *monitor = Arc::new(monitor.restarted());
+            Arc::clone(monitor)
+        };
+        resumed.into_iter().map(restart).collect()
+    }
+
     pub(super) fn status(&self, offer: &Offer) -> Status {
-        if offer.drain.is_some() || self.maintenance.is_some() {
+        if self.is_drained(offer) {
             return Status::Draining;
         }
         self.node_checks.values().map(|it| it.monitor.status()).fold(offer.health(), Status::max)

@@ -8,8 +8,8 @@ use serde_json::Value;
 use super::{get, until};
 use crate::process::{Agent, DEADLINE, cluster, free, run_refused, write_secret};
 
-struct Answer {
-    status: u16,
+pub(super) struct Answer {
+    pub(super) status: u16,
     index: u64,
     body: String,
 }
@@ -34,7 +34,7 @@ fn receive(mut stream: TcpStream) -> Answer {
     Answer { status, index, body: body.to_owned() }
 }
 
-fn call(agent: &Agent, request: &str, body: &str) -> Answer {
+pub(super) fn call(agent: &Agent, request: &str, body: &str) -> Answer {
     receive(send(agent, request, body))
 }
 
@@ -240,8 +240,9 @@ fn the_checks_and_the_maintenance_of_a_node_count_for_its_services_also_after_a_
     let a = Agent::start("a", &flags);
     assert!(a.ask(&["services", "resume", "web"]).contains("consul maint -disable"));
     assert!(call(&a, "GET /v1/agent/checks", "").body.contains(r#""Notes":"kernel""#));
+    assert!(a.ask(&["services", "own"]).contains("of the node: warning"));
     put(&a, "maintenance?enable=false", "");
-    assert!(a.ask(&["services", "own"]).contains("is warning"));
+    assert!(a.ask(&["services", "own"]).contains("is critical"));
     put(&a, "check/deregister/d", "");
     assert!(a.ask(&["services", "own"]).contains("is passing"));
     a.ask(&["services", "drain", "web"]);

@@ -3,6 +3,7 @@
 mod checks;
 mod consul;
 mod dns;
+mod resume;
 mod zones;
 
 use std::fs;
