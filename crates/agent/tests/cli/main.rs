@@ -46,6 +46,8 @@ mod stores;
 mod supervisor;
 #[cfg(unix)]
 mod sync;
+#[cfg(unix)]
+mod tokens;
 mod transports;
 mod watch;
 mod why;

@@ -8,13 +8,15 @@ mod streams;
 use std::fmt::Write;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use mingle::sync::lock;
 use mingle::transport::unstable::explain;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
 use tokio_rustls::rustls;
-use ureq::http::{Response, header};
+use ureq::http::{Response, StatusCode, header};
 use ureq::{Agent, Body, Error, RequestBuilder};
 
 pub(crate) use self::follow::{Step, gap_json, gap_line};
@@ -36,7 +38,8 @@ pub(crate) struct Client {
     http: Agent,
     target: Target,
     token_file: Option<PathBuf>,
-    authorization: Option<String>,
+    /// The header for the token that the file contained when it was last read.
+    authorization: Arc<Mutex<Option<String>>>,
     timeout: Duration,
     deadline: Option<Instant>,
     reconnects: bool,
@@ -115,7 +118,7 @@ impl Client {
         let plaintext = if agent.http_insecure { Plaintext::Anywhere } else { Plaintext::Here };
         let target = Target::parse(&agent.http, plaintext)?;
         let token_file = agent.http_token_file.clone();
-        let authorization = authorization(token_file.as_deref())?;
+        let authorization = Arc::new(Mutex::new(authorization(token_file.as_deref())?));
         let config =
             Agent::config_builder().http_status_as_error(false).max_redirects(0).proxy(None);
         let trust = agent.http_ca.as_deref().map(access::trust).transpose()?;
@@ -155,9 +158,11 @@ impl Client {
         Self { deadline, ..self.clone() }
     }
 
-    fn read_token(&mut self) -> Result<(), Failure> {
-        self.authorization = authorization(self.token_file.as_deref())?;
-        Ok(())
+    /// Reads the token file again, and returns the header for its token.
+    fn read_token(&self) -> Result<Option<String>, Failure> {
+        let header = authorization(self.token_file.as_deref())?;
+        lock(&self.authorization).clone_from(&header);
+        Ok(header)
     }
 
     fn url(&self, path: &str) -> String {
@@ -167,18 +172,33 @@ impl Client {
         }
     }
 
-    /// Adds the token to a request, if there is one.
-    fn with_token<B>(&self, request: RequestBuilder<B>) -> RequestBuilder<B> {
-        match &self.authorization {
-            Some(authorization) => request.header(header::AUTHORIZATION, authorization),
-            None => request,
+    /// Sends a request with the token. If the agent rejects that token and the file contains another
+    /// one, it repeats the request.
+    fn send<B>(
+        &self,
+        request: impl Fn() -> RequestBuilder<B>,
+        finish: impl Fn(RequestBuilder<B>) -> Result<Response<Body>, Error>,
+    ) -> Result<Response<Body>, Error> {
+        let attempt = |authorization: Option<&String>| match authorization {
+            Some(value) => finish(request().header(header::AUTHORIZATION, value)),
+            None => finish(request()),
+        };
+        let sent = lock(&self.authorization).clone();
+        let response = attempt(sent.as_ref())?;
+        // A pipe can be read only once, and then the rejection is the more useful error.
+        if response.status() == StatusCode::UNAUTHORIZED
+            && let Ok(current) = self.read_token()
+            && current != sent
+        {
+            return attempt(current.as_ref());
         }
+        Ok(response)
     }
 
-    /// Adds the token to a request, and limits the time for the whole response.
+    /// Limits the time for the whole response.
     fn limited<B>(&self, request: RequestBuilder<B>) -> RequestBuilder<B> {
         let left = self.left().map_or(self.timeout, |left| left.min(self.timeout));
-        self.with_token(request).config().timeout_global(Some(left)).build()
+        request.config().timeout_global(Some(left)).build()
     }
 
     /// Returns the time until the deadline.
@@ -187,19 +207,23 @@ impl Client {
     }
 
     pub(crate) fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Failure> {
-        self.answer(self.limited(self.http.get(self.url(path))).call())
+        self.answer(self.send_get(path, &[]))
+    }
+
+    fn send_get(&self, path: &str, query: &[(&str, &str)]) -> Result<Response<Body>, Error> {
+        let request = || self.limited(self.http.get(self.url(path)));
+        self.send(request, |request| request.query_pairs(query.iter().copied()).call())
     }
 
     /// Sends a GET request, and fails unless it succeeds.
     pub(crate) fn check(&self, path: &str) -> Result<(), Failure> {
-        self.success(self.limited(self.http.get(self.url(path))).call()).map(|_| ())
+        self.success(self.send_get(path, &[])).map(|_| ())
     }
 
     /// Returns the agent's response for the members that match a query, ordered by name. The text
     /// was checked to be a JSON list of members.
     pub(crate) fn members(&self, query: &[(&str, &str)]) -> Result<String, Failure> {
-        let request = self.limited(self.http.get(self.url("/v1/members")));
-        let body = self.success(request.query_pairs(query.iter().copied()).call())?;
+        let body = self.success(self.send_get("/v1/members", query))?;
         let text = String::from_utf8(body).map_err(|_| self.not_an_agent())?;
         serde_json::from_str::<Vec<MemberLike>>(&text).map_err(|_| self.not_an_agent())?;
         Ok(text)
@@ -218,7 +242,8 @@ impl Client {
         path: &str,
         body: impl Serialize,
     ) -> Result<T, Failure> {
-        self.answer(self.limited(self.http.post(self.url(path))).send_json(body))
+        let request = || self.limited(self.http.post(self.url(path)));
+        self.answer(self.send(request, |request| request.send_json(&body)))
     }
 
     /// Sends a body that is JSON already.
@@ -227,19 +252,20 @@ impl Client {
         path: &str,
         json: &str,
     ) -> Result<T, Failure> {
+        let request = || self.limited(self.http.post(self.url(path)));
         self.answer(
-            self.limited(self.http.post(self.url(path)))
-                .content_type("application/json")
-                .send(json),
+            self.send(request, |request| request.content_type("application/json").send(json)),
         )
     }
 
     pub(crate) fn put<T: DeserializeOwned>(&self, path: &str, body: &[u8]) -> Result<T, Failure> {
-        self.answer(self.limited(self.http.put(self.url(path))).send(body))
+        let request = || self.limited(self.http.put(self.url(path)));
+        self.answer(self.send(request, |request| request.send(body)))
     }
 
     pub(crate) fn delete<T: DeserializeOwned>(&self, path: &str) -> Result<T, Failure> {
-        self.answer(self.limited(self.http.delete(self.url(path))).call())
+        let request = || self.limited(self.http.delete(self.url(path)));
+        self.answer(self.send(request, |request| request.call()))
     }
 
     fn answer<T: DeserializeOwned>(

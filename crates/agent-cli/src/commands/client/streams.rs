@@ -22,7 +22,11 @@ const SILENCE: Duration = Duration::from_secs(10);
 impl Client {
     /// Sends a GET request, and returns the events of its response as they arrive.
     pub(super) fn get_events(&self, path: &str) -> Result<Events, Failure> {
-        self.events(self.endless(self.http.get(self.url(path))).call())
+        self.events(self.get_endless(path))
+    }
+
+    fn get_endless(&self, path: &str) -> Result<Response<Body>, Error> {
+        self.send(|| self.endless(self.http.get(self.url(path))), |request| request.call())
     }
 
     /// Sends a POST request, and returns the events of its response as they arrive.
@@ -31,7 +35,8 @@ impl Client {
         path: &str,
         body: impl Serialize,
     ) -> Result<Events, Failure> {
-        self.events(self.endless(self.http.post(self.url(path))).send_json(body))
+        let request = || self.endless(self.http.post(self.url(path)));
+        self.events(self.send(request, |request| request.send_json(&body)))
     }
 
     fn events(&self, result: Result<Response<Body>, Error>) -> Result<Events, Failure> {
@@ -44,7 +49,7 @@ impl Client {
         path: &str,
         take: impl FnMut(T) -> Result<Reader, Failure>,
     ) -> Result<(), Failure> {
-        let reader = self.reader(self.endless(self.http.get(self.url(path))).call())?;
+        let reader = self.reader(self.get_endless(path))?;
         let mut stopped = None;
         let items = Items { take, stopped: &mut stopped, item: PhantomData };
         let read = serde_json::Deserializer::from_reader(reader).deserialize_seq(items);
@@ -57,10 +62,10 @@ impl Client {
         })
     }
 
-    /// Adds the token to a request, and limits each pause of its response instead of the whole.
+    /// Limits each pause of a response instead of the whole.
     fn endless<B>(&self, request: RequestBuilder<B>) -> RequestBuilder<B> {
         let pause = Some(self.pause());
-        let config = self.with_token(request).config().timeout_global(self.left());
+        let config = request.config().timeout_global(self.left());
         let config = config.timeout_resolve(pause).timeout_connect(pause);
         config.timeout_per_write(pause).timeout_per_read(pause).build()
     }
