@@ -2,6 +2,8 @@
 
 mod keys;
 mod rpc;
+#[cfg(unix)]
+mod secrecy;
 mod settings;
 
 use crate::process::{cluster, run, run_refused, wait};
