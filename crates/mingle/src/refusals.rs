@@ -1,4 +1,5 @@
 use std::collections::BTreeMap;
+use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Mutex;
 use std::time::Duration;
@@ -102,6 +103,13 @@ impl Refusals {
         }
     }
 
+    /// Logs a stream that has ended because of a name in a certificate.
+    pub(crate) fn log_name(&self, peer: SocketAddr, remedy: &'static str, error: &io::Error) {
+        if self.should_log(remedy, peer.ip()) {
+            warn!(target: TARGET, from = %peer, reason = "name", "streams are refused: {error}");
+        }
+    }
+
     /// Logs a packet that could not be decoded on a node without a key. It may be encrypted.
     pub(crate) fn log_undecodable(&self, from: SocketAddr, datagram: &[u8]) {
         let versioned = matches!(datagram.first(), Some(&(0 | 1 | OTHER_CIPHER)));
@@ -118,7 +126,8 @@ impl Refusals {
         let now = Instant::now();
         let seen = lock(&self.seen);
         let recent = seen.iter().filter(|(_, seen)| now.duration_since(seen.last) < RECENT);
-        recent.map(|(&(remedy, from), _)| Refused { from, remedy, is_own_fault: false }).collect()
+        let refused = |&(remedy, from)| Refused { from, remedy, is_own_fault: remedy == OWN_NAME };
+        recent.map(|(key, _)| refused(key)).collect()
     }
 
     /// Notes a refusal, and returns `true` if it is time to log it.
@@ -144,6 +153,10 @@ impl Refusals {
         true
     }
 }
+
+/// The cause and the fix for a node whose own certificate lacks its name.
+pub(crate) const OWN_NAME: &str = "the peer rejects this node's certificate, because it is not for \
+                                   this node's name; issue one with that name as a DNS name";
 
 const ENCRYPTED: &str = "the peer seems to encrypt and this node has no key; if the peer belongs to \
                          another cluster that once used this address, force-leave the old member \

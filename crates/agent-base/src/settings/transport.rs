@@ -75,7 +75,8 @@ pub struct TransportArgs {
     tls_authority: Option<PathBuf>,
     /// Require that each member's certificate lists its --name as a DNS name
     ///
-    /// This prevents members from impersonating each other. Applies to --transport tls and quic.
+    /// The agent then exchanges nothing with a peer whose certificate lacks its name. Set it on all
+    /// agents, because each one trusts the data that members forward. Needs --transport tls or quic.
     /// With quic, members must see each other's real addresses, so the check does not work behind
     /// NAT.
     #[arg(
@@ -221,7 +222,7 @@ impl Transport {
                     return only_for(flag, "tls");
                 }
                 if args.tls_names {
-                    return only_for("--tls-names", "tls");
+                    return only_for("--tls-names", "tls or quic");
                 }
                 Ok(match args.transport {
                     Protocol::Udp => Self::Udp,
@@ -236,7 +237,7 @@ impl Transport {
                     .to_owned(),
             )),
             Protocol::Quic => args.certified("--transport quic", name).map(Self::Quic),
-            Protocol::WebSocket if args.tls_names => only_for("--tls-names", "tls"),
+            Protocol::WebSocket if args.tls_names => only_for("--tls-names", "tls or quic"),
             Protocol::WebSocket => {
                 let serves = args.tls_cert.is_some() || args.tls_key.is_some();
                 let identity = serves.then(|| args.identity("HTTPS")).transpose()?;

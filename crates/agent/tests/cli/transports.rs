@@ -71,6 +71,37 @@ fn agents_without_udp_join_and_notice_a_crash() {
 }
 
 #[test]
+fn an_agent_with_the_certificate_of_another_machine_stays_out_and_both_sides_say_why() {
+    let transports = if cfg!(feature = "quic") { &["tls", "quic"][..] } else { &["tls"] };
+    for transport in transports {
+        let folder = tempfile::tempdir().unwrap();
+        let flags = chain(folder.path(), transport, |member, _| {
+            member.subject_alt_names = vec![rcgen::SanType::DnsName("a".try_into().unwrap())];
+        });
+        let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
+        let a = Agent::start("a", &[&flags[..], &["--tls-names"]].concat());
+        a.ask(&["kv", "put", "secret", "one"]);
+        let misnamed = Agent::start("db-1", &[&flags[..], &["--retry-join", &a.gossip()]].concat());
+        assert!(a.wait_for_log("DNS name").contains("db-1"));
+        misnamed.wait_for_log("DNS name");
+        for agent in [&a, &misnamed] {
+            let info = run(&["info", "--http", &agent.http]);
+            assert!(String::from_utf8_lossy(&info.stdout).contains("DNS name"), "{info:?}");
+        }
+        assert_eq!((a.state_of("db-1"), misnamed.state_of("a")), (None, None));
+        assert!(!run(&["kv", "get", "secret", "--http", &misnamed.http]).status.success());
+    }
+}
+
+#[test]
+fn transports_without_member_certificates_reject_the_check_of_names() {
+    for transport in ["udp", "tcp", "websocket"] {
+        let error = run_refused(&["agent", "--transport", transport, "--tls-names"], 2);
+        assert_eq!(error, "--tls-names needs --transport tls or quic");
+    }
+}
+
+#[test]
 fn an_agent_on_io_uring_joins_an_ordinary_one_if_it_has_the_feature() {
     let flags = ["--transport", "io-uring"];
     #[cfg(all(feature = "io-uring", target_os = "linux"))]

@@ -33,6 +33,12 @@ pub enum OpenError {
         /// The function of the builder.
         setting: &'static str,
     },
+    /// The transport checks the names of members, and rumors without a cluster have no members.
+    #[error(
+        "rumors without a cluster have no member names to check; use a transport that does not check \
+         names, or start the rumors with `among`"
+    )]
+    NoMemberNames,
     /// The address of a peer is invalid.
     #[error(transparent)]
     Peer(#[from] ResolveError),

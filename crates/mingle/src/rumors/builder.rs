@@ -153,9 +153,13 @@ impl RumorsBuilder {
     ///
     /// # Errors
     ///
-    /// Fails if a setting is invalid, if there is no key, or if the folder can't be used.
+    /// Fails if a setting is invalid, if there is no key, if the transport checks the names of
+    /// members, or if the folder can't be used.
     pub async fn start_on(self, transport: impl Transport) -> Result<Rumors, OpenError> {
         check_name(&self.name)?;
+        if transport.directory().is_some_and(|directory| directory.checks_names()) {
+            return Err(OpenError::NoMemberNames);
+        }
         let keyring = self.keyring.or(transport.is_encrypted().then(Keyring::default));
         let keyring = keyring.ok_or(OpenError::NoKey)?;
         let envelope = Envelope { keyring, compress: false, ..Envelope::default() };

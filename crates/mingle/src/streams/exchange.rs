@@ -22,12 +22,13 @@ use crate::host::{self, fill_random};
 use crate::join::admission;
 use crate::packets::buffers::Inbox;
 use crate::packets::sealer::Sealing;
+use crate::refusals::OWN_NAME;
 use crate::shared::Shared;
 use crate::stats::Tally;
 use crate::streams::inbound::{Entry, Inbound};
-use crate::streams::lanes;
+use crate::streams::{lanes, parties};
 use crate::transport::refusal::{Explained, other_transport};
-use crate::transport::{AnyStream, AnyTransport, Transport as _};
+use crate::transport::{AnyStream, AnyTransport, PeerIdentity, Transport as _};
 
 /// The target of log lines. It stays when the module moves, because operators filter by it.
 const TARGET: &str = "mingle::exchange";
@@ -87,6 +88,8 @@ pub(crate) struct Open {
     pub(crate) stream: AnyStream,
     /// The address of the peer.
     pub(crate) peer: SocketAddr,
+    /// The peer's certificate if names are checked, until the peer's name has matched it.
+    unproven: Option<PeerIdentity>,
     side: Side,
     /// Set when this side has sent a message. Only a dialer's first message has a label.
     has_sent: bool,
@@ -177,6 +180,11 @@ pub(crate) async fn dial(transport: Arc<AnyTransport>, shared: Arc<Shared>, dial
         };
         is_connected = true;
         let mut open = Open::new(stream, to, Side::Dialer, shared, Some(slot), of_stream);
+        if open.unproven.as_ref().is_some_and(|peer| parties::must_ask(peer, to, &message))
+            && let Err(error) = Box::pin(open.ask_name()).await
+        {
+            return open.on_read_error(error).await;
+        }
         if let Err(error) = open.write(message).await {
             return open.broken(&error);
         }
@@ -333,6 +341,8 @@ pub(crate) const MESSAGES: &str = "messages";
 pub(crate) enum ReadError {
     Io(io::Error),
     Refused(StreamError),
+    /// The peer's certificate lacks its name.
+    Misnamed(io::Error),
     Closed,
     OverBudget,
     TimedOut,
@@ -352,6 +362,7 @@ impl Open {
             Side::Listener => Side::Dialer,
         };
         Self {
+            unproven: shared.traffic.connector.peer_identity(&stream),
             stream,
             peer,
             side,
@@ -414,6 +425,9 @@ impl Open {
 
     pub(crate) async fn write(&mut self, message: impl Into<Cow<'_, [u8]>>) -> io::Result<()> {
         let message = message.into();
+        if let (Side::Dialer, Some(identity)) = (self.side, &self.unproven) {
+            parties::check_recipient(identity, self.peer, &message)?;
+        }
         let mut sealed = Vec::new();
         if message.len() <= MAX_DIRECT {
             self.seal(&message, &mut sealed);
@@ -424,6 +438,23 @@ impl Open {
         self.stream.flush().await?;
         self.shared.traffic.tallies.add(Tally::StreamBytesOut, sealed.len());
         Ok(())
+    }
+
+    /// Asks the peer for its name on a second stream, and fails if its certificate lacks that name.
+    async fn ask_name(&mut self) -> Result<(), ReadError> {
+        let stream = self.shared.traffic.connector.dial(self.peer).await.map_err(ReadError::Io)?;
+        let (shared, span) = (Arc::clone(&self.shared), self.span.clone());
+        let mut second = Self::new(stream, self.peer, Side::Dialer, shared, None, span);
+        // A load balancer may have chosen another node. Then only the peer's view shows its name.
+        let is_same = |other: &_| self.unproven.as_ref().is_some_and(|first| first.is_same(other));
+        let Some(identity) = second.unproven.take().filter(is_same) else { return Ok(()) };
+        let question = parties::question(&self.shared.published.name);
+        second.write(question).await.map_err(ReadError::Io)?;
+        let response = second.read_message().await?;
+        // A peer that reports an error, such as another key, reports it for the view too.
+        let Some(name) = parties::name_in(&response) else { return Ok(()) };
+        self.unproven = None;
+        parties::check(&identity, self.peer, name).map_err(ReadError::Misnamed)
     }
 
     async fn read(mut self) -> Outcome {
@@ -465,6 +496,7 @@ impl Open {
         match error {
             ReadError::Closed => Outcome::Ended(ExchangeEnd::Closed, Detail::None),
             ReadError::Io(error) => self.broken(&error),
+            ReadError::Misnamed(error) => Box::pin(self.refuse_name(&error)).await,
             ReadError::TimedOut => {
                 self.shared.traffic.tallies.count(Tally::StreamsTimedOut);
                 Outcome::Ended(ExchangeEnd::TimedOut, Detail::None)
@@ -486,10 +518,27 @@ impl Open {
     pub(crate) async fn read_message(&mut self) -> Result<Vec<u8>, ReadError> {
         loop {
             if let Some(body) = self.open_next().await? {
-                return Ok(body);
+                return self.check_names(&body).map(|()| body);
             }
             self.fill().await?;
         }
+    }
+
+    /// Fails if the peer's first message has a name that its certificate lacks, or says the same about
+    /// this node. Every stream begins with [`Self::read_message`], so no feature needs its own check.
+    fn check_names(&mut self, body: &[u8]) -> Result<(), ReadError> {
+        let Shared { published, traffic, .. } = &*self.shared;
+        if parties::is_rejection(body) {
+            let error = Explained::own_fault(OWN_NAME).into_error(io::ErrorKind::PermissionDenied);
+            traffic.refusals.log_name(self.peer, OWN_NAME, &error);
+            return Err(ReadError::Io(error));
+        }
+        let Some(identity) = self.unproven.take() else { return Ok(()) };
+        let checked = match self.side {
+            Side::Listener => parties::check_sender(&identity, self.peer, body, published),
+            Side::Dialer => parties::check_responder(&identity, self.peer, body, published),
+        };
+        checked.map_err(ReadError::Misnamed)
     }
 
     /// Waits for more bytes.
@@ -592,6 +641,19 @@ impl Open {
                 .await;
         }
         Outcome::Ended(ExchangeEnd::Broken, Detail::Transport(remedy.into()))
+    }
+
+    /// Counts and logs a peer whose certificate lacks its name, and informs it if it still listens.
+    async fn refuse_name(&mut self, error: &io::Error) -> Outcome {
+        self.permit = None;
+        self.shared.traffic.tallies.count(Tally::StreamMessagesRefused);
+        if let Some(why) = Explained::of(error) {
+            self.shared.traffic.refusals.log_name(self.peer, why.remedy(), error);
+        }
+        if !self.has_sent {
+            self.explain(parties::REJECTION).await;
+        }
+        Outcome::Ended(ExchangeEnd::Broken, Detail::Transport(error.to_string().into()))
     }
 
     /// Answers a join with the reason for refusing it. Go members log it.

@@ -4,3 +4,4 @@ pub(crate) mod connector;
 pub(crate) mod exchange;
 pub(crate) mod inbound;
 pub(crate) mod lanes;
+mod parties;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use tokio::io::{AsyncRead, AsyncWrite};
 
-use super::{Directory, ReceiveBuffer, Transport};
+use super::{Directory, PeerIdentity, ReceiveBuffer, Transport};
 use crate::refusals::Refused;
 
 /// A transport of any type, for programs that choose it at run time.
@@ -56,9 +56,9 @@ impl fmt::Debug for AnyTransport {
 }
 
 /// A stream of bytes of any type.
-pub trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
+pub trait Duplex: Any + AsyncRead + AsyncWrite + Send + Unpin {}
 
-impl<S: AsyncRead + AsyncWrite + Send + Unpin> Duplex for S {}
+impl<S: Any + AsyncRead + AsyncWrite + Send + Unpin> Duplex for S {}
 
 pub(crate) type AnyStream = Box<dyn Duplex>;
 type Pending<'a, T> = Pin<Box<dyn Future<Output = io::Result<T>> + Send + 'a>>;
@@ -75,6 +75,7 @@ trait Erased: Send + Sync {
     fn connects_to_paused(&self) -> bool;
     fn is_encrypted(&self) -> bool;
     fn directory(&self) -> Option<Arc<dyn Directory>>;
+    fn peer_identity(&self, stream: &dyn Duplex) -> Option<PeerIdentity>;
     fn receive_buffer(&self) -> Option<ReceiveBuffer>;
     fn packets_dropped(&self) -> Option<u64>;
     fn streams_refused(&self) -> Option<u64>;
@@ -126,6 +127,10 @@ impl<T: Transport> Erased for T {
 
     fn directory(&self) -> Option<Arc<dyn Directory>> {
         Transport::directory(self)
+    }
+
+    fn peer_identity(&self, stream: &dyn Duplex) -> Option<PeerIdentity> {
+        Transport::peer_identity(self, (stream as &dyn Any).downcast_ref()?)
     }
 
     fn receive_buffer(&self) -> Option<ReceiveBuffer> {
@@ -198,6 +203,10 @@ impl Transport for AnyTransport {
 
     fn directory(&self) -> Option<Arc<dyn Directory>> {
         self.0.directory()
+    }
+
+    fn peer_identity(&self, stream: &AnyStream) -> Option<PeerIdentity> {
+        self.0.peer_identity(&**stream)
     }
 
     fn receive_buffer(&self) -> Option<ReceiveBuffer> {

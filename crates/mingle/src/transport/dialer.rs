@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tokio::io::{AsyncRead, AsyncWrite};
 
-use super::Directory;
+use super::{Directory, PeerIdentity};
 
 /// Opens and accepts streams of bytes. [`Framed`](super::Framed) makes a complete
 /// [`Transport`](super::Transport) of it.
@@ -52,9 +52,15 @@ pub trait Dialer: Send + Sync + 'static {
         None
     }
 
+    /// See [`Transport::peer_identity`](super::Transport::peer_identity).
+    fn peer_identity(&self, _stream: &Self::Stream) -> Option<PeerIdentity> {
+        None
+    }
+
     /// Checks that an open stream leads to the member at this address. Returns `false` if no member
     /// is known there yet: then the stream is good for joining, but not for packets. `Framed` asks for
-    /// each stream that it has dialled or accepted.
+    /// each stream that it has dialled or accepted, except for accepted streams that the node checks
+    /// with [`Dialer::peer_identity`].
     ///
     /// # Errors
     ///

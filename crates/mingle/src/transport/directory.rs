@@ -27,6 +27,11 @@ pub trait Directory: fmt::Debug + Send + Sync + 'static {
 
     /// Forgets that this member is at this address. Another one may be there now, which stays.
     fn forget(&self, address: SocketAddr, name: &str);
+
+    /// Returns `true` if the transport requires each member's name in its certificate.
+    fn checks_names(&self) -> bool {
+        false
+    }
 }
 
 /// A lookup in progress.

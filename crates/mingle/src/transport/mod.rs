@@ -49,6 +49,7 @@ mod drops;
 mod framed;
 mod inbox;
 mod memory;
+pub(crate) mod names;
 mod net;
 mod peers;
 #[cfg(feature = "quic")]
@@ -84,6 +85,7 @@ pub use dialer::Dialer;
 pub use directory::{Directory, Finding, Place};
 pub use framed::Framed;
 pub use memory::{MemoryNetwork, MemoryTransport};
+pub use names::PeerIdentity;
 pub use net::NetTransport;
 #[cfg(feature = "quic")]
 pub use quic::Quic;
@@ -176,6 +178,12 @@ pub trait Transport: Send + Sync + 'static {
 
     /// Returns the knowledge of the transport about members, if it needs more than addresses.
     fn directory(&self) -> Option<Arc<dyn Directory>> {
+        None
+    }
+
+    /// Returns the certificate of the peer on a stream, if [`Directory::checks_names`]. The node
+    /// compares it with the names on the stream. A transport that wraps another one must pass it on.
+    fn peer_identity(&self, _stream: &Self::Stream) -> Option<PeerIdentity> {
         None
     }
 

@@ -27,19 +27,22 @@ impl Explained {
     }
 
     /// Creates an error for a peer that refuses this node's certificate.
-    #[cfg(feature = "tls")]
-    pub(super) const fn own_fault(remedy: &'static str) -> Self {
+    pub(crate) const fn own_fault(remedy: &'static str) -> Self {
         Self { remedy, text: None, is_own_fault: true }
     }
 
     /// Creates an error whose message has details about one peer.
-    #[cfg(feature = "tls")]
     pub(super) const fn with_text(remedy: &'static str, text: String) -> Self {
         Self { remedy, text: Some(text), is_own_fault: false }
     }
 
+    /// Returns the words that are the same for all peers.
+    pub(crate) const fn remedy(&self) -> &'static str {
+        self.remedy
+    }
+
     /// Wraps the words in an error of this kind.
-    pub(super) fn into_error(self, kind: io::ErrorKind) -> io::Error {
+    pub(crate) fn into_error(self, kind: io::ErrorKind) -> io::Error {
         io::Error::new(kind, self)
     }
 

@@ -89,6 +89,11 @@ impl Files {
         self
     }
 
+    /// Replaces the certificate and its key.
+    pub(crate) fn renew(&self, new: &Self) {
+        ["cert", "key"].into_iter().for_each(|name| self.write(name, &new.text(name)));
+    }
+
     pub(crate) fn read(&self) -> Result<Identity, String> {
         let read = Identity::read(self.path("cert"), self.path("key"), self.path("authority"));
         read.map_err(|error| error.to_string())

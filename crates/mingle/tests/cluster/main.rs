@@ -12,6 +12,8 @@ mod buffered;
 mod bundles;
 mod census;
 #[cfg(all(feature = "quic", feature = "websocket"))]
+mod certificate_names;
+#[cfg(all(feature = "quic", feature = "websocket"))]
 mod certificates;
 mod codecs;
 mod common;

@@ -218,7 +218,6 @@ mod tls {
     #[cfg(feature = "quic")]
     use mingle::transport::Quic;
     use mingle::transport::{Identity, IdentityError, Tls};
-    use mingle_proto::Lateness;
     use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 
     use super::*;
@@ -236,11 +235,7 @@ mod tls {
 
     /// Writes a new certificate that expires in this year.
     fn renew(folder: &Path, issuer: &Issuer<'_, KeyPair>, year: i32) {
-        renew_for(folder, issuer, year, "node.example");
-    }
-
-    fn renew_for(folder: &Path, issuer: &Issuer<'_, KeyPair>, year: i32, host: &str) {
-        let mut params = CertificateParams::new(vec![host.to_owned()]).unwrap();
+        let mut params = CertificateParams::new(vec!["node.example".to_owned()]).unwrap();
         params.not_after = rcgen::date_time_ymd(year, 1, 1);
         let key = KeyPair::generate().unwrap();
         fs::write(folder.join("cert.pem"), params.signed_by(&key, issuer).unwrap().pem()).unwrap();
@@ -297,44 +292,6 @@ mod tls {
         let Some(Item::Item(message)) = messages.next().await else { panic!("no message") };
         assert_eq!(message.payload[..], [7; 1390]);
         crash_and_leave(nodes).await;
-    }
-
-    #[tokio::test]
-    async fn a_member_needs_a_certificate_for_its_name_if_names_are_checked() {
-        let tls = async |identity| Framed::new(Tls::new(tcp().await, identity).check_names());
-        impostor_is_out(tls).await;
-        #[cfg(feature = "quic")]
-        impostor_is_out(async |identity| {
-            Quic::bind_with_names("127.0.0.1:0".parse().unwrap(), identity).await.unwrap()
-        })
-        .await;
-    }
-
-    async fn impostor_is_out<T: Transport>(transport: impl AsyncFn(Identity) -> T) {
-        let folder = tempfile::tempdir().unwrap();
-        let issuer = issue(folder.path());
-        // On a busy machine, nodes with such short intervals would keep postponing their verdicts.
-        let mut config = quick();
-        config.rules.lateness = Lateness::Ignored;
-        let mut nodes: Vec<Cluster> = Vec::new();
-        for (name, host) in [("a", "a"), ("b", "b"), ("other", "a")] {
-            renew_for(folder.path(), &issuer, 4000, host);
-            let identity = read(folder.path()).unwrap();
-            assert_eq!(identity.is_for(name), name == host);
-            let builder = Cluster::builder(name).config(config.clone());
-            let node = builder.start_on(transport(identity).await).unwrap();
-            if let Some(first) = nodes.first() {
-                assert!(node.join([first.local_addr()]).await.succeeded());
-            }
-            nodes.push(node);
-        }
-        let names_cause = || nodes[0].refused().iter().any(|it| it.remedy.contains("for its name"));
-        eventually("the certificate is rejected", names_cause).await;
-        eventually("the impostor is out", || {
-            state_of(&nodes[0], "other") == Some(State::Dead)
-                && state_of(&nodes[1], "a") == Some(State::Alive)
-        })
-        .await;
     }
 
     #[tokio::test]

@@ -143,7 +143,7 @@ impl Plan {
         permanent.chain(self.supplement.entries(now).map(|(name, it)| (name.into(), it))).collect()
     }
 
-    /// Passes the URLs of these members to the directory of the transport.
+    /// Passes these members and their URLs to the directory of the transport.
     pub(crate) fn teach(&self, directory: &dyn Directory) {
         for (name, url) in &self.saved.urls {
             if let Some(member) = self.saved.members.get(name) {
@@ -152,6 +152,12 @@ impl Plan {
         }
         for (name, entry) in self.remembered().iter().filter(|(_, entry)| entry.grace.is_some()) {
             directory.learn(entry.address, name, self.supplement.url(name), false);
+        }
+        // Such a transport would drop the pings that find the members which still run.
+        if directory.checks_names() {
+            for (name, entry) in self.remembered() {
+                directory.learn(entry.address, &name, None, false);
+            }
         }
     }
 }

@@ -23,10 +23,11 @@ use tokio::time::{sleep, timeout};
 use tracing::debug;
 
 use super::inbox::Inbox;
+use super::names::displaced;
 use super::peers::Peers;
 use super::refusal::{Explained, Failures};
 use super::retention::Retention;
-use super::{Dialer, Directory, Transport};
+use super::{Dialer, Directory, PeerIdentity, Transport};
 use crate::random::entropy;
 use crate::refusals::Refused;
 use crate::sync::lock;
@@ -182,6 +183,10 @@ impl<D: Dialer> Transport for Framed<D> {
         self.inner.dialer.directory()
     }
 
+    fn peer_identity(&self, stream: &D::Stream) -> Option<PeerIdentity> {
+        self.inner.dialer.peer_identity(stream)
+    }
+
     fn packets_dropped(&self) -> Option<u64> {
         Some(self.inner.inbox.dropped())
     }
@@ -208,7 +213,7 @@ impl<D: Dialer> Inner<D> {
     /// Opens a stream. Returns its number too.
     async fn open(&self, to: SocketAddr, content: Content) -> io::Result<(D::Stream, u32)> {
         let mut stream = self.dialer.dial(to).await?;
-        self.dialer.verify(&stream, to)?;
+        self.verify(&stream, to, content)?;
         let number = entropy().map(u32::from_ne_bytes).map_err(io::Error::other)?;
         let unnamed = || (Ipv6Addr::UNSPECIFIED, self.dialer.local_addr().port()).into();
         let own = self.own.get().copied().unwrap_or_else(unnamed);
@@ -226,12 +231,20 @@ impl<D: Dialer> Inner<D> {
         let opening = opening::read(&mut stream).await?;
         let ip = if opening.own.ip().is_unspecified() { from.ip() } else { opening.own.ip() };
         let peer = SocketAddr::new(ip, opening.own.port());
-        let is_member = self.dialer.verify(&stream, peer)?;
-        if opening.content == Content::Packets && !is_member {
-            // The peer dials again in a moment, and by then this node has heard of it.
-            return Err(io::ErrorKind::NotConnected.into());
+        // The node checks the name on such a stream, and can tell the peer why it is rejected.
+        if opening.content == Content::Packets || self.dialer.peer_identity(&stream).is_none() {
+            self.verify(&stream, peer, opening.content)?;
         }
         Ok((stream, Opening { own: peer, ..opening }))
+    }
+
+    /// Fails if the peer is not the member at its address. Only packets need a member there.
+    fn verify(&self, stream: &D::Stream, peer: SocketAddr, content: Content) -> io::Result<()> {
+        if self.dialer.verify(stream, peer)? || content == Content::Stream {
+            return Ok(());
+        }
+        // The next packet causes another dial, and by then this node may have heard of the peer.
+        Err(io::ErrorKind::NotConnected.into())
     }
 
     /// Returns the packets that wait for a peer.
@@ -262,7 +275,13 @@ impl<D: Dialer> Inner<D> {
             }
         };
         let tenure = self.retention.begin(peer);
-        if let Err(error) = link::run(stream, link, outbox, tenure, deliver, end).await {
+        let identity = self.dialer.peer_identity(&stream);
+        let ended = tokio::select! {
+            biased;
+            error = displaced(identity.as_ref(), peer) => Err(error),
+            ended = link::run(stream, link, outbox, tenure, deliver, end) => ended,
+        };
+        if let Err(error) = ended {
             // With TLS 1.3, the dialer only learns after its handshake that it is refused.
             if link.origin == Origin::Dialled && Explained::of(&error).is_some() {
                 let _must_dial = outbox.end(link);

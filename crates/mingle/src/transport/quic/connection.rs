@@ -1,7 +1,9 @@
 //! The connection to one peer.
 
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,9 +13,11 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_rustls::rustls::AlertDescription;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 
-use crate::transport::redial;
+use crate::refusals::OWN_NAME;
+use crate::transport::names::Names;
 use crate::transport::refusal::Explained;
-use crate::transport::tls::causes;
+use crate::transport::tls::{self, causes};
+use crate::transport::{PeerIdentity, redial};
 
 /// The state of the connection to a peer.
 #[derive(Debug, Default)]
@@ -40,6 +44,11 @@ struct Watched {
 #[derive(Debug)]
 pub(super) struct Link {
     pub(super) connection: Connection,
+    peer: SocketAddr,
+    /// The peer's certificate, if names are checked.
+    pub(super) identity: Option<PeerIdentity>,
+    /// Set once the certificate has matched a member at the peer's address.
+    is_member: AtomicBool,
     /// The slots for packets that wait for a stream.
     large: Arc<Semaphore>,
     /// Each open stream has a clone.
@@ -161,12 +170,47 @@ impl Peer {
 }
 
 impl Link {
-    pub(super) fn new(connection: Connection) -> Self {
-        Self { connection, large: Arc::new(Semaphore::new(MAX_LARGE)), streams: Arc::default() }
+    /// Fails if names are checked, and another member is live at the peer's address.
+    pub(super) fn new(
+        connection: Connection,
+        peer: SocketAddr,
+        names: Option<&Arc<Names>>,
+    ) -> io::Result<Self> {
+        let mut link = Self {
+            connection,
+            peer,
+            identity: None,
+            is_member: AtomicBool::new(false),
+            large: Arc::new(Semaphore::new(MAX_LARGE)),
+            streams: Arc::default(),
+        };
+        link.identity = names.map(|names| tls::names::identity(names, &link.peer_certificates()));
+        if let Some(identity) = &link.identity {
+            identity.check(peer).inspect_err(|_| link.reject_name())?;
+        }
+        Ok(link)
+    }
+
+    /// Returns `true` if packets may pass. Before the peer is a member, only streams may.
+    pub(super) fn carries_packets(&self) -> bool {
+        let Some(identity) = &self.identity else { return true };
+        if !self.is_member.load(Ordering::Relaxed) && matches!(identity.check(self.peer), Ok(true))
+        {
+            self.is_member.store(true, Ordering::Relaxed);
+        }
+        self.is_member.load(Ordering::Relaxed)
+    }
+
+    /// Closes the connection, and tells the peer that its certificate lacks its name.
+    pub(super) fn reject_name(&self) {
+        self.connection.close(VarInt::default(), WRONG_NAME);
     }
 
     /// Sends a packet. Returns `None` if the connection has ended.
     pub(super) fn send(&self, packet: Bytes) -> Option<Sent> {
+        if !self.carries_packets() {
+            return Some(Sent::Dropped(io::ErrorKind::NotConnected));
+        }
         let full = Sent::Dropped(io::ErrorKind::WouldBlock);
         let has_room = self.connection.datagram_send_buffer_space() >= packet.len();
         match self.connection.send_datagram(packet.clone()) {
@@ -245,7 +289,7 @@ impl Large {
 }
 
 /// The reason with which a node closes the connection of a peer that has the wrong certificate.
-pub(super) const WRONG_NAME: &[u8] = b"wrong name";
+const WRONG_NAME: &[u8] = b"wrong name";
 
 /// Converts the end of a connection, with the cause and the remedy if one side refused the other.
 pub(super) fn in_words(error: ConnectionError) -> io::Error {
@@ -255,10 +299,7 @@ pub(super) fn in_words(error: ConnectionError) -> io::Error {
         }
         ConnectionError::ConnectionClosed(theirs) => alert(theirs.error_code).map(causes::by_peer),
         ConnectionError::ApplicationClosed(theirs) if theirs.reason == WRONG_NAME => {
-            Some(Explained::own_fault(
-                "the peer rejects this node's certificate, because it is not for this node's \
-                 name; issue one with that DNS name",
-            ))
+            Some(Explained::own_fault(OWN_NAME))
         }
         _ => None,
     };

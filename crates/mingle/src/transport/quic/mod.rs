@@ -19,19 +19,19 @@ use tokio_rustls::rustls::{self, Side};
 
 use super::binding::{self, BindFailure};
 use super::inbox::Inbox;
+use super::names::{Names, displaced};
 use super::peers::Peers;
 use super::redial::redial;
 use super::refusal::Failures;
 use super::retention::Retention;
 use super::tls::authority::Handshake;
-use super::tls::names::Names;
-use super::{Directory, Identity, Transport};
+use super::{Directory, Identity, PeerIdentity, Transport};
 use crate::addresses::bind::BindAddress;
 use crate::addresses::canonical;
 use crate::error::StartError;
 use crate::refusals::Refused;
 use crate::sync::lock;
-use connection::{Link, Peer, Sent, WRONG_NAME, in_words, is_abandoned};
+use connection::{Link, Peer, Sent, in_words, is_abandoned};
 use stream::Stream;
 
 /// A transport over QUIC. All members of a cluster need the same transport.
@@ -227,6 +227,10 @@ impl Transport for Quic {
         self.inner.names.clone().map(|names| names as Arc<dyn Directory>)
     }
 
+    fn peer_identity(&self, stream: &Stream) -> Option<PeerIdentity> {
+        stream.peer_identity()
+    }
+
     fn packets_dropped(&self) -> Option<u64> {
         Some(self.inner.inbox.dropped())
     }
@@ -282,12 +286,11 @@ impl Inner {
                 let connecting = self.endpoint.connect_with(config.clone(), to, "member");
                 connecting.map_err(io::Error::other)?.await.map_err(in_words)
             };
-            let link = Link::new(match self.redials.try_acquire() {
+            let connection = match self.redials.try_acquire() {
                 Ok(_permit) => redial(attempt).await?,
                 Err(_) => attempt().await?,
-            });
-            self.check(&link, to)?;
-            Ok(Arc::new(link))
+            };
+            Link::new(connection, to, self.names.as_ref()).map(Arc::new)
         });
         let silent = |_| Err(io::Error::new(io::ErrorKind::TimedOut, SILENT));
         let link =
@@ -301,13 +304,6 @@ impl Inner {
         self.failures.fail(peer, error);
         self.peer(peer, |it| it.fail(error.kind()));
         lock(&self.peers).sweep(Peer::is_unconnected);
-    }
-
-    /// Checks the name of a peer. Returns `false` if it is no member yet.
-    fn check(&self, link: &Link, peer: SocketAddr) -> io::Result<bool> {
-        let Some(names) = &self.names else { return Ok(true) };
-        let checked = names.check(peer, Some(&link.peer_certificates()));
-        checked.inspect_err(|_| link.connection.close(VarInt::default(), WRONG_NAME))
     }
 
     /// Sends the packets that waited for a connection, and receives until it ends. `side` is the peer's.
@@ -328,7 +324,11 @@ impl Inner {
             let refusal = tokio::select! {
                 biased;
                 why = trust.lost() => Some(why.into_error(io::ErrorKind::PermissionDenied)),
-                ended = inner.receive(&link, peer) => ended.err().or_else(|| link.refusal()),
+                error = displaced(link.identity.as_ref(), peer) => {
+                    link.reject_name();
+                    Some(error)
+                }
+                () = inner.receive(&link, peer) => link.refusal(),
                 () = upkeep::run(&link, side, &inner.retention, &inner.peers, peer) => link.refusal(),
             };
             link.close();
@@ -355,37 +355,33 @@ impl Inner {
         }
     }
 
-    /// Receives until the connection ends. Fails if the peer has the wrong certificate for its name.
-    async fn receive(&self, link: &Arc<Link>, peer: SocketAddr) -> io::Result<()> {
+    /// Receives until the connection ends.
+    async fn receive(&self, link: &Arc<Link>, peer: SocketAddr) {
         tokio::select! {
-            ended = self.receive_datagrams(link, peer) => ended,
-            ended = self.receive_packets(link, peer) => ended,
-            () = self.receive_streams(link, peer) => Ok(()),
+            () = self.receive_datagrams(link, peer) => {}
+            () = self.receive_packets(link, peer) => {}
+            () = self.receive_streams(link, peer) => {}
         }
     }
 
-    async fn receive_datagrams(&self, link: &Link, peer: SocketAddr) -> io::Result<()> {
-        let mut is_member = false;
+    async fn receive_datagrams(&self, link: &Link, peer: SocketAddr) {
         while let Ok(packet) = link.connection.read_datagram().await {
-            is_member = is_member || self.check(link, peer)?;
-            if is_member {
+            if link.carries_packets() {
                 self.inbox.push(peer, packet.into());
             }
         }
-        Ok(())
     }
 
     /// Receives packets that are too large for a datagram.
-    async fn receive_packets(&self, link: &Link, peer: SocketAddr) -> io::Result<()> {
+    async fn receive_packets(&self, link: &Link, peer: SocketAddr) {
         while let Ok(mut stream) = link.connection.accept_uni().await {
             let packet = timeout(OPEN_WITHIN, stream.read_to_end(MAX_PACKET)).await;
             if let Ok(Ok(packet)) = packet
-                && self.check(link, peer)?
+                && link.carries_packets()
             {
                 self.inbox.push(peer, packet);
             }
         }
-        Ok(())
     }
 
     async fn receive_streams(&self, link: &Arc<Link>, peer: SocketAddr) {
@@ -427,9 +423,8 @@ async fn accept(inner: Arc<Inner>, incoming: Incoming, _slot: OwnedSemaphorePerm
         let connecting = incoming.accept_with(config).map_err(in_words)?;
         let link = match connecting.await {
             Err(error) if is_abandoned(&error) => return Ok(None),
-            connected => Link::new(connected.map_err(in_words)?),
+            connected => Link::new(connected.map_err(in_words)?, from, inner.names.as_ref())?,
         };
-        inner.check(&link, from)?;
         io::Result::Ok(Some(Arc::new(link)))
     });
     match accepted.await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {

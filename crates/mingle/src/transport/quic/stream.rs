@@ -9,6 +9,7 @@ use quinn::{RecvStream, SendStream};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::connection::Link;
+use crate::transport::PeerIdentity;
 
 /// A stream of QUIC. Its connection stays open for as long as it exists.
 #[derive(Debug)]
@@ -22,6 +23,10 @@ pub struct Stream {
 impl Stream {
     pub(super) fn new(link: &Arc<Link>, (send, receive): (SendStream, RecvStream)) -> Self {
         Self { send, receive, link: Arc::clone(link), _counted: link.count_stream() }
+    }
+
+    pub(super) fn peer_identity(&self) -> Option<PeerIdentity> {
+        self.link.identity.clone()
     }
 
     /// Replaces an error by the reason for which the connection has ended, if it has words for that.

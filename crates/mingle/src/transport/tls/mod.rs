@@ -24,8 +24,8 @@ pub use identity::{Identity, IdentityError};
 pub use pem::certificates;
 pub(super) use stream::Secured;
 
-use super::{Dialer, Directory};
-use names::Names;
+use super::names::Names;
+use super::{Dialer, Directory, PeerIdentity};
 
 /// Encrypts the streams of another [`Dialer`] with TLS. Only members whose certificate was issued by
 /// the same authority take part.
@@ -81,8 +81,12 @@ impl<D: Dialer> Tls<D> {
         Self { dialer, identity, names: None }
     }
 
-    /// Requires that the certificate of each member has the member's name as a host name, so that no
-    /// other member can take its place.
+    /// Requires that the certificate of each member has the member's name as a DNS name. The node then
+    /// exchanges nothing with a peer whose certificate lacks its name, whichever of them dials.
+    ///
+    /// All nodes need this setting, because a node trusts the gossip and the other data that a member
+    /// with a correct certificate forwards. It does not work for `WebSocket`, or for
+    /// [`Rumors`](crate::Rumors) without a cluster.
     #[must_use]
     pub fn check_names(mut self) -> Self {
         self.names = Some(Arc::default());
@@ -128,9 +132,12 @@ impl<D: Dialer<Stream: Sync>> Dialer for Tls<D> {
         self.names.clone().map(|names| names as Arc<dyn Directory>)
     }
 
+    fn peer_identity(&self, stream: &Self::Stream) -> Option<PeerIdentity> {
+        Some(names::identity(self.names.as_ref()?, stream.peer_certificates().unwrap_or_default()))
+    }
+
     fn verify(&self, stream: &Self::Stream, peer: SocketAddr) -> io::Result<bool> {
-        let Some(names) = &self.names else { return Ok(true) };
-        names.check(peer, stream.peer_certificates())
+        self.peer_identity(stream).map_or(Ok(true), |identity| identity.check(peer))
     }
 
     fn refuses_only_if_closed(&self) -> bool {

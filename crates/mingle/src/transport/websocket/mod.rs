@@ -175,9 +175,14 @@ impl WebSocket {
     ///
     /// # Panics
     ///
-    /// Panics outside of a tokio runtime.
+    /// Panics outside of a tokio runtime, and if the listener uses
+    /// [`Tls::check_names`](super::Tls::check_names), which would have no effect.
     #[must_use]
     pub fn listen<D: Dialer>(mut self, listener: D) -> Self {
+        assert!(
+            !listener.directory().is_some_and(|directory| directory.checks_names()),
+            "WebSocket can't check the names of members; remove `check_names`, or use `Tls` alone"
+        );
         let address = listener.local_addr();
         let task = tokio::spawn(listen(Arc::new(listener), self.route.clone()));
         self.listener = Some(Listener { address, task });
