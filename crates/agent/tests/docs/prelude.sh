@@ -86,10 +86,18 @@ curl() {
 }
 
 # Cargo has already built the programs for this test. `cargo build` only checks that the package
-# exists, and `cargo install` that it has the program `mingle`.
+# exists, and `cargo install` that it has the program `mingle`. `cargo run` runs that program, if Cargo
+# would select it.
 cargo() {
     case "$*" in
         "build --release -p "*) grep -qx "name = \"$4\"" crates/*/Cargo.toml ;;
+        "run -- "*)
+            if [ "$DOCS_CARGO_RUNS" != mingle ]; then
+                echo "'cargo run' must select the program mingle, but finds: $DOCS_CARGO_RUNS" >&2
+                return 1
+            fi
+            mingle "${@:3}"
+            ;;
         "install --locked --path "*) grep -qx 'name = "mingle"' "$4/Cargo.toml" ;;
         *)
             echo "no test runs 'cargo $*': mark its block as by-hand" >&2

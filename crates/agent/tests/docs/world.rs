@@ -9,7 +9,10 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::sync::LazyLock;
 use std::time::{Duration, Instant};
+
+use serde_json::Value;
 
 use crate::compare::{parse_shown, same_keys, same_output};
 use crate::page::{Block, Page, root};
@@ -20,6 +23,26 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 const PAGE: &str = "DOCS_PAGE";
 /// The environment variable with the folder of the world.
 const WORLD: &str = "DOCS_WORLD";
+/// The environment variable with [`DEFAULT_PROGRAMS`].
+const CARGO_RUNS: &str = "DOCS_CARGO_RUNS";
+
+/// The programs that `cargo run` finds at the root of the repository. It needs exactly one.
+static DEFAULT_PROGRAMS: LazyLock<String> = LazyLock::new(|| {
+    let mut cargo = Command::new(env!("CARGO"));
+    cargo.args(["metadata", "--no-deps", "--offline", "--format-version=1"]).current_dir(root());
+    let metadata: Value = serde_json::from_slice(&cargo.output().unwrap().stdout).unwrap();
+    let list = |value: &Value| value.as_array().unwrap().clone();
+    let defaults = list(&metadata["workspace_default_members"]);
+    let packages = list(&metadata["packages"]);
+    let programs = packages
+        .iter()
+        .filter(|package| defaults.contains(&package["id"]))
+        .flat_map(|package| list(&package["targets"]))
+        .filter(|target| target["kind"][0] == "bin" && target["required-features"].is_null());
+    let names: Vec<_> =
+        programs.map(|target| target["name"].as_str().unwrap().to_owned()).collect();
+    names.join(" ")
+});
 
 /// Returns the path of the page and the folder of the world, or `None` outside of a world.
 pub(crate) fn inside() -> Option<(String, PathBuf)> {
@@ -43,6 +66,7 @@ pub(crate) fn enter(page: &Page, test: &str, simulator: &Path) -> Result<(), Str
     // The first process of the namespace adopts orphans, so it is a shell and not the test.
     command.args(["bash", "-c", SET_UP]).arg(env::current_exe().unwrap());
     command.args(["--exact", test, "--nocapture", "--test-threads", "1"]);
+    command.env(CARGO_RUNS, &*DEFAULT_PROGRAMS);
     command.env(PAGE, &page.path).env(WORLD, world.path()).stdin(Stdio::null());
     let output = command.output().map_err(|error| format!("can't run timeout: {error}"))?;
     if output.status.success() {
@@ -171,8 +195,7 @@ impl World<'_> {
         for line in joined.lines() {
             let line = line.strip_prefix("$ ").unwrap_or(line);
             let line = line.strip_prefix("time ").unwrap_or(line);
-            let ours =
-                ["mingle ", "mingle-sim ", "target/release/mingle", "cargo run --release -- "];
+            let ours = ["mingle ", "mingle-sim ", "target/release/mingle", "cargo run -- "];
             if ours.iter().any(|program| line.starts_with(program)) {
                 let (code, output) = self.run(block.line, line, Mode::ArgumentsOnly);
                 if code != Some(0) {
@@ -197,6 +220,7 @@ impl World<'_> {
         command.arg(&script).current_dir(self.folder.join("clone")).env_clear();
         command.env("PATH", path).env("HOME", self.folder.join("home")).env("LC_ALL", "C.UTF-8");
         command.env("DOCS_OUTPUT", &printed).env("DOCS_AGENTS", self.folder.join("agents"));
+        command.env(CARGO_RUNS, env::var_os(CARGO_RUNS).unwrap());
         match mode {
             Mode::Succeeds => &mut command,
             Mode::Fails => command.env("DOCS_FAILS", "failing"),
