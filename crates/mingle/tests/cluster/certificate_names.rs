@@ -333,13 +333,19 @@ async fn a_connection_ends_when_another_member_is_announced_at_its_address(site:
 }
 
 async fn a_member_that_another_node_has_admitted_gets_no_stream(site: Site) {
+    // Gossip can cause the warning, which is not repeated for ten seconds.
+    let mut log = Log::start("warn");
     let lenient = quiet("b").start_on(site.bind("b", Names::Ignored, any_port()).await).unwrap();
     let laptop = site.bind("laptop", Names::Ignored, any_port()).await;
     let (a, misnamed) = (site.member(quiet, "a").await, quiet("db-1").start_on(laptop).unwrap());
-    join(&a, &lenient).await;
-    join(&misnamed, &lenient).await;
-    eventually("the gossip has arrived", || a.member("db-1").is_some()).await;
-    let mut log = Log::start("warn");
+    // Gossip may be lost, so each node learns of the other one from a view.
+    for node in [&misnamed, &a, &misnamed] {
+        join(node, &lenient).await;
+    }
+    assert_eq!(
+        (state(&a, "db-1"), state(&misnamed, "a")),
+        (Some(State::Alive), Some(State::Alive))
+    );
     let _listeners = (a.streams("files"), misnamed.streams("files"));
     a.open("db-1", "files").await.unwrap_err();
     misnamed.open("a", "files").await.unwrap_err();
@@ -378,7 +384,9 @@ async fn correct_names_work_whoever_checks_them(site: Site) {
         from.open(to.name(), "files").await.unwrap();
         from.send_reliable(to.name(), b"hello".to_vec()).await.unwrap();
         from.send_reliable(to.local_addr(), b"hello".to_vec()).await.unwrap();
-        assert_eq!(to.refused(), []);
+        // A node of another test may dial this port, if its dead member had it.
+        let refused = to.refused();
+        assert!(!refused.iter().any(|it| it.remedy.contains("DNS name")), "{refused:?}");
     }
 }
 
