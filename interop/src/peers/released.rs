@@ -23,10 +23,12 @@ pub(crate) enum Release {
     V0_3,
     /// 0.4.0, which also has the census, calendars and host names.
     V0_4,
+    /// 0.5.0, which also has ephemeral members, departure notices and per-member state.
+    V0_5,
 }
 
 impl Release {
-    const ALL: [Self; 4] = [Self::V0_1, Self::V0_2, Self::V0_3, Self::V0_4];
+    const ALL: [Self; 5] = [Self::V0_1, Self::V0_2, Self::V0_3, Self::V0_4, Self::V0_5];
 
     pub(super) fn commit(self) -> &'static str {
         match self {
@@ -34,6 +36,7 @@ impl Release {
             Self::V0_2 => "205985bf78b51cdaba673d1bee380061bfe973ee",
             Self::V0_3 => "c63f2fa2263697e34aadb40ea0e6487a1ffa5e55",
             Self::V0_4 => "9f1ece09f41c043e1a23256210f7f193676aff0d",
+            Self::V0_5 => "aea198c2529a4643dc982960a703e14d430293bc",
         }
     }
 }

@@ -16,6 +16,7 @@ mod serf_gossip;
 mod serf_move;
 mod serf_tools;
 mod timeouts;
+mod tls_names;
 mod upgrade;
 
 use anyhow::Result;
@@ -273,6 +274,11 @@ pub(crate) const RELEASED: &[Scenario] = &[
         run: |context| released::live(context, Setting::ALL_AT_ONCE, Release::V0_4),
     },
     Scenario {
+        name: "released-0.5-sealed",
+        shows: "the same with nodes of mingle 0.5",
+        run: |context| released::live(context, Setting::ALL_AT_ONCE, Release::V0_5),
+    },
+    Scenario {
         name: "released-rollback-0.3",
         shows: "services, jobs and key rotations work during an upgrade from 0.3, and on the way back",
         run: |context| rollback::live(context, Release::V0_3),
@@ -281,6 +287,11 @@ pub(crate) const RELEASED: &[Scenario] = &[
         name: "released-rollback-0.4",
         shows: "the same with mingle 0.4",
         run: |context| rollback::live(context, Release::V0_4),
+    },
+    Scenario {
+        name: "released-rollback-0.5",
+        shows: "the same with mingle 0.5",
+        run: |context| rollback::live(context, Release::V0_5),
     },
     Scenario {
         name: "released-upgrade",
@@ -296,5 +307,10 @@ pub(crate) const RELEASED: &[Scenario] = &[
         name: "released-upgrade-ws",
         shows: "the same on WebSocket",
         run: |context| upgrade::live(&context.clone().over(Transport::WebSocket)),
+    },
+    Scenario {
+        name: "released-tls-names",
+        shows: "agents of 0.2 and later work together while they get --tls-names; a new one rejects wrong names",
+        run: tls_names::live,
     },
 ];

@@ -153,7 +153,9 @@ impl Cluster {
         let has_arrived = || -> Result<Value> {
             Ok(Value::from(match release {
                 Release::V0_1 | Release::V0_2 => tags(released)?["mingle._svc"].is_string(),
-                Release::V0_3 | Release::V0_4 => released.text("/v1/services")?.contains("\"web\""),
+                Release::V0_3 | Release::V0_4 | Release::V0_5 => {
+                    released.text("/v1/services")?.contains("\"web\"")
+                }
             }))
         };
         let before = tags(released)?;

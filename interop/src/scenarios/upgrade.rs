@@ -14,7 +14,8 @@ use crate::peers::{
 use crate::poll::{Attempt, wait_until};
 use crate::view::{Expectation, View, wait_until_views_agree};
 
-/// Two of three voters run mingle 0.2, and are upgraded one after the other.
+/// Two of three voters run mingle 0.2, and are upgraded one after the other. An agent of each other
+/// release stays as it is.
 pub(super) fn live(context: &Context) -> Result<()> {
     let mut cluster = context.step("start", || Cluster::start(context))?;
     let voters = json!({ "voters": NAMES });
@@ -39,17 +40,22 @@ pub(super) fn live(context: &Context) -> Result<()> {
 const NAMES: [&str; 3] = ["a", "b", "c"];
 /// The number of agents that begin as mingle 0.2.
 const RELEASED: usize = 2;
+/// The agents that share the store, but neither vote nor get an upgrade.
+const BYSTANDERS: [(&str, Release); 3] =
+    [("v3", Release::V0_3), ("v4", Release::V0_4), ("v5", Release::V0_5)];
 
 struct Cluster {
     agents: Vec<MingleAgent>,
     options: Vec<MingleOptions>,
+    bystanders: Vec<MingleAgent>,
     /// An agent of mingle 0.1, which only knows membership, and only UDP.
     oldest: Option<MingleAgent>,
 }
 
 impl Cluster {
     fn start(context: &Context) -> Result<Self> {
-        let mut cluster = Self { agents: Vec::new(), options: Vec::new(), oldest: None };
+        let mut cluster =
+            Self { agents: Vec::new(), options: Vec::new(), bystanders: Vec::new(), oldest: None };
         let options = |name, cluster: &Self| MingleOptions {
             key: Some(Key::of_32_bytes(1)),
             profile: Profile::Lan,
@@ -71,6 +77,14 @@ impl Cluster {
             cluster.agents.push(MingleAgent::start(context, &options)?);
             cluster.options.push(options);
         }
+        for (name, release) in BYSTANDERS {
+            let options = MingleOptions {
+                program: Some(context.peers().released_agent(release)),
+                extra: vec![format!("--state={}.state", context.log_dir().join(name).display())],
+                ..options(name, &cluster)
+            };
+            cluster.bystanders.push(MingleAgent::start(context, &options)?);
+        }
         if context.transport() == Transport::Udp {
             let program = Some(context.peers().released_agent(Release::V0_1));
             let options = MingleOptions { program, ..options("oldest", &cluster) };
@@ -81,7 +95,7 @@ impl Cluster {
     }
 
     fn wait_until_together(&self) -> Result<()> {
-        let agents = self.agents.iter().chain(&self.oldest);
+        let agents = self.agents.iter().chain(&self.bystanders).chain(&self.oldest);
         let views: Vec<_> = agents.map(|agent| -> &dyn View { agent }).collect();
         let expected = Expectation::alive(views.iter().map(|view| view.name()));
         wait_until_views_agree(&views, &expected, timeouts::JOIN).map(drop)
@@ -98,9 +112,10 @@ impl Cluster {
     /// Each agent writes entries, and replaces and removes some of another agent. All must then
     /// have the same ones, including those of earlier rounds.
     fn share_entries(&self, round: usize) -> Result<()> {
+        let all = NAMES.len() + BYSTANDERS.len();
         for (index, agent) in self.agents.iter().enumerate() {
             let path =
-                |key, query| format!("/v1/kv/default/{round}/{index}/{key}?held_by=3{query}");
+                |key, query| format!("/v1/kv/default/{round}/{index}/{key}?held_by={all}{query}");
             let next = &self.agents[(index + 1) % self.agents.len()];
             for (key, ttl) in [("kept", ""), ("timed", "&ttl=1h"), ("new", ""), ("gone", "")] {
                 agent.call("PUT", &path(key, ttl), &json!(1))?;
@@ -112,14 +127,16 @@ impl Cluster {
         let folders = (0..=round).flat_map(|round| (0..3).map(move |at| format!("{round}/{at}")));
         let entries = |at| ["kept=1", "new=2", "timed=1"].map(|entry| format!("{at}/{entry}"));
         let expected: Vec<_> = folders.flat_map(entries).collect();
-        wait_for_each(&self.agents, "the entries", |agent| {
+        let has_all = |agent: &MingleAgent| {
             let entries: Vec<Value> = serde_json::from_str(&agent.text("/v1/kv/default")?)?;
             let text =
                 |entry: &Value| format!("{}={}", entry["key"], entry["value"]).replace('"', "");
             let entries: Vec<_> = entries.iter().map(text).collect();
             ensure!(entries == expected, "it has {entries:?}");
             Ok(())
-        })
+        };
+        wait_for_each(&self.agents, "the entries", has_all)?;
+        wait_for_each(&self.bystanders, "the entries", has_all)
     }
 
     /// Today's command must back up an agent before its upgrade.
