@@ -196,6 +196,33 @@ fn publish_survives_a_relay_that_fails_during_the_transfer() {
 }
 
 #[test]
+fn the_default_limit_suffices_to_bypass_a_distant_relay() {
+    for (fault, delay) in [(Fault::Pause, 0), (Fault::PowerCut, 600), (Fault::PowerCut, 1100)] {
+        for victim in [1, 10] {
+            for_seeds(0..1, |world| async move {
+                let hosts = cluster(&world, HOSTS).await;
+                world.site(Uplink::new(100 * MS)).add(&hosts[1..]);
+                world.site(Uplink::new(100 * MS)).add(&hosts[10..]);
+                let publish = async |node: &Cluster| {
+                    node.raw("test").publish(Target::others(), message(1, 2000)).await.unwrap()
+                };
+                // These measure the round trips.
+                for host in [0, 0, 0, 1, 1, 1] {
+                    assert!(hosts[host].run(publish).await.is_complete());
+                }
+                let receipt = hosts[0].run(publish);
+                world.sleep(delay * MS).await;
+                fault.strike(&world, &hosts[victim]).await;
+                let receipt = receipt.await;
+                let missing = Vec::from_iter(receipt.missing.iter().filter_map(CallError::member));
+                let only_victim = missing.iter().all(|name| *name == hosts[victim].name());
+                assert!(only_victim, "{fault:?} of host-{victim} after {delay} ms: {receipt}");
+            });
+        }
+    }
+}
+
+#[test]
 fn publish_waits_for_a_subscriber_that_keeps_reading_and_keeps_the_order() {
     for slow in [0, 1, 11] {
         for_seeds(0..1, |world| async move {

@@ -190,22 +190,19 @@ async fn spread(
     let body = Body { length, plain: payload.plain, codec: payload.codec };
     let publisher: Arc<str> = shared.published.name.as_str().into();
     let id = Id { publisher, run, audience, number, name: Arc::clone(&dispatch.name) };
-    let patience = dispatch.total().map(Patience::of_limit);
+    let limit = dispatch.total().unwrap_or(dispatch.within + PER_KILOBYTE * (length / 1000));
+    let patience = Patience::of_limit(limit);
     let mut in_packets = pin!(async {
         Ok(is_for_all && broadcast(node, &id.publication(body), &payload.bytes, members).await?)
     });
     // The members that have the message already only confirm that.
     let on_streams = async {
-        let extended = shared.clock.now() + (dispatch.within + PER_KILOBYTE * (length / 1000));
-        let deadline = if patience.is_some() { deadline } else { extended };
+        let deadline = dispatch.total().map_or_else(|| shared.clock.now() + limit, |_| deadline);
         let copy = LocalCopy::whole(body, payload.bytes.clone());
         relay(node, id.clone(), copy, members, patience, deadline).await
     };
-    let early = match patience {
-        Some(patience) => {
-            let head_start = patience.with(members).min(dispatch.within);
-            timeout(head_start, &mut in_packets).await.ok()
-        }
+    let early = match dispatch.total() {
+        Some(total) => timeout(patience.with(members).min(total), &mut in_packets).await.ok(),
         None => Some(in_packets.as_mut().await),
     };
     let all = || vec![Ok(()); members.len()];
@@ -231,11 +228,11 @@ async fn relay(
     id: Id,
     copy: LocalCopy,
     members: &[Arc<Member>],
-    patience: Option<Patience>,
+    patience: Patience,
     deadline: Instant,
 ) -> Vec<Result<(), Unclear>> {
     let (confirmations, mut confirmed) = mpsc::unbounded_channel();
-    let (shared, copy) = (Arc::clone(&node.shared), Arc::new(copy));
+    let (shared, copy, patience) = (Arc::clone(&node.shared), Arc::new(copy), Some(patience));
     let forwarding = Arc::new(Forwarding { shared, id, copy, patience, confirmations });
     let tree = forwarding.tree(members.iter().map(|member| member.name())).of_publisher();
     let work = async move {

@@ -191,7 +191,7 @@ pub(super) struct Forwarding {
     pub(super) shared: Arc<Shared>,
     pub(super) id: Id,
     pub(super) copy: Arc<LocalCopy>,
-    /// `None` unless the publisher has limited the total time.
+    /// `None` if an older publisher or relay has sent none.
     pub(super) patience: Option<Patience>,
     /// Receives the name of each member as soon as it is known to have the message.
     pub(super) confirmations: UnboundedSender<Arc<str>>,
@@ -433,7 +433,7 @@ fn deliver(topics: &Topics, id: &Id, copy: &LocalCopy, whole: Bytes) {
     topics.deliver_once(&id.publication(body), payload(body, whole));
 }
 
-/// Does the work, and sends signs of life until it is done. If the publisher has a time limit, they
+/// Does the work, and sends signs of life until it is done. With a patience, they
 /// name the members that have confirmed, because the result may come too late.
 async fn while_alive<R>(
     writer: &mut (impl AsyncWrite + Unpin),
