@@ -31,7 +31,7 @@ pub use write::Journal;
 /// The first bytes of every segment.
 const MARK: [u8; 4] = *b"mglr";
 /// The version of the format. Raise it when the format changes, or the decisions of nodes do.
-const VERSION: u8 = 8;
+const VERSION: u8 = 9;
 
 /// Returns the node behaviour that replays a recording of this version, or `None` if this program
 /// cannot replay it.
@@ -41,7 +41,8 @@ const fn edition(version: u8) -> Option<Edition> {
         5 => Some(Edition::V5),
         6 => Some(Edition::V6),
         7 => Some(Edition::V7),
-        VERSION => Some(Edition::V8),
+        8 => Some(Edition::V8),
+        VERSION => Some(Edition::V9),
         _ => None,
     }
 }

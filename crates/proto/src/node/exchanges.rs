@@ -374,6 +374,12 @@ impl Node {
             // A suspicion at the higher incarnation would revive a member that is gone in both views.
             return self.counters.count(Counter::ClaimsKnown);
         }
+        if asked && state == State::Dead && self.has_missed_verdict(key, incarnation) {
+            let (node, local) =
+                (self.members.get(key).profile.clone(), self.members.local().profile.clone());
+            let verdict = Dead { incarnation, node: node.name(), from: local.name() };
+            return self.hold_verdict(key, &verdict, via);
+        }
         match judge(self.config.rules.beliefs, held, claim) {
             // After a split, the views of each side list all members of the other side as dead.
             // Accusing them at once would start thousands of suspicions, so ping them first.

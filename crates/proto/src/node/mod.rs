@@ -226,9 +226,12 @@ pub(crate) enum Edition {
     V6,
     /// Mingle 0.4.0. A node merges with any node that it finds at the address of a member.
     V7,
+    /// Mingle 0.5.0. The origin of a broadcast accepts a part that a relay has not covered, and a
+    /// view that lists a suspect as dead has no effect.
+    V8,
     /// The current version.
     #[default]
-    V8,
+    V9,
 }
 
 /// Buffers that are reused to save allocations.

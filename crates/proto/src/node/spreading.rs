@@ -310,10 +310,20 @@ impl Node {
             return self.counters.count(Counter::AnswersUnasked);
         };
         self.timers.cancel(Timer::Spread(ticket));
-        if let Some(requester) = assignment.requester {
-            self.receipts.add(requester, receivers);
-            self.finish_share(requester, reached.min(assignment.count));
+        let Some(requester) = assignment.requester else { return };
+        // A relay that has just started or returned may not know all members of its part. The parts
+        // shrink with each round. A typed message has its own fallback, which names each receiver.
+        if reached < assignment.count
+            && matches!(requester, Requester::Local(_))
+            && Publication::of_broadcast(&assignment.broadcast.payload).is_none()
+            && self.edition >= Edition::V9
+        {
+            let relay = self.receiver_of(assignment.to, assignment.part);
+            self.distribute(requester, assignment.part, relay);
+            return self.finish_share(requester, reached.min(1));
         }
+        self.receipts.add(requester, receivers);
+        self.finish_share(requester, reached.min(assignment.count));
     }
 
     /// Handles a member that did not answer, or did not finish its share in time.

@@ -44,6 +44,15 @@ impl Node {
             && self.edition >= Edition::V6
     }
 
+    /// Returns whether a view that lists this suspect as dead shows a verdict that gossip has not
+    /// brought. A view can be old, so the suspect must have had time to refute.
+    pub(super) fn has_missed_verdict(&self, key: MemberKey, incarnation: Incarnation) -> bool {
+        let is_old = |it: &Suspicion| self.now.since(it.started) > self.config.probe_interval;
+        self.suspicions.get(&key).is_some_and(is_old)
+            && self.members.get(key).incarnation == incarnation
+            && self.edition >= Edition::V9
+    }
+
     /// Pings the member, with an accusation that it can refute.
     pub(super) fn hold_verdict(&mut self, key: MemberKey, dead: &Dead<'_>, via: Via) {
         let incarnation = dead.incarnation;

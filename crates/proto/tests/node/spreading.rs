@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use mingle_proto::{Command, Config, Counter, Done, Event, Local, RequestError, RequestId, Room};
+use mingle_proto::{
+    Command, Config, Counter, Done, Event, Local, Node, RequestError, RequestId, Room,
+};
 use mingle_wire::native::{Native, Part, Spread};
 use mingle_wire::{Delegate, Mark, SECOND_DIALECT, Versions};
 
@@ -99,6 +101,21 @@ fn the_part_of_a_dead_member_is_given_to_others() {
     assert_eq!(results(&world, 0), [Ok(Done::Broadcast { reached: 59 - 11, of: 59 })]);
     let rerouted: u64 = (0..60).map(|node| count(&world, node, Counter::BroadcastsRerouted)).sum();
     assert!(rerouted >= 11, "{rerouted}");
+}
+
+#[test]
+fn a_relay_that_knows_few_members_keeps_a_broadcast_from_none() {
+    let config = Config::lan();
+    for relay in 1..20 {
+        let mut world = World::joined(100, &config);
+        let local = Local::new(name(relay), address(relay).into());
+        // It has restarted, and knows nobody yet.
+        world.nodes[relay] = Node::new(config.clone(), local, 1, world.now).unwrap();
+        broadcast(&mut world, 0, b"hello");
+        world.run(Duration::from_millis(20));
+        assert_all_others_received_once(&world, b"hello");
+        assert_eq!(results(&world, 0), [Ok(Done::Broadcast { reached: 99, of: 99 })]);
+    }
 }
 
 #[test]

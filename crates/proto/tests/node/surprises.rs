@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use mingle_proto::{Change, Config, Counter, Hearsay, Rules};
-use mingle_wire::{Dead, Message, State};
+use mingle_wire::{Dead, Message, State, Suspect};
 
 use crate::world::{Carrier, World, address, count, name};
 
@@ -39,6 +39,26 @@ fn a_true_verdict_is_believed_after_one_timeout() {
     assert!((2..8).all(|viewer| world.state(viewer, 1) == Some(State::Alive)));
     world.run(MS);
     assert!((2..8).all(|viewer| world.state(viewer, 1) == Some(State::Dead)));
+}
+
+#[test]
+fn a_node_that_has_missed_the_verdict_about_its_suspect_learns_it_from_a_view() {
+    let mut world = World::joined(8, &Config::lan());
+    let incarnation = world.nodes[1].local_incarnation();
+    world.up[1] = false;
+    world.set_rule(|from, to, _| from != 7 && to != 7);
+    let mut body = Vec::new();
+    Message::Suspect(Suspect { incarnation, node: &name(1), from: &name(0) }).encode(&mut body);
+    world.inject(7, address(0), &body);
+    body.clear();
+    Message::Dead(Dead { incarnation, node: &name(1), from: &name(0) }).encode(&mut body);
+    world.inject(2, address(0), &body);
+    world.run(1100 * MS);
+    assert_eq!([2, 7].map(|it| world.state(it, 1)), [Some(State::Dead), Some(State::Suspect)]);
+    world.set_rule(|from, to, carrier| carrier == Carrier::Stream || (from != 7 && to != 7));
+    world.join(7, 2);
+    world.run(600 * MS);
+    assert_eq!(world.state(7, 1), Some(State::Dead));
 }
 
 #[test]
