@@ -5,6 +5,7 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::SystemTime;
 
 use mingle_proto::{Change, Instant};
+use mingle_wire::State;
 
 use crate::history::event::{Event, EventKind, MemberChange};
 use crate::history::member::Member;
@@ -104,6 +105,14 @@ impl Timeline {
         });
         let gone = in_view.chain(now.roll.iter(time));
         (now.members(), gone.map(|(name, entry)| (Arc::clone(name), entry)).collect())
+    }
+
+    /// Returns `true` for a member that is dead, or that was removed from the view. A stranger is neither.
+    pub(crate) fn has_failed(&self, name: &str) -> bool {
+        match self.member(name) {
+            Some(member) => member.state == State::Dead,
+            None => self.read().roll.get(name, self.clock.now()).is_some(),
+        }
     }
 
     /// Returns a member that has not left, and is not in the view. It may have expired.

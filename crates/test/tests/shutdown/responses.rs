@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use mingle::messaging::Raw;
 use mingle::shutdown::Unfinished;
-use mingle::{Config, Target};
+use mingle::{Config, State, Target};
 use mingle_test::for_seeds;
 use tokio::task::{JoinSet, spawn_local};
 use tokio::time::sleep;
 
-use crate::fleet::{LIMIT, MS, Program, SECOND, Server, noise, shut_down, slow_down, start};
+use crate::fleet::{LIMIT, MS, Program, SECOND, Server, noise, shut_down, slow_down, start, state};
 
 async fn serve(host: &Server, delay: Duration, length: usize) {
     host.run(async move |it| {
@@ -54,6 +54,21 @@ fn a_response_arrives_or_is_reported() {
             }
         });
     }
+}
+
+#[test]
+fn a_caller_that_is_gone_for_good_does_not_delay_a_shutdown() {
+    for_seeds(0..2, |world| async move {
+        let hosts = start(&world, 4, Config::lan).await;
+        serve(&hosts[0], MS, 1).await;
+        hosts[3].run(async |it| it.node.raw("job").request("host-0", "").await).await.unwrap();
+        hosts[3].power_cut().await;
+        world.until("it is dead", || state(&hosts[0], &hosts[3]) == State::Dead).await;
+        hosts[0].run(async |it| it.node.forget("host-3").await).await.unwrap();
+        let (report, time) = shut_down(&hosts[0], LIMIT).await;
+        assert_eq!(report.unfinished, []);
+        assert!(time < SECOND, "it took {time:?}");
+    });
 }
 
 #[test]

@@ -32,6 +32,19 @@ fn a_leave_hands_over_what_fits_and_reports_the_rest() {
 }
 
 #[test]
+fn a_node_that_shuts_down_during_its_join_hands_its_writes_over() {
+    for_seeds(0..3, |world| async move {
+        let hosts = start(&world, 2, Config::wan).await;
+        slow_down(&world, &hosts[1..]);
+        assert_eq!(shut_down(&hosts[1], LIMIT).await.0.unfinished, []);
+        hosts[1].restart().await;
+        write(&hosts[1], 100).await;
+        assert_eq!(shut_down(&hosts[1], LIMIT).await.0.unfinished, []);
+        assert!(has_write(&hosts[0], &hosts[1]));
+    });
+}
+
+#[test]
 fn a_neighbour_that_is_leaving_does_not_count() {
     for_seeds(0..3, |world| async move {
         let hosts = start(&world, 3, Config::wan).await;

@@ -75,7 +75,7 @@ pub(super) fn has_missing_members(cluster: &Cluster) -> bool {
     Census::local(cluster).missing().next().is_some()
 }
 
-async fn awaits_seeds(cluster: &Cluster) -> bool {
+pub(super) async fn awaits_seeds(cluster: &Cluster) -> bool {
     let (reply, awaits_seeds) = oneshot::channel();
     let _ = cluster.node.command(Command::AwaitsSeeds(reply)).await;
     awaits_seeds.await != Ok(false)

@@ -33,6 +33,8 @@ const QUICK: Duration = Duration::from_millis(100);
 const LAST_REQUESTS: Duration = Duration::from_millis(200);
 /// The same if some members cannot confirm, and may depend on gossip.
 const LAST_UNCONFIRMED_REQUESTS: Duration = Duration::from_secs(1);
+/// The time after its start within which a node reaches a seed over the longest supported link.
+const FIRST_CONTACT: Duration = Duration::from_secs(4);
 /// The longest wait for a council that has enough live voters, but makes no decision.
 const LAST_RELEASES: Duration = Duration::from_secs(30);
 
@@ -84,10 +86,11 @@ async fn prepare(
 ) -> Vec<Unfinished> {
     let (messaging, mut unfinished) = (&cluster.layers.messaging, Vec::new());
     let participants = cluster.layers.departure.participants();
+    finish_joining(cluster, schedule.draining).await;
     let was_alone = cluster.node.shared.published.live_others().is_empty();
     let mut given_up = messaging.in_flight.callers();
     let expects_requests = application.is_some() || !given_up.is_empty();
-    given_up.retain(|name| is_in_state(cluster, name, State::Dead));
+    given_up.retain(|name| is_gone(cluster, name));
     if mode == Mode::Shutdown
         || expects_requests
         || participants.iter().any(|it| it.needs_draining())
@@ -115,6 +118,17 @@ async fn prepare(
     wait_until(end, || !participants.iter().any(|it| it.is_releasing())).await;
     unfinished.extend(holds_locks().then_some(Unfinished::Locks));
     unfinished
+}
+
+/// Waits for the first contact of a node that has only just started. Without one, nobody would take its writes.
+async fn finish_joining(cluster: &Cluster, end: Instant) {
+    let is_alone = || cluster.node.shared.published.live_others().is_empty();
+    let end = end.min(Instant::now() + FIRST_CONTACT.saturating_sub(cluster.uptime()));
+    if is_alone()
+        && (handover::has_missing_members(cluster) || handover::awaits_seeds(cluster).await)
+    {
+        wait_until(end, || !is_alone()).await;
+    }
 }
 
 async fn drain(cluster: &Cluster, end: Instant, expects_requests: bool) -> Option<Unfinished> {
@@ -157,12 +171,17 @@ async fn deliver_responses(
         names.retain(|name| !is_in_state(cluster, name, State::Left));
         names
     };
-    let is_dead = |name: &Arc<str>| is_in_state(cluster, name, State::Dead);
+    let is_dead = |name: &Arc<str>| is_gone(cluster, name);
     in_flight.finish_sessions();
     wait_until(end, || callers().iter().all(is_dead)).await;
     let mut members = callers();
     members.retain(|name| !(given_up.contains(name) && is_dead(name)));
     (!members.is_empty()).then_some(Unfinished::Responses { members })
+}
+
+/// The session of a host that has lost power can outlast its entry in the view.
+fn is_gone(cluster: &Cluster, name: &str) -> bool {
+    cluster.node.shared.published.timeline.has_failed(name)
 }
 
 fn is_in_state(cluster: &Cluster, name: &str, state: State) -> bool {
