@@ -107,7 +107,7 @@ impl Store {
 
     /// Waits until this member has pulled from a member that has synced, or from every reachable
     /// member that has the store. Returns `false` if the store closes first. It waits for as long as
-    /// the node knows no other member, so add a timeout if the node may be alone.
+    /// the node reaches no other member, so add a timeout if the node may be alone.
     ///
     /// ```
     /// # async fn example(store: mingle_store::Store) {

@@ -90,7 +90,7 @@ impl Replicator {
 
     /// Waits until this node has pulled from a peer that has synced, or from every reachable peer with
     /// the replica. Returns `false` if the replica is closed first. It waits for as long as the node
-    /// has met no peer.
+    /// reaches no peer.
     pub async fn caught_up(&self) -> bool {
         let called = self.lock().now().instant;
         let check = |State { machine, .. }: &mut State| {

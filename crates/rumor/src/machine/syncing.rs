@@ -184,8 +184,11 @@ impl Machine {
         let open = self.listed().filter(|(_, peer)| is_open(peer));
         let mut open = Vec::from_iter(open.map(|(it, peer)| (peer.check_at, self.token(it), it)));
         if open.is_empty() && now.since(began) >= SHORTEST_SURVEY {
-            self.syncing.is_stranded = self.syncing.backlog.is_some();
-            if !self.syncing.is_stranded {
+            // A node that reaches nobody has pulled nothing, so its survey continues.
+            let has_responded = |peer: &Peer| peer.is_pulled || peer.role == Role::Absent;
+            let has_company = self.listed().any(|(_, peer)| has_responded(peer));
+            self.syncing.is_stranded = self.syncing.backlog.is_some() && has_company;
+            if self.syncing.backlog.is_none() {
                 self.complete_first_sync();
             }
         }

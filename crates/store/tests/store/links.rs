@@ -319,6 +319,24 @@ fn an_interrupted_first_sync_stays_unfinished_until_its_sources_return_or_are_re
 }
 
 #[test]
+fn a_member_that_reaches_nobody_does_not_catch_up() {
+    for_seeds(0..2, |world| async move {
+        let _hub = hub(&world, "hub", 20).await;
+        let edge = members(&world, 1, "edge");
+        world.site(Uplink::new(25 * MS).bandwidth(MBIT)).add(&edge);
+        world.sleep(3 * SECOND).await;
+        let keys = edge[0].run(async |(_, store)| {
+            assert!(store.caught_up().await);
+            store.list("old").len()
+        });
+        world.partition(&edge).await;
+        world.sleep(400 * SECOND).await;
+        world.heal().await;
+        assert_eq!(keys.await, 20);
+    });
+}
+
+#[test]
 fn steady_writes_cross_a_narrow_link_once() {
     // The one-way latency, the bandwidth, the loss, and values that fill 40 % of the link.
     for (latency, bandwidth, loss, size) in
