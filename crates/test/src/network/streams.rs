@@ -247,6 +247,8 @@ impl Network {
         let arrives = self.links.passes(end.host, end.peer_host) && !self.draw_loss();
         let is_answered = self.links.passes(end.peer_host, end.host);
         let mut has_room = true;
+        // Only a power cut removes an end before its peer has learnt that it is closed.
+        let is_forgotten = !end.is_at_end && !self.ends.contains_key(&peer_of(id));
         match self.ends.get_mut(&peer_of(id)).filter(|peer| peer.is_receiving()) {
             _ if end.outgoing.is_empty() => {}
             Some(peer) if arrives && (is_answered || !end.is_unacknowledged) => {
@@ -257,7 +259,7 @@ impl Network {
             }
             None if arrives && is_answered => {
                 // The peer's system resets a stream that no process has, unless that just ends.
-                if end.outgoing_bytes > 0 {
+                if end.outgoing_bytes > 0 || is_forgotten {
                     end.break_with(io::ErrorKind::ConnectionReset);
                 }
                 end.outgoing.clear();

@@ -100,6 +100,12 @@ fn a_kill_ends_streams_and_a_power_cut_is_noticed_by_a_later_write() {
         assert!(timeout(40 * SECOND, near.read_u8()).await.is_err());
         near.write_all(&[1]).await.unwrap();
         assert_eq!(near.read_u8().await.unwrap_err().kind(), ErrorKind::ConnectionReset);
+        let (mut near, _far) = connect(&hosts).await;
+        hosts[1].power_cut().await;
+        hosts[1].restart().await;
+        near.shutdown().await.unwrap();
+        let error = timeout(SECOND, near.read_u8()).await.unwrap().unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::ConnectionReset);
     });
 }
 
