@@ -82,26 +82,15 @@ class Differences(Stage):
                 self.assertEqual(mingle.look_up(domain, kind), records, (domain, kind, instances))
                 counts["records"] += len(records)
 
-    def discard_results(self, consul, before):
-        """Fails the checks in Consul that mingle has made critical, because their maintenance has ended."""
-        self.assertIn("are critical until their next result", DIFFERENCES)
-        after = consul.get("agent/checks")
-        for id, check in after.items():
-            drains = {"_node_maintenance", f"_service_maintenance:{check['ServiceID']}"}
-            if id in before and drains & before.keys() and not drains & after.keys():
-                self.assertTrue(consul.send("PUT", f"agent/check/fail/{id}")[0])
-
     def play(self, seed, consul, mingle, other, counts):
         draw = Sequence(seed)
         for _ in range(WRITES):
-            checks = mingle.get("agent/checks")
-            path, body = draw.write(list(checks))
+            path, body = draw.write(list(mingle.get("agent/checks")))
             has_succeeded, text = mingle.send("PUT", f"agent/{path}", body)
             if REFUSAL in text:
                 counts["refused"] += 1
                 continue
             self.assertEqual(has_succeeded, consul.send("PUT", f"agent/{path}", body)[0], (path, body, text))
-            self.discard_results(consul, checks)
             counts["writes" if has_succeeded else "errors"] += 1
             for question in ["agent/checks", "catalog/services", *(draw.read(mingle.node) for _ in range(READS))]:
                 # Consul notices an unknown selector only in some places of a filter.

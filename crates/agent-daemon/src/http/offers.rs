@@ -72,7 +72,7 @@ pub(super) async fn drain(State(agent): AgentState, id: Name) -> Result<Response
     responses((status = 200, description = "The service", body = OfferView), Problems)
 ))]
 pub(super) async fn resume(State(agent): AgentState, id: Name) -> Result<Response, Error> {
-    announced(&agent, agent.offers.drain(&agent.offers.id(named(id)?), None).await?).await
+    announced(&agent, agent.offers.resume(&agent.offers.id(named(id)?)).await?).await
 }
 
 /// Updates a service's TTL checks, and responds immediately.

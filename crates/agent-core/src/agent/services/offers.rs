@@ -295,6 +295,21 @@ impl Offers {
             .await
     }
 
+    /// Ends the drain of a service. Unlike Consul's maintenance mode, this also discards the reports
+    /// of its TTL checks, because the old process reports until it stops.
+    pub async fn resume(self: &Arc<Self>, id: &str) -> Result<OfferView, Error> {
+        self.edit(id, |table| {
+            let offer = find(table, id)?;
+            if offer.drain.take().is_some() {
+                for monitor in offer.monitors.iter_mut().filter(|it| it.check().takes_reports()) {
+                    *monitor = Arc::new(monitor.restarted());
+                }
+            }
+            Ok(())
+        })
+        .await
+    }
+
     /// Drains all services, also later ones, or ends that with `None`.
     pub async fn drain_node(self: &Arc<Self>, reason: Option<&str>) -> Result<(), Error> {
         let restarted = self.change(|table| {

@@ -69,6 +69,8 @@ impl Table {
 
     /// Restarts the checks of everything that is no longer drained, and returns them. Their results
     /// may be those of a process that has stopped since, even if they arrived during the drain.
+    ///
+    /// TTL checks keep their reports, as clients of Consul expect: the next one may be hours away.
     pub(super) fn restart_resumed_checks(&mut self, before: &Self) -> Vec<Arc<Monitor>> {
         if self.maintenance.is_some() {
             return Vec::new();
@@ -85,6 +87,7 @@ impl Table {
         if before.maintenance.is_some() {
             resumed.extend(self.node_checks.values_mut().map(|check| &mut check.monitor));
         }
+        resumed.retain(|monitor| !monitor.check().takes_reports());
         let restart = |monitor: &mut Arc<Monitor>| {
             *monitor = Arc::new(monitor.restarted());
             Arc::clone(monitor)

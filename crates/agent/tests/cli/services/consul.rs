@@ -240,9 +240,8 @@ fn the_checks_and_the_maintenance_of_a_node_count_for_its_services_also_after_a_
     let a = Agent::start("a", &flags);
     assert!(a.ask(&["services", "resume", "web"]).contains("consul maint -disable"));
     assert!(call(&a, "GET /v1/agent/checks", "").body.contains(r#""Notes":"kernel""#));
-    assert!(a.ask(&["services", "own"]).contains("of the node: warning"));
     put(&a, "maintenance?enable=false", "");
-    assert!(a.ask(&["services", "own"]).contains("is critical"));
+    assert!(a.ask(&["services", "own"]).contains("is warning"));
     put(&a, "check/deregister/d", "");
     assert!(a.ask(&["services", "own"]).contains("is passing"));
     a.ask(&["services", "drain", "web"]);

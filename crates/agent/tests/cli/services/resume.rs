@@ -55,7 +55,7 @@ fn each_kind_of_check_runs_again_without_waiting_for_its_interval() {
 }
 
 #[test]
-fn a_ttl_check_needs_a_report_from_after_the_drain() {
+fn a_ttl_check_needs_a_report_from_after_the_resume_but_not_after_consuls_maintenance() {
     let flags = ["--consul-api=0", "--service=web:1,ttl=1h", "--service=db:1,check=none"];
     let agent = Agent::start("a", &flags);
     change(&agent, "report web");
@@ -66,21 +66,12 @@ fn a_ttl_check_needs_a_report_from_after_the_drain() {
         // The old process goes on reporting until it stops.
         change(&agent, "report web");
         change(&agent, end);
-        assert_eq!(statuses(&agent, "web"), "a/web=critical", "{end}");
+        let expected = if end == "resume web" { "a/web=critical" } else { "a/web=passing" };
+        assert_eq!(statuses(&agent, "web"), expected, "{end}");
         assert_eq!(statuses(&agent, "db"), "a/db=passing", "{end}");
         change(&agent, "report web");
         assert_eq!(statuses(&agent, "web"), "a/web=passing", "{end}");
     }
-}
-
-#[test]
-fn a_registration_that_ends_maintenance_discards_the_results_too() {
-    let agent = Agent::start("a", &["--consul-api=0"]);
-    let service = r#"{"Name": "web", "Check": {"TTL": "1h", "Status": "passing"}}"#;
-    put(&agent, "service/register", service);
-    change(&agent, "service/maintenance/web?enable=true");
-    put(&agent, "service/register?replace-existing-checks=true", service);
-    assert_eq!(statuses(&agent, "web"), "a/web=critical");
 }
 
 #[test]
