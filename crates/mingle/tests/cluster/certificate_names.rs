@@ -4,9 +4,7 @@
 
 use std::net::SocketAddr;
 
-use mingle::transport::{
-    AnyTransport, Framed, Identity, Quic, Tcp, Tls, Transport as _, WebSocket,
-};
+use mingle::transport::{AnyTransport, Framed, Identity, Quic, Tcp, Tls, Transport as _};
 use mingle::{Builder, Cluster, Config, Item, Key, Keyring, Rumors, State};
 use mingle_wire::memberlist::PushPullWriter;
 use mingle_wire::{
@@ -459,12 +457,4 @@ async fn rumors_without_members_reject_the_check(site: Site) {
     let transport = site.bind("a", Names::Checked, any_port()).await;
     let error = Rumors::builder("news").start_on(transport).await.unwrap_err();
     assert!(error.to_string().contains("among"), "{error}");
-}
-
-#[tokio::test]
-#[should_panic(expected = "WebSocket can't check")]
-async fn websocket_rejects_a_listener_that_checks_names() {
-    let identity = Signer::root("authority").issue(|_| {}).read().unwrap();
-    let listener = Tls::new(Tcp::bind(any_port().into()).await.unwrap(), identity).check_names();
-    let _ = WebSocket::new("https://localhost/gossip".parse().unwrap()).listen(listener);
 }

@@ -19,7 +19,7 @@ use tokio::sync::{Mutex, Semaphore, mpsc};
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::timeout;
 use tokio_tungstenite::tungstenite::protocol::Role;
-use tracing::debug;
+use tracing::{debug, warn};
 
 pub use route::Route;
 pub use tokens::Tokens;
@@ -173,16 +173,18 @@ impl WebSocket {
 
     /// Serves the route on streams of their own, at any path.
     ///
+    /// [`Tls::check_names`](super::Tls::check_names) has no effect on the listener, and causes a warning.
+    ///
     /// # Panics
     ///
-    /// Panics outside of a tokio runtime, and if the listener uses
-    /// [`Tls::check_names`](super::Tls::check_names), which would have no effect.
+    /// Panics outside of a tokio runtime.
     #[must_use]
     pub fn listen<D: Dialer>(mut self, listener: D) -> Self {
-        assert!(
-            !listener.directory().is_some_and(|directory| directory.checks_names()),
-            "WebSocket can't check the names of members; remove `check_names`, or use `Tls` alone"
-        );
+        if listener.directory().is_some_and(|directory| directory.checks_names()) {
+            warn!(
+                "WebSocket does not check the names of members; remove `check_names`, or use `Tls` alone"
+            );
+        }
         let address = listener.local_addr();
         let task = tokio::spawn(listen(Arc::new(listener), self.route.clone()));
         self.listener = Some(Listener { address, task });
