@@ -15,6 +15,8 @@ use crate::host;
 
 /// The time in which a member that has left for a restart usually comes back.
 const RESTART: Duration = Duration::from_secs(5);
+/// The time in which a message arrives on a LAN, with one retransmission.
+const IN_TRANSIT: Duration = Duration::from_millis(250);
 const UNHEARD: &str = "it has not listed the members that it knows in time";
 const STRANDED: &str = "it has reached none of its seeds, which may know other members; wait until a \
                         seed responds, or correct its seeds";
@@ -137,9 +139,8 @@ impl Rotation {
             Step::Send(request) => {
                 let members = self.send(&request).await?.len();
                 if let KeyRequest::UseAmong(..) = request {
-                    self.drained = Some(
-                        Instant::now() + self.serf.0.core.cluster.allowance(&self.taking_part),
-                    );
+                    let allowance = self.serf.0.core.cluster.allowance(&self.taking_part);
+                    self.drained = Some(Instant::now() + allowance.max(IN_TRANSIT));
                 }
                 Ok(Some((request, members)))
             }

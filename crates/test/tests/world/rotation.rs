@@ -1,4 +1,6 @@
-//! A key rotation among more members than a node dials at once.
+//! The connections of a key rotation, and those that it must not break.
+
+use std::time::Duration;
 
 use mingle::serf::{KeyReport, Serf};
 use mingle::{Cluster, Item, Key, Keyring};
@@ -12,14 +14,13 @@ fn key(byte: u8) -> Key {
     Key::from_bytes(&[byte; 32]).unwrap()
 }
 
-async fn program(host: Machine) -> anyhow::Result<Cluster> {
+async fn program(host: Machine, disk: Duration) -> anyhow::Result<Cluster> {
     let builder = host.adapt(Cluster::builder(host.name())).seeds(["host-0"]);
     let node = builder.keyring(Keyring::new(vec![key(1)])).start().await?;
     let (mut queries, output) = (Serf::open(&node).key_queries(), node.clone());
     tokio::spawn(async move {
         while let Some(Item::Item(query)) = queries.next().await {
-            // A slow disk must not widen the window.
-            tokio::time::sleep(SECOND * 6 / 10).await;
+            tokio::time::sleep(disk).await;
             let mut ring = Keyring::new(node.list_keys());
             query.request().apply(&mut ring).unwrap();
             node.set_keyring(ring).unwrap();
@@ -32,7 +33,8 @@ async fn program(host: Machine) -> anyhow::Result<Cluster> {
 #[test]
 fn a_rotation_connects_to_96_members_at_a_time() {
     for_seeds(0..1, |world| async move {
-        let hosts = world.hosts(HOSTS, program);
+        // A slow disk must not widen the window.
+        let hosts = world.hosts(HOSTS, |host| program(host, SECOND * 6 / 10));
         let knows_all = |node: &Cluster| node.members().len() == HOSTS;
         world.until("all know all", || hosts.iter().all(|host| host.is(knows_all))).await;
         world.sleep(5 * SECOND).await;
@@ -55,5 +57,34 @@ fn a_rotation_connects_to_96_members_at_a_time() {
         assert!((90..=96 + 16).contains(&peak), "{peak} connections at once");
         world.sleep(SECOND).await;
         assert!(connected() <= 20, "{} connections remain", connected());
+    });
+}
+
+#[test]
+fn messages_in_transit_outlast_rotations_on_a_lan() {
+    for_seeds(0..2, |world| async move {
+        let hosts = world.hosts(3, |host| program(host, Duration::ZERO));
+        let knows_all = |node: &Cluster| node.members().len() == 3;
+        world.until("all know all", || hosts.iter().all(|host| host.is(knows_all))).await;
+        // A lost segment takes longer than the last steps of a rotation.
+        world.set_loss(0.002);
+        let publish = hosts[1].run(async |node| {
+            loop {
+                let receipt = node.raw("test").publish("host-0", vec![1; 3000]).await.unwrap();
+                assert!(receipt.is_complete(), "{receipt}");
+            }
+        });
+        let rotate = hosts[2].run(async |node| {
+            let serf = Serf::open(node);
+            for number in 2..150 {
+                let mut rotation = serf.rotate(key(number));
+                while rotation.next().await.unwrap().is_some() {}
+            }
+        });
+        tokio::select! {
+            biased;
+            () = rotate => {}
+            () = publish => {}
+        }
     });
 }
