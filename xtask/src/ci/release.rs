@@ -120,7 +120,8 @@ const LIBRARY: &[Step] = &[
         "MINGLE_TESTS=long cargo test --profile swarm -p mingle-test --test scale -- --nocapture",
         SIMULATED,
     ),
-    // The test measures the heap of its process, so each core needs its own.
+    // The test measures the heap of its process, so each core needs its own. With 250 seeds, a part
+    // also fails if a guarantee is rarely checked.
     Step {
         is_parallel: true,
         ..step(
@@ -128,7 +129,7 @@ const LIBRARY: &[Step] = &[
             "MINGLE_SEED=PART cargo test --profile swarm -p mingle-test --test swarm -- --nocapture",
             SIMULATED,
         )
-        .in_parts("for first in $(seq 0 50 1999); do echo $first..$((first + 50)); done")
+        .in_parts("for first in $(seq 0 250 1999); do echo $first..$((first + 250)); done")
     },
 ];
 

@@ -77,10 +77,9 @@ pub(crate) async fn run(site: &Site, end: Duration) {
         if site.now() >= end {
             return;
         }
-        site.is_disturbed.set(true);
         match site.plan.churn {
             Churn::None => {}
-            Churn::LateJoins => join_late(site).await,
+            Churn::LateJoins => join_late(site),
             Churn::GracefulLeaves => leave(site).await,
             Churn::CrashLoops => crash_repeatedly(site, end).await,
             Churn::NewNames => move_to_new_host(site).await,
@@ -105,11 +104,11 @@ fn any_stop(site: &Site) -> Stop {
     site.pick(&[Stop::Kill, Stop::Kill, Stop::PowerCut, Stop::Leave]).unwrap()
 }
 
-async fn join_late(site: &Site) {
+fn join_late(site: &Site) {
     let fleet = &site.fleets[0];
     for _ in 0..site.number(1..=4) {
         if has_room(site) {
-            site.add_host(fleet, site.anchor_addresses(fleet)).await;
+            site.add_host(fleet, site.anchor_addresses(fleet));
         }
     }
 }
@@ -150,7 +149,7 @@ async fn move_to_new_host(site: &Site) {
     let Some(slot) = claim_spare(site).filter(|_| has_room(site)) else { return };
     let fleet = slot.fleet();
     slot.retire(any_stop(site)).await;
-    site.add_host(&fleet, site.anchor_addresses(&fleet)).await;
+    site.add_host(&fleet, site.anchor_addresses(&fleet));
 }
 
 async fn reuse_address(site: &Site) {
@@ -193,7 +192,7 @@ async fn swap_addresses(site: &Site) {
 async fn change_seeds(site: &Site) {
     let any_address = || site.pick(&site.slots()).unwrap().host.address();
     if site.chance(30) && has_room(site) {
-        return site.add_host(&site.fleets[0], vec![any_address()]).await;
+        return site.add_host(&site.fleets[0], vec![any_address()]);
     }
     // Only founders are sure to have all other founders in their state files.
     let Some(slot) = site.claim_one(|slot| slot.run().identity.is_founder) else { return };
@@ -247,7 +246,7 @@ impl Voters {
             return;
         };
         site.world.note(&format!("{name} is to be {}", if adds { "added" } else { "removed" }));
-        let was_sure = !self.is_unsure;
+        let (was_sure, began) = (!self.is_unsure, site.now());
         let change = async move |member: &Member| {
             let council = member.council();
             if adds { council.add_voter(&name).await } else { council.remove_voter(&name).await }?;
@@ -256,7 +255,7 @@ impl Voters {
             let is_listed = status.voters.iter().any(|voter| voter.name == name);
             // Without a leader, the list is the one that gossip has brought.
             let is_reliable =
-                was_sure && status.leader.is_some() && member.fleet.plan.faults.is_empty();
+                was_sure && status.leader.is_some() && member.fleet.is_quiet_since(began);
             assert!(
                 is_listed == adds || !is_reliable,
                 "the change of {name} is missing: {status:?}"

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use mingle_test::Cut;
+use mingle_test::{Cut, Outage};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
@@ -57,10 +57,6 @@ impl Fault {
         Self::PowerCutAfterSuccess,
         Self::PartitionAfterSuccess,
     ];
-
-    pub(crate) const fn stalls_a_process(self) -> bool {
-        matches!(self, Self::Pause | Self::SlowDisk)
-    }
 }
 
 /// The longest wait for the event that triggers a fault.
@@ -83,7 +79,7 @@ pub(crate) async fn run(site: &Rc<Site>, end: Duration) {
 }
 
 async fn cause(site: &Site, fault: Fault, length: Duration) {
-    let Some(slot) = choose_victim(site) else { return };
+    let Some(slot) = choose_victim(site, site.slots()) else { return };
     let (world, host) = (&site.world, &slot.host);
     let claim = || site.claim(1, |other| other.run().host == slot.run().host);
     match fault {
@@ -106,16 +102,21 @@ async fn cause(site: &Site, fault: Fault, length: Duration) {
         Fault::PowerCut => crash(claim(), Stop::PowerCut, length).await,
         Fault::Blackout => blackout(site, length).await,
         Fault::Pause => {
-            if let Some(_claim) = claim().pop() {
-                between(host.pause(), length, host.resume()).await;
+            if let Some(claim) = claim().pop() {
+                claim.pause(sleep(length)).await;
             }
         }
-        Fault::Clock => skew_clock(site, &slot, length).await,
-        Fault::FullDisk => between(host.disk().fill(), length, host.disk().mend()).await,
-        Fault::FailingDisk => between(host.disk().fail(), length, host.disk().mend()).await,
+        Fault::Clock => {
+            // Jobs are only guaranteed to survive one wrong clock, so most faults hit the same host.
+            let earlier = site.wrong_clocks.since(Duration::ZERO).first().copied();
+            let earlier = earlier.filter(|_| site.chance(70)).map(|host| site.slots().remove(host));
+            skew_clock(site, earlier.as_ref().unwrap_or(&slot), sleep(length)).await;
+        }
+        Fault::FullDisk => spoil_disk(site, &slot, host.disk().fill(), sleep(length)).await,
+        Fault::FailingDisk => spoil_disk(site, &slot, host.disk().fail(), sleep(length)).await,
         Fault::SlowDisk => {
             let sync = site.spread_time(20, 3000);
-            between(host.disk().slow_down(sync), length, host.disk().mend()).await;
+            spoil_disk(site, &slot, host.disk().slow_down(sync), sleep(length)).await;
         }
         Fault::PowerCutAfterWrite => {
             if timeout(TRIGGER, host.disk().next_write()).await.is_ok() {
@@ -146,8 +147,7 @@ async fn cause(site: &Site, fault: Fault, length: Duration) {
 }
 
 /// Prefers the council's leader and its voters, whose faults matter most.
-fn choose_victim(site: &Site) -> Option<Rc<Slot>> {
-    let mut slots = site.slots();
+pub(crate) fn choose_victim(site: &Site, mut slots: Vec<Rc<Slot>>) -> Option<Rc<Slot>> {
     slots.retain(|slot| slot.run().is_running());
     let preference = site.number(0..=3);
     let is_preferred = |slot: &&Rc<Slot>| match preference {
@@ -163,6 +163,20 @@ async fn between(begin: impl Future<Output = ()>, length: Duration, end: impl Fu
     begin.await;
     sleep(length).await;
     end.await;
+}
+
+pub(crate) async fn spoil_disk(
+    site: &Site,
+    slot: &Slot,
+    spoil: impl Future<Output = ()>,
+    length: impl Future<Output = ()>,
+) {
+    let host = slot.run().host;
+    site.bad_disks.begin(host);
+    spoil.await;
+    length.await;
+    slot.host.disk().mend().await;
+    site.bad_disks.end(host, site.now());
 }
 
 async fn split(site: &Site, victim: &Slot, how: Cut, length: Duration) {
@@ -184,12 +198,17 @@ async fn split(site: &Site, victim: &Slot, how: Cut, length: Duration) {
     sleep(length).await;
 }
 
-pub(crate) async fn isolate(site: &Site, victim: &Slot, length: Duration) {
+async fn isolate(site: &Site, victim: &Slot, length: Duration) {
+    let _outage = partition(site, victim);
+    sleep(length).await;
+}
+
+/// Separates one host from all others, until the result is dropped.
+pub(crate) fn partition(site: &Site, victim: &Slot) -> Outage {
     let mut others = site.slots();
     others.retain(|slot| slot.run().host != victim.run().host);
     let others = others.iter().map(|slot| &slot.host);
-    let _outage = site.world.outage([&victim.host], others, Cut::Partition);
-    sleep(length).await;
+    site.world.outage([&victim.host], others, Cut::Partition)
 }
 
 async fn crash(victims: Vec<Claim>, how: Stop, length: Duration) {
@@ -213,17 +232,14 @@ async fn blackout(site: &Site, length: Duration) {
     running.join_all().await;
 }
 
-async fn skew_clock(site: &Site, slot: &Slot, length: Duration) {
+pub(crate) async fn skew_clock(site: &Site, slot: &Slot, length: impl Future<Output = ()>) {
     const YEAR_MILLIS: u64 = 365 * 24 * 3_600_000;
-    // Jobs are only guaranteed to survive one wrong clock, so most faults hit the same host.
-    let earlier = site.skewed_hosts.borrow().first().copied().filter(|_| site.chance(70));
-    let index = earlier.unwrap_or_else(|| slot.run().host);
-    site.skewed_hosts.borrow_mut().insert(index);
-    let host = site.slots()[index].host.clone();
+    site.wrong_clocks.begin(slot.run().host);
     let (right, error) = (site.world.wall_clock(), site.spread_time(1000, YEAR_MILLIS));
-    host.set_clock(if site.chance(50) { right + error } else { right - error }).await;
-    sleep(length).await;
-    host.set_clock(site.world.wall_clock()).await;
+    slot.host.set_clock(if site.chance(50) { right + error } else { right - error }).await;
+    length.await;
+    slot.host.set_clock(site.world.wall_clock()).await;
+    site.wrong_clocks.end(slot.run().host, site.now());
 }
 
 /// Returns the next host on which an operation succeeds, in the same millisecond.

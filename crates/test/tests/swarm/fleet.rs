@@ -11,6 +11,7 @@ use mingle::Keyring;
 
 use crate::conditions::Conditions;
 use crate::member::Member;
+use crate::spreading::Spreading;
 use crate::workloads::{self, Feature, Workload};
 
 pub(crate) type Counts = BTreeMap<&'static str, u64>;
@@ -26,8 +27,7 @@ pub(crate) struct Fleet {
     pub(crate) roster: RefCell<BTreeMap<String, Identity>>,
     /// The keyring that each member of the roster has stored.
     pub(crate) keyrings: RefCell<BTreeMap<String, Keyring>>,
-    /// Each running key rotation has a clone.
-    pub(crate) rotations: Rc<()>,
+    pub(crate) spreading: Spreading,
     pub(crate) successes: RefCell<Counts>,
     /// All runs of each name, in order.
     runs: RefCell<BTreeMap<String, Vec<Rc<Run>>>>,
@@ -39,11 +39,13 @@ pub(crate) struct Identity {
     pub(crate) name: String,
     pub(crate) role: &'static str,
     pub(crate) seeds: Vec<SocketAddr>,
+    /// Its zone, if its host is in no site of the topology.
+    pub(crate) zone: Option<&'static str>,
     /// The number of its state directory, if it has one.
     pub(crate) disk: Option<u64>,
     /// Its grace period, if it is ephemeral.
     pub(crate) grace: Option<Duration>,
-    /// `true` if it has been a member without a break since before the first fault.
+    /// `true` if it has been a member without a break since before the storm.
     pub(crate) is_founder: bool,
 }
 
@@ -52,6 +54,8 @@ pub(crate) struct Run {
     pub(crate) id: u64,
     pub(crate) identity: Identity,
     pub(crate) host: usize,
+    /// The zone of its host, which is empty if that has none.
+    pub(crate) zone: String,
     pub(crate) began: Duration,
     pub(crate) ended: Cell<Option<Duration>>,
     /// `true` from the beginning of a graceful leave.
@@ -64,6 +68,12 @@ pub(crate) struct Run {
     pub(crate) is_silent: Cell<bool>,
     /// `true` once an operator has begun to remove the member.
     pub(crate) is_removed: Cell<bool>,
+    /// `true` if it has missed a key rotation, and has needed a copy of the keyring.
+    pub(crate) was_locked_out: Cell<bool>,
+    /// The last time at which any member has declared it dead.
+    pub(crate) last_verdict: Cell<Option<Duration>>,
+    /// Each operation that begins takes a clone. Replacing it shows when the earlier ones have ended.
+    pub(crate) operations: RefCell<Rc<()>>,
     pub(crate) member: RefCell<Weak<Member>>,
 }
 
@@ -100,7 +110,7 @@ impl Fleet {
             features,
             roster: RefCell::default(),
             keyrings: RefCell::default(),
-            rotations: Rc::new(()),
+            spreading: Spreading::default(),
             successes: RefCell::default(),
             runs: RefCell::default(),
         })
@@ -111,9 +121,11 @@ impl Fleet {
     }
 
     pub(crate) fn begin_run(&self, name: &str, host: usize) -> Rc<Run> {
+        let identity = self.roster.borrow()[name].clone();
         let run = Rc::new(Run {
             id: self.unique(),
-            identity: self.roster.borrow()[name].clone(),
+            zone: identity.zone.map_or_else(|| self.plan.zone_of(host), str::to_owned),
+            identity,
             host,
             began: self.now(),
             ended: Cell::new(None),
@@ -122,6 +134,9 @@ impl Fleet {
             has_shut_down: Cell::new(false),
             is_silent: Cell::new(false),
             is_removed: Cell::new(false),
+            was_locked_out: Cell::new(false),
+            last_verdict: Cell::new(None),
+            operations: RefCell::default(),
             member: RefCell::default(),
         });
         self.runs.borrow_mut().entry(name.to_owned()).or_default().push(Rc::clone(&run));
@@ -144,9 +159,21 @@ impl Fleet {
         self.runs.borrow().values().filter_map(|runs| runs.last().cloned()).collect()
     }
 
+    /// Returns all runs that have ever existed.
+    pub(crate) fn all_runs(&self) -> Vec<Rc<Run>> {
+        self.runs.borrow().values().flatten().cloned().collect()
+    }
+
     /// Returns the members that run now. Do not keep them across an `await`.
     pub(crate) fn members(&self) -> Vec<Rc<Member>> {
         self.last_runs().iter().filter_map(|run| run.member()).collect()
+    }
+
+    /// Returns the running members that nothing has disturbed from this time on.
+    pub(crate) fn bystanders(&self, time: Duration) -> Vec<Rc<Member>> {
+        let mut members = self.members();
+        members.retain(|member| !self.is_disturbed_since(member.name(), time));
+        members
     }
 
     /// Returns the members that have been together on a healthy network since well before this time.
@@ -154,6 +181,7 @@ impl Fleet {
     pub(crate) fn witnesses(&self, time: Duration) -> Vec<Rc<Member>> {
         let mut members = self.members();
         members.retain(|member| member.run.began + self.plan.profile.scale(3) < time);
+        members.retain(|member| !self.victims.has(member.name(), time));
         if members.len() < 2 || !self.is_healthy_since(time) {
             members.clear();
         }

@@ -9,6 +9,7 @@ use mingle::{CallError, Target};
 
 use crate::fleet::{Fleet, Run};
 use crate::member::Member;
+use crate::promises::Promise;
 
 /// Returns bytes that identify a number, and of which any corruption shows. Half of them compress.
 pub(crate) fn payload(number: u64, length: usize) -> Vec<u8> {
@@ -30,13 +31,15 @@ pub(crate) fn number_of(bytes: &[u8]) -> u64 {
     number
 }
 
+pub(crate) const LONGEST: usize = 140_000;
+
 /// Returns a length on either side of the limits for packets, compression and direct delivery.
 pub(crate) fn any_length(fleet: &Fleet) -> usize {
     fleet.number(match fleet.number(0..=99) {
         0..60 => 16..=200,
         60..85 => 800..=1500,
         85..97 => 3000..=20_000,
-        _ => 60_000..=140_000,
+        _ => 60_000..=LONGEST,
     })
 }
 
@@ -172,6 +175,7 @@ impl Ledger {
             let mut all = self.0.borrow_mut();
             let sent = all.get_mut(&number).unwrap();
             sent.not_sent.push(member);
+            sent.from.member().inspect(|it| it.fleet.checked(Promise::UnsentCallNeverRuns));
             sent.check_not_sent(number);
         }
     }

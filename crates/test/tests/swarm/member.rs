@@ -8,8 +8,7 @@ use mingle::member_state::MemberState;
 use mingle::registry::PeerList;
 use mingle::rumors::Rumors;
 use mingle::serf::Serf;
-use mingle::shutdown::Unfinished;
-use mingle::{Builder, Cluster};
+use mingle::{Builder, CallError, Cluster};
 use mingle_council::Council;
 use mingle_services::Services;
 use mingle_store::Store;
@@ -17,8 +16,10 @@ use mingle_test::Machine;
 use tokio::task::spawn_local;
 use tokio::time::sleep;
 
-use crate::faults::Fault;
+use crate::coverage::Check;
 use crate::fleet::{Fleet, Run};
+use crate::ledger::Audience;
+use crate::promises::{Deadline, Promise};
 use crate::workloads::Feature;
 use crate::{SECOND, UNEXPIRING};
 
@@ -78,7 +79,7 @@ fn builder(host: &Machine, fleet: &Fleet, run: &Run) -> Builder {
         .adapt(Cluster::builder(&identity.name))
         .config(fleet.plan.profile.config())
         .tag("role", identity.role)
-        .tag("zone", fleet.plan.zone_of(run.host));
+        .tag("zone", &run.zone);
     builder = match run.id % 4 {
         0 => builder.registry(PeerList::new(&identity.seeds)),
         _ => builder.seeds(&identity.seeds),
@@ -136,6 +137,11 @@ impl Member {
         self.state.as_ref().unwrap()
     }
 
+    /// Returns the names of the voters, as this member knows them.
+    pub(crate) fn voters(&self) -> Vec<String> {
+        self.council.as_ref().map(|council| council.local().voters).unwrap_or_default()
+    }
+
     pub(crate) fn leads_council(&self) -> bool {
         self.council.as_ref().is_some_and(|council| council.local().leads)
     }
@@ -166,10 +172,14 @@ impl Member {
         spawn_local(async move {
             let fleet = &member.fleet;
             loop {
-                let longest = 2 * millis * fleet.roster.borrow().len().max(1) as u64;
+                let members = fleet.roster.borrow().len().max(1) as u64;
+                let is_stormy = fleet.is_stormy_since(fleet.now());
+                let restraint = if is_stormy { 1 } else { fleet.plan.topology.overload(members) };
+                let longest = 2 * millis * members * restraint;
                 sleep(fleet.time(0..=if fleet.chance(20) { 20 } else { longest })).await;
                 if fleet.is_working.get() && member.run.is_running() {
-                    let running = Rc::clone(&fleet.operations);
+                    let running =
+                        [&fleet.operations, &member.run.operations.borrow()].map(Rc::clone);
                     member.spawn(&workload, async move |workload, member| {
                         operation(workload, member).await;
                         drop(running);
@@ -180,94 +190,74 @@ impl Member {
     }
 
     pub(crate) fn count(&self, success: &'static str) {
-        *self.fleet.successes.borrow_mut().entry(success).or_default() += 1;
-        self.fleet.last_success.set(Some(self.run.host));
+        let (fleet, now) = (&self.fleet, self.fleet.now());
+        fleet.last_success.set(Some(self.run.host));
+        if fleet.victims.has(self.name(), now) {
+            return;
+        }
+        *fleet.successes.borrow_mut().entry(success).or_default() += 1;
+        if fleet.is_calm_since(now) {
+            fleet.coverage.borrow_mut().count(Check::InCalm(success));
+        } else if !fleet.is_stormy_since(now) {
+            fleet.coverage.borrow_mut().count(Check::InDisruption(success));
+        }
     }
 
-    /// Accepts the failure of an operation, unless nothing has disturbed the cluster yet.
+    /// Returns `true` if an operation that began at this time has an excuse for failing.
+    pub(crate) fn may_fail(&self, began: Duration, target: Option<&str>) -> bool {
+        let mut parties = [self.name()].into_iter().chain(target);
+        parties.any(|name| self.fleet.is_disturbed_since(name, began))
+    }
+
+    /// Accepts the failure of an operation only if its caller or its target was disturbed.
     #[track_caller]
-    pub(crate) fn tolerate(&self, operation: &str, why: &impl Debug) {
-        assert!(self.fleet.is_disturbed.get(), "{operation} has failed without any fault: {why:?}");
+    pub(crate) fn tolerate(
+        &self,
+        operation: &str,
+        began: Duration,
+        target: Option<&str>,
+        why: &impl Debug,
+    ) {
+        let victims = self.fleet.victims.since(began);
+        assert!(
+            self.may_fail(began, target),
+            "{operation} from {began:?} has failed, and the victims are {victims:?}: {why:?}"
+        );
+    }
+
+    /// Does the same for a call to any one member, which must move on to a member that works.
+    #[track_caller]
+    pub(crate) fn tolerate_for_one(
+        &self,
+        operation: &str,
+        began: Duration,
+        audience: &Audience,
+        error: &CallError,
+    ) {
+        let others = self.fleet.bystanders(began);
+        if error.may_have_run() {
+            self.tolerate(operation, began, error.member(), error);
+        } else if others.iter().any(|other| audience.includes(&self.run, &other.run)) {
+            self.tolerate(operation, began, None, error);
+        }
     }
 
     /// Checks that a call has kept its time limit. A paused process cannot.
     #[track_caller]
-    pub(crate) fn check_time_limit(&self, operation: &str, began: Duration, limit: Duration) {
-        let time = self.fleet.now() - began;
-        let may_have_paused = self.fleet.plan.faults.contains(&Fault::Pause);
-        assert!(
-            time <= limit + SECOND || may_have_paused,
-            "{operation} took {time:?}, and its limit was {limit:?}"
-        );
+    pub(crate) fn check_time_limit(&self, began: Duration, limit: Duration) {
+        if !self.fleet.pauses.has(&self.run.id, began) {
+            let (time, slack) = (self.fleet.now() - began, SECOND / 20);
+            self.fleet.check_time(Promise::CallKeepsItsLimit, time, limit.saturating_add(slack));
+        }
     }
 
-    async fn shut_down(&self) {
+    /// Checks the duration of a call that has succeeded, besides the time for its work and its bytes.
+    #[track_caller]
+    pub(crate) fn check_promptness(&self, began: Duration, extra: Duration) {
         let fleet = &self.fleet;
-        for workload in &fleet.workloads {
-            workload.before_shutdown(self).await;
-        }
-        self.run.is_leaving.set(true);
-        let (began, is_hasty) = (fleet.now(), fleet.chance(25));
-        let limit = if is_hasty { fleet.spread_time(1, 4000) } else { 20 * SECOND };
-        let mut shutdown = self.node.shutdown(limit);
-        if fleet.chance(30) {
-            shutdown = shutdown.finish(sleep(fleet.time(0..=2000)));
-        }
-        let report = shutdown.await;
-        fleet.world.note(&format!("{}: {report}", self.name()));
-        // A slow disk can delay the stop.
-        if fleet.is_quiet_since(began) {
-            self.check_time_limit("a shutdown", began, limit);
-        }
-        let has_left = !report.unfinished.iter().any(|it| matches!(it, Unfinished::Leave(_)));
-        assert!(
-            has_left || is_hasty || fleet.witnesses(began).is_empty(),
-            "on a healthy network, {report}"
-        );
-        for name in &report.confirmed {
-            fleet.confirmer(name, began, "a shutdown");
-        }
-        self.run.has_left.set(has_left && !report.confirmed.is_empty());
-        self.run.has_shut_down.set(report.is_complete());
-        if report.is_complete() && self.run.has_left.get() {
-            fleet.workloads.iter().for_each(|workload| workload.after_shutdown(self, began));
-        }
-    }
-
-    /// Departs gracefully, with `shutdown` or with `leave` and `stop`.
-    pub(crate) async fn leave(&self) {
-        if self.fleet.chance(60) {
-            self.shut_down().await;
-        } else {
-            self.leave_in_steps().await;
-        }
-        if let Some(serf) = &self.serf {
-            serf.flush().await;
-        }
-        self.node.stop().await;
-    }
-
-    async fn leave_in_steps(&self) {
-        let began = self.fleet.now();
-        self.run.is_leaving.set(true);
-        if self.fleet.chance(50) {
-            self.node.announce_leaving().await.unwrap();
-            sleep(self.fleet.time(0..=2000)).await;
-        }
-        if let Some(council) = self.council.as_ref().filter(|_| self.fleet.chance(50)) {
-            council.close().await;
-        }
-        match self.node.leave().await {
-            Ok(receipt) => {
-                for name in &receipt.confirmed {
-                    self.fleet.confirmer(name, began, "a leave");
-                }
-                self.run.has_left.set(!receipt.confirmed.is_empty());
-            }
-            Err(error) => assert!(
-                self.fleet.witnesses(began).is_empty(),
-                "a leave has failed on a healthy network: {error}"
-            ),
+        if fleet.is_calm_since(began) {
+            let limit = fleet.limit(Deadline::Call, began) + extra;
+            fleet.check_time(Promise::CallIsPrompt, fleet.now() - began, limit);
         }
     }
 }

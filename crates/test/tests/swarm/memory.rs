@@ -6,6 +6,7 @@ use std::time::Duration;
 use stats_alloc::{INSTRUMENTED_SYSTEM, StatsAlloc};
 
 use crate::SECOND;
+use crate::disruptions::Disruption;
 use crate::site::{Site, Stop};
 use crate::workloads::{Feature, ensure};
 
@@ -37,8 +38,9 @@ const HEAP_PER_PEER: usize = 60_000;
 /// Kills all processes, because only that shows how much of the heap each one has.
 pub(crate) async fn check(site: &Site) {
     // On a slow link, a member may cancel a download before it has learnt how to release it.
-    let has_snapshots =
-        site.plan.topology.is_distant() && site.fleets[0].uses(Feature::needs_store);
+    let has_snapshots = (site.plan.topology.is_distant()
+        || site.plan.disruptions.contains(&Disruption::Download))
+        && site.fleets[0].uses(Feature::needs_store);
     site.world.sleep(if has_snapshots { SNAPSHOT } else { IDLE_SESSION }).await;
     let slots = site.claim(usize::MAX, |_| true);
     let peers = slots.len() - 1;
@@ -69,7 +71,6 @@ pub(crate) async fn check(site: &Site) {
         let before = heap();
         slot.stop(Stop::Kill).await;
         let (bytes, host) = (before.saturating_sub(heap()), slot.host.name());
-
         assert!(bytes > OWN_HEAP / 100, "{host} has freed only {bytes} bytes at its end");
         assert!(bytes < limit, "{host} has kept {bytes} bytes while it was idle");
     }

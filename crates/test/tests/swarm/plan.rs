@@ -1,4 +1,4 @@
-//! What a seed tests: a size, a topology, features, a kind of churn and kinds of faults.
+//! What a seed tests: a size, a topology, features, a kind of churn, faults and disruptions.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -7,6 +7,7 @@ use fastrand::Rng;
 use mingle::Config;
 
 use crate::churn::Churn;
+use crate::disruptions::Disruption;
 use crate::faults::Fault;
 use crate::topology::{Shape, Topology};
 use crate::workloads::Feature;
@@ -29,6 +30,8 @@ pub(crate) struct Plan {
     pub(crate) fault_pause: u64,
     /// The duration of faults and churn.
     pub(crate) storm: Duration,
+    /// The disruptions that follow the storm and the calm, one after another.
+    pub(crate) disruptions: Vec<Disruption>,
     /// The percentage of members without a state directory.
     pub(crate) stateless: u64,
     pub(crate) is_encrypted: bool,
@@ -59,12 +62,12 @@ impl Plan {
             0
         };
         // Without state, a restarted member knows neither whom to dial nor whom a rotation must reach.
-        let needs_state =
-            has(Feature::Keys) || matches!(churn, Churn::PartialSeeds | Churn::VoterChanges);
+        let needs_permanent = matches!(churn, Churn::PartialSeeds | Churn::VoterChanges);
+        let needs_state = has(Feature::Keys) || needs_permanent;
         let topology = Topology::draw(&mut Rng::with_seed(!seed), in_turn(&Shape::TURNS, seed));
         let profile =
             weighted(random, &[(1, Profile::Local), (7, Profile::Lan), (2, Profile::Wan)]);
-        Self {
+        let mut plan = Self {
             hosts,
             voters,
             profile: if topology.is_distant() { Profile::Wan } else { profile },
@@ -75,11 +78,14 @@ impl Plan {
             storm: Duration::from_secs(random.u64(30..=if hosts > 16 { 40 } else { 70 })),
             stateless: if needs_state { 0 } else { weighted(random, &[(3, 0), (1, 50), (1, 100)]) },
             is_encrypted: has(Feature::Keys) || random.bool(),
-            // A rotation locks expired members out, and they can be neither voters nor the only seeds.
-            grace: (!needs_state && random.u8(..3) == 0)
+            // Ephemeral members can be neither voters nor the only seeds.
+            grace: (!needs_permanent && random.u8(..3) < 1 + u8::from(has(Feature::Keys)))
                 .then(|| Duration::from_secs(random.u64(2..=20))),
+            disruptions: Vec::new(),
             features,
-        }
+        };
+        plan.disruptions = draw_disruptions(random, seed, &plan);
+        plan
     }
 
     pub(crate) fn has(&self, feature: Feature) -> bool {
@@ -155,7 +161,29 @@ fn draw_features(random: &mut Rng, seed: u64, churn: Churn) -> Vec<Feature> {
     features
 }
 
-/// Deadlines can only be checked while the network works, so some plans have churn alone.
+fn draw_disruptions(random: &mut Rng, seed: u64, plan: &Plan) -> Vec<Disruption> {
+    let mut disruptions = vec![in_turn(&Disruption::GENERAL, seed)];
+    disruptions.extend(random.choice(Disruption::FAILURES));
+    let third = if random.u8(..3) == 0 {
+        Some(Disruption::Shutdown)
+    } else {
+        random.choice(Disruption::GENERAL)
+    };
+    disruptions.extend(third.filter(|_| plan.hosts <= 16));
+    if plan.voters >= 3 && plan.has(Feature::Jobs) && random.u8(..3) == 0 {
+        disruptions.push(Disruption::WrongClock);
+    }
+    if plan.voters >= 3 && random.u8(..4) > 0 {
+        disruptions.push(Disruption::VoterChange);
+    }
+    if plan.features.iter().any(|feature| feature.needs_store()) && random.u8(..3) == 0 {
+        disruptions.push(Disruption::Download);
+    }
+    random.shuffle(&mut disruptions);
+    disruptions
+}
+
+/// Some plans have churn alone, so that the deadlines for overlapping failures apply.
 fn draw_faults(random: &mut Rng, churn: Churn) -> Vec<Fault> {
     let percent_without = match churn {
         Churn::None | Churn::PartialSeeds => 0,

@@ -11,8 +11,10 @@ use mingle::{Key, Keyring};
 use mingle_test::Host;
 
 use crate::conditions::Conditions;
+use crate::departure;
 use crate::fleet::{Fleet, Identity, Run};
 use crate::member::{Member, STATE, program};
+use crate::promises::Promise;
 
 pub(crate) struct Site {
     conditions: Rc<Conditions>,
@@ -40,7 +42,10 @@ pub(crate) struct Claim(Rc<Slot>);
 pub(crate) enum Stop {
     Kill,
     PowerCut,
+    /// A graceful leave of any kind, which may be in a hurry.
     Leave,
+    /// A shutdown with enough time, just after this many large writes.
+    Shutdown(usize),
 }
 
 /// The time after which a condition must hold once all faults have ended, with the `lan` profile.
@@ -57,6 +62,10 @@ impl Site {
 
     pub(crate) fn slots(&self) -> Vec<Rc<Slot>> {
         self.slots.borrow().clone()
+    }
+
+    pub(crate) fn claim_this(&self, slot: &Slot) -> Option<Claim> {
+        self.claim_one(|other| other.run().host == slot.run().host)
     }
 
     pub(crate) fn slots_of(&self, fleet: &Fleet) -> Vec<Rc<Slot>> {
@@ -99,16 +108,20 @@ impl Site {
             name: format!("{}{number}", fleet.prefix),
             role: if self.chance(60) { "web" } else { "db" },
             seeds,
+            zone: None,
             disk: has_state.then(|| self.unique()),
             grace: self.plan.grace.filter(|_| number >= self.plan.anchors() && self.chance(75)),
-            is_founder: !self.is_disturbed.get(),
+            is_founder: !self.has_stormed.get(),
         }
     }
 
     /// Starts a new member on a new host.
-    pub(crate) async fn add_host(&self, fleet: &Rc<Fleet>, seeds: Vec<SocketAddr>) {
-        self.await_rotations(fleet).await;
-        let name = enrol(fleet, self.new_identity(fleet, seeds));
+    pub(crate) fn add_host(&self, fleet: &Rc<Fleet>, seeds: Vec<SocketAddr>) {
+        self.add_member(fleet, self.new_identity(fleet, seeds));
+    }
+
+    pub(crate) fn add_member(&self, fleet: &Rc<Fleet>, identity: Identity) -> Rc<Slot> {
+        let name = enrol(fleet, identity);
         let run = fleet.begin_run(&name, self.slots.borrow().len());
         self.world.note(&format!("host-{} starts as {name}", run.host));
         let tenants = Rc::new(RefCell::new(vec![(Rc::clone(fleet), run)]));
@@ -121,13 +134,13 @@ impl Site {
         {
             self.remote[site - 1].add(&hosts);
         }
-        let slot = Slot { host: hosts.remove(0), tenants, is_claimed: Cell::new(false) };
-        self.slots.borrow_mut().push(Rc::new(slot));
+        let slot = Rc::new(Slot { host: hosts.remove(0), tenants, is_claimed: Cell::new(false) });
+        self.slots.borrow_mut().push(Rc::clone(&slot));
+        slot
     }
 
     /// Starts a new member on a host whose process has ended, with an empty disk.
     pub(crate) async fn replace(&self, slot: &Claim, fleet: &Rc<Fleet>) {
-        self.await_rotations(fleet).await;
         let name = enrol(fleet, self.new_identity(fleet, self.anchor_addresses(fleet)));
         slot.host.disk().remove(STATE);
         slot.start_as(fleet, &name).await;
@@ -136,16 +149,23 @@ impl Site {
     /// Starts a retired member again, with its old disk.
     pub(crate) async fn bring_back(&self, slot: &Claim) {
         let fleet = slot.fleet();
-        self.await_rotations(&fleet).await;
         enrol(&fleet, Identity { is_founder: false, ..slot.run().identity.clone() });
         slot.start().await;
     }
 
-    /// The manual tells operators not to add members during a rotation.
-    async fn await_rotations(&self, fleet: &Fleet) {
-        while Rc::strong_count(&fleet.rotations) > 1 {
-            self.world.sleep(POLL).await;
+    /// Waits until a condition holds, which must be within a limit of this time.
+    pub(crate) async fn within(
+        &self,
+        promise: Promise,
+        began: Duration,
+        limit: Duration,
+        mut condition: impl AsyncFnMut() -> Result<(), String>,
+    ) {
+        while let Err(why) = condition().await {
+            assert!(self.now() < began + limit, "{promise:?}: {limit:?} after {began:?}, {why}");
+            self.world.sleep(POLL.min(began + limit - self.now())).await;
         }
+        self.check_time(promise, self.now() - began, limit);
     }
 
     /// Waits until a condition holds, and otherwise fails with its last error.
@@ -202,13 +222,13 @@ impl Slot {
 impl Claim {
     pub(crate) async fn stop(&self, how: Stop) {
         let (fleet, run) = (self.fleet(), self.run());
-        if let Stop::Leave = how {
+        if let Stop::Leave | Stop::Shutdown(_) = how {
             fleet.world.note(&format!("{} leaves", run.name()));
-            self.call(Member::leave).await;
+            self.call(async move |member| departure::leave(member, how).await).await;
         }
         run.ended.set(Some(fleet.now()));
         match how {
-            Stop::Kill | Stop::Leave => self.host.kill().await,
+            Stop::Kill | Stop::Leave | Stop::Shutdown(_) => self.host.kill().await,
             Stop::PowerCut => {
                 self.tenants.borrow().iter().for_each(|(_, run)| run.is_silent.set(true));
                 self.host.power_cut().await;
@@ -243,6 +263,15 @@ impl Claim {
         }
         self.tenants.borrow_mut().push((Rc::clone(fleet), fleet.begin_run(name, last.host)));
         self.host.restart().await;
+    }
+
+    pub(crate) async fn pause(&self, length: impl Future<Output = ()>) {
+        let (fleet, run) = (self.fleet(), self.run());
+        fleet.pauses.begin(run.id);
+        self.host.pause().await;
+        length.await;
+        self.host.resume().await;
+        fleet.pauses.end(run.id, fleet.now());
     }
 
     /// Changes the settings for the member's next start.

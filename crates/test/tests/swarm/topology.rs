@@ -84,6 +84,12 @@ impl Topology {
         15 * self.round_trip()
     }
 
+    /// Returns the factor by which the workloads of so many members must slow down, because the manual
+    /// supports only a load of half a link's bandwidth. Each member receives about 70 kbit/s.
+    pub(crate) const fn overload(&self, members: u64) -> u64 {
+        (2 * 70_000 * members).div_ceil(self.bits_per_second)
+    }
+
     /// Returns the time that an uplink needs for some bytes.
     pub(crate) const fn time_for(&self, bytes: u64) -> Duration {
         Duration::from_millis(bytes * 8000 / self.bits_per_second)

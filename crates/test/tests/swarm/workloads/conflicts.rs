@@ -4,6 +4,7 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::time::Duration;
 
 use mingle_store::{Change, Entry, Version};
 use tokio::time::sleep;
@@ -12,6 +13,7 @@ use super::{Workload, ensure};
 use crate::SECOND;
 use crate::fleet::{Fleet, Run};
 use crate::member::Member;
+use crate::promises::Promise;
 
 #[derive(Default)]
 pub(super) struct Conflicts {
@@ -88,7 +90,9 @@ impl Conflicts {
             let removed = store.remove(&key).await.map_or(0, |written| written.removed);
             return assert_eq!(removed, 0, "{key} did not exist");
         }
-        let Ok(written) = store.put(&key, fleet.unique().to_string()).await else { return };
+        let Ok(written) = store.put(&key, fleet.unique().to_string()).await else {
+            return assert!(member.run.is_leaving.get(), "the write of {key} has failed");
+        };
         let attempt = Attempt {
             entry: read_back(member, &key, written.version),
             run: Rc::clone(&member.run),
@@ -100,7 +104,9 @@ impl Conflicts {
 
     /// A member that finds its clock wrong repeats its unsent writes, with the time of the others.
     fn follow_correction(&self, member: &Member, entry: &Entry) {
-        if *entry.writer == *member.name() && !member.fleet.skewed_hosts.borrow().is_empty() {
+        if *entry.writer == *member.name()
+            && !member.fleet.wrong_clocks.since(Duration::ZERO).is_empty()
+        {
             let mut contests = self.contests.borrow_mut();
             let mut attempts = contests.get_mut(&*entry.key).into_iter().flatten();
             if let Some(attempt) = attempts.find(|attempt| attempt.entry.value == entry.value) {
@@ -116,6 +122,7 @@ impl Conflicts {
         let mut contests = self.contests.borrow_mut();
         let mut attempts = contests.get_mut(&*ours.key).into_iter().flatten();
         attempts.find(|attempt| attempt.entry.version == ours.version).unwrap().has_lost = true;
+        member.fleet.checked(Promise::LoserOfConflictIsTold);
     }
 
     /// All members keep writing and removing a few keys.

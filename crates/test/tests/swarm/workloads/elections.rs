@@ -3,13 +3,17 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::time::Duration;
 
 use mingle_council::{Election, Holder};
 use tokio::time::{sleep, timeout};
 
-use super::locks::Holders;
+use super::locks::{Holders, LONGEST_CALL, tolerate_loss};
 use super::{Script, Workload, ensure};
+use crate::conditions::COUNCIL;
+use crate::fleet::Fleet;
 use crate::member::Member;
+use crate::promises::{Deadline, Promise};
 use crate::site::Site;
 
 #[derive(Default)]
@@ -32,6 +36,10 @@ fn election(member: &Member, group: &str) -> Election {
 impl Workload for Elections {
     fn successes(&self) -> &'static [&'static str] {
         &["campaign", "leader query"]
+    }
+
+    fn is_blocked(&self, fleet: &Fleet) -> bool {
+        fleet.victims.has(COUNCIL, fleet.now())
     }
 
     fn start(self: Rc<Self>, member: &Rc<Member>) {
@@ -61,27 +69,29 @@ impl Elections {
         let fleet = &member.fleet;
         let group = if fleet.chance(60) { EVERYONE } else { member.run.identity.role };
         let ttl = fleet.plan.topology.usable_ttl(fleet.time(2000..=5000));
-        let campaign = election(member, group).campaign().ttl(ttl);
+        let (campaign, began) = (election(member, group).campaign().ttl(ttl), fleet.now());
         let lead = match timeout(fleet.time(100..=8000), campaign.value(member.name())).await {
             Ok(Ok(lead)) => Rc::new(lead),
-            Ok(Err(error)) => return member.tolerate("a campaign", &error),
+            Ok(Err(error)) => return tolerate_loss(member, "a campaign", began, ttl, &error),
             Err(_) => return,
         };
         self.leaders.add(member, group, &lead);
         self.note_term(group, lead.fence(), member.name());
         member.count("campaign");
         if let Ok(why) = timeout(fleet.spread_time(200, 8000), lead.lost()).await {
-            member.tolerate("a term", &why);
+            tolerate_loss(member, "a term", began, ttl, &why);
         }
     }
 
     /// Checks that a response is never older than what was true when the query began.
     async fn query(&self, member: &Member) {
         let group = member.fleet.pick(&[EVERYONE, EVERYONE, "web", "db"]).unwrap();
-        let before = self.leaders.last(group);
+        let (before, began) = (self.leaders.last(group), member.fleet.now());
         let leader = match election(member, group).leader().await {
             Ok(leader) => leader,
-            Err(error) => return member.tolerate("a query for the leader", &error),
+            Err(error) => {
+                return member.tolerate("a query for the leader", began, Some(COUNCIL), &error);
+            }
         };
         let term = leader.as_ref().map(|leader| self.check_leader(member, group, leader));
         if let Some((last, _)) = before {
@@ -89,6 +99,7 @@ impl Elections {
             let has_led_throughout = self.leaders.last(group) == Some((last, true));
             assert!(term == Some(last) || !has_led_throughout, "term {last} lasts, not {leader:?}");
         }
+        member.check_promptness(began, Duration::ZERO);
         member.count("leader query");
     }
 
@@ -97,6 +108,10 @@ impl Elections {
         self.watched.borrow_mut().insert(member.run.id, None);
         while let Some(result) = leaders.next().await {
             let Ok(leader) = result else {
+                let began = member.fleet.now().saturating_sub(LONGEST_CALL);
+                if member.run.is_running() && member.fleet.has_stormed.get() {
+                    member.tolerate("a watch", began, Some(COUNCIL), &result);
+                }
                 sleep(member.fleet.time(1..=100)).await;
                 continue;
             };
@@ -124,7 +139,8 @@ impl Elections {
     }
 
     async fn await_watches(&self, site: &Site, term: Option<u64>) {
-        site.eventually(async || {
+        let limit = site.limit(Deadline::Call, site.now());
+        site.within(Promise::WatchFollowsLeader, site.now(), limit, async || {
             for member in site.fleets[0].members() {
                 let seen = self.watched.borrow().get(&member.run.id).copied().unwrap_or(term);
                 ensure!(

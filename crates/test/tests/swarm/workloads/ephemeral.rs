@@ -12,6 +12,7 @@ use super::membership::time_to_notice;
 use crate::SECOND;
 use crate::fleet::Fleet;
 use crate::member::Member;
+use crate::promises::Promise;
 
 pub(super) struct Expiry;
 
@@ -28,7 +29,7 @@ impl Workload for Expiry {
     fn observe(&self, fleet: &Fleet) {
         for run in fleet.last_runs() {
             let Some((ended, grace)) = run.ended.get().zip(run.identity.grace) else { continue };
-            if fleet.now() < ended + time_to_notice(fleet, &run) + grace + SECOND {
+            if fleet.now() < ended + time_to_notice(fleet, &run, ended).1 + grace + SECOND {
                 continue;
             }
             for witness in fleet.witnesses(ended) {
@@ -49,12 +50,12 @@ async fn follow(member: &Member, mut events: Events) {
         let grace = runs.first().and_then(|run| run.identity.grace);
         match change.change {
             // An operator who removes an absent member makes all others forget it.
-            Change::Reaped if runs[0].is_removed.get() => {}
+            Change::Reaped if runs.iter().any(|run| run.is_removed.get()) => {}
             Change::Reaped => {
                 let grace = grace.unwrap_or_else(|| panic!("the permanent {name} has expired"));
                 let time = gone_since.remove(&name).map(|since| fleet.now() - since);
                 assert!(time.is_none_or(|time| time >= grace), "{name} has expired after {time:?}");
-                member.count("member expiry");
+                fleet.checked(Promise::EphemeralMemberExpires);
             }
             _ if change.member.state.is_live() => _ = gone_since.remove(&name),
             change => {

@@ -15,6 +15,7 @@ use super::{Workload, ensure};
 use crate::fleet::{Fleet, Run};
 use crate::ledger::{Audience, Ledger, check_receipt, number_of, payload};
 use crate::member::Member;
+use crate::promises::{Deadline, Promise};
 
 #[derive(Default)]
 pub(super) struct Events {
@@ -26,13 +27,13 @@ pub(super) struct Events {
 
 struct Confirmation {
     number: u64,
+    began: Duration,
     at: Duration,
     /// The runs that may have sent it.
     candidates: Vec<Rc<Run>>,
 }
 
-/// The longest time between the confirmation of an event and its run. The receiver first asks the
-/// sender for the age of the event, and then saves it.
+/// The time after a confirmation within which a crash may lose the event.
 const DELAY: Duration = Duration::from_secs(30);
 
 impl Workload for Events {
@@ -99,49 +100,52 @@ impl Events {
         let fleet = &member.fleet;
         let audience = if fleet.chance(70) { Audience::All } else { Audience::draw(member) };
         let (number, began) = (self.events.send(member, &audience), fleet.now());
+        let before = audience.live_names(member);
         let event = member.serf().event("deploy", payload(number, fleet.number(16..=2000)));
         let event = if let Audience::All = audience { event } else { event.to(audience.target()) };
         let receipt = match event.await {
             Ok(receipt) => receipt,
             Err(error) => return assert!(member.run.is_leaving.get(), "an event failed: {error}"),
         };
-        check_receipt(
-            &BTreeSet::new(),
-            receipt.reached.iter().map(|name| &**name),
-            &receipt.missing,
-        );
+        // It may have waited for earlier events, so only members that were live throughout count.
+        let expected = undisturbed(member, began, before);
+        check_receipt(&expected, receipt.reached.iter().map(|name| &**name), &receipt.missing);
         for name in &receipt.reached {
             fleet.confirmer(name, began, &format!("event {number}"));
             let (at, candidates) = (fleet.now(), fleet.runs_since(name, began));
 
-            self.pending.borrow_mut().push(Confirmation { number, at, candidates });
+            self.pending.borrow_mut().push(Confirmation { number, began, at, candidates });
         }
-        match receipt.missing.first() {
-            Some(error) => member.tolerate("an event", error),
-            None if fleet.is_disturbed.get() => member.count("event"),
-            None => {
-                let expected = audience.live_names(member).len();
-                assert_eq!(receipt.reached.len(), expected, "event {number} has missed members");
-                member.count("event");
-            }
+        for error in &receipt.missing {
+            member.tolerate("an event", began, error.member(), error);
+        }
+        if receipt.missing.is_empty() {
+            // It may wait for two earlier events.
+            member.check_promptness(began, 2 * fleet.network_time());
+            member.count("event");
         }
     }
 
     /// Returns `true` while the event must still run. Only a process that ends soon after its
     /// confirmation may lose it.
     fn is_open(&self, fleet: &Fleet, confirmation: &Confirmation) -> bool {
-        let Confirmation { number, at, candidates } = confirmation;
+        let Confirmation { number, began, at, candidates } = confirmation;
         let (sent, name) = (self.events.get(*number), candidates[0].name());
         if sent.has_reached(name) {
+            fleet.checked(Promise::ConfirmedEventRuns);
             return false;
         }
         let Some(ended) = candidates.iter().filter_map(|run| run.ended.get()).min() else {
+            let is_due =
+                [name, sent.from.name()].iter().all(|it| !fleet.is_disturbed_since(it, *began));
+            let limit = fleet.limit(Deadline::Replication, *began);
+            assert!(!is_due || fleet.now() < *at + limit, "{name} has not run event {number}");
             return true;
         };
-
         let is_early = ended <= *at + DELAY;
-        // A fault can pause the process or stall its disk for any time.
-        let may_have_stalled = fleet.plan.faults.iter().any(|fault| fault.stalls_a_process());
+        let may_have_stalled = candidates
+            .iter()
+            .any(|run| fleet.pauses.has(&run.id, *began) || fleet.bad_disks.has(&run.host, *began));
         assert!(
             is_early || may_have_stalled,
             "{name} confirmed event {number} at {at:?}, and had not run it by its end at {ended:?}"
@@ -153,7 +157,7 @@ impl Events {
         let audience = Audience::draw(member);
         let (number, expected) =
             (self.queries.send(member, &audience), audience.live_names(member));
-        let question = payload(number, 16);
+        let (question, began) = (payload(number, 16), member.fleet.now());
         let Ok(mut responses) =
             member.serf().query("load", question.clone()).to(audience.target()).await
         else {
@@ -168,20 +172,26 @@ impl Events {
                     answered.push(response.member);
                 }
                 Ok(other) => {
-                    member.tolerate("a query", &other);
+                    member.tolerate("a query", began, Some(&response.member), &other);
                     answered.push(response.member);
                 }
                 Err(error) => {
                     self.queries.fail_for_member(number, &error);
-                    member.tolerate("a query", &error);
+                    member.tolerate("a query", began, Some(&response.member), &error);
                     missing.push(error);
                 }
             }
         }
-        let expected = if member.fleet.is_disturbed.get() { BTreeSet::new() } else { expected };
+        member.check_promptness(began, Duration::ZERO);
+        let expected = undisturbed(member, began, expected);
         check_receipt(&expected, answered.iter().map(|name| &**name), &missing);
         if missing.is_empty() && !answered.is_empty() {
             member.count("query");
         }
     }
+}
+
+fn undisturbed(caller: &Member, began: Duration, mut names: BTreeSet<String>) -> BTreeSet<String> {
+    names.retain(|name| !caller.may_fail(began, Some(name)));
+    names
 }

@@ -9,13 +9,17 @@ use mingle_council::{Demand, Error, Slot};
 use tokio::time::{sleep, timeout};
 
 use super::Workload;
+use super::locks::tolerate_loss;
 use crate::SECOND;
 use crate::churn::Churn;
+use crate::conditions::COUNCIL;
+use crate::fleet::Fleet;
 use crate::member::Member;
+use crate::promises::Promise;
 
 const PERIOD: Duration = Duration::from_secs(5);
-/// Clocks that differ by a minute still confirm each other, and a call takes some time.
-const NEAR: Duration = Duration::from_secs(120);
+/// The most by which one wrong clock can shift the council's time.
+const SHIFT: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
 pub(super) struct Jobs {
@@ -30,11 +34,16 @@ impl Workload for Jobs {
         &["job", "skipped job"]
     }
 
+    fn is_blocked(&self, fleet: &Fleet) -> bool {
+        fleet.victims.has(COUNCIL, fleet.now())
+    }
+
     fn start(self: Rc<Self>, member: &Rc<Member>) {
         member.repeat(&self, 1200, async |this: &Self, member: &Member| {
             // After an error, the next caller repeats the job.
-            if let Ok(Err(error)) = timeout(20 * SECOND, this.attempt(member)).await {
-                member.tolerate("a job", &error);
+            let (began, ttl) = (member.fleet.now(), ttl(member));
+            if let Err(error) = this.attempt(member).await {
+                tolerate_loss(member, "a job", began, ttl, &error);
             }
         });
     }
@@ -44,8 +53,9 @@ impl Jobs {
     async fn attempt(&self, member: &Member) -> Result<(), Error> {
         let (fleet, council) = (&member.fleet, member.council());
         let (before, recorded) = (fleet.world.wall_clock(), self.recorded.borrow().clone());
+        let began = fleet.now();
         let (asked, demand) = council.slot("job", PERIOD).await?;
-        check_time(member, asked, before);
+        check_time(member, asked, before, began);
         assert!(
             demand == Demand::Done || !recorded.contains(&asked),
             "{asked:?} is {demand:?} again"
@@ -55,8 +65,11 @@ impl Jobs {
             self.skip(member, asked);
             return Ok(());
         }
-        let ttl = fleet.plan.topology.usable_ttl(4 * SECOND);
-        let lock = council.lock("job").ttl(ttl).await?;
+        // Without a limit, the queue would grow faster than distant members can run the job.
+        let Ok(lock) = timeout(15 * SECOND, council.lock("job").ttl(ttl(member))).await else {
+            return Ok(());
+        };
+        let lock = lock?;
         let Some(slot) = council.begin_run(lock.ticket(), asked).await? else {
             self.skip(member, asked);
             return Ok(());
@@ -90,15 +103,23 @@ impl Jobs {
     }
 }
 
+fn ttl(member: &Member) -> Duration {
+    member.fleet.plan.topology.usable_ttl(4 * SECOND)
+}
+
 /// Checks that a slot lies between the beginning and the end of the request for it.
-fn check_time(member: &Member, slot: Slot, before: SystemTime) {
+fn check_time(member: &Member, slot: Slot, before: SystemTime, began: Duration) {
     let fleet = &member.fleet;
     let has_three_voters = fleet.plan.voters >= 3 && fleet.plan.churn != Churn::VoterChanges;
-    let tolerance = match fleet.skewed_hosts.borrow().len() {
-        0 => PERIOD + 2 * SECOND,
-        1 if has_three_voters => NEAR,
+    let shift = match fleet.wrong_clocks.since(began).len() {
+        0 => Duration::ZERO,
+        1 if has_three_voters => {
+            fleet.checked(Promise::SlotOutlastsWrongClock);
+            SHIFT
+        }
         _ => return,
     };
+    let tolerance = PERIOD + 2 * SECOND + shift;
     let since_1970 = |time: SystemTime| time.duration_since(SystemTime::UNIX_EPOCH).unwrap();
     let right = since_1970(before) - tolerance..=since_1970(fleet.world.wall_clock()) + tolerance;
     assert!(right.contains(&slot.start), "{slot:?} is not within {right:?}");

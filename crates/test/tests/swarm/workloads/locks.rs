@@ -7,27 +7,46 @@ use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use mingle_council::{Error, Lock, Name, Status};
-use tokio::sync::oneshot;
-use tokio::task::{JoinSet, spawn_local};
+use tokio::task::spawn_local;
 use tokio::time::{sleep, timeout};
 
-use super::{Script, Workload, ensure};
+use super::{Script, Workload, ensure, lock_scripts};
 use crate::SECOND;
-use crate::faults::{Fault, isolate};
-use crate::fleet::Run;
+use crate::conditions::{A_VOTER, COUNCIL};
+use crate::disruptions::Scene;
+use crate::fleet::{Fleet, Run};
 use crate::member::Member;
+use crate::promises::{Deadline, Promise};
 use crate::site::Site;
 
 const NAMES: [&str; 3] = ["first", "second", "third"];
 /// A lock that stays held until the end.
 const KEPT: &str = "kept";
 const HOUR: Duration = Duration::from_secs(3600);
+/// The time after which a call to the council has failed at the latest.
+pub(super) const LONGEST_CALL: Duration = Duration::from_secs(21);
+
+/// Accepts the failure of a call that needs a lease. If a voter has failed, the manual asks for a
+/// TTL of 20 round trips.
+#[track_caller]
+pub(super) fn tolerate_loss(
+    member: &Member,
+    operation: &str,
+    began: Duration,
+    ttl: Duration,
+    why: &Error,
+) {
+    let is_short = ttl < 20 * member.fleet.plan.topology.round_trip();
+    member.tolerate(operation, began, Some(if is_short { A_VOTER } else { COUNCIL }), why);
+}
 
 #[derive(Default)]
 pub(super) struct Locks {
     holders: Holders,
     /// The locks that only a release can free, each with the run that has requested it.
     long: RefCell<Vec<(String, Rc<Run>)>>,
+    /// The locks that members have detached before their shutdown.
+    detached: RefCell<Vec<String>>,
 }
 
 /// The last holder of each lock or election.
@@ -54,7 +73,8 @@ impl Holders {
         assert!(last.lock.upgrade().is_none_or(|lock| !lock.is_held()), "{name} has two holders");
         // A holder drops its lock as soon as `Lock::lost` returns.
         assert!(
-            last.lock.strong_count() == 0 || member.fleet.plan.faults.contains(&Fault::Pause),
+            last.lock.strong_count() == 0
+                || member.fleet.pauses.has(&last.run.id, member.fleet.now()),
             "{name} has passed on, and {} was not told",
             last.run.name()
         );
@@ -63,6 +83,7 @@ impl Holders {
             "the fencing token of {name} went from {} to {fence}",
             last.fence
         );
+        member.fleet.checked(Promise::LockIsExclusive);
         let (until, holder) = (last.promised_until, last.run.name());
         assert!(
             member.fleet.now() >= until || last.run.is_leaving.get(),
@@ -86,7 +107,11 @@ impl Holders {
 
 impl Workload for Locks {
     fn successes(&self) -> &'static [&'static str] {
-        &["lock", "long lock", "lock list"]
+        &["lock", "free lock", "long lock", "lock list"]
+    }
+
+    fn is_blocked(&self, fleet: &Fleet) -> bool {
+        fleet.victims.has(COUNCIL, fleet.now())
     }
 
     fn prepare<'a>(&'a self, site: &'a Site) -> Script<'a> {
@@ -101,6 +126,11 @@ impl Workload for Locks {
         member.repeat(&self, 900, Self::contend);
         member.repeat(&self, 2000, Self::take_for_an_hour);
         member.repeat(&self, 1500, Self::list);
+        member.repeat(&self, 1500, async |_: &Self, member: &Member| take_free(member).await);
+    }
+
+    fn outlast<'a>(&'a self, scene: Scene<'a>) -> Script<'a> {
+        lock_scripts::outlast(&scene)
     }
 
     fn before_shutdown<'a>(&'a self, member: &'a Member) -> Script<'a> {
@@ -110,15 +140,18 @@ impl Workload for Locks {
             if let Ok(Ok(lock)) = timeout(SECOND, member.council().lock(name).ttl(HOUR)).await {
                 spawn_local(async move { lock.lost().await });
             }
+            let name = format!("detached {}", member.fleet.unique());
+            if let Ok(Ok(lock)) = timeout(SECOND, member.council().lock(&name).ttl(HOUR)).await {
+                let _ticket = lock.detach();
+                self.detached.borrow_mut().push(name);
+            }
         })
     }
 
     fn finish<'a>(&'a self, site: &'a Site) -> Script<'a> {
         Box::pin(async move {
             site.eventually(async || self.are_all_released(site).await).await;
-            check_order_of_waiters(site).await;
-            check_short_outage(site).await;
-            check_long_outage(site).await;
+            lock_scripts::finish(site).await;
         })
     }
 }
@@ -132,37 +165,52 @@ impl Locks {
         let lock = match timeout(fleet.time(100..=10_000), request).await {
             Ok(Ok(lock)) => Rc::new(lock),
             Ok(Err(Error::Busy(_))) | Err(_) => return,
-            Ok(Err(error)) => return member.tolerate("a lock", &error),
+            Ok(Err(error)) => return tolerate_loss(member, "a lock", asked, ttl, &error),
         };
         self.holders.add(member, name, &lock);
         member.count("lock");
         if fleet.chance(20) && lock.is_held() {
-            return self.hand_over(member, name, Rc::into_inner(lock).unwrap()).await;
+            return self.hand_over(member, name, Rc::into_inner(lock).unwrap(), asked, ttl).await;
         }
         if let Ok(why) = timeout(fleet.spread_time(100, 10_000), lock.lost()).await {
-            member.tolerate("a renewal", &why);
+            tolerate_loss(member, "a renewal", asked, ttl, &why);
             let age = fleet.now() - asked;
             assert!(!lock.is_held(), "a lost lock is held");
             assert!(
-                age > ttl * 9 / 10 || member.run.is_leaving.get(),
+                age + SECOND / 100 > ttl * 95 / 100 || member.run.is_leaving.get(),
                 "a lock for {ttl:?} was lost after {age:?}: {why}"
             );
+            fleet.checked(Promise::LockIsNotLostEarly);
         }
     }
 
     /// Renews a lock for another process, which then resumes it or vanishes.
-    async fn hand_over(&self, member: &Member, name: &str, lock: Lock) {
+    async fn hand_over(
+        &self,
+        member: &Member,
+        name: &str,
+        lock: Lock,
+        asked: Duration,
+        ttl: Duration,
+    ) {
         let (fleet, council, fence) = (&member.fleet, member.council(), lock.fence());
         let ticket = lock.detach();
         let sent = fleet.now();
-        let Ok(renewal) = council.renew(ticket).await else { return };
+        let renewal = match council.renew(ticket).await {
+            Ok(renewal) => renewal,
+            Err(error) => return tolerate_loss(member, "a detached renewal", asked, ttl, &error),
+        };
         assert_eq!(renewal.fence, fence, "a renewal has changed the fencing token");
         if fleet.chance(60) {
             let until = sent + renewal.valid_for;
             let is_last = self.holders.last(name).is_some_and(|(last, _)| last == fence);
             assert!(is_last || fleet.now() >= until, "{name} was renewed after it had passed on");
             self.holders.promise(name, fence, until);
-        } else if let Ok(lock) = council.resume(ticket).await {
+        } else {
+            let lock = match council.resume(ticket).await {
+                Ok(lock) => lock,
+                Err(error) => return tolerate_loss(member, "a resumption", asked, ttl, &error),
+            };
             assert_eq!(lock.fence(), fence, "a resumed lock has another fencing token");
             let is_last = self.holders.last(name).is_some_and(|(last, _)| last == fence);
             assert!(is_last || !lock.is_held(), "{name} was resumed after it had passed on");
@@ -186,8 +234,10 @@ impl Locks {
     }
 
     async fn list(&self, member: &Member) {
-        let Ok(Status { leader: Some(leader), held, .. }) = member.council().status().await else {
-            return member.tolerate("a list of locks", &"there is no leader");
+        let (began, status) = (member.fleet.now(), member.council().status().await);
+        // It reports an election instead of waiting for its end.
+        let Ok(Status { leader: Some(leader), held, .. }) = status else {
+            return member.tolerate("a list of locks", began, Some(A_VOTER), &status);
         };
         member.count("lock list");
         let is_listed = held.iter().any(|held| held.name == Name::lock(KEPT));
@@ -197,8 +247,7 @@ impl Locks {
     async fn are_all_released(&self, site: &Site) -> Result<(), String> {
         let slot = &site.slots_of(&site.fleets[0])[0];
         let status = slot.call(async |member| member.council().status().await).await.unwrap();
-        let are_well = status.voters.iter().all(|voter| voter.problem.is_none());
-        ensure!(status.leader.is_some() && are_well, "the council has not recovered: {status:?}");
+        ensure!(status.leader.is_some(), "the council has no leader: {status:?}");
         let is_held = |name: &str| status.held.iter().any(|held| held.name == Name::lock(name));
         // A process that was killed could not release its locks.
         let must_release = |run: &Run| run.is_running() || run.has_shut_down.get();
@@ -206,83 +255,40 @@ impl Locks {
             ensure!(!is_held(name), "{} has not released the lock {name}", run.name());
         }
         ensure!(!NAMES.into_iter().any(is_held), "an abandoned lease has not expired: {status:?}");
+        for name in &*self.detached.borrow() {
+            assert!(is_held(name), "a shutdown has released the lock {name}");
+            site.checked(Promise::DetachedLockOutlastsShutdown);
+        }
         Ok(())
     }
 }
 
-/// Checks that waiters get a lock in the order of their requests, also after one has given up.
-async fn check_order_of_waiters(site: &Site) {
-    let slots = site.slots_of(&site.fleets[0]);
-    let take = async |member: &Member| member.council().lock("line").await.unwrap();
-    let first = slots[0].call(take).await;
-    let list = async |member: &Member| member.council().status().await.unwrap().held;
-    let await_waiters = async |count: usize| {
-        site.eventually(async || {
-            let held = slots[0].call(list).await;
-            let line = held.iter().find(|held| held.name == Name::lock("line"));
-            ensure!(
-                line.is_some_and(|line| line.waiters.len() == count),
-                "{line:?} lacks {count} waiters"
-            );
-            Ok(())
-        })
-        .await;
-    };
-    let (mut waiters, mut cancels) = (JoinSet::new(), Vec::new());
-    for place in 0..4 {
-        let (slot, (cancel, cancelled)) = (site.pick(&slots).unwrap(), oneshot::channel::<()>());
-        let wait = async move |member: &Member| {
-            tokio::select! {
-                lock = take(member) => Some((lock.fence(), place)),
-                _ = cancelled => None,
+/// Takes and releases a lock that nobody else wants. Each call ends in time, also without quorum.
+async fn take_free(member: &Member) {
+    let (fleet, name) = (&member.fleet, format!("free {}", member.fleet.unique()));
+    let ttl = (10 * SECOND).max(20 * fleet.plan.topology.round_trip());
+    let check = |began: Duration, result: &Result<(), Error>| {
+        let (time, limit) = (fleet.now() - began, fleet.limit(Deadline::Call, began));
+        match result {
+            Ok(()) if member.may_fail(began, Some(COUNCIL)) => {}
+            Ok(()) => fleet.check_time(Promise::FreeLockIsGranted, time, limit),
+            Err(_) if member.may_fail(began, None) => {}
+            Err(error) => {
+                member.tolerate("a free lock", began, Some(COUNCIL), error);
+                fleet.check_time(Promise::CallWithoutQuorumFails, time, LONGEST_CALL);
             }
-        };
-        waiters.spawn_local(async move { slot.call(wait).await });
-        cancels.push(cancel);
-        await_waiters(cancels.len()).await;
+        }
+    };
+    // The second request shows that the release has taken effect.
+    for _ in 0..2 {
+        let (asked, result) = (fleet.now(), member.council().lock(&name).ttl(ttl).no_wait().await);
+        check(asked, &result.as_ref().map(drop).map_err(Error::clone));
+        let Ok(lock) = result else { return };
+        let (began, result) = (fleet.now(), lock.release().await);
+        check(began, &result);
+        if result.is_err() {
+            return;
+        }
     }
-    cancels.remove(site.number(0..=2));
-    await_waiters(cancels.len()).await;
-    slots[0].call(async move |_| first.release().await).await.unwrap();
-    let mut grants: Vec<_> = waiters.join_all().await.into_iter().flatten().collect();
-    grants.sort_unstable();
-    assert!(grants.is_sorted_by_key(|(_, place)| place), "a waiter was overtaken: {grants:?}");
-}
-
-/// It leaves 5.5 s for a renewal. So does the default of `mingle lock`, which ends its command early.
-const SHORT_TTL: Duration = Duration::from_millis(7334);
-
-/// Checks that locks outlast an outage of up to 4 s, as the manual says.
-async fn check_short_outage(site: &Site) {
-    let (slots, mut locks) = (site.slots_of(&site.fleets[0]), Vec::new());
-    // The pauses spread the renewals, so that one of them begins just after the outage.
-    for slot in slots.iter().cycle().take(8) {
-        let take = async |member: &Member| {
-            // After the outage, a renewal needs a new connection, and may have to find a new leader.
-            let ttl = SHORT_TTL + 10 * member.fleet.plan.topology.round_trip();
-            member.council().lock(format!("short {}", member.fleet.unique())).ttl(ttl).await
-        };
-        locks.push((slot.run(), slot.call(take).await.unwrap()));
-        sleep(site.time(0..=500)).await;
-    }
-    let victim = site.pick(&slots[..slots.len().min(8)]).unwrap();
-    site.during_fault(isolate(site, &victim, site.time(3000..=3999))).await;
-    sleep(6 * SECOND + 10 * site.plan.topology.round_trip()).await;
-    for (holder, lock) in locks {
-        assert!(lock.is_held(), "{} has lost its lock after a short outage", holder.name());
-    }
-}
-
-/// Checks that a partitioned holder learns that it has lost its lock.
-async fn check_long_outage(site: &Site) {
-    let slot = site.pick(&site.slots_of(&site.fleets[0])).unwrap();
-    let ttl = site.plan.topology.usable_ttl(2 * SECOND);
-    let take = async move |member: &Member| member.council().lock("long").ttl(ttl).await;
-    let lock = slot.call(take).await.unwrap();
-    // The only voter of a council keeps its lock.
-    let wait = slot.call(async move |_| {
-        let is_told = timeout(ttl + SECOND, lock.lost()).await.is_ok();
-        assert!(is_told || lock.is_held(), "a lock has expired, and its holder was not told");
-    });
-    tokio::join!(site.during_fault(isolate(site, &slot, ttl + SECOND)), wait);
+    member.count("free lock");
 }

@@ -7,9 +7,11 @@ use std::rc::Rc;
 
 use mingle::member_state::{Departure, UpdateKind, Value};
 
-use super::{Workload, ensure};
+use super::{Script, Workload, ensure};
 use crate::fleet::Fleet;
 use crate::member::Member;
+use crate::promises::{Deadline, Promise};
+use crate::spreading::Spreading;
 
 type Keys = BTreeMap<String, Value>;
 
@@ -33,6 +35,33 @@ impl Workload for States {
     fn start(self: Rc<Self>, member: &Rc<Member>) {
         member.spawn(&self, Self::follow);
         member.repeat(&self, 700, async |states, member| states.change(member));
+    }
+
+    fn catch_up<'a>(&'a self, member: &'a Member) -> Script<'a> {
+        let (fleet, began) = (&member.fleet, member.fleet.now());
+        let mut owners = fleet.bystanders(began);
+        owners
+            .retain(|owner| member.node.member(owner.name()).is_some_and(|it| it.state.is_live()));
+        let owners: Vec<_> = owners.iter().map(|owner| owner.name().to_owned()).collect();
+        Box::pin(async move {
+            member.state().caught_up().await;
+            let copies = member.state().members();
+            for owner in owners.iter().filter(|owner| !fleet.is_disturbed_since(owner, began)) {
+                assert!(copies.contains(owner), "{} has caught up without {owner}", member.name());
+                fleet.checked(Promise::NewMemberHasStates);
+            }
+        })
+    }
+
+    fn observe(&self, fleet: &Fleet) {
+        for member in fleet.members() {
+            let copies = member.state().members();
+            for gone in member.node.members().iter().filter(|it| !it.state.is_live()) {
+                let (name, owner) = (member.name(), gone.name());
+                assert!(!copies.iter().any(|it| it == owner), "{name} shows the state of {gone:?}");
+                fleet.checked(Promise::StateVanishesWithItsOwner);
+            }
+        }
     }
 
     fn settled(&self, fleet: &Fleet) -> Result<(), String> {
@@ -66,6 +95,11 @@ impl States {
         }
         let commit = (member.name().to_owned(), member.run.id, number);
         self.commits.borrow_mut().insert(hash(&member.state().list(member.name(), "")), commit);
+        let owner = member.name().to_owned();
+        Spreading::expect(member, Promise::StateSpreads, Deadline::Replication, move |reader| {
+            let seen = reader.state().get(&owner, "commit");
+            seen.and_then(|it| str::from_utf8(it.as_ref()).ok()?.parse().ok()) >= Some(number)
+        });
     }
 
     async fn follow(&self, member: &Member) {
@@ -83,7 +117,8 @@ impl States {
                         assert_ne!(keys.remove(&key), new, "{key} of {owner} has not changed");
                         keys.extend(new.map(|value| (key, value)));
                     }
-                    if owner != member.name() || member.fleet.members().len() == 1 {
+                    let fleet = &member.fleet;
+                    if owner != member.name() || fleet.bystanders(fleet.now()).len() <= 1 {
                         member.count("member state change");
                     }
                 }

@@ -9,9 +9,9 @@ use tokio::time::timeout;
 
 use super::{Workload, ensure};
 use crate::SECOND;
-use crate::churn::Churn;
 use crate::fleet::{Fleet, Run};
 use crate::member::Member;
+use crate::promises::{Deadline, Promise};
 
 pub(super) struct Membership;
 
@@ -45,10 +45,14 @@ impl Workload for Membership {
     fn observe(&self, fleet: &Fleet) {
         for run in fleet.last_runs() {
             let Some(ended) = run.ended.get() else { continue };
-            if fleet.now() < ended + time_to_notice(fleet, &run) {
+            let (promise, time) = time_to_notice(fleet, &run, ended);
+            if fleet.now() < ended + time {
                 continue;
             }
             for witness in fleet.witnesses(ended) {
+                if has_just_passed(fleet, ended + time) {
+                    fleet.checked(promise);
+                }
                 let Some(state) = witness.node.member(run.name()).map(|it| it.state) else {
                     continue;
                 };
@@ -66,32 +70,38 @@ impl Workload for Membership {
     }
 
     fn settled(&self, fleet: &Fleet) -> Result<(), String> {
+        if fleet.prefix != "a" {
+            fleet.checked(Promise::ClustersStayApart);
+        }
         agree(fleet)
     }
 }
 
-/// Returns the time within which all members learn that a process has ended.
-pub(super) fn time_to_notice(fleet: &Fleet, run: &Run) -> Duration {
-    let (profile, config) = (fleet.plan.profile, fleet.plan.profile.config());
-    // The port is closed or has a new owner, so the first probe settles the matter.
-    let usual = config.restart_grace + 5 * config.probe_interval;
-    let is_gone_too = |other: &Rc<Run>| {
-        let ends = other.ended.get().zip(run.ended.get());
-        other.name() != run.name() && ends.is_some_and(|(its, own)| its.abs_diff(own) < usual)
+/// Returns the promise for a process that has ended, and the time within which all members learn of that.
+pub(super) fn time_to_notice(fleet: &Fleet, run: &Run, ended: Duration) -> (Promise, Duration) {
+    let profile = fleet.plan.profile;
+    let is_near = |time: Duration| time.abs_diff(ended) < Deadline::HostFailure.of(profile);
+    let has_ended_too =
+        |other: &Rc<Run>| other.id != run.id && other.ended.get().is_some_and(is_near);
+    let is_other = |name: &String| name != run.name() && !fleet.runs_of(name).is_empty();
+    let follows_start =
+        |other: &Rc<Run>| is_near(other.began) && (run.is_silent.get() || other.id == run.id);
+    let overlaps = fleet.all_runs().iter().any(follows_start)
+        || fleet.all_runs().iter().any(has_ended_too)
+        || fleet.victims.since(ended).iter().any(is_other);
+    let (promise, deadline) = match (run.is_silent.get(), overlaps) {
+        _ if run.has_left.get() => (Promise::LeaveIsReportedAsLeft, Deadline::Gossip),
+        (false, false) => (Promise::CrashIsDetected, Deadline::Crash),
+        (true, false) => (Promise::HostFailureIsDetected, Deadline::HostFailure),
+        (false, true) => (Promise::OverlappingFailuresAreDetected, Deadline::OverlappingCrashes),
+        (true, true) => (Promise::OverlappingFailuresAreDetected, Deadline::OverlappingFailures),
     };
-    // The members that probe it may be gone, or wait for unreachable hosts.
-    let may_be_unobserved = match fleet.plan.churn {
-        Churn::MassLoss | Churn::NewNames | Churn::CrashLoops => true,
-        Churn::ReusedAddresses => fleet.last_runs().iter().any(is_gone_too),
-        _ => false,
-    };
-    if run.is_silent.get() && !run.has_left.get() {
-        profile.scale(60)
-    } else if may_be_unobserved {
-        profile.scale(15)
-    } else {
-        usual
-    }
+    (promise, deadline.of(profile) + fleet.network_time())
+}
+
+/// Returns `true` for the first observation after this time.
+pub(super) fn has_just_passed(fleet: &Fleet, time: Duration) -> bool {
+    (time..time + SECOND / 2).contains(&fleet.now())
 }
 
 /// Checks that each view has exactly the running members as alive.
@@ -151,9 +161,14 @@ fn check_change(member: &Member, name: &str, change: Change) {
     let fleet = &member.fleet;
     let runs = fleet.runs_of(name);
     assert!(!runs.is_empty(), "the clusters have merged: {} sees {name}", member.name());
-    // A verdict about an earlier run can arrive late, and an operator removes retired members.
-    let has_always_run = runs.len() == 1 && runs[0].is_running();
-    if has_always_run && fleet.is_healthy_since(fleet.now()) {
+    let (run, now) = (runs.last().unwrap(), fleet.now());
+    if change == Change::Failed {
+        run.last_verdict.set(Some(now));
+    }
+    // During churn, a verdict about an earlier run can arrive late.
+    let is_churn_free =
+        runs.len() == 1 && fleet.is_stormy_since(now) && fleet.is_healthy_since(now);
+    if run.is_running() && (is_churn_free || !member.may_fail(now, Some(name))) {
         assert!(
             !matches!(change, Change::Failed | Change::Left),
             "{name} runs on a healthy network, and {} sees it as {change:?}",

@@ -6,11 +6,12 @@ mod ephemeral;
 mod events;
 mod jobs;
 mod keys;
+pub(crate) mod large;
+mod lock_scripts;
 mod locks;
 mod member_state;
 mod membership;
 mod messages;
-mod progress;
 mod requests;
 mod retained;
 mod services;
@@ -26,6 +27,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 pub(crate) use self::membership::agree;
+use crate::disruptions::Scene;
 use crate::fleet::Fleet;
 use crate::member::Member;
 use crate::site::Site;
@@ -42,16 +44,39 @@ pub(crate) use ensure;
 
 pub(crate) type Script<'a> = Pin<Box<dyn Future<Output = ()> + 'a>>;
 
+/// Runs all scripts at the same time.
+pub(crate) fn concurrently<'a>(scripts: impl IntoIterator<Item = Script<'a>>) -> Script<'a> {
+    let both = |one: Script<'a>, other: Script<'a>| -> Script<'a> {
+        Box::pin(async { _ = tokio::join!(one, other) })
+    };
+    scripts.into_iter().fold(Box::pin(async {}), both)
+}
+
 /// All members of a cluster share one value of each workload, which no fault affects.
 pub(crate) trait Workload {
-    /// Returns the kinds of operations that must succeed before the faults, and again after them.
+    /// Returns the kinds of operations that must succeed in the calm, and during disruptions.
     fn successes(&self) -> &'static [&'static str];
+
+    /// Returns `true` if none of those can succeed without the present victims.
+    fn is_blocked(&self, _fleet: &Fleet) -> bool {
+        false
+    }
 
     /// Subscribes, and starts the tasks of a new process.
     fn start(self: Rc<Self>, member: &Rc<Member>);
 
     /// Runs once before the first operation.
     fn prepare<'a>(&'a self, _site: &'a Site) -> Script<'a> {
+        Box::pin(async {})
+    }
+
+    /// Waits until a member that has just joined reports that it has the others' data, and checks that.
+    fn catch_up<'a>(&'a self, _member: &'a Member) -> Script<'a> {
+        Box::pin(async {})
+    }
+
+    /// Makes a bystander wait for a member that is about to fail, and checks that the wait ends in time.
+    fn outlast<'a>(&'a self, _scene: Scene<'a>) -> Script<'a> {
         Box::pin(async {})
     }
 
@@ -71,7 +96,7 @@ pub(crate) trait Workload {
         Ok(())
     }
 
-    /// Checks guarantees that need a script, in the healthy cluster at the end.
+    /// Checks guarantees that need a script, at the end. It begins and ends in the calm.
     fn finish<'a>(&'a self, _site: &'a Site) -> Script<'a> {
         Box::pin(async {})
     }
@@ -145,7 +170,7 @@ impl Feature {
             Self::Conflicts => Rc::new(conflicts::Conflicts::default()),
             Self::Streams => Rc::new(streams::Streams::default()),
             Self::Elections => Rc::new(elections::Elections::default()),
-            Self::Keys => Rc::new(keys::Keys),
+            Self::Keys => Rc::new(keys::Keys::default()),
             Self::Ttls => Rc::new(ttls::Ttls::default()),
             Self::Services => Rc::new(services::Catalogue::default()),
             Self::Jobs => Rc::new(jobs::Jobs::default()),
@@ -162,7 +187,7 @@ pub(crate) fn create(features: &[Feature]) -> Vec<Rc<dyn Workload>> {
         vec![Rc::new(membership::Membership), Rc::new(ephemeral::Expiry)];
     if features.iter().any(|feature| feature.needs_store()) {
         workloads.push(Rc::new(store::Convergence::default()));
-        workloads.push(Rc::new(progress::Progress));
+        workloads.push(Rc::new(large::LargeWrites));
     }
     if features.iter().any(|feature| feature.needs_member_state()) {
         workloads.push(Rc::new(member_state::States::default()));

@@ -2,19 +2,23 @@
 //! reaches the right caller in time.
 
 use std::cell::RefCell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
+use std::time::Duration;
 
-use mingle::CallError;
-use mingle::messaging::{Call, Raw, Unclear};
+use mingle::messaging::{Call, NotSent, Raw, Unclear};
+use mingle::{CallError, Target};
+use tokio::sync::oneshot;
 use tokio::task::spawn_local;
 use tokio::time::{sleep, timeout};
 
-use super::Workload;
+use super::{Script, Workload};
 use crate::SECOND;
+use crate::disruptions::Scene;
 use crate::fleet::Fleet;
-use crate::ledger::{Audience, Ledger, any_length, check_receipt, number_of, payload};
+use crate::ledger::{Audience, LONGEST, Ledger, any_length, check_receipt, number_of, payload};
 use crate::member::Member;
+use crate::promises::{DEFAULT_LIMIT, Deadline, Promise};
 
 #[derive(Default)]
 pub(super) struct Requests {
@@ -22,6 +26,8 @@ pub(super) struct Requests {
     for_all: Ledger,
     /// The requests for one member whose connections have ended on a healthy network.
     disconnected: RefCell<Vec<u64>>,
+    /// The time that each member takes for each open request; `MAX` if it never responds.
+    work: RefCell<BTreeMap<u64, BTreeMap<String, Duration>>>,
 }
 
 impl Workload for Requests {
@@ -38,7 +44,7 @@ impl Workload for Requests {
                     let ledger = if name == "one" { &this.for_one } else { &this.for_all };
                     let runs = record(ledger, member, &call);
                     assert!(name == "all" || runs == 1, "a request has run on {runs} members");
-                    respond_later(member, call);
+                    this.respond_later(member, call);
                 }
             });
         }
@@ -53,6 +59,36 @@ impl Workload for Requests {
             assert!(!is_lost, "a complete shutdown has cut off the response to {number}");
         }
     }
+
+    fn outlast<'a>(&'a self, scene: Scene<'a>) -> Script<'a> {
+        Box::pin(await_failed_handler(scene))
+    }
+}
+
+/// Checks that a request with a long limit ends when its member is declared dead.
+async fn await_failed_handler(scene: Scene<'_>) {
+    let (site, name) = (scene.site, scene.victim.run().name().to_owned());
+    let mut calls = scene.victim.call(async |member| member.node.raw("stuck").requests()).await;
+    let request = scene.bystander.call(async move |member| {
+        let (requests, hour) = (member.node.raw("stuck"), 3600 * SECOND);
+        match member.fleet.chance(50) {
+            true => requests.request(&*name, "work").within(hour).await,
+            false => requests.request_all(&*name, "work").within(hour).next().await.unwrap().result,
+        }
+    });
+    let (_waiting, has_ended) = oneshot::channel::<()>();
+    let fail = async {
+        let take = async move |_: &Member| {
+            let call = calls.next().await;
+            spawn_local(async move { (has_ended.await, call) });
+        };
+        scene.victim.call(take).await;
+        scene.failure().await
+    };
+    let (result, failed) = tokio::join!(request, fail);
+    assert!(result.as_ref().is_err_and(CallError::may_have_run), "a request has {result:?}");
+    let limit = scene.time_to_verdict() + site.limit(Deadline::Call, failed);
+    site.check_time(Promise::RequestEndsWithItsMember, site.now() - failed, limit);
 }
 
 /// Returns how often the request has run in the whole cluster.
@@ -62,22 +98,6 @@ fn record(ledger: &Ledger, member: &Member, call: &Call<Raw>) -> usize {
     let times = sent.arrivals.iter().filter(|run| run.name() == member.name()).count();
     assert_eq!(times, 1, "request {number} has run again after a restart");
     sent.arrivals.len()
-}
-
-fn respond_later(member: &Member, call: Call<Raw>) {
-    let (fleet, number) = (&member.fleet, number_of(&call.0));
-    let is_disturbed = fleet.is_disturbed.get();
-    if is_disturbed && fleet.chance(3) {
-        return;
-    }
-    let delay = fleet.time(0..=if is_disturbed && fleet.chance(30) { 4000 } else { 20 });
-    let mut response = payload(number, any_length(fleet));
-    response.extend(member.name().bytes().chain([u8::try_from(member.name().len()).unwrap()]));
-    spawn_local(async move {
-        sleep(delay).await;
-        // The caller may have given up.
-        let _ = call.respond(&Raw(response.into()));
-    });
 }
 
 /// Checks a response, and returns the name of the member that has sent it.
@@ -91,6 +111,45 @@ fn responder(ledger: &Ledger, number: u64, response: &Raw) -> String {
 }
 
 impl Requests {
+    fn respond_later(&self, member: &Member, call: Call<Raw>) {
+        let (fleet, number) = (&member.fleet, number_of(&call.0));
+        let delay = match fleet.number(0..=99) {
+            0..3 => Duration::MAX,
+            3..30 => fleet.time(0..=4000),
+            _ => fleet.time(0..=20),
+        };
+        if let Some(work) = self.work.borrow_mut().get_mut(&number) {
+            work.insert(member.name().to_owned(), delay);
+        }
+        if delay == Duration::MAX {
+            return;
+        }
+        let mut response = payload(number, any_length(fleet));
+        response.extend(member.name().bytes().chain([u8::try_from(member.name().len()).unwrap()]));
+        spawn_local(async move {
+            sleep(delay).await;
+            // The caller may have given up.
+            let _ = call.respond(&Raw(response.into()));
+        });
+    }
+
+    fn work_of(&self, number: u64, name: &str) -> Duration {
+        self.work.borrow()[&number].get(name).copied().unwrap_or_default()
+    }
+
+    /// Returns `true` if the caller's limit or a handler explains an error, without any fault.
+    fn is_own_fault(&self, number: u64, error: &CallError, spare: Duration) -> bool {
+        let work = self.work_of(number, error.member().unwrap_or_default());
+        match error {
+            CallError::Unclear { why: Unclear::Unanswered, .. } => work >= spare,
+            CallError::Unclear { why: Unclear::TimedOut, .. }
+            | CallError::NotSent { why: NotSent::TimedOut, .. } => {
+                spare.is_zero() || (spare..Duration::MAX).contains(&work)
+            }
+            _ => false,
+        }
+    }
+
     async fn request(&self, member: &Member) {
         let fleet = &member.fleet;
         let audience =
@@ -99,21 +158,28 @@ impl Requests {
             return;
         }
         let (number, began) = (self.for_one.send(member, &audience), fleet.now());
-        let is_hasty = fleet.is_disturbed.get() && fleet.chance(30);
-        let limit = if is_hasty {
-            fleet.spread_time(5, 2000)
-        } else {
-            10 * SECOND + fleet.plan.topology.transit()
+        let limit = match fleet.number(0..=9) {
+            0..3 => Some(fleet.spread_time(5, 2000)),
+            3..6 => None,
+            _ => Some(DEFAULT_LIMIT + fleet.network_time()),
         };
+        let leaving = leaving_names(member, &audience.target());
         let request = member.node.raw("one");
         let request = request.request(audience.target(), payload(number, any_length(fleet)));
+        let request = if let Some(limit) = limit { request.within(limit) } else { request };
         // Some callers drop their requests.
         let patience = if fleet.chance(5) { fleet.spread_time(1, 100) } else { 3600 * SECOND };
-        let Ok(result) = timeout(patience, request.within(limit)).await else { return };
-        member.check_time_limit("a request", began, limit);
+        self.work.borrow_mut().insert(number, BTreeMap::new());
+        let Ok(result) = timeout(patience, request).await else {
+            return drop(self.work.borrow_mut().remove(&number));
+        };
+        limit.inspect(|limit| member.check_time_limit(began, *limit));
         match result {
             Ok(response) => {
-                responder(&self.for_one, number, &response);
+                let name = responder(&self.for_one, number, &response);
+                check_choice(member, began, &audience, &leaving, &name);
+                member
+                    .check_promptness(began, self.work_of(number, &name) + longest_transfer(fleet));
                 member.count("request");
             }
             Err(error) => {
@@ -123,20 +189,26 @@ impl Requests {
                 {
                     self.disconnected.borrow_mut().push(number);
                 }
-                member.tolerate("a request", &error);
+                let network = SECOND + fleet.network_time() + longest_transfer(fleet);
+                let spare = limit.map_or(DEFAULT_LIMIT, |limit| limit.saturating_sub(network));
+                if !self.is_own_fault(number, &error, spare) {
+                    member.tolerate_for_one("a request", began, &audience, &error);
+                }
             }
         }
+        self.work.borrow_mut().remove(&number);
     }
 
     async fn request_all(&self, member: &Member) {
         let (fleet, audience) = (&member.fleet, Audience::draw(member));
         let (number, began) = (self.for_all.send(member, &audience), fleet.now());
-        let expected = audience.live_names(member);
-        let limit = fleet.time(2000..=10_000) + fleet.plan.topology.transit();
+        let (expected, message) = (audience.live_names(member), payload(number, any_length(fleet)));
+        let transfer = fleet.plan.topology.time_for((message.len() * expected.len()) as u64);
+        let spare = fleet.time(1000..=9000);
+        let limit = spare + SECOND + fleet.network_time() + 2 * transfer + longest_transfer(fleet);
         let request = member.node.raw("all");
-        let mut responses = request
-            .request_all(audience.target(), payload(number, any_length(fleet)))
-            .within(limit);
+        self.work.borrow_mut().insert(number, BTreeMap::new());
+        let mut responses = request.request_all(audience.target(), message).within(limit);
         let (mut reached, mut missing) = (BTreeSet::new(), Vec::<CallError>::new());
         while let Some(response) = responses.next().await {
             match response.result {
@@ -147,15 +219,44 @@ impl Requests {
                 }
                 Err(error) => {
                     self.for_all.fail_for_member(number, &error);
-                    member.tolerate("a request to all", &error);
+                    if !self.is_own_fault(number, &error, spare) {
+                        member.tolerate("a request to all", began, error.member(), &error);
+                    }
                     missing.push(error);
                 }
             }
         }
-        member.check_time_limit("a request to all", began, limit);
+        self.work.borrow_mut().remove(&number);
+        member.check_time_limit(began, limit);
         check_receipt(&expected, reached.iter().map(String::as_str), &missing);
-        if missing.is_empty() && !reached.is_empty() {
+        if !reached.is_empty() {
             member.count("request to all");
         }
+    }
+}
+
+/// Returns the time that the longest request and its response occupy a link.
+fn longest_transfer(fleet: &Fleet) -> Duration {
+    fleet.plan.topology.time_for(2 * LONGEST as u64)
+}
+
+fn leaving_names(member: &Member, target: &Target) -> Vec<String> {
+    let selected = member.node.select(target);
+    selected.iter().filter(|it| it.is_leaving()).map(|it| it.name().to_owned()).collect()
+}
+
+/// Checks that a member which is known to be leaving gets a request only if no other can take it.
+fn check_choice(
+    caller: &Member,
+    began: Duration,
+    audience: &Audience,
+    leaving: &[String],
+    chosen: &str,
+) {
+    let others = caller.fleet.bystanders(began);
+    let has_choice = others.iter().any(|other| audience.includes(&caller.run, &other.run));
+    if has_choice && !leaving.is_empty() && !caller.may_fail(began, None) {
+        assert!(!leaving.iter().any(|name| name == chosen), "{chosen} is leaving, and was chosen");
+        caller.fleet.checked(Promise::LeavingMemberIsChosenLast);
     }
 }

@@ -4,20 +4,23 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::time::Duration;
 
 use mingle::Item;
 use tokio::time::sleep;
 
 use super::{Workload, ensure};
-use crate::UNEXPIRING;
 use crate::fleet::{Fleet, Run};
 use crate::ledger::{Audience, Ledger, check_receipt, number_of, payload};
 use crate::member::Member;
+use crate::promises::{DEFAULT_LIMIT, Deadline, Promise};
+use crate::spreading::Spreading;
+use crate::{SECOND, UNEXPIRING};
 
 #[derive(Default)]
 pub(super) struct Retained {
-    messages: Channel,
-    rumors: Channel,
+    messages: Rc<Channel>,
+    rumors: Rc<Channel>,
 }
 
 #[derive(Default)]
@@ -25,8 +28,8 @@ struct Channel {
     ledger: Ledger,
     /// The runs that have confirmed each message that outlasts the test.
     holders: RefCell<BTreeMap<u64, Vec<Rc<Run>>>>,
-    /// The number of messages that expire during the test.
-    short_lived: RefCell<u64>,
+    /// The messages that expire during the test, each with the time of its call and of its expiry.
+    short_lived: RefCell<BTreeMap<u64, (Duration, Duration)>>,
     /// The last message, for each pair of a receiver's memory and a publisher's run.
     last: RefCell<BTreeMap<(u64, u64), u64>>,
     /// The messages that gaps have stood for, for each memory.
@@ -80,9 +83,9 @@ impl Retained {
         let is_short = fleet.world.seed().is_multiple_of(3) && fleet.chance(20);
         let time = if is_short { fleet.time(500..=10_000) } else { UNEXPIRING };
         if is_short {
-            *channel.short_lived.borrow_mut() += 1;
+            channel.short_lived.borrow_mut().insert(number, (began, began + time));
         } else {
-            channel.holders.borrow_mut().insert(number, Vec::new());
+            channel.expect(member, number);
         }
         let (expected, message) =
             (audience.live_names(member), payload(number, fleet.number(16..=1500)));
@@ -91,13 +94,14 @@ impl Retained {
             .raw("retained")
             .publish(audience.target(), message)
             .keep(time)
+            .within(DEFAULT_LIMIT + fleet.network_time())
             .await
         {
             Ok(receipt) => receipt,
             Err(error) => {
                 channel.ledger.fail(number, &error);
                 channel.holders.borrow_mut().remove(&number);
-                return member.tolerate("a retained message", &error);
+                return member.tolerate("a retained message", began, None, &error);
             }
         };
         check_receipt(&expected, receipt.reached.iter().map(|name| &**name), &receipt.missing);
@@ -107,45 +111,84 @@ impl Retained {
                 holders.extend(holder);
             }
         }
-        match receipt.missing.first() {
-            Some(error) => member.tolerate("a retained message", error),
-            None => member.count("retained message"),
+        // A message can expire on its way.
+        for error in
+            receipt.missing.iter().filter(|_| time > fleet.limit(Deadline::Replication, began))
+        {
+            member.tolerate("a retained message", began, error.member(), error);
+        }
+        if receipt.missing.is_empty() {
+            member.count("retained message");
         }
     }
 
     async fn spread(&self, member: &Member) {
         let number = self.rumors.ledger.send(member, &Audience::All);
-        self.rumors.holders.borrow_mut().insert(number, Vec::new());
+        self.rumors.expect(member, number);
+        let began = member.fleet.now();
         match member.rumors().publish(payload(number, member.fleet.number(16..=1500))).await {
             Ok(()) => {
                 self.rumors.holders.borrow_mut().insert(number, vec![Rc::clone(&member.run)]);
                 member.count("rumor");
             }
-            Err(error) => member.tolerate("a rumor", &error),
+            Err(error) => member.tolerate("a rumor", began, None, &error),
         }
     }
 }
 
 impl Channel {
+    /// Records a message that outlasts the test.
+    fn expect(self: &Rc<Self>, publisher: &Member, number: u64) {
+        self.holders.borrow_mut().insert(number, Vec::new());
+        let (channel, sent) = (Rc::clone(self), self.ledger.get(number));
+        let has_reached = move |member: &Member| {
+            // A gap may stand for the message that a crash has interrupted.
+            let is_excused = channel.missed.borrow().contains_key(&member.run.memory())
+                && member.fleet.victims.has(member.name(), member.run.began);
+            !sent.audience.includes(&sent.from, &member.run)
+                || channel.ledger.all()[&number].times_remembered_by(&member.run) > 0
+                || is_excused
+        };
+        let promise = Promise::RetainedMessageSpreads;
+        // The founders have subscribed by then.
+        if publisher.fleet.now() > 4 * SECOND {
+            Spreading::expect(publisher, promise, Deadline::Replication, has_reached);
+        }
+    }
+
     fn receive(&self, member: &Member, bytes: &[u8], from: Option<&str>) {
         let number = number_of(bytes);
         let sent = self.ledger.arrive(member, number, from);
         assert_eq!(sent.times_remembered_by(&member.run), 1, "{number} came again after a restart");
         let last = self.last.borrow_mut().insert((member.run.memory(), sent.from.id), number);
         assert!(last < Some(number), "{number} came after {last:?}");
+        let fleet = &member.fleet;
+        if member.run.identity.disk.is_some() && fleet.runs_of(member.name()).len() > 1 {
+            fleet.checked(Promise::RetainedMessageIsNotRepeated);
+        }
+        // Only a monotonic clock measures the time exactly, and none does during a restart.
+        if let Some(&(began, expires)) = self.short_lived.borrow().get(&number)
+            && !fleet.is_stormy_since(began)
+            && !fleet.pauses.has(&member.run.id, began)
+        {
+            let limit = expires - began + fleet.limit(Deadline::Replication, began);
+            fleet.check_time(Promise::RetainedMessageExpires, fleet.now() - began, limit);
+        }
     }
 
     fn miss(&self, member: &Member, count: u64) {
         let mut missed = self.missed.borrow_mut();
         let missed = missed.entry(member.run.memory()).or_default();
         *missed += count;
-        let runs = member.fleet.runs_of(member.name());
-        let restarts = runs.iter().filter(|run| run.memory() == member.run.memory()).count() - 1;
-        let expired = *self.short_lived.borrow();
+        let mut earlier = member.fleet.runs_of(member.name());
+        earlier.retain(|run| run.memory() == member.run.memory() && run.id != member.run.id);
+        let interrupted = earlier.len() as u64;
+        let expired = self.short_lived.borrow().len() as u64;
         assert!(
-            *missed <= restarts as u64 + expired,
-            "gaps stand for {missed} messages, after {restarts} restarts and {expired} expiries"
+            *missed <= interrupted + expired,
+            "gaps stand for {missed} messages, of which {interrupted} were interrupted and {expired} expire"
         );
+        member.fleet.checked(Promise::GapsAreExplained);
     }
 
     fn has_reached_all(&self, fleet: &Fleet) -> Result<(), String> {

@@ -8,25 +8,25 @@ use std::time::Duration;
 
 use mingle::State;
 use mingle::events::Incarnation;
-use mingle_services::{Doubt, Instance, Instances, MAX_CUT_OFF, Service, Status};
+use mingle_services::{Doubt, Instance, Instances, Service, Status};
 use tokio::time::sleep;
 
+use super::membership::{has_just_passed, time_to_notice};
 use super::{Script, Workload, ensure};
 use crate::SECOND;
-use crate::faults::isolate;
+use crate::disruptions::make_victim;
+use crate::faults::partition;
 use crate::fleet::Fleet;
 use crate::member::Member;
+use crate::promises::{Deadline, Promise};
+use crate::recovery;
 use crate::site::Site;
 
 /// The service that members with the role `web` never withdraw.
 const PERMANENT: &str = "web";
 const NAMES: [&str; 3] = [PERMANENT, "db", "api"];
-/// The seconds after which the instances of a member get no traffic, with the `lan` profile: if its
-/// process was killed, and if its host is unreachable.
-const KILLED: u64 = 15;
-const SILENT: u64 = 45;
-/// The seconds in which a change reaches all members.
-const SPREAD: u64 = 10;
+/// The time for which a member that reaches no other keeps their instances.
+const FAIL_OPEN: Duration = Duration::from_secs(300);
 
 #[derive(Default)]
 pub(super) struct Catalogue {
@@ -58,6 +58,31 @@ impl Workload for Catalogue {
         member.repeat(&self, 1500, Self::change);
     }
 
+    fn catch_up<'a>(&'a self, member: &'a Member) -> Script<'a> {
+        let (fleet, began) = (&member.fleet, member.fleet.now());
+        let mut runs: Vec<_> =
+            fleet.bystanders(began).iter().map(|it| Rc::clone(&it.run)).collect();
+        runs.retain(|run| member.node.member(run.name()).is_some_and(|it| it.state.is_live()));
+        Box::pin(async move {
+            member.services().caught_up().await;
+            let listed = member.services().instances(PERMANENT);
+            runs.retain(|run| !fleet.is_disturbed_since(run.name(), began));
+            for run in runs.iter().filter(|run| run.identity.role == PERMANENT) {
+                let is_listed = listed.iter().any(|instance| *instance.member == *run.name());
+                assert!(is_listed, "{} has caught up without {}", member.name(), run.name());
+                fleet.checked(Promise::NewMemberListsServices);
+            }
+        })
+    }
+
+    fn after_shutdown(&self, member: &Member, began: Duration) {
+        let fleet = &member.fleet;
+        for witness in fleet.bystanders(began).iter().filter(|_| !fleet.is_stormy_since(began)) {
+            check_no_traffic(witness, member.name(), fleet.now());
+            fleet.checked(Promise::DrainedMemberGetsNoTraffic);
+        }
+    }
+
     fn observe(&self, fleet: &Fleet) {
         for member in fleet.members() {
             for name in NAMES {
@@ -75,24 +100,12 @@ impl Workload for Catalogue {
         }
         for run in fleet.last_runs() {
             if let Some(ended) = run.ended.get() {
-                let limit =
-                    fleet.plan.profile.scale(if run.is_silent.get() { SILENT } else { KILLED });
-                for witness in fleet.witnesses(ended).iter().filter(|_| fleet.now() > ended + limit)
-                {
+                let due = ended + time_to_notice(fleet, &run, ended).1;
+                for witness in fleet.witnesses(ended).iter().filter(|_| fleet.now() >= due) {
                     check_no_traffic(witness, run.name(), ended);
                 }
             } else if let Some(member) = run.member() {
-                let changed =
-                    self.offers.borrow().get(&run.id).map_or(run.began, |offers| offers.1);
-                let is_due = (changed..changed + SECOND)
-                    .contains(&fleet.now().saturating_sub(fleet.plan.profile.scale(SPREAD)));
-                // After a restart or other churn, a witness may not even know the member yet.
-                if is_due && run.identity.is_founder && fleet.runs_of(run.name()).len() == 1 {
-                    for witness in fleet.witnesses(changed) {
-                        self.lists(&witness, &member)
-                            .unwrap_or_else(|why| panic!("too late: {why}"));
-                    }
-                }
+                self.check_spread(&member);
             }
         }
     }
@@ -125,8 +138,9 @@ impl Workload for Catalogue {
     fn finish<'a>(&'a self, site: &'a Site) -> Script<'a> {
         Box::pin(async move {
             // It takes minutes, in which ephemeral members would expire.
-            let is_cheap = (3..=6).contains(&site.slots().len()) && site.plan.voters == 0;
-            if is_cheap && site.plan.grace.is_none() && site.chance(40) {
+            let is_cheap =
+                (3..=8).contains(&site.fleets[0].members().len()) && site.plan.voters == 0;
+            if is_cheap && site.plan.grace.is_none() && site.chance(60) {
                 check_fail_open(site).await;
             }
         })
@@ -146,6 +160,26 @@ fn any_service(member: &Member) -> Service {
 }
 
 impl Catalogue {
+    /// Checks that all members list a member's last change when its deadline passes.
+    fn check_spread(&self, member: &Member) {
+        let (fleet, run) = (&member.fleet, &member.run);
+        let changed = self.offers.borrow().get(&run.id).map_or(run.began, |offers| offers.1);
+        // During churn, a witness may not even know a new or restarted member yet.
+        let is_known = match fleet.is_stormy_since(changed) {
+            true => run.identity.is_founder && fleet.runs_of(run.name()).len() == 1,
+            false => !member.may_fail(changed, None),
+        };
+        // After a mass failure, most gossip goes to members that are gone.
+        let factor = if fleet.is_stormy_since(changed) { 2 } else { 1 };
+        let due = changed + factor * Deadline::Gossip.of(fleet.plan.profile) + fleet.delay(changed);
+        if is_known && has_just_passed(fleet, due) {
+            for witness in fleet.witnesses(changed) {
+                self.lists(&witness, member).unwrap_or_else(|why| panic!("too late: {why}"));
+                fleet.checked(Promise::ServiceChangeSpreads);
+            }
+        }
+    }
+
     fn register(&self, member: &Member, service: Service, status: Status) {
         self.record(member, &service.id, Some((service.clone(), status)));
         member.services().offer(service, status).unwrap();
@@ -247,6 +281,12 @@ fn check_against_view(observer: &Member, instance: &Instance) {
     let is_right = match state {
         Some(State::Alive | State::Suspect) => true,
         Some(State::Dead) => {
+            observer.fleet.checked(Promise::DeadMemberGetsNoTraffic);
+            // Only a member that reaches no other may fail open.
+            let fleet = &observer.fleet;
+            let has_company =
+                !observer.may_fail(fleet.now(), None) && fleet.bystanders(fleet.now()).len() > 1;
+            assert!(!has_company || instance.status() == Status::Critical, "{name} fails open");
             instance.status() == Status::Critical || observer.services().cut_off().is_some()
         }
         _ => false,
@@ -291,22 +331,21 @@ async fn check_fail_open(site: &Site) {
         let usable = others.filter(|instance| instance.status() <= Status::Warning);
         usable.map(|instance| (instance.member.clone(), instance.service.id.clone())).collect()
     };
-    let (before, limit) = (usable(), MAX_CUT_OFF + site.plan.profile.scale(SILENT));
-    let check = async {
-        for _ in 0..MAX_CUT_OFF.as_secs() / 10 - 1 {
-            sleep(10 * SECOND).await;
-            assert_eq!(
-                usable(),
-                before,
-                "{} is partitioned, and has dropped instances",
-                slot.host.name()
-            );
-        }
-        sleep(limit + 10 * SECOND - MAX_CUT_OFF).await;
-        assert_eq!(usable(), [], "{} has kept instances for too long", slot.host.name());
-    };
-    site.during_fault(async {
-        tokio::join!(isolate(site, &slot, limit + SECOND), check);
-    })
-    .await;
+    let before = usable();
+    make_victim(site, slot.run().name());
+    let (began, outage) = (site.now(), partition(site, &slot));
+    for _ in 0..FAIL_OPEN.as_secs() / 10 - 1 {
+        sleep(10 * SECOND).await;
+        assert_eq!(
+            usable(),
+            before,
+            "{} is partitioned, and has dropped instances",
+            slot.host.name()
+        );
+    }
+    sleep(10 * SECOND + Deadline::OverlappingFailures.of(site.plan.profile)).await;
+    assert_eq!(usable(), [], "{} has kept instances for too long", slot.host.name());
+    site.checked(Promise::IsolatedMemberFailsOpen);
+    drop(outage);
+    recovery::after_disruption(site, site.now() - began).await;
 }

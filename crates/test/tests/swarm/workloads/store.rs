@@ -2,23 +2,73 @@
 //! write arrives before those that its writer knew.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use mingle_store::{Change, Entry, Version, Watch, WriteError};
 
 use super::{Script, Workload, ensure};
+use crate::SECOND;
 use crate::fleet::{Fleet, Run};
 use crate::ledger::{number_of, payload};
 use crate::member::Member;
+use crate::promises::{DEFAULT_LIMIT, Deadline, Promise};
 use crate::site::Site;
+use crate::spreading::Spreading;
 
 /// The checks for every workload that uses the store.
 #[derive(Default)]
 pub(super) struct Convergence {
     /// What each run has seen. It outlives the process, so it does not count as that member's memory.
     seen: RefCell<Vec<Rc<Seen>>>,
+    /// The beats that each run has had at some moments.
+    samples: RefCell<BTreeMap<u64, VecDeque<(Duration, Beats)>>>,
+}
+
+/// Each run keeps writing a higher number to a key of its own, which shows how far its writes have spread.
+const BEATS: &str = "beats/";
+type Beats = BTreeMap<Arc<str>, u64>;
+
+fn beats(member: &Member) -> Beats {
+    let entries = member.store().list(BEATS).into_iter();
+    entries.map(|entry| (entry.key, number_of(&entry.value))).collect()
+}
+
+fn has_beat(member: &Member, key: &str, number: u64) -> bool {
+    member.store().get(key).is_some_and(|entry| number_of(&entry.value) >= number)
+}
+
+/// The time within which a member saves its copy of a write, and syncs it.
+const SAVED: Duration = Duration::from_millis(5500);
+
+impl Convergence {
+    async fn beat(&self, member: &Member) {
+        let (key, number) = (format!("{BEATS}{}", member.run.id), member.fleet.unique());
+        if let Err(error) = member.store().put(&key, payload(number, 16)).await {
+            return assert!(member.run.is_leaving.get(), "a write failed: {error}");
+        }
+        let has_reached = move |other: &Member| has_beat(other, &key, number);
+        Spreading::expect(member, Promise::WriteSpreads, Deadline::Replication, has_reached);
+    }
+
+    /// Checks that a member which has just started has what its last run had long enough to save.
+    fn check_copies(&self, member: &Member) {
+        let (fleet, runs) = (&member.fleet, member.fleet.runs_of(member.name()));
+        let [.., last, _] = &runs[..] else { return };
+        let samples = self.samples.borrow_mut().remove(&last.id).unwrap_or_default();
+        let is_saved = |(time, _): &&(Duration, Beats)| {
+            Some(*time + SAVED) <= last.ended.get()
+                && !fleet.pauses.has(&last.id, *time)
+                && !fleet.bad_disks.has(&last.host, time.saturating_sub(DEFAULT_LIMIT))
+        };
+        let saved = samples.iter().rfind(is_saved).filter(|_| last.memory() == member.run.memory());
+        for (key, number) in saved.into_iter().flat_map(|(_, beats)| beats) {
+            assert!(has_beat(member, key, *number), "{} has not saved {key}", member.name());
+            fleet.checked(Promise::CopiesAreSaved);
+        }
+    }
 }
 
 type Seen = RefCell<BTreeMap<String, Vec<Version>>>;
@@ -33,6 +83,45 @@ impl Workload for Convergence {
         let seen = Rc::<Seen>::default();
         self.seen.borrow_mut().push(Rc::clone(&seen));
         member.spawn(&self, async move |_, member| check_changes(member, changes, &seen).await);
+        self.check_copies(member);
+        member.repeat(&self, 1000, Self::beat);
+    }
+
+    fn catch_up<'a>(&'a self, member: &'a Member) -> Script<'a> {
+        let (fleet, samples) = (&member.fleet, self.samples.borrow());
+        // What all others had before this member's start is on the member from which it pulls.
+        let earlier = |other: &Rc<Member>| {
+            let own = samples.get(&other.run.id).into_iter().flatten();
+            own.rev().find(|(time, _)| *time <= member.run.began).map(|(_, beats)| beats.clone())
+        };
+        let others = fleet.members();
+        let others = others.iter().filter(|other| other.run.began < member.run.began);
+        let common =
+            others.map(|other| earlier(other).unwrap_or_default()).reduce(|mut all, own| {
+                all.retain(|key, _| own.contains_key(key));
+                all.iter_mut().for_each(|(key, number)| *number = own[key].min(*number));
+                all
+            });
+        Box::pin(async move {
+            assert!(member.store().caught_up().await, "the store is closed");
+            for (key, number) in common.unwrap_or_default() {
+                assert!(
+                    has_beat(member, &key, number),
+                    "{} has caught up without {key}",
+                    member.name()
+                );
+                fleet.checked(Promise::NewMemberHasStore);
+            }
+        })
+    }
+
+    fn observe(&self, fleet: &Fleet) {
+        let mut samples = self.samples.borrow_mut();
+        for member in fleet.members() {
+            let own = samples.entry(member.run.id).or_default();
+            own.push_back((fleet.now(), beats(&member)));
+            own.retain(|(time, _)| *time + 2 * SAVED > fleet.now());
+        }
     }
 
     fn settled(&self, fleet: &Fleet) -> Result<(), String> {
@@ -71,6 +160,7 @@ async fn check_changes(member: &Member, mut changes: Watch, seen: &Seen) {
         let mut seen = seen.borrow_mut();
         // After a restart, an expiry is an estimate, which a peer may correct.
         if let Change::Expired(entry) = &change
+            && !member.fleet.is_calm_since(member.fleet.now())
             && member.fleet.last_runs().iter().any(|run| member.fleet.runs_of(run.name()).len() > 1)
         {
             seen.entry(entry.key.to_string()).or_default().retain(|it| *it != entry.version);
@@ -179,20 +269,24 @@ impl Writes {
         };
         let exists = self.confirmed.borrow_mut().remove(&key).is_none();
         let wanted = fleet.number(0..=fleet.roster.borrow().len().min(4));
+        let limit = DEFAULT_LIMIT + fleet.network_time();
         let result = if fleet.chance(20) {
             // The barrier confirms the write before it.
-            write.await.and(store.barrier().held_by(wanted).await)
+            write.await.and(store.barrier().held_by(wanted).within(limit).await)
         } else {
-            write.held_by(wanted).await
+            write.held_by(wanted).within(limit).await
         };
         let names = match result {
             Ok(written) => {
                 assert!(written.holders.len() >= wanted, "{wanted} were wanted: {written:?}");
+                member.check_promptness(began, SECOND);
                 member.count(if exists { "put" } else { "removal" });
                 written.holders
             }
             Err(error @ WriteError::Unconfirmed(_)) => {
-                member.tolerate("a write", &error);
+                if wanted <= fleet.bystanders(began).len() {
+                    member.tolerate("a write", began, None, &error);
+                }
                 Vec::new()
             }
             Err(error) => return assert!(member.run.is_leaving.get(), "a write failed: {error}"),
@@ -227,6 +321,7 @@ impl Writes {
             if write.holders.iter().any(|holder| holder.memory() == member.run.memory()) {
                 let exists = member.store().get(key).is_some();
                 assert_eq!(exists, write.exists, "the disk lacks the last write of {key}");
+                member.fleet.checked(Promise::ConfirmedWriteSurvivesRestart);
             }
         }
     }

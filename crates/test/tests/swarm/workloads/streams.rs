@@ -12,6 +12,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{sleep, timeout};
 
 use super::Workload;
+use crate::SECOND;
+use crate::fleet::Fleet;
 use crate::ledger::{Audience, Ledger, any_length, number_of, payload};
 use crate::member::Member;
 
@@ -20,6 +22,8 @@ pub(super) struct Streams {
     ledger: Ledger,
     /// The directions that were shut down, as pairs of a stream and its writer.
     finished: RefCell<BTreeSet<(u64, Side)>>,
+    /// The streams that a side has dropped on purpose.
+    abandoned: RefCell<BTreeSet<u64>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -28,8 +32,13 @@ enum Side {
     Server,
 }
 
+/// A few streams exceed the buffers of TCP.
+const LONG: usize = 600_000;
+
 /// A stream to an unreachable host does not end by itself.
-const PATIENCE: Duration = Duration::from_secs(20);
+fn patience(fleet: &Fleet) -> Duration {
+    20 * SECOND + 2 * fleet.network_time() + 4 * fleet.plan.topology.time_for(LONG as u64)
+}
 
 impl Workload for Streams {
     fn successes(&self) -> &'static [&'static str] {
@@ -43,28 +52,41 @@ impl Workload for Streams {
             while let Some(stream) = streams.next().await {
                 // The client notices any error.
                 shared.spawn(&this, async |this, member| {
-                    let _ = timeout(PATIENCE, this.echo(member, stream)).await;
+                    let _ = timeout(patience(&member.fleet), this.echo(member, stream)).await;
                 });
             }
         });
-        member.repeat(&self, 1200, async |this: &Self, member: &Member| {
-            match timeout(PATIENCE, this.call(member)).await {
-                Ok(Ok(())) => {}
-                failure => member.tolerate("a stream", &failure),
-            }
-        });
+        member.repeat(&self, 1200, Self::call);
     }
 }
 
 impl Streams {
-    async fn call(&self, member: &Member) -> io::Result<()> {
-        let fleet = &member.fleet;
+    async fn call(&self, member: &Member) {
+        let (fleet, began) = (&member.fleet, member.fleet.now());
         let audience = if fleet.chance(70) { Audience::one_member(member) } else { Audience::All };
         let number = self.ledger.send(member, &audience);
-        let mut stream =
-            member.node.open(audience.target(), "echo").await.map_err(io::Error::other)?;
-        // A few exceed the buffers of TCP.
-        let length = if fleet.chance(3) { 600_000 } else { any_length(fleet) };
+        let stream = match member.node.open(audience.target(), "echo").await {
+            Ok(stream) => stream,
+            Err(error) => return member.tolerate_for_one("a stream", began, &audience, &error),
+        };
+        member.check_promptness(began, Duration::ZERO);
+        let server = stream.member().to_owned();
+        let result = timeout(patience(fleet), self.converse(member, stream, number)).await;
+        let is_abandoned = self.abandoned.borrow().contains(&number);
+        match result {
+            Ok(Ok(())) => {}
+            Ok(Err(_)) if is_abandoned => {}
+            failure => member.tolerate("a stream", began, Some(&server), &failure),
+        }
+    }
+
+    async fn converse(
+        &self,
+        member: &Member,
+        mut stream: ByteStream,
+        number: u64,
+    ) -> io::Result<()> {
+        let length = if member.fleet.chance(3) { LONG } else { any_length(&member.fleet) };
         let sent = payload(number, length);
         if !self.write(member, &mut stream, &sent, Side::Client).await? {
             return Ok(());
@@ -102,7 +124,8 @@ impl Streams {
                 stream.flush().await?;
                 sleep(fleet.time(0..=1000)).await;
             }
-            if fleet.is_disturbed.get() && fleet.chance(3) {
+            if fleet.chance(3) {
+                self.abandoned.borrow_mut().insert(number_of(bytes));
                 return Ok(false);
             }
         }

@@ -3,14 +3,19 @@
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
+use std::time::Duration;
 
 use mingle::messaging::GroupChange;
 use mingle::{Change, EventKind, Target};
 
 use super::{Script, Workload, agree, ensure};
+use crate::disruptions::make_victim;
 use crate::fleet::Fleet;
 use crate::member::Member;
+use crate::promises::{Deadline, Promise};
+use crate::recovery;
 use crate::site::{Site, Stop};
+use crate::spreading::Spreading;
 
 #[derive(Default)]
 pub(super) struct Tags {
@@ -58,11 +63,12 @@ impl Workload for Tags {
 
     /// A dead member returns with other tags.
     fn finish<'a>(&'a self, site: &'a Site) -> Script<'a> {
-        Box::pin(site.during_fault(async move {
+        Box::pin(async move {
             let fleet = &site.fleets[0];
             let Some(slot) = site.claim_one(|slot| slot.fleet().prefix == fleet.prefix) else {
                 return;
             };
+            make_victim(site, slot.run().name());
             slot.stop(Stop::Kill).await;
             site.eventually(async || agree(fleet)).await;
             slot.start().await;
@@ -81,7 +87,8 @@ impl Workload for Tags {
                 let is_old = joined.is_some_and(|tags| tags.contains_key("revision"));
                 assert!(!is_old, "{} has seen a member return with its old tags", member.name());
             }
-        }))
+            recovery::after_disruption(site, Duration::ZERO).await;
+        })
     }
 }
 
@@ -92,12 +99,19 @@ impl Tags {
         let shard = if member.fleet.chance(60) { "odd" } else { "even" };
         let tags = [
             ("role", member.run.identity.role),
-            ("zone", &*member.fleet.plan.zone_of(member.run.host)),
+            ("zone", &*member.run.zone),
             ("shard", shard),
             ("revision", &*revision.to_string()),
         ];
         match member.node.set_tags(tags).await {
-            Ok(()) => member.count("tag change"),
+            Ok(()) => {
+                member.count("tag change");
+                let name = member.name().to_owned();
+                Spreading::expect(member, Promise::TagsSpread, Deadline::Gossip, move |other| {
+                    let seen = other.node.member(&name);
+                    seen.and_then(|it| it.tag::<u64>("revision").ok()?) >= Some(revision)
+                });
+            }
             Err(error) => assert!(member.run.is_leaving.get(), "tags cannot be set: {error}"),
         }
     }

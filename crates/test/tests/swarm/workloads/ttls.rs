@@ -12,6 +12,7 @@ use super::{Workload, ensure};
 use crate::SECOND;
 use crate::fleet::{Fleet, Run};
 use crate::member::Member;
+use crate::promises::Promise;
 
 #[derive(Default)]
 pub(super) struct Ttls(RefCell<BTreeMap<String, Expiring>>);
@@ -27,11 +28,11 @@ impl Expiring {
     /// lack the entry.
     fn earliest_end(&self, member: &Member) -> Duration {
         let fleet = &member.fleet;
-        let mut runs = fleet.last_runs().into_iter().flat_map(|run| fleet.runs_of(run.name()));
+        let mut runs = fleet.all_runs().into_iter();
         let may_be_wrong = |run: Rc<Run>| {
             let has_ended = run.ended.get() >= Some(self.written);
             (has_ended || run.began >= self.written)
-                && fleet.skewed_hosts.borrow().contains(&run.host)
+                && fleet.wrong_clocks.has(&run.host, self.written)
         };
         if member.run.id != self.writer.id && runs.any(may_be_wrong) {
             self.written
@@ -65,6 +66,7 @@ impl Workload for Ttls {
                         let now = member.fleet.now();
                         assert!(now + ROUNDING >= expires, "{key} is gone before {expires:?}");
                         member.count("expiry");
+                        member.fleet.checked(Promise::EntryExpires);
                     }
                     _ => {}
                 }
@@ -81,10 +83,16 @@ impl Workload for Ttls {
                 // Transit and downtime extend a TTL, because no monotonic clock measures them.
                 let Expiring { written, expires, .. } = all[&*entry.key];
 
+                let is_exact = if fleet.is_stormy_since(written) {
+                    fleet.is_healthy_since(written)
+                        && last_start < Some(written)
+                        && fleet.victims.since(written).is_empty()
+                } else {
+                    !member.may_fail(written, Some(&entry.writer))
+                };
                 assert!(
                     fleet.now() < expires + SECOND + 4 * fleet.plan.topology.round_trip()
-                        || last_start >= Some(written)
-                        || !fleet.is_healthy_since(written),
+                        || !is_exact,
                     "{} still has {}, which expired at {expires:?}",
                     member.name(),
                     entry.key
