@@ -16,7 +16,7 @@ use super::{Script, Workload, ensure};
 use crate::SECOND;
 use crate::disruptions::make_victim;
 use crate::faults::partition;
-use crate::fleet::Fleet;
+use crate::fleet::{Fleet, Run};
 use crate::member::Member;
 use crate::promises::{Deadline, Promise};
 use crate::recovery;
@@ -172,7 +172,7 @@ impl Catalogue {
         // After a mass failure, most gossip goes to members that are gone.
         let factor = if fleet.is_stormy_since(changed) { 2 } else { 1 };
         let due = changed + factor * Deadline::Gossip.of(fleet.plan.profile) + fleet.delay(changed);
-        if is_known && has_just_passed(fleet, due) {
+        if is_known && has_just_passed(fleet, due) && !has_lost_majority(fleet, changed) {
             for witness in fleet.witnesses(changed) {
                 self.lists(&witness, member).unwrap_or_else(|why| panic!("too late: {why}"));
                 fleet.checked(Promise::ServiceChangeSpreads);
@@ -273,6 +273,14 @@ impl Catalogue {
         };
         assert!(offers.any(is_same), "its member has never registered {instance:?}");
     }
+}
+
+/// Returns `true` if most members that the others may have taken for alive since this time were gone.
+fn has_lost_majority(fleet: &Fleet, time: Duration) -> bool {
+    let is_unnoticed = |run: &&Rc<Run>| {
+        run.ended.get().is_some_and(|ended| ended + time_to_notice(fleet, run, ended).1 > time)
+    };
+    fleet.last_runs().iter().filter(is_unnoticed).count() > fleet.members().len()
 }
 
 fn check_against_view(observer: &Member, instance: &Instance) {
