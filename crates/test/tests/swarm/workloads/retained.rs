@@ -34,6 +34,8 @@ struct Channel {
     last: RefCell<BTreeMap<(u64, u64), u64>>,
     /// The messages that gaps have stood for, for each memory.
     missed: RefCell<BTreeMap<u64, u64>>,
+    /// The same for each run.
+    gaps: RefCell<BTreeMap<u64, u64>>,
 }
 
 impl Workload for Retained {
@@ -180,9 +182,13 @@ impl Channel {
         let mut missed = self.missed.borrow_mut();
         let missed = missed.entry(member.run.memory()).or_default();
         *missed += count;
+        let mut gaps = self.gaps.borrow_mut();
+        *gaps.entry(member.run.id).or_default() += count;
         let mut earlier = member.fleet.runs_of(member.name());
         earlier.retain(|run| run.memory() == member.run.memory() && run.id != member.run.id);
-        let interrupted = earlier.len() as u64;
+        // A crash can lose the message that was being handled, and repeat recent gaps.
+        let repeated = |run: &Run| gaps.get(&run.id).copied().filter(|_| !run.is_leaving.get());
+        let interrupted: u64 = earlier.iter().map(|run| 1 + repeated(run).unwrap_or(0)).sum();
         let expired = self.short_lived.borrow().len() as u64;
         assert!(
             *missed <= interrupted + expired,
