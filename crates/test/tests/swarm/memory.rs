@@ -29,9 +29,8 @@ const IDLE_SESSION: Duration = Duration::from_secs(35);
 const DEAD_SESSION: Duration = Duration::from_secs(240);
 /// The time for which a store keeps the entries of an interrupted download, so that it can resume.
 const SNAPSHOT: Duration = Duration::from_secs(300);
-/// About twice the largest usual heap of a member, its store, a voter's database cache, and a peer.
-const OWN_HEAP: usize = 1_000_000;
-const STORE_HEAP: usize = 800_000;
+/// The heap of a member without any data, of a voter's database cache, and for each peer.
+const OWN_HEAP: usize = 300_000;
 const VOTER_HEAP: usize = 1_900_000;
 const HEAP_PER_PEER: usize = 60_000;
 
@@ -63,15 +62,13 @@ pub(crate) async fn check(site: &Site) {
     }
     for slot in &slots {
         let votes = slot.host.output().votes();
-        let has_store = slot.fleet().uses(Feature::needs_store);
-        let limit = OWN_HEAP
-            + HEAP_PER_PEER * peers
-            + VOTER_HEAP * usize::from(votes)
-            + STORE_HEAP * usize::from(has_store);
+        // The manual allows twice the size of stores and retained messages, which grows with the time.
+        let data: usize = slot.host.output().node.replicas().iter().map(|it| it.bytes).sum();
+        let limit = OWN_HEAP + HEAP_PER_PEER * peers + VOTER_HEAP * usize::from(votes) + 2 * data;
         let before = heap();
         slot.stop(Stop::Kill).await;
         let (bytes, host) = (before.saturating_sub(heap()), slot.host.name());
-        assert!(bytes > OWN_HEAP / 100, "{host} has freed only {bytes} bytes at its end");
+        assert!(bytes > OWN_HEAP / 30, "{host} has freed only {bytes} bytes at its end");
         assert!(bytes < limit, "{host} has kept {bytes} bytes while it was idle");
     }
 }
