@@ -101,7 +101,11 @@ impl Node {
         let (held, state) = (self.members.get(key).belief(), State::Dead);
         if judge(self.config.rules.beliefs, held, Belief { incarnation, state }) == Judgement::Adopt
         {
-            let cause = Cause::Declared { by: Arc::clone(&by) };
+            // A view does not say whose suspicion has expired.
+            let cause = match via {
+                Via::Stream(_) => Cause::HeardDown { state },
+                _ => Cause::Declared { by: Arc::clone(&by) },
+            };
             let evidence = self.evidence(key, incarnation, cause, via);
             self.declare(key, state, incarnation, &by, evidence);
         }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mingle_proto::{Change, Config, Counter, Hearsay, Rules};
+use mingle_proto::{Cause, Change, Config, Counter, Event, Hearsay, Rules};
 use mingle_wire::{Dead, Message, State, Suspect};
 
 use crate::world::{Carrier, World, address, count, name};
@@ -59,6 +59,11 @@ fn a_node_that_has_missed_the_verdict_about_its_suspect_learns_it_from_a_view() 
     world.join(7, 2);
     world.run(600 * MS);
     assert_eq!(world.state(7, 1), Some(State::Dead));
+    let cause = world.events.iter().find_map(|(_, at, event)| match event {
+        Event::Member { change: Change::Failed, evidence, .. } if *at == 7 => Some(&evidence.cause),
+        _ => None,
+    });
+    assert_eq!(cause, Some(&Cause::HeardDown { state: State::Dead }));
 }
 
 #[test]

@@ -130,13 +130,20 @@ impl Inquiries {
             })
     }
 
-    pub(super) fn member_changed(&self, results: &mut Results, config: &Config, case: Case<'_>) {
+    pub(super) fn member_changed(
+        &self,
+        results: &mut Results,
+        config: &Config,
+        case: Case<'_>,
+        is_resting: bool,
+    ) {
         let Case { host, about, change, member, evidence, shown, .. } = case;
         let must_ping = match (&evidence.cause, change) {
             (Cause::SuspicionExpired { .. }, Change::Failed) => {
                 config.rules.verdicts == Verdicts::Asked
             }
             (Cause::Superseded { .. }, Change::Failed) => true,
+            (Cause::HeardDown { .. }, Change::Failed) => !is_resting,
             (Cause::HeardDown { .. }, Change::Suspected) => {
                 config.rules.hearsay == Hearsay::Asked && evidence.before == Some(State::Alive)
             }

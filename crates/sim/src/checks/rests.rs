@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use mingle_proto::{Cause, Change, Config, Event, Instant, Node, RestReason};
-use mingle_wire::{Message, Opinion};
+use mingle_wire::{Message, Opinion, State};
 
 use super::results::{Checker, Results};
 use super::shadows::Handled;
@@ -106,7 +106,9 @@ impl Rests {
         match event {
             Event::Refuted { .. } => host.accusations += 1,
             Event::Member { change: Change::Failed, member, evidence }
-                if matches!(evidence.cause, Cause::HeardDown { .. }) =>
+                if matches!(evidence.cause, Cause::HeardDown { .. })
+                    // The checker of inquiries demands a ping for these.
+                    && evidence.before != Some(State::Suspect) =>
             {
                 results.check(Checker::Rests, host.resting.is_some(), || {
                     format!("the node does not rest, but took {} for dead unasked", member.name())

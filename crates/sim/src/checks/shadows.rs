@@ -339,7 +339,7 @@ impl Shadows {
             Case { host, me, about: id, change, member, evidence, shown, count, known, silence };
         self.resurrection.member_changed(results, config, names, case);
         self.deadlines.member_changed(results, &mut self.names, config, case);
-        self.inquiries.member_changed(results, config, case);
+        self.inquiries.member_changed(results, config, case, self.rests.is_resting(host));
         if !self.has_crowd {
             self.verdicts.member_changed(results, &mut self.names, config, case);
         }
