@@ -243,10 +243,11 @@ fn other_files_and_other_versions_are_rejected() {
     };
     assert!(printed(b"GIF89a").starts_with("this is no recording; give a file"));
     let mut newer = bytes.clone();
-    newer[4] = 9;
+    let (reads, next) = (bytes[4], bytes[4] + 1);
+    newer[4] = next;
     let newer = printed(&newer);
-    let reads = bytes[4];
-    let sentence = format!("the recording has version 9 and this program reads version {reads}");
+    let sentence =
+        format!("the recording has version {next} and this program reads version {reads}");
     assert!(newer.starts_with(&sentence), "{newer}");
     assert!(newer.contains("replay it with the version of mingle that recorded it"));
     for cut in [0, 3, 40] {
