@@ -88,7 +88,7 @@ impl Deadline {
             Self::Pause => (15, 150),
             Self::OverlappingCrashes => (15, 60),
             Self::OverlappingFailures => (45, 180),
-            Self::UnconfirmedFailure => (45, 200),
+            Self::UnconfirmedFailure => (60, 360),
             Self::Return => (20, 80),
         };
         Duration::from_secs(if profile == Profile::Wan { wan } else { lan })

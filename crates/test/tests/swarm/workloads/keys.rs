@@ -183,10 +183,9 @@ impl Keys {
             member.name(),
             rotation.missing()
         ));
-        if running.has_overlapped.get() {
-            return;
-        }
         match result {
+            Ok(()) if running.has_overlapped.get() => member.count("key rotation"),
+            Err(_) if running.has_overlapped.get() => {}
             Ok(()) => {
                 self.review(fleet);
                 self.check_only_key(fleet, &key);
@@ -237,7 +236,12 @@ impl Keys {
         let missing = operator.call(rotate).await;
         assert!(missing.iter().any(|it| **it == name), "{name} is not among {missing:?}");
         for member in fleet.members() {
-            assert_eq!(member.node.list_keys(), [key.clone()], "{} has other keys", member.name());
+            assert_eq!(
+                member.node.list_keys(),
+                std::slice::from_ref(&key),
+                "{} has other keys",
+                member.name()
+            );
         }
         site.checked(Promise::CompromisedKeyIsRemoved);
         self.repair(fleet);
