@@ -33,6 +33,8 @@ const SNAPSHOT: Duration = Duration::from_secs(300);
 const OWN_HEAP: usize = 300_000;
 const VOTER_HEAP: usize = 1_900_000;
 const HEAP_PER_PEER: usize = 60_000;
+/// The owner of per-member state remembers about 1,000 removed keys.
+const REMOVED_KEYS_HEAP: usize = 150_000;
 
 /// Kills all processes, because only that shows how much of the heap each one has.
 pub(crate) async fn check(site: &Site) {
@@ -64,7 +66,11 @@ pub(crate) async fn check(site: &Site) {
         let votes = slot.host.output().votes();
         // The manual allows twice the size of stores and retained messages, which grows with the time.
         let data: usize = slot.host.output().node.replicas().iter().map(|it| it.bytes).sum();
-        let limit = OWN_HEAP + HEAP_PER_PEER * peers + VOTER_HEAP * usize::from(votes) + 2 * data;
+        let limit = OWN_HEAP
+            + HEAP_PER_PEER * peers
+            + VOTER_HEAP * usize::from(votes)
+            + REMOVED_KEYS_HEAP * usize::from(slot.fleet().uses(Feature::needs_member_state))
+            + 2 * data;
         let before = heap();
         slot.stop(Stop::Kill).await;
         let (bytes, host) = (before.saturating_sub(heap()), slot.host.name());

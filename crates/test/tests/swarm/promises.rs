@@ -31,14 +31,14 @@ promises! {
     // Messages and events
     CallKeepsItsLimit CallIsPrompt UnsentCallNeverRuns RequestEndsWithItsMember
     LeavingMemberIsChosenLast PublisherWaitsForSubscriber MessageIsRelayed BroadcastSpreads
-    ConfirmedEventRuns
+    AbandonedRequestBlocksNothing ConfirmedEventRuns
     RetainedMessageSpreads RetainedMessageIsNotRepeated RetainedMessageExpires GapsAreExplained
     // Per-member state
-    StateSpreads StateVanishesWithItsOwner NewMemberHasStates
+    StateSpreads BulkRemovalIsAtomic StateVanishesWithItsOwner NewMemberHasStates
     // Store
     WriteSpreads ConfirmedWriteSurvivesRestart CopiesAreSaved LoserOfConflictIsTold
     EntryExpires NewMemberHasStore LargeWriteSpreads LargeWriteEntersZoneOnce DownloadResumes
-    DownloadOutlastsItsSource
+    DownloadOutlastsItsSource FullStoreRejects FullStoreReplicates
     // Council
     FreeLockIsGranted LockIsExclusive LockIsNotLostEarly LockOutlastsFailedVoter
     LockOutlastsOutage LockPassesFromFailedHolder LockPassesFailedWaiter WaitersKeepTheirOrder

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::rc::Rc;
 
-use mingle::member_state::{Departure, UpdateKind, Value};
+use mingle::member_state::{Batch, Departure, UpdateKind, Value};
 
 use super::{Script, Workload, ensure};
 use crate::fleet::Fleet;
@@ -34,7 +34,8 @@ impl Workload for States {
 
     fn start(self: Rc<Self>, member: &Rc<Member>) {
         member.spawn(&self, Self::follow);
-        member.repeat(&self, 700, async |states, member| states.change(member));
+        member.repeat(&self, 700, async |states, member| states.change(member, |batch| batch));
+        member.repeat(&self, 30_000, Self::change_in_bulk);
     }
 
     fn catch_up<'a>(&'a self, member: &'a Member) -> Script<'a> {
@@ -81,9 +82,19 @@ impl Workload for States {
 }
 
 impl States {
-    fn change(&self, member: &Member) {
+    /// Sets many keys, and soon removes all of them.
+    async fn change_in_bulk(&self, member: &Member) {
+        let count = member.fleet.number(100..=2000);
+        let keys = || (0..count).map(|index| index.to_string());
+        self.change(member, |batch| keys().fold(batch, |batch, key| batch.set(key, "")));
+        tokio::time::sleep(member.fleet.spread_time(10, 2000)).await;
+        self.change(member, |batch| keys().fold(batch, Batch::remove));
+        member.fleet.checked(Promise::BulkRemovalIsAtomic);
+    }
+
+    fn change(&self, member: &Member, extend: impl FnOnce(Batch<'_>) -> Batch<'_>) {
         let (fleet, number) = (&member.fleet, member.fleet.unique());
-        let mut batch = member.state().batch().set("commit", number.to_string());
+        let mut batch = extend(member.state().batch()).set("commit", number.to_string());
         for key in ["a", "b", "c", "d"].into_iter().filter(|_| fleet.chance(30)) {
             // The long value exceeds a packet.
             let value = number.to_le_bytes().repeat(if fleet.chance(10) { 200 } else { 2 });

@@ -1,5 +1,6 @@
 //! The operations that members repeat, each with the checks of its guarantees.
 
+mod capacity;
 mod conflicts;
 mod elections;
 mod ephemeral;
@@ -188,6 +189,7 @@ pub(crate) fn create(features: &[Feature]) -> Vec<Rc<dyn Workload>> {
     if features.iter().any(|feature| feature.needs_store()) {
         workloads.push(Rc::new(store::Convergence::default()));
         workloads.push(Rc::new(large::LargeWrites));
+        workloads.push(Rc::new(capacity::Capacity));
     }
     if features.iter().any(|feature| feature.needs_member_state()) {
         workloads.push(Rc::new(member_state::States::default()));

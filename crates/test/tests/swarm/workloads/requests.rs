@@ -12,13 +12,14 @@ use tokio::sync::oneshot;
 use tokio::task::spawn_local;
 use tokio::time::{sleep, timeout};
 
-use super::{Script, Workload};
+use super::{Script, Workload, large};
 use crate::SECOND;
 use crate::disruptions::Scene;
 use crate::fleet::Fleet;
 use crate::ledger::{Audience, LONGEST, Ledger, any_length, check_receipt, number_of, payload};
 use crate::member::Member;
 use crate::promises::{DEFAULT_LIMIT, Deadline, Promise};
+use crate::site::Site;
 
 #[derive(Default)]
 pub(super) struct Requests {
@@ -63,6 +64,48 @@ impl Workload for Requests {
     fn outlast<'a>(&'a self, scene: Scene<'a>) -> Script<'a> {
         Box::pin(await_failed_handler(scene))
     }
+
+    fn finish<'a>(&'a self, site: &'a Site) -> Script<'a> {
+        Box::pin(abandon_large_requests(site))
+    }
+}
+
+/// Abandons a large request at ever later moments, and checks that the next request succeeds promptly.
+async fn abandon_large_requests(site: &Site) {
+    let slots = site.slots_of(&site.fleets[0]);
+    let (caller, server) = (site.pick(&slots).unwrap(), site.pick(&slots).unwrap());
+    let serve = async |member: &Member| {
+        let mut calls = member.node.raw("bulk").requests();
+        spawn_local(async move {
+            while let Some(call) = calls.next().await {
+                let number = number_of(&call.0);
+                let _ = call.respond(&Raw(payload(number, 0).into()));
+            }
+        })
+    };
+    let (serving, name) = (server.call(serve).await, server.run().name().to_owned());
+    let call = async move |member: &Member| {
+        let (fleet, requests) = (&member.fleet, member.node.raw("bulk"));
+        let transfer = 2 * fleet.plan.topology.time_for(large::SIZE as u64);
+        for patience in (0..).map(|step| SECOND / 1000 * 3_u32.pow(step)) {
+            let request = requests.request(&*name, payload(2 * fleet.unique(), large::SIZE));
+            let is_answered = match fleet.chance(50) {
+                true => request.within(patience).await.is_ok(),
+                false => timeout(patience, request).await.is_ok_and(|it| it.is_ok()),
+            };
+            if is_answered {
+                return;
+            }
+            let (number, began) = (fleet.unique(), fleet.now());
+            let limit = fleet.limit(Deadline::Call, began) + transfer;
+            assert!(patience < limit, "a large request has failed after {patience:?}");
+            let next = requests.request(&*name, payload(number, 0)).within(limit).await;
+            assert_eq!(number_of(&next.expect("the next request has failed").0), number);
+            fleet.check_time(Promise::AbandonedRequestBlocksNothing, fleet.now() - began, limit);
+        }
+    };
+    caller.call(call).await;
+    serving.abort();
 }
 
 /// Checks that a request with a long limit ends when its member is declared dead.
