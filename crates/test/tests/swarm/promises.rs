@@ -24,7 +24,7 @@ promises! {
     // Membership
     CrashIsDetected HostFailureIsDetected PauseIsDetected OverlappingFailuresAreDetected
     HiccupCausesNoVerdict LeaveIsReportedAsLeft MemberJoins MemberRejoins RemovalSpreads
-    ClustersStayApart EphemeralMemberExpires TagsSpread
+    MemberMovesToNewAddress ClustersStayApart EphemeralMemberExpires TagsSpread
     // Services
     ServiceChangeSpreads DeadMemberGetsNoTraffic DrainedMemberGetsNoTraffic
     IsolatedMemberFailsOpen NewMemberListsServices

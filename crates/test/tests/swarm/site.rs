@@ -146,6 +146,17 @@ impl Site {
         slot.start_as(fleet, &name).await;
     }
 
+    /// Starts the last member of a host on a new one, with a copy of its disk.
+    pub(crate) fn move_to_new_host(&self, old: &Claim) -> Rc<Slot> {
+        let (fleet, disk) = (old.fleet(), old.host.disk());
+        let identity = fleet.roster.borrow()[old.run().name()].clone();
+        let new = self.add_member(&fleet, identity);
+        for file in disk.files() {
+            new.host.disk().write(&file, disk.read(&file).unwrap());
+        }
+        new
+    }
+
     /// Starts a retired member again, with its old disk.
     pub(crate) async fn bring_back(&self, slot: &Claim) {
         let fleet = slot.fleet();

@@ -27,7 +27,7 @@ pub(crate) enum Disruption {
     Failure(Failure),
     /// A pause or a partition that is too short for a verdict.
     Hiccup,
-    /// A crash and a start before the others have noticed it.
+    /// A crash and a start before the others have noticed it, often at another address.
     Restart,
     /// A graceful departure, often with large writes pending.
     Shutdown,
@@ -217,8 +217,13 @@ async fn restart(site: &Site) {
     let is_silent = site.chance(50);
     victim.stop(if is_silent { Stop::PowerCut } else { Stop::Kill }).await;
     sleep(length).await;
-    victim.start().await;
-    check_start(site, &victim).await;
+    if !site.is_anchor(&victim) && site.chance(70) {
+        check_start(site, &site.move_to_new_host(&victim)).await;
+        site.checked(Promise::MemberMovesToNewAddress);
+    } else {
+        victim.start().await;
+        check_start(site, &victim).await;
+    }
     require_progress(site).await;
     recovery::after_disruption(site, if is_silent { UNUSED_CONNECTION } else { length }).await;
 }

@@ -234,7 +234,13 @@ impl Catalogue {
     fn lists(&self, observer: &Member, member: &Member) -> Result<(), String> {
         let all = observer.services().all();
         let own = all.values().flat_map(|all| all.iter()).filter(|it| *it.member == *member.name());
+        let (own, ip) = (Vec::from_iter(own), member.node.local().address().ip());
+        for instance in &own {
+            let is_reachable = instance.address() == (ip, instance.service.port).into();
+            ensure!(is_reachable, "{} lists {instance:?}, which is at {ip}", observer.name());
+        }
         let listed: Offers = own
+            .iter()
             .map(|it| (it.service.id.clone(), (Service::clone(&it.service), it.reported)))
             .collect();
         let (observer, name, offers) = (observer.name(), member.name(), self.offers_of(member));
