@@ -348,17 +348,21 @@ async fn check_fail_open(site: &Site) {
     let before = usable();
     make_victim(site, slot.run().name());
     let (began, outage) = (site.now(), partition(site, &slot));
-    for _ in 0..FAIL_OPEN.as_secs() / 10 - 1 {
+    let (host, mut noticed) = (slot.host.name(), BTreeMap::new());
+    while site.now() < began + FAIL_OPEN || !usable().is_empty() {
+        let (now, usable) = (site.now(), usable());
+        assert!(now >= began + FAIL_OPEN || usable == before, "{host} has dropped instances");
+        assert!(now < began + 4 * FAIL_OPEN, "{host} never drops {usable:?}");
+        // An isolated member notices one silence after another, and the time counts from there.
+        for (name, _) in usable {
+            let state = slot.host.output().node.member(&name).unwrap().state;
+            if state != State::Alive {
+                let is_over = now > *noticed.entry(name).or_insert(now) + FAIL_OPEN;
+                assert!(state.is_live() || !is_over, "{host} has kept instances for too long");
+            }
+        }
         sleep(10 * SECOND).await;
-        assert_eq!(
-            usable(),
-            before,
-            "{} is partitioned, and has dropped instances",
-            slot.host.name()
-        );
     }
-    sleep(10 * SECOND + Deadline::OverlappingFailures.of(site.plan.profile)).await;
-    assert_eq!(usable(), [], "{} has kept instances for too long", slot.host.name());
     site.checked(Promise::IsolatedMemberFailsOpen);
     drop(outage);
     recovery::after_disruption(site, site.now() - began).await;
