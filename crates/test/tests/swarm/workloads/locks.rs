@@ -2,7 +2,7 @@
 //! they are released.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ const HOUR: Duration = Duration::from_secs(3600);
 pub(super) const LONGEST_CALL: Duration = Duration::from_secs(21);
 
 /// Accepts the failure of a call that needs a lease. If a voter has failed, the manual asks for a
-/// TTL of 20 round trips.
+/// TTL of 20 round trips. Otherwise it asks for ten, which matters if the voters are far apart.
 #[track_caller]
 pub(super) fn tolerate_loss(
     member: &Member,
@@ -36,7 +36,14 @@ pub(super) fn tolerate_loss(
     ttl: Duration,
     why: &Error,
 ) {
-    let is_short = ttl < 20 * member.fleet.plan.topology.round_trip();
+    let (fleet, round_trip) = (&member.fleet, member.fleet.plan.topology.round_trip());
+    let runs = member.voters().into_iter().filter_map(|name| fleet.runs_of(&name).pop());
+    let sites: BTreeSet<_> =
+        runs.map(|run| fleet.plan.topology.site_of(run.host, fleet.plan.voters)).collect();
+    if matches!(why, Error::Lost) && sites.len() > 1 && ttl < 10 * round_trip {
+        return;
+    }
+    let is_short = ttl < 20 * round_trip;
     member.tolerate(operation, began, Some(if is_short { A_VOTER } else { COUNCIL }), why);
 }
 
