@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use mingle_wire::{Alive, Message, NodeState, PushPull, State};
+use mingle_wire::{Alive, Dead, Message, NodeState, PushPull, State};
 use serde::{Deserialize, Serialize};
 
 use super::exchanges::Purpose;
@@ -124,6 +124,11 @@ impl Node {
             Some((key, Belief { state: State::Dead, incarnation })) => {
                 let evidence = self.evidence(key, incarnation, Cause::Forced, Via::Own);
                 self.declare(key, State::Left, incarnation, name, evidence);
+                // A member that gossip misses would wait for its next push/pull.
+                if self.edition >= Edition::V9 {
+                    let goodbye = Dead { incarnation, node: name, from: name };
+                    self.spread_at_once(Message::Dead(goodbye), false);
+                }
                 Ok(Done::ForcedOut)
             }
             Some((_, Belief { state: State::Alive | State::Suspect, .. })) | None => {

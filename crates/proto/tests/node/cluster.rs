@@ -257,6 +257,16 @@ fn a_node_refutes_a_forged_leave_message() {
 }
 
 #[test]
+fn a_forced_leave_does_not_depend_on_gossip() {
+    let mut world = World::joined(12, &Config::lan());
+    world.up[11] = false;
+    world.run(20 * SECOND);
+    world.command(0, Command::ForceLeave { request: RequestId(9), name: "n11" });
+    world.run(SECOND / 50);
+    assert!((0..11).all(|viewer| world.state(viewer, 11) == Some(State::Left)));
+}
+
+#[test]
 fn a_dead_member_marked_as_left_is_no_longer_contacted() {
     let mut world = World::joined(4, &Config::local());
     let force = |name| Command::ForceLeave { request: RequestId(9), name };
