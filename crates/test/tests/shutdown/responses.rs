@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use mingle::messaging::Raw;
 use mingle::shutdown::Unfinished;
-use mingle::{Config, State, Target};
+use mingle::{Cluster, Config, State, Target};
 use mingle_test::for_seeds;
 use tokio::task::{JoinSet, spawn_local};
 use tokio::time::sleep;
@@ -65,6 +65,24 @@ fn a_caller_that_is_gone_for_good_does_not_delay_a_shutdown() {
         hosts[3].power_cut().await;
         world.until("it is dead", || state(&hosts[0], &hosts[3]) == State::Dead).await;
         hosts[0].run(async |it| it.node.forget("host-3").await).await.unwrap();
+        let (report, time) = shut_down(&hosts[0], LIMIT).await;
+        assert_eq!(report.unfinished, []);
+        assert!(time < SECOND, "it took {time:?}");
+    });
+}
+
+#[test]
+fn a_caller_that_has_moved_does_not_delay_a_shutdown() {
+    for_seeds(0..2, |world| async move {
+        let hosts = start(&world, 4, Config::lan).await;
+        serve(&hosts[0], MS, 1).await;
+        hosts[3].run(async |it| it.node.raw("job").request("host-0", "").await).await.unwrap();
+        hosts[3].power_cut().await;
+        let moved = world.hosts(1, async |host| {
+            host.adapt(Cluster::builder("host-3")).seeds(["host-0"]).start().await
+        });
+        let address = || hosts[0].output().node.member("host-3").unwrap().address();
+        world.until("it has moved", || address() == moved[0].address()).await;
         let (report, time) = shut_down(&hosts[0], LIMIT).await;
         assert_eq!(report.unfinished, []);
         assert!(time < SECOND, "it took {time:?}");

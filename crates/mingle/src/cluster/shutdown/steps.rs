@@ -88,7 +88,7 @@ async fn prepare(
     let participants = cluster.layers.departure.participants();
     finish_joining(cluster, schedule.draining).await;
     let was_alone = cluster.node.shared.published.live_others().is_empty();
-    let mut given_up = messaging.in_flight.callers();
+    let mut given_up = messaging.in_flight.callers(&cluster.node.shared.published);
     let expects_requests = application.is_some() || !given_up.is_empty();
     given_up.retain(|name| is_gone(cluster, name));
     if mode == Mode::Shutdown
@@ -167,7 +167,7 @@ async fn deliver_responses(
 ) -> Option<Unfinished> {
     let in_flight = &cluster.layers.messaging.in_flight;
     let callers = || {
-        let mut names = in_flight.callers();
+        let mut names = in_flight.callers(&cluster.node.shared.published);
         names.retain(|name| !is_in_state(cluster, name, State::Left));
         names
     };

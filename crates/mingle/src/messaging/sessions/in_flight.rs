@@ -1,17 +1,26 @@
 //! Tracks the application's requests until their callers have the responses, for a graceful shutdown.
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::sync::{Arc, Mutex, Weak};
 
 use super::served::Served;
+use crate::shared::Published;
 use crate::sync::lock;
 
 #[derive(Debug, Default)]
 pub(crate) struct InFlight {
     /// Each request that a subscriber works on has a clone.
     handlers: Arc<()>,
-    /// The open sessions of peers, with their names.
-    sessions: Mutex<Vec<(Arc<str>, Arc<Served>)>>,
+    /// The open sessions of peers.
+    sessions: Mutex<Vec<(Caller, Arc<Served>)>>,
+}
+
+#[derive(Debug)]
+pub(super) struct Caller {
+    pub(super) name: Arc<str>,
+    /// The source of the session, if the member advertised this address at the time.
+    pub(super) home: Option<IpAddr>,
 }
 
 /// Returns `false` for the requests of mingle's own protocols. Those are repeated after a failure, and a
@@ -31,8 +40,8 @@ impl InFlight {
         Arc::strong_count(&self.handlers) - 1
     }
 
-    pub(super) fn add(&self, peer: &Arc<str>, session: &Arc<Served>) {
-        lock(&self.sessions).push((Arc::clone(peer), Arc::clone(session)));
+    pub(super) fn add(&self, caller: Caller, session: &Arc<Served>) {
+        lock(&self.sessions).push((caller, Arc::clone(session)));
     }
 
     pub(super) fn remove(&self, session: &Arc<Served>) {
@@ -40,10 +49,15 @@ impl InFlight {
     }
 
     /// Returns the members to which a response may still be on its way, ordered by name.
-    pub(crate) fn callers(&self) -> Vec<Arc<str>> {
+    ///
+    /// A member that has moved has a new process, and nobody may ever close its old session.
+    pub(crate) fn callers(&self, view: &Published) -> Vec<Arc<str>> {
         let sessions = lock(&self.sessions);
-        let used = sessions.iter().filter(|(_, session)| session.has_served());
-        BTreeSet::from_iter(used.map(|(peer, _)| Arc::clone(peer))).into_iter().collect()
+        let has_moved = |Caller { name, home }: &Caller| {
+            home.zip(view.live_member(name)).is_some_and(|(home, it)| it.address().ip() != home)
+        };
+        let used = sessions.iter().filter(|(peer, it)| it.has_served() && !has_moved(peer));
+        BTreeSet::from_iter(used.map(|(peer, _)| Arc::clone(&peer.name))).into_iter().collect()
     }
 
     /// Ends the sessions of those members after their last responses.

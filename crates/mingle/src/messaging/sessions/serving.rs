@@ -11,6 +11,7 @@ use mingle_wire::messaging::{Body, Outcome, Purpose, frames};
 use tokio::time::timeout;
 
 use super::frames::{Ended, FrameStream};
+use super::in_flight::Caller;
 use super::reply::{IncomingRequest, ReplyTo};
 use super::served::Served;
 use crate::messaging::Messaging;
@@ -51,9 +52,12 @@ struct Peer {
 
 impl Serving {
     pub(crate) fn new(records: Records, messaging: Arc<Messaging>, name: Arc<str>) -> Self {
+        let advertised = messaging.shared.published.live_member(&name).map(|it| it.address().ip());
+        let home = advertised.filter(|ip| *ip == records.peer.ip().to_canonical());
+        let caller = Caller { name: Arc::clone(&name), home };
         let frames = FrameStream::new(records, Arc::clone(&messaging.shared));
         let peer = Peer { name, messaging, session: Arc::default() };
-        peer.messaging.in_flight.add(&peer.name, &peer.session);
+        peer.messaging.in_flight.add(caller, &peer.session);
         Self { frames, peer, is_used: false, output: Output::Open }
     }
 
