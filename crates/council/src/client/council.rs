@@ -288,6 +288,7 @@ impl Council {
         }
         status.has_missed_majority = node.locator.has_missed_majority();
         match self.seat().voter() {
+            Ok(voter) if voter.is_only_enlisted(node) => {}
             Ok(voter) => {
                 (status.votes, status.leads) = (true, voter.leads());
                 status.lacks_leader = voter.lacks_leader();

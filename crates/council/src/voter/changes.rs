@@ -68,6 +68,14 @@ impl Voter {
         self.set_voters(node, voters).await
     }
 
+    /// Returns `true` until [`Voter::add`] has made this member a voter, which may never happen.
+    pub(crate) fn is_only_enlisted(&self, node: &Node) -> bool {
+        let id = &self.header.id;
+        self.header.since > 0
+            && !voters_of(&self.membership()).contains_key(id)
+            && !node.rosters.all().iter().any(|roster| roster.voters.contains_key(id))
+    }
+
     pub(super) async fn remove(&self, node: &Arc<Node>, name: &str) -> Result<(), Error> {
         let _changing = self.changing.lock().await;
         self.finish_change().await?;

@@ -44,6 +44,26 @@ fn a_council_is_founded_once_and_only_with_suitable_voters() {
 }
 
 #[test]
+fn a_member_that_could_not_be_added_does_not_claim_to_vote() {
+    check(async |site| {
+        let members = Members::founded(site).await;
+        let leader = VOTERS.into_iter().find(|name| members[*name].local().leads).unwrap();
+        let (council, file) = (&members[leader], members.file("d"));
+        let lose_quorum = async {
+            while site.disk.read(&file).is_err() {
+                sleep(Duration::from_millis(1)).await;
+            }
+            for name in VOTERS.into_iter().filter(|name| *name != leader) {
+                members.running[name].0.stop().await;
+            }
+        };
+        assert!(tokio::join!(council.add_voter("d"), lose_quorum).0.is_err());
+        let status = members["d"].local();
+        assert!(!status.votes && !status.lacks_leader, "{status:?}");
+    });
+}
+
+#[test]
 fn a_lock_outlasts_the_replacement_of_all_voters_by_one_that_needs_a_snapshot() {
     check(async |site| {
         let mut members = Members::founded(site).await;
