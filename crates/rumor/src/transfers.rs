@@ -198,7 +198,9 @@ impl Transfers {
             newer.terms.rivals.iter().filter_map(|&peer| self.get(peer)).find_map(|older| {
                 let has_overtaken = newer.progress.received > older.progress.received;
                 let (leader, other) = if has_overtaken { (newer, older) } else { (older, newer) };
-                let is_beaten = other.gain < leader.gain.saturating_mul(MUCH_FASTER);
+                // On a shared link, a rival is only fast because it takes the leader's bandwidth.
+                let is_beaten =
+                    !leader.is_slow || other.gain < leader.gain.saturating_mul(MUCH_FASTER);
                 is_beaten.then_some(other.source.peer)
             })
         })

@@ -110,6 +110,21 @@ fn peers_that_stall_or_trickle_do_not_block_the_others() {
 }
 
 #[test]
+fn a_rival_that_takes_most_of_the_link_gives_way_to_a_transfer_that_resumes() {
+    let mut download = Download::new(&[10_000]);
+    while download.bytes < 750_000 {
+        download.step();
+    }
+    download.speeds = vec![0];
+    while download.asked.len() < 2 {
+        download.step();
+    }
+    download.speeds = vec![2000, 10_000];
+    download.until("large");
+    assert!(download.bytes < 1_500_000, "{} bytes", download.bytes);
+}
+
+#[test]
 fn a_first_sync_reports_its_state() {
     let mut download = Download::new(&[10_000]);
     assert_eq!(download.machines[0].first_sync(), FirstSync::Searching);
