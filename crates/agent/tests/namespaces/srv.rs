@@ -75,6 +75,7 @@ const CASES: &[(&str, &str, &str, &str, Glibc)] = &[
     ("truncating public", "", FULL, "_g._tcp.corp.test@truncating", SameQueries),
     ("corp public", "options use-vc", FULL, "_g._tcp.corp.test@corp", SameQueries),
     ("closed corp", "options use-vc", FULL, "_g._tcp.corp.test@corp", SameQueries),
+    ("silent corp public", "options timeout:1", FULL, "_g._tcp.corp.test@corp", SameQueries),
     ("corp", "options timeout:0", FULL, "_g._tcp.corp.test@corp", SameQueries),
     ("corp", "options attempts:0", FULL, "_g._tcp.corp.test@corp", Differs),
     ("corp", "options timeout:99999999999 attempts:999", FULL, "_g._tcp.corp.test@corp", SameQueries),

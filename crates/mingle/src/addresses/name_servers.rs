@@ -11,7 +11,7 @@ use std::time::Duration;
 use hickory_resolver::net::NetError;
 use hickory_resolver::proto::rr::{Name, RData};
 use tokio::task::JoinSet;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep_until};
 
 use super::dns_client::{self, Wanted};
 use super::dns_settings::DnsSettings;
@@ -85,27 +85,32 @@ impl NameServers {
         let (mut queries, mut pending) = (JoinSet::new(), BTreeSet::new());
         // The position of the first server that has found no records.
         let mut denial: Option<usize> = None;
-        let mut failures = Vec::new();
+        let (mut failures, mut next_turn) = (Vec::new(), Instant::now());
         loop {
-            let mut has_started = false;
             if let Some(denial) = denial {
                 if pending.range(..denial).all(|earlier| silent.contains(earlier)) {
                     return Ok(Vec::new());
                 }
-            } else if let Some((position, server)) = unused.next() {
+            } else if Instant::now() >= next_turn
+                && let Some((position, server)) = unused.next()
+            {
                 let query = dns_client::query(server, settings.query, name.clone(), wanted);
                 queries.spawn(async move { (position, server, Box::pin(query).await) });
                 pending.insert(position);
-                has_started = true;
+                next_turn = Instant::now() + HEAD_START;
             }
             let ended = tokio::select! {
                 biased;
                 ended = queries.join_next() => ended,
-                () = sleep(HEAD_START), if has_started => continue,
+                () = sleep_until(next_turn), if denial.is_none() && unused.len() > 0 => continue,
             };
             let Some(ended) = ended else { return Err(io::Error::other(failures.join(", and "))) };
             let (position, server, result) = ended?;
             pending.remove(&position);
+            // The failure of an earlier server does not end the head start of a later one.
+            if pending.last() < Some(&position) {
+                next_turn = Instant::now();
+            }
             if matches!(result, Err(NetError::Timeout)) {
                 silent.insert(position);
             } else {
