@@ -193,6 +193,9 @@ impl TransportArgs {
                  requires; create one with that host name, or change --name"
             )));
         }
+        if self.tls_names {
+            identity.keep_name(name);
+        }
         Ok(Certified { identity, by_name: self.tls_names })
     }
 }

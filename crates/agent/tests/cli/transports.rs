@@ -94,6 +94,21 @@ fn an_agent_with_the_certificate_of_another_machine_stays_out_and_both_sides_say
 }
 
 #[test]
+fn an_agent_that_checks_names_does_not_renew_its_certificate_with_another_name() {
+    let folder = tempfile::tempdir().unwrap();
+    let issue = |name: &str| {
+        chain(folder.path(), "tls", |member, _| {
+            member.subject_alt_names = vec![rcgen::SanType::DnsName(name.try_into().unwrap())];
+        })
+    };
+    let flags = issue("a");
+    let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
+    let a = Agent::start("a", &[&flags[..], &["--tls-names"]].concat());
+    issue("b");
+    a.wait_for_log("is not for the name");
+}
+
+#[test]
 fn transports_without_member_certificates_reject_the_check_of_names() {
     for transport in ["udp", "tcp", "websocket"] {
         let error = run_refused(&["agent", "--transport", transport, "--tls-names"], 2);

@@ -1,5 +1,5 @@
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::SystemTime;
 use std::{fmt, io};
 
@@ -27,6 +27,8 @@ struct Shared {
     authority: Authority,
     current: Mutex<Arc<Current>>,
     renewal: Renewal,
+    /// The name that a renewed certificate needs.
+    name: OnceLock<String>,
 }
 
 /// The settings for handshakes with one certificate and one set of authorities.
@@ -135,8 +137,8 @@ impl Identity {
         let chain = read_chain(&certificate, &key)?;
         let authority = Authority::read(&authority.into())?;
         let current = Mutex::new(Arc::new(Current::checked(chain, authority.roots())?));
-        let renewal = Renewal::every(PAUSE);
-        Ok(Self(Arc::new(Shared { certificate, key, authority, current, renewal })))
+        let (renewal, name) = (Renewal::every(PAUSE), OnceLock::new());
+        Ok(Self(Arc::new(Shared { certificate, key, authority, current, renewal, name })))
     }
 
     /// Reads the files again now. New streams use the result.
@@ -164,14 +166,24 @@ impl Identity {
         self.renewed().map(drop)
     }
 
+    /// Rejects renewed certificates that are not for this member, because its peers would.
+    #[doc(hidden)]
+    pub fn keep_name(&self, name: &str) {
+        self.0.name.get_or_init(|| name.to_owned());
+    }
+
     fn renewed(&self) -> Result<Option<Current>, IdentityError> {
-        let Shared { certificate, key, authority, .. } = &*self.0;
+        let Shared { certificate, key, authority, name, .. } = &*self.0;
         if pem::is_pipe(certificate) || pem::is_pipe(key) {
             return Ok(None);
         }
         let (chain, previous) = (read_chain(certificate, key)?, self.chain());
         if chain == *previous {
             return Ok(None);
+        }
+        if let Some(name) = name.get().filter(|it| !names::is_for(&chain.certificates[0], it)) {
+            let why = format!("is not for the name {name:?}; create one with that host name");
+            return Err(IdentityError::unfit(certificate, &why));
         }
         if previous.check_serves().is_ok() {
             chain.check_serves()?;
