@@ -220,7 +220,10 @@ impl Requests {
         match result {
             Ok(response) => {
                 let name = responder(&self.for_one, number, &response);
-                check_choice(member, began, &audience, &leaving, &name);
+                // A call in a hurry takes the first member that responds.
+                if limit.is_none_or(|limit| limit >= DEFAULT_LIMIT) {
+                    check_choice(member, began, &audience, &leaving, &name);
+                }
                 member
                     .check_promptness(began, self.work_of(number, &name) + longest_transfer(fleet));
                 member.count("request");
