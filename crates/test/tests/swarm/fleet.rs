@@ -72,6 +72,8 @@ pub(crate) struct Run {
     pub(crate) was_locked_out: Cell<bool>,
     /// The last time at which any member has declared it dead.
     pub(crate) last_verdict: Cell<Option<Duration>>,
+    /// The last time at which any member has declared it dead, or has seen it join or return.
+    pub(crate) last_change: Cell<Option<Duration>>,
     /// Each operation that begins takes a clone. Replacing it shows when the earlier ones have ended.
     pub(crate) operations: RefCell<Rc<()>>,
     pub(crate) member: RefCell<Weak<Member>>,
@@ -136,6 +138,7 @@ impl Fleet {
             is_removed: Cell::new(false),
             was_locked_out: Cell::new(false),
             last_verdict: Cell::new(None),
+            last_change: Cell::new(None),
             operations: RefCell::default(),
             member: RefCell::default(),
         });

@@ -92,10 +92,11 @@ async fn start_work(site: &Site) {
     sleep(site.time(500..=4000)).await;
 }
 
-/// Does the same once a failure no longer overlaps with the last start or end of a member.
+/// Does the same once a failure no longer overlaps with the last change of members.
 async fn start_work_in_stable_cluster(site: &Site) {
     let runs = site.fleets[0].all_runs();
-    let last_change = runs.iter().map(|run| run.ended.get().unwrap_or(run.began)).max().unwrap();
+    let times = runs.iter().flat_map(|it| [Some(it.began), it.ended.get(), it.last_change.get()]);
+    let last_change = times.flatten().max().unwrap();
     let stable = last_change + Deadline::HostFailure.of(site.plan.profile);
     sleep(stable.saturating_sub(site.now())).await;
     start_work(site).await;

@@ -165,6 +165,9 @@ fn check_change(member: &Member, name: &str, change: Change) {
     if change == Change::Failed {
         run.last_verdict.set(Some(now));
     }
+    if matches!(change, Change::Failed | Change::Joined) {
+        run.last_change.set(Some(now));
+    }
     // During churn, a verdict about an earlier run can arrive late.
     let is_churn_free =
         runs.len() == 1 && fleet.is_stormy_since(now) && fleet.is_healthy_since(now);
