@@ -82,6 +82,7 @@ async fn abandon_large_requests(site: &Site) {
                 let _ = call.respond(&Raw(payload(number, 0).into()));
             }
         })
+        .abort_handle()
     };
     let (serving, name) = (server.call(serve).await, server.run().name().to_owned());
     let call = async move |member: &Member| {
