@@ -246,7 +246,7 @@ impl Voters {
             return;
         };
         site.world.note(&format!("{name} is to be {}", if adds { "added" } else { "removed" }));
-        let (was_sure, began) = (!self.is_unsure, site.now());
+        let (was_sure, began, candidate) = (!self.is_unsure, site.now(), name.clone());
         let change = async move |member: &Member| {
             let council = member.council();
             if adds { council.add_voter(&name).await } else { council.remove_voter(&name).await }?;
@@ -262,7 +262,13 @@ impl Voters {
             );
             Ok::<_, Error>(())
         };
-        self.is_unsure |= operator.call(change).await.is_err();
+        let has_failed = operator.call(change).await.is_err();
+        self.is_unsure |= has_failed;
+        if !has_failed {
+            site.candidates.borrow_mut().remove(&candidate);
+        } else if adds {
+            site.candidates.borrow_mut().insert(candidate);
+        }
     }
 }
 

@@ -7,7 +7,7 @@
 //! | Storm | Everything, but safety holds |
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::rc::Rc;
 use std::time::Duration;
@@ -31,6 +31,8 @@ pub(crate) struct Conditions {
     pub(crate) is_working: Cell<bool>,
     /// Each running operation has a clone, which a kill drops.
     pub(crate) operations: Rc<()>,
+    /// The members whose addition as a voter has failed.
+    pub(crate) candidates: RefCell<BTreeSet<String>>,
     /// `true` once the storm has begun.
     pub(crate) has_stormed: Cell<bool>,
     /// The hosts that have ever had a wrong clock.
@@ -89,6 +91,7 @@ impl Conditions {
             plan,
             is_working: Cell::new(false),
             operations: Rc::new(()),
+            candidates: RefCell::default(),
             has_stormed: Cell::new(false),
             wrong_clocks: Spells::default(),
             bad_disks: Spells::default(),

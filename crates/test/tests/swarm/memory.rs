@@ -63,12 +63,14 @@ pub(crate) async fn check(site: &Site) {
         slot.host.pause().await;
     }
     for slot in &slots {
-        let votes = slot.host.output().votes();
+        // A candidate cannot know that its addition has failed, so it keeps the log open.
+        let is_candidate = site.candidates.borrow().contains(slot.host.output().node.name());
+        let has_log = slot.host.output().votes() || is_candidate;
         // The manual allows twice the size of stores and retained messages, which grows with the time.
         let data: usize = slot.host.output().node.replicas().iter().map(|it| it.bytes).sum();
         let limit = OWN_HEAP
             + HEAP_PER_PEER * peers
-            + VOTER_HEAP * usize::from(votes)
+            + VOTER_HEAP * usize::from(has_log)
             + REMOVED_KEYS_HEAP * usize::from(slot.fleet().uses(Feature::needs_member_state))
             + 2 * data;
         let before = heap();

@@ -56,6 +56,9 @@ pub(super) async fn run(site: &Site) {
     let finish = async {
         let (result, ()) = tokio::join!(first, failures::await_verdict(site, &victim, how, began));
         site.world.note(&format!("the interrupted change returns {result:?}"));
+        if let (Change::Add(name), Err(_)) = (&change, &result) {
+            site.candidates.borrow_mut().insert(name.clone());
+        }
         // An operator withdraws a new voter that has failed.
         let is_withdrawn = matches!(change, Change::Add(_)) && name(&subject) == name(&victim);
         let change = if is_withdrawn { Change::Remove(name(&subject)) } else { change.clone() };
