@@ -5,7 +5,7 @@ use crate::node::Edition;
 use crate::{Cidr, Detection, Node};
 
 /// The start of every checkpoint: three fixed bytes, and the version of the encoding.
-const MAGIC: [u8; 4] = *b"mgl\x08";
+const MAGIC: [u8; 4] = *b"mgl\x09";
 /// The version of mingle 0.1.
 const OLDEST: u8 = 5;
 
@@ -53,6 +53,9 @@ impl Node {
             let firewalled = &self.closed_ports.firewalled;
             state.extend(postcard::to_stdvec(&(&self.surveys, &self.clones, firewalled))?);
         }
+        if version >= 9 {
+            state.extend(postcard::to_stdvec(&self.horizons)?);
+        }
         Ok(state)
     }
 
@@ -70,7 +73,11 @@ impl Node {
         if version >= 8 {
             ((node.remembered, node.receipts, node.reprieves, node.delays), rest) =
                 postcard::take_from_bytes(rest)?;
-            (node.surveys, node.clones, node.closed_ports.firewalled) = postcard::from_bytes(rest)?;
+            ((node.surveys, node.clones, node.closed_ports.firewalled), rest) =
+                postcard::take_from_bytes(rest)?;
+        }
+        if version >= 9 {
+            node.horizons = postcard::from_bytes(rest)?;
         }
         Ok(node)
     }

@@ -38,6 +38,42 @@ impl SeenBroadcasts {
     }
 }
 
+/// Recognises the broadcasts of one origin that [`SeenBroadcasts`] may have forgotten. A relay that
+/// was paused can pass one on after any time. Origins number their broadcasts consecutively.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Horizon {
+    /// The start of the present period.
+    since: Instant,
+    /// The highest numbers of the present period, of the one before, and of all earlier ones.
+    highest: [Option<u64>; 3],
+}
+
+const PERIOD: Duration = Duration::from_secs(HALF.as_secs() / 3);
+
+impl Horizon {
+    pub(crate) const fn new(since: Instant) -> Self {
+        Self { since, highest: [None; 3] }
+    }
+
+    /// Returns `false` if this broadcast or a later one has arrived long ago.
+    pub(crate) fn admit(&mut self, number: u64, now: Instant) -> bool {
+        let [present, before, earlier] = self.highest;
+        let age = now.since(self.since);
+        if age >= 2 * PERIOD {
+            (self.since, self.highest) = (now, [None, None, present.or(before).or(earlier)]);
+        } else if age >= PERIOD {
+            (self.since, self.highest) = (now, [None, present, before.or(earlier)]);
+        }
+        // Each run of the origin begins at a random number.
+        let covers = |highest: &u64| highest.wrapping_sub(number) < 1 << 32;
+        let is_old = self.highest[2].as_ref().is_some_and(covers);
+        if !self.highest.iter().flatten().any(covers) {
+            self.highest[0] = Some(number);
+        }
+        !is_old
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

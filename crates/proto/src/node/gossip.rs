@@ -145,6 +145,7 @@ impl Node {
         self.forget_refusals(key);
         self.take_verdict(key);
         self.forget_origin(key);
+        self.horizons.remove(&key);
         let member = self.members.remove(key);
         self.duplicates.forget(key);
         self.add_tombstone(member.name(), belief);

@@ -50,6 +50,7 @@ use crate::members::{MemberKey, Members};
 use crate::probe::Probe;
 use crate::rng::Rng;
 use crate::seeds::Seeds;
+use crate::seen_broadcasts::Horizon;
 use crate::suspicion::Suspicion;
 use crate::timers::{Activity, Timer, Timers};
 use crate::token_bucket::TokenBucket;
@@ -201,6 +202,8 @@ pub struct Node {
     pub(crate) remembered: Remembered,
     #[serde(skip)]
     pub(crate) receipts: Receipts,
+    #[serde(skip)]
+    pub(crate) horizons: BTreeMap<MemberKey, Horizon>,
     /// Always empty when a checkpoint is taken.
     #[serde(skip)]
     intents: VecDeque<Intent>,
@@ -309,6 +312,7 @@ impl Node {
             rests: Rests::default(),
             remembered: Remembered::default(),
             receipts: Receipts::default(),
+            horizons: BTreeMap::new(),
             intents: VecDeque::new(),
             edition: Edition::default(),
             view_version: 0,

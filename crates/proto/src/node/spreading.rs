@@ -19,7 +19,7 @@ use super::{Edition, Leaving, Node, forgetting};
 use crate::hash_ring::{HashRing, Share};
 use crate::members::{MemberKey, Slot};
 use crate::rng::Rng;
-use crate::seen_broadcasts::SeenBroadcasts;
+use crate::seen_broadcasts::{Horizon, SeenBroadcasts};
 use crate::timers::Timer;
 use crate::{Counter, Done, Event, ExtraCounter, RequestError, RequestId, Room};
 
@@ -217,7 +217,7 @@ impl Node {
         if !is_ours && self.spreading.seen.is_new(origin, number, seed, self.now) {
             if let Some(urgent) = UrgentClaim::of_broadcast(payload) {
                 self.on_urgent_claim(from, urgent);
-            } else {
+            } else if self.is_timely(origin, number) {
                 if let Some(forget) = Forget::of_broadcast(payload) {
                     self.on_forget(from, &forget);
                 }
@@ -234,6 +234,14 @@ impl Node {
         if self.spreading.deliveries.contains_key(&requester) {
             self.send_native(from, Native::Taken { ticket });
         }
+    }
+
+    /// Returns `false` for a broadcast that is so late that the application may have had it before.
+    fn is_timely(&mut self, origin: &str, number: u64) -> bool {
+        let key = self.members.find(origin).filter(|_| self.edition >= Edition::V9);
+        key.is_none_or(|key| {
+            self.horizons.entry(key).or_insert(Horizon::new(self.now)).admit(number, self.now)
+        })
     }
 
     fn start_delivery(&mut self, requester: Requester, broadcast: Broadcast, part: Part, of: u32) {

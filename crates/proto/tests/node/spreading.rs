@@ -119,6 +119,27 @@ fn a_relay_that_knows_few_members_keeps_a_broadcast_from_none() {
 }
 
 #[test]
+fn a_relay_that_resumes_after_minutes_repeats_no_broadcast() {
+    let mut world = World::joined(2, &Config::lan());
+    let mut arrives = |number, pause| {
+        let first = Part::place_of("n1");
+        let (part, mut body) = (Part { first, last: first }, Vec::new());
+        let spread = Spread { ticket: 9, part, origin: "n0", number, payload: b"x" };
+        Native::Spread(spread).encode(&mut body);
+        world.run(Duration::from_secs(pause));
+        world.events.clear();
+        world.inject(1, address(0), &body);
+        !received(&world, b"x").is_empty()
+    };
+    assert!(arrives(u64::MAX, 0) && arrives(1, 0) && arrives(0, 19), "broadcasts may overtake");
+    for number in 2..40 {
+        assert!(arrives(number, number % 7 * 8));
+        assert!(!arrives(u64::MAX, 0) && !arrives(number / 2, 1), "{number}");
+    }
+    assert!(arrives(1 << 63, 0), "the origin has restarted");
+}
+
+#[test]
 fn only_mingle_nodes_receive_broadcasts() {
     let config = Config::lan();
     let mut world = World::new(3, &config);
