@@ -51,8 +51,13 @@ impl Feed {
         }
     }
 
+    /// Returns the time of the next acknowledgement on a fast link.
+    pub(crate) fn due(&self) -> Option<Instant> {
+        self.wait.filter(|_| !self.pushes.is_empty()).map(|(since, timeout)| since + timeout)
+    }
+
     pub(crate) fn deadline(&self) -> Option<Instant> {
-        let ((since, timeout), &(_, size)) = self.wait.zip(self.pushes.front())?;
-        Some(since + timeout + BYTE_TIME * u32::try_from(size).ok()?)
+        let &(_, size) = self.pushes.front()?;
+        Some(self.due()? + BYTE_TIME * u32::try_from(size).ok()?)
     }
 }

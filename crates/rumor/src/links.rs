@@ -137,6 +137,11 @@ impl Links {
         self.links.iter().any(|link| link.peer.0 == peer && link.is_silent)
     }
 
+    /// Returns the neighbours with pushes on a stream, and when a fast link acknowledges the next one.
+    pub(crate) fn feeds(&self) -> impl Iterator<Item = (SocketAddr, Instant)> {
+        self.links.iter().filter_map(|link| Some((link.peer.0, link.feed.due()?)))
+    }
+
     pub(crate) fn acknowledged(&self, peer: SocketAddr) -> Option<u64> {
         self.links.iter().find(|link| link.peer.0 == peer)?.acknowledged
     }

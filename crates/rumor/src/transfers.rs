@@ -42,6 +42,8 @@ pub(crate) struct Transfer {
     pub(crate) answered: Option<Instant>,
     /// `true` if nearby peers have been told to wait for it.
     pub(crate) is_shared: bool,
+    /// `true` if its source has left or failed. It may still resume.
+    pub(crate) is_orphaned: bool,
     moved: Instant,
     /// The time that the stream needs to open and to gain speed.
     startup: Duration,
@@ -78,7 +80,7 @@ const TRICKLE: u64 = 4096;
 
 impl Transfer {
     pub(crate) fn is_stalled(&self, now: Instant) -> bool {
-        now.since(self.moved) >= STALL + self.startup
+        now.since(self.moved) >= self.startup + if self.is_orphaned { BRIEF } else { STALL }
     }
 
     /// Returns `true` if it has run for more than a moment, and is not about to end.
@@ -151,6 +153,7 @@ impl Transfers {
             began: now,
             answered: None,
             is_shared: false,
+            is_orphaned: false,
             moved: now,
             startup: 6 * rtt,
             gain: 0,

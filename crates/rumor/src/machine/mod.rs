@@ -307,6 +307,7 @@ impl Machine {
         self.has_new_tree |=
             self.peers.add(address) || (peer.version, peer.zone) != (version, zone);
         (peer.version, peer.zone) = (version, zone);
+        self.transfers.get_mut(address).into_iter().for_each(|it| it.is_orphaned = false);
     }
 
     fn version(&self, peer: SocketAddr) -> Version {
@@ -323,6 +324,7 @@ impl Machine {
         self.has_new_tree = true;
         self.directory.remove(&peer);
         self.pulls.take(peer);
+        self.transfers.get_mut(peer).into_iter().for_each(|it| it.is_orphaned = true);
         self.note_run(peer, None);
         for holders in self.confirmed.values_mut() {
             holders.remove(&peer);

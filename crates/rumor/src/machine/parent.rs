@@ -74,15 +74,23 @@ impl Machine {
         }
     }
 
-    /// Returns the parent and the gateways that owe an answer, each with the time of its next check.
+    /// Returns the peers that owe an answer, each with the time of its next check.
     fn doubtful(&self) -> impl Iterator<Item = (SocketAddr, Instant)> {
         let owes = |peer: &SocketAddr| self.directory.get(peer).is_some_and(|it| it.unanswered > 0);
         let gateways = self.to_revisit[0].iter().copied().filter(owes);
-        let all =
-            self.parent.filter(|&parent| self.links.is_silent(parent)).into_iter().chain(gateways);
-        all.filter_map(|it| {
-            Some((it, self.directory.get(&it)?.check_at.unwrap_or(Instant::ORIGIN)))
+        let parent = self.parent.filter(|&parent| self.links.is_silent(parent));
+        // Only a probe shows whether a feed is late because of a slow link, which is usual between zones.
+        let fed = self.links.feeds().filter(|&(peer, _)| !self.distances().is_in_other_zone(peer));
+        let all = parent.into_iter().chain(gateways).map(|it| (it, Instant::ORIGIN)).chain(fed);
+        all.filter_map(|(it, due)| {
+            Some((it, self.directory.get(&it)?.check_at.map_or(due, |at| at.max(due))))
         })
+    }
+
+    /// Returns `true` if a neighbour answers neither its feed nor probes.
+    pub(super) fn has_dead_feed(&self) -> bool {
+        let unanswered = |peer| self.directory.get(&peer).map_or(0, |it| it.unanswered);
+        self.links.feeds().any(|(peer, _)| unanswered(peer) >= UNREACHABLE)
     }
 
     pub(super) fn tree_deadline(&self) -> Option<Instant> {

@@ -58,7 +58,7 @@ impl Machine {
         let (now, count) = (self.now(), self.replica.seen().count());
         self.update_tree();
         self.record(None);
-        if self.links.expire(now) {
+        if self.links.expire(now) || self.has_dead_feed() {
             self.raise_alarm(count);
         }
         let distances = Distances { directory: &self.directory, own: self.zone, usual: self.rtt };

@@ -111,6 +111,20 @@ fn a_value_of_any_length_arrives_at_once() {
 }
 
 #[test]
+fn a_feed_to_a_silent_peer_does_not_wait_for_the_slowest_link() {
+    for silent in 1..12 {
+        let mut cluster = Cluster::new(12);
+        cluster.put(0, "first", 1);
+        cluster.run(3 * IDLE);
+        cluster.machines.iter_mut().for_each(|machine| machine.due.probe = machine.now() + HOUR);
+        cluster.cut_off = Some(silent);
+        let id = cluster.put(0, "large", 60_000);
+        cluster.run(300 * STEP);
+        assert_eq!(cluster.holders(id), 11, "without {silent}");
+    }
+}
+
+#[test]
 fn a_silent_peer_delays_only_the_first_write_for_the_others() {
     for silent in 1..30 {
         let mut cluster = Cluster::new(30);

@@ -141,3 +141,14 @@ fn a_first_sync_reports_its_state() {
         (FirstSync::Complete, None, None)
     );
 }
+
+#[test]
+fn a_download_from_a_removed_peer_does_not_delay_the_others() {
+    let mut download = Download::new(&[10_000, 100_000]);
+    while download.bytes < 100_000 {
+        download.step();
+    }
+    download.speeds[0] = 0;
+    download.machines[0].remove_peer(download.asked[0]);
+    assert!(download.until("large") < 3);
+}
