@@ -3,6 +3,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use mingle::join::Census;
 use mingle_store::FirstSync;
 
 use super::{Script, Workload, ensure};
@@ -29,7 +30,10 @@ impl Workload for LargeWrites {
         for member in members.iter().filter(|_| members.len() > 1) {
             let status = member.store().status();
             let is_done = status.first_sync == FirstSync::Complete && status.lag.is_zero();
-            ensure!(is_done, "{} is still syncing: {status:?}", member.name());
+            // A first sync waits for a dead member that had further writes, until that is removed.
+            let may_wait = status.first_sync == FirstSync::Receiving
+                && Census::local(&member.node).missing().next().is_some();
+            ensure!(is_done || may_wait, "{} is still syncing: {status:?}", member.name());
         }
         Ok(())
     }
