@@ -98,7 +98,7 @@ impl Core {
         mut flushes: Flushes,
     ) {
         let (cluster, mut order) = (&self.cluster, Order::open(&self.cluster).await);
-        loop {
+        let done = loop {
             // Other tasks of this thread get their turn, even during a flood of events.
             consume_budget().await;
             tokio::select! {
@@ -113,12 +113,16 @@ impl Core {
                     let Some(item) = item else { return };
                     self.take_batches(item, &mut batches, &mut order, &flushes).await;
                 }
-                Some(done) = flushes.recv() => {
-                    cluster.serf().call(&cluster.node, |serf, _| serf.release_events()).await;
-                    self.pass_on(None, &mut heard).await;
-                    drop(done);
-                }
+                Some(done) = flushes.recv() => break done,
             }
+        };
+        // The node is about to stop, and a sender must not count a later event as delivered.
+        drop((batches, unstamped));
+        cluster.serf().call(&cluster.node, |serf, _| serf.release_events()).await;
+        self.pass_on(None, &mut heard).await;
+        drop(done);
+        while let Some(first) = heard.next().await {
+            self.pass_on(Some(first), &mut heard).await;
         }
     }
 
