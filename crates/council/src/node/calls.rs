@@ -165,7 +165,7 @@ async fn give_up(node: &Node) -> Error {
 async fn watch_quorum(node: &Node) -> Error {
     // Counting rounds instead of time keeps a pause of this process from looking like a partition.
     let (mut since, mut silence) = (Instant::now(), Duration::ZERO);
-    let mut waited = Duration::ZERO;
+    let (mut waited, mut version) = (Duration::ZERO, None);
     while waited < DECISION || waited < DECISION + node.voter_allowance().min(DECISION) {
         if *node.stopped.borrow() {
             return Error::Closed;
@@ -183,7 +183,9 @@ async fn watch_quorum(node: &Node) -> Error {
             }
         };
         let missing = node.locator.silent_since(&roster, since);
-        if 2 * missing.len() < roster.voters.len() {
+        // A new voter has not been asked yet.
+        let has_changed = version.replace(roster.version).is_some_and(|old| old != roster.version);
+        if has_changed || 2 * missing.len() < roster.voters.len() {
             (since, silence) = (Instant::now(), Duration::ZERO);
         } else if silence >= PATIENCE {
             let (unable, silent): (Vec<_>, Vec<_>) =
