@@ -22,6 +22,7 @@ use mingle_proto::Instant;
 use crate::clock::millis;
 use crate::codec::{Malformed, get_number, get_word, put_bytes, put_number, put_word};
 use crate::guess::{Guess, Life};
+use crate::origins::Origins;
 use crate::removed::Interval;
 use crate::seen::MAX_COUNT;
 use crate::{Encoded, Id, Item, MAX_WRITERS, Origin, Replica, Stamp, Writer};
@@ -65,6 +66,15 @@ pub(crate) struct Delta {
     pub(crate) writers: usize,
 }
 
+/// Consecutive writes of one writer, as one part of a delta.
+#[derive(Clone, Copy)]
+pub(crate) struct Span {
+    /// The write that the receiver must have. The receiver also has all others up to `after`.
+    pub(crate) base: Id,
+    pub(crate) after: Id,
+    pub(crate) last: Id,
+}
+
 /// Encodes all writes after those in `lacking`. Stops early if they take more than `room` bytes.
 pub(crate) fn encode(
     replica: &Replica,
@@ -72,22 +82,32 @@ pub(crate) fn encode(
     format: Format,
     room: usize,
 ) -> Option<Encoded> {
+    let span = |&after: &Id| Span { base: after, after, last: replica.seen().last(after.writer) };
+    encode_spans(replica, lacking.iter().map(span), format, room)
+}
+
+pub(crate) fn encode_spans(
+    replica: &Replica,
+    spans: impl ExactSizeIterator<Item = Span>,
+    format: Format,
+    room: usize,
+) -> Option<Encoded> {
     let (mut delta, mut writers) = (Encoded::default(), BTreeMap::new());
     let fits = |delta: &Encoded| (delta.size() <= room).then_some(());
-    if format == Format::V2 && !lacking.is_empty() {
+    if format == Format::V2 && spans.len() > 0 {
         delta.frame.extend(MARK.iter().chain(&[2]));
     }
-    for &after in lacking {
+    for Span { base, after, last: end } in spans {
         let out = &mut delta.frame;
-        after.encode(out);
-        put_number(replica.seen().last(after.writer).number - after.number, out);
-        if let Some(origin) = replica.origin(after.writer).filter(|_| after.number == 0) {
+        base.encode(out);
+        put_number(end.number - base.number, out);
+        if let Some(origin) = replica.origin(base.writer).filter(|_| base.number == 0) {
             put_bytes(origin.node.as_bytes(), out);
             put_bytes(origin.topic.as_bytes(), out);
         }
-        let (mut number, mut stamp) = (after.number, 0);
+        let (mut number, mut stamp) = (base.number, 0);
         let hidden = replica.hidden.after(after).take_while(|_| format == Format::V2);
-        for item in in_order(replica.after(after), hidden) {
+        for item in in_order(replica.after(after), hidden).take_while(|item| item.id <= end) {
             let out = &mut delta.frame;
             put_number(item.id.number - number, out);
             put_number(item.stamp.0.wrapping_sub(stamp), out);
@@ -101,8 +121,9 @@ pub(crate) fn encode(
             (number, stamp) = (item.id.number, item.stamp.0);
         }
         delta.frame.push(0);
-        number = after.number;
-        for Interval { first, last, cause } in replica.removed.caused_after(after) {
+        number = base.number;
+        let intervals = replica.removed.caused_after(after).take_while(|it| it.cause <= end);
+        for Interval { first, last, cause } in intervals {
             fits(&delta)?;
             let out = &mut delta.frame;
             put_number(cause.number - number + 1, out);
@@ -123,7 +144,7 @@ pub(crate) fn encode(
 }
 
 /// Merges two sequences that are ordered by id.
-fn in_order<'a>(
+pub(crate) fn in_order<'a>(
     one: impl Iterator<Item = &'a Arc<Item>>,
     other: impl Iterator<Item = &'a Arc<Item>>,
 ) -> impl Iterator<Item = &'a Arc<Item>> {
@@ -144,16 +165,19 @@ pub(crate) enum Source {
 }
 
 /// Decodes a delta. It consumes the bytes as it goes, so that their pieces can be freed.
+///
+/// With `salvaged`, the delta may build on writes that were lost with a part of its file.
 pub(crate) fn decode(
     replica: &Replica,
     bytes: &mut dyn Buf,
     source: Source,
+    salvaged: Option<&Origins>,
 ) -> Result<Delta, MergeError> {
     let (format, first) = read_start(bytes)?;
     let bytes = &mut first.as_slice().chain(bytes);
     let (writers, delta) =
         (Vec::new(), Delta { writers: replica.seen().writers(), ..Delta::default() });
-    let mut decoder = Decoder { replica, bytes, format, source, writers, delta };
+    let mut decoder = Decoder { replica, bytes, format, source, salvaged, writers, delta };
     let (mut heads, mut count) = (BTreeMap::new(), replica.seen().count());
     while decoder.bytes.has_remaining() {
         let last = decoder.part()?;
@@ -170,7 +194,7 @@ pub(crate) fn decode(
     }
     let is_written =
         |id: Id| replica.seen().contains(id) || heads.get(&id.writer) >= Some(&id.number);
-    check(decoder.delta.removed.iter().all(|interval| is_written(interval.last)))?;
+    check(salvaged.is_some() || decoder.delta.removed.iter().all(|it| is_written(it.last)))?;
     Ok(decoder.delta)
 }
 
@@ -190,6 +214,7 @@ struct Decoder<'a> {
     bytes: &'a mut dyn Buf,
     format: Format,
     source: Source,
+    salvaged: Option<&'a Origins>,
     /// The writers of intervals, by index.
     writers: Vec<Writer>,
     delta: Delta,
@@ -200,11 +225,15 @@ impl Decoder<'_> {
     fn part(&mut self) -> Result<Id, MergeError> {
         let after = Id::get(self.bytes)?;
         let last = after.plus(self.number()?)?;
-        check(after < last && self.replica.seen().contains(after))?;
+        check(after < last && (self.replica.seen().contains(after) || self.salvaged.is_some()))?;
         let origin = if after.number == 0 {
             Arc::new(Origin { node: self.name()?, topic: self.name()? })
+        } else if let Some(origin) = self.replica.origin(after.writer) {
+            Arc::clone(origin)
         } else {
-            Arc::clone(self.replica.origin(after.writer).ok_or(Malformed)?)
+            // Entries can do without the name of their writer, but messages need their topic.
+            let unknown = || Arc::new(Origin { node: "".into(), topic: "".into() });
+            self.salvaged.ok_or(Malformed)?.get(after.writer).cloned().unwrap_or_else(unknown)
         };
         self.items(after, last, &origin)?;
         self.intervals(after, last)?;

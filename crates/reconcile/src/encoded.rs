@@ -31,6 +31,15 @@ impl Encoded {
         self.head = head;
     }
 
+    /// Puts bytes at the end.
+    pub fn append(&mut self, other: Self) {
+        self.frame.extend(other.head);
+        let start = self.frame.len();
+        self.frame.extend(other.frame);
+        self.items.extend(other.items.into_iter().map(|(key, item)| (start + key, item)));
+        self.shared += other.shared;
+    }
+
     /// Returns all bytes in order. Most slices are short, so write them through a buffer.
     pub fn slices(&self) -> impl Iterator<Item = &[u8]> {
         (0..=self.items.len()).flat_map(|index| self.slices_up_to(index))

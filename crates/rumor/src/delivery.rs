@@ -144,6 +144,14 @@ impl Filter {
         self.marks.entry(reserved.writer).or_default().saved = reserved.number;
     }
 
+    /// Restores a mark, unless a later one is known.
+    pub(crate) fn raise(&mut self, mark: StoredMark) {
+        let known = self.marks.get(&mark.reserved.writer).map(|it| (it.reserved, it.done));
+        if known < Some((mark.reserved.number, mark.done)) {
+            self.restore(mark);
+        }
+    }
+
     pub(crate) fn restore(&mut self, StoredMark { reserved, done }: StoredMark) {
         let Id { writer, number, .. } = reserved;
         let mark =

@@ -2,17 +2,18 @@
 //!
 //! The file starts with [`MAGIC`] and a version byte, and continues with [records](crate::records).
 //! Each has the wall clock, the age of the file by monotonic clocks, marks of the duplicate filter
-//! with their count in front, and a delta. Times are in milliseconds. The first record is the
+//! with their count in front, and a delta. Times are in milliseconds. The first save is the
 //! snapshot. In version 1, deltas have version 1 too, and the age includes downtimes.
 
 use std::time::Duration;
 
 use bytes::Buf;
 use mingle_reconcile::codec::{get_number, put_number};
-use mingle_reconcile::{Encoded, Id, MergeError, Replica, Seen};
+use mingle_reconcile::{Encoded, Id, MergeError, Replica, Salvage, Seen};
 
+use crate::Pieces;
 use crate::delivery::{Filter, StoredMark};
-use crate::{Pieces, records};
+use crate::records::{self, CHUNK, HAS_NEXT, HAS_PREVIOUS};
 
 const MAGIC: &[u8] = b"mingle replica\n";
 const VERSION: u8 = 2;
@@ -20,6 +21,9 @@ const VERSION: u8 = 2;
 const SLACK: usize = 1 << 20;
 /// The milliseconds by which the wall clock must jump for the file to note it.
 const JUMP: u64 = 1000;
+/// The milliseconds after the last append at which an empty record follows. Until then, damage to that
+/// append would pass as the result of a power cut.
+const SEAL: u64 = 30_000;
 
 /// Bytes that the driver must write and sync.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,6 +43,8 @@ pub struct SharedSave {
     pub bytes: Encoded,
     /// `true` if they replace the file, which must happen atomically. Otherwise they are appended.
     pub replaces: bool,
+    /// About the bytes that a new file with the same entries would take.
+    pub snapshot_size: usize,
 }
 
 /// The reason why a file was not restored completely.
@@ -81,6 +87,8 @@ pub(crate) struct Journal {
     /// `true` if an orderly stop should end the file with an empty record. That notes the time, and
     /// keeps damage of the record before from passing as an interrupted append.
     needs_end: bool,
+    /// The uptime at which an empty record must follow the last append.
+    seal: Option<u64>,
     is_closed: bool,
     /// The bytes of an interrupted append that the file had at the start.
     torn: usize,
@@ -105,7 +113,8 @@ impl Journal {
         let jump = wall_offset(replica).wrapping_sub(self.wall_offset).cast_signed();
         let has_times = replica.next_expiry().is_some() || replica.guesses() > 0;
         let has_jumped = has_times && jump.unsigned_abs() > JUMP;
-        let is_ending = self.is_closed && self.needs_end;
+        let is_ending =
+            (self.is_closed && self.needs_end) || self.seal.is_some_and(|at| at <= uptime(replica));
         self.writing.is_none() && (has_news || has_jumped || is_ending || self.is_outdated)
     }
 
@@ -117,18 +126,19 @@ impl Journal {
         let longest = longest(replica.encoded_bytes() + self.overhead, replica.limit());
         let length = self.length.filter(|_| self.corrections == replica.corrections());
         let append = length.and_then(|length| {
-            let (heads, delta) = changes(replica, &self.saved);
-            (length + delta.size() <= longest).then_some((heads, delta))
+            let (heads, deltas) = changes(replica, &self.saved);
+            let size: usize = deltas.iter().map(Encoded::size).sum();
+            (length + size <= longest).then_some((heads, deltas))
         });
         let replaces = append.is_none();
-        let (heads, mut bytes) = append.unwrap_or_else(|| {
+        let (heads, deltas) = append.unwrap_or_else(|| {
             filter.mark_all_unsaved();
             changes(replica, &Seen::default())
         });
         let marks = filter.take_unsaved();
         self.needs_end = !self.is_closed || (!replaces && (heads.len() + marks.len() > 0));
-        bytes.prepend(self.times_and_marks(replica, &marks));
-        records::seal(&mut bytes);
+        self.seal = (!replaces && !heads.is_empty()).then(|| uptime(replica) + SEAL);
+        let mut bytes = self.records(replica, &marks, deltas);
         if replaces {
             bytes.prepend([MAGIC, &[VERSION]].concat());
             self.overhead = bytes.size().saturating_sub(replica.encoded_bytes());
@@ -138,12 +148,28 @@ impl Journal {
         (self.wall_offset, self.is_outdated) = (wall_offset(replica), false);
         (self.returns, self.expiries) = (replica.returns(), replica.expiries());
         self.writing = Some((heads, marks));
-        SharedSave { bytes, replaces }
+        SharedSave { bytes, replaces, snapshot_size: replica.encoded_bytes() + self.overhead }
     }
 
-    fn times_and_marks(&self, replica: &Replica, marks: &[StoredMark]) -> Vec<u8> {
+    fn records(&self, replica: &Replica, marks: &[StoredMark], deltas: Vec<Encoded>) -> Encoded {
+        let count = deltas.len();
+        let records = deltas.into_iter().enumerate().map(|(index, mut record)| {
+            let (bits, marks) = if index == 0 { (0, marks) } else { (HAS_PREVIOUS, &[][..]) };
+            let bits = if index + 1 < count { bits | HAS_NEXT } else { bits };
+            record.prepend(self.times_and_marks(replica, bits, marks));
+            records::seal(&mut record);
+            record
+        });
+        let joined = records.reduce(|mut all, record| {
+            all.append(record);
+            all
+        });
+        joined.expect("even an empty delta has a chunk")
+    }
+
+    fn times_and_marks(&self, replica: &Replica, bits: u64, marks: &[StoredMark]) -> Vec<u8> {
         let mut out = Vec::new();
-        put_number(replica.now().wall, &mut out);
+        put_number(replica.now().wall | bits, &mut out);
         put_number(uptime(replica).wrapping_add(self.age_offset), &mut out);
         put_number(marks.len() as u64, &mut out);
         for mark in marks {
@@ -174,11 +200,11 @@ fn longest(snapshot: usize, limit: usize) -> usize {
     (2 * snapshot + SLACK).min(limit).max(snapshot + snapshot / 8 + 4096)
 }
 
-/// Returns the last write of each writer that `base` lacks, and a delta of them.
-fn changes(replica: &Replica, base: &Seen) -> (Vec<Id>, Encoded) {
+/// Returns the last write of each writer that `base` lacks, and the deltas of them.
+fn changes(replica: &Replica, base: &Seen) -> (Vec<Id>, Vec<Encoded>) {
     let heads: Vec<Id> = replica.seen().since(base.count()).map(|(_, last)| last).collect();
     let lacking: Vec<Id> = heads.iter().map(|last| base.last(last.writer)).collect();
-    (heads, replica.save_shared(&lacking))
+    (heads, replica.save_in_chunks(&lacking, CHUNK))
 }
 
 /// Reading.
@@ -209,8 +235,8 @@ impl Journal {
             rest
         };
         let (rest, is_torn) = (file.size() - end, records::is_torn(&from(end).into_vec()));
-        let (stopped, age) =
-            times(&mut from(last + records::HEADER)).map_err(|_| RestoreError::Damaged)?;
+        let Times { wall: stopped, age, .. } =
+            Times::read(&mut from(last + records::HEADER)).map_err(|_| RestoreError::Damaged)?;
         self.age_offset = age.wrapping_sub(uptime(replica));
         self.wall_offset = wall_offset(replica);
         let is_whole = self.replay(&mut file.take(end), age, replica, filter).is_ok() && is_torn;
@@ -220,7 +246,7 @@ impl Journal {
         // The records know nothing of this downtime, so they are replaced if it matters.
         self.needs_end = replica.next_expiry().is_some() || replica.guesses() > 0;
         let is_current = is_whole && rest == 0 && version == VERSION && !self.needs_end;
-        self.length = is_current.then_some(length);
+        self.length = (is_current && !self.is_outdated).then_some(length);
         replica.resume(stopped);
         self.expiries = replica.expiries();
         if is_whole { Ok(()) } else { Err(RestoreError::Damaged) }
@@ -234,24 +260,65 @@ impl Journal {
         replica: &mut Replica,
         filter: &mut Filter,
     ) -> Result<(), MergeError> {
-        let mut overhead = None;
+        let (mut snapshot, mut overhead) = (0, None);
         while let Some((length, _)) = records::read_header(file) {
-            let record = &mut (&mut *file).take(length);
-            let (_wall, then) = times(record)?;
-            for _ in 0..get_number(record)? {
-                filter
-                    .restore(StoredMark { reserved: Id::get(record)?, done: get_number(record)? });
+            let (record, before) = (&mut (&mut *file).take(length), replica.count());
+            let times = Times::read(record)?;
+            read_marks(record, |mark| filter.restore(mark))?;
+            replica.replay(record, Duration::from_millis(age.saturating_sub(times.age)))?;
+            // Versions before mingle 0.6 put any number of entries under one checksum.
+            self.is_outdated |=
+                times.bits == 0 && length > 2 * CHUNK && replica.count() > before + 1;
+            snapshot += records::HEADER + length;
+            if times.bits & HAS_NEXT == 0 {
+                self.overhead =
+                    *overhead.get_or_insert(snapshot.saturating_sub(replica.encoded_bytes()));
             }
-            replica.replay(record, Duration::from_millis(age.saturating_sub(then)))?;
-            self.overhead = *overhead.get_or_insert(length.saturating_sub(replica.encoded_bytes()));
         }
         Ok(())
     }
 }
 
-/// Reads the wall clock and the age of a record.
-fn times(record: &mut impl Buf) -> Result<(u64, u64), MergeError> {
-    Ok((get_number(record)?, get_number(record)?))
+/// Reads all intact records of a corrupt file, and returns the number of other bytes.
+pub(crate) fn salvage(
+    file: &[u8],
+    replica: &Replica,
+    filter: &mut Filter,
+    salvage: &mut Salvage,
+) -> usize {
+    let last = records::intact(file).last().and_then(|(_, mut last)| Times::read(&mut last).ok());
+    let Some(Times { wall: stopped, age, .. }) = last else { return file.len() };
+    let mut read = |mut record: &[u8]| {
+        let since = Duration::from_millis(age.saturating_sub(Times::read(&mut record)?.age));
+        read_marks(&mut record, |mark| filter.raise(mark))?;
+        replica.salvage(salvage, &mut record, since, stopped)
+    };
+    let readable = records::intact(file).filter(|(_, record)| read(record).is_ok());
+    let bytes: usize = readable.map(|(_, record)| records::HEADER + record.len()).sum();
+    file.len().saturating_sub(MAGIC.len() + 1 + bytes)
+}
+
+/// The start of a record.
+struct Times {
+    wall: u64,
+    /// The place of the record in its save.
+    bits: u64,
+    age: u64,
+}
+
+impl Times {
+    fn read(record: &mut impl Buf) -> Result<Self, MergeError> {
+        let (first, age) = (get_number(record)?, get_number(record)?);
+        let bits = first & (HAS_NEXT | HAS_PREVIOUS);
+        Ok(Self { wall: first - bits, bits, age })
+    }
+}
+
+fn read_marks(record: &mut impl Buf, mut take: impl FnMut(StoredMark)) -> Result<(), MergeError> {
+    for _ in 0..get_number(record)? {
+        take(StoredMark { reserved: Id::get(record)?, done: get_number(record)? });
+    }
+    Ok(())
 }
 
 const fn uptime(replica: &Replica) -> u64 {

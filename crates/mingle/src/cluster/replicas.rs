@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use mingle_rumor::Machine;
 use mingle_wire::Checksum;
@@ -49,6 +50,7 @@ impl Replicator {
 const PUSH_DIALECT: u8 = 3;
 /// The first dialect in which transfers resume, and the tree follows zones.
 const ZONE_DIALECT: u8 = 4;
+const SEED_SEARCH: Duration = Duration::from_secs(10);
 
 /// The link of one replica, whose peers are the members.
 pub(super) struct ClusterLink {
@@ -234,6 +236,13 @@ impl Link for ClusterLink {
         // With the `wan` profile, a suspicion can last for minutes.
         view.iter().any(|member| member.state == State::Suspect)
             || gone.into_iter().any(|(_, entry)| entry.counts())
+    }
+
+    fn is_alone(&self) -> bool {
+        // The node may have lost its list of members too, so its seeds get time to respond.
+        let has_waited = self.shared.clock.now() >= mingle_proto::Instant::ORIGIN + SEED_SEARCH
+            || self.shared.lifetime.seeds.texts().0.is_empty();
+        has_waited && !self.shared.published.live_others().iter().any(|it| supports_messages(it))
     }
 
     async fn listen(self: Arc<Self>, core: &Arc<Core>) {

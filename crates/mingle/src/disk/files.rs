@@ -59,19 +59,26 @@ impl Writes {
 /// The most damaged files to keep. With one more, the node does not start.
 const MAX_DAMAGED: u32 = 9;
 
-pub(super) fn with_suffix(file: &Path, suffix: &str) -> PathBuf {
+pub(crate) fn with_suffix(file: &Path, suffix: &str) -> PathBuf {
     let mut path = file.to_owned();
     path.as_mut_os_string().push(suffix);
     path
 }
 
+/// Returns the paths for damaged copies of a file.
+pub(crate) fn asides(file: &Path) -> impl Iterator<Item = PathBuf> {
+    (1..=MAX_DAMAGED).map(|n| with_suffix(file, &format!(".damaged-{n}")))
+}
+
+/// Returns the first of those that is free. The caller has a lock, so no other node takes it.
+pub(crate) fn free_aside(file: &Path) -> Result<PathBuf, StartError> {
+    let free = asides(file).find(|name| files::link_metadata(name).is_err());
+    free.ok_or_else(|| StartError::StateDamaged { file: file.to_owned(), aside: MAX_DAMAGED })
+}
+
 /// Renames a damaged file, and returns its new path.
 pub(crate) fn set_aside(file: &Path) -> Result<PathBuf, StartError> {
-    let mut names = (1..=MAX_DAMAGED).map(|n| with_suffix(file, &format!(".damaged-{n}")));
-    // The caller has a lock, so no other node creates this file in the meantime.
-    let free = names.find(|name| files::link_metadata(name).is_err());
-    let too_many = || StartError::StateDamaged { file: file.to_owned(), aside: MAX_DAMAGED };
-    let (aside, folder) = (free.ok_or_else(too_many)?, folder_of(file));
+    let (aside, folder) = (free_aside(file)?, folder_of(file));
     let renamed = durable::rename_all([(file.to_owned(), aside.clone())]);
     renamed.map(|()| aside).map_err(|error| refused(folder, &error))
 }

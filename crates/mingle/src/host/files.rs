@@ -248,6 +248,20 @@ const fn real_identity(_: &Path) -> Option<String> {
     None
 }
 
+/// Returns the bytes that this process can still write to the disk of a folder, if the system tells.
+#[cfg(unix)]
+pub(crate) fn free_space(folder: &Path) -> Option<u64> {
+    let disk = simulation().is_none().then(|| rustix::fs::statvfs(folder).ok())??;
+    // Only root may use the reserved blocks.
+    let blocks = if rustix::process::geteuid().is_root() { disk.f_bfree } else { disk.f_bavail };
+    (disk.f_blocks > 0).then(|| blocks.saturating_mul(disk.f_frsize))
+}
+
+#[cfg(not(unix))]
+pub(crate) const fn free_space(_: &Path) -> Option<u64> {
+    None
+}
+
 /// Returns the paths in a folder, in any order.
 pub(crate) fn list(folder: &Path) -> io::Result<Vec<PathBuf>> {
     match simulation() {

@@ -17,6 +17,7 @@ use tokio::sync::futures::OwnedNotified;
 use tokio::time::{Instant, timeout, timeout_at};
 use tracing::warn;
 
+use super::salvage::Damage;
 use super::watchers::Watchers;
 use super::{HoldError, file, first_sync, writers};
 use crate::error::StartError;
@@ -75,6 +76,7 @@ pub(crate) struct State {
     pub(super) disk_errors: u64,
     /// The start of the write to the file that is in progress.
     pub(super) saving_since: Option<Instant>,
+    pub(super) damage: Damage,
     pub(super) watchers: Watchers,
 }
 
@@ -97,7 +99,8 @@ impl Core {
         let mut machine = Machine::new(replica, random()?, room);
         machine.enable_transfers();
         let file = folder.map(|folder| folder.join(format!("{name}.replica")));
-        let damaged = file.as_ref().map_or(Ok(None), |file| file::load(file, &mut machine))?;
+        let loaded = file.as_ref().map(|file| file::load(file, &mut machine)).transpose()?;
+        let (damaged, damage) = loaded.unwrap_or_default();
         if let Some(file) = &file {
             writers::take_over(file, machine.replica_mut());
             first_sync::restore(file, &mut machine);
@@ -110,6 +113,7 @@ impl Core {
             disk_error: None,
             disk_errors: 0,
             saving_since: None,
+            damage,
             watchers: Watchers::default(),
         });
         let (name, stopped, changed) = (name.to_owned(), Flag::new(), Arc::default());
@@ -247,6 +251,14 @@ fn now(clock: &Clock) -> Now {
 type Facts = (u64, bool, (FirstSync, bool), Option<mingle_proto::Instant>);
 
 impl State {
+    /// Returns the state of the first sync, which includes the readable writes of a corrupt file.
+    pub(super) fn first_sync(&self) -> FirstSync {
+        match self.machine.first_sync() {
+            FirstSync::Searching if self.machine.has_salvage() => FirstSync::Receiving,
+            other => other,
+        }
+    }
+
     fn progress(&self) -> Facts {
         let machine = &self.machine;
         (

@@ -7,14 +7,26 @@ use mingle_reconcile::Encoded;
 use mingle_rumor::{Machine, Pieces, RestoreError, SharedSave};
 use tracing::{info, warn};
 
+use super::salvage::{self, Damage};
 use super::task::BUFFER;
-use crate::disk::files::{check_file, refused, set_aside};
+use crate::disk::files::{check_file, refused};
 use crate::durable::{Draft, PRIVATE, folder_of};
 use crate::error::StartError;
-use crate::host::files::{File, Open};
+use crate::host::files::{self, File, Open};
+
+/// The bytes that a growing file also leaves for whole blocks, and for the node's other files.
+const SPARE: u64 = 256 << 10;
 
 /// Restores a machine from its file. Returns the new path of the file if it was damaged.
-pub(super) fn load(file: &Path, machine: &mut Machine) -> Result<Option<PathBuf>, StartError> {
+pub(super) fn load(
+    file: &Path,
+    machine: &mut Machine,
+) -> Result<(Option<PathBuf>, Damage), StartError> {
+    let aside = restore(file, machine)?;
+    Ok((aside, salvage::load(file, machine)?))
+}
+
+fn restore(file: &Path, machine: &mut Machine) -> Result<Option<PathBuf>, StartError> {
     check_file(file)?;
     let content = match read(file) {
         Ok(content) => Some(content),
@@ -44,7 +56,7 @@ pub(super) fn load(file: &Path, machine: &mut Machine) -> Result<Option<PathBuf>
             Err(StartError::StateVersion { file: file.to_owned(), version, known })
         }
         Err(_) => {
-            let kept_as = set_aside(file)?;
+            let kept_as = salvage::set_aside(file)?;
             // The start may still fail, and must not take the readable part along.
             if let Some(rest) = machine.poll_save_shared() {
                 machine.handle_saved(&save(file, &rest));
@@ -73,6 +85,7 @@ fn read(file: &Path) -> io::Result<Pieces> {
 
 /// Writes the bytes, and waits until they are on the disk.
 pub(super) fn save(file: &Path, save: &SharedSave) -> io::Result<()> {
+    check_room(file, save)?;
     if save.replaces {
         let draft = Draft::at(&file.with_extension("tmp"), file, PRIVATE)?;
         write(draft.file(), &save.bytes)?;
@@ -80,6 +93,20 @@ pub(super) fn save(file: &Path, save: &SharedSave) -> io::Result<()> {
     } else {
         append(file, &save.bytes)
     }
+}
+
+/// Fails unless the disk keeps room for the next snapshot. A file that had filled its disk could never
+/// be replaced, even after all entries are removed.
+fn check_room(file: &Path, save: &SharedSave) -> io::Result<()> {
+    let Some(free) = files::free_space(folder_of(file)) else { return Ok(()) };
+    let (size, next) = (save.bytes.size() as u64, save.snapshot_size as u64 + SPARE);
+    let needed = if save.replaces {
+        let old = files::metadata(file).map_or(0, |old| old.bytes);
+        if size <= old { size } else { size + next.saturating_sub(old) }
+    } else {
+        size + next
+    };
+    if needed > free { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) }
 }
 
 /// Opens the file each time, so that it fails if the file was deleted.

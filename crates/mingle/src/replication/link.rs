@@ -44,6 +44,11 @@ pub(crate) trait Link: Send + Sync + 'static {
         false
     }
 
+    /// Returns `true` if no peer is reachable, and none is about to be found.
+    fn is_alone(&self) -> bool {
+        false
+    }
+
     /// Passes packets, requests and the list of peers to the machine, until the replica is closed.
     fn listen(self: Arc<Self>, core: &Arc<Core>) -> impl Future<Output = ()> + Send;
 }

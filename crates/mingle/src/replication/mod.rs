@@ -40,6 +40,7 @@ mod last_writes;
 mod link;
 mod replica_set;
 mod replicator;
+mod salvage;
 mod status;
 mod task;
 mod upload;

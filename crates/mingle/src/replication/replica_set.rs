@@ -78,7 +78,8 @@ impl ReplicaSet {
         let (kept, running) = (Arc::new(kept), Mutex::new(Some(BTreeMap::new())));
         let (opening, runtime) = (().into(), Handle::current());
         let replicas = Self { kept, running, opening, spawn, node, folder, room, runtime };
-        if replicas.kept.lock().machine.replica().count() > 0 {
+        let status = Status::of(&replicas.kept);
+        if status.items > 0 || status.incomplete.is_some() {
             replicas.start_kept();
         }
         replicas

@@ -55,6 +55,11 @@ pub struct Status {
     pub disk_errors: u64,
     /// The new path of the file, if it was found damaged at the start.
     pub damaged: Option<PathBuf>,
+    /// A corrupt file whose writes no peer has replaced, so that entries may be missing or stale.
+    /// Restarts keep this state. Moving that file away accepts the loss.
+    pub incomplete: Option<PathBuf>,
+    /// `true` while the intact writes of that file wait until the node has pulled from all members.
+    pub is_recovering: bool,
 }
 
 impl Status {
@@ -71,7 +76,7 @@ impl Status {
             writers: replica.seen().writers(),
             contacts: state.machine.contacts().count(),
             is_behind: state.machine.is_behind_for_size(),
-            first_sync: state.machine.first_sync(),
+            first_sync: state.first_sync(),
             transfer: state.machine.progress(),
             lag: state
                 .machine
@@ -86,6 +91,8 @@ impl Status {
             disk_error: is_stuck.then_some(io::ErrorKind::TimedOut).or(state.disk_error),
             disk_errors: state.disk_errors,
             damaged: core.damaged.clone(),
+            incomplete: state.damage.pending.iter().chain(&state.damage.incomplete).next().cloned(),
+            is_recovering: !state.damage.pending.is_empty(),
         }
     }
 
@@ -119,11 +126,13 @@ impl Status {
                      delivers no retained messages: {remedy}"
                 )
             }),
-            Fault::Damaged => self.damaged.as_ref().map(|file| {
-                format!(
-                    "the file of {name} was corrupt, and is now {file:?}: check the disk, and \
-                     delete it"
-                )
+            Fault::Damaged => self.incomplete.as_ref().or(self.damaged.as_ref()).map(|file| {
+                let remedy = match (self.is_recovering, &self.incomplete) {
+                    (true, _) => "keep it until the node has pulled from all members",
+                    (false, Some(_)) => "some writes are lost, so restore a backup and move it away",
+                    (false, None) => "check the disk, and delete it",
+                };
+                format!("the file of {name} was corrupt, and is now {file:?}: {remedy}")
             }),
             Fault::Behind => self.is_behind.then(|| {
                 format!(

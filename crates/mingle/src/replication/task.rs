@@ -11,7 +11,7 @@ use tracing::{debug, warn};
 
 use super::download::Downloads;
 use super::feeds::Feeds;
-use super::{Core, Link, Status, file, first_sync, writers};
+use super::{Core, Link, Status, file, first_sync, salvage, writers};
 use crate::host;
 
 /// The pause after a failed write to the file.
@@ -26,7 +26,8 @@ pub(crate) fn spawn(core: &Arc<Core>, link: impl Link) {
             send(core, &link),
             Arc::clone(&link).listen(core),
             save_changes(core),
-            first_sync::track(core, &*link)
+            first_sync::track(core, &*link),
+            salvage::settle(core, &*link)
         );
         writers::leave(core).await;
         drop(link);
@@ -97,7 +98,7 @@ fn on_response(core: &Core, peer: SocketAddr, result: io::Result<Pieces>) {
 /// Logs each problem when it begins.
 fn log_warnings(core: &Core, logged: &mut Vec<String>) {
     // A damaged file was logged when it was found.
-    let warnings = Status { damaged: None, ..Status::of(core) }.warnings();
+    let warnings = Status { damaged: None, incomplete: None, ..Status::of(core) }.warnings();
     for warning in warnings.iter().filter(|warning| !logged.contains(warning)) {
         warn!("{warning}");
     }

@@ -1,4 +1,5 @@
 mod restart;
+mod salvage;
 mod times;
 
 use std::collections::BTreeMap;
@@ -8,6 +9,7 @@ use std::time::Duration;
 use bytes::{Buf, Bytes};
 use mingle_proto::Instant;
 
+pub use self::salvage::Salvage;
 pub use self::times::Learned;
 use crate::clock::{Clock, millis};
 use crate::delta::{self, Delta, Source};
@@ -17,7 +19,7 @@ use crate::origins::Origins;
 use crate::removed::{Interval, Removed};
 use crate::{
     Change, Encoded, Format, Id, Item, MAX_WRITERS, MergeError, Now, Origin, Seen, Stamp, Writer,
-    mix,
+    chunks, mix,
 };
 
 /// One node's copy of a map, or of a set of messages.
@@ -429,7 +431,7 @@ impl Replica {
     }
 
     fn admit(&mut self, delta: &mut dyn Buf, age: Duration) -> Result<(), MergeError> {
-        let delta = delta::decode(self, delta, Source::Peer(age))?;
+        let delta = delta::decode(self, delta, Source::Peer(age), None)?;
         let intervals = Interval::bytes(self.removed.len() + delta.removed.len(), delta.writers);
         let stored = self.bytes() + self.hidden.bytes() + delta.bytes + intervals;
         let excess = stored.saturating_sub(self.hard_limit().max(self.stored_bytes()));
@@ -460,6 +462,14 @@ impl Replica {
     #[must_use]
     pub fn save_shared(&self, lacking: &[Id]) -> Encoded {
         delta::encode(self, lacking, Format::V2, usize::MAX).expect("there is no limit")
+    }
+
+    /// Encodes like [`Replica::save_shared`], as consecutive deltas, so that damage to one of them
+    /// leaves the others readable. All but the last have at least `bytes`, and end soon after.
+    #[must_use]
+    pub fn save_in_chunks(&self, lacking: &[Id], bytes: usize) -> Vec<Encoded> {
+        delta::encode(self, lacking, Format::V2, bytes)
+            .map_or_else(|| chunks::encode(self, lacking, bytes), |whole| vec![whole])
     }
 
     fn apply(&mut self, Delta { heads, items, guesses, removed, .. }: Delta) {

@@ -33,7 +33,7 @@ impl Replica {
     /// Merges a delta that an earlier run saved, `age` before its last one. Call [`Replica::resume`]
     /// after the last one.
     pub fn replay(&mut self, delta: &mut dyn Buf, age: Duration) -> Result<(), MergeError> {
-        self.apply(delta::decode(self, delta, Source::File(age))?);
+        self.apply(delta::decode(self, delta, Source::File(age), None)?);
         self.items.take_touched();
         self.hidden.take_touched();
         Ok(())

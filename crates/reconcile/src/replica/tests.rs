@@ -352,3 +352,42 @@ fn a_hidden_entry_is_dropped_when_its_time_is_over_for_certain() {
     b.advance(Now::new(Instant::from_millis(45_000), HOUR + 45_000));
     assert_eq!((b.guesses(), b.stored_bytes()), (0, b.bytes()));
 }
+
+proptest! {
+    #[test]
+    fn short_chunks_restore_the_same_replica_as_one_delta(
+        steps in vec((0..3_usize, 0..4_u8, 0..12_usize), 0..120), saved in 0..60_usize, bytes in 1..90_usize,
+    ) {
+        let (mut all, mut base) = (replicas::<3>(), Vec::new());
+        let everything = |replica: &Replica| {
+            replica.save(&replica.seen().lacking(&Seen::default().whole_digest()).unwrap())
+        };
+        for (step, (node, action, other)) in steps.into_iter().enumerate() {
+            match action {
+                0 => _ = all[node].remove(&other.to_string()),
+                1 => {
+                    if let Ok([to, from]) = all.get_disjoint_mut([node, other % 3]) {
+                        pull(to, from);
+                    }
+                }
+                _ => _ = all[node].put(&other.to_string(), step.to_string().into(), None)?,
+            }
+            if step == saved {
+                base = everything(&all[0]);
+            }
+        }
+        let [mut whole, mut chunked] = replicas();
+        whole.replay(&mut &base[..], Duration::ZERO)?;
+        chunked.replay(&mut &base[..], Duration::ZERO)?;
+        let lacking = all[0].seen().lacking(&whole.seen().whole_digest()).unwrap();
+        whole.replay(&mut &all[0].save(&lacking)[..], Duration::ZERO)?;
+        let chunks = all[0].save_in_chunks(&lacking, bytes);
+        prop_assert!(chunks.iter().rev().skip(1).all(|chunk| chunk.size() >= bytes));
+        for chunk in chunks {
+            chunked.replay(&mut &chunk.into_vec()[..], Duration::ZERO)?;
+        }
+        prop_assert_eq!(chunked.seen().whole_digest(), all[0].seen().whole_digest());
+        prop_assert!(chunked.items.range(..).eq(whole.items.range(..)));
+        prop_assert!(chunked.removed.iter().eq(whole.removed.iter()));
+    }
+}

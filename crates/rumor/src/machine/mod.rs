@@ -16,7 +16,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use mingle_proto::Instant;
-use mingle_reconcile::{Digest, Id, MAX_WRITERS, Replica, Writer, mix};
+use mingle_reconcile::{Digest, Id, MAX_WRITERS, Replica, Salvage, Writer, mix};
 
 use self::pulling::Nearby;
 pub use self::syncing::FirstSync;
@@ -46,6 +46,7 @@ pub struct Machine {
     replica: Replica,
     filter: Filter,
     journal: Option<Journal>,
+    salvage: Salvage,
     peers: Peers,
     directory: Directory,
     zone: Zone,
@@ -211,6 +212,7 @@ impl Machine {
             replica,
             filter: Filter::default(),
             journal: None,
+            salvage: Salvage::default(),
             peers: Peers::new(mix(secret)),
             directory: Directory::new(),
             zone: Zone::default(),

@@ -8,7 +8,7 @@ use mingle_reconcile::Id;
 use super::{LISTED, Machine};
 use crate::links::Sender;
 use crate::message::Kind;
-use crate::{Cursor, Delivery, Pieces, RestoreError, Save, SharedSave};
+use crate::{Cursor, Delivery, Pieces, RestoreError, Save, SharedSave, journal};
 
 /// The most requests for confirmation that wait. Peers repeat those that are dropped.
 const MAX_OWED: usize = 1024;
@@ -26,6 +26,23 @@ impl Machine {
     pub fn open_file_pieces(&mut self, content: Option<Pieces>) -> Result<(), RestoreError> {
         let journal = self.journal.insert(Default::default());
         content.map_or(Ok(()), |file| journal.restore(file, &mut self.replica, &mut self.filter))
+    }
+
+    /// Reads what is intact in a corrupt file, and returns the number of unreadable bytes. The writes
+    /// after the damage wait for [`Machine::adopt_salvage`].
+    pub fn salvage(&mut self, file: &[u8]) -> usize {
+        journal::salvage(file, &self.replica, &mut self.filter, &mut self.salvage)
+    }
+
+    /// Returns `true` while salvaged writes wait that no peer has sent.
+    #[must_use]
+    pub fn has_salvage(&self) -> bool {
+        self.replica.lacks(&self.salvage)
+    }
+
+    /// Repeats those writes. Call it only after pulling from every peer that may have them.
+    pub fn adopt_salvage(&mut self) {
+        self.replica.adopt(std::mem::take(&mut self.salvage));
     }
 
     /// Returns the number of bytes at the end of the opened file that a crash had left incomplete.
@@ -57,7 +74,7 @@ impl Machine {
 
     /// Returns the next bytes for the file. Pass the result to [`Machine::handle_saved`].
     pub fn poll_save(&mut self) -> Option<Save> {
-        let SharedSave { bytes, replaces } = self.poll_save_shared()?;
+        let SharedSave { bytes, replaces, .. } = self.poll_save_shared()?;
         Some(Save { bytes: bytes.into_vec(), replaces })
     }
 

@@ -4,7 +4,7 @@ use std::fs;
 use std::time::Duration;
 
 use mingle::StartError;
-use mingle_store::{HoldError, OpenError, Store, WriteError};
+use mingle_store::{FirstSync, HoldError, OpenError, Store, WriteError};
 
 use crate::{entries, eventually, node, open};
 
@@ -95,4 +95,56 @@ async fn a_backup_of_a_clean_end_does_not_continue_its_writer() {
     let ours = Store::open(&b, "test").await.unwrap();
     ours.put("3", "").held_by(2).await.unwrap();
     assert_eq!(entries(&theirs), ["1=", "2=", "3="]);
+}
+
+/// Writes 200 entries, closes the store, and flips a bit in the middle of its file.
+async fn corrupt(store: &Store, file: &std::path::Path) {
+    for n in 0..200_u8 {
+        store.put(format!("{n:03}"), vec![b'v'; 500]).await.unwrap();
+    }
+    store.close().await;
+    let mut bytes = fs::read(file).unwrap();
+    bytes[50_000] ^= 1;
+    fs::write(file, bytes).unwrap();
+}
+
+#[tokio::test]
+async fn a_lone_node_keeps_the_intact_entries_and_stays_incomplete_across_restarts() {
+    let folder = tempfile::tempdir().unwrap();
+    let (a, store) = open(node("a").state(folder.path())).await;
+    corrupt(&store, &folder.path().join(FILE)).await;
+    let store = Store::open(&a, "test").await.unwrap();
+    eventually(|| !store.status().is_recovering).await;
+    let kept = store.list("").len();
+    assert!((190..200).contains(&kept), "{kept}");
+    store.remove("199").held_by(1).await.unwrap();
+    a.stop().await;
+    let (_a, store) = open(node("a").state(folder.path())).await;
+    assert_eq!(store.list("").len(), kept - 1);
+    assert!(store.status().warnings()[0].contains("some writes are lost"));
+    fs::remove_file(store.status().incomplete.unwrap()).unwrap();
+    eventually(|| store.status().warnings().is_empty()).await;
+}
+
+#[tokio::test]
+async fn the_intact_entries_wait_for_a_missing_member_that_has_removed_one() {
+    let (ours, theirs) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (b, copy) = open(node("b").state(theirs.path())).await;
+    let (a, store) = open(node("a").state(ours.path()).seeds([b.local_addr()])).await;
+    store.barrier().held_by(2).await.unwrap();
+    corrupt(&store, &ours.path().join(FILE)).await;
+    a.stop().await;
+    copy.remove("199").held_by(1).await.unwrap();
+    b.stop().await;
+    for _ in 0..2 {
+        let (a, store) = open(node("a").state(ours.path())).await;
+        store.barrier().held_by(1).await.unwrap();
+        let status = store.status();
+        assert!(status.is_recovering && status.first_sync == FirstSync::Receiving, "{status:?}");
+        a.stop().await;
+    }
+    let (a, store) = open(node("a").state(ours.path())).await;
+    let (_b, copy) = open(node("b").state(theirs.path()).seeds([a.local_addr()])).await;
+    eventually(|| store.status().incomplete.is_none()).await;
+    assert_eq!((store.list("").len(), entries(&store)), (199, entries(&copy)));
 }

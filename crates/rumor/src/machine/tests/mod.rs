@@ -1,3 +1,4 @@
+mod damage;
 mod history;
 mod pushing;
 mod transfers;
