@@ -14,8 +14,8 @@ use crate::durable::{Draft, PRIVATE, folder_of};
 use crate::error::StartError;
 use crate::host::files::{self, File, Open};
 
-/// The bytes that a growing file also leaves for whole blocks, and for the node's other files.
-const SPARE: u64 = 256 << 10;
+/// The bytes that a growing file also leaves free, because files take whole blocks.
+const SPARE: u64 = 16 << 10;
 
 /// Restores a machine from its file. Returns the new path of the file if it was damaged.
 pub(super) fn load(

@@ -1,7 +1,7 @@
 //! Recovers from a corrupt file, which is set aside as `NAME.replica.damaged-N`.
 //!
 //! An empty marker beside it keeps the state across restarts: `*.pending` while readable writes wait
-//! for the peers, and `*.incomplete` if no peer could replace the rest. An operator ends both states by
+//! for the peers, and `*.incomplete` if no peer could replace the rest. An operator accepts that loss by
 //! moving the corrupt file away.
 
 use std::io;
@@ -34,6 +34,8 @@ pub(super) struct Damage {
 /// Renames a corrupt file, and returns its new path.
 pub(super) fn set_aside(file: &Path) -> Result<PathBuf, StartError> {
     let aside = files::free_aside(file)?;
+    // An earlier file of this name may have left its marker.
+    let _ = disk::remove(&with_suffix(&aside, INCOMPLETE));
     // The marker comes first, so that no crash leaves an empty replica that counts as complete.
     let marked = File::open(&with_suffix(&aside, PENDING), Open::Update)
         .and_then(|_| rename_all([(file.to_owned(), aside.clone())]));
@@ -43,21 +45,14 @@ pub(super) fn set_aside(file: &Path) -> Result<PathBuf, StartError> {
 /// Reads the corrupt files that this or an earlier run has set aside, unless they are settled.
 pub(super) fn load(file: &Path, machine: &mut Machine) -> Result<Damage, StartError> {
     let (mut damage, failed) = (Damage::default(), |error| refused(folder_of(file), &error));
-    let names = disk::list(folder_of(file)).map_err(failed)?;
-    let exists = |path: &Path| names.iter().any(|other| other.file_name() == path.file_name());
-    for aside in files::asides(file) {
-        let [pending, incomplete] = [PENDING, INCOMPLETE].map(|it| with_suffix(&aside, it));
-        if !exists(&aside) {
-            [pending, incomplete]
-                .iter()
-                .filter(|it| exists(it))
-                .for_each(|it| _ = disk::remove(it));
-        } else if exists(&pending) {
+    let exists = |path: &Path| disk::exists(path).unwrap_or(false);
+    for aside in files::asides(file).filter(|aside| exists(aside)) {
+        if exists(&with_suffix(&aside, PENDING)) {
             check_file(&aside)?;
             let unreadable = machine.salvage(&disk::read(&aside, u64::MAX).map_err(failed)?);
             info!(file = ?aside, unreadable, "the intact parts of a corrupt file are read");
             damage.pending.push(aside);
-        } else if exists(&incomplete) {
+        } else if exists(&with_suffix(&aside, INCOMPLETE)) {
             damage.incomplete.push(aside);
         }
     }
@@ -88,7 +83,10 @@ pub(super) async fn settle(core: &Core, link: &impl Link) -> Option<()> {
         incomplete.first()?;
         pause(core).await?;
         let remaining = host::blocking(move || {
-            incomplete.retain(|aside| disk::exists(aside).unwrap_or(true));
+            let is_gone = |aside: &mut PathBuf| disk::exists(aside).is_ok_and(|exists| !exists);
+            for aside in incomplete.extract_if(.., is_gone) {
+                let _ = disk::remove(&with_suffix(&aside, INCOMPLETE));
+            }
             incomplete
         });
         let remaining = remaining.await.ok()?;
