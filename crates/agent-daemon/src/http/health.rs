@@ -24,7 +24,7 @@ pub(super) async fn alive(State(agent): AgentState) -> Result<&'static str, Erro
 /// Checks the agent's readiness.
 ///
 /// Succeeds once the agent has joined the cluster, or immediately without `--join` and
-/// `--retry-join`. Fails with 503 before that, while a store is behind because of its size, while
+/// `--retry-join`, or if all other members have left. Fails with 503 before that, while a store is behind because of its size, while
 /// the machine lacks an advertised address that it had at startup, and when the agent leaves.
 #[cfg_attr(test, utoipa::path(
     get,

@@ -117,3 +117,22 @@ fn the_state_of_another_agent_is_refused_at_the_start() {
     let said = refused(2, "a", &file, &[]);
     assert!(said.contains("can't keep state in") && said.contains("may write"), "{said}");
 }
+
+#[test]
+fn the_only_seed_is_ready_after_a_restart_if_all_others_have_left() {
+    let (folder, address) = (tempfile::tempdir().unwrap(), crate::process::free()[0].to_string());
+    let start = |state: &str| {
+        let state = folder.path().join(state).display().to_string();
+        Agent::start("a", &["--bind", &address, "--retry-join", &address, "--state", &state])
+    };
+    let is_ready =
+        |it: &Agent| crate::process::run(&["info", "--ready", "--http", &it.http]).status.success();
+    let mut a = start("a");
+    let b = Agent::start("b", &["--join", &a.gossip()]);
+    b.ask(&["leave"]);
+    a.wait_for_state("b", "left");
+    a.ask(&["leave"]);
+    a.exit_code();
+    assert!(is_ready(&start("a")));
+    assert!(!is_ready(&start("wiped")));
+}

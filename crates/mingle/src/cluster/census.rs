@@ -213,6 +213,17 @@ impl Census {
     }
 }
 
+impl Cluster {
+    /// Returns `true` if the node has known other members, and all of them have left or expired.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_last(&self) -> bool {
+        let mut others = entries(self);
+        others.retain(|(name, _)| **name != *self.name());
+        !others.is_empty() && others.iter().all(|(_, entry)| !entry.counts())
+    }
+}
+
 async fn misses_seeds(cluster: &Cluster) -> bool {
     let (reply, misses_seeds) = oneshot::channel();
     !cluster.node.shared.lifetime.joined.is_set()

@@ -65,8 +65,10 @@ impl Catalogue {
     }
 
     fn has_joined(&self) -> bool {
-        // The only seed of a cluster never joins. It is ready when others have come.
-        self.cluster.joined().now_or_never() == Some(true) || self.cluster.members().len() > 1
+        // The only seed of a cluster never joins. It is ready when others have come, even if they have left again.
+        self.cluster.joined().now_or_never() == Some(true)
+            || self.cluster.members().len() > 1
+            || self.cluster.is_last()
     }
 
     /// Fails for a while after a restart. An agent without seeds may be the last one of its cluster.
