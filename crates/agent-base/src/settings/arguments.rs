@@ -343,6 +343,9 @@ pub struct LeaveArgs {
     /// done. Only a restart undoes the announcement.
     #[arg(long)]
     pub announce: bool,
+    /// Fail instead of leaving if the council would lose quorum
+    #[arg(long)]
+    pub keep_quorum: bool,
     #[command(flatten)]
     pub agent: AgentAddress,
     /// Print JSON

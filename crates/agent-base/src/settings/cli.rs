@@ -159,7 +159,8 @@ pub enum Command {
     /// Leave the cluster gracefully and stop the agent
     ///
     /// Other members then list the agent as left instead of dead. Exits with 1 if the leave, the last
-    /// writes, a response or a lock release is not confirmed within 10 s.
+    /// writes, a response or a lock release is not confirmed within 10 s. Warns if the council
+    /// loses quorum without this agent.
     Leave(LeaveArgs),
     /// Mark dead members that will not return as left
     ///

@@ -1,19 +1,21 @@
 //! `mingle council`.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use mingle_council::Council;
 
+use crate::api::SelfView;
 use crate::api::council::{
     CouncilView, HeldView, HolderState, InitRequest, RECOVERY_RISK, RecoverRequest, RunView,
     VoterView,
 };
 use crate::commands::client::{Client, encode};
-use crate::commands::{LONG_TIMEOUT, needs_current_agent, too_old};
+use crate::commands::{LONG_TIMEOUT, TIMEOUT, needs_current_agent, too_old};
 use crate::error::Code;
 use crate::exit::Failure;
 use crate::output::{self, cell, printable};
 use crate::settings::council::{CouncilArgs, CouncilCommand, ReleaseArgs, VoterArgs};
+use crate::text::counted;
 
 /// Runs a subcommand of `mingle council`, and prints the council.
 pub fn council(command: CouncilCommand) -> Result<(), Failure> {
@@ -92,6 +94,38 @@ pub(super) fn check_voters(client: &Client) -> Result<(), Failure> {
         )),
         _ => check_leader(&view),
     }
+}
+
+/// Warns if the council needs the agent for its quorum. With `must_keep`, it fails then, or if it can't tell.
+pub(super) fn check_leave(client: &Client, must_keep: bool) -> Result<(), Failure> {
+    let client = client.until(Some(Instant::now() + TIMEOUT));
+    match quorum_loss(&client) {
+        Ok(Some(loss)) if must_keep => Err(Failure::Failed(format!(
+            "the agent stays, because {loss}; restart the other voters, or run \"mingle council remove\" first"
+        ))),
+        Ok(Some(loss)) => {
+            output::warn(&format!(
+                "{loss}; keep the agent's state directory, and start it again to restore quorum"
+            ));
+            Ok(())
+        }
+        Err(failure) if must_keep => Err(failure),
+        Ok(None) | Err(_) => Ok(()),
+    }
+}
+
+fn quorum_loss(client: &Client) -> Result<Option<String>, Failure> {
+    let voters = match client.get::<CouncilView>("/v1/council") {
+        Err(Failure::Refused { code: Some(Code::NoCouncil), .. }) => return Ok(None),
+        view => view?.voters,
+    };
+    let own = client.get::<SelfView>("/v1/self")?.name;
+    let working = voters.iter().filter(|voter| voter.problem.is_none());
+    let (own, others): (Vec<_>, Vec<_>) = working.partition(|voter| voter.name == own);
+    Ok((!own.is_empty() && 2 * others.len() <= voters.len()).then(|| {
+        let (others, all) = (others.len(), counted(voters.len(), "voter"));
+        format!("the council has {others} of {all} without this agent, so it loses quorum and all locks stop")
+    }))
 }
 
 fn check_leader(view: &CouncilView) -> Result<(), Failure> {

@@ -114,6 +114,7 @@ pub(crate) fn attempts(attempts: &[Attempt]) -> String {
 /// Runs `mingle leave`.
 pub fn leave(args: &LeaveArgs) -> Result<(), Failure> {
     let client = Client::new(&args.agent, LONG_TIMEOUT)?;
+    council::check_leave(&client, args.keep_quorum)?;
     if args.announce {
         let member: MemberView = client.post("/v1/leaving", serde_json::json!({}))?;
         let name = escape(&member.name);

@@ -1,4 +1,4 @@
-//! Voters with invalid names, and with a disk that is full.
+//! Voters with invalid names, with a disk that is full, and voters that leave.
 
 use crate::process::run_refused;
 
@@ -8,6 +8,23 @@ fn an_invalid_list_of_voters_is_refused_without_an_agent() {
         let args = [&["council", "init", "--http", "127.0.0.1:1"], voters].concat();
         assert!(run_refused(&args, 2).contains("use 3 or 5 different ones"));
     }
+}
+
+#[test]
+fn a_leave_that_ends_quorum_warns_or_is_rejected() {
+    let folder = tempfile::tempdir().unwrap();
+    let a = super::voter("a", &folder, &[]);
+    let [b, c] = ["b", "c"].map(|name| super::voter(name, &folder, &["--join", &a.gossip()]));
+    let outsider = crate::process::Agent::start("d", &["--join", &a.gossip()]);
+    a.ask(&["council", "init", "a", "b", "c"]);
+    let leave = |http| crate::process::run(&["leave", "--http", http]);
+    c.ask(&["leave", "--keep-quorum"]);
+    b.wait_for_state("c", "left");
+    let error = run_refused(&["leave", "--keep-quorum", "--http", &b.http], 1);
+    assert!(error.contains("1 of 3 voters"), "{error}");
+    assert_eq!(leave(&outsider.http).stderr, b"");
+    let left = leave(&b.http);
+    assert!(left.status.success() && format!("{left:?}").contains("loses quorum"), "{left:?}");
 }
 
 /// A limit on the length of files stands in for the disk, because it needs no privileges.
