@@ -84,13 +84,16 @@ pub struct WriteAnswer {
 /// The longest body of a [`BatchRequest`], in bytes. The largest entry fits in base64.
 pub const MAX_BATCH: usize = 2 << 20;
 
-/// Entries to write.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// Entries to write, and keys to remove.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct BatchRequest {
     /// The entries.
     pub entries: Vec<NewEntry>,
+    /// The keys to remove after the entries are written.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub remove: Vec<String>,
 }
 
 /// An entry to write.
@@ -119,6 +122,9 @@ pub struct BatchAnswer {
     pub unchanged: usize,
     /// The most bytes by which the store grows.
     pub growth_bytes: usize,
+    /// The number of removed keys.
+    #[serde(default)]
+    pub removed: usize,
 }
 
 /// The data of an `entry` event.

@@ -120,6 +120,9 @@ Examples:
         /// Remove all keys of the store
         #[arg(long, conflicts_with_all = ["key", "prefix"])]
         all: bool,
+        /// Only count the keys that --prefix or --all would remove
+        #[arg(long, conflicts_with = "key")]
+        dry_run: bool,
         #[command(flatten)]
         write: WriteArgs,
     },
@@ -163,9 +166,9 @@ Examples:
     ///
     /// Reads the output of "mingle kv export", "consul kv export" or "etcdctl get --prefix '' -w
     /// json". Before writing, the command validates the whole file and checks that the entries fit.
-    /// Other keys in the store are unaffected.
+    /// The imported values win over all earlier writes. Other keys stay, unless you add --delete.
     #[command(
-        after_help = "Examples:\n  mingle kv import backup.jsonl --dry-run\n  consul kv export | mingle kv import -"
+        after_help = "Examples:\n  mingle kv import backup.jsonl --dry-run\n  mingle kv import backup.jsonl --prefix web/ --delete\n  consul kv export | mingle kv import -"
     )]
     Import(ImportArgs),
 }
@@ -213,10 +216,14 @@ pub struct ImportArgs {
     /// Import only keys with this prefix
     #[arg(long)]
     pub prefix: Option<String>,
+    /// Afterwards, remove the keys with the --prefix that the file lacks; use --prefix '' for all keys
+    #[arg(long, requires = "prefix")]
+    pub delete: bool,
     /// Check the file and print what would change, but write nothing
     #[arg(long)]
     pub dry_run: bool,
-    /// Also accept an export of another store, or an etcd export in which all values are empty
+    /// Also accept an export of another store, an etcd export in which all values are empty, or
+    /// --delete without any entry to import
     #[arg(long)]
     pub force: bool,
     #[command(flatten)]

@@ -9,11 +9,11 @@ use std::time::Duration;
 use mingle::replication::{FirstSync, Item};
 use mingle::{Cluster, State};
 use mingle_store::{Entry, OpenError, Store, Write};
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 use tracing::info;
 
 use super::services::Catalogue;
-use crate::api::{BatchAnswer, NewEntry, StoreView, TransferView, WriteAnswer};
+use crate::api::{BatchAnswer, BatchRequest, NewEntry, StoreView, TransferView, WriteAnswer};
 use crate::error::{Code, Error};
 use crate::exit::Failure;
 use crate::settings::stores::{DEFAULT_STORE, PEER_SEARCH, StoreArgs};
@@ -70,6 +70,7 @@ impl Stores {
         cluster: &Cluster,
         catalogue: &Catalogue,
     ) -> Result<(), Error> {
+        self.await_whole(name).await?;
         if self.restored.contains(name) {
             return Ok(());
         }
@@ -84,6 +85,7 @@ impl Stores {
         cluster: &Cluster,
         catalogue: &Catalogue,
     ) -> Result<(), Error> {
+        self.await_whole(name).await?;
         self.await_first_sync(name, cluster, catalogue).await?;
         // Newcomers that are partitioned together complete their first sync among themselves.
         if self.get(name)?.status().writes == 0 && peer_states(cluster).any(|it| it == State::Dead)
@@ -95,6 +97,23 @@ impl Stores {
             return Err(Error::new(Code::StoreBehind, detail));
         }
         Ok(())
+    }
+
+    /// Fails while a store may lack the entries of a corrupt file.
+    async fn await_whole(&self, name: &str) -> Result<(), Error> {
+        let (store, end) = (self.get(name)?, Instant::now() + SHORT_SYNC);
+        while store.status().is_recovering && Instant::now() < end {
+            sleep(SHORT_SYNC / 60).await;
+        }
+        let status = store.status();
+        let Some(file) = status.incomplete else { return Ok(()) };
+        let fix = if status.is_recovering {
+            "start the missing members, or run \"mingle force-leave\"".to_owned()
+        } else {
+            format!("import a backup if you have one, and move {file:?} away")
+        };
+        let detail = format!("the store {name} is incomplete, because its file was corrupt; {fix}");
+        Err(Error::new(Code::StoreBehind, detail))
     }
 
     async fn await_first_sync(
@@ -207,13 +226,22 @@ pub fn is_receiving(store: &Store) -> bool {
     store.status().first_sync == FirstSync::Receiving
 }
 
-/// Checks all entries, and then writes those that differ from the store. With `held_by` `None`, it only checks.
+/// Checks a batch, and then carries it out. With `held_by` `None`, it only checks.
+///
+/// Only with `rewrites` does it write an entry that the store has. That protects the entry from earlier
+/// writes and removals which have not arrived yet.
 pub async fn put_all(
     store: &Store,
-    entries: Vec<NewEntry>,
+    BatchRequest { entries, remove }: BatchRequest,
     held_by: Option<usize>,
+    rewrites: bool,
 ) -> Result<BatchAnswer, Error> {
     let (mut answer, mut writes) = (BatchAnswer::default(), Vec::with_capacity(entries.len()));
+    let remove: BTreeSet<String> = remove.into_iter().collect();
+    if let Some(entry) = entries.iter().find(|entry| remove.contains(&entry.key)) {
+        let key = &entry.key;
+        return Err(Error::invalid(format!("the batch writes and removes {key:?}; choose one")));
+    }
     // The keys of the store that came earlier in this batch.
     let mut earlier = HashSet::new();
     for NewEntry { key, value, ttl_ms } in entries {
@@ -223,10 +251,13 @@ pub async fn put_all(
             let is_first = earlier.insert(old.key);
             if is_first && old.value == value && old.ttl.is_none() && ttl_ms.is_none() {
                 answer.unchanged += 1;
-                continue;
+                if !rewrites {
+                    continue;
+                }
+            } else {
+                answer.replaced += 1;
+                answer.growth_bytes += value.len().saturating_sub(old.value.len());
             }
-            answer.replaced += 1;
-            answer.growth_bytes += value.len().saturating_sub(old.value.len());
         } else {
             answer.added += 1;
             answer.growth_bytes += Item::OVERHEAD + key.len() + value.len();
@@ -235,6 +266,12 @@ pub async fn put_all(
         if let Some(ms) = ttl_ms {
             write = write.ttl(Duration::from_millis(ms));
         }
+        write.check()?;
+        writes.push(write);
+    }
+    for key in remove {
+        answer.removed += usize::from(store.get(&key).is_some());
+        let write = store.remove(key);
         write.check()?;
         writes.push(write);
     }

@@ -11,6 +11,7 @@ use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use futures_util::StreamExt;
 use mingle_store::{Change, Entry, MAX_VALUE, Store, Write};
+use tracing::info;
 
 use super::parameters::{self, AgentState, Name, Pairs, named};
 use super::response::json;
@@ -24,6 +25,8 @@ use crate::api::{BatchRequest, EntryEvent, EntryView, MAX_BATCH, StoreView, Stre
 use crate::error::Error;
 use crate::listener::pieces::{self, Text, Value};
 use crate::output::{self, timestamp_millis};
+
+const TARGET: &str = "mingle::store";
 
 /// The store and the key in the path of a request.
 type Key = Result<Path<(String, String)>, PathRejection>;
@@ -225,7 +228,7 @@ pub(super) async fn put(
     write(put, held_by, &headers).await
 }
 
-/// Sets the values of many keys.
+/// Sets or removes many keys.
 ///
 /// The body is limited to 2 MiB. If an entry is invalid, none is written. The request is not a
 /// transaction: members can see some of the entries before others, and the earlier ones stay if the
@@ -236,6 +239,7 @@ pub(super) async fn put(
     params(
         ("store" = String, Path, description = "The store name"),
         ("dry_run" = Option<bool>, Query, description = "`true` to write nothing"),
+        ("restore" = Option<bool>, Query, description = "`true` to write unchanged entries too, so that they win over earlier writes that have not arrived yet"),
         ("held_by" = Option<u8>, Query, description = "The number of members that must confirm them")
     ),
     request_body = BatchRequest,
@@ -247,13 +251,20 @@ pub(super) async fn put_all(
     query: Pairs,
     body: body::Body<MAX_BATCH>,
 ) -> Result<Response, Error> {
-    let store = agent.stores.get(&named(name)?)?;
-    let [dry_run, held_by] = parameters::read(query, ["dry_run", "held_by"])?;
+    let name = named(name)?;
+    let store = agent.stores.get(&name)?;
+    let [dry_run, restore, held_by] = parameters::read(query, ["dry_run", "restore", "held_by"])?;
     let (is_dry, held_by) =
         (parameters::flag("dry_run", dry_run.as_deref())?, holders(held_by.as_deref())?);
-    let BatchRequest { entries } =
+    let is_restore = parameters::flag("restore", restore.as_deref())?;
+    let batch: BatchRequest =
         body.read(r#"the body is not a batch; send {"entries": [{"key": "a", "value": "1"}]}"#)?;
-    Ok(json(&stores::put_all(&store, entries, (!is_dry).then_some(held_by)).await?))
+    // A write that is not confirmed stays, so the log comes first.
+    if !is_dry && (is_restore || !batch.remove.is_empty()) {
+        let (entries, removals) = (batch.entries.len(), batch.remove.len());
+        info!(target: TARGET, store = name, entries, removals, "a client restores entries");
+    }
+    Ok(json(&stores::put_all(&store, batch, (!is_dry).then_some(held_by), is_restore).await?))
 }
 
 /// Removes a key.
@@ -297,10 +308,12 @@ pub(super) async fn remove_prefix(
     query: Pairs,
     headers: HeaderMap,
 ) -> Result<Response, Error> {
-    let store = agent.stores.get(&named(name)?)?;
+    let name = named(name)?;
+    let store = agent.stores.get(&name)?;
     let [prefix, held_by] = parameters::read(query, ["prefix", "held_by"])?;
     let prefix =
         prefix.ok_or_else(|| Error::invalid("name the keys to remove with ?prefix=TEXT"))?;
+    info!(target: TARGET, store = name, prefix, "a client removes all keys with a prefix");
     write(store.remove_prefix(prefix), held_by, &headers).await
 }
 

@@ -3,7 +3,7 @@
 use std::fs;
 
 use crate::http::JSON;
-use crate::process::{Agent, cluster, free, run, run_refused, wait};
+use crate::process::{Agent, Running, cluster, free, mingle, run, run_refused, wait};
 
 const ENTRIES: &str = r#"{"key":"a/\u001b\n\"","value":{"base64":"/wAK"}}
 {"key":"a/empty","value":""}
@@ -98,15 +98,112 @@ fn an_export_goes_into_another_store_only_by_force() {
 fn an_import_waits_for_the_holders_of_entries_that_it_leaves_unchanged() {
     let (folder, a) = (tempfile::tempdir().unwrap(), Agent::start("a", &[]));
     let file = folder.path().join("backup").to_str().unwrap().to_owned();
-    let version = || a.ask(&["kv", "list", "--format", "{version}"]);
     a.ask(&["kv", "put", "colour", "blue"]);
     a.ask(&["kv", "export", &file]);
-    let (import, before) = (["kv", "import", &file, "--held-by", "2"], version());
+    let import = ["kv", "import", &file, "--held-by", "2"];
     let alone = run(&[&import[..], &["--http", &a.http]].concat());
     assert!(format!("{alone:?}").contains("only 1 of 2 members confirmed"), "{alone:?}");
     let b = Agent::start("b", &["--join", &a.gossip()]);
     assert!(a.ask(&import).ends_with("1 unchanged\n"));
-    assert_eq!((b.ask(&["kv", "get", "colour"]), version()), ("blue".to_owned(), before));
+    assert_eq!(b.ask(&["kv", "get", "colour"]), "blue");
+}
+
+#[test]
+fn only_a_restore_writes_an_unchanged_entry_again() {
+    let a = Agent::start("a", &[]);
+    let version = |query: &str| {
+        let body = r#"{"entries":[{"key":"colour","value":"blue"}]}"#;
+        a.request(&format!("POST /v1/kv/default{query} HTTP/1.1\r\n{JSON}"), body);
+        a.ask(&["kv", "list", "--format", "{version}"])
+    };
+    let first = version("");
+    assert_eq!(version(""), first);
+    assert_ne!(version("?restore=true"), first);
+}
+
+#[test]
+fn an_import_wins_over_a_delete_that_its_agent_has_missed() {
+    let folder = tempfile::tempdir().unwrap();
+    let [file, ours, theirs] =
+        ["backup", "a", "b"].map(|it| folder.path().join(it).display().to_string());
+    let [mut a, mut b] = cluster([&["--state", &ours], &["--state", &theirs]]);
+    a.ask(&["kv", "put", "web/colour", "blue", "--held-by", "2"]);
+    a.ask(&["kv", "export", &file]);
+    b.kill();
+    a.ask(&["kv", "rm", "--prefix", "web/"]);
+    a.kill();
+    let b = Agent::start("b", &["--state", &theirs]);
+    let exact = ["kv", "import", &file, "--prefix", "", "--delete", "--http", &b.http];
+    assert!(run_refused(&exact, 1).contains("nothing was imported"));
+    assert!(b.ask(&["kv", "import", &file]).ends_with("1 unchanged\n"));
+    let a = Agent::start("a", &["--state", &ours, "--join", &b.gossip()]);
+    for agent in [&a, &b, &a] {
+        agent.ask(&["kv", "rm", "barrier", "--held-by", "2"]);
+    }
+    assert_eq!([a, b].map(|it| it.ask(&["kv", "get", "web/colour"])), ["blue", "blue"]);
+}
+
+#[test]
+fn an_exact_restore_removes_only_the_strays_of_its_prefix_and_does_that_last() {
+    let (folder, a) = (tempfile::tempdir().unwrap(), Agent::start("a", &[]));
+    let file = folder.path().join("backup").to_str().unwrap().to_owned();
+    let put = |key, value| a.ask(&["kv", "put", key, value]);
+    let entries = || a.ask(&["kv", "list", "--format", "{key}={value}"]).replace('\n', " ");
+    put("web/a", "good");
+    a.ask(&["kv", "export", &file]);
+    a.ask(&["kv", "rm", "web/a"]);
+    for key in ["other", "web/stray"] {
+        put(key, "new");
+    }
+    let watch = Running::start(&mut mingle(&["kv", "watch", "web/", "--http", &a.http]));
+    assert!(watch.line().contains("web/stray"));
+
+    let restore = ["kv", "import", &file, "--delete", "--prefix"];
+    let typo = [&restore[..], &["oth", "--http", &a.http]].concat();
+    assert!(run_refused(&typo, 2).contains("--force"));
+    let summary = "1 entry: 1 new, 0 replaced, 0 unchanged, 1 removed\n";
+    assert_eq!(
+        a.ask(&[&restore[..], &["web/", "--dry-run"]].concat()),
+        format!("would import {summary}")
+    );
+    assert_eq!(a.ask(&["kv", "rm", "--all", "--dry-run"]), "would remove 2 keys\n");
+    assert_eq!(entries(), "other=new web/stray=new ");
+    assert_eq!(a.ask(&[&restore[..], &["web/"]].concat()), format!("imported {summary}"));
+    assert_eq!(entries(), "other=new web/a=good ");
+    assert!(watch.line().starts_with("put") && watch.line().starts_with("removed"));
+    a.wait_for_log("restores entries");
+    a.ask(&["kv", "rm", "--prefix", "web/"]);
+    assert!(a.wait_for_log("removes all keys").contains("web/"));
+}
+
+#[test]
+fn a_store_with_lost_entries_replaces_no_backup_until_its_corrupt_file_is_moved() {
+    let folder = tempfile::tempdir().unwrap();
+    let [file, state] = ["backup", "a"].map(|it| folder.path().join(it).display().to_string());
+    let entries = (0..200).map(|n| format!("{{\"key\":\"{n}\",\"value\":\"{:500}\"}}\n", ""));
+    fs::write(&file, entries.collect::<String>()).unwrap();
+    let mut a = Agent::start("a", &["--state", &state]);
+    a.ask(&["kv", "import", &file]);
+    a.ask(&["leave"]);
+    a.exit_code();
+    let replica = format!("{state}/store.default.replica");
+    let mut bytes = fs::read(&replica).unwrap();
+    bytes[50_000] ^= 1;
+    fs::write(&replica, bytes).unwrap();
+    for _ in 0..2 {
+        let a = Agent::start("a", &["--state", &state]);
+        let error = run_refused(&["kv", "export", &file, "--http", &a.http], 1);
+        assert!(error.contains("store.default.replica.damaged-1"), "{error}");
+        assert!(format!("{:?}", run(&["doctor", "--http", &a.http])).contains("import a backup"));
+    }
+    let a = Agent::start("a", &["--state", &state]);
+    let effect = a.ask(&["kv", "import", &file, "--json"]);
+    let lost = serde_json::from_str::<serde_json::Value>(&effect).unwrap()["added"].as_u64();
+    assert!(matches!(lost, Some(1..=9)), "{effect}");
+    fs::remove_file(replica + ".damaged-1").unwrap();
+    wait("an export succeeds", || {
+        run(&["kv", "export", &file, "--http", &a.http]).status.success()
+    });
 }
 
 #[cfg(unix)]
@@ -119,9 +216,8 @@ fn an_export_that_is_stopped_leaves_no_file() {
     let http = silent.local_addr().unwrap().to_string();
     a.ask(&["kv", "export", &file]);
     let old = fs::read(&file).unwrap();
-    let mut export = crate::process::mingle(&["kv", "export", &file, "--http", &http]);
-    let (mut export, _request) =
-        (crate::process::Running::start(&mut export), silent.accept().unwrap());
+    let mut export = mingle(&["kv", "export", &file, "--http", &http]);
+    let (mut export, _request) = (Running::start(&mut export), silent.accept().unwrap());
     let files = || folder.path().read_dir().unwrap().count();
     assert_eq!(files(), 2);
     export.signal("TERM");
@@ -224,7 +320,7 @@ fn an_export_replaces_a_file_in_shared_memory_and_appends_to_a_descriptor() {
         assert_eq!(lines(), 2);
     }
     let log = fs::File::options().append(true).open(&file).unwrap();
-    let mut export = crate::process::mingle(&["kv", "export", "/dev/stdout", "--http", &a.http]);
+    let mut export = mingle(&["kv", "export", "/dev/stdout", "--http", &a.http]);
     assert!(export.stdout(log).status().unwrap().success());
     assert_eq!(lines(), 4);
 }
@@ -235,7 +331,7 @@ fn an_export_fails_if_a_reader_ends_that_is_no_part_of_a_pipeline() {
     let a = Agent::start("a", &[]);
     let export = |file| {
         let (_, writer) = std::io::pipe().unwrap();
-        let mut export = crate::process::mingle(&["kv", "export", file, "--http", &a.http]);
+        let mut export = mingle(&["kv", "export", file, "--http", &a.http]);
         let output = export.stdout(writer).stderr(std::process::Stdio::piped()).output().unwrap();
         (output.status.code(), String::from_utf8(output.stderr).unwrap())
     };
@@ -254,6 +350,7 @@ fn a_batch_that_is_refused_writes_nothing_and_names_the_limit() {
     for (query, last, expected) in [
         ("", r#"{"key":"","value":""}"#, "the key has 0 bytes"),
         ("", r#"{"key":"b","value":"","ttl_ms":0}"#, "must be above 0"),
+        ("", r#"{"key":"b","value":""}],"remove":["b""#, "writes and removes"),
         ("?held_by=65", r#"{"key":"b","value":""}"#, "at most 64"),
     ] {
         let response = post(query, last);

@@ -40,3 +40,16 @@ fn the_error_for_a_file_that_is_a_mount_point_names_the_mount() {
          test $(mingle keys list | grep -c bits) = 1; mingle members | fails grep role=web");
     assert_eq!(out.matches("mount its directory instead\n").count(), 3, "{out}");
 }
+
+#[test]
+fn a_store_that_has_filled_its_disk_confirms_writes_after_a_delete() {
+    run("mkdir state; mount -t tmpfs -o size=8m,mode=700 none state
+         $agent --state state >/dev/null 2>&1 &
+         until_it 'mingle kv put first value' written
+         put() { head -c 1000000 /dev/urandom | mingle kv put $1 - >/dev/null 2>&1; }
+         put needed/1; put needed/2
+         for n in $(seq 10); do put dumps/$n || true; done
+         fails mingle kv put second value
+         mingle kv rm --prefix dumps/ --held-by 0
+         until_it 'mingle kv put third value' written");
+}

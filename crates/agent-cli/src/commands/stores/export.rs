@@ -68,7 +68,7 @@ fn has_entries(export: &Path) -> bool {
 }
 
 /// Returns `true` if members are missing, and no other one has the store.
-fn is_cut_off(client: &Client, store: &str) -> Result<bool, Failure> {
+pub(super) fn is_cut_off(client: &Client, store: &str) -> Result<bool, Failure> {
     let stores: Vec<StoreView> = client.get("/v1/kv")?;
     let MissingView { failed, seeds, remembered } = client.get::<SelfView>("/v1/self")?.missing;
     Ok(failed + seeds + remembered > 0

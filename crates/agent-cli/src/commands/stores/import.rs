@@ -1,21 +1,24 @@
 //! `mingle kv import`. It checks the input while it copies it to a temporary file, because a pipe can be read only once.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read, Seek, Write};
 use std::path::Path;
 use std::time::SystemTime;
 
 use mingle::replication::Item;
+use mingle_store::MAX_KEY;
 use serde::Serialize;
 
 use super::archive::{self, Entry, Wanted};
-use super::{client, entries_text, explain};
-use crate::api::{BatchAnswer, BatchRequest, MAX_BATCH, NewEntry, Payload, StoreView};
+use super::export::is_cut_off;
+use super::{client, entries_text, explain, query};
+use crate::api::{BatchAnswer, BatchRequest, EntryView, MAX_BATCH, NewEntry, Payload, StoreView};
 use crate::commands::client::Client;
-use crate::commands::needs_current_agent;
 use crate::commands::progress::Progress;
+use crate::commands::{needs_current_agent, too_old};
 use crate::exit::Failure;
-use crate::output::{self, escape, printable};
+use crate::output::{self, Reader, escape, printable};
 use crate::settings::size;
 use crate::settings::stores::{ImportArgs, WriteArgs};
 
@@ -30,13 +33,29 @@ struct Summary {
 }
 
 pub(super) fn run(args: &ImportArgs) -> Result<(), Failure> {
-    let ImportArgs { dry_run, write: WriteArgs { held_by, of }, .. } = args;
+    let ImportArgs { dry_run, delete, force, write: WriteArgs { held_by, of }, .. } = args;
     let (client, path) = (client(of)?, format!("/v1/kv/{}", of.store));
     let dry = format!("{path}?dry_run=true");
     // A missing agent, store or scope must not wait for a long input.
-    let trial = client.post::<BatchAnswer>(&dry, BatchRequest { entries: Vec::new() });
-    trial.map_err(|failure| needs_current_agent("imports", failure))?;
-    let (Batches { file: batches, bytes, .. }, expired) = check(args)?;
+    let trial = |path: &str| client.post::<BatchAnswer>(path, BatchRequest::default());
+    trial(&dry).map_err(|failure| needs_current_agent("imports", failure))?;
+    let restore = match trial(&format!("{dry}&restore=true")) {
+        Err(Failure::Refused { status: 400, .. }) if *delete => {
+            return Err(too_old("--delete", "0.6"));
+        }
+        Err(Failure::Refused { status: 400, .. }) => "",
+        result => result.map(|_| "&restore=true")?,
+    };
+    let mut strays = if *delete { present_keys(&client, args)? } else { BTreeSet::new() };
+    let (mut batches, expired) = check(args, &mut strays)?;
+    if batches.bytes == 0 && !strays.is_empty() && !force {
+        return Err(Failure::Invalid(
+            "nothing was imported, because the file has no entries with this prefix, so --delete would remove all keys; check --prefix, or add --force".to_owned(),
+        ));
+    }
+    // Removals come last, so that readers never see fewer keys than the file has.
+    batches.remove(strays).map_err(|error| Failure::Failed(no_copy(&error)))?;
+    let Batches { file: batches, bytes, .. } = batches;
     let mut effect = BatchAnswer::default();
     // A comparison takes a third of the time, and is not needed if all entries fit as new ones.
     if *dry_run || check_room(&client, &of.store, bytes).is_err() {
@@ -45,28 +64,53 @@ pub(super) fn run(args: &ImportArgs) -> Result<(), Failure> {
     }
     if !dry_run {
         let mut progress = Progress::new("imported", "entries");
-        effect = send(&client, &format!("{path}?held_by={held_by}"), &batches, &mut progress)
-            .inspect_err(|_| {
-                output::warn(&format!(
-                    "the import has stopped after {}, and some more may be written; run it again",
-                    entries_text(progress.count)
-                ));
-            })?;
+        let path = format!("{path}?held_by={held_by}{restore}");
+        effect = send(&client, &path, &batches, &mut progress).inspect_err(|_| {
+            output::warn(&format!(
+                "the import has stopped after {}, and some more may be written; run it again",
+                entries_text(progress.count)
+            ));
+        })?;
     }
-    let BatchAnswer { added, replaced, unchanged, .. } = effect;
+    let BatchAnswer { added, replaced, unchanged, removed, .. } = effect;
+    if restore.is_empty() && unchanged > 0 {
+        output::warn(
+            "the agent is older than mingle 0.6, so an earlier delete that it has missed can still remove the unchanged entries",
+        );
+    }
     let (verb, count) = (
         if *dry_run { "would import" } else { "imported" },
         entries_text(added + replaced + unchanged),
     );
+    let removed = if *delete { format!(", {removed} removed") } else { String::new() };
     let late = if expired > 0 { format!("; {expired} more had expired") } else { String::new() };
-    let text =
-        format!("{verb} {count}: {added} new, {replaced} replaced, {unchanged} unchanged{late}\n");
+    let text = format!(
+        "{verb} {count}: {added} new, {replaced} replaced, {unchanged} unchanged{removed}{late}\n"
+    );
     output::print(&if of.json { output::json(&Summary { effect, expired }) } else { text })
 }
 
-/// Returns the requests, and the number of entries that have expired.
+/// Lists the keys that `--delete` may remove. Fails if the agent may lack some.
+fn present_keys(client: &Client, args: &ImportArgs) -> Result<BTreeSet<String>, Failure> {
+    let store = &args.write.of.store;
+    if is_cut_off(client, store)? {
+        return Err(Failure::Failed(
+            "nothing was imported, because no other member with the store responds, so --delete could miss keys; see \"mingle members\"".to_owned(),
+        ));
+    }
+    let mut keys = BTreeSet::new();
+    let path = format!("/v1/kv/{store}{}&synced=true", query(args.prefix.clone()));
+    client.list(&path, |entry: EntryView| {
+        keys.insert(entry.key);
+        Ok(Reader::There)
+    })?;
+    Ok(keys)
+}
+
+/// Returns the requests, and the number of entries that have expired. Takes the imported keys out of `strays`.
 fn check(
     ImportArgs { file, prefix, force, write, .. }: &ImportArgs,
+    strays: &mut BTreeSet<String>,
 ) -> Result<(Batches, usize), Failure> {
     let name = if file == Path::new("-") {
         "stdin".to_owned()
@@ -94,6 +138,7 @@ fn check(
             Some(0) => expired += 1,
             ttl_ms => {
                 reduced += usize::from(is_reduced);
+                strays.remove(&key);
                 batches.add(key, &value, ttl_ms).map_err(|it| no_copy(&it))?;
             }
         }
@@ -139,6 +184,17 @@ impl Batches {
         if self.open.len() >= BATCH { self.close() } else { Ok(()) }
     }
 
+    fn remove(&mut self, keys: BTreeSet<String>) -> io::Result<()> {
+        let mut keys = keys.into_iter().peekable();
+        while keys.peek().is_some() {
+            // One byte of a key can take six.
+            let remove = keys.by_ref().take(MAX_BATCH / (8 * MAX_KEY)).collect();
+            let batch = BatchRequest { remove, ..BatchRequest::default() };
+            self.file.write_all(output::json_line(&batch).as_bytes())?;
+        }
+        Ok(())
+    }
+
     fn close(&mut self) -> io::Result<()> {
         if !self.open.is_empty() {
             self.open.extend(b"]}\n");
@@ -156,12 +212,13 @@ fn send(
     let (mut sum, unread) = (BatchAnswer::default(), |error| Failure::Failed(no_copy(&error)));
     batches.rewind().map_err(unread)?;
     for batch in BufReader::new(batches).lines() {
-        let BatchAnswer { added, replaced, unchanged, growth_bytes } =
+        let BatchAnswer { added, replaced, unchanged, growth_bytes, removed } =
             client.post_text(path, &batch.map_err(unread)?)?;
         sum.added += added;
         sum.replaced += replaced;
         sum.unchanged += unchanged;
         sum.growth_bytes += growth_bytes;
+        sum.removed += removed;
         progress.add(added + replaced + unchanged);
     }
     Ok(sum)

@@ -12,6 +12,7 @@ use std::io::{self, IsTerminal};
 use std::time::{Duration, Instant};
 
 use mingle_store::MAX_VALUE;
+use serde_json::json;
 
 use crate::api::{EntryEvent, EntryView, Payload, StoreView, StreamEvent, WriteAnswer};
 use crate::commands::client::{Client, encode};
@@ -22,6 +23,7 @@ use crate::exit::Failure;
 use crate::output::{self, JsonList, Reader, cell, printable};
 use crate::settings::reconnect::ReconnectArgs;
 use crate::settings::stores::{KvArgs, KvCommand, WriteArgs};
+use crate::text::counted;
 
 /// Runs a subcommand of `mingle kv`.
 pub fn kv(command: KvCommand) -> Result<(), Failure> {
@@ -30,6 +32,9 @@ pub fn kv(command: KvCommand) -> Result<(), Failure> {
         KvCommand::Put { key, value, ttl, write } => (put(&key, &value, ttl, &write), write.of),
         KvCommand::Rm { key: Some(key), write, .. } => {
             (remove(&format!("/{}?", encode(&key)), &write), write.of)
+        }
+        KvCommand::Rm { prefix, dry_run: true, write, .. } => {
+            (count_removals(&query(prefix), &write.of), write.of)
         }
         KvCommand::Rm { prefix, write, .. } => {
             (remove(&format!("{}&", query(prefix)), &write), write.of)
@@ -117,6 +122,16 @@ fn remove(which: &str, WriteArgs { held_by, of }: &WriteArgs) -> Result<(), Fail
         client(of)?.delete(&format!("/v1/kv/{}{which}held_by={held_by}", of.store))?;
     let keys = if answer.removed == 1 { "key" } else { "keys" };
     report(&answer, &format!("removed {} {keys}", answer.removed), of)
+}
+
+fn count_removals(query: &str, of: &KvArgs) -> Result<(), Failure> {
+    let mut removed = 0;
+    reader(of)?.list(&format!("/v1/kv/{}{query}", of.store), |_: EntryView| {
+        removed += 1;
+        Ok(Reader::There)
+    })?;
+    let text = format!("would remove {}\n", counted(removed, "key"));
+    output::print(&if of.json { output::json(&json!({ "removed": removed })) } else { text })
 }
 
 fn report(answer: &WriteAnswer, done: &str, of: &KvArgs) -> Result<(), Failure> {

@@ -1,6 +1,7 @@
 //! Findings about stores and services.
 
 use std::collections::BTreeSet;
+use std::io::ErrorKind;
 use std::time::Duration;
 
 use mingle::replication::{Fault, FirstSync, Status};
@@ -68,9 +69,32 @@ format!("The {name} {state}, so entries may be missing or stale."),
     }
     if let Some((file, error)) = status.file.as_ref().zip(status.disk_error) {
         let effect = "the agent confirms no writes and delivers no retained messages";
-        findings.push(files::failed_write(file, error, effect));
+        let mut finding = files::failed_write(file, error, effect);
+        if error == ErrorKind::StorageFull && store.is_some() {
+            let fix = "Free disk space or inodes, or delete entries. The disk needs room for a second copy of the store.";
+            finding = Kind::DiskFailing.here(finding.cause, fix);
+        }
+        findings.push(finding);
     }
-    if let Some(file) = status.damaged.as_ref().filter(|file| file.exists()) {
+    if let Some(file) = &status.incomplete {
+        let (state, fix) = if status.is_recovering {
+            (
+                "waits for all members before it uses the intact entries",
+                "Keep that file. Start the missing members, or run \"mingle force-leave\".",
+            )
+        } else {
+            (
+                "has lost the writes near the damage, because no member has a copy",
+                store.map_or("Check the disk, and move that file away.", |_| {
+                    "Check the disk, and import a backup. Then move that file away, so that exports and mirrors continue."
+                }),
+            )
+        };
+        let cause = format!(
+            "The file of the {name} was corrupt, and was moved to {file:?}. The agent {state}."
+        );
+        findings.push(Kind::FileDamaged.here(cause, fix));
+    } else if let Some(file) = status.damaged.as_ref().filter(|file| file.exists()) {
         let cause = format!("The file of the {name} was corrupt, and was moved to {file:?}.");
         findings.push(Kind::FileDamaged.here(cause, "Check the disk, and delete that file."));
     }
