@@ -181,7 +181,9 @@ impl Pulls {
     fn retry_later(&mut self, source: Source) {
         if let Some(known) = self.waiting.iter_mut().find(|known| known.peer == source.peer) {
             known.tries = source.tries;
+            known.stream_ready = known.stream_ready.min(source.stream_ready);
             known.is_needed |= source.is_needed;
+            known.is_branch |= source.is_branch;
         } else {
             self.waiting.push_back(source);
         }
@@ -229,4 +231,22 @@ impl Pulls {
 
 fn together(size: u64, replica: &Replica) -> u64 {
     size.saturating_add(replica.stored_bytes() as u64)
+}
+
+#[cfg(test)]
+mod tests {
+    use mingle_reconcile::Now;
+
+    use super::*;
+
+    #[test]
+    fn a_late_pull_keeps_its_right_to_a_stream() {
+        let (now, replica) = (Instant::ORIGIN, Replica::new("a", 1, 1 << 20, Now::ORIGIN));
+        let source = Source::new(([10, 0, 0, 1], 1).into(), 1, Digest::default(), Via::Packet, now);
+        let (offer, mut pulls) = (Source { is_needed: true, ..source.clone() }, Pulls::default());
+        pulls.start(offer, now, Duration::ZERO);
+        pulls.offer(Source { stream_ready: now + AVOIDANCE, ..source }, now);
+        pulls.update(&replica, 10);
+        assert_eq!(Vec::from_iter(pulls.waiting().map(|it| it.stream_ready)), [now]);
+    }
 }

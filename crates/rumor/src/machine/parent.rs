@@ -48,6 +48,8 @@ impl Machine {
             return self.links.set(&neighbours.unwrap_or_default(), false, now);
         };
         let place = tree::place(own, self.zone, &all);
+        // Only a new link begins with an offer, which tells a parent of its child.
+        let adopter = place.parent.filter(|&it| self.parent != Some(it) && self.links.contains(it));
         (self.has_chosen_tree, self.parent, self.remoteness) =
             (true, place.parent, place.remoteness);
         // The natural children may have found this node absent, or be attached to its earlier run.
@@ -55,6 +57,7 @@ impl Machine {
         let is_untold = |peer: &SocketAddr| self.directory[peer].told != place.remoteness;
         let natural = place.natural.into_iter().filter(is_unasked);
         self.to_greet = place.gateways.iter().copied().filter(is_untold).chain(natural).collect();
+        self.to_inform.extend(adopter);
         self.to_revisit = [place.gateways, place.bypassed];
         let neighbours = Vec::from_iter(self.parent.into_iter().chain(self.children()));
         self.links.set(&neighbours, true, now);

@@ -1,6 +1,7 @@
 //! Machines that push along a tree.
 
 use super::*;
+use crate::directory::Role;
 
 const STEP: Duration = Duration::from_millis(10);
 
@@ -215,4 +216,21 @@ fn other_writes_do_not_hide_a_lag_until_the_holder_is_gone() {
         assert_eq!(cluster.machines[0].behind_since(), expected);
         cluster.machines[0].remove_peer(address(2));
     }
+}
+
+#[test]
+fn a_neighbour_that_becomes_the_parent_is_told() {
+    let mut cluster = Cluster::new(2);
+    cluster.put(0, "first", 1);
+    cluster.run(3 * IDLE);
+    cluster.machines.iter_mut().for_each(|machine| machine.due.probe = machine.now() + HOUR);
+    let root = cluster.machines.iter().position(|machine| machine.parent.is_none()).unwrap();
+    // The root has just given up the other machine as its own parent, whose link still exists.
+    cluster.machines[root].directory.get_mut(&address(1 - root)).unwrap().role = Role::Other;
+    cluster.machines[1 - root].parent = None;
+    cluster.machines.iter_mut().for_each(|machine| machine.has_new_tree = true);
+    cluster.run(20 * STEP);
+    let id = cluster.put(root, "second", 1);
+    cluster.run(20 * STEP);
+    assert_eq!(cluster.holders(id), 2);
 }
