@@ -1,6 +1,6 @@
 //! Recovers from a corrupt file, which is set aside as `NAME.replica.damaged-N`.
 //!
-//! An empty marker beside it keeps the state across restarts: `*.pending` while readable writes wait
+//! An empty marker next to it keeps the state across restarts: `*.pending` while readable writes wait
 //! for the peers, and `*.incomplete` if no peer could replace the rest. An operator accepts that loss by
 //! moving the corrupt file away.
 

@@ -67,6 +67,12 @@ format!("The {name} {state}, so entries may be missing or stale."),
         );
         findings.push(Kind::ClocksApart.here(cause, "Synchronise the clock with NTP."));
     }
+    findings.extend(of_file(status, &name, store));
+    findings
+}
+
+fn of_file(status: &Status, name: &str, store: Option<&str>) -> Vec<Finding> {
+    let mut findings = Vec::new();
     if let Some((file, error)) = status.file.as_ref().zip(status.disk_error) {
         let effect = "the agent confirms no writes and delivers no retained messages";
         let mut finding = files::failed_write(file, error, effect);
