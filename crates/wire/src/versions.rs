@@ -15,7 +15,7 @@ impl Versions {
 
     /// The version of the second dialect, used only between mingle nodes, that this release
     /// supports.
-    pub const DIALECT: u8 = 4;
+    pub const DIALECT: u8 = 5;
 
     /// Returns the version bytes that a node of this release advertises: memberlist protocol 1 to
     /// 5, speaking 2, with the given delegate versions and [`Versions::DIALECT`].
@@ -161,7 +161,7 @@ mod tests {
     #[test]
     fn our_version_bytes_mark_mingle_and_all_capabilities() {
         let ours = Versions::current(Delegate::SERF, Mark::Mingle);
-        assert_eq!(ours.0, [1, 0xa5, 2, 2, 5, 5]);
+        assert_eq!(ours.0, [1, 0xad, 2, 2, 5, 5]);
         let can = Capabilities::of(ours);
         assert!(can.stream_ping && can.nack && can.checksum && can.mingle);
         assert!(!Capabilities::of(Versions::current(Delegate::NONE, Mark::Plain)).mingle);
@@ -170,7 +170,7 @@ mod tests {
     #[test]
     fn pmax_contains_the_dialect_version() {
         let dialect = |pmax| Versions([1, pmax, 2, 0, 0, 0]).dialect();
-        assert_eq!(Versions::current(Delegate::NONE, Mark::Mingle).dialect(), Some(4));
+        assert_eq!(Versions::current(Delegate::NONE, Mark::Mingle).dialect(), Some(5));
         assert_eq!(Versions::current(Delegate::NONE, Mark::Plain).dialect(), None);
         let released = Versions::ours(Delegate::SERF, Mark::Mingle);
         assert_eq!((released.0, released.dialect()), ([1, 0x85, 2, 2, 5, 5], Some(0)));
@@ -186,7 +186,7 @@ mod tests {
     fn the_leaving_bit_changes_neither_the_dialect_nor_the_capabilities() {
         let ours = Versions::current(Delegate::SERF, Mark::Mingle);
         let leaving = ours.leaving().unwrap();
-        assert_eq!(leaving.0, [1, 0xa7, 2, 2, 5, 5]);
+        assert_eq!(leaving.0, [1, 0xaf, 2, 2, 5, 5]);
         assert!(leaving.is_leaving() && !ours.is_leaving());
         assert_eq!(leaving.dialect(), ours.dialect());
         assert_eq!(Capabilities::of(leaving), Capabilities::of(ours));

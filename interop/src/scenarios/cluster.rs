@@ -178,7 +178,7 @@ impl PeerKinds {
     /// Returns the version bytes of mingle nodes, with their mark, as peers must see them.
     pub(super) fn mingle_versions(self) -> [u8; 6] {
         let DelegateVersions { min, max, current } = self.delegate();
-        [1, 0xa5, 2, min, max, current]
+        [1, 0xad, 2, min, max, current]
     }
 
     /// Returns the version bytes of Go nodes.
