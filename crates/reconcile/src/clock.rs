@@ -59,7 +59,7 @@ impl Stamp {
 }
 
 /// Creates stamps. If the wall clock differs from those of most peers, it uses their time.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Clock {
     last: Stamp,
     /// The last reading of each peer's wall clock, with the time of its arrival.
@@ -84,6 +84,11 @@ impl Clock {
             (age < MAX_AGE).then(|| reading.wall + millis(age))
         });
         theirs.chain([now.wall])
+    }
+
+    /// Returns the time on the clock that is furthest ahead.
+    pub(crate) fn latest_time(&self, now: Now) -> u64 {
+        self.times(now).fold(0, u64::max).min(MAX_MILLIS)
     }
 
     /// Returns `true` if most clocks, and at least two, agree on the time.

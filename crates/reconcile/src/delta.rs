@@ -64,6 +64,19 @@ pub(crate) struct Delta {
     pub(crate) bytes: usize,
     /// The number of writers that the replica will have.
     pub(crate) writers: usize,
+    /// Only set by [`decode_with_overlap`].
+    pub(crate) overlap: Option<Overlap>,
+}
+
+/// The contents of a delta whose numbers a replica has seen.
+#[derive(Default)]
+pub(crate) struct Overlap {
+    /// For each writer, the write after which its part begins, and the last write.
+    pub(crate) parts: BTreeMap<Writer, (Id, Id)>,
+    /// The items that the replica has too.
+    pub(crate) shared: Vec<Id>,
+    pub(crate) items: Vec<(Arc<Item>, Option<Guess>)>,
+    pub(crate) removed: Vec<Interval>,
 }
 
 /// Consecutive writes of one writer, as one part of a delta.
@@ -173,10 +186,35 @@ pub(crate) fn decode(
     source: Source,
     salvaged: Option<&Origins>,
 ) -> Result<Delta, MergeError> {
+    decode_into(replica, bytes, source, salvaged, None)
+}
+
+/// Decodes the delta of a peer, including the writes that the replica has seen.
+pub(crate) fn decode_with_overlap(
+    replica: &Replica,
+    bytes: &mut dyn Buf,
+    age: Duration,
+) -> Result<Delta, MergeError> {
+    decode_into(replica, bytes, Source::Peer(age), None, Some(Overlap::default()))
+}
+
+/// Returns the write after which the first part of a delta begins.
+pub(crate) fn base(mut bytes: &[u8]) -> Result<Id, Malformed> {
+    let (_, first) = read_start(&mut bytes)?;
+    Id::get(&mut first.as_slice().chain(bytes))
+}
+
+fn decode_into(
+    replica: &Replica,
+    bytes: &mut dyn Buf,
+    source: Source,
+    salvaged: Option<&Origins>,
+    overlap: Option<Overlap>,
+) -> Result<Delta, MergeError> {
     let (format, first) = read_start(bytes)?;
     let bytes = &mut first.as_slice().chain(bytes);
     let (writers, delta) =
-        (Vec::new(), Delta { writers: replica.seen().writers(), ..Delta::default() });
+        (Vec::new(), Delta { writers: replica.seen().writers(), overlap, ..Delta::default() });
     let mut decoder = Decoder { replica, bytes, format, source, salvaged, writers, delta };
     let (mut heads, mut count) = (BTreeMap::new(), replica.seen().count());
     while decoder.bytes.has_remaining() {
@@ -194,7 +232,9 @@ pub(crate) fn decode(
     }
     let is_written =
         |id: Id| replica.seen().contains(id) || heads.get(&id.writer) >= Some(&id.number);
-    check(salvaged.is_some() || decoder.delta.removed.iter().all(|it| is_written(it.last)))?;
+    let overlapping = decoder.delta.overlap.iter().flat_map(|overlap| &overlap.removed);
+    let mut removed = decoder.delta.removed.iter().chain(overlapping);
+    check(salvaged.is_some() || removed.all(|it| is_written(it.last)))?;
     Ok(decoder.delta)
 }
 
@@ -237,6 +277,9 @@ impl Decoder<'_> {
         };
         self.items(after, last, &origin)?;
         self.intervals(after, last)?;
+        if let Some(overlap) = &mut self.delta.overlap {
+            overlap.parts.insert(last.writer, (after, last));
+        }
         if !self.replica.seen().contains(last) {
             self.delta.heads.push((last, origin));
         }
@@ -257,21 +300,39 @@ impl Decoder<'_> {
             let (key, value) = (self.text()?, self.content()?);
             check(id <= last && key.is_empty() != origin.topic.is_empty())?;
             // An item that was seen is either here, or was removed and must not return.
-            if self.replica.seen().contains(id) {
+            if self.replica.seen().contains(id) && self.delta.overlap.is_none() {
                 continue;
             }
-            self.reserve(Item::size_of(&key, &value))?;
-            let mut expires = life.map(|life| self.replica.now().after(life.left));
+            let (mut expires, mut guessed) =
+                (life.map(|life| self.replica.now().after(life.left)), None);
             if let Some((latest, downtime)) = expires.zip(life.and_then(|life| life.downtime)) {
                 let is_own = matches!((self.source, self.format), (Source::File(_), Format::V2));
                 let guess = Guess { latest, downtime, own: if is_own { downtime } else { 0 } };
-                self.delta.guesses.push((id, guess));
-                expires = Some(guess.expiry(now));
+                (expires, guessed) = (Some(guess.expiry(now)), Some(guess));
             }
             let (origin, value) = (Arc::clone(origin), value.into());
-            self.delta.items.push(Arc::new(Item { id, stamp, origin, key, value, expires }));
+            self.keep(Item { id, stamp, origin, key, value, expires }, guessed)?;
         }
         Ok(())
+    }
+
+    fn keep(&mut self, item: Item, guess: Option<Guess>) -> Result<(), MergeError> {
+        let (replica, size) = (self.replica, item.size());
+        let is_same = |held: &Arc<Item>| {
+            (held.stamp, &held.key, &held.value) == (item.stamp, &item.key, &item.value)
+        };
+        match self.delta.overlap.as_mut().filter(|_| replica.seen().contains(item.id)) {
+            Some(overlap) if replica.held(item.id).is_some_and(is_same) => {
+                overlap.shared.push(item.id);
+                return Ok(());
+            }
+            Some(overlap) => overlap.items.push((Arc::new(item), guess)),
+            None => {
+                self.delta.guesses.extend(guess.map(|guess| (item.id, guess)));
+                self.delta.items.push(Arc::new(item));
+            }
+        }
+        self.reserve(size)
     }
 
     /// Reads the time that an item has left now.
@@ -303,6 +364,11 @@ impl Decoder<'_> {
             if !self.replica.seen().contains(cause) {
                 self.delta.removed.push(Interval { first, last, cause });
                 self.reserve(0)?;
+            } else if let Some(overlap) = &mut self.delta.overlap {
+                overlap.removed.push(Interval { first, last, cause });
+                if Interval::bytes(overlap.removed.len(), MAX_WRITERS) > self.replica.hard_limit() {
+                    return Err(MergeError::TooLarge);
+                }
             }
         }
         Ok(())

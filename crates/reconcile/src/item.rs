@@ -3,7 +3,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use mingle_proto::Instant;
 
-use crate::{Id, Stamp};
+use crate::{Id, Stamp, mix};
 
 /// An entry of a map, or a message if it has no key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,6 +31,12 @@ impl Item {
     #[must_use]
     pub fn size(&self) -> usize {
         Self::size_of(&self.key, &self.value)
+    }
+
+    /// Returns a hash of all that replicas must agree on. Peers compare these, so it never changes.
+    pub(crate) fn checksum(&self) -> u64 {
+        let [key, value] = [self.key.as_bytes(), &self.value].map(crc32fast::hash).map(u64::from);
+        mix(mix(self.id.hash() ^ self.stamp.0) ^ (key << 32 | value))
     }
 
     pub(crate) const fn size_of(key: &str, value: &[u8]) -> usize {

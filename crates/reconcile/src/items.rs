@@ -9,12 +9,14 @@ use mingle_proto::Instant;
 
 use crate::{Id, Item};
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Items {
     by_id: BTreeMap<Id, Arc<Item>>,
     by_key: BTreeMap<Arc<str>, Values>,
     by_expiry: BTreeSet<(Instant, Id)>,
     bytes: usize,
+    /// See [`Replica::content`](crate::Replica::content).
+    content: u64,
     touched: Touched,
 }
 
@@ -62,6 +64,10 @@ impl Items {
         self.bytes
     }
 
+    pub(crate) const fn content(&self) -> u64 {
+        self.content
+    }
+
     pub(crate) fn range(
         &self,
         ids: impl RangeBounds<Id>,
@@ -98,7 +104,9 @@ impl Items {
         self.by_expiry.first().map(|(_, id)| &*self.by_id[id])
     }
 
-    pub(crate) fn insert(&mut self, item: Arc<Item>) {
+    /// Returns the checksum of the item.
+    pub(crate) fn insert(&mut self, item: Arc<Item>) -> u64 {
+        let checksum = self.toggle(&item);
         self.bytes += item.size();
         self.by_expiry.extend(item.expires.map(|at| (at, item.id)));
         self.change(&item.key, |values| {
@@ -106,11 +114,19 @@ impl Items {
             values.insert(place, Arc::clone(&item));
         });
         self.by_id.insert(item.id, item);
+        checksum
+    }
+
+    fn toggle(&mut self, item: &Item) -> u64 {
+        let checksum = item.checksum();
+        self.content ^= if item.expires.is_some() { checksum >> 32 } else { checksum << 32 };
+        checksum
     }
 
     pub(crate) fn remove(&mut self, id: Id) -> Option<Arc<Item>> {
         let item = self.by_id.remove(&id)?;
         self.bytes -= item.size();
+        self.toggle(&item);
         if let Some(at) = item.expires {
             self.by_expiry.remove(&(at, id));
         }

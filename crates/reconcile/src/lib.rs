@@ -46,5 +46,5 @@ pub use clock::{MAX_DRIFT, Now, Stamp};
 pub use delta::{Format, MergeError};
 pub use encoded::Encoded;
 pub use item::{Change, Item, Origin};
-pub use replica::{Full, Learned, Replica, Salvage};
+pub use replica::{Full, Learned, Repair, Replica, Salvage};
 pub use seen::{Digest, Id, MAX_WRITERS, Seen, Writer, mix};

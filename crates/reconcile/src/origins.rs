@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::{Origin, Writer};
 
 /// The origin of each writer. The runs of a node share one.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Origins {
     by_writer: BTreeMap<Writer, Arc<Origin>>,
     distinct: BTreeSet<Arc<Origin>>,

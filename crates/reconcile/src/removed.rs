@@ -8,7 +8,7 @@ use crate::Id;
 ///
 /// A removal covers all numbers between the nearest items that remain, so it replaces the intervals
 /// next to it. Their number thus depends on the items that exist, and not on those that were removed.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Removed {
     /// The last number and the cause of each interval.
     by_first: BTreeMap<Id, (u64, Id)>,
@@ -55,25 +55,33 @@ impl Removed {
     }
 
     pub(crate) fn contains(&self, id: Id) -> bool {
-        self.up_to(id).is_some_and(|interval| interval.last >= id)
+        self.cause_of(id).is_some()
+    }
+
+    pub(crate) fn cause_of(&self, id: Id) -> Option<Id> {
+        self.up_to(id).filter(|interval| interval.last >= id).map(|interval| interval.cause)
     }
 
     /// Adds an interval, and cuts it out of all others.
     pub(crate) fn insert(&mut self, new: Interval) {
-        let writer = new.first.writer;
-        while let Some(old) = self.up_to(new.last)
-            && old.last >= new.first
+        self.cut(new.first, new.last);
+        self.add(new);
+    }
+
+    pub(crate) fn cut(&mut self, first: Id, last: Id) {
+        let writer = first.writer;
+        while let Some(old) = self.up_to(last)
+            && old.last >= first
         {
             self.by_first.remove(&old.first);
             self.by_cause.remove(&(old.cause, old.first));
-            if old.first < new.first {
-                self.add(Interval { last: writer.at(new.first.number - 1), ..old });
+            if old.first < first {
+                self.add(Interval { last: writer.at(first.number - 1), ..old });
             }
-            if old.last > new.last {
-                self.add(Interval { first: writer.at(new.last.number + 1), ..old });
+            if old.last > last {
+                self.add(Interval { first: writer.at(last.number + 1), ..old });
             }
         }
-        self.add(new);
     }
 
     fn add(&mut self, interval: Interval) {

@@ -64,7 +64,7 @@ impl Id {
         if number <= MAX_NUMBER { Ok(self.writer.at(number)) } else { Err(Malformed) }
     }
 
-    const fn hash(self) -> u64 {
+    pub(crate) const fn hash(self) -> u64 {
         if self.number == 0 { 0 } else { mix(mix(self.writer.0).wrapping_add(self.number)) }
     }
 }
@@ -151,6 +151,18 @@ impl Seen {
     #[must_use]
     pub fn whole_digest(&self) -> Digest {
         self.digest(usize::MAX)
+    }
+
+    /// Returns the whole digest of a replica that has these writers only up to the given writes.
+    pub(crate) fn earlier_digest(&self, earlier: impl Iterator<Item = Id>) -> Digest {
+        let mut digest = self.whole_digest();
+        for id in earlier {
+            let last = self.last(id.writer);
+            digest.count -= last.number - id.number;
+            digest.hash ^= last.hash() ^ id.hash();
+            digest.listed.insert(id.writer, id.number);
+        }
+        digest
     }
 
     /// Returns a digest that lists the `most` writers that changed last.

@@ -17,6 +17,8 @@ pub struct Cursor {
     waiting: Option<Writer>,
     /// The last delivery, until the subscriber returns for the next one.
     in_progress: Option<Id>,
+    /// The number of [`Filter::republished`] messages that its positions account for.
+    republished: usize,
 }
 
 /// The next step of a subscriber.
@@ -33,10 +35,12 @@ pub struct Delivery {
 ///
 /// With a file, a message is *reserved* on the disk before it is delivered, so that no later run
 /// delivers it again. If the run ends before the message is *done*, the next run reports a gap.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Filter {
     marks: BTreeMap<Writer, Mark>,
     unsaved: BTreeSet<Writer>,
+    /// The old and the new id of each message that a repair has published again.
+    republished: Vec<(Id, Id)>,
 }
 
 /// The last numbers of one writer that have reached each stage.
@@ -62,7 +66,19 @@ impl Filter {
     /// Returns a cursor before the first message that no subscriber has received.
     pub(crate) fn cursor(&self, topic: &str) -> Cursor {
         let positions = self.marks.iter().map(|(&writer, mark)| (writer, mark.delivered)).collect();
-        Cursor { topic: topic.into(), positions, checked: 0, waiting: None, in_progress: None }
+        let (topic, republished) = (topic.into(), self.republished.len());
+        Cursor { topic, positions, checked: 0, waiting: None, in_progress: None, republished }
+    }
+
+    /// Makes a message count as delivered under its new id, if it was under its old one.
+    pub(crate) fn republish(&mut self, old: Id, new: Id) {
+        self.republished.push((old, new));
+        let mark = self.marks.get(&old.writer).copied().unwrap_or_default();
+        if mark.delivered.max(mark.inherited) >= old.number {
+            self.restore(StoredMark { reserved: new, done: new.number });
+            self.marks.entry(new.writer).or_default().inherited = 0;
+            self.unsaved.insert(new.writer);
+        }
     }
 
     /// Returns the number of stored messages that no subscriber has received.
@@ -81,6 +97,12 @@ impl Filter {
             mark.done = mark.done.max(id.number);
             self.unsaved.insert(id.writer);
         }
+        for &(old, new) in &self.republished[cursor.republished..] {
+            if cursor.position(old.writer) >= old.number {
+                cursor.positions.insert(new.writer, new.number);
+            }
+        }
+        cursor.republished = self.republished.len();
         let writer = cursor.waiting.or_else(|| cursor.next_writer(replica))?;
         cursor.waiting = Some(writer);
         let position = cursor.position(writer);

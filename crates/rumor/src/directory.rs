@@ -25,6 +25,20 @@ pub(crate) struct Peer {
     /// The remoteness that it has reported as a gateway, and the last one reported to it.
     pub(crate) remoteness: Option<u16>,
     pub(crate) told: Option<u16>,
+    /// `true` if it reads the hash of the content in a reply.
+    pub(crate) compares: bool,
+    pub(crate) clock: Option<Reading>,
+}
+
+/// The relation of a peer's wall clock to this node's monotonic clock.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Reading {
+    /// The difference in milliseconds, in the messages that had the least delay.
+    pub(crate) offset: i64,
+    /// The time of the last of those.
+    pub(crate) confirmed: Instant,
+    /// The time of the first message since then.
+    pub(crate) late_since: Option<Instant>,
 }
 
 /// The messages that a peer understands.

@@ -17,7 +17,7 @@ const WINDOW: usize = 256 << 10;
 /// The time for one byte on the slowest link that must not time out, which has 128 kbit/s.
 const BYTE_TIME: Duration = Duration::from_micros(62);
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Feed {
     /// The count and the size of each push without an acknowledgement.
     pushes: VecDeque<(u64, usize)>,

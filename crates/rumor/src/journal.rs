@@ -21,9 +21,6 @@ const VERSION: u8 = 2;
 const SLACK: usize = 1 << 20;
 /// The milliseconds by which the wall clock must jump for the file to note it.
 const JUMP: u64 = 1000;
-/// The milliseconds after the last append at which an empty record follows. Until then, damage to that
-/// append would pass as the result of a power cut.
-const SEAL: u64 = 30_000;
 
 /// Bytes that the driver must write and sync.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,6 +42,8 @@ pub struct SharedSave {
     pub replaces: bool,
     /// About the bytes that a new file with the same entries would take.
     pub snapshot_size: usize,
+    /// The number of writes that the file has afterwards.
+    pub writes: u64,
 }
 
 /// The reason why a file was not restored completely.
@@ -65,7 +64,7 @@ pub enum RestoreError {
 }
 
 /// Tracks what the file contains. Like a peer, the file receives a delta of what it lacks.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Journal {
     saved: Seen,
     /// The length of the file; `None` if the next write must replace it.
@@ -87,8 +86,6 @@ pub(crate) struct Journal {
     /// `true` if an orderly stop should end the file with an empty record. That notes the time, and
     /// keeps damage of the record before from passing as an interrupted append.
     needs_end: bool,
-    /// The uptime at which an empty record must follow the last append.
-    seal: Option<u64>,
     is_closed: bool,
     /// The bytes of an interrupted append that the file had at the start.
     torn: usize,
@@ -113,8 +110,7 @@ impl Journal {
         let jump = wall_offset(replica).wrapping_sub(self.wall_offset).cast_signed();
         let has_times = replica.next_expiry().is_some() || replica.guesses() > 0;
         let has_jumped = has_times && jump.unsigned_abs() > JUMP;
-        let is_ending =
-            (self.is_closed && self.needs_end) || self.seal.is_some_and(|at| at <= uptime(replica));
+        let is_ending = self.is_closed && self.needs_end;
         self.writing.is_none() && (has_news || has_jumped || is_ending || self.is_outdated)
     }
 
@@ -136,8 +132,9 @@ impl Journal {
             changes(replica, &Seen::default())
         });
         let marks = filter.take_unsaved();
-        self.needs_end = !self.is_closed || (!replaces && (heads.len() + marks.len() > 0));
-        self.seal = (!replaces && !heads.is_empty()).then(|| uptime(replica) + SEAL);
+        // Versions before mingle 0.6 misread the wall clock in the last of several records.
+        self.needs_end =
+            !self.is_closed || deltas.len() > 1 || (!replaces && (heads.len() + marks.len() > 0));
         let mut bytes = self.records(replica, &marks, deltas);
         if replaces {
             bytes.prepend([MAGIC, &[VERSION]].concat());
@@ -148,7 +145,8 @@ impl Journal {
         (self.wall_offset, self.is_outdated) = (wall_offset(replica), false);
         (self.returns, self.expiries) = (replica.returns(), replica.expiries());
         self.writing = Some((heads, marks));
-        SharedSave { bytes, replaces, snapshot_size: replica.encoded_bytes() + self.overhead }
+        let snapshot_size = replica.encoded_bytes() + self.overhead;
+        SharedSave { bytes, replaces, snapshot_size, writes: replica.seen().count() }
     }
 
     fn records(&self, replica: &Replica, marks: &[StoredMark], deltas: Vec<Encoded>) -> Encoded {

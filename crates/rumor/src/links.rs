@@ -15,7 +15,7 @@ use crate::feed::{BATCH, Feed};
 /// A peer, with the token of its run.
 pub(crate) type Sender = (SocketAddr, u64);
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Links {
     links: Vec<Link>,
     /// The last changes, without gaps, until all neighbours have them.
@@ -29,7 +29,7 @@ pub(crate) struct Links {
 }
 
 /// One change of the replica.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Step {
     /// The count after it.
     pub(crate) count: u64,
@@ -40,7 +40,7 @@ pub(crate) struct Step {
     pub(crate) delta: Option<Vec<u8>>,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Link {
     peer: Sender,
     /// The count up to which it has everything; `None` if that is unknown.
@@ -217,6 +217,16 @@ impl Links {
         if let Some(link) = self.link(sender) {
             link.received = link.received.max(count);
         }
+    }
+
+    pub(crate) fn forget_received(&mut self, sender: Sender) {
+        self.link(sender).into_iter().for_each(|link| link.received = 0);
+    }
+
+    /// Makes all neighbours pull the recorded changes.
+    pub(crate) fn withhold_steps(&mut self) {
+        self.steps.iter_mut().for_each(|step| step.delta = None);
+        self.bytes = 0;
     }
 
     /// Handles the answer to a flight, and returns its round trip. The count is 0 if the peer has not

@@ -45,6 +45,9 @@ pub(crate) struct Report {
     pub(crate) remoteness: Option<u16>,
     /// In an offer, the last count that the receiver has acknowledged.
     pub(crate) acknowledged: Option<u64>,
+    /// In the reply to an equal digest, [`Replica::content`](mingle_reconcile::Replica::content) as a
+    /// word. It came with mingle 0.6.
+    pub(crate) content: Option<u64>,
 }
 
 const VERSION: u64 = 2;
@@ -222,8 +225,10 @@ impl Report {
     fn encode(self, out: &mut Vec<u8>) {
         let fields = [self.remoteness.map(u64::from), self.acknowledged];
         let bits = [self.is_synced, self.is_child].into_iter().chain(fields.map(|it| it.is_some()));
+        let bits = bits.chain([self.content.is_some()]);
         put_number(bits.zip(0..).map(|(is_set, bit)| u64::from(is_set) << bit).sum(), out);
         fields.into_iter().flatten().for_each(|field| put_number(field, out));
+        self.content.into_iter().for_each(|content| put_word(content, out));
     }
 
     fn decode(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
@@ -231,6 +236,7 @@ impl Report {
         let is_set = |bit: u32| bits & (1 << bit) != 0;
         let mut field = |bit| is_set(bit).then(|| reader.number()).transpose();
         let remoteness = field(2)?.map(|number| u16::try_from(number).unwrap_or(u16::MAX));
-        Ok(Self { is_synced: is_set(0), is_child: is_set(1), remoteness, acknowledged: field(3)? })
+        let (acknowledged, content) = (field(3)?, is_set(4).then(|| reader.word()).transpose()?);
+        Ok(Self { is_synced: is_set(0), is_child: is_set(1), remoteness, acknowledged, content })
     }
 }

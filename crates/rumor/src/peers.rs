@@ -8,7 +8,7 @@ use mingle_reconcile::mix;
 /// The peers that the driver lists, and those that are known to take part.
 ///
 /// Only three of a thousand members may have a store, so a random choice would rarely find them.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Peers {
     /// Sorted.
     listed: Vec<SocketAddr>,
@@ -21,7 +21,7 @@ pub(crate) struct Peers {
     random: u64,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Contact {
     address: SocketAddr,
     /// The number of probes since its last message.

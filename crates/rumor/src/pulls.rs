@@ -9,7 +9,7 @@ use mingle_reconcile::{Digest, Replica};
 
 use crate::directory::MAX_RTT;
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Pulls {
     waiting: VecDeque<Source>,
     /// The only pull in a packet, with its deadline.
@@ -53,6 +53,8 @@ pub(crate) struct Source {
     pub(crate) is_synced: bool,
     /// `true` for the offer of a neighbour in another zone, whose news no other neighbour has.
     pub(crate) is_branch: bool,
+    /// `true` if the pull also asks for writes that this node has seen, to compare them.
+    pub(crate) is_audit: bool,
 }
 
 impl Source {
@@ -78,6 +80,7 @@ impl Source {
             is_needed: false,
             is_synced: false,
             is_branch: false,
+            is_audit: false,
         }
     }
 

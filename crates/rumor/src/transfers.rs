@@ -22,7 +22,7 @@ pub struct Progress {
     pub total: Option<u64>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Transfers {
     /// The oldest comes first.
     running: Vec<Transfer>,
@@ -32,7 +32,7 @@ pub(crate) struct Transfers {
     pub(crate) cancelled: Vec<SocketAddr>,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Transfer {
     pub(crate) source: Source,
     pub(crate) terms: Terms,
@@ -56,7 +56,7 @@ pub(crate) struct Transfer {
 }
 
 /// The conditions under which a transfer starts.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Terms {
     /// The most bytes, because a longer delta would probably repeat a running one.
     pub(crate) limit: Option<u64>,

@@ -130,6 +130,15 @@ impl Store {
         self.0.status()
     }
 
+    /// Returns the entries that this member has dropped since its start, because it could not tell
+    /// whether they had been removed. That can happen after a virtual machine is reverted to a
+    /// snapshot. Write them again if they are still wanted.
+    #[must_use]
+    pub fn undecided(&self) -> Vec<Entry> {
+        let now = self.0.lock().now();
+        self.status().undecided.iter().map(|item| Entry::new(item, now)).collect()
+    }
+
     /// Closes the store for all handles, and waits until it is saved. Reads still work afterwards.
     ///
     /// It first waits briefly for a member to get the last writes. `Cluster::shutdown` waits

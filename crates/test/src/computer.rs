@@ -6,6 +6,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use mingle::sync::lock;
+
 use crate::disk::{Condition, Crash};
 use crate::kernel::{Hardware, Kernel};
 use crate::machine::Machine;
@@ -100,6 +102,8 @@ impl Computer {
             kernel.end();
             self.ended.borrow_mut().push(process);
         }
+        lock(&self.hardware.shown).clear();
+        lock(&self.hardware.resumed).clear();
         self.is_paused.set(false);
         self.world().network().close_sockets(self.hardware.ip());
         self.hardware.drive().crash(crash);
@@ -148,7 +152,7 @@ impl Computer {
         self.hardware.drive().condition = condition;
     }
 
-    fn note_fault(&self, kind: &'static str, text: &str) {
+    pub(crate) fn note_fault(&self, kind: &'static str, text: &str) {
         self.world().note_fault(kind, &format!("{} {text}", self.hardware.name()));
     }
 

@@ -262,7 +262,7 @@ impl<R> Drop for Call<R> {
 ///
 /// A healthy one needs 1 to 5 ms for each sync. Like Linux, it writes everything else back after 30 s.
 #[derive(Clone)]
-pub struct Disk(Rc<Computer>);
+pub struct Disk(pub(crate) Rc<Computer>);
 
 impl Disk {
     /// Makes writes fail that need more room.

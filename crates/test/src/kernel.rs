@@ -1,5 +1,7 @@
 //! The system calls of the library, as a host answers them.
 
+use std::any::Any;
+use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -21,7 +23,14 @@ pub(crate) struct Hardware {
     drive: Mutex<Drive>,
     /// The time of day to which the clock was last set, and the moment of that.
     clock: Mutex<(SystemTime, Millis)>,
+    /// The handles of the replicas of the last process.
+    pub(crate) shown: Mutex<Memory>,
+    /// The copies from a snapshot with which the present process continues.
+    pub(crate) resumed: Mutex<Memory>,
 }
+
+/// Something of each replica, by its name.
+pub(crate) type Memory = BTreeMap<String, Box<dyn Any + Send>>;
 
 /// The port of [`Builder::bind`](mingle::Builder::bind), unless a program sets another one.
 const DEFAULT_PORT: u16 = 7946;
@@ -30,7 +39,8 @@ impl Hardware {
     pub(crate) fn new(world: &Arc<Shared>, index: u16) -> Self {
         let drive = Mutex::new(Drive::new(world.fork_random()));
         let clock = Mutex::new((world.wall_clock(), world.now()));
-        Self { world: Arc::clone(world), index, drive, clock }
+        let (shown, resumed) = Default::default();
+        Self { world: Arc::clone(world), index, drive, clock, shown, resumed }
     }
 
     pub(crate) fn name(&self) -> String {
@@ -117,6 +127,14 @@ impl Simulation for Kernel {
 
     fn disk(&self) -> &dyn SimulatedDisk {
         self
+    }
+
+    fn show_memory(&self, replica: &str, handle: Box<dyn Any + Send>) {
+        lock(&self.hardware.shown).insert(replica.to_owned(), handle);
+    }
+
+    fn take_memory(&self, replica: &str) -> Option<Box<dyn Any + Send>> {
+        lock(&self.hardware.resumed).remove(replica)
     }
 }
 

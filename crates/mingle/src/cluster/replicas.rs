@@ -50,6 +50,8 @@ impl Replicator {
 const PUSH_DIALECT: u8 = 3;
 /// The first dialect in which transfers resume, and the tree follows zones.
 const ZONE_DIALECT: u8 = 4;
+/// The dialect whose replicas compare their content.
+const CONTENT_DIALECT: u8 = 5;
 const SEED_SEARCH: Duration = Duration::from_secs(10);
 
 /// The link of one replica, whose peers are the members.
@@ -186,6 +188,7 @@ impl ClusterLink {
         } else {
             machine.add_old_peer(address);
         }
+        machine.set_comparing(address, dialect >= Some(CONTENT_DIALECT));
     }
 }
 

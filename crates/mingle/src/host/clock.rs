@@ -32,6 +32,12 @@ impl Clock {
         Self { origin: source.read(), source }
     }
 
+    /// Starts a clock that already shows this time.
+    pub(crate) fn start_at(time: Instant) -> Self {
+        let Self { source, origin } = Self::start();
+        Self { source, origin: origin.saturating_sub(time.since(Instant::ORIGIN)) }
+    }
+
     pub(crate) fn now(&self) -> Instant {
         let nanos = self.source.read().saturating_sub(self.origin).as_nanos();
         Instant::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))

@@ -15,7 +15,7 @@ use std::num::NonZero;
 use std::time::SystemTime;
 
 pub(crate) use clock::Clock;
-use simulation::simulation;
+pub(crate) use simulation::simulation;
 pub use simulation::{Entered, SimulatedDisk, SimulatedFile, Simulation, enter};
 pub use threads::blocking;
 pub(crate) use threads::{blocking_here, spawn_thread};

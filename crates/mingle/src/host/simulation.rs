@@ -1,5 +1,6 @@
 //! The interface of a simulated machine.
 
+use std::any::Any;
 use std::cell::RefCell;
 use std::fmt::Debug;
 use std::io;
@@ -26,6 +27,14 @@ pub trait Simulation: Debug + Send + Sync {
 
     /// Returns the disk.
     fn disk(&self) -> &dyn SimulatedDisk;
+
+    /// Receives a handle of a replica that starts, for `mingle::replication::copy_memory`.
+    fn show_memory(&self, _replica: &str, _handle: Box<dyn Any + Send>) {}
+
+    /// Returns a result of that function, with which a replica continues instead of reading its file.
+    fn take_memory(&self, _replica: &str) -> Option<Box<dyn Any + Send>> {
+        None
+    }
 }
 
 /// The files of a [`Simulation`]. Each method fails as the system call does.
@@ -109,7 +118,7 @@ impl Drop for Entered {
 }
 
 /// Returns the simulation that this thread has entered.
-pub(super) fn simulation() -> Option<Arc<dyn Simulation>> {
+pub(crate) fn simulation() -> Option<Arc<dyn Simulation>> {
     // A destructor can get here while its thread ends.
     CURRENT.try_with(|current| current.borrow().clone()).ok().flatten()
 }

@@ -17,9 +17,10 @@ use tokio::sync::futures::OwnedNotified;
 use tokio::time::{Instant, timeout, timeout_at};
 use tracing::warn;
 
+use super::repairs::Repairs;
 use super::salvage::Damage;
 use super::watchers::Watchers;
-use super::{HoldError, file, first_sync, writers};
+use super::{HoldError, file, first_sync, snapshots, writers};
 use crate::error::StartError;
 use crate::history::member::Member;
 use crate::host::Clock;
@@ -77,6 +78,7 @@ pub(crate) struct State {
     /// The start of the write to the file that is in progress.
     pub(super) saving_since: Option<Instant>,
     pub(super) damage: Damage,
+    pub(super) repairs: Repairs,
     pub(super) watchers: Watchers,
 }
 
@@ -105,7 +107,9 @@ impl Core {
             writers::take_over(file, machine.replica_mut());
             first_sync::restore(file, &mut machine);
         }
+        let (machine, clock) = snapshots::resume(name).unwrap_or((machine, clock));
         let state = Mutex::new(State {
+            repairs: Repairs::load(file.as_deref()),
             machine,
             is_closed: false,
             refused: 0,

@@ -7,9 +7,10 @@ use mingle_reconcile::Encoded;
 use mingle_rumor::{Machine, Pieces, RestoreError, SharedSave};
 use tracing::{info, warn};
 
+use super::count;
 use super::salvage::{self, Damage};
 use super::task::BUFFER;
-use crate::disk::files::{check_file, refused};
+use crate::disk::files::{check_file, create_file, refused};
 use crate::durable::{Draft, PRIVATE, folder_of};
 use crate::error::StartError;
 use crate::host::files::{self, File, Open};
@@ -34,7 +35,15 @@ fn restore(file: &Path, machine: &mut Machine) -> Result<Option<PathBuf>, StartE
         Err(error) => return Err(refused(folder_of(file), &error)),
     };
     let is_new = content.is_none();
-    match machine.open_file_pieces(content) {
+    let opened = machine.open_file_pieces(content).and_then(|()| {
+        if machine.replica().seen().count() >= count::read(file) {
+            return Ok(());
+        }
+        // The next save must replace the file.
+        machine.handle_saved(&Err(()));
+        Err(RestoreError::Damaged)
+    });
+    match opened {
         Ok(()) if is_new => Ok(None),
         Ok(()) => {
             if let bytes @ 1.. = machine.torn_bytes() {
@@ -56,6 +65,10 @@ fn restore(file: &Path, machine: &mut Machine) -> Result<Option<PathBuf>, StartE
             Err(StartError::StateVersion { file: file.to_owned(), version, known })
         }
         Err(_) => {
+            if is_new {
+                // An operator accepts the loss by moving a file away.
+                create_file(file).map_err(|it| refused(folder_of(file), &it))?;
+            }
             let kept_as = salvage::set_aside(file)?;
             // The start may still fail, and must not take the readable part along.
             if let Some(rest) = machine.poll_save_shared() {
@@ -64,8 +77,8 @@ fn restore(file: &Path, machine: &mut Machine) -> Result<Option<PathBuf>, StartE
             warn!(
                 ?file,
                 ?kept_as,
-                "the file is corrupt; the node pulls what it lost from its peers, and may deliver \
-                 retained messages a second time"
+                "the file is corrupt, truncated or missing; the node pulls what it lost from its \
+                 peers, and may deliver retained messages a second time"
             );
             Ok(Some(kept_as))
         }
@@ -89,10 +102,12 @@ pub(super) fn save(file: &Path, save: &SharedSave) -> io::Result<()> {
     if save.replaces {
         let draft = Draft::at(&file.with_extension("tmp"), file, PRIVATE)?;
         write(draft.file(), &save.bytes)?;
-        draft.commit()
+        draft.commit()?;
     } else {
-        append(file, &save.bytes)
+        append(file, &save.bytes)?;
     }
+    count::note(file, save.writes);
+    Ok(())
 }
 
 /// Fails unless the disk keeps room for the next snapshot. A file that had filled its disk could never

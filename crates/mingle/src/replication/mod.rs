@@ -31,6 +31,7 @@
 //! [`Builder::state`]: crate::Builder::state
 
 mod core;
+mod count;
 mod download;
 mod error;
 mod feeds;
@@ -38,9 +39,11 @@ mod file;
 mod first_sync;
 mod last_writes;
 mod link;
+mod repairs;
 mod replica_set;
 mod replicator;
 mod salvage;
+mod snapshots;
 mod status;
 mod task;
 mod upload;
@@ -51,6 +54,8 @@ pub use error::{HoldError, OpenError};
 pub use mingle_reconcile::{Change, Full, Id, Item, Now, Origin, Replica, Stamp};
 pub use mingle_rumor::{Counters, FirstSync, Progress};
 pub use replicator::{Locked, Replicator, check_name};
+#[doc(hidden)]
+pub use snapshots::copy_memory;
 pub use status::{Fault, Status};
 
 pub(crate) use self::core::{Core, Listed, Reader, Settings};

@@ -1,10 +1,11 @@
 use std::io;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use mingle_reconcile::MAX_WRITERS;
 
-use super::{Core, Counters, FirstSync, Progress};
+use super::{Core, Counters, FirstSync, Item, Progress, repairs};
 
 /// The time after which a write to the file counts as stuck.
 const STUCK: Duration = Duration::from_secs(10);
@@ -60,6 +61,13 @@ pub struct Status {
     pub incomplete: Option<PathBuf>,
     /// `true` while the intact writes of that file wait until the node has pulled from all members.
     pub is_recovering: bool,
+    /// The minutes since this node last repaired a difference from a peer that had seen the same writes.
+    pub minutes_since_repair: Option<u64>,
+    /// The entries that those repairs have dropped since the start. Each was either removed, or has
+    /// never reached that peer. Write them again if they are still wanted.
+    pub undecided: Arc<[Arc<Item>]>,
+    /// The file that keeps such entries across restarts, once there have been any.
+    pub undecided_file: Option<PathBuf>,
 }
 
 impl Status {
@@ -93,6 +101,10 @@ impl Status {
             damaged: core.damaged.clone(),
             incomplete: state.damage.pending.iter().chain(&state.damage.incomplete).next().cloned(),
             is_recovering: !state.damage.pending.is_empty(),
+            minutes_since_repair: state.repairs.last.map(|at| at.elapsed().as_secs() / 60),
+            undecided: Arc::clone(&state.repairs.undecided),
+            undecided_file: (core.file.as_deref().filter(|_| state.repairs.has_file))
+                .map(repairs::file_of),
         }
     }
 

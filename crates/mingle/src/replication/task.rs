@@ -9,9 +9,10 @@ use mingle_rumor::{Output, Pieces, SharedSave};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, warn};
 
+use super::core::State;
 use super::download::Downloads;
 use super::feeds::Feeds;
-use super::{Core, Link, Status, file, first_sync, salvage, writers};
+use super::{Core, Link, Status, file, first_sync, repairs, salvage, snapshots, writers};
 use crate::host;
 
 /// The pause after a failed write to the file.
@@ -19,6 +20,7 @@ const DISK_RETRY: Duration = Duration::from_secs(1);
 
 /// Starts the task. It ends when the replica is closed and saved.
 pub(crate) fn spawn(core: &Arc<Core>, link: impl Link) {
+    snapshots::register(core);
     let on_end = OnEnd(Arc::clone(core));
     tokio::spawn(async move {
         let (core, link) = (&on_end.0, Arc::new(link));
@@ -88,11 +90,12 @@ fn on_response(core: &Core, peer: SocketAddr, result: io::Result<Pieces>) {
     if let Err(error) = &result {
         debug!(replica = core.name, %peer, %error, "a pull on a stream failed");
     }
-    let machine = &mut core.input().machine;
+    let State { machine, repairs, .. } = &mut *core.input();
     match result {
         Err(error) if error.kind() == io::ErrorKind::FileTooLarge => machine.handle_too_large(peer),
         result => machine.handle_response_pieces(peer, result.ok()),
     }
+    repairs.collect(&core.name, core.file.is_some(), machine);
 }
 
 /// Logs each problem when it begins.
@@ -124,10 +127,25 @@ async fn save_changes(core: &Arc<Core>) {
 
 async fn save(core: &Core, save: SharedSave) -> io::Result<()> {
     let path = core.file.clone().expect("only a machine with a file saves");
-    core.lock().saving_since = Some(Instant::now());
-    let written = host::blocking(move || file::save(&path, &save)).await;
-    let result = written.unwrap_or_else(|error| Err(error.into()));
+    let undecided = {
+        let mut state = core.lock();
+        state.saving_since = Some(Instant::now());
+        state.repairs.unsaved.clone()
+    };
+    let length = undecided.len();
+    let written = host::blocking(move || {
+        if !undecided.is_empty() {
+            repairs::save(&path, &undecided)?;
+        }
+        Ok(file::save(&path, &save))
+    });
+    let written = written.await.unwrap_or_else(|error| Err(error.into()));
     let mut state = core.input();
+    if length > 0 && written.is_ok() {
+        state.repairs.unsaved = state.repairs.unsaved.split_off(length);
+        state.repairs.has_file = true;
+    }
+    let result = written.and_then(|saved| saved);
     state.saving_since = None;
     state.machine.handle_saved(&result);
     state.disk_errors += u64::from(result.is_err());

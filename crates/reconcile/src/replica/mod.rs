@@ -1,3 +1,6 @@
+mod differences;
+mod recent;
+mod repair;
 mod restart;
 mod salvage;
 mod times;
@@ -9,6 +12,8 @@ use std::time::Duration;
 use bytes::{Buf, Bytes};
 use mingle_proto::Instant;
 
+use self::recent::Recent;
+pub use self::repair::Repair;
 pub use self::salvage::Salvage;
 pub use self::times::Learned;
 use crate::clock::{Clock, millis};
@@ -26,7 +31,7 @@ use crate::{
 ///
 /// A write replaces or removes exactly the values that its node has seen, so a concurrent write
 /// survives a removal (an observed-remove map). Among concurrent values, the highest stamp wins.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Replica {
     node: Arc<str>,
     limit: usize,
@@ -56,6 +61,7 @@ pub struct Replica {
     /// The last write of an entry in this run that a peer may have received.
     shared: Option<Id>,
     restamped: Option<Id>,
+    recent: Recent,
     stamps_refused: u64,
     changes: Vec<Change>,
     /// For each writer with news, the count at their start and its last write before them.
@@ -104,6 +110,7 @@ impl Replica {
             seed,
             shared: None,
             restamped: None,
+            recent: Recent::default(),
             stamps_refused: 0,
             changes: Vec::new(),
             news: BTreeMap::new(),
@@ -124,6 +131,10 @@ impl Replica {
     /// Returns the part of [`Replica::list`] that comes after the key `after`.
     pub fn list_after(&self, prefix: &str, after: &str) -> impl Iterator<Item = &Arc<Item>> {
         self.items.with_prefix(prefix, after).filter_map(<[_]>::last)
+    }
+
+    pub(crate) fn held(&self, id: Id) -> Option<&Arc<Item>> {
+        self.items.get(id).or_else(|| self.hidden.get(id))
     }
 
     /// Returns the later items of the same writer, in order.
@@ -262,7 +273,8 @@ impl Replica {
     fn add(&mut self, topic: &str, key: &str, value: Bytes, expires: Option<Instant>) -> Id {
         let (id, stamp) = (self.next_id(topic), self.clock.stamp(self.now));
         let origin = Arc::clone(self.origin(id.writer).expect("each writer has an origin"));
-        self.items.insert(Arc::new(Item { id, stamp, origin, key: key.into(), value, expires }));
+        let item = Item { id, stamp, origin, key: key.into(), value, expires };
+        self.recent.describe(id, self.items.insert(Arc::new(item)));
         id
     }
 
@@ -270,6 +282,7 @@ impl Replica {
         let writer = self.own.get(topic).copied().unwrap_or_else(|| self.add_writer(topic.into()));
         let id = writer.at(self.seen.last(writer).number + 1);
         self.see(id);
+        self.recent.add(id);
         id
     }
 
@@ -294,6 +307,7 @@ impl Replica {
 
     fn remove_all(&mut self, old: Vec<Id>) -> Id {
         let id = self.next_id(ENTRIES);
+        self.recent.describe(id, 0);
         self.retire(old, id);
         id
     }
@@ -345,7 +359,8 @@ impl Replica {
                 self.changes.extend(before.cloned().map(gone));
                 continue;
             };
-            if before.is_none_or(|before| before.id != winner.id) {
+            // A repair can put another value under the same id.
+            if before.is_none_or(|it| (it.id, &it.value) != (winner.id, &winner.value)) {
                 self.changes.push(Change::Put(Arc::clone(winner)));
             }
             for ours in losers.iter().filter(|item| item.origin.node == self.node) {
@@ -432,13 +447,18 @@ impl Replica {
 
     fn admit(&mut self, delta: &mut dyn Buf, age: Duration) -> Result<(), MergeError> {
         let delta = delta::decode(self, delta, Source::Peer(age), None)?;
+        self.check_size(&delta)?;
+        self.apply(delta);
+        Ok(())
+    }
+
+    fn check_size(&self, delta: &Delta) -> Result<(), MergeError> {
         let intervals = Interval::bytes(self.removed.len() + delta.removed.len(), delta.writers);
         let stored = self.bytes() + self.hidden.bytes() + delta.bytes + intervals;
         let excess = stored.saturating_sub(self.hard_limit().max(self.stored_bytes()));
         if excess > 0 && excess > self.freed_by(&delta.removed) {
             return Err(MergeError::TooLarge);
         }
-        self.apply(delta);
         Ok(())
     }
 
@@ -474,7 +494,7 @@ impl Replica {
 
     fn apply(&mut self, Delta { heads, items, guesses, removed, .. }: Delta) {
         for (last, origin) in heads {
-            // Only a forged delta continues a writer of this run. Its numbers are useless then.
+            // A delta continues a writer of this run if it is forged, or if the machine was reverted.
             self.own.retain(|_, writer| *writer != last.writer);
             self.spare.retain(|_, writer| *writer != last.writer);
             self.origins.add(last.writer, origin);

@@ -18,7 +18,7 @@ use crate::removed::Removed;
 use crate::{Change, Id, Item, MergeError, Seen};
 
 /// Writes from a corrupt file: [`Replica::salvage`].
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Salvage {
     seen: Seen,
     origins: Origins,

@@ -50,6 +50,16 @@ impl Replica {
         self.returns
     }
 
+    /// Turns each expiry into a guess, because this node's clocks have stood still. That hides
+    /// nothing. The answers of peers then shorten the times.
+    pub fn doubt_times(&mut self) {
+        for item in self.items.range(..) {
+            if let Some(latest) = item.expires {
+                self.guesses.entry(item.id).or_insert(Guess { latest, downtime: 0, own: 0 });
+            }
+        }
+    }
+
     /// Encodes a question of up to `room` bytes about guesses. It begins after the item `after`.
     #[must_use]
     pub fn ask_times(&self, after: Option<Id>, room: usize) -> Vec<u8> {
@@ -76,7 +86,7 @@ impl Replica {
     }
 
     fn life_of(&self, id: Id) -> Option<Life> {
-        if let Some(item) = self.items.get(id).or_else(|| self.hidden.get(id)) {
+        if let Some(item) = self.held(id) {
             return self.life(item);
         }
         // A removal must arrive in a delta, together with the new value. A missing message may have

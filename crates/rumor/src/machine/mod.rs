@@ -1,6 +1,8 @@
 //! The state machine, and the messages that it sends by itself.
 
+mod comparing;
 mod parent;
+mod pauses;
 mod pulling;
 mod pushing;
 mod receiving;
@@ -18,6 +20,8 @@ use std::time::Duration;
 use mingle_proto::Instant;
 use mingle_reconcile::{Digest, Id, MAX_WRITERS, Replica, Salvage, Writer, mix};
 
+use self::comparing::Comparison;
+use self::pauses::Pauses;
 use self::pulling::Nearby;
 pub use self::syncing::FirstSync;
 use self::syncing::Syncing;
@@ -41,7 +45,7 @@ pub const MAX_PUSH: usize = PUSH_HEAD + PREFIX + MAX_DELTA;
 ///
 /// Before each input, set the time with [`Replica::advance`]. After each input or write, and at
 /// [`Machine::poll_timeout`], call [`Machine::poll_output`] until it returns `None`.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Machine {
     replica: Replica,
     filter: Filter,
@@ -77,6 +81,8 @@ pub struct Machine {
     /// The number of unsaved writes that were pushed, and the time until which they may wait.
     deferred: Option<(u64, Instant)>,
     inquiry: Inquiry,
+    pauses: Pauses,
+    comparison: Comparison,
     /// The peers that were left to pull from others, each with the time of its first attempt.
     put_off: BTreeMap<SocketAddr, Instant>,
     /// The key for tokens.
@@ -103,7 +109,7 @@ pub struct Machine {
 }
 
 /// The earliest time for each periodic message.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Due {
     announcement: Instant,
     search: Instant,
@@ -181,6 +187,8 @@ pub struct Counters {
     pub streams_failed: u64,
     /// Requests for confirmation dropped because too many were waiting.
     pub confirmations_dropped: u64,
+    /// Entries or messages that were repaired, because a peer had other writes under the same numbers.
+    pub repairs: u64,
 }
 
 /// The number of writers that an announcement lists.
@@ -233,6 +241,8 @@ impl Machine {
             alarm: None,
             deferred: None,
             inquiry: Inquiry::default(),
+            pauses: Pauses::default(),
+            comparison: Comparison::default(),
             put_off: BTreeMap::new(),
             secret,
             room: room.max(128),
@@ -304,6 +314,11 @@ impl Machine {
         self.list(peer, Version::Reporting, Zone::named(zone));
     }
 
+    /// Declares whether a listed peer compares content, which came with mingle 0.6.
+    pub fn set_comparing(&mut self, peer: SocketAddr, compares: bool) {
+        self.directory.entry(peer).and_modify(|peer| peer.compares = compares);
+    }
+
     fn list(&mut self, address: SocketAddr, version: Version, zone: Zone) {
         let peer = self.directory.entry(address).or_default();
         self.has_new_tree |=
@@ -359,6 +374,8 @@ impl Machine {
     /// Returns the next message to send.
     pub fn poll_output(&mut self) -> Option<Output> {
         if self.outputs.is_empty() {
+            self.start_audit();
+            self.end_doubts();
             self.push();
             self.tend_tree();
             self.survey();
@@ -388,6 +405,7 @@ impl Machine {
             self.due.pull,
             self.tree_deadline(),
             self.sync_deadline(),
+            self.pauses.deadline().filter(|&at| at > self.now()),
             self.replica.next_expiry(),
         ];
         deadlines.into_iter().flatten().min()
@@ -522,6 +540,7 @@ impl Machine {
             remoteness: self.remoteness.filter(|_| matches!(kind, Kind::Probe(_) | Kind::Reply(_))),
             acknowledged: (kind == Kind::Offer && self.has_chosen_tree)
                 .then(|| self.links.acknowledged(peer).unwrap_or(0)),
+            content: None,
         });
         let extension = Extension { size: self.replica.stored_bytes() as u64, times: &[], report };
         Message { wall, token, echo, digest, kind, extension: is_extended.then_some(extension) }

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use mingle_proto::Instant;
+use mingle_reconcile::Digest;
 
 use super::{Machine, Output, writers_in};
 use crate::directory::{Distances, Role, Version};
@@ -92,7 +93,7 @@ impl Machine {
             self.transfers.cancel(|it| now.since(it.began) >= STALL);
             self.transfers.cancelled.clear();
         }
-        self.outputs.extend(self.transfers.cancelled.drain(..).map(|to| Output::Cancel { to }));
+        self.send_cancellations();
         self.pulls.update(&self.replica, writers_in(self.room));
         if let Some((peer, terms)) = self.next_pull()
             && let Some(source) = self.pulls.take(peer)
@@ -103,6 +104,10 @@ impl Machine {
         let next =
             self.pulls.waiting().map(Source::due).map(|at| if at > now { at } else { now + TICK });
         self.due.pull = next.chain((!self.transfers.is_empty()).then(|| now + TICK)).min();
+    }
+
+    pub(super) fn send_cancellations(&mut self) {
+        self.outputs.extend(self.transfers.cancelled.drain(..).map(|to| Output::Cancel { to }));
     }
 
     /// Returns the nearest peer that may be asked now. Waiting makes up for distance, so a peer whose
@@ -119,7 +124,7 @@ impl Machine {
 
     fn terms_for(&self, source: &Source) -> Option<Terms> {
         let (now, peer, distances) = (self.now(), source.peer, self.distances());
-        if now < source.due() || self.transfers.get(peer).is_some() {
+        if now < source.due() || self.transfers.get(peer).is_some() || self.pauses.is_in_doubt() {
             return None;
         }
         if source.via == Via::Packet {
@@ -137,9 +142,11 @@ impl Machine {
         self.transfers.admit(source, size, distances, now)
     }
 
-    fn start_pull(&mut self, mut source: Source, terms: Terms) {
+    pub(super) fn start_pull(&mut self, mut source: Source, terms: Terms) {
         let (seen, now, to) = (self.replica.seen(), self.now(), source.peer);
         let digest = match source.must_list {
+            _ if source.is_audit && self.pauses.is_in_doubt() => self.replica.trusted_digest(),
+            _ if source.is_audit => Digest::default(),
             None => seen.digest_for(&source.digest, writers_in(self.room)),
             Some(most) if most < seen.writers() => seen.full_digest_for(&source.digest, most),
             Some(_) => seen.whole_digest(),

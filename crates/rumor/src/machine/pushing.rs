@@ -113,6 +113,19 @@ impl Machine {
         acknowledged.is_none_or(|count| received <= count && received < theirs.count())
     }
 
+    /// Returns `true` if this node or the sender of a push may have been reverted to a snapshot. The
+    /// removals of one would then hit the entries that the other has under the same numbers.
+    pub(super) fn may_reuse(&self, is_late: bool, deltas: &[u8], has_ages: bool) -> bool {
+        let overlaps = |all: Vec<_>| all.first().is_some_and(|&(_, it)| self.replica.overlaps(it));
+        self.pauses.is_in_doubt() || (is_late && unpack(deltas, has_ages).is_ok_and(overlaps))
+    }
+
+    /// Refuses a push and the rest of its flight, so that the sender makes an offer.
+    pub(super) fn refuse_push(&mut self, sender: Sender) {
+        self.links.forget_received(sender);
+        self.send(sender, 0, Kind::Ack(0));
+    }
+
     /// Returns `true` if the push is merged.
     pub(super) fn on_push(
         &mut self,

@@ -149,6 +149,7 @@ impl Machine {
         self.peers.received_from(peer, digest.count());
         self.hear(peer, kind, report);
         self.note_run(peer, Some(token));
+        let is_late = self.read_clock(sender, wall, &digest);
         self.replica.compare_clock(self.token(peer), wall);
         self.replica.settle_downtime();
         if self.replica.seen().agrees_with(&digest) {
@@ -162,9 +163,7 @@ impl Machine {
         let mut has_all = digest.count() == 0 || self.replica.seen().agrees_with(&digest);
         match kind {
             Kind::Probe(time) => {
-                let seen = self.replica.seen();
-                let ours = seen.digest(if seen.agrees_with(&digest) { 0 } else { LISTED });
-                let reply = self.message(sender, ours, Kind::Reply(time));
+                let reply = self.reply(sender, &digest, time);
                 answer = Some(self.encode_reply(reply, via, times).into());
             }
             Kind::Pull | Kind::PullUpTo(_) => {
@@ -172,13 +171,19 @@ impl Machine {
                 let limit = if let Kind::PullUpTo(limit) = kind { limit } else { u64::MAX };
                 answer = self.on_pull(sender, via, format, &digest, limit);
             }
-            Kind::Reply(time) => self.on_reply(peer, via, time, times),
+            Kind::Reply(time) => {
+                self.on_reply(peer, via, time, times);
+                self.compare_content(sender, &digest, report.and_then(|report| report.content));
+            }
             Kind::News | Kind::Absent => {}
             Kind::Delta(start) => self.on_delta(sender, via, &digest, &mut start.chain(rest)),
             Kind::TooLong => self.on_too_long(peer, via),
             Kind::Ambiguous => self.on_ambiguous(peer, via, digest.clone()),
             Kind::Confirm(id) => self.on_confirm(sender, id),
             Kind::Held(id) => self.on_held(peer, id),
+            Kind::Push { deltas, has_ages, .. } if self.may_reuse(is_late, deltas, has_ages) => {
+                self.refuse_push(sender);
+            }
             Kind::Push { after, count, deltas, has_ages } => {
                 has_all |= self.on_push(sender, (after, count), deltas, has_ages)
                     && count == digest.count();
@@ -280,9 +285,17 @@ impl Machine {
         let transfer = is_stream.then(|| self.transfers.finish(peer)).flatten();
         let source =
             transfer.as_ref().map(|it| it.source.clone()).or_else(|| self.finish_pull(peer, via));
+        let is_audit = source.as_ref().is_some_and(|source| source.is_audit);
+        if self.pauses.is_in_doubt() && !is_audit {
+            return;
+        }
         self.counters.deltas += u64::from(delta.has_remaining());
         self.record(None);
-        match self.replica.merge_aged([(age, delta)]) {
+        match if is_audit {
+            self.repair(delta, age)
+        } else {
+            self.replica.merge_aged([(age, delta)])
+        } {
             Ok(()) => {
                 self.record(Some(sender));
                 self.pulls.caught_up(theirs.count());

@@ -68,8 +68,9 @@ impl Machine {
 
     /// Returns `false` while an entry with a corrected stamp is not stored. After a crash, the disk would
     /// have the old copy and a peer the new one. Removing the old copy would then leave the new one.
+    /// Also returns `false` while recent writes may have reused numbers.
     pub(super) fn may_share(&self) -> bool {
-        self.replica.restamped().is_none_or(|id| self.is_stored(id))
+        !self.pauses.is_in_doubt() && self.replica.restamped().is_none_or(|id| self.is_stored(id))
     }
 
     /// Returns the next bytes for the file. Pass the result to [`Machine::handle_saved`].
@@ -99,6 +100,7 @@ impl Machine {
     /// Returns `true` if the write is in the file, or in memory if there is no file.
     #[must_use]
     pub fn is_stored(&self, id: Id) -> bool {
+        let id = self.comparison.successor(id);
         self.journal.as_ref().map_or(self.replica.seen(), |journal| journal.saved()).contains(id)
     }
 }
@@ -107,6 +109,7 @@ impl Machine {
 impl Machine {
     /// Asks a peer to confirm a write when it has stored it. The packet may get lost.
     pub fn request_confirmation(&mut self, peer: SocketAddr, id: Id) {
+        let id = self.comparison.successor(id);
         self.confirmed.entry(id.writer).or_default();
         let last = self.to_ask.entry((peer, id.writer)).or_insert(id);
         *last = id.max(*last);
@@ -129,7 +132,8 @@ impl Machine {
 
     /// Returns the peers that have confirmed a write, sorted by address.
     pub fn holders(&self, id: Id) -> impl Iterator<Item = SocketAddr> {
-        let all = self.confirmed.get(&id.writer).into_iter().flatten();
+        let (is_held, id) = (!self.comparison.is_withdrawn(id), self.comparison.successor(id));
+        let all = self.confirmed.get(&id.writer).filter(|_| is_held).into_iter().flatten();
         all.filter(move |&(_, &last)| last >= id.number).map(|(&peer, _)| peer)
     }
 
@@ -156,6 +160,9 @@ impl Machine {
     }
 
     pub(super) fn on_held(&mut self, peer: SocketAddr, id: Id) {
+        if self.pauses.is_in_doubt() {
+            return;
+        }
         // Outside a cluster, the only peers may be those that list this node.
         let has_room = self.confirmed.get(&id.writer).is_some_and(|it| it.len() < MAX_OWED);
         let is_peer = self.peers.is_listed(peer) || (!self.is_listed_by_peers && has_room);

@@ -24,7 +24,7 @@ pub enum FirstSync {
     Complete,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Syncing {
     is_complete: bool,
     /// `true` if the survey has ended, but a dead peer may still return with the backlog.
@@ -36,7 +36,7 @@ pub(super) struct Syncing {
 }
 
 /// The oldest digest that this node is behind.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Backlog {
     digest: Digest,
     /// `None` once that run of the peer is gone.

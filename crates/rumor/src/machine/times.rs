@@ -15,7 +15,7 @@ pub(super) const STREAM_ROOM: usize = 64 << 10;
 const ROUND: usize = 32;
 
 /// The progress of the questions, which go round and round through all guesses.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Inquiry {
     last_answered: Option<Id>,
     /// The number of answers that the present round still needs.

@@ -180,6 +180,9 @@ fn draw_disruptions(random: &mut Rng, seed: u64, plan: &Plan) -> Vec<Disruption>
         disruptions.push(Disruption::Download);
     }
     random.shuffle(&mut disruptions);
+    if plan.hosts <= 16 && random.bool() {
+        disruptions.push(Disruption::Accident);
+    }
     disruptions
 }
 

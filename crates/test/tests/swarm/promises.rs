@@ -39,6 +39,7 @@ promises! {
     WriteSpreads ConfirmedWriteSurvivesRestart CopiesAreSaved LoserOfConflictIsTold
     EntryExpires NewMemberHasStore LargeWriteSpreads LargeWriteEntersZoneOnce DownloadResumes
     DownloadOutlastsItsSource FullStoreRejects FullStoreReplicates
+    ReplicasHaveEqualContent RevertIsRepaired DamageIsRepaired
     // Council
     FreeLockIsGranted LockIsExclusive LockIsNotLostEarly LockOutlastsFailedVoter
     LockOutlastsOutage LockPassesFromFailedHolder LockPassesFailedWaiter WaitersKeepTheirOrder

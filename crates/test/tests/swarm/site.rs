@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use mingle::{Key, Keyring};
-use mingle_test::Host;
+use mingle_test::{Host, Snapshot};
 
 use crate::conditions::Conditions;
 use crate::departure;
@@ -274,6 +274,14 @@ impl Claim {
         }
         self.tenants.borrow_mut().push((Rc::clone(fleet), fleet.begin_run(name, last.host)));
         self.host.restart().await;
+    }
+
+    /// Does the same as [`Claim::start`], from a snapshot.
+    pub(crate) async fn revert(&self, snapshot: Snapshot) {
+        let (fleet, last) = (self.fleet(), self.run());
+        let run = fleet.begin_run(last.name(), last.host);
+        self.tenants.borrow_mut().push((fleet, run));
+        self.host.revert(snapshot).await;
     }
 
     pub(crate) async fn pause(&self, length: impl Future<Output = ()>) {

@@ -9,6 +9,7 @@ mod fence;
 mod hosts;
 mod network;
 mod overload;
+mod reverts;
 mod rotation;
 
 use std::time::Duration;

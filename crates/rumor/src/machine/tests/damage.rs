@@ -91,17 +91,6 @@ fn a_snapshot_that_is_cut_off_keeps_its_first_entries() {
 }
 
 #[test]
-fn damage_to_the_last_append_is_found_once_the_file_has_been_idle() {
-    let (mut first, mut file, _) = long_file();
-    wait(&mut first, Duration::from_secs(30));
-    save(&mut first, &mut file);
-    flip(&mut file, 199);
-    assert_eq!(machine(2).open_file(Some(&file)), Err(RestoreError::Damaged));
-    wait(&mut first, HOUR);
-    assert!(!first.must_save());
-}
-
-#[test]
 fn lost_entries_stay_on_peers_and_removed_ones_stay_away() {
     let (mut pair, mut file) = (pair(), Vec::new());
     pair[0].open_file(None).unwrap();

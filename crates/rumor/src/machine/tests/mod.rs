@@ -1,6 +1,7 @@
 mod damage;
 mod history;
 mod pushing;
+mod reverts;
 mod transfers;
 
 use std::collections::BTreeSet;

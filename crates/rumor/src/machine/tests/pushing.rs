@@ -6,22 +6,22 @@ use crate::directory::Role;
 const STEP: Duration = Duration::from_millis(10);
 
 /// Machines that all list each other. Messages arrive at once.
-struct Cluster {
-    machines: Vec<Machine>,
+pub(super) struct Cluster {
+    pub(super) machines: Vec<Machine>,
     /// A machine that neither sends nor receives.
-    cut_off: Option<usize>,
+    pub(super) cut_off: Option<usize>,
     packets: usize,
 }
 
 impl Cluster {
-    fn new(size: usize) -> Self {
+    pub(super) fn new(size: usize) -> Self {
         let machines = (0..size).map(|own| member(own, size, own as u64)).collect();
         let mut cluster = Self { machines, cut_off: None, packets: 0 };
         cluster.run(3 * IDLE);
         cluster
     }
 
-    fn run(&mut self, time: Duration) {
+    pub(super) fn run(&mut self, time: Duration) {
         for _ in 0..time.as_millis() / STEP.as_millis() {
             self.machines.iter_mut().for_each(|machine| wait(machine, STEP));
             while (0..self.machines.len()).filter(|&from| self.deliver(from)).count() > 0 {}

@@ -1,5 +1,6 @@
 //! One disruption at a time, during which all other members must keep making progress.
 
+pub(crate) mod accidents;
 mod downloads;
 mod failures;
 mod voters;
@@ -40,6 +41,8 @@ pub(crate) enum Disruption {
     VoterChange,
     /// The link or the source of a new member's first sync fails.
     Download,
+    /// A member is reverted to a snapshot, gets an older disk, or has a file damaged.
+    Accident,
 }
 
 impl Disruption {
@@ -83,6 +86,7 @@ pub(crate) async fn run(site: &Site, disruption: Disruption) {
         Disruption::WrongClock => set_clock(site).await,
         Disruption::VoterChange => voters::run(site).await,
         Disruption::Download => downloads::run(site).await,
+        Disruption::Accident => accidents::run(site).await,
     }
 }
 

@@ -11,6 +11,7 @@ use mingle_store::{Change, Entry, Version, Watch, WriteError};
 
 use super::{Script, Workload, ensure};
 use crate::SECOND;
+use crate::disruptions::accidents;
 use crate::fleet::{Fleet, Run};
 use crate::ledger::{number_of, payload};
 use crate::member::Member;
@@ -146,9 +147,16 @@ impl Workload for Convergence {
     }
 
     fn finish<'a>(&'a self, site: &'a Site) -> Script<'a> {
-        // No fault of a world changes data that was synced.
+        // Only an accident changes data that was synced, or reuses the number of a write.
         for file in site.slots().iter().flat_map(|slot| slot.host.disk().files()) {
-            assert!(!file.to_str().unwrap().contains("damaged"), "{file:?} was taken for corrupt");
+            let name = file.to_str().unwrap();
+            let is_reported = name.contains("damaged") || name.contains("undecided");
+            assert!(!is_reported || name.contains(accidents::STORE), "{file:?} has no cause");
+        }
+        for member in site.fleets[0].members() {
+            for status in member.node.replicas() {
+                assert_eq!(status.counters.repairs, 0, "{} has repaired {status:?}", member.name());
+            }
         }
         Box::pin(async {})
     }

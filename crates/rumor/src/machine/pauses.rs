@@ -1,0 +1,155 @@
+//! Notices that this node's clocks have stood still, as in a virtual machine that was paused or
+//! reverted to a snapshot. The wall clocks of its peers then seem to jump ahead.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use mingle_proto::Instant;
+use mingle_reconcile::Digest;
+
+use super::Machine;
+use crate::directory::Reading;
+use crate::links::Sender;
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Pauses {
+    /// The milliseconds that the monotonic clock has missed.
+    missed: i64,
+    /// The last jump, while only one peer has shown it. That peer's clock may have been set.
+    unconfirmed: Option<(SocketAddr, i64, Instant)>,
+    doubt: Option<Doubt>,
+}
+
+/// The recent writes may have reused numbers. No delta comes or goes until a peer has shown its own.
+#[derive(Clone, Copy, Debug)]
+struct Doubt {
+    lost: Duration,
+    next_audit: Instant,
+    /// The time at which the node gives up, unless an audit is running. The peers may be in doubt too.
+    until: Instant,
+}
+
+/// The milliseconds by which a clock must jump.
+const JUMP: i64 = 2000;
+/// The time in which two clocks can drift apart by a millisecond.
+const DRIFT: Duration = Duration::from_secs(5);
+/// The time after which late messages mean that the peer's clock was set back, or has stood still.
+const SET_BACK: Duration = Duration::from_secs(30);
+/// The time that other peers get to show that their clocks have not jumped.
+const CONFIRMATION: Duration = Duration::from_secs(3);
+const AUDIT_PAUSE: Duration = Duration::from_millis(500);
+const PATIENCE: Duration = Duration::from_secs(5);
+
+impl Pauses {
+    pub(super) const fn is_in_doubt(&self) -> bool {
+        self.doubt.is_some()
+    }
+
+    /// Returns the time for which the clocks have stood still, while writes are in doubt.
+    pub(super) fn lost(&self) -> Option<Duration> {
+        self.doubt.map(|doubt| doubt.lost)
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        let confirmation = self.unconfirmed.map(|(.., at)| at);
+        confirmation.into_iter().chain(self.doubt.map(|doubt| doubt.until)).min()
+    }
+}
+
+impl Machine {
+    /// Checks the wall clock in a message. Returns `true` if the message seems seconds old.
+    pub(super) fn read_clock(&mut self, sender: Sender, wall: u64, digest: &Digest) -> bool {
+        let change = self.has_transfers.then(|| self.change_of_clock(sender.0, wall)).flatten();
+        match (change, self.pauses.unconfirmed) {
+            (Some(jump @ JUMP..), _) => self.on_jump(sender.0, jump),
+            (Some(change), Some((first, jump, _))) if first != sender.0 => {
+                self.pauses.unconfirmed = None;
+                if change > -jump / 2 {
+                    self.replica.doubt_times();
+                } else {
+                    self.take_back(first, jump);
+                }
+            }
+            _ => {}
+        }
+        let now = self.now();
+        let is_running = self.is_auditing();
+        match &mut self.pauses.doubt {
+            Some(doubt) if now >= doubt.next_audit && !is_running => {
+                doubt.next_audit = now + AUDIT_PAUSE;
+                self.audit(sender, digest);
+            }
+            // A peer without an earlier reading cannot show a jump.
+            None if change.is_some() || !self.has_transfers => self.replica.trust_recent_writes(),
+            Some(_) | None => {}
+        }
+        change.is_some_and(|change| change <= -JUMP)
+    }
+
+    /// Returns the milliseconds by which a peer's clock is ahead of its last reading, beyond any drift.
+    fn change_of_clock(&mut self, peer: SocketAddr, wall: u64) -> Option<i64> {
+        let now = self.now();
+        let own = (now.as_nanos() / 1_000_000).cast_signed().saturating_add(self.pauses.missed);
+        let offset = mingle_reconcile::Now::new(now, wall).wall.cast_signed().saturating_sub(own);
+        let fresh = Reading { offset, confirmed: now, late_since: None };
+        let slot = &mut self.directory.get_mut(&peer)?.clock;
+        let Some(reading) = slot else {
+            *slot = Some(fresh);
+            return None;
+        };
+        let drift = i64::try_from(now.since(reading.confirmed).as_secs() / DRIFT.as_secs()).ok()?;
+        let change = offset.saturating_sub(reading.offset);
+        let change = change.signum() * change.saturating_abs().saturating_sub(drift).max(0);
+        if change >= JUMP {
+            self.pauses.missed = self.pauses.missed.saturating_add(change);
+            *reading = Reading { offset: offset.saturating_sub(change), ..fresh };
+        } else if change >= 0 {
+            *reading = fresh;
+        } else if change > -JUMP / 2 {
+            reading.late_since = None;
+        } else if now.since(*reading.late_since.get_or_insert(now)) >= SET_BACK {
+            *reading = fresh;
+        }
+        Some(change)
+    }
+
+    fn on_jump(&mut self, peer: SocketAddr, jump: i64) {
+        let (now, lost) = (self.now(), Duration::from_millis(jump.unsigned_abs()));
+        let earlier = self.pauses.unconfirmed.map_or(0, |(_, jump, _)| jump);
+        self.pauses.unconfirmed = Some((peer, jump.saturating_add(earlier), now + CONFIRMATION));
+        if self.replica.has_recent_writes() && !self.pauses.is_in_doubt() {
+            self.pauses.doubt = Some(Doubt { lost, next_audit: now, until: now + PATIENCE });
+            self.links.withhold_steps();
+            self.transfers.cancel(|_| true);
+        }
+    }
+
+    /// Attributes a jump to the clock of the peer that has shown it.
+    fn take_back(&mut self, peer: SocketAddr, jump: i64) {
+        self.pauses.missed = self.pauses.missed.saturating_sub(jump);
+        if let Some(reading) = self.directory.get_mut(&peer).and_then(|it| it.clock.as_mut()) {
+            reading.offset = reading.offset.saturating_add(jump);
+        }
+    }
+
+    /// Acts on what no peer has answered in time.
+    pub(super) fn end_doubts(&mut self) {
+        let now = self.now();
+        if self.pauses.unconfirmed.take_if(|(.., at)| now >= *at).is_some() {
+            self.replica.doubt_times();
+        }
+        if self.pauses.doubt.is_some_and(|doubt| now >= doubt.until) && !self.is_auditing() {
+            // Their answers would pass for complete copies.
+            self.transfers.cancel(|transfer| transfer.source.is_audit);
+            self.end_doubt();
+        }
+    }
+
+    pub(super) fn end_doubt(&mut self) {
+        if self.pauses.doubt.take().is_some() {
+            self.replica.trust_recent_writes();
+            // Their pulls were refused.
+            self.to_inform.extend(self.links.peers());
+        }
+    }
+}

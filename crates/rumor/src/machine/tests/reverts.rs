@@ -1,0 +1,304 @@
+//! Machines that are reverted to a snapshot, or whose clocks stand still.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use mingle_reconcile::Item;
+
+use super::pushing::Cluster;
+use super::*;
+
+const SECOND: Duration = Duration::from_secs(1);
+const MINUTE: Duration = Duration::from_secs(60);
+
+fn cluster(size: usize) -> Cluster {
+    let mut cluster = Cluster::new(size);
+    for machine in &mut cluster.machines {
+        (0..size).for_each(|peer| machine.set_comparing(address(peer), true));
+    }
+    cluster
+}
+
+/// Machine 0 is the one that is reverted. Without a sign, its clocks catch up before it continues.
+fn revert(cluster: &mut Cluster, mut snapshot: Machine, has_sign: bool) {
+    if !has_sign {
+        snapshot.replica.advance(cluster.machines[1].replica.now());
+    }
+    cluster.machines[0] = snapshot;
+}
+
+fn put(cluster: &mut Cluster, key: &str, value: &str) -> Id {
+    cluster.machines[0].replica.put(key, value.to_owned().into(), None).unwrap()
+}
+
+fn entries(machine: &Machine) -> BTreeMap<String, Bytes> {
+    machine.replica.list("").map(|item| (item.key.to_string(), item.value.clone())).collect()
+}
+
+/// Returns the keys and values on which all machines agree, as `key=value`.
+#[track_caller]
+fn agreed(cluster: &Cluster) -> Vec<String> {
+    let (first, others) = cluster.machines.split_first().unwrap();
+    for other in others {
+        assert_eq!(entries(first), entries(other));
+        assert_eq!(first.replica.content(), other.replica.content());
+        assert!(first.replica.seen().agrees_with(&other.replica.seen().digest(0)));
+    }
+    let text = |(key, value): (String, Bytes)| format!("{key}={}", str::from_utf8(&value).unwrap());
+    entries(first).into_iter().map(text).collect()
+}
+
+fn undecided(cluster: &mut Cluster) -> Vec<Arc<Item>> {
+    cluster.machines.iter_mut().flat_map(Machine::take_undecided).collect()
+}
+
+/// Runs `before` in the time that a revert undoes, and `after` before the next contact.
+fn fork(
+    (size, has_sign): (usize, bool),
+    before: impl FnOnce(&mut Cluster),
+    after: impl FnOnce(&mut Cluster),
+) -> Cluster {
+    let mut cluster = cluster(size);
+    put(&mut cluster, "old", "0");
+    cluster.run(3 * IDLE);
+    let snapshot = cluster.machines[0].clone();
+    cluster.run(SECOND);
+    before(&mut cluster);
+    cluster.run(3 * IDLE);
+    revert(&mut cluster, snapshot, has_sign);
+    after(&mut cluster);
+    cluster.run(if has_sign { IDLE } else { MINUTE });
+    cluster
+}
+
+#[test]
+fn the_writes_before_and_after_a_revert_all_survive() {
+    for case in [2, 3, 4, 12].into_iter().flat_map(|size| [(size, true), (size, false)]) {
+        for (before, after) in [(3, 2), (2, 2), (2, 5)] {
+            let write = |prefix: &'static str, count| {
+                move |it: &mut Cluster| {
+                    (0..count).for_each(|n| _ = put(it, &format!("{prefix}{n}"), ""))
+                }
+            };
+            let mut cluster = fork(case, write("before", before), write("after", after));
+            assert_eq!(agreed(&cluster).len(), 1 + before + after, "{case:?}");
+            assert_eq!(undecided(&mut cluster), []);
+            let repairers = cluster.machines.iter().filter(|it| it.counters.repairs > 0);
+            assert_eq!(repairers.count(), 1, "{case:?}");
+        }
+    }
+}
+
+#[test]
+fn a_write_after_the_revert_is_later_than_those_before() {
+    let cluster = fork((3, true), |it| _ = put(it, "key", "1"), |it| _ = put(it, "key", "2"));
+    assert_eq!(agreed(&cluster), ["key=2", "old=0"]);
+}
+
+#[test]
+fn removals_on_either_side_of_a_revert_hold() {
+    let remove = |it: &mut Cluster| _ = it.machines[0].replica.remove("old");
+    let add = |it: &mut Cluster| _ = put(it, "new", "1");
+    for case in [(2, true), (2, false), (3, true), (3, false)] {
+        assert_eq!(agreed(&fork(case, remove, add)), ["new=1"], "{case:?}");
+        assert_eq!(agreed(&fork(case, add, remove)), ["new=1"], "{case:?}");
+    }
+}
+
+#[test]
+fn overwrites_after_a_revert_remove_nothing_from_before() {
+    let overwrite = |it: &mut Cluster| (0..5).for_each(|n| _ = put(it, "beat", &n.to_string()));
+    let cluster = fork((3, true), |it| _ = put(it, "key", "1"), overwrite);
+    assert_eq!(agreed(&cluster), ["beat=4", "key=1", "old=0"]);
+}
+
+#[test]
+fn a_write_whose_number_has_left_no_trace_is_set_aside_and_never_confirmed() {
+    let overwrite = |it: &mut Cluster| (0..5).for_each(|n| _ = put(it, "beat", &n.to_string()));
+    let mut id = None;
+    let mut cluster = fork((3, true), overwrite, |it| id = Some(put(it, "key", "1")));
+    assert_eq!(agreed(&cluster), ["beat=4", "old=0"]);
+    let [item] = &undecided(&mut cluster)[..] else { panic!() };
+    assert_eq!((&*item.key, &item.value[..]), ("key", &b"1"[..]));
+    cluster.machines[0].request_confirmation(address(1), id.unwrap());
+    cluster.run(SECOND);
+    assert_eq!(cluster.machines[0].holders(id.unwrap()).count(), 0);
+}
+
+#[test]
+fn a_peer_confirms_a_reused_number_only_when_it_has_that_write() {
+    fork(
+        (3, true),
+        |it| _ = put(it, "before", "1"),
+        |cluster| {
+            let id = put(cluster, "after", "1");
+            while cluster.machines[0].holders(id).count() == 0 {
+                cluster.machines[0].request_confirmation(address(1), id);
+                cluster.run(Duration::from_millis(10));
+                assert!(cluster.machines[1].now() < Instant::ORIGIN + MINUTE);
+            }
+            assert!(cluster.machines[1].replica.get("after").is_some());
+        },
+    );
+}
+
+#[test]
+fn each_message_around_a_revert_arrives_once() {
+    for (has_sign, before, after) in [(true, 3, 2), (true, 2, 4), (false, 3, 2), (false, 2, 4)] {
+        let publish = |cluster: &mut Cluster, numbers: std::ops::Range<u8>| {
+            for number in numbers {
+                cluster.machines[0].replica.publish("t", vec![number].into(), HOUR).unwrap();
+            }
+        };
+        let read = |machine: &mut Machine, cursor: &mut _| {
+            let all = std::iter::from_fn(|| machine.poll_delivery(cursor));
+            Vec::from_iter(all.map(|delivery| delivery.message.unwrap().value[0]))
+        };
+        let mut cluster = cluster(3);
+        publish(&mut cluster, 0..1);
+        cluster.run(3 * IDLE);
+        let snapshot = cluster.machines[0].clone();
+        publish(&mut cluster, 1..1 + before);
+        cluster.run(3 * IDLE);
+        revert(&mut cluster, snapshot, has_sign);
+        publish(&mut cluster, 1 + before..1 + before + after);
+        let mut cursors = [0, 1].map(|n| cluster.machines[n].subscribe("t"));
+        let mut received = [0, 1].map(|n| read(&mut cluster.machines[n], &mut cursors[n]));
+        cluster.run(MINUTE);
+        for n in [0, 1] {
+            received[n].extend(read(&mut cluster.machines[n], &mut cursors[n]));
+            received[n].sort_unstable();
+            assert!(received[n].is_sorted_by(|a, b| a < b), "{received:?}");
+        }
+        assert_eq!(received[1], Vec::from_iter(0..1 + before + after));
+        agreed(&cluster);
+    }
+}
+
+#[test]
+fn a_paused_machine_drops_what_has_expired_and_repeats_no_write() {
+    for size in [2, 5] {
+        let mut cluster = cluster(size);
+        for (key, ttl) in [("short", MINUTE), ("long", HOUR)] {
+            cluster.machines[1].replica.put(key, Bytes::new(), Some(ttl)).unwrap();
+        }
+        cluster.run(3 * IDLE);
+        // The write is on its way when the machine stops.
+        put(&mut cluster, "sent", "1");
+        let mut paused = cluster.machines[0].clone();
+        drop(outputs(&mut paused));
+        cluster.run(SECOND);
+        cluster.cut_off = Some(0);
+        cluster.run(2 * MINUTE);
+        (cluster.machines[0], cluster.cut_off) = (paused, None);
+        cluster.run(4 * IDLE);
+        assert_eq!(agreed(&cluster), ["long=", "sent=1"]);
+        let left = |it: &Machine| it.replica.get("long").unwrap().expires.unwrap().since(it.now());
+        assert!(left(&cluster.machines[0]).abs_diff(left(&cluster.machines[1])) < SECOND);
+        assert_eq!(
+            (cluster.machines[0].counters.repairs, cluster.machines[0].replica.seen().count()),
+            (0, 3)
+        );
+    }
+}
+
+#[test]
+fn a_peer_whose_clock_is_set_makes_no_time_uncertain() {
+    let mut cluster = cluster(5);
+    cluster.machines[1].replica.put("key", Bytes::new(), Some(HOUR)).unwrap();
+    cluster.run(MINUTE);
+    let Now { instant, wall, .. } = cluster.machines[0].replica.now();
+    cluster.machines[0].replica.advance(Now::new(instant, wall + 50_000));
+    for _ in 0..600 {
+        cluster.run(SECOND / 10);
+        assert!(cluster.machines.iter().all(|machine| machine.replica.guesses() == 0));
+    }
+}
+
+#[test]
+fn steady_expiries_cause_no_audit() {
+    let mut cluster = cluster(4);
+    for n in 0..2000 {
+        let ttl = Some(Duration::from_millis(50 * n + 1));
+        cluster.machines[0].replica.put(&n.to_string(), Bytes::new(), ttl).unwrap();
+    }
+    // The others get the entries with the times that they had a second ago.
+    let lacking = cluster.machines[0].replica.seen().lacking(&Digest::default()).unwrap();
+    let delta = cluster.machines[0].replica.share(&lacking, usize::MAX).unwrap();
+    cluster.cut_off = Some(0);
+    cluster.run(SECOND);
+    cluster.machines[1].replica.merge(&delta).unwrap();
+    cluster.cut_off = None;
+    cluster.run(3 * IDLE);
+    let pulls = |it: &Cluster| it.machines.iter().map(|it| it.counters.pulls).sum::<u64>();
+    let before = pulls(&cluster);
+    cluster.run(2 * MINUTE);
+    assert_eq!(pulls(&cluster), before);
+}
+
+/// A machine, a key, and `true` for a put or `false` for a removal.
+type Write = (usize, u8, bool);
+
+fn writes(machines: usize) -> impl Strategy<Value = Vec<Write>> {
+    vec((prop_oneof![3 => Just(0), 1 => 0..machines], 0..5_u8, prop::bool::weighted(0.7)), 0..7)
+}
+
+/// The values that were written, and those that a write has replaced or removed.
+#[derive(Default)]
+struct Model {
+    written: Vec<(String, Bytes)>,
+    removed: BTreeSet<Bytes>,
+}
+
+impl Model {
+    fn apply(&mut self, cluster: &mut Cluster, writes: &[Write], pause: Duration) {
+        for &(machine, key, is_put) in writes {
+            let (replica, key) = (&mut cluster.machines[machine].replica, key.to_string());
+            self.removed.extend(replica.get(&key).map(|item| item.value.clone()));
+            if is_put {
+                let value = Bytes::from(self.written.len().to_string());
+                replica.put(&key, value.clone(), None).unwrap();
+                self.written.push((key, value));
+            } else {
+                replica.remove(&key);
+            }
+            cluster.run(pause);
+        }
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(64))]
+
+    #[test]
+    fn after_any_revert_replicas_agree_and_lose_nothing_in_silence(
+        size in 2..5_usize, has_sign: bool, is_cut_off: bool,
+        first in writes(2), before in writes(2), after in writes(1),
+    ) {
+        let (mut cluster, mut model, pause) = (cluster(size), Model::default(), SECOND / 20);
+        put(&mut cluster, "old", "-");
+        model.apply(&mut cluster, &first, pause);
+        cluster.run(3 * IDLE);
+        let snapshot = cluster.machines[0].clone();
+        model.apply(&mut cluster, &before, pause);
+        cluster.run(3 * IDLE);
+        revert(&mut cluster, snapshot, has_sign);
+        cluster.cut_off = is_cut_off.then_some(0);
+        model.apply(&mut cluster, &after, if is_cut_off { pause } else { Duration::ZERO });
+        cluster.cut_off = None;
+        cluster.run(MINUTE);
+        agreed(&cluster);
+        let (present, undecided) = (entries(&cluster.machines[0]), undecided(&mut cluster));
+        for (place, (key, value)) in model.written.iter().enumerate() {
+            let is_present = present.get(key) == Some(value);
+            if model.removed.contains(value) {
+                prop_assert!(!is_present, "{value:?} has returned");
+            } else if has_sign {
+                let is_replaced = model.written[place + 1..].iter().any(|(later, _)| later == key);
+                let is_kept = undecided.iter().any(|item| item.value == *value);
+                prop_assert!(is_present || is_replaced || is_kept, "{value:?} is lost");
+            }
+        }
+    }
+}
