@@ -105,7 +105,10 @@ pub enum Error {
     )]
     Length,
     /// The council has too many leases.
-    #[error("the council already has {MAX_LEASES} holders and waiters; release some locks")]
+    #[error(
+        "the council has reached its limit of {MAX_LEASES} holders and waiters; \"mingle doctor\" names \
+         the largest user, and \"mingle council release --member NAME\" revokes its leases"
+    )]
     Full,
     /// These voters may run mingle 0.2, which has neither jobs nor revocations.
     #[error(
@@ -120,7 +123,10 @@ pub enum Error {
     #[error("the period is {0:?}; use 1s to 366 days")]
     Period(Duration),
     /// The council has too many jobs.
-    #[error("the council already has {MAX_JOBS} jobs whose period is not over; use fewer names")]
+    #[error(
+        "the council has reached its limit of {MAX_JOBS} jobs whose period is not over; use fewer \
+         names, and delete unwanted jobs with \"mingle council forget --prefix TEXT\""
+    )]
     TooManyJobs,
     /// These voters may run mingle 0.3 or older, which has no calendars and cannot forget a job.
     #[error(
@@ -170,12 +176,25 @@ pub enum Error {
         /// Their names.
         missing: Vec<String>,
     },
+    /// These voters may run mingle 0.5 or older.
+    #[error(
+        "all voters need mingle 0.6 or newer for this, but {voters:?} may be older; upgrade, \
+         start or remove each listed voter"
+    )]
+    NeedsUpgrade {
+        /// The voters that are too old, or are not among the members.
+        voters: Vec<String>,
+    },
 }
 
 impl Error {
     /// Returns the error for voters that lack a dialect.
     pub(crate) const fn outdated(dialect: u8, voters: Vec<String>) -> Self {
-        if dialect <= 2 { Self::Outdated { voters } } else { Self::NoCalendars { voters } }
+        match dialect {
+            ..=2 => Self::Outdated { voters },
+            3 => Self::NoCalendars { voters },
+            _ => Self::NeedsUpgrade { voters },
+        }
     }
 }
 

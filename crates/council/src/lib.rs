@@ -59,6 +59,7 @@ pub use calendar::{Calendar, ZoneError};
 pub use client::{Council, Election, Leaders, Lock, Locking, NextPage, Renewal};
 pub use error::{Error, Problem};
 pub use mingle_leases::{
-    Demand, Holder, JobStatus, Name, Outcome, PERIOD, Run, Schedule, Slot, TTL, Ticket, Unit,
+    Demand, Holder, JobStatus, Name, Outcome, PERIOD, Run, Schedule, Selection, Slot, TTL, Ticket,
+    Unit, Usage,
 };
-pub use status::{Held, LocalStatus, Status, VoterStatus};
+pub use status::{Held, LocalStatus, Revoked, Status, VoterStatus};

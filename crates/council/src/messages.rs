@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::{Error, Problem};
 use crate::roster::Voters;
-use crate::status::Held;
+use crate::status::{Held, Revoked};
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Request {
@@ -91,6 +91,7 @@ pub(crate) enum Response {
     Runs(Vec<Run>),
     Jobs(Vec<JobStatus>),
     Time(Duration),
+    Revoked(Revoked),
 }
 
 impl CodecRequest for Request {

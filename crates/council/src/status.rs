@@ -1,3 +1,5 @@
+use std::time::Duration;
+
 use mingle_leases::{Holder, JobStatus, Name, Run};
 use serde::{Deserialize, Serialize};
 
@@ -48,6 +50,16 @@ impl Held {
         let texts = [&self.name.text, &self.holder.member, &self.holder.value].into_iter();
         texts.chain(group).chain(&self.waiters).map(|text| size_of::<String>() + text.len()).sum()
     }
+}
+
+/// The result of [`Council::revoke_all`](crate::Council::revoke_all).
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Revoked {
+    /// The number of holders and waiters that can no longer renew their leases.
+    pub leases: usize,
+    /// The time until the last of these leases expires. A change of the council's leader can prolong it.
+    pub expire_within: Duration,
 }
 
 /// The part of the status that needs no request: [`Council::local`](crate::Council::local).

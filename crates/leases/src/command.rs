@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Demand, Schedule, Slot};
+use crate::{Demand, Schedule, Selection, Slot};
 
 /// The possible times to live. A holder that crashes blocks all others for that long.
 pub const TTL: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(3600);
@@ -173,6 +173,23 @@ pub enum Command {
         /// The time at which its last run began. It keeps a late copy from erasing a later run.
         began: Duration,
     },
+    /// Does the same as [`Command::Acquire`], but may use the [reserve](crate::Table::with_reserve).
+    AcquireSpare(Ticket, Request),
+    /// Does the same as [`Command::Begin`] or [`Command::BeginIn`], but may use the reserve.
+    BeginSpare {
+        /// The lease of the holder.
+        ticket: Ticket,
+        /// The calendar of the holder; `None` for a fixed period.
+        schedule: Option<Schedule>,
+        /// The slot from before its wait in line.
+        asked: Slot,
+        /// The slot of `now`.
+        present: Slot,
+        /// The time of day.
+        now: Duration,
+    },
+    /// Refuses further renewals of the selected holders and waiters. The reply is [`Reply::Ended`].
+    RevokeAll(Selection),
 }
 
 impl Command {
@@ -181,6 +198,7 @@ impl Command {
     pub const fn ticket(&self) -> Option<Ticket> {
         match self {
             Self::Acquire(ticket, _)
+            | Self::AcquireSpare(ticket, _)
             | Self::Renew(ticket)
             | Self::Release(ticket)
             | Self::Expire(ticket, _) => Some(*ticket),
@@ -191,7 +209,9 @@ impl Command {
             | Self::Finish { .. }
             | Self::InquireIn { .. }
             | Self::BeginIn { .. }
-            | Self::Forget { .. } => None,
+            | Self::Forget { .. }
+            | Self::BeginSpare { .. }
+            | Self::RevokeAll(_) => None,
         }
     }
 
@@ -212,6 +232,7 @@ impl Command {
             | Self::Read(_) => 1,
             Self::Revoke(..) | Self::Inquire { .. } | Self::Begin { .. } | Self::Finish { .. } => 2,
             Self::InquireIn { .. } | Self::BeginIn { .. } | Self::Forget { .. } => 3,
+            Self::AcquireSpare(..) | Self::BeginSpare { .. } | Self::RevokeAll(_) => 5,
         }
     }
 

@@ -5,10 +5,13 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Reply, Request, Schedule, Slot, Ticket};
+use crate::shares::Limit;
+use crate::{Reply, Request, Schedule, Slot, Ticket, Usage};
 
-/// The most jobs to remember. A new one replaces one whose slot is over.
+/// The most jobs to remember, without the [reserve](crate::Table::with_reserve). A new one replaces one whose
+/// slot is over.
 pub const MAX_JOBS: usize = 4096;
+const LIMIT: Limit = Limit { regular: MAX_JOBS, reserve: 1024 };
 /// The most successes that a job remembers besides the last one, in case the clocks go back.
 const MAX_OTHERS: usize = 16;
 
@@ -40,6 +43,13 @@ pub struct Run {
     pub began: Duration,
     /// Its state.
     pub outcome: Outcome,
+}
+
+impl Run {
+    /// Returns `true` if the job can be forgotten without running twice in a slot.
+    fn is_over(&self, now: Duration) -> bool {
+        self.outcome != Outcome::Running && self.slot.end() <= now
+    }
 }
 
 /// The answer to a caller that wants to run a job.
@@ -217,11 +227,52 @@ impl Jobs {
     /// Notes the run of a holder, unless its slot is done.
     ///
     /// After a long wait the run counts for the present slot, so that a slow job builds no backlog.
-    pub(crate) fn begin(
+    pub(crate) fn begin(&mut self, ticket: Ticket, request: &Request, call: Call<'_>) -> Reply {
+        self.begin_if(ticket, request, call, |jobs| {
+            jobs.by_name.len() < MAX_JOBS || jobs.forget_oldest(call.now).is_some()
+        })
+    }
+
+    /// Does the same as [`Jobs::begin`], but may use the reserve.
+    pub(crate) fn begin_spare(
+        &mut self,
+        ticket: Ticket,
+        request: &Request,
+        call: Call<'_>,
+    ) -> Reply {
+        self.begin_if(ticket, request, call, |jobs| {
+            // Replacing only one job would let a leaking member take over the reserve, a job at a time.
+            while jobs.by_name.len() >= MAX_JOBS && jobs.forget_oldest(call.now).is_some() {}
+            LIMIT.admits(jobs.by_name.len(), jobs.count_of(&request.member))
+        })
+    }
+
+    /// Returns `true` if [`Jobs::begin_spare`] may decide differently, after `ahead` other commands.
+    pub(crate) fn needs_reserve(&self, request: &Request, now: Duration, ahead: usize) -> bool {
+        let is_full = || self.runs().filter(|run| !run.is_over(now)).count() + ahead >= MAX_JOBS;
+        !self.by_name.contains_key(&request.name.text)
+            && (self.by_name.len() > MAX_JOBS
+                || (is_full() && self.count_of(&request.member) < LIMIT.reserve))
+    }
+
+    fn count_of(&self, member: &str) -> usize {
+        self.runs().filter(|run| run.member == member).count()
+    }
+
+    pub(crate) fn usage(&self, now: Duration) -> Usage {
+        let mut by_member = BTreeMap::new();
+        for run in self.runs().filter(|run| !run.is_over(now)) {
+            *by_member.entry(&run.member).or_default() += 1;
+        }
+        Usage::of(&by_member, LIMIT)
+    }
+
+    fn begin_if(
         &mut self,
         ticket: Ticket,
         Request { name, member, .. }: &Request,
         call: Call<'_>,
+        make_room: impl FnOnce(&mut Self) -> bool,
     ) -> Reply {
         let (Call { asked, present, now, schedule }, name) = (call, &name.text);
         if let refusal @ (Reply::OtherZone(_) | Reply::Slot(_, Demand::Done)) =
@@ -243,7 +294,7 @@ impl Jobs {
             follows_failure: old.is_some_and(|job| job.last.outcome != Outcome::Succeeded),
             others: old.map(|job| job.note.others.clone()).unwrap_or_default(),
         };
-        if old.is_none() && self.by_name.len() >= MAX_JOBS && self.forget_oldest(now).is_none() {
+        if old.is_none() && !make_room(self) {
             return Reply::Full;
         }
         let slot = if present.start > asked.start { present } else { asked };
@@ -259,8 +310,7 @@ impl Jobs {
     }
 
     fn forget_oldest(&mut self, now: Duration) -> Option<Job> {
-        let over =
-            self.runs().filter(|run| run.outcome != Outcome::Running && run.slot.end() <= now);
+        let over = self.runs().filter(|run| run.is_over(now));
         let name = over.min_by_key(|run| run.slot.end())?.name.clone();
         self.by_name.remove(&name)
     }

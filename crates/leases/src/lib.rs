@@ -33,6 +33,7 @@ mod claim;
 mod command;
 mod jobs;
 mod schedule;
+mod shares;
 mod table;
 mod timers;
 
@@ -40,5 +41,6 @@ pub use claim::{Claim, safe_time};
 pub use command::{Command, Holder, MAX_NAME, MAX_VALUE, Name, Reply, Request, TTL, Ticket};
 pub use jobs::{Demand, JobStatus, MAX_JOBS, Notes, Outcome, Run};
 pub use schedule::{PERIOD, Schedule, Slot, Unit};
+pub use shares::{Selection, Usage};
 pub use table::{Extension, MAX_LEASES, Table};
 pub use timers::Timers;

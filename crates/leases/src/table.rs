@@ -1,13 +1,17 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 
 use crate::jobs::{Call, Jobs};
-use crate::{Command, Holder, JobStatus, Name, Notes, Reply, Request, Run, Slot, Ticket};
+use crate::shares::Limit;
+use crate::{
+    Command, Holder, JobStatus, Name, Notes, Reply, Request, Run, Selection, Slot, Ticket, Usage,
+};
 
-/// The most holders and waiters of all locks and elections together.
+/// The most holders and waiters of all locks and elections together, without the [reserve](Table::with_reserve).
 pub const MAX_LEASES: usize = 16_384;
+const LIMIT: Limit = Limit { regular: MAX_LEASES, reserve: 4096 };
 /// The number of ended tickets to remember. An older request that arrives late creates a lease that
 /// no client uses, which delays others for its time to live.
 const MAX_ENDED: usize = 8192;
@@ -15,7 +19,7 @@ const MAX_ENDED: usize = 8192;
 /// The state that voters agree on: all leases, in the order of their requests.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Table {
-    leases: BTreeMap<Ticket, Lease>,
+    leases: Leases,
     /// The leases of each name. The first is the holder.
     lines: BTreeMap<Name, VecDeque<Ticket>>,
     last_fence: u64,
@@ -56,14 +60,63 @@ pub(crate) struct Lease {
     fence: Option<u64>,
 }
 
+/// The leases, and their number for each member. The numbers are not serialized.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Deserialize)]
+#[serde(from = "BTreeMap<Ticket, Lease>")]
+struct Leases {
+    by_ticket: BTreeMap<Ticket, Lease>,
+    by_member: BTreeMap<String, usize>,
+}
+
+impl Leases {
+    fn insert(&mut self, ticket: Ticket, lease: Lease) {
+        *self.by_member.entry(lease.request.member.clone()).or_default() += 1;
+        self.by_ticket.insert(ticket, lease);
+    }
+
+    fn remove(&mut self, ticket: Ticket) -> Option<Lease> {
+        let lease = self.by_ticket.remove(&ticket)?;
+        match self.by_member.get_mut(&lease.request.member) {
+            Some(count @ 2..) => *count -= 1,
+            Some(_) | None => _ = self.by_member.remove(&lease.request.member),
+        }
+        Some(lease)
+    }
+
+    fn count_of(&self, member: &str) -> usize {
+        self.by_member.get(member).copied().unwrap_or(0)
+    }
+}
+
+impl From<BTreeMap<Ticket, Lease>> for Leases {
+    fn from(by_ticket: BTreeMap<Ticket, Lease>) -> Self {
+        let mut by_member = BTreeMap::new();
+        for lease in by_ticket.values() {
+            *by_member.entry(lease.request.member.clone()).or_default() += 1;
+        }
+        Self { by_ticket, by_member }
+    }
+}
+
+impl Serialize for Leases {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.by_ticket.serialize(serializer)
+    }
+}
+
 impl Table {
     /// Applies a command.
     pub fn apply(&mut self, command: &Command) -> Reply {
-        if command.dialect() >= 3 {
+        if command.dialect() == 3
+            || matches!(command, Command::BeginSpare { schedule: Some(_), .. })
+        {
             self.jobs_mut().needs_dialect_3 = true;
         }
         match *command {
-            Command::Acquire(ticket, ref request) => self.acquire(ticket, request),
+            Command::Acquire(ticket, ref request) => {
+                self.acquire(ticket, request, Limit { reserve: 0, ..LIMIT })
+            }
+            Command::AcquireSpare(ticket, ref request) => self.acquire(ticket, request, LIMIT),
             Command::Renew(ticket) => self.renew(ticket),
             Command::Release(ticket) => self.end(ticket),
             Command::Expire(ticket, renewals) => match self.lease(ticket) {
@@ -79,6 +132,11 @@ impl Table {
                 self.extension.get_or_insert_default().revoked.extend(meant);
                 Reply::Holder(holder)
             }
+            Command::RevokeAll(ref selection) => {
+                let meant = Vec::from_iter(self.select(selection));
+                self.extension.get_or_insert_default().revoked.extend(meant);
+                Reply::Ended
+            }
             Command::Inquire { ref name, period, now } => {
                 self.jobs_mut().inquire(name, Call::with_period(Slot::at(now, period), now))
             }
@@ -88,10 +146,16 @@ impl Table {
                 self.jobs_mut().inquire(name, call)
             }
             Command::Begin { ticket, slot, now } => {
-                self.begin(ticket, Call::with_period(slot, now))
+                self.begin(ticket, Call::with_period(slot, now), Jobs::begin)
             }
-            Command::BeginIn { ticket, ref schedule, asked, present, now } => {
-                self.begin(ticket, Call { asked, present, now, schedule: Some(schedule) })
+            Command::BeginIn { ticket, ref schedule, asked, present, now } => self.begin(
+                ticket,
+                Call { asked, present, now, schedule: Some(schedule) },
+                Jobs::begin,
+            ),
+            Command::BeginSpare { ticket, ref schedule, asked, present, now } => {
+                let call = Call { asked, present, now, schedule: schedule.as_ref() };
+                self.begin(ticket, call, Jobs::begin_spare)
             }
             Command::Finish { ticket, slot, has_succeeded } => {
                 let demand = self.jobs_mut().finish(ticket, slot, has_succeeded);
@@ -101,24 +165,59 @@ impl Table {
         }
     }
 
+    /// Returns the form of a command that may use the reserve, if the command may need that after `ahead`
+    /// other commands.
+    ///
+    /// The reserve is room beyond [`MAX_LEASES`] and [`MAX_JOBS`](crate::MAX_JOBS) for members that have
+    /// few leases or jobs, so that one member cannot block all others. Only commands of dialect 5 use it.
+    /// Voters of all versions therefore decide alike about each command that they can read.
+    #[must_use]
+    pub fn with_reserve(&self, command: &Command, ahead: usize) -> Option<Command> {
+        let (ticket, Call { asked, present, now, schedule }) = match *command {
+            Command::Acquire(ticket, ref request) => {
+                let is_needed = self.tickets().len() + ahead >= MAX_LEASES
+                    && self.leases.count_of(&request.member) < LIMIT.reserve;
+                return is_needed.then(|| Command::AcquireSpare(ticket, request.clone()));
+            }
+            Command::Begin { ticket, slot, now } => (ticket, Call::with_period(slot, now)),
+            Command::BeginIn { ticket, ref schedule, asked, present, now } => {
+                (ticket, Call { asked, present, now, schedule: Some(schedule) })
+            }
+            _ => return None,
+        };
+        let (jobs, request) = (&self.extension.as_ref()?.jobs, &self.lease(ticket)?.request);
+        let spare =
+            || Command::BeginSpare { ticket, schedule: schedule.cloned(), asked, present, now };
+        jobs.needs_reserve(request, now, ahead).then(spare)
+    }
+
     fn jobs_mut(&mut self) -> &mut Jobs {
         &mut self.extension.get_or_insert_default().jobs
     }
 
-    fn begin(&mut self, ticket: Ticket, call: Call<'_>) -> Reply {
+    fn begin(
+        &mut self,
+        ticket: Ticket,
+        call: Call<'_>,
+        begin: fn(&mut Jobs, Ticket, &Request, Call<'_>) -> Reply,
+    ) -> Reply {
         let Extension { jobs, revoked } = self.extension.get_or_insert_default();
-        let holder =
-            self.leases.get(&ticket).filter(|it| it.fence.is_some() && !revoked.contains(&ticket));
+        let holder = self
+            .leases
+            .by_ticket
+            .get(&ticket)
+            .filter(|it| it.fence.is_some() && !revoked.contains(&ticket));
         let Some(Lease { request, .. }) = holder else { return Reply::Ended };
-        jobs.begin(ticket, request, call)
+        begin(jobs, ticket, request, call)
     }
 
-    fn acquire(&mut self, ticket: Ticket, request: &Request) -> Reply {
-        if self.leases.contains_key(&ticket) || self.ended.binary_search(&ticket).is_ok() {
+    fn acquire(&mut self, ticket: Ticket, request: &Request, limit: Limit) -> Reply {
+        if self.lease(ticket).is_some() || self.ended.binary_search(&ticket).is_ok() {
             return self.renew(ticket);
         }
         let holder = self.holder(&request.name).filter(|_| !request.waits);
-        if holder.is_some() || self.leases.len() >= MAX_LEASES {
+        let has_room = limit.admits(self.tickets().len(), self.leases.count_of(&request.member));
+        if holder.is_some() || !has_room {
             // A copy of the request must not succeed after the client has seen this refusal.
             self.end(ticket);
             return if holder.is_some() { Reply::Holder(holder) } else { Reply::Full };
@@ -134,7 +233,7 @@ impl Table {
         if self.extension.as_ref().is_some_and(|it| it.revoked.contains(&ticket)) {
             return Reply::Ended;
         }
-        if let Some(lease) = self.leases.get_mut(&ticket) {
+        if let Some(lease) = self.leases.by_ticket.get_mut(&ticket) {
             lease.renewals += 1;
         }
         self.state(ticket)
@@ -142,7 +241,7 @@ impl Table {
 
     fn end(&mut self, ticket: Ticket) -> Reply {
         self.remember_end(ticket);
-        if let Some(Lease { request, .. }) = self.leases.remove(&ticket)
+        if let Some(Lease { request, .. }) = self.leases.remove(ticket)
             && let Some(line) = self.lines.get_mut(&request.name)
         {
             line.retain(|&other| other != ticket);
@@ -171,7 +270,7 @@ impl Table {
 
     /// Gives the first lease in a line its fence, or removes the line if it is empty.
     fn grant(&mut self, name: &Name) {
-        match self.first(name).and_then(|ticket| self.leases.get_mut(&ticket)) {
+        match self.first(name).and_then(|ticket| self.leases.by_ticket.get_mut(&ticket)) {
             Some(Lease { fence: fence @ None, .. }) => {
                 self.last_fence += 1;
                 *fence = Some(self.last_fence);
@@ -223,7 +322,26 @@ impl Table {
 
     /// Returns all leases.
     pub fn tickets(&self) -> impl ExactSizeIterator<Item = Ticket> {
-        self.leases.keys().copied()
+        self.leases.by_ticket.keys().copied()
+    }
+
+    /// Returns the selected holders and waiters.
+    pub fn select(&self, selection: &Selection) -> impl Iterator<Item = Ticket> {
+        self.leases.by_ticket.iter().filter_map(|(&ticket, Lease { request, .. })| {
+            selection.contains(&request.member, &request.name.text).then_some(ticket)
+        })
+    }
+
+    /// Returns the use of [`MAX_LEASES`].
+    #[must_use]
+    pub fn lease_usage(&self) -> Usage {
+        Usage::of(&self.leases.by_member, LIMIT)
+    }
+
+    /// Returns the use of [`MAX_JOBS`](crate::MAX_JOBS) by the jobs that a new job cannot replace at this time of day.
+    #[must_use]
+    pub fn job_usage(&self, now: Duration) -> Usage {
+        self.extension.as_ref().map_or(&Jobs::default(), |it| &it.jobs).usage(now)
     }
 
     /// Returns the last run of each job, ordered by name.
@@ -236,7 +354,8 @@ impl Table {
         self.extension.iter().flat_map(move |it| it.jobs.statuses(now))
     }
 
-    /// Returns the highest [dialect](Command::dialect) of the commands so far.
+    /// Returns the [dialect](Command::dialect) that a voter needs to read this table. The commands of dialect 5
+    /// leave nothing behind that dialect 3 lacks.
     #[must_use]
     pub fn dialect(&self) -> u8 {
         self.extension.as_ref().map_or(1, |it| if it.jobs.needs_dialect_3 { 3 } else { 2 })
@@ -248,7 +367,7 @@ impl Table {
     }
 
     pub(crate) fn lease(&self, ticket: Ticket) -> Option<&Lease> {
-        self.leases.get(&ticket)
+        self.leases.by_ticket.get(&ticket)
     }
 }
 
@@ -271,6 +390,71 @@ mod tests {
         table.apply(&Command::Revoke(name, 1));
         assert_eq!(table.apply(&Command::Renew(Ticket(2))), Reply::Lease(request, Some(2)));
         assert_eq!(table.extension, Some(Extension::default()));
+    }
+
+    const HOUR: Duration = Duration::from_secs(3600);
+
+    /// Applies a command as a leader whose voters all know the reserve.
+    fn decide(table: &mut Table, command: Command) -> Reply {
+        table.apply(&table.with_reserve(&command, 0).unwrap_or(command))
+    }
+
+    fn acquire(member: &str, number: u128) -> Command {
+        let ticket = Ticket(u128::from(member.as_bytes()[0]) << 64 | number);
+        Command::Acquire(ticket, Request::new(Name::lock(ticket.to_string()), member, HOUR))
+    }
+
+    /// Returns the number of leases that a member gets.
+    fn leak(table: &mut Table, member: &str) -> usize {
+        (0..u128::MAX).position(|it| decide(table, acquire(member, it)) == Reply::Full).unwrap()
+    }
+
+    #[test]
+    fn each_leaking_member_leaves_room_for_the_next() {
+        let mut table = Table::default();
+        assert_eq!(leak(&mut table, "a"), MAX_LEASES);
+        assert_eq!(table.with_reserve(&acquire("a", 1 << 20), 0), None);
+        assert_eq!(table.apply(&acquire("b", 1 << 20)), Reply::Full, "as in mingle 0.5");
+        assert_eq!(["b", "c", "d"].map(|it| leak(&mut table, it)), [2048, 1024, 512]);
+        assert_eq!(table.lease_usage().largest, Some(("a".to_owned(), MAX_LEASES)));
+        assert_eq!((table.dialect(), &table.leases), (1, &table.leases.by_ticket.clone().into()));
+        for ticket in Vec::from_iter(table.tickets()) {
+            table.apply(&Command::Release(ticket));
+        }
+        assert_eq!(table.leases, Leases::default());
+    }
+
+    #[test]
+    fn members_that_leak_together_leave_room_too() {
+        let mut table = Table::default();
+        for number in 0..1100 {
+            for member in 'a'..='t' {
+                decide(&mut table, acquire(&member.to_string(), number));
+            }
+        }
+        assert!(leak(&mut table, "z") > 400);
+    }
+
+    #[test]
+    fn a_member_that_leaks_jobs_never_takes_over_the_reserve() {
+        let (mut table, mut numbers) = (Table::default(), 0..);
+        let mut run = |member, period, now| {
+            let command = acquire(member, numbers.next().unwrap());
+            let (ticket, slot) = (command.ticket().unwrap(), Slot::at(now, period));
+            table.apply(&command);
+            let reply = decide(&mut table, Command::Begin { ticket, slot, now });
+            table.apply(&Command::Release(ticket));
+            reply != Reply::Full
+        };
+        let mut count = |member, period, now| {
+            std::iter::repeat_with(|| run(member, period, now)).position(|has_run| !has_run)
+        };
+        assert_eq!(count("a", 1000 * HOUR, HOUR), Some(crate::MAX_JOBS));
+        for now in [HOUR, 2 * HOUR] {
+            assert_eq!(count("a", 1000 * HOUR, now), Some(0));
+            assert_eq!(count("b", HOUR, now), Some(512));
+        }
+        assert_eq!([2, 3].map(|hours| table.job_usage(hours * HOUR).used), [4608, 4096]);
     }
 
     #[test]

@@ -36,6 +36,12 @@ impl Timers {
         self.by_deadline.insert((timer.0, ticket));
     }
 
+    /// Returns the time at which a lease expires unless it is renewed.
+    #[must_use]
+    pub fn deadline(&self, ticket: Ticket) -> Option<Duration> {
+        self.by_ticket.get(&ticket).map(|&(deadline, _)| deadline)
+    }
+
     /// Returns the commands for all leases whose time is over.
     pub fn due(&self, now: Duration) -> impl Iterator<Item = Command> {
         let due = self.by_deadline.iter().take_while(move |(deadline, _)| *deadline <= now);

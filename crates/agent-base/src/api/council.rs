@@ -82,6 +82,24 @@ pub struct LeaseView {
     pub valid_ms: u64,
 }
 
+/// The result of revoking several leases.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct RevokedView {
+    /// The number of holders and waiters that can no longer renew their leases.
+    pub revoked: u64,
+    /// The milliseconds until the last of these leases expires, and its room is free.
+    pub expire_within_ms: u64,
+}
+
+/// The result of deleting several jobs.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct ForgottenView {
+    /// The number of jobs whose records were deleted.
+    pub forgotten: u64,
+}
+
 /// The last run of a job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]

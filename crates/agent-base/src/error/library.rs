@@ -73,7 +73,9 @@ impl From<CouncilError> for Error {
             CouncilError::NoMajority { .. } => Code::NoMajority,
             CouncilError::TimedOut | CouncilError::Unfinished(_) => Code::Undecided,
             CouncilError::SeveralCouncils { .. } => Code::SeveralCouncils,
-            CouncilError::Outdated { .. } | CouncilError::NoCalendars { .. } => Code::VoterOutdated,
+            CouncilError::Outdated { .. }
+            | CouncilError::NoCalendars { .. }
+            | CouncilError::NeedsUpgrade { .. } => Code::VoterOutdated,
             CouncilError::OtherZone { .. } => Code::OtherTimeZone,
             CouncilError::ClocksDisagree { .. } => Code::ClocksDisagree,
             CouncilError::Full | CouncilError::TooManyJobs => Code::CouncilFull,

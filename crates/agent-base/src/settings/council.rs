@@ -34,19 +34,25 @@ pub enum CouncilCommand {
     /// Force the release of a lock or of leadership
     ///
     /// The council rejects the holder's next renewal, so `mingle lock` terminates its command. The
-    /// lock becomes available when the holder releases it or its TTL expires.
+    /// lock becomes available when the holder releases it or its TTL expires. With --member or --prefix,
+    /// the command revokes all matching holders and waiters, of both locks and elections.
     #[command(
-        after_help = "Examples:\n  mingle council release backup\n  mingle council release --election scheduler"
+        after_help = "Examples:\n  mingle council release backup\n  mingle council release --election scheduler\n  mingle council release --member web-3 --prefix order-"
     )]
     Release(ReleaseArgs),
     /// Delete the record of a --once-per job, to clear its alerts or change its time zone
     ///
     /// The next caller runs the job, even if it has already succeeded in the current period.
-    #[command(after_help = "Example:\n  mingle council forget backup")]
+    #[command(
+        after_help = "Examples:\n  mingle council forget backup\n  mingle council forget --prefix report-"
+    )]
     Forget {
         /// Job name
         #[arg(value_parser = NonEmptyStringValueParser::new())]
-        job: String,
+        #[arg(required_unless_present = "selection", conflicts_with = "selection")]
+        job: Option<String>,
+        #[command(flatten)]
+        selection: SelectionArgs,
         #[command(flatten)]
         of: CouncilArgs,
     },
@@ -87,15 +93,30 @@ pub struct CouncilArgs {
 pub struct ReleaseArgs {
     /// Lock or election name
     #[arg(value_parser = NonEmptyStringValueParser::new())]
-    pub name: String,
+    #[arg(required_unless_present = "selection", conflicts_with = "selection")]
+    pub name: Option<String>,
     /// Release the election with this name, instead of the lock
-    #[arg(long)]
+    #[arg(long, conflicts_with = "selection")]
     pub election: bool,
     /// Use the election among members with this tag
-    #[arg(long, value_name = "KEY=VALUE", requires = "election")]
+    #[arg(long, value_name = "KEY=VALUE", requires = "election", conflicts_with = "selection")]
     pub among: Option<String>,
     #[command(flatten)]
+    pub selection: SelectionArgs,
+    #[command(flatten)]
     pub of: CouncilArgs,
+}
+
+/// Selects several leases or jobs instead of one name.
+#[derive(Args)]
+#[group(id = "selection", multiple = true)]
+pub struct SelectionArgs {
+    /// Select all that belong to this member
+    #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
+    pub member: Option<String>,
+    /// Select all whose name starts with this text
+    #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
+    pub prefix: Option<String>,
 }
 
 /// Arguments for changing one voter.

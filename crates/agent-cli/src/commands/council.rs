@@ -3,18 +3,21 @@
 use std::time::{Duration, Instant};
 
 use mingle_council::Council;
+use serde::de::DeserializeOwned;
 
 use crate::api::SelfView;
 use crate::api::council::{
-    CouncilView, HeldView, HolderState, InitRequest, RECOVERY_RISK, RecoverRequest, RunView,
-    VoterView,
+    CouncilView, ForgottenView, HeldView, HolderState, InitRequest, RECOVERY_RISK, RecoverRequest,
+    RevokedView, RunView, VoterView,
 };
 use crate::commands::client::{Client, encode};
 use crate::commands::{LONG_TIMEOUT, TIMEOUT, needs_current_agent, too_old};
 use crate::error::Code;
 use crate::exit::Failure;
 use crate::output::{self, cell, printable};
-use crate::settings::council::{CouncilArgs, CouncilCommand, ReleaseArgs, VoterArgs};
+use crate::settings::council::{
+    CouncilArgs, CouncilCommand, ReleaseArgs, SelectionArgs, VoterArgs,
+};
 use crate::text::counted;
 
 /// Runs a subcommand of `mingle council`, and prints the council.
@@ -34,7 +37,8 @@ pub fn council(command: CouncilCommand) -> Result<(), Failure> {
         }
         CouncilCommand::Status(of) => show(&of, |client| client.get("/v1/council")),
         CouncilCommand::Release(args) => release(&args),
-        CouncilCommand::Forget { job, of } => forget(&job, &of),
+        CouncilCommand::Forget { job: Some(job), of, .. } => forget(&job, &of),
+        CouncilCommand::Forget { job: None, selection, of } => forget_all(&selection, &of),
         CouncilCommand::Add(VoterArgs { name, of }) => show(&of, |it| it.put(&voter(&name), &[])),
         CouncilCommand::Remove(VoterArgs { name, of }) => show(&of, |it| it.delete(&voter(&name))),
         CouncilCommand::Recover { accept_loss: false, .. } => {
@@ -46,7 +50,10 @@ pub fn council(command: CouncilCommand) -> Result<(), Failure> {
     }
 }
 
-fn release(ReleaseArgs { name, election, among, of }: &ReleaseArgs) -> Result<(), Failure> {
+fn release(
+    ReleaseArgs { name, election, among, selection, of }: &ReleaseArgs,
+) -> Result<(), Failure> {
+    let Some(name) = name else { return release_all(selection, of) };
     let kind = if *election { "election" } else { "lock" };
     let among = among.as_ref().map(|tag| format!("?among={}", encode(tag))).unwrap_or_default();
     let path = format!("/v1/council/{kind}s/{}{among}", encode(name));
@@ -68,6 +75,50 @@ fn forget(job: &str, of: &CouncilArgs) -> Result<(), Failure> {
     };
     let text = format!("deleted the record of {}, so the next caller runs the job\n", cell(job));
     output::print(&if of.json { output::json(&run) } else { text })
+}
+
+fn release_all(selection: &SelectionArgs, of: &CouncilArgs) -> Result<(), Failure> {
+    let view: RevokedView = delete_all("leases", selection, of)?;
+    if view.revoked == 0 {
+        return Err(nothing_selected("holder or waiter"));
+    }
+    let time = Duration::from_secs(view.expire_within_ms.div_ceil(1000));
+    let text = format!(
+        "revoked {}; the room returns within {}, when the last TTL expires\n",
+        counted(view.revoked, "lease"),
+        humantime::format_duration(time)
+    );
+    output::print(&if of.json { output::json(&view) } else { text })
+}
+
+fn forget_all(selection: &SelectionArgs, of: &CouncilArgs) -> Result<(), Failure> {
+    let view: ForgottenView = delete_all("jobs", selection, of)?;
+    if view.forgotten == 0 {
+        return Err(nothing_selected("job"));
+    }
+    let jobs = counted(view.forgotten, "job");
+    let text = format!("deleted the record of {jobs}; the room is free now\n");
+    output::print(&if of.json { output::json(&view) } else { text })
+}
+
+fn delete_all<T: DeserializeOwned>(
+    items: &str,
+    SelectionArgs { member, prefix }: &SelectionArgs,
+    of: &CouncilArgs,
+) -> Result<T, Failure> {
+    let pair =
+        |(key, text): (_, &Option<String>)| Some(format!("{key}={}", encode(text.as_ref()?)));
+    let query =
+        Vec::from_iter([("member", member), ("prefix", prefix)].into_iter().filter_map(pair));
+    let path = format!("/v1/council/{items}?{}", query.join("&"));
+    match Client::new(&of.agent, LONG_TIMEOUT)?.delete(&path) {
+        Err(Failure::Refused { status: 404, .. }) => Err(too_old("--member and --prefix", "0.6")),
+        result => result,
+    }
+}
+
+fn nothing_selected(item: &str) -> Failure {
+    Failure::Failed(format!("no {item} matches; see \"mingle council status\""))
 }
 
 fn show(

@@ -1,14 +1,16 @@
 //! Shows and changes the council, and grants leases that clients renew themselves.
 
+use std::time::Duration;
+
 use futures_util::{Stream, stream};
 use mingle_council::{
-    Council, Error as CouncilError, Held, Holder, Lock, Locking, Name, NextPage, Renewal, Status,
-    Ticket, VoterStatus,
+    Council, Error as CouncilError, Held, Holder, Lock, Locking, Name, NextPage, Renewal,
+    Selection, Status, Ticket, VoterStatus,
 };
 
 use super::jobs::run_view;
 use crate::api::council::{
-    CouncilView, HeldView, HolderState, HolderView, LeaseView, TurnEvent, VoterView,
+    CouncilView, HeldView, HolderState, HolderView, LeaseView, RevokedView, TurnEvent, VoterView,
 };
 use crate::error::{Code, Error};
 use crate::task::spawn;
@@ -63,6 +65,20 @@ pub async fn holder(council: &Council, name: &Name) -> Result<HolderState, Error
 /// Refuses further renewals of the holder, and returns it.
 pub async fn revoke(council: &Council, name: &Name) -> Result<HolderState, Error> {
     Ok(known(council.revoke(name).await?))
+}
+
+/// Refuses further renewals of the selected holders and waiters.
+pub async fn revoke_all(council: &Council, selection: &Selection) -> Result<RevokedView, Error> {
+    let revoked = council.revoke_all(selection).await?;
+    if revoked.leases > 0 {
+        tracing::info!(?selection, leases = revoked.leases, "an operator revoked leases");
+    }
+    let expire_within_ms = milliseconds(revoked.expire_within);
+    Ok(RevokedView { revoked: revoked.leases as u64, expire_within_ms })
+}
+
+fn milliseconds(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// Returns the holder at once and after each change, or the reason why it is unknown.

@@ -2,9 +2,11 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
-use mingle_council::{Calendar, Council, Demand, JobStatus, Outcome, Run, Schedule, Slot, Ticket};
+use mingle_council::{
+    Calendar, Council, Demand, JobStatus, Outcome, Run, Schedule, Selection, Slot, Ticket,
+};
 
-use crate::api::council::{JobView, RunRequest, RunView, SlotView};
+use crate::api::council::{ForgottenView, JobView, RunRequest, RunView, SlotView};
 use crate::error::{Code, Error};
 use crate::output::timestamp_millis;
 use crate::settings::period::{Period, name_of};
@@ -48,6 +50,14 @@ pub async fn forget(council: &Council, name: &str) -> Result<RunView, Error> {
         )
     };
     council.forget_job(name).await?.map(run_view).ok_or_else(unknown)
+}
+
+pub async fn forget_all(council: &Council, selection: &Selection) -> Result<ForgottenView, Error> {
+    let jobs = council.forget_jobs(selection).await?;
+    if jobs > 0 {
+        tracing::info!(?selection, jobs, "an operator deleted the records of jobs");
+    }
+    Ok(ForgottenView { forgotten: jobs as u64 })
 }
 
 fn parse(view: &SlotView) -> Option<(Slot, Option<Calendar>)> {

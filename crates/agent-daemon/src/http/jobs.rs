@@ -4,12 +4,12 @@ use axum::extract::State;
 use axum::response::Response;
 
 use super::body::Body;
-use super::leases::ticket;
+use super::leases::{selection, ticket};
 use super::parameters::{self, AgentState, Name, Pairs, named};
 use super::response::json;
 use crate::agent::jobs;
 #[cfg(test)]
-use crate::api::council::{JobView, RunRequest, RunView};
+use crate::api::council::{ForgottenView, JobView, RunRequest, RunView};
 #[cfg(test)]
 use crate::api::problem_docs::Problems;
 use crate::error::Error;
@@ -53,6 +53,23 @@ pub(super) async fn inquire(
 ))]
 pub(super) async fn forget(State(agent): AgentState, name: Name) -> Result<Response, Error> {
     Ok(json(&jobs::forget(&agent.council, &named(name)?).await?))
+}
+
+/// Deletes the jobs that a member ran last, or those whose name has a prefix.
+///
+/// Give `member`, `prefix` or both. The room is free immediately, and each job can run again in its
+/// current period. Fails with 409 while a voter runs mingle 0.3 or older.
+#[cfg_attr(test, utoipa::path(
+    delete,
+    path = "/v1/council/jobs",
+    params(
+        ("member" = Option<String>, Query, description = "The member of the last run"),
+        ("prefix" = Option<String>, Query, description = "The start of the names")
+    ),
+    responses((status = 200, description = "The number of jobs", body = ForgottenView), Problems)
+))]
+pub(super) async fn forget_all(State(agent): AgentState, query: Pairs) -> Result<Response, Error> {
+    Ok(json(&jobs::forget_all(&agent.council, &selection(query)?).await?))
 }
 
 /// Reports the start or the result of a job run.

@@ -8,7 +8,7 @@ use axum::extract::{Path, State};
 use axum::http::HeaderMap;
 use axum::response::Response;
 use futures_util::{FutureExt, StreamExt, stream};
-use mingle_council::{Error as CouncilError, Name, Ticket};
+use mingle_council::{Error as CouncilError, Name, Selection, Ticket};
 
 use super::body::Body;
 use super::events;
@@ -16,7 +16,7 @@ use super::parameters::{self, AgentState, Pairs, named};
 use super::response::json;
 use crate::agent::council;
 #[cfg(test)]
-use crate::api::council::{HolderState, LeaseView};
+use crate::api::council::{HolderState, LeaseView, RevokedView};
 #[cfg(test)]
 use crate::api::problem_docs::Problems;
 use crate::api::{Nothing, StreamEvent};
@@ -182,6 +182,33 @@ pub(super) async fn revoke(
 ) -> Result<Response, Error> {
     let [among] = parameters::read(query, ["among"])?;
     Ok(json(&council::revoke(&agent.council, &name(place, among)?).await?))
+}
+
+/// Revokes the leases of a member, or those whose name has a prefix.
+///
+/// This applies to holders and waiters, of both locks and elections. Give `member`, `prefix` or both.
+/// Each lease remains until its client releases it, or until it expires. Fails with 409 while a voter
+/// runs mingle 0.5 or older.
+#[cfg_attr(test, utoipa::path(
+    delete,
+    path = "/v1/council/leases",
+    params(
+        ("member" = Option<String>, Query, description = "The member that requested the leases"),
+        ("prefix" = Option<String>, Query, description = "The start of the names")
+    ),
+    responses((status = 200, description = "The number of leases, and when they expire", body = RevokedView), Problems)
+))]
+pub(super) async fn revoke_all(State(agent): AgentState, query: Pairs) -> Result<Response, Error> {
+    Ok(json(&council::revoke_all(&agent.council, &selection(query)?).await?))
+}
+
+pub(super) fn selection(query: Pairs) -> Result<Selection, Error> {
+    let selection = match parameters::read(query, ["member", "prefix"])? {
+        [Some(member), Some(prefix)] => Some(Selection::member(member).with_prefix(prefix)),
+        [member, prefix] => member.map(Selection::member).or_else(|| prefix.map(Selection::prefix)),
+    };
+    let usage = "give a member, a prefix or both, each of 1 to 255 bytes";
+    selection.filter(Selection::is_valid).ok_or_else(|| Error::invalid(usage))
 }
 
 pub(super) fn ticket(text: parameters::Name) -> Result<Ticket, Error> {

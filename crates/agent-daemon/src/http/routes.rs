@@ -61,6 +61,8 @@ pub(super) fn router(agent: Arc<Agent>) -> Router {
             "/v1/council/{kind}/{name}",
             get(leases::holder).post(leases::acquire).delete(leases::revoke),
         )
+        .route("/v1/council/leases", delete(leases::revoke_all))
+        .route("/v1/council/jobs", delete(jobs::forget_all))
         .route("/v1/council/jobs/{name}", get(jobs::inquire).delete(jobs::forget))
         .route("/v1/leases/{ticket}/run", post(jobs::report))
         .route("/v1/leases/{ticket}", put(leases::renew).delete(leases::release))

@@ -66,6 +66,8 @@ pub(super) fn of(method: &Method, route: &str) -> Option<Scope> {
         | "/v1/force-leave"
         | "/v1/force-leave/batch"
         | "/v1/council/recover"
+        | "/v1/council/leases"
+        | "/v1/council/jobs"
         | "/v1/council/voters/{name}" => Scope::Admin,
         _ => return None,
     })

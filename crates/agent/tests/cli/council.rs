@@ -106,6 +106,31 @@ fn many_holders_are_listed_in_pages() {
 }
 
 #[test]
+fn leases_and_jobs_are_selected_by_member_and_prefix() {
+    let (a, _folder) = founded(&[]);
+    for name in ["order-1", "order-2", "backup"] {
+        let job = command(&a, &format!("lock {name} --once-per 366d"), "true").output().unwrap();
+        assert!(job.status.success());
+        a.request(&format!("POST /v1/council/locks/{name}?ttl=1h HTTP/1.1\r\n{JSON}"), "");
+    }
+    let text = a.ask(&["council", "release", "--member", "a", "--prefix", "order-"]);
+    assert!(text.starts_with("revoked 2 leases; the room returns within 1h"), "{text}");
+    let json = |words: &[&str]| serde_json::from_str::<Value>(&a.ask(words)).unwrap();
+    assert_eq!(json(&["council", "release", "--member", "a", "--json"])["revoked"], 3);
+    assert_eq!(json(&["council", "forget", "--prefix", "order-", "--json"])["forgotten"], 2);
+    assert!(a.ask(&["council", "forget", "--member", "a"]).contains("1 job;"));
+    assert!(fails(&a, "council release --member b", 1).contains("no holder or waiter matches"));
+    assert!(fails(&a, "council forget --member a", 1).contains("no job matches"));
+    for words in ["release", "forget", "release x --member a", "release --prefix x --election"] {
+        let output = command(&a, &format!("council {words}"), "").output().unwrap();
+        assert_eq!(output.status.code(), Some(2), "{words}");
+    }
+    for path in ["leases", "leases?prefix=", "jobs", "jobs?member=a&prefix="] {
+        refused(&a, &format!("DELETE /v1/council/{path} HTTP/1.1\r\n{JSON}"), "", 400);
+    }
+}
+
+#[test]
 fn a_command_is_warned_and_then_killed_if_its_agent_hangs() {
     let (a, _folder) = founded(&[]);
     let stubborn = "trap 'echo warned' TERM; echo running; sleep 100 & wait; sleep 100";

@@ -3,16 +3,16 @@ use std::sync::Arc;
 
 use mingle::Cluster;
 use mingle::replication::OpenError;
-use mingle_leases::{Command, Holder, Name, Ticket};
+use mingle_leases::{Command, Holder, Name, Selection, Ticket, Usage};
 
 use super::{Election, Leaders, Lock, Locking, NextPage, Renewal};
 use crate::error::{Error, Problem};
 use crate::founding;
-use crate::messages::{Order, Request};
+use crate::messages::{Order, Request, Response};
 use crate::node::{Node, calls, releases};
 use crate::roster::{Rosters, names};
 use crate::server::Server;
-use crate::status::{LocalStatus, Status, VoterStatus};
+use crate::status::{LocalStatus, Revoked, Status, VoterStatus};
 use crate::voter::Seat;
 
 /// A member's handle of the council. It is cheap to clone, and works from any thread.
@@ -192,6 +192,44 @@ impl Council {
         let Some(holder) = self.holder(name).await? else { return Ok(None) };
         calls::apply(self.node(), Command::Revoke(name.clone(), holder.fence)).await?;
         Ok(Some(holder))
+    }
+
+    /// Refuses further renewals of all selected holders and waiters, of both locks and elections. Each lease
+    /// takes up room until its client releases it, or until it expires.
+    ///
+    /// ```no_run
+    /// # async fn example(council: mingle_council::Council) -> Result<(), mingle_council::Error> {
+    /// use mingle_council::Selection;
+    ///
+    /// let revoked = council.revoke_all(&Selection::member("web-3").with_prefix("order-")).await?;
+    /// println!("{} leases expire within {:?}", revoked.leases, revoked.expire_within);
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// Fails if a text of the selection is empty, without a majority, and while a voter runs mingle 0.5 or older.
+    pub async fn revoke_all(&self, selection: &Selection) -> Result<Revoked, Error> {
+        let command = Command::RevokeAll(selection.clone());
+        calls::check(&command)?;
+        let revoked = |response| if let Response::Revoked(it) = response { Some(it) } else { None };
+        Ok(calls::decide(self.node(), Order::Apply(command), revoked).await?.1)
+    }
+
+    /// Returns the number of holders and waiters as this voter knows it, and the member with the most. Other
+    /// members return `None`.
+    ///
+    /// ```no_run
+    /// # fn example(council: mingle_council::Council) {
+    /// if let Some(usage) = council.lease_usage() {
+    ///     println!("{} of {}, mostly by {:?}", usage.used, usage.limit, usage.largest);
+    /// }
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn lease_usage(&self) -> Option<Usage> {
+        Some(self.seat().voter().ok()?.state.lease_usage())
     }
 
     /// Replaces a council whose majority is gone for good. This node becomes the only voter.

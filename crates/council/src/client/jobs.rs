@@ -1,8 +1,10 @@
 //! Jobs that must succeed once in each period.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use mingle_leases::{Command, Demand, JobStatus, Reply, Schedule, Slot, Ticket};
+use mingle_leases::{Command, Demand, JobStatus, Reply, Schedule, Selection, Slot, Ticket, Usage};
+use tokio::task::JoinSet;
 
 use super::Council;
 use crate::calendar::Calendar;
@@ -113,9 +115,8 @@ impl Council {
     ///
     /// Fails without a majority, and while a voter runs mingle 0.3 or older.
     pub async fn forget_job(&self, name: &str) -> Result<Option<JobStatus>, Error> {
-        let jobs = |response| if let Response::Jobs(jobs) = response { Some(jobs) } else { None };
         loop {
-            let (_, all) = decide(self.node(), Order::Jobs, jobs).await?;
+            let all = self.all_jobs().await?;
             let Some(job) = all.into_iter().find(|job| job.last.name == name) else {
                 return Ok(None);
             };
@@ -124,6 +125,52 @@ impl Council {
                 return Ok(Some(job));
             }
         }
+    }
+
+    /// Forgets the selected jobs like [`Council::forget_job`], and returns their number. It keeps a job that
+    /// begins a new run during the call.
+    ///
+    /// ```no_run
+    /// # async fn example(council: mingle_council::Council) -> Result<(), mingle_council::Error> {
+    /// let count = council.forget_jobs(&mingle_council::Selection::prefix("report-")).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// Fails like [`Council::forget_job`], possibly after forgetting some jobs, and if a text of the selection is empty.
+    pub async fn forget_jobs(&self, selection: &Selection) -> Result<usize, Error> {
+        /// The commands that share a log entry.
+        const AT_ONCE: usize = 256;
+        if !selection.is_valid() {
+            return Err(Error::Length);
+        }
+        let (mut jobs, mut forgotten) = (self.all_jobs().await?, 0);
+        jobs.retain(|job| selection.contains(&job.last.member, &job.last.name));
+        let forget = |JobStatus { last, .. }: &JobStatus| {
+            let command = Command::Forget { name: last.name.clone(), began: last.began };
+            let node = Arc::clone(self.node());
+            async move { apply(&node, command).await }
+        };
+        for some in jobs.chunks(AT_ONCE) {
+            let calls: JoinSet<_> = some.iter().map(forget).collect();
+            for reply in calls.join_all().await {
+                forgotten += usize::from(reply? == Reply::Ended);
+            }
+        }
+        Ok(forgotten)
+    }
+
+    async fn all_jobs(&self) -> Result<Vec<JobStatus>, Error> {
+        let jobs = |response| if let Response::Jobs(jobs) = response { Some(jobs) } else { None };
+        Ok(decide(self.node(), Order::Jobs, jobs).await?.1)
+    }
+
+    /// Does the same as [`Council::lease_usage`], for the jobs that are running or whose period is not over.
+    #[must_use]
+    pub fn job_usage(&self) -> Option<Usage> {
+        Some(self.seat().voter().ok()?.state.job_usage())
     }
 
     /// Returns the jobs as this voter knows them, without any request. Other members have none.

@@ -25,6 +25,7 @@ pub(crate) fn check(command: &Command) -> Result<(), Error> {
             it.name.is_valid() && it.member.len() <= MAX_NAME && it.value.len() <= MAX_VALUE
         }
         Command::Read(name) | Command::Revoke(name, _) => name.is_valid(),
+        Command::RevokeAll(selection) => selection.is_valid(),
         Command::Inquire { period, .. } if !PERIOD.contains(period) => {
             return Err(Error::Period(*period));
         }

@@ -9,6 +9,7 @@ use openraft::{BasicNode, ChangeMembers};
 use tokio::time::{sleep, timeout};
 use tracing::{debug, info};
 
+use super::format::TRANSIENT;
 use super::{Voter, voters_of};
 use crate::error::{Error, Problem};
 use crate::messages::{Header, Request};
@@ -23,9 +24,8 @@ impl Voter {
     pub(super) async fn add(&self, node: &Arc<Node>, name: &str) -> Result<(), Error> {
         let _changing = self.changing.lock().await;
         self.finish_change().await?;
-        if let dialect @ 2.. = self.state.dialect()
-            && node.lacks(name, dialect)
-        {
+        let dialect = self.log.last_transient().map_or_else(|| self.state.dialect(), |_| TRANSIENT);
+        if dialect >= 2 && node.lacks(name, dialect) {
             // The operator's member may be too old for another error.
             return Err(Error::Unfinished(
                 Error::outdated(dialect, vec![name.to_owned()]).to_string(),

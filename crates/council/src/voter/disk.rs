@@ -10,13 +10,13 @@ use std::time::SystemTime;
 use mingle::durable::{Draft, PRIVATE};
 use mingle::host::{self, files};
 use mingle::sync::lock;
-use mingle_leases::{Command, Table};
+use mingle_leases::Table;
 use openraft::{Entry, EntryPayload, LogId, StorageError, StorageIOError, Vote};
 use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
 use serde::de::DeserializeOwned;
 
 use super::backend;
-use super::format::{Applied, Types, decode, encode};
+use super::format::{Applied, TRANSIENT, Types, decode, dialect_of, encode};
 use super::mark::{Mark, Promise};
 use crate::error::Problem;
 use crate::messages::Header;
@@ -26,10 +26,12 @@ const LOG: TableDefinition<u64, &[u8]> = TableDefinition::new("log");
 /// The values `version`, `header`, `vote`, `purged` and `snapshot`, and `trial` for a moment.
 const META: TableDefinition<&str, &[u8]> = TableDefinition::new("meta");
 
-/// The version of a new file. It rises with the [dialect](Command::dialect) of the commands in it, so an older
+/// The version of a new file. It rises with the [dialect](dialect_of) of the commands in it, so an older
 /// mingle opens the file until a newer feature is used.
 const FIRST_VERSION: u8 = 1;
-const LAST_VERSION: u8 = 3;
+const LAST_VERSION: u8 = TRANSIENT;
+/// The version to which a file returns when its log has no more [`TRANSIENT`] commands.
+const LASTING_VERSION: u8 = 3;
 
 pub(super) struct Contents {
     pub(super) header: Header,
@@ -93,13 +95,9 @@ pub(super) enum Write {
 
 impl Write {
     fn version(&self) -> u8 {
-        let dialect = |entry: &Entry<Types>| match &entry.payload {
-            EntryPayload::Normal(commands) => commands.iter().map(Command::dialect).max(),
-            EntryPayload::Blank | EntryPayload::Membership(_) => None,
-        };
         match self {
             Self::Append(entries) => {
-                entries.iter().filter_map(dialect).max().unwrap_or(FIRST_VERSION)
+                entries.iter().filter_map(dialect_of).max().unwrap_or(FIRST_VERSION)
             }
             Self::Snapshot(_, dialect) => *dialect,
             Self::Header(_)
@@ -337,6 +335,7 @@ fn commit(database: &Database, write: Write) -> Result<(), redb::Error> {
     if get(&meta, "version")? < Some(write.version()) {
         meta.insert("version", &[write.version()][..])?;
     }
+    let shortens = matches!(write, Write::Truncate(_) | Write::Purge(_));
     match write {
         Write::Header(header) => _ = meta.insert("header", &*encode(&header))?,
         Write::Vote(vote) => _ = meta.insert("vote", &*encode(&vote))?,
@@ -354,8 +353,20 @@ fn commit(database: &Database, write: Write) -> Result<(), redb::Error> {
         Write::Trial(Some(bytes)) => _ = meta.insert("trial", &*bytes)?,
         Write::Trial(None) => _ = meta.remove("trial")?,
     }
+    if shortens && get(&meta, "version")? == Some(TRANSIENT) && !has_transient(&log)? {
+        meta.insert("version", &[LASTING_VERSION][..])?;
+    }
     drop((log, meta));
     Ok(transaction.commit()?)
+}
+
+fn has_transient(log: &impl ReadableTable<u64, &'static [u8]>) -> Result<bool, redb::Error> {
+    for entry in log.iter()? {
+        if dialect_of(&decode(entry?.1.value())?) == Some(TRANSIENT) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 fn read(database: &Database) -> Result<Contents, redb::Error> {

@@ -3,7 +3,7 @@
 use std::io::{self, Cursor};
 
 use mingle_leases::{Command, Extension, Reply, Table};
-use openraft::{BasicNode, LogId, StorageError, StoredMembership};
+use openraft::{BasicNode, Entry, EntryPayload, LogId, StorageError, StoredMembership};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -15,6 +15,17 @@ openraft::declare_raft_types!(
 );
 
 pub(super) type Stored<T> = Result<T, StorageError<u64>>;
+
+/// The dialect of the commands that only the log needs. A snapshot of their results has an older one.
+pub(super) const TRANSIENT: u8 = 5;
+
+/// Returns the highest dialect of the commands in an entry.
+pub(super) fn dialect_of(entry: &Entry<Types>) -> Option<u8> {
+    match &entry.payload {
+        EntryPayload::Normal(commands) => commands.iter().map(Command::dialect).max(),
+        EntryPayload::Blank | EntryPayload::Membership(_) => None,
+    }
+}
 
 /// The result of all entries up to one. It is also the content of a snapshot.
 #[derive(Clone, Serialize, Deserialize)]

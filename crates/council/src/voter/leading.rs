@@ -30,6 +30,10 @@ impl Voter {
             _ if only_reads && !self.catch_up().await => Response::NotLeader,
             // Only a leader's own timers may end a lease.
             Order::Apply(Command::Expire(..)) => Response::NotLeader,
+            // Only the leader knows whether all voters can read these.
+            Order::Apply(Command::AcquireSpare(..) | Command::BeginSpare { .. }) => {
+                Response::NotLeader
+            }
             Order::Apply(command) => {
                 self.decide(node, command).await.unwrap_or_else(Response::Failed)
             }
@@ -79,24 +83,54 @@ impl Voter {
             let Some(time) = self.time(node).await? else { return Ok(Response::NotLeader) };
             command.stamp(time);
         }
+        if let Command::RevokeAll(selection) = command {
+            // Counting first includes the holders that react to the revocation immediately.
+            let is_current = self.catch_up().await;
+            let revoked = self.state.revoked(&selection);
+            let is_done = is_current && self.propose(Command::RevokeAll(selection)).await.is_some();
+            return Ok(if is_done { Response::Revoked(revoked) } else { Response::NotLeader });
+        }
         Ok(self.propose(command).await.map_or(Response::NotLeader, Response::Reply))
     }
 
     /// Fails unless all voters have this dialect. The guard keeps others from being added.
-    async fn check_versions(&self, node: &Node, dialect: u8) -> Result<MutexGuard<'_, ()>, Error> {
+    async fn check_versions(
+        &self,
+        node: &Node,
+        dialect: u8,
+    ) -> Result<Option<MutexGuard<'_, ()>>, Error> {
         let end = Instant::now() + SETTLING;
         loop {
             let changing = self.changing.lock().await;
-            let mut voters =
-                Vec::from_iter(self.membership().nodes().map(|(_, it)| it.addr.clone()));
-            voters.retain(|name| node.cluster.member(name).is_none() || node.lacks(name, dialect));
-            if voters.is_empty() || self.state.dialect() >= dialect {
-                return Ok(changing);
+            let voters = self.outdated(node, dialect);
+            if self.state.dialect() >= dialect {
+                // With the guard, the commands that queued behind the first would each need an entry.
+                return Ok(None);
+            } else if voters.is_empty() {
+                return Ok(Some(changing));
             } else if Instant::now() >= end {
                 return Err(Error::outdated(dialect, voters));
             }
             drop(changing);
             tokio::time::sleep(SETTLING / 30).await;
+        }
+    }
+
+    /// Returns the voters, including future ones, that are not known to have this dialect.
+    fn outdated(&self, node: &Node, dialect: u8) -> Vec<String> {
+        let mut voters = Vec::from_iter(self.membership().nodes().map(|(_, it)| it.addr.clone()));
+        voters.retain(|name| node.cluster.member(name).is_none() || node.lacks(name, dialect));
+        voters
+    }
+
+    /// Lets commands use the reserve where they may need it, provided that all voters can read that.
+    fn offer_reserve(&self, node: &Node, commands: &mut [Command]) {
+        for (ahead, command) in commands.iter_mut().enumerate() {
+            if let Some(spare) = self.state.with_reserve(command, ahead)
+                && self.outdated(node, spare.dialect()).is_empty()
+            {
+                *command = spare;
+            }
         }
     }
 
@@ -107,10 +141,11 @@ impl Voter {
     }
 
     /// Writes one entry at a time. The commands that arrive meanwhile share the next one.
-    pub(super) async fn write_proposals(&self, mut queue: mpsc::Receiver<Proposal>) {
+    pub(super) async fn write_proposals(&self, node: &Node, mut queue: mpsc::Receiver<Proposal>) {
         while let Some(batch) = next_batch(&mut queue, |it| self.state.only_queues(it)).await {
             let awaited = batch.into_iter().filter(|(_, caller)| !caller.is_closed());
-            let (commands, callers): (Vec<_>, Vec<_>) = awaited.unzip();
+            let (mut commands, callers): (Vec<_>, Vec<_>) = awaited.unzip();
+            self.offer_reserve(node, &mut commands);
             for (caller, reply) in callers.into_iter().zip(self.write(commands).await) {
                 // The caller may have given up.
                 let _ = caller.send(reply);

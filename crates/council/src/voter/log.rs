@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use super::ahead::Ahead;
 use super::disk::{Disk, Entries, Write};
-use super::format::{Stored, Types, encode};
+use super::format::{Stored, TRANSIENT, Types, dialect_of, encode};
 use super::state::State;
 use crate::messages::Header;
 
@@ -63,6 +63,12 @@ impl Log {
 
     pub(super) fn last(&self) -> Option<LogId<u64>> {
         lock(&self.entries).last()
+    }
+
+    /// Returns the last entry with a [`TRANSIENT`] command.
+    pub(super) fn last_transient(&self) -> Option<LogId<u64>> {
+        let entries = lock(&self.entries);
+        entries.by_index.values().rfind(|it| dialect_of(it) == Some(TRANSIENT)).map(|it| it.log_id)
     }
 
     pub(super) fn is_unused(&self) -> bool {

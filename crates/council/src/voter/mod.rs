@@ -66,6 +66,8 @@ type Proposal = (Command, oneshot::Sender<Reply>);
 
 /// The most commands in one log entry.
 const MAX_BATCH: usize = 256;
+/// The pause between checks for log entries that prevent a rollback.
+const QUIET: Duration = Duration::from_secs(20);
 /// The milliseconds without answers from a majority after which a leader on a LAN refuses commands.
 const ISOLATION: u64 = 600;
 
@@ -115,7 +117,8 @@ impl Voter {
         let (own, node) = (Arc::clone(&voter), Arc::clone(node));
         *lock(&voter.task) = Some(tokio::spawn(async move {
             tokio::join!(
-                own.write_proposals(queue),
+                own.write_proposals(&node, queue),
+                own.allow_rollback(),
                 own.expire_leases(),
                 own.keep_a_leader(&node),
                 own.measure_round_trips(&node),
@@ -123,6 +126,24 @@ impl Voter {
             );
         }));
         Ok(voter)
+    }
+
+    /// Replaces the entries that mingle 0.5 cannot read with a snapshot, which it can, once no more of them come.
+    async fn allow_rollback(&self) {
+        let mut before = None;
+        loop {
+            tokio::time::sleep(QUIET).await;
+            let last = self.log.last_transient();
+            if let Some(entry) = last.filter(|_| last == before) {
+                // A failure shows in the next round, or stops this voter.
+                let _ = self.raft.trigger().snapshot().await;
+                let mut metrics = self.raft.metrics();
+                let saved = metrics.wait_for(|now| now.snapshot >= Some(entry));
+                drop(tokio::time::timeout(DECISION, saved).await);
+                let _ = self.raft.trigger().purge_log(entry.index).await;
+            }
+            before = last;
+        }
     }
 
     /// Stops voting, and closes the file.

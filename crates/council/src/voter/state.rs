@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use mingle::Cluster;
 use mingle::sync::lock;
-use mingle_leases::{Command, JobStatus, Name, Reply, Run, Table, Ticket, Timers};
+use mingle_leases::{
+    Command, JobStatus, Name, Reply, Run, Selection, Table, Ticket, Timers, Usage,
+};
 use openraft::storage::RaftStateMachine;
 use openraft::{
     BasicNode, Entry, EntryPayload, LogId, RaftSnapshotBuilder, Snapshot, SnapshotMeta,
@@ -22,7 +24,7 @@ use crate::clock;
 use crate::messages::Header;
 use crate::node::HELLO;
 use crate::node::calls::DECISION;
-use crate::status::Held;
+use crate::status::{Held, Revoked};
 
 #[derive(Clone)]
 pub(crate) struct State {
@@ -125,6 +127,27 @@ impl State {
     pub(crate) fn counts(&self) -> (usize, usize) {
         let table = &lock(&self.live).applied.table;
         (table.names().len(), table.tickets().len() - table.names().len())
+    }
+
+    pub(crate) fn lease_usage(&self) -> Usage {
+        lock(&self.live).applied.table.lease_usage()
+    }
+
+    pub(crate) fn job_usage(&self) -> Usage {
+        lock(&self.live).applied.table.job_usage(clock::local())
+    }
+
+    pub(super) fn with_reserve(&self, command: &Command, ahead: usize) -> Option<Command> {
+        lock(&self.live).applied.table.with_reserve(command, ahead)
+    }
+
+    /// Counts the selected leases, and finds the last to expire.
+    pub(super) fn revoked(&self, selection: &Selection) -> Revoked {
+        let Live { applied, timers, .. } = &*lock(&self.live);
+        let ends =
+            Vec::from_iter(applied.table.select(selection).filter_map(|it| timers.deadline(it)));
+        let last = ends.iter().max().copied().unwrap_or_default();
+        Revoked { leases: ends.len(), expire_within: last.saturating_sub(self.cluster.uptime()) }
     }
 
     pub(super) fn dialect(&self) -> u8 {

@@ -6,6 +6,7 @@ mod backups;
 mod clones;
 mod ephemeral;
 mod jobs;
+mod leaks;
 mod locks;
 mod voters;
 

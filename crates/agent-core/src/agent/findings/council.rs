@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use mingle::{Capabilities, Cluster, Member, placement};
-use mingle_council::{Council, JobStatus, LocalStatus, Problem};
+use mingle_council::{Council, JobStatus, LocalStatus, Problem, Usage};
 
 use super::Kind;
 use super::words::{argument, names, names_with};
@@ -26,7 +26,7 @@ fn of_council(finding: Finding) -> Finding {
 }
 
 pub(super) fn of_all(cluster: &Cluster, council: &Council) -> Vec<Finding> {
-    let LocalStatus { voters, votes, problem, lacks_leader, has_missed_majority, .. } =
+    let LocalStatus { voters, votes, problem, leads, lacks_leader, has_missed_majority, .. } =
         council.local();
     let is_missing = |name: &&String| {
         (*name == cluster.name() && problem.is_some())
@@ -44,7 +44,40 @@ pub(super) fn of_all(cluster: &Cluster, council: &Council) -> Vec<Finding> {
     }
     // Every voter reports this, so the other members need not search the member list.
     let zones = votes.then(|| shared_zone(cluster, &voters)).flatten();
-    verdict.into_iter().chain(zones).chain(jobs(&council.local_jobs())).collect()
+    // The voters' counts differ while a client leaks, so their findings would not merge into one.
+    let limits = leads.then(|| limits(council)).into_iter().flatten();
+    verdict.into_iter().chain(zones).chain(jobs(&council.local_jobs())).chain(limits).collect()
+}
+
+fn limits(council: &Council) -> impl Iterator<Item = Finding> + use<> {
+    let leases = council.lease_usage().and_then(|usage| {
+        near_limit(usage, "lock holders and waiters", |member| {
+            format!(
+                "If a program leaks locks, stop it and run \"mingle council release --member {member}\". \
+                 Revoked leases count until their TTL expires."
+            )
+        })
+    });
+    let jobs = council.job_usage().and_then(|usage| {
+        near_limit(usage, "jobs whose period is not over", |member| {
+            format!(
+                "Use fewer job names. \"mingle council forget --member {member} --prefix TEXT\" deletes \
+                 unwanted jobs, which can then run again."
+            )
+        })
+    });
+    leases.into_iter().chain(jobs)
+}
+
+/// Reports a limit from 80 % on.
+fn near_limit(usage: Usage, items: &str, fix: fn(&str) -> String) -> Option<Finding> {
+    let Usage { used, limit, largest, .. } = usage;
+    let (member, own) = largest.filter(|_| 5 * used >= 4 * limit)?;
+    let cause = format!(
+        "The council has {used} {items}, and its limit is {limit}. The largest user is {}, with {own}.",
+        names([&member])
+    );
+    Some(of_council(Kind::LimitNear.about([&member], cause, fix(argument(&member)))))
 }
 
 /// Finds a zone whose outage would cost the council its quorum. It takes three zones to avoid that.
@@ -155,6 +188,19 @@ fn jobs(all: &[JobStatus]) -> impl Iterator<Item = Finding> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_limit_is_reported_before_it_is_reached_and_names_the_largest_user() {
+        let finding = |used| {
+            let mut usage = Usage::default();
+            (usage.used, usage.limit, usage.largest) = (used, 100, Some(("d\x1b".to_owned(), 70)));
+            near_limit(usage, "jobs", str::to_owned)
+        };
+        assert_eq!(finding(79), None);
+        let Finding { members, text, .. } = finding(80).unwrap();
+        assert_eq!(members, ["d\x1b"]);
+        assert!(text.ends_with("with 70. Fix: NAME") && !text.contains('\x1b'), "{text}");
+    }
 
     #[test]
     fn a_council_is_judged_by_the_failures_that_it_can_still_survive() {

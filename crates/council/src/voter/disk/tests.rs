@@ -3,7 +3,7 @@ use std::time::Duration;
 
 use mingle::Cluster;
 use mingle::transport::MemoryNetwork;
-use mingle_leases::{Command, Name, Request, Ticket};
+use mingle_leases::{Command, Name, Request, Selection, Ticket};
 use openraft::LeaderId;
 use tempfile::TempDir;
 use tokio::time::{sleep, timeout};
@@ -87,6 +87,30 @@ async fn a_file_keeps_the_version_of_0_2_until_it_has_an_extended_command() {
     assert_eq!(version(), Some(2));
     disk.close().await;
     assert!(disk.place.open().await.unwrap().unwrap().1.into_table().extension.is_some());
+}
+
+#[tokio::test]
+async fn a_file_returns_to_the_version_of_0_5_soon_after_the_last_newer_command() {
+    let folder = tempfile::tempdir().unwrap();
+    let transport = MemoryNetwork::new().transport(std::net::SocketAddr::from(([10, 0, 0, 1], 1)));
+    let node = Cluster::builder("a").state(folder.path()).start_on(transport.unwrap());
+    let council = Council::join(&node.unwrap()).await.unwrap();
+    council.create(["a"]).await.unwrap();
+    let voter = council.seat().voter().unwrap();
+    let version = || {
+        let transaction = lock(&voter.disk.open).as_ref().unwrap().database.begin_read().unwrap();
+        get::<u8>(&transaction.open_table(META).unwrap(), "version").unwrap()
+    };
+    let ticket = council.lock("x").ttl(HOUR).await.unwrap().detach();
+    council.revoke_all(&Selection::member("a")).await.unwrap();
+    assert_eq!(version(), Some(5));
+    tokio::time::pause();
+    until(|| voter.log.last_transient().is_none()).await;
+    assert_eq!(version(), Some(3));
+    council.close().await;
+    let mut table = voter.disk.place.open().await.unwrap().unwrap().1.into_table();
+    assert_eq!(table.apply(&Command::Renew(ticket)), mingle_leases::Reply::Ended);
+    assert_eq!(table.lease_usage().largest, Some(("a".to_owned(), 1)));
 }
 
 #[tokio::test]
