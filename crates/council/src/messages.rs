@@ -28,6 +28,8 @@ pub(crate) enum Request {
     Reserve(u64),
     /// Asks for the member's time of day. Since dialect 3.
     Clock,
+    /// Asks a voter whether its disk is slow. Since dialect 5.
+    Disk,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -92,6 +94,8 @@ pub(crate) enum Response {
     Jobs(Vec<JobStatus>),
     Time(Duration),
     Revoked(Revoked),
+    /// The time that a write takes, if that is too long.
+    Disk(Option<Duration>),
 }
 
 impl CodecRequest for Request {

@@ -116,6 +116,8 @@ impl Server {
         match (request, self.seat.voter()) {
             (Request::Hello, voter) => Response::Hello(voter.map(|voter| voter.condition())),
             (Request::Clock, _) => Response::Time(clock::local()),
+            (Request::Disk, Ok(voter)) => Response::Disk(voter.check_disk().await),
+            (Request::Disk, Err(_)) => Response::Disk(None),
             (Request::Inspect, _) => founding::inspect(&node, &self.seat).await.into(),
             (Request::Reserve(council), _) => self.reservation.take(&node, council).await.into(),
             (Request::Enlist(header), _) => self.enlist(&node, *header).await.into(),

@@ -29,6 +29,9 @@ pub struct VoterStatus {
     pub name: String,
     /// The reason why it does not vote.
     pub problem: Option<Problem>,
+    /// The time that a write to its disk takes, if that is too long for a voter. Such a voter still votes, but a
+    /// quorum that needs it can't renew leases in time. Voters before mingle 0.6 never report this.
+    pub slow_disk: Option<Duration>,
 }
 
 /// A lock or an election that has a holder.
@@ -83,6 +86,10 @@ pub struct LocalStatus {
     pub holders: usize,
     /// The number of waiters; 0 unless this node votes.
     pub waiters: usize,
+    /// The duration of the last synced write; 0 unless this node votes.
+    pub last_write: Duration,
+    /// The same as [`VoterStatus::slow_disk`], as of the last write or [test](crate::Council::check_disk).
+    pub slow_disk: Option<Duration>,
     /// A sentence for each problem that an operator should solve.
     pub warnings: Vec<String>,
 }

@@ -27,6 +27,9 @@ pub struct VoterView {
     pub name: String,
     /// The reason why it does not vote; `null` if it does.
     pub problem: Option<String>,
+    /// The milliseconds that a write to its disk takes. Only a voter whose disk is too slow has this field.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub slow_disk_ms: Option<u64>,
 }
 
 /// A lock or an election that has a holder.

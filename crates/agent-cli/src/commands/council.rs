@@ -133,9 +133,8 @@ fn show(
 /// Fails unless all voters vote, and the council would outlast the loss of one.
 pub(super) fn check_voters(client: &Client) -> Result<(), Failure> {
     let view: CouncilView = client.get("/v1/council")?;
-    let sentence = |VoterView { name, problem }: &VoterView| {
-        Some(format!("the voter {name:?} {}", printable(problem.as_ref()?)))
-    };
+    let sentence =
+        |voter: &VoterView| Some(format!("the voter {:?} {}", voter.name, trouble(voter)?));
     match Vec::from_iter(view.voters.iter().filter_map(sentence)) {
         problems if !problems.is_empty() => Err(Failure::Failed(problems.join("; "))),
         _ if view.voters.len() < 3 => Err(Failure::Failed(
@@ -145,6 +144,16 @@ pub(super) fn check_voters(client: &Client) -> Result<(), Failure> {
         )),
         _ => check_leader(&view),
     }
+}
+
+/// Describes why a quorum cannot rely on a voter.
+fn trouble(VoterView { problem, slow_disk_ms, .. }: &VoterView) -> Option<String> {
+    let slow = |ms| {
+        format!(
+            "has a slow disk ({ms} ms per write, and the limit is 300 ms); check the disk and its load"
+        )
+    };
+    problem.as_deref().map(printable).or_else(|| slow_disk_ms.map(slow))
 }
 
 /// Warns if the council needs the agent for its quorum. With `must_keep`, it fails then, or if it can't tell.
@@ -186,9 +195,13 @@ fn check_leader(view: &CouncilView) -> Result<(), Failure> {
 }
 
 fn text(CouncilView { voters, leader, runs, held }: &CouncilView) -> String {
-    let voter = |VoterView { name, problem }: &VoterView| {
-        let role = if leader.as_ref() == Some(name) { "leads" } else { "votes" };
-        vec![cell(name), printable(problem.as_deref().unwrap_or(role))]
+    let voter = |voter: &VoterView| {
+        let role = if leader.as_ref() == Some(&voter.name) { "leads" } else { "votes" };
+        let state = match trouble(voter) {
+            Some(slow) if voter.problem.is_none() => format!("{role}, but {slow}"),
+            problem => problem.unwrap_or_else(|| role.to_owned()),
+        };
+        vec![cell(&voter.name), state]
     };
     let header = ["VOTER", "STATE"].map(str::to_owned);
     let mut text = output::table(&header, &Vec::from_iter(voters.iter().map(voter)));

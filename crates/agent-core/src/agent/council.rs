@@ -18,8 +18,11 @@ use crate::task::spawn;
 /// Returns the voters, their leader, and the first page of the holders. [`pages`] fetches the rest.
 pub async fn status(council: &Council) -> Result<(CouncilView, Option<NextPage>), Error> {
     let (Status { voters, leader, held, jobs, .. }, next) = council.status_in_pages().await?;
-    let voter =
-        |it: VoterStatus| VoterView { name: it.name, problem: it.problem.map(|it| it.to_string()) };
+    let voter = |it: VoterStatus| VoterView {
+        name: it.name,
+        problem: it.problem.map(|it| it.to_string()),
+        slow_disk_ms: it.slow_disk.map(milliseconds),
+    };
     let (voters, held) = (voters.into_iter().map(voter), held.into_iter().map(held_view));
     let runs = jobs.into_iter().map(run_view).collect();
     Ok((CouncilView { voters: voters.collect(), leader, runs, held: held.collect() }, next))

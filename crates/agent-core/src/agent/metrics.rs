@@ -310,7 +310,7 @@ fn replicas(all: &[Status]) -> Vec<Family> {
     ]
 }
 
-fn council(status: &LocalStatus) -> [Family; 6] {
+fn council(status: &LocalStatus) -> [Family; 8] {
     [
         ("council_voters", "Voters of the council; 0 if there is none.", status.voters.len()),
         ("council_voting", "1 if this agent votes.", status.votes.into()),
@@ -326,6 +326,16 @@ fn council(status: &LocalStatus) -> [Family; 6] {
         ),
         ("council_holders", "Locks and elections with a holder; only on voters.", status.holders),
         ("council_waiters", "Clients that wait for one of them; only on voters.", status.waiters),
+        (
+            "council_disk_slow",
+            "1 while this voter's disk is too slow for the council.",
+            status.slow_disk.is_some().into(),
+        ),
+        (
+            "council_disk_write_microseconds",
+            "Duration of this voter's last write, with its two syncs.",
+            status.last_write.as_micros().try_into().unwrap_or(usize::MAX),
+        ),
     ]
     .map(|(name, help, value)| Family::gauge(name, help, value as u64))
 }

@@ -1,9 +1,12 @@
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use mingle::Cluster;
 use mingle::replication::OpenError;
 use mingle_leases::{Command, Holder, Name, Selection, Ticket, Usage};
+use tokio::task::JoinSet;
 
 use super::{Election, Leaders, Lock, Locking, NextPage, Renewal};
 use crate::error::{Error, Problem};
@@ -13,7 +16,7 @@ use crate::node::{Node, calls, releases};
 use crate::roster::{Rosters, names};
 use crate::server::Server;
 use crate::status::{LocalStatus, Revoked, Status, VoterStatus};
-use crate::voter::Seat;
+use crate::voter::{EVIDENCE, Seat};
 
 /// A member's handle of the council. It is cheap to clone, and works from any thread.
 ///
@@ -295,7 +298,11 @@ impl Council {
             Status { voters: vec![], leader: None, held: vec![], runs: vec![], jobs: vec![] },
         );
         let (roster, mut next) = (node.rosters.current()?, None);
-        for (name, condition) in node.hello_all(roster.voters).join_all().await {
+        let greetings = node.hello_all(roster.voters).join_all().await;
+        let working = greetings.iter().filter(|(_, condition)| condition.is_ok());
+        let disks: JoinSet<_> =
+            working.map(|(name, _)| slow_disk(Arc::clone(node), name.clone())).collect();
+        for (name, condition) in greetings {
             if condition.as_ref().is_ok_and(|condition| condition.leads)
                 && let Ok((held, rest)) = NextPage::first(node, roster.council, &name).fetch().await
                 && let Ok(jobs) = self.jobs(roster.council, &name).await
@@ -304,7 +311,11 @@ impl Council {
                 status.jobs = jobs;
                 (status.leader, status.held, next) = (Some(name.clone()), held, rest);
             }
-            status.voters.push(VoterStatus { name, problem: condition.err() });
+            status.voters.push(VoterStatus { name, problem: condition.err(), slow_disk: None });
+        }
+        let slow = BTreeMap::from_iter(disks.join_all().await.into_iter().flatten());
+        for voter in &mut status.voters {
+            voter.slow_disk = slow.get(&voter.name).copied();
         }
         // One round without an answer proves nothing, because this process may have been paused.
         let problems = status.voters.iter().filter_map(|voter| voter.problem.as_ref());
@@ -314,6 +325,20 @@ impl Council {
         }
         status.voters.sort_by(|one, other| one.name.cmp(&other.name));
         Ok((status, next))
+    }
+
+    /// Returns the time that a write takes, if this node votes and its disk is too slow for that. An idle disk
+    /// is tested first, which takes up to 3 s if it is slow.
+    ///
+    /// ```no_run
+    /// # async fn example(council: mingle_council::Council) {
+    /// if let Some(time) = council.check_disk().await {
+    ///     eprintln!("a write takes {time:?}, so do not restart another voter now");
+    /// }
+    /// # }
+    /// ```
+    pub async fn check_disk(&self) -> Option<Duration> {
+        self.seat().voter().ok()?.check_disk().await
     }
 
     /// Returns this node's part in the council, without any request.
@@ -330,6 +355,7 @@ impl Council {
             Ok(voter) => {
                 (status.votes, status.leads) = (true, voter.leads());
                 status.lacks_leader = voter.lacks_leader();
+                (status.last_write, status.slow_disk) = (voter.last_write(), voter.slow_disk());
                 (status.holders, status.waiters) = voter.state.counts();
             }
             Err(Problem::NotAVoter) => {}
@@ -339,6 +365,17 @@ impl Council {
             }
         }
         status
+    }
+}
+
+/// Returns the voter and the time of its writes, if it reports a slow disk.
+async fn slow_disk(node: Arc<Node>, voter: String) -> Option<(String, Duration)> {
+    if node.lacks(&voter, 5) {
+        return None;
+    }
+    match node.request(&voter, Request::Disk, 2 * EVIDENCE).await {
+        Ok(Response::Disk(time)) => Some((voter, time?)),
+        Ok(_) | Err(_) => None,
     }
 }
 

@@ -252,6 +252,19 @@ impl Disk {
         written.await.map_err(|error| StorageIOError::write(&error).into())
     }
 
+    /// Syncs twice like a commit, but changes nothing and does not block commits. It only serves to
+    /// measure the time, so reporting errors is left to the next commit.
+    pub(super) async fn exercise(&self) {
+        let open = Arc::clone(&self.open);
+        let syncs = move || {
+            (0..2).try_for_each(|_| {
+                let file = lock(&open).as_mut()?.mark.touch().ok()?;
+                file.sync_all().ok()
+            })
+        };
+        let _ = host::blocking(syncs).await;
+    }
+
     /// Refuses the file from now on, also after a restart, because its log has gone back.
     pub(super) async fn condemn(&self) {
         // The result is always a fault, which the seat notices.

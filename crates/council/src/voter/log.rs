@@ -12,12 +12,14 @@ use tokio::time::Instant;
 use super::ahead::Ahead;
 use super::disk::{Disk, Entries, Write};
 use super::format::{Stored, TRANSIENT, Types, dialect_of, encode};
+use super::pace::Pace;
 use super::state::State;
 use crate::messages::Header;
 
 #[derive(Clone)]
 pub(super) struct Log {
     pub(super) ahead: Ahead,
+    pub(super) pace: Pace,
     voter: u64,
     disk: Disk,
     entries: Arc<Mutex<Entries>>,
@@ -33,6 +35,7 @@ impl Log {
     pub(super) fn new(disk: &Disk, header: &Header, entries: Entries, state: &State) -> Self {
         Self {
             ahead: Ahead::default(),
+            pace: Pace::default(),
             voter: header.id,
             disk: disk.clone(),
             entries: Arc::new(Mutex::new(entries)),
@@ -50,10 +53,16 @@ impl Log {
     }
 
     async fn write(&self, write: Write) -> Stored<()> {
-        *lock(&self.writing) = Some(Instant::now());
+        let began = Instant::now();
+        *lock(&self.writing) = Some(began);
         let result = self.disk.write(write).await;
         *lock(&self.writing) = None;
+        self.pace.note(began);
         result
+    }
+
+    pub(super) fn is_writing(&self) -> bool {
+        lock(&self.writing).is_some()
     }
 
     /// Returns the age of the running write.

@@ -5,6 +5,7 @@
 
 use std::io::{self, Read, Write};
 use std::path::Path;
+use std::sync::Arc;
 
 use mingle::host::files::{File, Open};
 use openraft::{LeaderId, LogId, Vote};
@@ -41,7 +42,7 @@ impl Promise {
 }
 
 pub(super) struct Mark {
-    file: File,
+    file: Arc<File>,
     voter: u64,
     promise: Promise,
 }
@@ -56,7 +57,7 @@ impl Mark {
             Ok([first, copy]) if first == copy && first.0 == voter => first.1,
             Ok(_) | Err(_) => Promise::default(),
         };
-        Ok(Self { file, voter, promise })
+        Ok(Self { file: Arc::new(file), voter, promise })
     }
 
     pub(super) const fn promise(&self) -> Promise {
@@ -66,7 +67,12 @@ impl Mark {
     pub(super) fn raise(&mut self, promise: Promise) -> io::Result<()> {
         self.promise = self.promise.max(promise);
         self.file.rewind()?;
-        (&self.file).write_all(&encode(&[(self.voter, self.promise); 2]))
+        (&*self.file).write_all(&encode(&[(self.voter, self.promise); 2]))
+    }
+
+    /// Writes the mark again, and returns its file, which then has something to sync.
+    pub(super) fn touch(&mut self) -> io::Result<Arc<File>> {
+        self.raise(self.promise).map(|()| Arc::clone(&self.file))
     }
 
     /// Records that the voter's file must never be used again.

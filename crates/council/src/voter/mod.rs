@@ -10,6 +10,7 @@ mod leading;
 mod log;
 mod mark;
 mod network;
+mod pace;
 mod receipts;
 mod runtime;
 mod seat;
@@ -31,6 +32,7 @@ use self::disk::{Contents, Disk};
 use self::format::Types;
 use self::log::Log;
 pub(crate) use self::network::Rpc;
+pub(crate) use self::pace::EVIDENCE;
 use self::receipts::Receipts;
 use self::runtime::LOYALTY;
 pub(crate) use self::seat::{Seat, with_new_fences};
@@ -119,6 +121,7 @@ impl Voter {
             tokio::join!(
                 own.write_proposals(&node, queue),
                 own.allow_rollback(),
+                own.test_the_disk(),
                 own.expire_leases(),
                 own.keep_a_leader(&node),
                 own.measure_round_trips(&node),

@@ -8,6 +8,7 @@ mod ephemeral;
 mod jobs;
 mod leaks;
 mod locks;
+mod slow;
 mod voters;
 
 use std::cell::Cell;

@@ -116,11 +116,12 @@ pub(super) async fn answer(agent: &Agent, call: Call<Examine>) {
         }
     };
     let restart = agent.rehearse_restart(limits::CHECKS);
-    let (paths, restart, (), ()) = tokio::join!(
+    let (paths, restart, (), (), _) = tokio::join!(
         join_all(peers.into_iter().map(test)),
         restart,
         council,
-        agent.inspect_files()
+        agent.inspect_files(),
+        agent.council.check_disk()
     );
     let paths = paths.into_iter().collect();
     agent.last_test.set(paths::findings(&[(agent.cluster.name(), &paths)]));

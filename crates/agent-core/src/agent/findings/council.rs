@@ -1,6 +1,7 @@
 //! Findings about the council and its jobs.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use mingle::{Capabilities, Cluster, Member, placement};
 use mingle_council::{Council, JobStatus, LocalStatus, Problem, Usage};
@@ -26,14 +27,23 @@ fn of_council(finding: Finding) -> Finding {
 }
 
 pub(super) fn of_all(cluster: &Cluster, council: &Council) -> Vec<Finding> {
-    let LocalStatus { voters, votes, problem, leads, lacks_leader, has_missed_majority, .. } =
-        council.local();
+    let LocalStatus {
+        voters,
+        votes,
+        problem,
+        leads,
+        lacks_leader,
+        has_missed_majority,
+        slow_disk,
+        ..
+    } = council.local();
     let is_missing = |name: &&String| {
         (*name == cluster.name() && problem.is_some())
             || !cluster.member(name).is_some_and(|member| member.state.is_live())
     };
     let missing: Vec<_> = voters.iter().filter(is_missing).cloned().collect();
-    let mut verdict = of_voters(&voters, &missing, !lacks_leader);
+    // A voter hears no leader while it waits for its disk, which says nothing about the others.
+    let mut verdict = of_voters(&voters, &missing, !lacks_leader || slow_disk.is_some());
     let is_known = votes || verdict.as_ref().is_some_and(|it| Kind::CouncilWithoutMajority.is(it));
     // Otherwise only a call shows that voters are alive and do not vote.
     if has_missed_majority && !is_known {
@@ -46,7 +56,20 @@ pub(super) fn of_all(cluster: &Cluster, council: &Council) -> Vec<Finding> {
     let zones = votes.then(|| shared_zone(cluster, &voters)).flatten();
     // The voters' counts differ while a client leaks, so their findings would not merge into one.
     let limits = leads.then(|| limits(council)).into_iter().flatten();
-    verdict.into_iter().chain(zones).chain(jobs(&council.local_jobs())).chain(limits).collect()
+    let all = verdict.into_iter().chain(slow_disk.map(of_slow_disk)).chain(zones);
+    all.chain(jobs(&council.local_jobs())).chain(limits).collect()
+}
+
+fn of_slow_disk(write: Duration) -> Finding {
+    Kind::DiskSlow.here(
+        format!(
+            "A write to the voter's disk takes {:.1} s instead of at most 0.3 s, so locks can be lost \
+             when a quorum needs this voter.",
+            write.as_secs_f64()
+        ),
+        "Check the disk of the state directory and its load, or replace the voter. Until then, do not \
+         restart another voter.",
+    )
 }
 
 fn limits(council: &Council) -> impl Iterator<Item = Finding> + use<> {
