@@ -50,6 +50,8 @@ pub(crate) enum Order {
     Jobs,
     /// Asks for the time of day on which the voters agree. Since dialect 3.
     Time,
+    /// Asks for the bytes that a member must fetch before it becomes a voter. Since dialect 5.
+    Backlog(String),
 }
 
 impl Request {
@@ -75,6 +77,7 @@ impl Order {
             | Self::Remove(_) => 1,
             Self::Page(_) | Self::Runs => 2,
             Self::Jobs | Self::Time => 3,
+            Self::Backlog(_) => 5,
         }
     }
 }
@@ -96,6 +99,7 @@ pub(crate) enum Response {
     Revoked(Revoked),
     /// The time that a write takes, if that is too long.
     Disk(Option<Duration>),
+    Backlog(Option<u64>),
 }
 
 impl CodecRequest for Request {

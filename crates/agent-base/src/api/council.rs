@@ -1,5 +1,7 @@
 //! The council, its locks and its elections.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 
 use crate::error::Code;
@@ -31,6 +33,17 @@ pub struct VoterView {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub slow_disk_ms: Option<u64>,
 }
+
+/// The progress of adding a voter.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct BacklogView {
+    /// The bytes that the member must still fetch; `null` if it is not being added.
+    pub remaining_bytes: Option<u64>,
+}
+
+/// The longest wait for a new voter. The council gives up as soon as that makes no progress.
+pub const MAX_ADDITION: Duration = Duration::from_secs(24 * 3600);
 
 /// A lock or an election that has a holder.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -57,6 +57,9 @@ pub enum CouncilCommand {
         of: CouncilArgs,
     },
     /// Make a member a voter, or replace a voter that has lost its disk
+    ///
+    /// The member first fetches the council's state. The command waits for as long as that makes
+    /// progress, and reports the remaining size on stderr.
     #[command(after_help = "Example:\n  mingle council add db-4")]
     Add(VoterArgs),
     /// Remove a voter, whether alive or dead

@@ -1,5 +1,7 @@
 //! `mingle council`.
 
+use std::io::Write as _;
+use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use mingle_council::Council;
@@ -7,8 +9,8 @@ use serde::de::DeserializeOwned;
 
 use crate::api::SelfView;
 use crate::api::council::{
-    CouncilView, ForgottenView, HeldView, HolderState, InitRequest, RECOVERY_RISK, RecoverRequest,
-    RevokedView, RunView, VoterView,
+    BacklogView, CouncilView, ForgottenView, HeldView, HolderState, InitRequest, MAX_ADDITION,
+    RECOVERY_RISK, RecoverRequest, RevokedView, RunView, VoterView,
 };
 use crate::commands::client::{Client, encode};
 use crate::commands::{LONG_TIMEOUT, TIMEOUT, needs_current_agent, too_old};
@@ -39,13 +41,45 @@ pub fn council(command: CouncilCommand) -> Result<(), Failure> {
         CouncilCommand::Release(args) => release(&args),
         CouncilCommand::Forget { job: Some(job), of, .. } => forget(&job, &of),
         CouncilCommand::Forget { job: None, selection, of } => forget_all(&selection, &of),
-        CouncilCommand::Add(VoterArgs { name, of }) => show(&of, |it| it.put(&voter(&name), &[])),
+        CouncilCommand::Add(VoterArgs { name, of }) => show(&of, |watcher| {
+            add(watcher, Client::new(&of.agent, MAX_ADDITION)?, &name, &voter(&name))
+        }),
         CouncilCommand::Remove(VoterArgs { name, of }) => show(&of, |it| it.delete(&voter(&name))),
         CouncilCommand::Recover { accept_loss: false, .. } => {
             Err(Failure::Invalid(format!("{RECOVERY_RISK}; add --accept-loss to accept that")))
         }
         CouncilCommand::Recover { accept_loss, of } => {
             show(&of, |client| client.post("/v1/council/recover", RecoverRequest { accept_loss }))
+        }
+    }
+}
+
+/// Waits for a new voter, and reports its progress. Those requests also notice an agent that hangs.
+fn add(watcher: &Client, adder: Client, name: &str, path: &str) -> Result<CouncilView, Failure> {
+    const PAUSE: Duration = Duration::from_secs(3);
+    let ((sender, result), own_path) = (mpsc::channel(), path.to_owned());
+    std::thread::spawn(move || drop(sender.send(adder.put(&own_path, &[]))));
+    let mut shown = None;
+    loop {
+        match result.recv_timeout(PAUSE) {
+            Err(mpsc::RecvTimeoutError::Timeout) => {}
+            result => return result.expect("a request does not panic"),
+        }
+        let left = match watcher.get::<BacklogView>(path) {
+            Ok(view) => view.remaining_bytes.map(|bytes| bytes.div_ceil(1024)),
+            Err(failure @ Failure::Unreachable(_)) => {
+                return result.try_recv().unwrap_or(Err(failure));
+            }
+            // Older agents and voters can't tell, and the first request reports real failures.
+            Err(_) => None,
+        };
+        if let Some(kib) = left.filter(|_| left != shown) {
+            let _ = writeln!(
+                std::io::stderr(),
+                "{} is fetching the council's state: {kib} KiB left",
+                cell(name)
+            );
+            shown = left;
         }
     }
 }

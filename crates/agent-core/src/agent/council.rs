@@ -10,7 +10,8 @@ use mingle_council::{
 
 use super::jobs::run_view;
 use crate::api::council::{
-    CouncilView, HeldView, HolderState, HolderView, LeaseView, RevokedView, TurnEvent, VoterView,
+    BacklogView, CouncilView, HeldView, HolderState, HolderView, LeaseView, RevokedView, TurnEvent,
+    VoterView,
 };
 use crate::error::{Code, Error};
 use crate::task::spawn;
@@ -58,6 +59,10 @@ pub async fn change(council: &Council, change: Change) -> Result<(), Error> {
         }
     });
     Ok(changing.await.expect("a change does not panic")?)
+}
+
+pub async fn backlog(council: &Council, name: &str) -> Result<BacklogView, Error> {
+    Ok(BacklogView { remaining_bytes: council.backlog(name).await? })
 }
 
 /// Returns the holder of a lock, as confirmed by a majority.

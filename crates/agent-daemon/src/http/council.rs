@@ -10,6 +10,8 @@ use super::body::Body;
 use super::parameters::{AgentState, Name, named};
 use super::response::json;
 use crate::agent::council::{self, Change};
+#[cfg(test)]
+use crate::api::council::BacklogView;
 use crate::api::council::{CouncilView, HeldView, InitRequest, RECOVERY_RISK, RecoverRequest};
 #[cfg(test)]
 use crate::api::problem_docs::Problems;
@@ -61,6 +63,9 @@ pub(super) async fn init(agent: AgentState, body: Body) -> Result<Response, Erro
 }
 
 /// Makes a member a voter, or replaces a voter that has lost its disk.
+///
+/// The response follows when the member has fetched the council's state. That may take longer than the
+/// usual 60 s, for as long as the member makes progress.
 #[cfg_attr(test, utoipa::path(
     put,
     path = "/v1/council/voters/{name}",
@@ -69,6 +74,19 @@ pub(super) async fn init(agent: AgentState, body: Body) -> Result<Response, Erro
 ))]
 pub(super) async fn add_voter(agent: AgentState, name: Name) -> Result<Response, Error> {
     change(agent, Change::AddVoter(named(name)?)).await
+}
+
+/// Returns the progress of adding a voter.
+///
+/// Fails with 409 while a voter runs mingle 0.5 or older.
+#[cfg_attr(test, utoipa::path(
+    get,
+    path = "/v1/council/voters/{name}",
+    params(("name" = String, Path, description = "The member name")),
+    responses((status = 200, description = "The progress", body = BacklogView), Problems)
+))]
+pub(super) async fn backlog(State(agent): AgentState, name: Name) -> Result<Response, Error> {
+    Ok(json(&council::backlog(&agent.council, &named(name)?).await?))
 }
 
 /// Removes a voter.

@@ -11,6 +11,7 @@ use tracing::{Instrument, Span, info_span};
 
 use super::parameters::AgentState;
 use super::scopes;
+use crate::api::council::MAX_ADDITION;
 use crate::error::{Code, Error};
 use crate::listener::guards::{self, only};
 use crate::listener::slots::Purpose;
@@ -50,9 +51,9 @@ fn span(request: &Request) -> Span {
 }
 
 async fn answer(access: &Access, request: Request, next: Next) -> Response {
-    let purpose = purpose(&request);
+    let (purpose, wait) = (purpose(&request), wait(&request));
     let result = match check(access, &request) {
-        Ok(()) => guards::answer(request, next, purpose, Duration::ZERO).await,
+        Ok(()) => guards::answer(request, next, purpose, wait).await,
         Err(error) => Err(error),
     };
     let mut response = result.unwrap_or_else(|error| guards::reject::<Error>(access, error));
@@ -62,6 +63,13 @@ async fn answer(access: &Access, request: Request, next: Next) -> Response {
             .insert(header::WWW_AUTHENTICATE, HeaderValue::from_static(CHALLENGE));
     }
     guards::protect(response)
+}
+
+/// Returns the time that a request may take beyond the usual limit.
+fn wait(request: &Request) -> Duration {
+    let route = request.extensions().get().map(MatchedPath::as_str);
+    let adds_voter = request.method() == Method::PUT && route == Some("/v1/council/voters/{name}");
+    if adds_voter { MAX_ADDITION } else { Duration::ZERO }
 }
 
 fn purpose(request: &Request) -> Purpose {

@@ -69,6 +69,7 @@ use crate::settings::choices::LogLevel;
         council::status,
         council::init,
         council::add_voter,
+        council::backlog,
         council::remove_voter,
         council::recover,
         leases::holder,

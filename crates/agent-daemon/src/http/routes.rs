@@ -56,7 +56,10 @@ pub(super) fn router(agent: Arc<Agent>) -> Router {
         .route("/v1/watch/kv/{store}", get(stores::watch_store))
         .route("/v1/council", get(council::status).post(council::init))
         .route("/v1/council/recover", post(council::recover))
-        .route("/v1/council/voters/{name}", put(council::add_voter).delete(council::remove_voter))
+        .route(
+            "/v1/council/voters/{name}",
+            get(council::backlog).put(council::add_voter).delete(council::remove_voter),
+        )
         .route(
             "/v1/council/{kind}/{name}",
             get(leases::holder).post(leases::acquire).delete(leases::revoke),

@@ -3,7 +3,7 @@
 use std::io::{self, IoSlice};
 use std::net::IpAddr;
 use std::pin::Pin;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
@@ -36,7 +36,7 @@ enum Bound {
     Unix(super::socket::Socket),
 }
 
-/// The longest time without traffic during a request. Longer than the longest request.
+/// The longest time without traffic during a request. Longer than the usual limit of a request.
 const MAX_IDLE: Duration = Duration::from_secs(75);
 
 /// Listens for HTTP. Nothing is accepted until [`Connections::accept`].
@@ -126,6 +126,7 @@ impl Connections {
                     stream,
                     max_idle: self.max_idle,
                     idle: Box::pin(sleep(self.max_idle)),
+                    is_awaiting: Arc::clone(&slot.is_awaiting),
                 };
                 return Accepted { connection, slot, eviction };
             }
@@ -154,6 +155,7 @@ pub(crate) struct Connection {
     stream: Stream,
     max_idle: Duration,
     idle: Pin<Box<Sleep>>,
+    is_awaiting: Arc<AtomicBool>,
 }
 
 impl Connection {
@@ -167,6 +169,10 @@ impl Connection {
         if result.is_ready() {
             self.idle.as_mut().reset(Instant::now() + self.max_idle);
             return result;
+        }
+        // Such a request has a time limit of its own.
+        if self.is_awaiting.load(Ordering::Relaxed) {
+            self.idle.as_mut().reset(Instant::now() + self.max_idle);
         }
         ready!(self.idle.as_mut().poll(context));
         Poll::Ready(Err(io::ErrorKind::TimedOut.into()))
@@ -221,6 +227,23 @@ impl AsyncWrite for Connection {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_client_that_awaits_a_long_request_is_not_idle() {
+        use tokio::io::AsyncReadExt as _;
+
+        let place = ListenAddress::Address(([127, 0, 0, 1], 0).into());
+        let mut connections = bind(&place, Arc::new(Access::loopback())).await.unwrap();
+        let ListenAddress::Address(address) = connections.place() else { panic!("not TCP") };
+        let _client = tokio::net::TcpStream::connect(address).await.unwrap();
+        let Accepted { mut connection, slot, .. } = connections.accept().await;
+        tokio::time::pause();
+        for is_awaiting in [true, false] {
+            slot.is_awaiting.store(is_awaiting, Ordering::Relaxed);
+            let read = tokio::time::timeout(10 * MAX_IDLE, connection.read_u8()).await;
+            assert_eq!(read.is_err(), is_awaiting);
+        }
+    }
 
     #[tokio::test]
     async fn small_writes_do_not_wait_for_acknowledgements() {

@@ -50,7 +50,10 @@ pub(crate) async fn answer(
         ));
     }
     let busy = Busy::begin(request.extensions(), purpose)?;
-    let response = in_time(wait, next.run(request)).await?;
+    busy.0.is_awaiting.store(!wait.is_zero(), Ordering::Relaxed);
+    let response = in_time(wait, next.run(request)).await;
+    busy.0.is_awaiting.store(false, Ordering::Relaxed);
+    let response = response?;
     let is_stream = response.headers().get(header::CONTENT_TYPE).is_some_and(|kind| kind == EVENTS);
     match busy.0.purpose() {
         // These responses are short. A client that does not read them must not keep the share.

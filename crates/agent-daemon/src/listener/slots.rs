@@ -8,6 +8,7 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Instant;
 
@@ -105,7 +106,10 @@ impl Slots {
         let (number, (_open, eviction)) = (table.last_number, oneshot::channel());
         let taken = Occupant { source, purpose: None, idle_since: Instant::now(), _open };
         table.taken.insert(number, taken);
-        Some((Slot { slots: Arc::clone(self), number, source }, eviction))
+        Some((
+            Slot { slots: Arc::clone(self), number, source, is_awaiting: Arc::default() },
+            eviction,
+        ))
     }
 
     /// Returns half of the slots that the shares leave free for one source.
@@ -175,6 +179,8 @@ pub(crate) struct Slot {
     slots: Arc<Slots>,
     number: u64,
     source: Option<IpAddr>,
+    /// `true` while the client awaits a response that may take long, so that its silence is expected.
+    pub(super) is_awaiting: Arc<AtomicBool>,
 }
 
 impl Slot {

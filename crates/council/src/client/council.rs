@@ -156,13 +156,34 @@ impl Council {
         founding::sorted(voters.to_vec()).map(drop)
     }
 
-    /// Makes a member a voter, or replaces a voter of this name that has lost its disk.
+    /// Makes a member a voter, or replaces a voter of this name that has lost its disk. The member first
+    /// fetches the council's state, and the call waits for as long as that [makes progress](Council::backlog).
     ///
     /// # Errors
     ///
-    /// Fails without a majority, or if the member is unsuitable.
+    /// Fails without a majority, or if the member is unsuitable or stops making progress.
     pub async fn add_voter(&self, name: &str) -> Result<(), Error> {
         self.change(Order::Add(name.to_owned())).await
+    }
+
+    /// Returns the bytes that a member must still fetch during [`Council::add_voter`], or `None` if it is
+    /// not being added.
+    ///
+    /// ```no_run
+    /// # async fn example(council: mingle_council::Council) -> Result<(), mingle_council::Error> {
+    /// if let Some(bytes) = council.backlog("db-4").await? {
+    ///     println!("db-4 becomes a voter after another {bytes} bytes");
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// Fails without a majority, and while a voter runs mingle 0.5 or older.
+    pub async fn backlog(&self, name: &str) -> Result<Option<u64>, Error> {
+        let bytes = |response| if let Response::Backlog(it) = response { Some(it) } else { None };
+        Ok(calls::decide(self.node(), Order::Backlog(name.to_owned()), bytes).await?.1)
     }
 
     /// Removes a voter, which need not be alive.

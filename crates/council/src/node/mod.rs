@@ -13,7 +13,7 @@ use std::time::Duration;
 use mingle::{Cluster, Target};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 
 use self::locator::Locator;
 use self::packets::Packets;
@@ -45,8 +45,10 @@ type Answer = Pin<Box<dyn Future<Output = Response> + Send>>;
 pub(crate) const HELLO: Duration = Duration::from_millis(500);
 /// The timeout for an operator's request, which takes several decisions.
 const ORDER: Duration = Duration::from_secs(45);
-/// The timeout for adding a voter. The largest snapshot takes about half as long at 256 kbit/s.
-const ADDITION: Duration = Duration::from_secs(30 * 60);
+/// The timeout for adding a voter. The leader gives up as soon as the new voter makes no progress.
+const ADDITION: Duration = Duration::from_secs(24 * 3600);
+/// The same for a leader before dialect 5, which does not watch the progress.
+const BLIND_ADDITION: Duration = Duration::from_secs(30 * 60);
 
 impl Node {
     pub(crate) fn new(cluster: &Cluster, rosters: Rosters, handler: Handler) -> Arc<Self> {
@@ -110,13 +112,33 @@ impl Node {
         member: &str,
         request: Request,
     ) -> Result<(), Error> {
-        let within =
-            if matches!(request, Request::Leader(_, Order::Add(_))) { ADDITION } else { ORDER };
-        let response = self.request(member, request, within).await;
+        let response = if matches!(request, Request::Leader(_, Order::Add(_))) {
+            let within = if self.lacks(member, 5) { BLIND_ADDITION } else { ADDITION };
+            tokio::select! {
+                biased;
+                response = self.request(member, request, within) => response,
+                problem = self.await_silence(member) => Err(problem),
+            }
+        } else {
+            self.request(member, request, ORDER).await
+        };
         match response.map_err(|it| it.of(member))? {
             Response::Done => Ok(()),
             Response::Failed(error) => Err(error),
             _ => Err(Error::Unfinished("the leader has changed".to_owned())),
+        }
+    }
+
+    /// Returns when a member has responded to no greeting for as long as an order may take.
+    async fn await_silence(self: &Arc<Self>, member: &str) -> Problem {
+        let mut heard = Instant::now();
+        loop {
+            sleep(ORDER / 10).await;
+            match self.request(member, Request::Hello, ORDER / 10).await {
+                Ok(_) => heard = Instant::now(),
+                Err(problem) if heard.elapsed() > ORDER => return problem,
+                Err(_) => {}
+            }
         }
     }
 

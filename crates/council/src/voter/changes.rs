@@ -1,10 +1,10 @@
 //! Changes the voters through openraft's joint consensus, and publishes the result.
 
 use std::collections::BTreeSet;
-use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
+use openraft::error::{ClientWriteError, RaftError};
 use openraft::{BasicNode, ChangeMembers};
 use tokio::time::{sleep, timeout};
 use tracing::{debug, info};
@@ -50,21 +50,10 @@ impl Voter {
             return Err(Error::Voters { voters: names(&voters) });
         }
         node.order(name, Request::Enlist(Box::new(header))).await?;
-        let added = step(self.raft.add_learner(id, BasicNode::new(name), false)).await?.log_id;
-        // A voter counts for the majority at once, so it must have the log before.
-        let wait = self.raft.wait(Some(DECISION));
-        let has_log = |metrics: &openraft::RaftMetrics<_, _>| {
-            metrics.replication.as_ref().is_some_and(|all| all.get(&id) >= Some(&Some(added)))
-        };
-        while let Err(late) = step(wait.metrics(has_log, "the new voter has the log")).await {
-            // A snapshot takes long on a slow link, so keep waiting while both sides work.
-            if self.failure().is_some()
-                || !self.leads()
-                || Arc::clone(node).hello(id, name.to_owned()).await.1.is_err()
-            {
-                return Err(late);
-            }
-        }
+        self.receipts.set_learner(id, true);
+        step(self.raft.add_learner(id, BasicNode::new(name), false)).await?;
+        self.await_learner(node, id, name).await?;
+        self.receipts.set_learner(id, false);
         self.set_voters(node, voters).await
     }
 
@@ -130,7 +119,8 @@ impl Voter {
         };
         let changed = step(self.raft.change_membership(change, false)).await?.log_id.index;
         let wait = self.raft.wait(Some(DECISION));
-        step(wait.applied_index_at_least(Some(changed), "the metrics show it")).await.map(drop)
+        let applied = wait.applied_index_at_least(Some(changed), "the metrics show it").await;
+        applied.map(drop).map_err(|_| late())
     }
 
     fn publish(&self, node: &Node) {
@@ -149,10 +139,23 @@ impl Voter {
     }
 }
 
-async fn step<T, E: Display>(work: impl Future<Output = Result<T, E>>) -> Result<T, Error> {
-    let late = |_| Error::Unfinished(format!("the voters did not agree within {DECISION:?}"));
-    timeout(DECISION, work)
-        .await
-        .map_err(late)?
-        .map_err(|error| Error::Unfinished(error.to_string()))
+/// Describes errors itself, because those of openraft show its internal state.
+async fn step<T>(
+    work: impl Future<Output = Result<T, RaftError<u64, ClientWriteError<u64, BasicNode>>>>,
+) -> Result<T, Error> {
+    timeout(DECISION, work).await.map_err(|_| late())?.map_err(|error| {
+        debug!(%error, "a step of a change of voters has failed");
+        let why = match error {
+            RaftError::APIError(ClientWriteError::ForwardToLeader(_)) => "the leader has changed",
+            RaftError::APIError(ClientWriteError::ChangeMembershipError(_)) => {
+                "another change is in progress"
+            }
+            RaftError::Fatal(_) => "the leader has stopped voting",
+        };
+        Error::Unfinished(why.to_owned())
+    })
+}
+
+fn late() -> Error {
+    Error::Unfinished(format!("the voters did not agree within {DECISION:?}"))
 }

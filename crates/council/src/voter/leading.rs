@@ -52,6 +52,7 @@ impl Voter {
                 Ok(time) => time.map_or(Response::NotLeader, Response::Time),
                 Err(error) => Response::Failed(error),
             },
+            Order::Backlog(name) => Response::Backlog(self.backlog(&name)),
             Order::Add(name) => Box::pin(self.add(node, &name)).await.into(),
             Order::Remove(name) => Box::pin(self.remove(node, &name)).await.into(),
         }

@@ -74,6 +74,13 @@ impl Log {
         lock(&self.entries).last()
     }
 
+    /// Returns the size of the entries after this one, or `None` if only the snapshot has some of them.
+    pub(super) fn bytes_after(&self, last: Option<LogId<u64>>) -> Option<u64> {
+        let entries = lock(&self.entries);
+        let later = entries.by_index.range(last.map_or(0, |it| it.index + 1)..);
+        (last >= entries.purged).then(|| later.map(|(_, entry)| encode(entry).len() as u64).sum())
+    }
+
     /// Returns the last entry with a [`TRANSIENT`] command.
     pub(super) fn last_transient(&self) -> Option<LogId<u64>> {
         let entries = lock(&self.entries);

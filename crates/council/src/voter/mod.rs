@@ -7,6 +7,7 @@ mod disk;
 mod elections;
 mod format;
 mod leading;
+mod learners;
 mod log;
 mod mark;
 mod network;

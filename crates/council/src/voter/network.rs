@@ -149,9 +149,12 @@ impl Peer {
         let rpc = Rpc { council: self.network.council, voter: self.voter, body };
         let cluster = &self.network.cluster;
         let allowance = cluster.allowance([&self.name]);
-        let within = option.hard_ttl().min(DECISION) + allowance;
+        // No commit waits for a learner, and repeating a late message would only add to the load of its link.
+        let is_bulk =
+            matches!(rpc.body, Body::Snapshot(_)) || self.network.receipts.is_learner(self.voter);
+        let within = if is_bulk { DECISION } else { option.hard_ttl().min(DECISION) } + allowance;
         let request = || cluster.request(&self.name, &rpc).stall_timeout(within);
-        if matches!(rpc.body, Body::Snapshot(_)) {
+        if is_bulk {
             return request().await.ok()?;
         }
         // All commits wait while a loss blocks the stream, so a late request is repeated on other streams.
@@ -261,6 +264,7 @@ impl RaftNetwork<Types> for Peer {
         option: RPCOption,
     ) -> Result<InstallSnapshotResponse<u64>, Failure<InstallSnapshotError>> {
         let (vote, last) = (request.vote, request.meta.last_log_id.filter(|_| request.done));
+        let bytes = if request.done { 0 } else { request.offset + request.data.len() as u64 };
         // A snapshot would hide the loss.
         self.check_log(vote, &option).await.ok_or_else(unreachable)?;
         let Some(RpcResponse::Snapshot(result)) = self.send(Body::Snapshot(request), option).await
@@ -269,6 +273,7 @@ impl RaftNetwork<Types> for Peer {
         };
         if result.as_ref().is_ok_and(|response| response.vote == vote) {
             self.network.receipts.note(self.voter, vote, last, last);
+            self.network.receipts.note_snapshot(self.voter, bytes);
         }
         result.map_err(|error| RemoteError::new(self.voter, RaftError::APIError(error)).into())
     }

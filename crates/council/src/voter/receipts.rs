@@ -16,6 +16,10 @@ struct Receipt {
     last: Option<LogId<u64>>,
     /// An entry that no leader deletes.
     committed: Option<LogId<u64>>,
+    /// The confirmed part of a snapshot that is on its way.
+    snapshot_bytes: u64,
+    /// `true` while it fetches the log in order to become a voter.
+    is_learner: bool,
 }
 
 impl Receipts {
@@ -44,6 +48,22 @@ impl Receipts {
     pub(super) fn owed(&self, voter: u64, leader: Vote<u64>) -> Option<LogId<u64>> {
         let committed = lock(&self.0).get(&voter)?.committed;
         committed.max(self.confirmed(voter, leader))
+    }
+
+    pub(super) fn set_learner(&self, voter: u64, is_learner: bool) {
+        lock(&self.0).entry(voter).or_default().is_learner = is_learner;
+    }
+
+    pub(super) fn is_learner(&self, voter: u64) -> bool {
+        lock(&self.0).get(&voter).is_some_and(|receipt| receipt.is_learner)
+    }
+
+    pub(super) fn note_snapshot(&self, voter: u64, bytes: u64) {
+        lock(&self.0).entry(voter).or_default().snapshot_bytes = bytes;
+    }
+
+    pub(super) fn snapshot_bytes(&self, voter: u64) -> u64 {
+        lock(&self.0).get(&voter).map_or(0, |receipt| receipt.snapshot_bytes)
     }
 
     /// Forgets voters that were removed.

@@ -220,6 +220,11 @@ impl State {
         }
     }
 
+    /// Returns the last entry of the snapshot, and its bytes.
+    pub(super) fn snapshot_size(&self) -> Option<(Option<LogId<u64>>, u64)> {
+        self.snapshot.borrow().as_ref().map(|it| (it.meta.last_log_id, it.bytes.len() as u64))
+    }
+
     /// Waits until the file has a snapshot that includes this entry.
     pub(super) async fn await_snapshot(&self, entry: LogId<u64>) -> Stored<()> {
         let mut snapshots = self.snapshot.subscribe();

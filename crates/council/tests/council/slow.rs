@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use mingle::{Cluster, Target};
-use mingle_council::Council;
-use mingle_test::{Host, Machine, World, for_seeds_exactly};
+use mingle_council::{Council, Error, Problem};
+use mingle_test::{Host, Machine, Uplink, World, for_seeds_exactly};
+use tokio::task::JoinSet;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -56,6 +57,71 @@ fn a_slow_disk_is_reported_until_it_recovers_whether_or_not_the_council_writes()
             slow.disk().mend().await;
             world.until("it notices the recovery unasked", || !is_known()).await;
             assert_eq!(slow_voters(&hosts[3]).await, [""; 0]);
+        });
+    }
+}
+
+/// Gives the council 1 MB of locks in entries of this many, and the fourth member a link that needs 30 s for that.
+async fn behind_slow_link(world: &World, per_entry: usize) -> Vec<Member> {
+    let hosts = founded(world).await;
+    let filled = hosts[0].run(async move |it| {
+        let noise =
+            || String::from_iter((0..62).map(|_| format!("{:016x}", mingle::host::random())));
+        for entry in 0..1000 / per_entry {
+            let lock =
+                |number| it.1.lock(format!("{entry}-{number}")).ttl(3600 * SECOND).value(noise());
+            let locks: JoinSet<_> = (0..per_entry).map(|it| lock(it).into_future()).collect();
+            locks.join_all().await.into_iter().for_each(|lock| _ = lock.unwrap().detach());
+        }
+    });
+    filled.await;
+    world.site(Uplink::new(SECOND / 1000).bandwidth(256_000).queue(SECOND / 5)).add(&hosts[3..]);
+    hosts
+}
+
+#[test]
+fn a_new_voter_outlasts_an_outage_of_its_slow_link_and_shows_its_progress() {
+    // The leader sends a snapshot, or its log.
+    for per_entry in [1, 25] {
+        for_seeds_exactly(0..2, |world| async move {
+            let hosts = behind_slow_link(&world, per_entry).await;
+            let backlog = || hosts[0].run(async |it| it.1.backlog("host-3").await.unwrap());
+            assert_eq!(backlog().await, None);
+            let added = hosts[0].run(async |it| it.1.add_voter("host-3").await);
+            world.sleep(SECOND).await;
+            let at_first = backlog().await.unwrap();
+            assert!((900_000..1_300_000).contains(&at_first), "{at_first}");
+            world.sleep(17 * SECOND).await;
+            assert!(backlog().await.unwrap() < at_first);
+            hosts[3].pause().await;
+            world.sleep(4 * SECOND).await;
+            hosts[3].resume().await;
+            added.await.unwrap();
+            assert_eq!(backlog().await, None);
+            world
+                .until("it has all locks", || hosts[3].is(|it| it.1.local().holders == 1000))
+                .await;
+        });
+    }
+}
+
+#[test]
+fn an_addition_ends_with_a_plain_error_if_the_new_voter_or_the_leader_vanishes() {
+    for is_leader in [false, true] {
+        for_seeds_exactly(0..1, |world| async move {
+            let hosts = behind_slow_link(&world, 25).await;
+            let leads = |host: &&Member| host.is(|it| it.1.local().leads);
+            let victim = if is_leader { hosts.iter().find(leads).unwrap() } else { &hosts[3] };
+            let operator = hosts.iter().find(|host| !leads(host)).unwrap();
+            let added = operator.run(async |it| it.1.add_voter("host-3").await);
+            world.sleep(5 * SECOND).await;
+            victim.unplug().await;
+            let (began, error) = (world.elapsed(), added.await.unwrap_err());
+            assert!(
+                matches!(&error, Error::Member { name, problem: Problem::Unreachable(_) } if *name == victim.name()),
+                "{error}"
+            );
+            assert!(world.elapsed() < began + 60 * SECOND);
         });
     }
 }
