@@ -217,7 +217,7 @@ pub enum Problem {
     /// It is a voter by name, but does not have that voter's file.
     #[error(
         "has lost its council file, so it does not vote; replace it with \"mingle council add \
-         NAME\" while the others have quorum"
+         NAME\" while the others have quorum, or else see \"mingle council recover --help\""
     )]
     LostDisk,
     /// It has this file from another council.
@@ -231,7 +231,8 @@ pub enum Problem {
     /// It can't read or write its file, for this reason.
     #[error(
         "can't use its council file: {0}; check the disk and its free space. Only if the file is \
-         corrupt, move it away and run \"mingle council add NAME\""
+         corrupt, move it away and run \"mingle council add NAME\", or \"mingle council recover\" \
+         if quorum is permanently lost"
     )]
     Disk(String),
     /// It is [ephemeral](mingle::Builder::ephemeral).

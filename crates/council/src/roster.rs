@@ -28,6 +28,10 @@ pub(crate) fn names(voters: &Voters) -> Vec<String> {
     names
 }
 
+/// The key of the fence from which the last recovered council counts. Its value is too short for a roster, so
+/// all versions skip it in lists.
+const FENCE: &str = "fence";
+
 /// A replicated map with the roster of each council. Normally there is at most one.
 #[derive(Debug)]
 pub(crate) struct Rosters(pub(crate) Replicator);
@@ -55,6 +59,18 @@ impl Rosters {
         let value = postcard::to_stdvec(roster).expect("a roster is plain data");
         if let Err(error) = self.0.lock().put(&roster.council.to_string(), value.into(), None) {
             warn!(%error, "the list of voters can't be published");
+        }
+    }
+
+    /// Returns the fence from which the last recovered council counts, which can be ahead of the clock.
+    pub(crate) fn recovered_fence(&self) -> Option<u64> {
+        postcard::from_bytes(&self.0.lock().get(FENCE)?.value).ok()
+    }
+
+    pub(crate) fn set_recovered_fence(&self, fence: u64) {
+        let value = postcard::to_stdvec(&fence).expect("a number is plain data");
+        if let Err(error) = self.0.lock().put(FENCE, value.into(), None) {
+            warn!(%error, "the first fencing token of the council can't be published");
         }
     }
 

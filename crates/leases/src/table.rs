@@ -361,6 +361,12 @@ impl Table {
         self.extension.as_ref().map_or(1, |it| if it.jobs.needs_dialect_3 { 3 } else { 2 })
     }
 
+    /// Returns the highest fence so far.
+    #[must_use]
+    pub const fn last_fence(&self) -> u64 {
+        self.last_fence
+    }
+
     /// Skips 2^32 fences, and all up to `least`. A council does that when it may have lost history.
     pub fn skip_fences(&mut self, least: u64) {
         self.last_fence = (self.last_fence + (1 << 32)).max(least);

@@ -214,6 +214,8 @@ fn damage(error: &redb::Error) -> Option<String> {
              that version once)"
                 .to_owned(),
         ),
+        // No mingle has used an older format of redb.
+        redb::Error::UpgradeRequired(version) => Some(format!("its header names the format {version}")),
         redb::Error::TableDoesNotExist(_) => Some(error.to_string()),
         redb::Error::Io(why) if [InvalidData, UnexpectedEof].contains(&why.kind()) => {
             Some(why.to_string())

@@ -174,8 +174,13 @@ impl Seat {
         check_eligible(node)?;
         self.set(Err(Problem::NotAVoter)).await;
         // A header has no room for the extension of the table, so the runs of jobs are forgotten.
-        let table = self.read().await?.map(Contents::into_table).unwrap_or_default();
+        let mut table = self.read().await?.map(Contents::into_table).unwrap_or_default();
+        // The file may be lost, or may be from before an earlier recovery.
+        if let Some(fence) = node.rosters.recovered_fence().filter(|&it| it > table.last_fence()) {
+            table.skip_fences(fence);
+        }
         let header = Header::new(random(), node.cluster.name(), with_new_fences(table));
+        node.rosters.set_recovered_fence(header.start.last_fence());
         self.file()?.create(header.clone()).await.map(|()| header)
     }
 

@@ -4,6 +4,7 @@
 
 mod backups;
 mod clones;
+mod damage;
 mod ephemeral;
 mod jobs;
 mod leaks;
@@ -37,7 +38,13 @@ struct Site {
 }
 
 fn check(test: impl AsyncFn(&Rc<Site>) + Copy + 'static) {
+    check_within(HOUR / 6, test);
+}
+
+/// Runs a test that may take this much simulated time.
+fn check_within(limit: Duration, test: impl AsyncFn(&Rc<Site>) + Copy + 'static) {
     for_seeds_exactly(0..1, |world| async move {
+        world.set_time_limit(limit);
         let host = world.hosts(1, async |machine| io::Result::Ok(machine)).remove(0);
         let (address, disk, clusters) = (host.address(), host.disk(), Cell::new(0));
         host.run(async move |machine| {

@@ -66,6 +66,26 @@ async fn a_damaged_page_neither_panics_nor_costs_the_last_write() {
 }
 
 #[tokio::test]
+async fn damage_to_an_open_file_neither_panics_nor_gets_a_new_checksum() {
+    // The file must be larger than the cache.
+    let entries = || Vec::from_iter((0..1000).map(entry));
+    for offset in [0, 2, 5, 13, 500] {
+        let (disk, _folder) = written().await;
+        disk.write(Write::Append(entries())).await.unwrap();
+        let mut damaged = fs::read(&disk.place.path).unwrap();
+        damaged.chunks_mut(PAGE).skip(1).for_each(|page| page[offset] ^= 0x10);
+        fs::write(&disk.place.path, damaged).unwrap();
+        // Each of these copies the rest of a page.
+        let writes = Vec::from_iter(entries().into_iter().step_by(3));
+        assert!(disk.write(Write::Append(writes)).await.is_err(), "offset {offset}");
+        let text = disk.failure().unwrap().to_string();
+        assert!(text.contains("it is corrupt") && !text.contains("panic"), "{text}");
+        disk.close().await;
+        assert!(disk.place.open().await.is_err());
+    }
+}
+
+#[tokio::test]
 async fn a_damaged_last_write_of_version_0_2_is_not_dropped_either() {
     let (disk, _folder) = written().await;
     let transaction = lock(&disk.open).as_ref().unwrap().database.begin_write().unwrap();
