@@ -238,3 +238,19 @@ fn the_caller_and_the_log_learn_why_a_handler_has_failed() {
     let unread = "x".repeat(64 << 10);
     assert!(ask("long", &unread).1.ends_with("(34464 more bytes were dropped)\n"));
 }
+
+#[test]
+fn a_flood_does_not_drop_the_event_of_another_sender_and_is_a_finding() {
+    let folder = Folder::new();
+    let handler = folder.handler("user", &format!("{GATE}; echo $SERF_USER_EVENT >> handled"));
+    let [a, b] = crate::process::cluster([&["--on", &handler], &[]]);
+    let payload = "x".repeat(64_000);
+    for _ in 0..40 {
+        b.ask(&["event", "report", &payload]);
+    }
+    a.ask(&["event", "deploy", &payload]);
+    wait("the event is queued", || a.ask(&["why", "a"]).contains("deploy"));
+    assert!(a.ask(&["info"]).contains("overflowed and dropped report events from b."));
+    folder.touch("go");
+    assert_eq!(folder.lines("handled", 3)[..3], ["report", "report", "deploy"]);
+}

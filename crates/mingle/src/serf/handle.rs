@@ -76,6 +76,8 @@ pub(super) struct Core {
     pub(super) cluster: Cluster,
     pub(super) outbox: Outbox,
     pub(super) incoming: Topic<Incoming>,
+    /// Lets events and queries take turns at the room in `incoming`.
+    pub(super) turn: tokio::sync::Mutex<()>,
     pub(super) keys: Topic<KeyQuery>,
     /// The highest Lamport time in the queries of mingle members.
     pub(super) seen_query: AtomicU64,
@@ -98,6 +100,7 @@ impl Serf {
             cluster: cluster.clone(),
             outbox,
             incoming: Topic::with_patience(PATIENCE),
+            turn: tokio::sync::Mutex::default(),
             keys: Topic::new(),
             seen_query: AtomicU64::new(0),
             survey: Survey::default(),

@@ -45,6 +45,8 @@ impl Queued for Incoming {
 /// The number of events after which no further batch shares their write. All of them must fit into
 /// the queue behind the state machine.
 const EVENTS_AT_ONCE: usize = 256;
+/// The same for the bytes of their payloads.
+const BYTES_AT_ONCE: usize = 8 << 20;
 
 /// Returns the next item if it has arrived already.
 async fn ready_item<S: Stream + Unpin>(items: &mut S) -> Option<S::Item> {
@@ -144,14 +146,15 @@ impl Core {
         order: &mut Order,
         flushes: &Flushes,
     ) {
-        let (mut next, mut taken, mut events) = (Some(first), Vec::new(), 0);
+        let (mut next, mut taken, mut events, mut bytes) = (Some(first), Vec::new(), 0, 0);
         while let Some(item) = next.take() {
             if let Some(Received { message, from }) = self.unless_gap(item) {
                 let is_next = order.admit(&self.cluster, &from, message.stamp, batches.since).await;
                 events += message.events.len().max(1);
+                bytes += message.events.iter().map(|it| it.event.payload.len()).sum::<usize>();
                 taken.push((message.events, from, is_next));
             }
-            if events < EVENTS_AT_ONCE {
+            if events < EVENTS_AT_ONCE && bytes < BYTES_AT_ONCE {
                 next = ready_item(&mut batches.queue).await;
             }
         }
@@ -164,9 +167,10 @@ impl Core {
     async fn take(&self, events: Vec<Sent>, from: &Arc<str>, is_next: bool) {
         let events = Vec::from_iter(events.into_iter().map(|sent| sent.of(from)));
         if !is_next {
-            return events
-                .into_iter()
-                .for_each(|event| self.publish(Incoming::Late(Arc::new(event))));
+            for event in events {
+                self.publish(Incoming::Late(Arc::new(event))).await;
+            }
+            return;
         }
         let count = events.len() as u64;
         let taking = self.cluster.serf().call(&self.cluster.node, |serf, now| {
@@ -193,13 +197,12 @@ impl Core {
         for item in items {
             match self.unless_gap(item) {
                 Some(Heard::Event(event)) if check(&event.name, &event.payload).is_err() => {
-                    self.publish(Incoming::InvalidEvent(event));
+                    self.publish(Incoming::InvalidEvent(event)).await;
                 }
-                Some(Heard::Event(event)) => {
-                    self.incoming.wait_for_room(Instant::now() + PATIENCE).await;
-                    self.publish(Incoming::Event(event));
+                Some(Heard::Event(event)) => self.publish(Incoming::Event(event)).await,
+                Some(Heard::Query(query)) => {
+                    self.take_query(Query::of_agent(&self.cluster, query)).await;
                 }
-                Some(Heard::Query(query)) => self.take_query(Query::of_agent(&self.cluster, query)),
                 Some(Heard::Missed(missed)) => self.incoming.miss(missed),
                 Some(Heard::Clocks(_)) | None => {}
             }
@@ -209,24 +212,27 @@ impl Core {
     async fn queries(&self, mut queries: Requests<wire::Query>) {
         while let Some(call) = queries.next().await {
             self.seen_query.fetch_max(call.ltime, Ordering::Relaxed);
-            self.take_query(Query::of_member(&self.cluster, call));
+            self.take_query(Query::of_member(&self.cluster, call)).await;
             consume_budget().await;
         }
     }
 
-    fn take_query(&self, query: Query) {
+    async fn take_query(&self, query: Query) {
         let tallies = &self.cluster.node.shared.traffic.tallies;
         if let Err(error) = check(query.name(), query.payload()) {
             let _ = query.fail(error.to_string(), Vec::new(), 0);
-            self.publish(Incoming::InvalidQuery);
+            self.publish(Incoming::InvalidQuery).await;
         } else if !query.name().starts_with(INTERNAL) {
-            self.publish(Incoming::Query(Arc::new(query)));
+            self.publish(Incoming::Query(Arc::new(query))).await;
         } else if let Some(query) = KeyQuery::of(query) {
             self.keys.publish(tallies, 0, || query);
         }
     }
 
-    fn publish(&self, item: Incoming) {
+    /// Waits for room, because a full queue drops its oldest item, whoever has sent that.
+    async fn publish(&self, item: Incoming) {
+        let _turn = self.turn.lock().await;
+        self.incoming.wait_for_room(Instant::now() + PATIENCE).await;
         let bytes = match &item {
             Incoming::Event(event) | Incoming::Late(event) | Incoming::InvalidEvent(event) => {
                 event.payload.len()

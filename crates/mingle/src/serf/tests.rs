@@ -79,6 +79,41 @@ async fn an_event_after_a_later_one_is_late() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_flood_of_queries_does_not_push_out_an_event() {
+    let (mut sender, mut receiver) = Node::pair(&MemoryNetwork::new()).await;
+    sender.send("deploy").await;
+    let (serf, mut flood) = (Serf::open(&sender.cluster), tokio::task::JoinSet::new());
+    for _ in 0..400 {
+        let query = serf.query("load", vec![0; 60_000]).to("n2");
+        flood.spawn(async { drop(query.await.unwrap().next().await) });
+    }
+    // The paused clock advances only when the flood has come as far as it can.
+    tokio::time::sleep(Duration::from_millis(500)).await;
+    receiver.expect("deploy").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_listener_misses_none_of_many_large_events() {
+    const EVENTS: usize = 900;
+    let network = MemoryNetwork::new();
+    let Node { cluster, mut incoming, batches } = Node::start(&network, 1, 1000, None).await;
+    drop(batches);
+    let serf = Serf::open(&cluster);
+    // The size of the batches does not divide the number of events that share a write.
+    tokio::spawn(async move {
+        for _ in 0..EVENTS / 60 {
+            let batch = (0..60).map(|_| serf.event("report", vec![0; 64 << 10]).into_future());
+            tokio::task::JoinSet::from_iter(batch).join_all().await;
+        }
+    });
+    for _ in 0..EVENTS {
+        tokio::time::sleep(Duration::from_millis(2)).await;
+        let item = incoming.next().await;
+        assert!(!matches!(item, Some(Item::Gap { .. }) | None), "{item:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_restarted_receiver_runs_no_event_from_before_its_start() {
     for has_packets in [true, false] {
         let network = MemoryNetwork::new();

@@ -5,6 +5,7 @@ use std::time::SystemTime;
 
 use mingle::StateFile;
 
+use super::words::list;
 use super::{Kind, files};
 use crate::agent::{Agent, Security, moved};
 use crate::api::findings::Finding;
@@ -75,6 +76,21 @@ pub(super) fn open_handlers(agent: &Agent) -> Option<Finding> {
         Kind::OpenHandlers.here(
             format!("Handlers run {rights}, and every local user can trigger them through the {port} port."),
             "Add --http-token-file, or use a Unix socket instead of the port.",
+        )
+    })
+}
+
+/// The text has no numbers, so that `mingle doctor` can merge the findings of all members.
+pub(super) fn dropped_events(agent: &Agent) -> Option<Finding> {
+    let dropped = agent.messages.drops.recent();
+    (!dropped.is_empty()).then(|| {
+        Kind::EventsDropped.about(
+            [agent.cluster.name()],
+            format!(
+                "In the last 5 minutes, a handler's queue overflowed and dropped {}.",
+                list(dropped)
+            ),
+            "Make that sender send less, or make the handler faster. Then resend what is still needed.",
         )
     })
 }

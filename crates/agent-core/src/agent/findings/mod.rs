@@ -36,6 +36,7 @@ impl Agent {
         findings.extend(machine::failed_reload(self));
         findings
             .extend(self.handlers.failing().iter().map(|it| Kind::HandlerFailing.of_message(it)));
+        findings.extend(machine::dropped_events(self));
         findings.extend(self.last_test.findings());
         findings.extend(members::missing(self, stats));
         findings.extend(council::of_all(&self.cluster, &self.council));

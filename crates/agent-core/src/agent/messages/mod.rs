@@ -2,6 +2,7 @@
 //! clients.
 
 mod client;
+mod drops;
 mod events;
 mod journal;
 mod members;
@@ -24,6 +25,7 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use self::client::MAX_CLIENTS;
 pub use self::client::{Client, KEEP_ALIVE};
+use self::drops::Drops;
 pub(crate) use self::journal::Journal;
 use self::notice::{Notice, ReceivedQuery};
 pub use self::queue::{Delivery, QueueReceiver};
@@ -37,6 +39,8 @@ pub struct Messages {
     cluster: Cluster,
     pub serf: Serf,
     pub journal: Journal,
+    /// The notices for which a handler had no room. Clients learn of their own gaps.
+    pub(crate) drops: Drops,
     handlers: Mutex<Vec<Listener>>,
     clients: Mutex<Vec<Listener>>,
     client_permits: Arc<Semaphore>,
@@ -103,6 +107,7 @@ impl Messages {
             serf: Serf::open(&cluster),
             cluster,
             journal: Journal::new(feed),
+            drops: Drops::default(),
             handlers: Mutex::default(),
             clients: Mutex::default(),
             client_permits: Arc::new(Semaphore::new(MAX_CLIENTS)),
@@ -164,14 +169,18 @@ impl Messages {
         if let Notice::Query(query) = notice {
             query.expect_handlers(handlers.iter().filter(|it| it.wants(notice)).count());
         }
-        let listeners = handlers.iter().chain(&*clients).filter(|listener| listener.wants(notice));
-        let push = |listener: &Listener| {
-            if !listener.queue.push(notice.clone())
-                && let Notice::Query(query) = notice
-            {
-                query.fail("too many queries wait for its listener".to_owned());
+        let listeners = handlers.iter().map(|it| (it, true));
+        let listeners = listeners.chain(clients.iter().map(|it| (it, false)));
+        let push = |(listener, is_handler): (&Listener, bool)| {
+            for dropped in listener.queue.push(notice.clone()) {
+                if is_handler {
+                    self.drops.note(&dropped);
+                }
+                if let Notice::Query(query) = dropped {
+                    query.fail("too many queries wait for its listener".to_owned());
+                }
             }
         };
-        listeners.map(push).count()
+        listeners.filter(|(listener, _)| listener.wants(notice)).map(push).count()
     }
 }

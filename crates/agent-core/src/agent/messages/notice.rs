@@ -17,6 +17,16 @@ pub enum Notice {
     Query(Arc<ReceivedQuery>),
 }
 
+/// The source of a notice.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Origin {
+    /// The agent's list of members.
+    Membership,
+    /// Any Serf agent, because their events have no sender.
+    Serf,
+    Member(Arc<str>),
+}
+
 /// Returns the name of the member that has sent an event. It is empty for a Serf agent.
 pub fn sender(event: &UserEvent) -> &str {
     event.from.as_deref().unwrap_or_default()
@@ -38,6 +48,14 @@ impl Notice {
             Self::Member(..) => None,
             Self::User(event) => Some(&event.name),
             Self::Query(query) => Some(query.call.name()),
+        }
+    }
+
+    pub(crate) fn origin(&self) -> Origin {
+        match self {
+            Self::Member(..) => Origin::Membership,
+            Self::User(event) => event.from.clone().map_or(Origin::Serf, Origin::Member),
+            Self::Query(query) => Origin::Member(query.call.from().into()),
         }
     }
 
