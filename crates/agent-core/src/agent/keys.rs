@@ -128,7 +128,7 @@ async fn apply(agent: &Agent, request: &KeyRequest) -> Result<(), Failure> {
         Saved::Durable
     };
     info!(target: TARGET, keys = fingerprints(&ring), "the keys have changed");
-    agent.cluster.set_keyring(ring).map_err(|error| Failure::Failed(error.to_string()))?;
+    agent.retired_keys.switch(&agent.cluster, ring)?;
     saved.confirm()
 }
 

@@ -17,6 +17,7 @@ mod hints;
 pub mod invitation;
 pub mod jobs;
 pub mod joining;
+pub mod key_check;
 pub mod keys;
 pub mod logs;
 pub mod members;
@@ -118,6 +119,7 @@ pub struct Agent {
     /// The state for changing settings and keys at run time. Lock it during each change.
     pub changing: tokio::sync::Mutex<Changing>,
     pub has_reload_failed: AtomicBool,
+    pub retired_keys: key_check::Retired,
     /// Requests to leave the cluster. Each is answered when the agent has left.
     pub leave: mpsc::Sender<oneshot::Sender<LeaveAnswer>>,
 }
@@ -199,6 +201,7 @@ impl Agent {
             own_ip: None,
             changing: tokio::sync::Mutex::default(),
             has_reload_failed: AtomicBool::new(false),
+            retired_keys: key_check::Retired::default(),
             leave,
         }
     }

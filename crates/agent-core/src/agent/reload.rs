@@ -9,7 +9,7 @@ use mingle::{Keyring, MetaError};
 use tracing::{Instrument, info, info_span, warn};
 
 use crate::agent::logs::SetLevel;
-use crate::agent::{Agent, Security};
+use crate::agent::{Agent, Security, key_check};
 use crate::api::{ReloadAnswer, SettingChange};
 use crate::error::Error;
 use crate::exit::Failure;
@@ -25,6 +25,7 @@ use crate::{output, secrets};
 const TARGET: &str = "mingle::reload";
 
 /// The source of an agent's settings, and their values when it last read them.
+#[derive(Clone)]
 pub struct Source {
     command_line: Vec<OsString>,
     current: Texts,
@@ -54,6 +55,15 @@ impl Source {
             is_repeatable.then(|| read(&command_line).map(|(_, plan, _)| plan))
         });
         reading.await.ok()?
+    }
+
+    /// Keeps the old value of a setting that needs a restart, so that each reload reports it again.
+    fn remember(&mut self, changes: &[SettingChange], texts: &Texts) {
+        for change in changes.iter().filter(|change| change.applied) {
+            if let Some(texts) = texts.get(&change.setting) {
+                self.current.insert(change.setting.clone(), texts.clone());
+            }
+        }
     }
 
     /// Returns the settings that have a value, without anything that may contain a secret.
@@ -114,6 +124,9 @@ async fn apply(agent: &Agent) -> Result<ReloadAnswer, Failure> {
     let keeps_place = !is_new("http") && !is_new("http_insecure");
     let takes_keys = takes_keys(agent, &plan, is_new)?;
     let keyring = keyring(agent, &plan, &source.current).filter(|_| takes_keys);
+    if let Some((ring, _)) = &keyring {
+        key_check::check(agent, ring).await?;
+    }
     let advertises_tags = agent.advertises_tags && matches!(plan.advertised, Advertised::Serf(_));
     let (tags_before, mut tags_change) = (agent.cluster.local().tags(), None);
     if is_new("tag")
@@ -138,7 +151,7 @@ async fn apply(agent: &Agent) -> Result<ReloadAnswer, Failure> {
         *change = tags_change.take().unwrap_or_else(|| change.clone());
     }
     if let Some((ring, change)) = keyring {
-        agent.cluster.set_keyring(ring).map_err(|error| Failure::Failed(error.to_string()))?;
+        agent.retired_keys.switch(&agent.cluster, ring)?;
         changes.push(change);
     }
     changes.extend(is_in_files.then(|| new_content("service_file")));
@@ -161,14 +174,8 @@ async fn apply(agent: &Agent) -> Result<ReloadAnswer, Failure> {
             "encrypt" | "keyring_file" | "passphrase_file" => takes_keys,
             _ => false,
         };
-        // Keep the old value of a setting that needs a restart, so that each reload reports it
-        // again.
-        if change.applied
-            && let Some(texts) = texts.get(&change.setting)
-        {
-            source.current.insert(change.setting.clone(), texts.clone());
-        }
     }
+    source.remember(&changes, &texts);
     log(&changes);
     Ok(ReloadAnswer { changes })
 }

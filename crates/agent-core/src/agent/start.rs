@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{Agent, doctor, findings, keys, members, services};
+use super::{Agent, doctor, findings, key_check, keys, members, services};
 use crate::task::spawn;
 
 impl Agent {
@@ -13,6 +13,7 @@ impl Agent {
         self.messages.start();
         spawn(members::inherit(self.cluster.clone()));
         spawn(keys::answer_members(Arc::clone(self)));
+        spawn(key_check::answer_members(Arc::clone(self)));
         spawn(doctor::answer(Arc::clone(self)));
         spawn(findings::sample(Arc::clone(self)));
         spawn(Arc::clone(&self.offers).run());

@@ -101,6 +101,9 @@ fn a_passphrase_is_changed_by_reloads() {
             assert!(a.ask(&["event", "hello"]).contains('2'));
         }
     }
+    secret(&folder, "passphrase", "old words\n");
+    assert!(run_refused(&["reload", "--http", &b.http], 1).contains("are outdated"));
+    secret(&folder, "passphrase", new);
     let key = run_fine(&["keygen", "--passphrase-file", &file]);
     let _c = Agent::start("c", &["--encrypt", key.trim(), "--join", &b.gossip()]);
     let refusal = run_refused(&["keys", "install", key.trim(), "--http", &a.http], 1);

@@ -259,3 +259,52 @@ fn an_expired_member_blocks_nothing_and_says_why_it_is_locked_out() {
     a.wait_for_state("c", "alive");
     wait("c is content", || !c.ask(&["info"]).contains("missed a key rotation"));
 }
+
+#[test]
+fn a_reload_keeps_the_working_keys_if_all_files_are_stale() {
+    let rings = Rings::new();
+    let [a, _b, c] = rings.start();
+    a.ask(&["keys", "rotate"]);
+    let [current, ..] = rings.saved();
+    rings.files.iter().for_each(|file| write_secret(file.as_ref(), &format!("[{:?}]", rings.key)));
+    let error = failed(&c, &["reload"]);
+    assert!(error.contains("are outdated") && error.contains("from a, b;"), "{error}");
+    assert!(c.ask(&["event", "hello"]).contains('3'));
+
+    // The manual's way to get the keys back when no copy is left.
+    std::fs::remove_file(&rings.files[2]).unwrap();
+    c.ask(&["keys", "use", &c.ask(&["keys", "list"])[..8]]);
+    assert_eq!(rings.saved()[2], current);
+    assert_eq!(c.ask(&["reload"]), "nothing has changed\n");
+}
+
+#[test]
+fn a_stolen_key_is_replaced_by_reloads_once_all_members_have_the_file() {
+    let rings = Rings::new();
+    let agents = rings.start();
+    let new = format!("[{:?}]", run_fine(&["keygen"]).trim());
+    rings.files[..2].iter().for_each(|file| write_secret(file.as_ref(), &new));
+    let error = failed(&agents[0], &["reload"]);
+    assert!(error.contains("from c;") && error.contains("on all members"), "{error}");
+    write_secret(rings.files[2].as_ref(), &new);
+    for agent in &agents {
+        assert!(agent.ask(&["reload"]).starts_with("keys: "));
+    }
+    for agent in &agents {
+        ["a", "b", "c"].iter().for_each(|name| agent.wait_for_state(name, "alive"));
+    }
+}
+
+#[test]
+fn a_member_that_has_locked_itself_out_can_reload_its_former_key() {
+    let rings = Rings::new();
+    let [a, _b, c] = rings.start();
+    let new = run_fine(&["keygen"]);
+    for (step, key) in [("install", new.trim()), ("use", new.trim()), ("remove", &rings.key)] {
+        c.ask(&["keys", step, key]);
+    }
+    a.wait_for_state("c", "dead");
+    std::fs::copy(&rings.files[0], &rings.files[2]).unwrap();
+    c.ask(&["reload"]);
+    a.wait_for_state("c", "alive");
+}
