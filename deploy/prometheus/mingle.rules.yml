@@ -389,8 +389,8 @@ groups:
         annotations:
           summary: "A key-value store is more than 90 % full."
           description: >-
-            Writes will fail when the store is full. Delete entries with "mingle kv rm", or raise --store-size on all
-            agents.
+            Writes will fail when the store is full. Run "mingle doctor" to see the largest prefix and writer. Delete
+            entries with "mingle kv rm", or raise --store-size on all agents.
           runbook_url: docs/operating/troubleshooting/store.md#a-store-is-full
 
       # Another agent may remove entries at any moment, so only a lasting state needs an operator.
@@ -448,11 +448,48 @@ groups:
             tombstones or seeds. If "mingle members" lists unfamiliar names, block their source.
           runbook_url: docs/operating/troubleshooting/agent.md#a-limit-is-reached
 
+      # All agents share these limits, so one alert is enough.
+      - alert: MingleLimitNear
+        expr: max without (instance, kind) (mingle_findings{kind="limit_near"}) > 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The cluster is close to a limit that all members share."
+          description: >-
+            Run "mingle doctor" on any machine to see the limit and its largest user.
+          runbook_url: docs/operating/troubleshooting/agent.md#a-shared-limit-is-near
+
+      # The finding ends five minutes after the last drop, so a longer wait would miss a single flood.
+      - alert: MingleEventsDropped
+        expr: mingle_findings{kind="events_dropped"} > 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has dropped events because a handler is too slow."
+          description: >-
+            Run "mingle doctor" on any machine to see the sender and the event name. Make that sender send less, or
+            make the handler faster.
+          runbook_url: docs/reference/events.md#event-floods
+
+      # A repair is a single incident, which an operator must learn of even if its finding ends soon.
+      - alert: MingleStoreRepaired
+        expr: mingle_findings{kind="store_repaired"} > 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has repaired a key-value store that differed from its peers."
+          description: >-
+            Run "mingle doctor" on any machine to see the store and what to check.
+          runbook_url: docs/operating/doctor.md#warnings
+
       # The kinds in this list have rules of their own above. Each other one, also of a later version,
       # is reported after the time that a restart or a renewal may take.
       - alert: MingleProblem
         expr: |
-          mingle_findings{kind!~"council_without_majority|cut_off|job_.*|limit_reached|member_dead|name_conflict|no_spare_voter|node_check_critical|not_joined|open_port|overloaded|peer_refused|resting|seed_missing|service_.*|store_behind|store_lagging|store_nearly_full|udp_blocked|voter_.*"} > 0
+          mingle_findings{kind!~"council_without_majority|cut_off|events_dropped|job_.*|limit_near|limit_reached|member_dead|name_conflict|no_spare_voter|node_check_critical|not_joined|open_port|overloaded|peer_refused|resting|seed_missing|service_.*|store_behind|store_lagging|store_nearly_full|store_repaired|udp_blocked|voter_.*"} > 0
         for: 5m
         labels:
           severity: warning

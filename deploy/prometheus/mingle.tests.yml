@@ -159,3 +159,35 @@ tests:
         exp_samples:
           - labels: ALERTS{alertname="MingleReplicaLagging", alertstate="firing", severity="warning", instance="b"}
             value: 1
+
+  # Each finding raises exactly one alert, and a shared limit raises one for all agents.
+  - interval: 1h
+    input_series:
+      - series: mingle_findings{instance="a", kind="limit_near"}
+        values: 1x3
+      - series: mingle_findings{instance="b", kind="limit_near"}
+        values: 2x3
+      - series: mingle_findings{instance="a", kind="events_dropped"}
+        values: 1x3
+      - series: mingle_findings{instance="b", kind="events_dropped"}
+        values: 0x3
+      - series: mingle_findings{instance="a", kind="store_repaired"}
+        values: 1x3
+      - series: mingle_findings{instance="a", kind="disk_slow"}
+        values: 1x3
+      - series: mingle_findings{instance="a", kind="store_writers"}
+        values: 1x3
+    promql_expr_test:
+      - expr: ALERTS
+        eval_time: 2h
+        exp_samples:
+          - labels: ALERTS{alertname="MingleLimitNear", alertstate="firing", severity="warning"}
+            value: 1
+          - labels: ALERTS{alertname="MingleEventsDropped", alertstate="firing", severity="warning", instance="a", kind="events_dropped"}
+            value: 1
+          - labels: ALERTS{alertname="MingleStoreRepaired", alertstate="firing", severity="warning", instance="a", kind="store_repaired"}
+            value: 1
+          - labels: ALERTS{alertname="MingleProblem", alertstate="firing", severity="warning", instance="a", kind="disk_slow"}
+            value: 1
+          - labels: ALERTS{alertname="MingleProblem", alertstate="firing", severity="warning", instance="a", kind="store_writers"}
+            value: 1

@@ -39,7 +39,7 @@ pub use self::messages::{
 pub use self::problem::Problem;
 pub use self::stores::{
     BatchAnswer, BatchRequest, EntryEvent, EntryView, MAX_BATCH, NewEntry, StoreView, TransferView,
-    WriteAnswer,
+    WriteAnswer, prefix_of,
 };
 use crate::output::escape;
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::announcement::Announcement;
-use crate::definitions::{Definitions, List};
+use crate::definitions::{Definitions, List, MAX_COST};
 use crate::fetches::{Fetch, Fetches, MAX_HASHES};
 use crate::index::Index;
 use crate::isolation::{CutOff, Isolation};
@@ -52,6 +52,10 @@ pub enum Output {
 pub struct Counters {
     /// The different lists of services that are stored.
     pub definitions: usize,
+    /// The approximate memory that those lists take, in bytes.
+    pub bytes: usize,
+    /// The number of bytes from which no further list is stored.
+    pub limit: usize,
     /// The lists that live members announce, and that have not arrived.
     pub missing: usize,
     /// Those of them for which at least two requests have failed.
@@ -341,10 +345,20 @@ impl Catalogue {
     pub fn counters(&self) -> Counters {
         Counters {
             definitions: self.definitions.len(),
+            bytes: self.definitions.cost(),
+            limit: MAX_COST,
             missing: self.fetches.len(),
             overdue: self.fetches.overdue(),
             ..self.counters
         }
+    }
+
+    /// Returns the member whose definitions take the most memory.
+    #[must_use]
+    pub fn largest_member(&self) -> Option<&Arc<str>> {
+        let costs = self.members.iter();
+        let costs = costs.filter_map(|(name, it)| Some((it.shown.as_ref()?.list.cost(), name)));
+        costs.max().map(|(_, name)| name)
     }
 
     fn fetch(&mut self, now: Duration) -> Option<Fetch> {

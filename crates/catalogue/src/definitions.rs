@@ -73,7 +73,7 @@ impl List {
     }
 
     /// Returns about the memory that it takes, in bytes.
-    fn cost(&self) -> usize {
+    pub(crate) fn cost(&self) -> usize {
         let one = |service: &Arc<Service>| {
             let pairs = service.meta.len() + service.consul_fields().tagged_addresses.len();
             256 + 64 * (service.tags.len() + 2 * pairs)
@@ -101,7 +101,7 @@ pub(crate) struct Definitions {
 }
 
 /// The memory from which no further lists of peers are stored, in bytes.
-const MAX_COST: usize = 256 << 20;
+pub(crate) const MAX_COST: usize = 256 << 20;
 
 impl Definitions {
     pub(crate) fn get(&self, hash: Hash) -> Option<&Arc<List>> {
@@ -110,6 +110,10 @@ impl Definitions {
 
     pub(crate) fn len(&self) -> usize {
         self.lists.len()
+    }
+
+    pub(crate) const fn cost(&self) -> usize {
+        self.cost
     }
 
     pub(crate) const fn is_full(&self) -> bool {

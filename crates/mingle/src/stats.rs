@@ -327,6 +327,7 @@ impl Stats {
     pub(crate) fn add_node(&mut self, node: &Node, seeds: &[BTreeSet<SocketAddr>]) {
         let size = |count: usize| u64::try_from(count).unwrap_or(u64::MAX);
         self.gauge("members", "Known members, in any state.", size(node.member_count()));
+        self.gauge("tombstones", "Remembered names of forgotten members.", size(node.buried()));
         let live = node.live_count();
         self.gauge("members_live", "Live members, including this node.", size(live));
         let suspected = node.suspected();

@@ -306,6 +306,21 @@ impl Services {
         self.shared.lock().catalogue.counters()
     }
 
+    /// Returns the member whose definitions take the most memory. It looks at all definitions.
+    ///
+    /// ```
+    /// # fn example(services: &mingle_services::Services) {
+    /// let counters = services.counters();
+    /// if counters.bytes > counters.limit / 2 {
+    ///     println!("{:?} has the largest definitions", services.largest_member());
+    /// }
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn largest_member(&self) -> Option<Arc<str>> {
+        self.shared.lock().catalogue.largest_member().cloned()
+    }
+
     fn change(
         &self,
         change: impl FnOnce(&mut BTreeMap<String, (Service, Status)>) -> Result<(), Error>,

@@ -138,3 +138,31 @@ pub struct EntryEvent {
     /// The entry that won; `null` except for `lost`.
     pub winner: Option<EntryView>,
 }
+
+/// Returns the prefix under which a key counts when sizes are added up. It extends `parent` to the next
+/// slash, or else to the next other separator, or else to the end of the key.
+pub fn prefix_of<'a>(key: &'a str, parent: &str) -> &'a str {
+    let rest = key.strip_prefix(parent).unwrap_or(key).trim_start_matches('/');
+    let end = rest.find('/').or_else(|| rest.find([':', '.', '-', '_']));
+    end.map_or(key, |end| &key[..=key.len() - rest.len() + end])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_prefix_ends_at_the_next_separator() {
+        for (key, parent, prefix) in [
+            ("my-app/web/1", "", "my-app/"),
+            ("my-app/web/1", "my-app/", "my-app/web/"),
+            ("my-app/web/1", "my-app", "my-app/web/"),
+            ("/größe/1", "", "/größe/"),
+            ("session:17", "", "session:"),
+            ("web/colour", "web/", "web/colour"),
+            ("/", "", "/"),
+        ] {
+            assert_eq!(prefix_of(key, parent), prefix);
+        }
+    }
+}

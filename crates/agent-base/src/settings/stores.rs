@@ -137,6 +137,19 @@ Examples:
         #[command(flatten)]
         of: KvArgs,
     },
+    /// Show the size of a store by key prefix and by writer
+    ///
+    /// Sizes count as they do for --store-size: keys, values and 256 bytes per entry. A prefix ends
+    /// at the next slash, or at the next of : . - _ if there is no slash. The tables show the 20
+    /// largest of each, and --json shows all.
+    #[command(visible_alias = "du")]
+    #[command(after_help = "Examples:\n  mingle kv usage\n  mingle kv usage sessions/")]
+    Usage {
+        /// Break down only the keys with this prefix
+        prefix: Option<String>,
+        #[command(flatten)]
+        of: KvArgs,
+    },
     /// Print all entries, and then each change, until the agent stops
     #[command(after_help = "Example:\n  mingle kv watch web/ --json")]
     Watch {

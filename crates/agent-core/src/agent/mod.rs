@@ -76,6 +76,8 @@ pub struct Agent {
     /// The findings about the disk and the certificates on it.
     pub files: findings::Files,
     pub last_test: findings::LastTest,
+    /// The largest users of the stores that are near a limit.
+    pub usage: findings::Usage,
     pub paths: Paths,
     pub questions: doctor::Questions,
     pub http: ListenAddress,
@@ -170,6 +172,7 @@ impl Agent {
             counters: findings::Counters::default(),
             files: findings::Files::default(),
             last_test: findings::LastTest::default(),
+            usage: findings::Usage::default(),
             paths: Paths::open(&cluster),
             questions: doctor::Questions::new(&cluster),
             cluster,

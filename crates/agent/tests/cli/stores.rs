@@ -139,3 +139,28 @@ fn an_unknown_store_or_an_invalid_key_is_no_missing_key() {
         assert_eq!(run(&[&["kv"], line, &["--http", &a.http]].concat()).status.code(), Some(2));
     }
 }
+
+#[test]
+fn a_full_store_shows_its_largest_prefix_and_writer() {
+    let [a, b] = crate::process::cluster([&["--store-size=10000"], &["--store-size=10000"]]);
+    assert_eq!(a.ask(&["kv", "usage"]), "0 keys, 0 bytes\n");
+    a.ask(&["kv", "put", "web\u{1b}/colour", "blue", "--held-by", "2"]);
+    for key in ["sessions/eu/1", "sessions/eu/2", "sessions/us/1"] {
+        b.ask(&["kv", "put", key, &"x".repeat(2931), "--held-by", "2"]);
+    }
+    let expected = "so writes fail already. The largest prefix is sessions/ (97 %), and the \
+                    largest writer is b (97 %).";
+    wait("the cause is named", || a.ask(&["info"]).contains(expected));
+
+    let text = a.ask(&["kv", "usage"]);
+    let rows = text.lines().map(|row| Vec::from_iter(row.split_whitespace()).join(" "));
+    let expected = r#"4 keys, 9871 bytes||PREFIX KEYS BYTES SHARE|sessions/ 3 9600 97 %|"web\u{1b}/" 1 271 3 %||WRITER KEYS BYTES SHARE|b 3 9600 97 %|a 1 271 3 %"#;
+    assert_eq!(Vec::from_iter(rows).join("|"), expected);
+    assert!(a.ask(&["info"]).contains("4 keys, 9871 bytes"));
+    let usage: Value =
+        serde_json::from_str(&a.ask(&["kv", "usage", "sessions/", "--json"])).unwrap();
+    assert_eq!(usage["bytes"], 9600);
+    let largest = serde_json::json!({"name": "sessions/eu/", "keys": 2, "bytes": 6400});
+    assert_eq!(usage["prefixes"][0], largest);
+    run_refused(&["kv", "usage", "--store", "other", "--http", &a.http], 2);
+}

@@ -12,7 +12,7 @@ use crate::history::conflicts::NatMember;
 use crate::history::event::Conflict;
 use crate::history::rest::{Rest, RestGuard};
 use crate::refusals::{self, Refused};
-use crate::replication::Status;
+use crate::replication::{Replica, Status};
 use crate::shared::Shared;
 use crate::stats::Stats;
 use crate::transport::ReceiveBuffer;
@@ -123,6 +123,15 @@ impl Cluster {
     #[must_use]
     pub fn replicas(&self) -> Vec<Status> {
         self.layers.replicas.statuses()
+    }
+
+    /// Reads the open replica with this [name](Status::name), and blocks its writes meanwhile. This is
+    /// for mingle's own crates, and may change with any version.
+    #[doc(hidden)]
+    pub fn read_replica<T>(&self, name: &str, read: impl FnOnce(&Replica) -> T) -> Option<T> {
+        let core = self.layers.replicas.cores().into_iter().find(|core| core.name == name)?;
+        let state = core.lock();
+        Some(read(state.machine.replica()))
     }
 
     /// Returns the file of [`Builder::state`](crate::Builder::state) and its condition; `None` for

@@ -7,6 +7,7 @@ mod import;
 mod mirror;
 mod reload;
 pub(super) mod sync;
+mod usage;
 
 use std::io::{self, IsTerminal};
 use std::time::{Duration, Instant};
@@ -43,6 +44,7 @@ pub fn kv(command: KvCommand) -> Result<(), Failure> {
         KvCommand::List { prefix, format: Some(format), of } => {
             (list_as(&format, &query(prefix), &of), of)
         }
+        KvCommand::Usage { prefix, of } => (usage::run(&prefix.unwrap_or_default(), &of), of),
         KvCommand::Mirror(args) => (mirror::run(&args), args.of),
         KvCommand::Export(args) => (export::run(&args), args.of),
         KvCommand::Import(args) => (import::run(&args), args.write.of),

@@ -4,8 +4,10 @@ use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::time::Duration;
 
-use mingle::replication::{Fault, FirstSync, Status};
+use mingle::replication::{Fault, FirstSync, Item, Status};
+use mingle_store::MAX_VALUE;
 
+use super::usage::{Largest, is_nearly_full};
 use super::words::{argument, names, names_with};
 use super::{Kind, files};
 use crate::agent::Agent;
@@ -13,7 +15,8 @@ use crate::api::findings::Finding;
 use crate::settings::size;
 
 pub(super) fn of_itself(agent: &Agent) -> Vec<Finding> {
-    let mut findings: Vec<_> = agent.cluster.replicas().iter().flat_map(replica).collect();
+    let of_replica = |status| replica(&status, &agent.usage.of(&status));
+    let mut findings: Vec<_> = agent.cluster.replicas().into_iter().flat_map(of_replica).collect();
     findings.extend(agent.catalogue.findings());
     findings.extend(agent.offers.warning().map(|text| Kind::DiskFailing.of_message(&text)));
     findings.extend(agent.offers.unlisted().map(|text| Kind::ServicesIncomplete.of_message(&text)));
@@ -23,17 +26,11 @@ pub(super) fn of_itself(agent: &Agent) -> Vec<Finding> {
 /// A large write over a slow link causes less lag than this.
 const MAX_LAG: Duration = Duration::from_secs(60);
 
-fn replica(status: &Status) -> Vec<Finding> {
+fn replica(status: &Status, largest: &Largest) -> Vec<Finding> {
     let store = status.name.strip_prefix("store.");
     let name = store.map_or_else(|| format!("replica {}", status.name), |it| format!("store {it}"));
     let (limit, has) = (size::spell(status.limit as u64), |fault| status.warning(fault).is_some());
-    let mut findings = Vec::new();
-    if status.bytes > status.limit / 10 * 9 {
-        findings.push(Kind::StoreNearlyFull.here(
-            format!("The {name} uses over 90 % of its {limit} limit. Writes fail when it is full."),
-            "Delete entries with \"mingle kv rm\", or raise --store-size on all agents.",
-        ));
-    }
+    let mut findings = Vec::from_iter(nearly_full(status, store, largest));
     if has(Fault::Behind) {
         findings.push(Kind::StoreBehind.here(
             format!("The {name} is behind and serves old data, because a peer holds far more than the agent's {limit} limit."),
@@ -51,8 +48,10 @@ format!("The {name} {state}, so entries may be missing or stale."),
 ));
     }
     if has(Fault::Writers) {
+        let most = largest.of_ids.as_ref().map(|it| format!(" The largest user is {it}."));
+        let most = most.unwrap_or_default();
         findings.push(Kind::StoreWriters.here(
-            format!("The {name} has used over half of its writer IDs. When they run out, restarted agents can't write."),
+            format!("The {name} has used over half of its writer IDs. When they run out, restarted agents can't write.{most}"),
             "Move the data to a new store, or stop all agents and delete the store's files.",
         ));
     }
@@ -69,6 +68,46 @@ format!("The {name} {state}, so entries may be missing or stale."),
     }
     findings.extend(of_file(status, &name, store));
     findings
+}
+
+/// With less room than this, even a short entry does not fit.
+const NO_ROOM: usize = 2 * Item::OVERHEAD;
+
+fn nearly_full(status: &Status, store: Option<&str>, largest: &Largest) -> Option<Finding> {
+    if !is_nearly_full(status) {
+        return None;
+    }
+    let limit = size::spell(status.limit as u64);
+    let state = match status.limit.saturating_sub(status.bytes) {
+        ..NO_ROOM => format!("has reached its {limit} limit, so writes fail already"),
+        NO_ROOM..MAX_VALUE => {
+            format!("uses over 90 % of its {limit} limit, so large writes fail already")
+        }
+        _ => format!("uses over 90 % of its {limit} limit. Writes fail when it is full"),
+    };
+    let (name, [group, writer], fix) = match store {
+        Some(store) => (
+            format!("store {store}"),
+            ["prefix", "writer"],
+            format!(
+                "Run \"mingle kv usage --store {}\". Delete entries with \"mingle kv rm\", or \
+                 raise --store-size on all agents.",
+                argument(store)
+            ),
+        ),
+        None => (
+            "replica of retained messages".to_owned(),
+            ["message name", "publisher"],
+            "Make that publisher retain fewer messages, or for a shorter time. The space returns \
+             as messages expire."
+                .to_owned(),
+        ),
+    };
+    let users = largest.group.as_ref().zip(largest.writer.as_ref()).map(|(one, other)| {
+        format!(" The largest {group} is {one}, and the largest {writer} is {other}.")
+    });
+    let cause = format!("The {name} {state}.{}", users.unwrap_or_default());
+    Some(Kind::StoreNearlyFull.here(cause, fix))
 }
 
 fn of_file(status: &Status, name: &str, store: Option<&str>) -> Vec<Finding> {
@@ -167,13 +206,39 @@ mod tests {
             [(FirstSync::Receiving, "first sync"), (FirstSync::Complete, "behind")]
         {
             (status.first_sync, status.lag) = (first_sync, Duration::from_secs(30));
-            assert_eq!(replica(&status), []);
+            assert_eq!(replica(&status, &Largest::default()), []);
             status.lag = Duration::from_secs(61);
-            let [found] = &replica(&status)[..] else { panic!("{status:?}") };
+            let [found] = &replica(&status, &Largest::default())[..] else { panic!("{status:?}") };
             assert!(Kind::StoreLagging.is(found) && found.cause.contains(words), "{found:?}");
             assert_eq!(found.subject.names, ["routes"]);
         }
         status.is_behind = true;
-        assert!(matches!(&replica(&status)[..], [only] if Kind::StoreBehind.is(only)));
+        assert!(
+            matches!(&replica(&status, &Largest::default())[..], [only] if Kind::StoreBehind.is(only))
+        );
+    }
+
+    #[tokio::test]
+    async fn a_replica_near_a_limit_names_its_largest_users_and_says_whether_writes_fail() {
+        let cluster = mingle::Cluster::builder("a").bind("127.0.0.1:0").start().await.unwrap();
+        let mut status = mingle_store::Store::open(&cluster, "routes").await.unwrap().status();
+        let [group, writer, of_ids] = ["G", "W", "I"].map(|name| Some(name.to_owned()));
+        let largest = Largest { group, writer, of_ids };
+        for (name, room, writers, words) in [
+            (
+                "store.a",
+                2 << 20,
+                0,
+                "when it is full. The largest prefix is G, and the largest writer is W.",
+            ),
+            ("store.a", 1000, 0, "so large writes fail already"),
+            ("kept", 0, 0, "so writes fail already. The largest message name is G,"),
+            ("store.a", 32 << 20, 2_000_000, "The largest user is I."),
+        ] {
+            (status.name, status.bytes) = (name.to_owned(), status.limit - room);
+            status.writers = writers;
+            let found = replica(&status, &largest);
+            assert!(matches!(&found[..], [only] if only.cause.contains(words)), "{found:?}");
+        }
     }
 }

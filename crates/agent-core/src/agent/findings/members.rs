@@ -112,8 +112,7 @@ fn conflicts(cluster: &Cluster) -> Option<Finding> {
 }
 
 /// Finds the members and seeds that the agent does not reach.
-pub(super) fn missing(agent: &Agent, stats: &Stats) -> Vec<Finding> {
-    let census = Census::local(&agent.cluster);
+pub(super) fn missing(agent: &Agent, stats: &Stats, census: &Census) -> Vec<Finding> {
     let alone = agent.catalogue.check_joined().is_err().then(|| {
         let attempt = last_attempt(&agent.cluster).unwrap_or_default();
         Kind::NotJoined.here(
@@ -122,16 +121,16 @@ pub(super) fn missing(agent: &Agent, stats: &Stats) -> Vec<Finding> {
         )
     });
     let mut findings = Vec::from_iter(alone);
-    match locked_out(&agent.cluster, &census) {
+    match locked_out(&agent.cluster, census) {
         // The others only look dead from here, so the advice to remove them would be harmful.
         Some(finding) => findings.push(finding),
-        None => findings.extend(dead(&census)),
+        None => findings.extend(dead(census)),
     }
     // Otherwise the seed is probably one of the members that those findings name.
     if findings.is_empty() {
         findings.extend(missing_seed(&agent.cluster, stats));
     }
-    findings.extend(degraded(agent.cluster.name(), &census));
+    findings.extend(degraded(agent.cluster.name(), census));
     findings.extend(unresolved_seed(&agent.cluster));
     findings
 }

@@ -7,15 +7,18 @@ mod data;
 mod files;
 mod kind;
 mod last_test;
+mod limits;
 mod machine;
 mod members;
 mod restart;
+mod usage;
 mod words;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use mingle::Stats;
+use mingle::join::Census;
 use tokio::time::{sleep, timeout};
 
 pub(super) use self::council::{counts_voters, of_voters};
@@ -23,6 +26,7 @@ pub use self::counters::Counters;
 pub use self::files::Files;
 pub use self::kind::{KINDS, Kind, sort};
 pub(crate) use self::last_test::LastTest;
+pub use self::usage::Usage;
 pub(super) use self::words::{names, names_with};
 use super::Agent;
 use crate::api::findings::Finding;
@@ -30,6 +34,7 @@ use crate::api::findings::Finding;
 impl Agent {
     /// Returns the problems that an operator should fix, the worst first.
     pub async fn findings(&self, stats: &Stats) -> Vec<Finding> {
+        self.usage.refresh(&self.cluster).await;
         let mut findings = self.findings_at_start();
         findings.extend(self.of_files().await);
         findings.extend(machine::open_handlers(self));
@@ -38,7 +43,9 @@ impl Agent {
             .extend(self.handlers.failing().iter().map(|it| Kind::HandlerFailing.of_message(it)));
         findings.extend(machine::dropped_events(self));
         findings.extend(self.last_test.findings());
-        findings.extend(members::missing(self, stats));
+        let census = Census::local(&self.cluster);
+        findings.extend(members::missing(self, stats, &census));
+        findings.extend(limits::findings(self, stats, &census));
         findings.extend(council::of_all(&self.cluster, &self.council));
         findings.extend(data::services(self));
         findings.extend(data::node_checks(self));
