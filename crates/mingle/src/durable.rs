@@ -24,6 +24,35 @@ pub fn replace(target: &Path, bytes: &[u8]) -> io::Result<()> {
     draft.commit()
 }
 
+/// Returns a checksum for a text file, in which a flipped bit would otherwise be another valid value.
+#[must_use]
+pub fn checksum(bytes: &[u8]) -> String {
+    format!("{:08x}", crc32fast::hash(bytes))
+}
+
+/// The beginning of a JSON object whose first field has the checksum of the text after that field.
+const CHECKED_JSON: &str = "{\n  \"checksum\": \"";
+
+/// Adds a checksum to a JSON object that has fields. Earlier releases ignore the new field.
+#[must_use]
+pub fn with_checksum(object: &str) -> String {
+    let rest = format!("\",{}", object.strip_prefix('{').unwrap_or(object));
+    format!("{CHECKED_JSON}{}{rest}", checksum(rest.as_bytes()))
+}
+
+/// Returns `false` if a result of [`with_checksum`] has changed. An object without a checksum passes.
+#[must_use]
+pub fn is_intact(object: &[u8]) -> bool {
+    matches_checksum(object, CHECKED_JSON)
+}
+
+/// Returns `false` if a file begins with `label`, and then lacks the checksum of its rest.
+pub(crate) fn matches_checksum(file: &[u8], label: &str) -> bool {
+    file.strip_prefix(label.as_bytes()).is_none_or(|checked| {
+        checked.split_at_checked(8).is_some_and(|(sum, rest)| sum == checksum(rest).as_bytes())
+    })
+}
+
 /// Creates a file. Fails if it exists.
 pub fn create(target: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
     let draft = Draft::beside(target, mode)?;

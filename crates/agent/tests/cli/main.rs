@@ -11,6 +11,8 @@ mod commands;
 mod config;
 #[cfg(unix)]
 mod council;
+#[cfg(unix)]
+mod damage;
 mod demo;
 mod doctor;
 mod encryption;

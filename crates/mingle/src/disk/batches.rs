@@ -75,7 +75,10 @@ impl BatchFile {
             }
             read => read.unwrap_or_default(),
         };
-        let records = bytes.as_chunks().0.iter().map(Record::decode).collect();
+        let records: Vec<_> = bytes.as_chunks().0.iter().map(Record::decode).collect();
+        if !records.iter().flat_map(Record::encode).eq(bytes) {
+            warn!(target: TARGET, file = ?path, "the file is corrupt, so an event from just before the restart may run again; check the disk");
+        }
         Self { path, records, count: 0, is_saved: true, writes: Writes::default() }
     }
 

@@ -7,6 +7,7 @@ use mingle_serf::{Clocks, Snapshot};
 use tracing::warn;
 
 use super::files::{Writes, check_file, create_file, refused, replace};
+use crate::durable::{checksum, matches_checksum};
 use crate::error::StartError;
 use crate::host::{self, files};
 use crate::stats::Tallies;
@@ -14,6 +15,8 @@ use crate::stats::Tallies;
 const TARGET: &str = "mingle::state";
 /// It has the format of Serf's snapshot, so an operator who goes back to Serf can append it to that.
 const NAME: &str = "serf.clocks";
+/// The first line has the checksum of the rest. Serf and earlier releases take it for a comment.
+const CHECKSUM: &str = "# checksum: ";
 const MAX_BYTES: u64 = 4096;
 
 #[derive(Debug)]
@@ -40,7 +43,8 @@ impl ClockFile {
             read => read.map_err(|error| refused(folder, &error))?,
         };
         let Snapshot { clocks, damaged_lines, .. } = Snapshot::parse(&bytes);
-        let Some(stored) = clocks.filter(|_| damaged_lines == 0) else {
+        let is_intact = damaged_lines == 0 && matches_checksum(&bytes, CHECKSUM);
+        let Some(stored) = clocks.filter(|_| is_intact) else {
             warn!(target: TARGET, file = ?file.path, "the file is empty or corrupt, so the node skips Serf's events from before its \
                  join");
             return Ok((file, None));
@@ -51,12 +55,11 @@ impl ClockFile {
     /// Waits until the times are on the disk, or that has failed.
     pub(crate) async fn store(&self, clocks: Clocks, tallies: &Tallies) {
         let path = self.path.clone();
+        let rest = format!("\n{clocks}");
+        let text = format!("{CHECKSUM}{}{rest}", checksum(rest.as_bytes()));
         let write = move || {
-            let written = replace(
-                &path,
-                &super::files::with_suffix(&path, ".tmp"),
-                clocks.to_string().as_bytes(),
-            );
+            let written =
+                replace(&path, &super::files::with_suffix(&path, ".tmp"), text.as_bytes());
             // Old times would make the next run repeat events. With an empty file, it skips them.
             written.inspect_err(|_| {
                 let _ = files::remove(&path);
@@ -97,6 +100,24 @@ mod tests {
     fn a_serf_agent_that_has_left_outdates_only_earlier_times() {
         let resumed = [None, event(3), event(9)].map(|own| resume(own, &snapshot(7, "leave\n")));
         assert_eq!(resumed, [None, None, event(9)]);
+    }
+
+    #[tokio::test]
+    async fn no_flipped_bit_or_truncation_gives_other_times() {
+        let folder = tempfile::tempdir().unwrap();
+        let open = || ClockFile::open(folder.path(), &Snapshot::default()).unwrap();
+        let (file, clocks) = (open().0, snapshot(57, "query-clock: 23\n").clocks);
+        file.store(clocks.unwrap(), &Tallies::new()).await;
+        let bytes = fs::read(&file.path).unwrap();
+        assert_eq!(Snapshot::parse(&bytes), snapshot(57, "query-clock: 23\n"), "as Serf reads it");
+        for bit in 0..8 * bytes.len() {
+            let mut flipped = bytes.clone();
+            flipped[bit / 8] ^= 1 << (bit % 8);
+            for damaged in [&flipped[..], &bytes[..bit / 8]] {
+                fs::write(&file.path, damaged).unwrap();
+                assert!([None, clocks].contains(&open().1), "{}", damaged.escape_ascii());
+            }
+        }
     }
 
     #[tokio::test]

@@ -33,6 +33,28 @@ struct Manifest {
     files: BTreeSet<PathBuf>,
 }
 
+impl Manifest {
+    fn read(root: &Path) -> io::Result<Option<Self>> {
+        let bytes = match fs::read(root.join(OWN).join(MANIFEST)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                let is_other = |name| name != OWN && name != "lost+found";
+                if root.read_dir()?.flatten().any(|it| is_other(it.file_name())) {
+                    output::warn(
+                        "the directory has files but no manifest, so the files of keys that were \
+                         removed earlier will stay; empty the directory to start afresh",
+                    );
+                }
+                return Ok(None);
+            }
+            bytes => bytes?,
+        };
+        // With a wrong name, the mirror would keep the file of a removed key, or remove another file.
+        let manifest = serde_json::from_slice(&bytes).ok().filter(|_| durable::is_intact(&bytes));
+        let corrupt = || io::Error::other("its manifest is corrupt; empty the directory");
+        manifest.ok_or_else(corrupt).map(Some)
+    }
+}
+
 /// Returns the path for the rest of a key, or the reason why it has none.
 pub(super) fn path_of(rest: &str) -> Result<&Path, &'static str> {
     let is_name = |part: &str| {
@@ -74,13 +96,7 @@ impl Folder {
         // Windows cannot lock a file that is only open for appending.
         let lock = File::options().read(true).append(true).create(true).open(own.join("lock"))?;
         lock.try_lock().map_err(|_| io::Error::other("another mirror uses it; stop that one"))?;
-        let manifest =
-            match fs::read(own.join(MANIFEST)) {
-                Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-                bytes => Some(serde_json::from_slice(&bytes?).map_err(|_| {
-                    io::Error::other("its manifest is corrupt; empty the directory")
-                })?),
-            };
+        let manifest = Manifest::read(root)?;
         let manifest = match manifest.filter(|it: &Manifest| !it.files.is_empty()) {
             Some(other) if other.source != source => {
                 let why = format!(
@@ -191,8 +207,11 @@ impl Folder {
 
     fn remember(&mut self, files: BTreeSet<PathBuf>) -> io::Result<()> {
         let manifest = Manifest { source: self.manifest.source.clone(), files };
-        if manifest != self.manifest {
-            durable::replace(&self.root.join(OWN).join(MANIFEST), &serde_json::to_vec(&manifest)?)?;
+        let file = self.root.join(OWN).join(MANIFEST);
+        // Even an empty one is written, so that a missing one means a loss.
+        if manifest != self.manifest || !file.exists() {
+            let text = durable::with_checksum(&serde_json::to_string(&manifest)?);
+            durable::replace(&file, text.as_bytes())?;
             self.manifest = manifest;
         }
         Ok(())

@@ -27,6 +27,20 @@ pub(super) struct LastResult {
     pub(super) at: SystemTime,
 }
 
+/// A result in the file. Earlier releases take each key at the top for a check, so the checksum is here.
+#[derive(Serialize, Deserialize)]
+struct Stored {
+    #[serde(flatten)]
+    result: LastResult,
+    checksum: Option<String>,
+}
+
+fn checksum(check: &str, result: &LastResult) -> String {
+    let LastResult { subject, status, output, at } = result;
+    let fields = serde_json::to_vec(&(check, subject, status, output, at));
+    mingle::durable::checksum(&fields.unwrap_or_default())
+}
+
 /// Writes the file on one thread at a time, however slow the disk is.
 pub(super) struct ResultFile {
     /// The results to write, and the number of their changes.
@@ -40,7 +54,11 @@ const PATIENCE: Duration = Duration::from_secs(1);
 impl ResultFile {
     /// Reads the file. Without one that is whole, all checks start anew.
     pub(super) fn open(path: PathBuf) -> Self {
-        let found = path.is_file().then(|| serde_json::from_slice(&fs::read(&path).ok()?).ok());
+        let found = path.is_file().then(|| read(&path));
+        if let Some(None) = found {
+            warn!(target: TARGET, ?path, "the saved check results are corrupt or unreadable, so all checks start anew; check \
+                 the disk");
+        }
         let (wanted, mut changes) = watch::channel((found.flatten().unwrap_or_default(), 0));
         let (done, written) = watch::channel(0);
         spawn(async move {
@@ -83,8 +101,19 @@ impl ResultFile {
     }
 }
 
+fn read(path: &Path) -> Option<Results> {
+    let stored: BTreeMap<String, Stored> = serde_json::from_slice(&fs::read(path).ok()?).ok()?;
+    let intact = |(check, Stored { result, checksum: sum }): (String, Stored)| {
+        sum.is_none_or(|sum| sum == checksum(&check, &result)).then_some((check, result))
+    };
+    stored.into_iter().map(intact).collect()
+}
+
 fn write(path: &Path, results: &Results) -> std::io::Result<()> {
+    let stored = results.iter().map(|(check, result)| {
+        (check, Stored { checksum: Some(checksum(check, result)), result: result.clone() })
+    });
     // An old file could let a service pass that has reported a failure since.
-    mingle::durable::replace(path, output::json(results).as_bytes())
+    mingle::durable::replace(path, output::json(&BTreeMap::from_iter(stored)).as_bytes())
         .inspect_err(|_| drop(fs::remove_file(path)))
 }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::{fs, io};
 
+use mingle::durable;
 use mingle_services::ConsulFields;
 use serde::{Deserialize, Serialize};
 
@@ -57,7 +58,10 @@ impl Saved {
         };
         let File { version, mut services, drained, mut newer } =
             serde_json::from_slice(&content).map_err(|it| refusal(path, &it.to_string()))?;
-        if version != VERSION {
+        if !durable::is_intact(&content) {
+            let why = "the file is corrupt, or was edited without removing its \"checksum\" line";
+            return Err(refusal(path, why));
+        } else if version != VERSION {
             return Err(refusal(path, "a newer version of mingle has written it"));
         }
         services.extend(newer.newer_services);
@@ -108,7 +112,7 @@ impl Saved {
         };
         let drained = self.drained.keys().cloned().collect();
         let file = File { version: VERSION, services, drained, newer };
-        mingle::durable::replace(path, output::json(&file).as_bytes())
+        durable::replace(path, durable::with_checksum(&output::json(&file)).as_bytes())
     }
 }
 
