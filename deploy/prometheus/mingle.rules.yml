@@ -483,7 +483,7 @@ groups:
           summary: "{{ $labels.instance }} has repaired a key-value store that differed from its peers."
           description: >-
             Run "mingle doctor" on any machine to see the store and what to check.
-          runbook_url: docs/operating/doctor.md#warnings
+          runbook_url: docs/operating/troubleshooting/store.md#a-store-was-repaired
 
       # The kinds in this list have rules of their own above. Each other one, also of a later version,
       # is reported after the time that a restart or a renewal may take.

@@ -300,6 +300,9 @@ fn replicas(all: &[Status]) -> Vec<Family> {
         }),
         counter("file_errors", "Writes to the file that failed.", |it| it.disk_errors),
         counter("writes_lost", "Own writes that lost to concurrent ones.", |it| it.lost),
+        counter("repairs", "Items that differed from a peer, and were repaired.", |it| {
+            it.counters.repairs
+        }),
         counter("stamps_refused", "Writes received from the future.", |it| it.stamps_refused),
         counter("sent_bytes", "Bytes sent, without headers.", |it| it.counters.bytes_sent),
         counter("streams_failed", "Pulls on streams that failed.", |it| it.counters.streams_failed),

@@ -56,7 +56,8 @@ pub(super) async fn stores(State(agent): AgentState) -> Response {
     params(
         ("store" = String, Path, description = "The store name, such as `default`"),
         ("prefix" = Option<String>, Query, description = "Only keys with this prefix"),
-        ("synced" = Option<bool>, Query, description = "`true` to fail with 503 until the agent has the entries of its peers")
+        ("synced" = Option<bool>, Query, description = "`true` to fail with 503 until the agent has the entries of its peers"),
+        ("undecided" = Option<bool>, Query, description = "`true` to list instead the entries that repairs have set aside since the agent started")
     ),
     responses(
         (
@@ -76,14 +77,20 @@ pub(super) async fn entries(
     headers: HeaderMap,
 ) -> Result<Response, Error> {
     let name = named(name)?;
-    let (store, [prefix, synced]) =
-        (agent.stores.get(&name)?, parameters::read(query, ["prefix", "synced"])?);
+    let (store, [prefix, synced, undecided]) =
+        (agent.stores.get(&name)?, parameters::read(query, ["prefix", "synced", "undecided"])?);
+    let prefix = prefix.unwrap_or_default();
+    if parameters::flag("undecided", undecided.as_deref())? {
+        let mut entries = store.undecided();
+        entries.retain(|entry| entry.key.starts_with(&prefix));
+        entries.sort_by(|one, other| one.key.cmp(&other.key));
+        return Ok(list(entries.into_iter()));
+    }
     if parameters::flag("synced", synced.as_deref())? {
         agent.catalogue.check_met()?;
         agent.stores.await_synced(&name, &agent.cluster, &agent.catalogue).await?;
     }
     let is_receiving = stores::is_receiving(&store);
-    let prefix = prefix.unwrap_or_default();
     let (mut promised, mut sent) = (Fingerprint::default(), Fingerprint::default());
     for page in pages(store.clone(), prefix.clone()) {
         page.iter().for_each(|entry| promised.add(entry));
@@ -101,13 +108,14 @@ pub(super) async fn entries(
         }
         next
     });
-    let response = cached(&headers, tag, || {
-        pieces::json(pieces::list(entries, |entry, list| {
-            let (view, value) = view(entry);
-            pieces::fill(list.item(&view), vec![value])
-        }))
-    });
-    Ok(with_sync_header(is_receiving, response))
+    Ok(with_sync_header(is_receiving, cached(&headers, tag, || list(entries))))
+}
+
+fn list(entries: impl Iterator<Item = Entry> + Send + 'static) -> Response {
+    pieces::json(pieces::list(entries, |entry, list| {
+        let (view, value) = view(entry);
+        pieces::fill(list.item(&view), vec![value])
+    }))
 }
 
 fn with_sync_header(is_receiving: bool, response: impl IntoResponse) -> Response {

@@ -96,7 +96,7 @@ fn the_retained_messages_around_a_revert_arrive_once() {
             let send = async |(node, _): &(Cluster, Store)| {
                 for number in numbers {
                     let sending = node.raw("news").publish(Target::all(), vec![number]);
-                    sending.keep(HOUR).within(SECOND).await.unwrap();
+                    let _receipt = sending.keep(HOUR).within(SECOND).await.unwrap();
                 }
             };
             hosts[0].run(send).await;

@@ -55,6 +55,7 @@ format!("The {name} {state}, so entries may be missing or stale."),
             "Move the data to a new store, or stop all agents and delete the store's files.",
         ));
     }
+    findings.extend(repaired(status, &name, store));
     if let Some(store) = store {
         findings = findings.into_iter().map(|it| it.concerning("store", [store])).collect();
     }
@@ -68,6 +69,32 @@ format!("The {name} {state}, so entries may be missing or stale."),
     }
     findings.extend(of_file(status, &name, store));
     findings
+}
+
+fn repaired(status: &Status, name: &str, store: Option<&str>) -> Option<Finding> {
+    let file = status.undecided_file.as_ref().filter(|file| file.exists());
+    if file.is_none() && status.minutes_since_repair.is_none_or(|minutes| minutes >= 60) {
+        return None;
+    }
+    let mut cause = format!(
+        "The {name} differed from its peers and was repaired, as happens when a virtual machine is reverted to a snapshot."
+    );
+    let unknown = " The agent set entries aside, because it cannot tell whether they were deleted";
+    let store = argument(store.unwrap_or_default());
+    let fix = if let Some(file) = file {
+        cause = format!("{cause}{unknown}. They are in {file:?}.");
+        format!(
+            "Review that file, restore the entries that you need with \"mingle kv import --store {store}\", and delete the file."
+        )
+    } else if status.file.is_none() && !status.undecided.is_empty() {
+        cause = format!("{cause}{unknown}: {}.", names(status.undecided.iter().map(|it| &it.key)));
+        format!(
+            "Before the agent restarts, read them at /v1/kv/{store}?undecided=true, and write those that you need again."
+        )
+    } else {
+        "If no machine was reverted, test this machine's memory.".to_owned()
+    };
+    Some(Kind::StoreRepaired.here(cause, fix))
 }
 
 /// With less room than this, even a short entry does not fit.
@@ -136,11 +163,13 @@ fn of_file(status: &Status, name: &str, store: Option<&str>) -> Vec<Finding> {
             )
         };
         let cause = format!(
-            "The file of the {name} was corrupt, and was moved to {file:?}. The agent {state}."
+            "The file of the {name} was corrupt, truncated or missing; what remained is in {file:?}. The agent {state}."
         );
         findings.push(Kind::FileDamaged.here(cause, fix));
     } else if let Some(file) = status.damaged.as_ref().filter(|file| file.exists()) {
-        let cause = format!("The file of the {name} was corrupt, and was moved to {file:?}.");
+        let cause = format!(
+            "The file of the {name} was corrupt, truncated or missing; what remained is in {file:?}."
+        );
         findings.push(Kind::FileDamaged.here(cause, "Check the disk, and delete that file."));
     }
     findings
@@ -216,6 +245,22 @@ mod tests {
         assert!(
             matches!(&replica(&status, &Largest::default())[..], [only] if Kind::StoreBehind.is(only))
         );
+    }
+
+    #[tokio::test]
+    async fn a_repair_is_a_finding_for_an_hour_and_while_its_undecided_entries_wait() {
+        let cluster = mingle::Cluster::builder("a").bind("127.0.0.1:0").start().await.unwrap();
+        let mut status = mingle_store::Store::open(&cluster, "routes").await.unwrap().status();
+        let found = |status: &Status| replica(status, &Largest::default());
+        status.minutes_since_repair = Some(59);
+        assert!(matches!(&found(&status)[..], [only] if Kind::StoreRepaired.is(only)));
+        status.minutes_since_repair = Some(60);
+        assert_eq!(found(&status), []);
+        let existing = std::env::current_exe().unwrap();
+        status.undecided_file = Some(existing.clone());
+        assert!(matches!(&found(&status)[..], [only] if only.fix.contains("--store routes")));
+        status.undecided_file = Some(existing.with_extension("deleted"));
+        assert_eq!(found(&status), []);
     }
 
     #[tokio::test]
