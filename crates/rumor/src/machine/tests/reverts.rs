@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use mingle_reconcile::Item;
+use mingle_reconcile::{Change, Item};
 
 use super::pushing::Cluster;
 use super::*;
@@ -269,8 +269,6 @@ impl Model {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(64))]
-
     #[test]
     fn after_any_revert_replicas_agree_and_lose_nothing_in_silence(
         size in 2..5_usize, has_sign: bool, is_cut_off: bool,
@@ -289,15 +287,21 @@ proptest! {
         cluster.cut_off = None;
         cluster.run(MINUTE);
         agreed(&cluster);
+        let changes = cluster.machines[0].replica.take_changes();
         let (present, undecided) = (entries(&cluster.machines[0]), undecided(&mut cluster));
+        // Without a reused number, nothing shows whether a write came before or after the pause. It
+        // keeps its stamp, and can lose to a concurrent write like any other.
+        let is_outdated = |value: &Bytes| {
+            changes.iter().any(|it| matches!(it, Change::Lost { ours, .. } if ours.value == *value))
+        };
         for (place, (key, value)) in model.written.iter().enumerate() {
             let is_present = present.get(key) == Some(value);
             if model.removed.contains(value) {
                 prop_assert!(!is_present, "{value:?} has returned");
             } else if has_sign {
                 let is_replaced = model.written[place + 1..].iter().any(|(later, _)| later == key);
-                let is_kept = undecided.iter().any(|item| item.value == *value);
-                prop_assert!(is_present || is_replaced || is_kept, "{value:?} is lost");
+                let is_told = is_outdated(value) || undecided.iter().any(|it| it.value == *value);
+                prop_assert!(is_present || is_replaced || is_told, "{value:?} is lost");
             }
         }
     }
