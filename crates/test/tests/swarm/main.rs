@@ -87,7 +87,8 @@ fn check_full_round() {
     for fault in faults::Fault::ALL {
         assert!(plans.iter().any(|plan| plan.faults.contains(&fault)), "no plan has {fault:?}");
     }
-    let special = [Disruption::VoterChange, Disruption::Download, Disruption::Accident];
+    let special =
+        [Disruption::VoterChange, Disruption::Download, Disruption::Accident, Disruption::Leak];
     for kind in Disruption::GENERAL.iter().chain(&special) {
         assert!(plans.iter().any(|plan| plan.disruptions.contains(kind)), "no plan has {kind:?}");
     }

@@ -183,6 +183,9 @@ fn draw_disruptions(random: &mut Rng, seed: u64, plan: &Plan) -> Vec<Disruption>
     if plan.hosts <= 16 && random.bool() {
         disruptions.push(Disruption::Accident);
     }
+    if plan.voters > 0 && random.u8(..6) == 0 {
+        disruptions.push(Disruption::Leak);
+    }
     disruptions
 }
 

@@ -43,6 +43,7 @@ promises! {
     // Council
     FreeLockIsGranted LockIsExclusive LockIsNotLostEarly LockOutlastsFailedVoter
     LockOutlastsOutage LockPassesFromFailedHolder LockPassesFailedWaiter WaitersKeepTheirOrder
+    LeakSparesOtherMembers
     DetachedLockOutlastsShutdown CallWithoutQuorumFails WatchFollowsLeader
     SlotOutlastsWrongClock InterruptedVoterChangeFinishes
     // Keys

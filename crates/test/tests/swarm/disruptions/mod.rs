@@ -3,6 +3,7 @@
 pub(crate) mod accidents;
 mod downloads;
 mod failures;
+mod leaks;
 mod voters;
 
 use std::rc::Rc;
@@ -43,6 +44,8 @@ pub(crate) enum Disruption {
     Download,
     /// A member is reverted to a snapshot, gets an older disk, or has a file damaged.
     Accident,
+    /// A client fills the council with locks.
+    Leak,
 }
 
 impl Disruption {
@@ -87,6 +90,7 @@ pub(crate) async fn run(site: &Site, disruption: Disruption) {
         Disruption::VoterChange => voters::run(site).await,
         Disruption::Download => downloads::run(site).await,
         Disruption::Accident => accidents::run(site).await,
+        Disruption::Leak => leaks::run(site).await,
     }
 }
 
