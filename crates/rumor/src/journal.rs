@@ -114,6 +114,10 @@ impl Journal {
         self.writing.is_none() && (has_news || has_jumped || is_ending || self.is_outdated)
     }
 
+    pub(crate) const fn length(&self) -> Option<usize> {
+        self.length
+    }
+
     pub(crate) const fn close(&mut self) {
         self.is_closed = true;
     }

@@ -69,7 +69,7 @@ pub enum HoldError {
     /// This node could not save it.
     #[error(
         "the write is in memory and spreads, but {file:?} can't be written: {kind}; free disk \
-         space, and make sure that this program may write there"
+         space for a second copy of that file, and make sure that this program may write there"
     )]
     Disk {
         /// The file.

@@ -96,6 +96,14 @@ fn read(file: &Path) -> io::Result<Pieces> {
     }
 }
 
+/// Returns `true` if another program has deleted the file, or has given it another length.
+pub(super) fn is_tampered(file: &Path, length: usize) -> bool {
+    match files::metadata(file) {
+        Ok(found) => found.bytes != length as u64 && check_file(file).is_ok(),
+        Err(error) => error.kind() == io::ErrorKind::NotFound,
+    }
+}
+
 /// Writes the bytes, and waits until they are on the disk.
 pub(super) fn save(file: &Path, save: &SharedSave) -> io::Result<()> {
     check_room(file, save)?;

@@ -2,7 +2,7 @@
 //!
 //! An empty marker next to it keeps the state across restarts: `*.pending` while readable writes wait
 //! for the peers, and `*.incomplete` if no peer could replace the rest. An operator accepts that loss by
-//! moving the corrupt file away.
+//! moving the corrupt file away, unless a member returns with the lost writes.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -56,6 +56,10 @@ pub(super) fn load(file: &Path, machine: &mut Machine) -> Result<Damage, StartEr
             damage.incomplete.push(aside);
         }
     }
+    if let [aside] = &damage.incomplete[..] {
+        check_file(aside)?;
+        machine.recall_loss(&disk::read(aside, u64::MAX).map_err(failed)?);
+    }
     Ok(damage)
 }
 
@@ -82,8 +86,11 @@ pub(super) async fn settle(core: &Core, link: &impl Link) -> Option<()> {
         let mut incomplete = core.lock().damage.incomplete.clone();
         incomplete.first()?;
         pause(core).await?;
+        // The machine knows the loss of only one file.
+        let is_whole = incomplete.len() == 1 && core.lock().machine.has_made_up_loss();
         let remaining = host::blocking(move || {
-            let is_gone = |aside: &mut PathBuf| disk::exists(aside).is_ok_and(|exists| !exists);
+            let is_gone =
+                |aside: &mut PathBuf| is_whole || disk::exists(aside).is_ok_and(|exists| !exists);
             for aside in incomplete.extract_if(.., is_gone) {
                 let _ = disk::remove(&with_suffix(&aside, INCOMPLETE));
             }

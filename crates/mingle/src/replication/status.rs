@@ -141,7 +141,9 @@ impl Status {
             Fault::Damaged => self.incomplete.as_ref().or(self.damaged.as_ref()).map(|file| {
                 let remedy = match (self.is_recovering, &self.incomplete) {
                     (true, _) => "keep it until the node has pulled from all members",
-                    (false, Some(_)) => "some writes are lost, so restore a backup and move it away",
+                    (false, Some(_)) => {
+"some writes are lost unless a stopped member has them, so start those or restore a backup, and move it away"
+}
                     (false, None) => "check the disk, and delete it",
                 };
                 format!("the file of {name} was corrupt, and is now {file:?}: {remedy}")

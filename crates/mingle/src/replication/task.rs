@@ -116,6 +116,12 @@ async fn save_changes(core: &Arc<Core>) {
             let _ = timeout(DISK_RETRY, core.closed()).await;
         }
     }
+    let length = core.lock().machine.file_length();
+    if let Some((path, length)) = core.file.clone().zip(length)
+        && host::blocking(move || file::is_tampered(&path, length)).await.unwrap_or(false)
+    {
+        rewrite(core);
+    }
     // The last changes, and then the record that ends the file.
     for _ in 0..2 {
         let Some(last) = core.lock().machine.poll_save_shared() else { return };
@@ -125,21 +131,34 @@ async fn save_changes(core: &Arc<Core>) {
     }
 }
 
+/// Makes the next save replace the file with the entries in memory.
+fn rewrite(core: &Core) {
+    warn!(file = ?core.file, "another program has changed or deleted the file, so it is written again");
+    let mut state = core.input();
+    state.saving_since = None;
+    state.machine.handle_saved(&Err(()));
+}
+
 async fn save(core: &Core, save: SharedSave) -> io::Result<()> {
     let path = core.file.clone().expect("only a machine with a file saves");
-    let undecided = {
+    let (undecided, offset) = {
         let mut state = core.lock();
         state.saving_since = Some(Instant::now());
-        state.repairs.unsaved.clone()
+        let end = state.machine.file_length().filter(|_| !save.replaces);
+        (state.repairs.unsaved.clone(), end.map(|end| end - save.bytes.size()))
     };
     let length = undecided.len();
     let written = host::blocking(move || {
-        if !undecided.is_empty() {
-            repairs::save(&path, &undecided)?;
+        if offset.is_some_and(|offset| file::is_tampered(&path, offset)) {
+            return None;
         }
-        Ok(file::save(&path, &save))
+        let kept = if undecided.is_empty() { Ok(()) } else { repairs::save(&path, &undecided) };
+        Some(kept.map(|()| file::save(&path, &save)))
     });
-    let written = written.await.unwrap_or_else(|error| Err(error.into()));
+    let Some(written) = written.await.unwrap_or_else(|error| Some(Err(error.into()))) else {
+        rewrite(core);
+        return Ok(());
+    };
     let mut state = core.input();
     if length > 0 && written.is_ok() {
         state.repairs.unsaved = state.repairs.unsaved.split_off(length);

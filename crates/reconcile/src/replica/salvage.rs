@@ -26,6 +26,20 @@ pub struct Salvage {
     removed: Removed,
 }
 
+impl Salvage {
+    /// Returns the numbers of the writes without their content, which suffice for [`Replica::lacks`].
+    #[must_use]
+    pub fn outline(&self) -> Self {
+        Self { seen: self.seen.clone(), ..Self::default() }
+    }
+
+    /// Returns `true` if `seen` includes all of these writes.
+    #[must_use]
+    pub fn is_within(&self, seen: &Seen) -> bool {
+        self.seen.since(0).all(|(_, last)| seen.contains(last))
+    }
+}
+
 impl Replica {
     /// Reads a delta like [`Replica::replay`], but into `salvage`. Earlier deltas may be missing.
     /// The last delta of the file was saved when the wall clock showed `stopped`.
@@ -65,7 +79,7 @@ impl Replica {
     /// Returns `true` if `salvage` has writes that this replica has not seen.
     #[must_use]
     pub fn lacks(&self, salvage: &Salvage) -> bool {
-        salvage.seen.since(0).any(|(_, last)| !self.seen.contains(last))
+        !salvage.is_within(&self.seen)
     }
 
     /// Repeats the salvaged writes that this replica has not seen.

@@ -51,6 +51,8 @@ pub struct Machine {
     filter: Filter,
     journal: Option<Journal>,
     salvage: Salvage,
+    /// The outline of the last corrupt file whose writes no peer had.
+    loss: Option<Salvage>,
     peers: Peers,
     directory: Directory,
     zone: Zone,
@@ -221,6 +223,7 @@ impl Machine {
             filter: Filter::default(),
             journal: None,
             salvage: Salvage::default(),
+            loss: None,
             peers: Peers::new(mix(secret)),
             directory: Directory::new(),
             zone: Zone::default(),

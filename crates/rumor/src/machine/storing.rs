@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use mingle_reconcile::Id;
+use mingle_reconcile::{Id, Salvage};
 
 use super::{LISTED, Machine};
 use crate::links::Sender;
@@ -42,13 +42,38 @@ impl Machine {
 
     /// Repeats those writes. Call it only after pulling from every peer that may have them.
     pub fn adopt_salvage(&mut self) {
+        let outline = self.salvage.outline();
         self.replica.adopt(std::mem::take(&mut self.salvage));
+        self.loss = self.replica.lacks(&outline).then_some(outline);
+    }
+
+    /// Reads a corrupt file that an earlier run has adopted, for [`Machine::has_made_up_loss`].
+    pub fn recall_loss(&mut self, file: &[u8]) {
+        let mut salvage = Salvage::default();
+        journal::salvage(file, &self.replica, &mut self.filter, &mut salvage);
+        self.loss = self.replica.lacks(&salvage).then(|| salvage.outline());
+    }
+
+    /// Returns `true` if the writes of the corrupt file are saved again, because a peer had them after
+    /// all, such as a member that had left.
+    #[must_use]
+    pub fn has_made_up_loss(&self) -> bool {
+        self.loss
+            .as_ref()
+            .zip(self.journal.as_ref())
+            .is_some_and(|(it, file)| it.is_within(file.saved()))
     }
 
     /// Returns the number of bytes at the end of the opened file that a crash had left incomplete.
     #[must_use]
     pub fn torn_bytes(&self) -> usize {
         self.journal.as_ref().map_or(0, |journal| journal.torn())
+    }
+
+    /// Returns the length of the file after the last [`Save`]; `None` if the next one replaces it.
+    #[must_use]
+    pub fn file_length(&self) -> Option<usize> {
+        self.journal.as_ref()?.length()
     }
 
     /// Returns `true` if [`Machine::poll_save`] has something to write.

@@ -45,6 +45,24 @@ async fn a_damaged_file_is_set_aside_and_one_from_a_newer_program_is_left_alone(
     assert_eq!(Store::open(&b, "test").await.unwrap_err(), OpenError::Start(newer));
 }
 
+#[tokio::test]
+async fn a_file_that_is_deleted_or_truncated_under_a_running_node_is_written_again() {
+    for (is_deleted, writes) in [(true, true), (true, false), (false, true), (false, false)] {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join(FILE);
+        let (a, store) = open(node("a").state(folder.path())).await;
+        store.put("a", "1").held_by(1).await.unwrap();
+        if is_deleted { fs::remove_file(&file) } else { fs::write(&file, "") }.unwrap();
+        if writes {
+            store.remove("other").held_by(1).await.unwrap();
+            assert!(fs::read(&file).unwrap().starts_with(b"mingle replica"));
+        }
+        a.stop().await;
+        let (_a, store) = open(node("a").state(folder.path())).await;
+        assert_eq!((entries(&store), store.status().damaged), (vec!["a=1".to_owned()], None));
+    }
+}
+
 #[cfg(target_os = "linux")]
 #[tokio::test]
 async fn a_full_disk_is_reported_and_the_write_is_saved_later() {
@@ -103,6 +121,10 @@ async fn corrupt(store: &Store, file: &std::path::Path) {
         store.put(format!("{n:03}"), vec![b'v'; 500]).await.unwrap();
     }
     store.close().await;
+    flip(file);
+}
+
+fn flip(file: &std::path::Path) {
     let mut bytes = fs::read(file).unwrap();
     bytes[50_000] ^= 1;
     fs::write(file, bytes).unwrap();
@@ -124,6 +146,33 @@ async fn a_lone_node_keeps_the_intact_entries_and_stays_incomplete_across_restar
     assert!(store.status().warnings()[0].contains("some writes are lost"));
     fs::remove_file(store.status().incomplete.unwrap()).unwrap();
     eventually(|| store.status().warnings().is_empty()).await;
+}
+
+#[tokio::test]
+async fn a_member_that_had_left_makes_an_incomplete_store_whole() {
+    for restarts in [false, true] {
+        let (ours, theirs) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let (b, _copy) = open(node("b").state(theirs.path())).await;
+        let (mut a, store) = open(node("a").state(ours.path()).seeds([b.local_addr()])).await;
+        store.barrier().held_by(2).await.unwrap();
+        for n in 0..200_u8 {
+            store.put(format!("{n:03}"), vec![b'v'; 500]).await.unwrap();
+        }
+        store.barrier().held_by(2).await.unwrap();
+        let _report = b.shutdown(Duration::from_secs(10)).await;
+        store.close().await;
+        flip(&ours.path().join(FILE));
+        let mut store = Store::open(&a, "test").await.unwrap();
+        eventually(|| !store.status().is_recovering).await;
+        if restarts {
+            a.stop().await;
+            (a, store) = open(node("a").state(ours.path())).await;
+        }
+        assert!(store.status().incomplete.is_some() && store.list("").len() < 200);
+        let _b = open(node("b").state(theirs.path()).seeds([a.local_addr()])).await;
+        eventually(|| store.status().incomplete.is_none()).await;
+        assert_eq!(store.list("").len(), 200);
+    }
 }
 
 #[tokio::test]
