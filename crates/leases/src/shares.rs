@@ -1,6 +1,7 @@
 //! Each member's share of the limits, and the reserve that keeps room for the other members.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
@@ -58,6 +59,14 @@ impl Usage {
 pub struct Selection {
     member: Option<String>,
     prefix: Option<String>,
+}
+
+impl fmt::Display for Selection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let parts = [("member", &self.member), ("prefix", &self.prefix)].into_iter();
+        let parts = parts.filter_map(|(name, text)| Some(format!("{name} {:?}", text.as_ref()?)));
+        f.write_str(&parts.collect::<Vec<_>>().join(" and "))
+    }
 }
 
 impl Selection {

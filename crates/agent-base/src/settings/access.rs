@@ -2,9 +2,9 @@
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use mingle::transport::IdentityError;
 use mingle::transport::unstable::{self, Chain};
@@ -30,7 +30,21 @@ pub struct Access {
     pub hosts: Vec<String>,
     /// The number of connections that were closed because too many requests were in progress.
     pub connections_refused: AtomicU64,
+    last_refusal: RwLock<Option<Instant>>,
     secrets: RwLock<Secrets>,
+}
+
+impl Access {
+    /// Counts a connection that is closed because too many requests are in progress.
+    pub fn count_refusal(&self) {
+        self.connections_refused.fetch_add(1, Ordering::Relaxed);
+        *self.last_refusal.write().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+    }
+
+    /// Returns the time since the last such connection.
+    pub fn since_refusal(&self) -> Option<Duration> {
+        self.last_refusal.read().unwrap_or_else(PoisonError::into_inner).map(|at| at.elapsed())
+    }
 }
 
 /// The places that requests can come from.
@@ -120,7 +134,13 @@ impl Access {
     }
 
     fn of(reach: Reach, hosts: Vec<String>, secrets: Secrets) -> Self {
-        Self { reach, hosts, connections_refused: AtomicU64::new(0), secrets: RwLock::new(secrets) }
+        Self {
+            reach,
+            hosts,
+            connections_refused: AtomicU64::new(0),
+            last_refusal: RwLock::new(None),
+            secrets: RwLock::new(secrets),
+        }
     }
 
     /// Returns the names of the secrets that differ.

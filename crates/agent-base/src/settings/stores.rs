@@ -111,7 +111,7 @@ Examples:
     #[command(visible_aliases = ["del", "delete", "remove"])]
     #[command(after_help = "Examples:\n  mingle kv rm web/colour\n  mingle kv rm --prefix web/")]
     Rm {
-        /// Key to read
+        /// Key to remove
         #[arg(required_unless_present_any = ["prefix", "all"], value_parser = key)]
         key: Option<String>,
         /// Remove all keys with this prefix

@@ -7,11 +7,11 @@ use std::time::{Duration, Instant};
 use mingle_council::Council;
 use serde::de::DeserializeOwned;
 
-use crate::api::SelfView;
 use crate::api::council::{
     BacklogView, CouncilView, ForgottenView, HeldView, HolderState, InitRequest, MAX_ADDITION,
     RECOVERY_RISK, RecoverRequest, RevokedView, RunView, VoterView,
 };
+use crate::api::{MemberView, SelfView};
 use crate::commands::client::{Client, encode};
 use crate::commands::{LONG_TIMEOUT, TIMEOUT, needs_current_agent, too_old};
 use crate::error::Code;
@@ -192,8 +192,15 @@ fn trouble(VoterView { problem, slow_disk_ms, .. }: &VoterView) -> Option<String
 
 /// Warns if the council needs the agent for its quorum. With `must_keep`, it fails then, or if it can't tell.
 pub(super) fn check_leave(client: &Client, must_keep: bool) -> Result<(), Failure> {
-    let client = client.until(Some(Instant::now() + TIMEOUT));
-    match quorum_loss(&client) {
+    let check = || quorum_loss(&client.until(Some(Instant::now() + TIMEOUT)));
+    let loss = check().and_then(|(votes, loss)| {
+        if votes && must_keep && loss.is_none() {
+            await_turn(client)?;
+            return check().map(|(_, loss)| loss);
+        }
+        Ok(loss)
+    });
+    match loss {
         Ok(Some(loss)) if must_keep => Err(Failure::Failed(format!(
             "the agent stays, because {loss}; restart the other voters, or run \"mingle council remove\" first"
         ))),
@@ -208,18 +215,41 @@ pub(super) fn check_leave(client: &Client, must_keep: bool) -> Result<(), Failur
     }
 }
 
-fn quorum_loss(client: &Client) -> Result<Option<String>, Failure> {
+/// Lets voters leave one at a time. The lock is never released, because it must outlast the leave.
+fn await_turn(client: &Client) -> Result<(), Failure> {
+    const LOCK: &str = "/v1/council/locks/mingle.leave?ttl=15s";
+    let (end, mut is_told) = (Instant::now() + LONG_TIMEOUT, false);
+    loop {
+        match client.post::<serde::de::IgnoredAny>(LOCK, serde_json::json!({})) {
+            Err(Failure::Refused { status: 423, .. }) if Instant::now() < end => {}
+            result => return result.map(drop),
+        }
+        if !std::mem::replace(&mut is_told, true) {
+            output::warn("waiting up to 15 s for another voter that is leaving");
+        }
+        std::thread::sleep(Duration::from_millis(500));
+    }
+}
+
+/// Returns whether the agent votes, and the reason if its leave would end quorum.
+fn quorum_loss(client: &Client) -> Result<(bool, Option<String>), Failure> {
     let voters = match client.get::<CouncilView>("/v1/council") {
-        Err(Failure::Refused { code: Some(Code::NoCouncil), .. }) => return Ok(None),
+        Err(Failure::Refused { code: Some(Code::NoCouncil), .. }) => return Ok((false, None)),
         view => view?.voters,
     };
     let own = client.get::<SelfView>("/v1/self")?.name;
     let working = voters.iter().filter(|voter| voter.problem.is_none());
     let (own, others): (Vec<_>, Vec<_>) = working.partition(|voter| voter.name == own);
-    Ok((!own.is_empty() && 2 * others.len() <= voters.len()).then(|| {
-        let (others, all) = (others.len(), counted(voters.len(), "voter"));
-        format!("the council has {others} of {all} without this agent, so it loses quorum and all locks stop")
-    }))
+    let mut staying = 0;
+    for other in others {
+        let member: MemberView = client.get(&format!("/v1/members/{}", encode(&other.name)))?;
+        staying += usize::from(!member.leaving);
+    }
+    let loss = (!own.is_empty() && 2 * staying <= voters.len()).then(|| {
+        let all = counted(voters.len(), "voter");
+        format!("the council has {staying} of {all} without this agent, so it loses quorum and all locks stop")
+    });
+    Ok((!own.is_empty(), loss))
 }
 
 fn check_leader(view: &CouncilView) -> Result<(), Failure> {

@@ -131,7 +131,7 @@ pub fn leave(args: &LeaveArgs) -> Result<(), Failure> {
         problems.push(format!("{reason}; others may see it as dead instead of left"));
     } else if !problems.is_empty() {
         problems.push(
-            "keep its state directory, so that a restart can send any unsent writes".to_owned(),
+            "keep its state directory, so that a restart can send the unsent writes that it has saved".to_owned(),
         );
     }
     if !problems.is_empty() {

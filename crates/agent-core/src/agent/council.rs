@@ -79,7 +79,7 @@ pub async fn revoke(council: &Council, name: &Name) -> Result<HolderState, Error
 pub async fn revoke_all(council: &Council, selection: &Selection) -> Result<RevokedView, Error> {
     let revoked = council.revoke_all(selection).await?;
     if revoked.leases > 0 {
-        tracing::info!(?selection, leases = revoked.leases, "an operator revoked leases");
+        tracing::info!(%selection, leases = revoked.leases, "an operator revoked leases");
     }
     let expire_within_ms = milliseconds(revoked.expire_within);
     Ok(RevokedView { revoked: revoked.leases as u64, expire_within_ms })

@@ -31,6 +31,10 @@ impl Followers {
         })
     }
 
+    pub(super) fn is_full(&self) -> bool {
+        self.permits.available_permits() == 0
+    }
+
     /// Waits until the agent stops.
     pub fn ended(&self) -> impl Future<Output = ()> + Send + use<> {
         let mut has_ended = self.has_ended.subscribe();

@@ -55,7 +55,7 @@ pub async fn forget(council: &Council, name: &str) -> Result<RunView, Error> {
 pub async fn forget_all(council: &Council, selection: &Selection) -> Result<ForgottenView, Error> {
     let jobs = council.forget_jobs(selection).await?;
     if jobs > 0 {
-        tracing::info!(?selection, jobs, "an operator deleted the records of jobs");
+        tracing::info!(%selection, jobs, "an operator deleted the records of jobs");
     }
     Ok(ForgottenView { forgotten: jobs as u64 })
 }

@@ -88,15 +88,17 @@ impl Stores {
         self.await_whole(name).await?;
         self.await_first_sync(name, cluster, catalogue).await?;
         // Newcomers that are partitioned together complete their first sync among themselves.
-        if self.get(name)?.status().writes == 0 && peer_states(cluster).any(|it| it == State::Dead)
-        {
-            let detail = format!(
-                "the store {name} is empty, and possibly not synced, because a member is dead; restart \
-                 that member, or run \"mingle force-leave\""
-            );
-            return Err(Error::new(Code::StoreBehind, detail));
-        }
-        Ok(())
+        let why = if self.get(name)?.status().writes > 0 {
+            return Ok(());
+        } else if peer_states(cluster).any(|it| it == State::Dead) {
+            "a member is dead; restart that member, or run \"mingle force-leave\""
+        } else if cluster.stats().await.get("missing_seeds") > Some(0) {
+            "a seed has not responded; start that seed, remove it from --retry-join, or write a key"
+        } else {
+            return Ok(());
+        };
+        let detail = format!("the store {name} is empty, and possibly not synced, because {why}");
+        Err(Error::new(Code::StoreBehind, detail))
     }
 
     /// Fails while a store may lack the entries of a corrupt file.
@@ -110,7 +112,9 @@ impl Stores {
         let fix = if status.is_recovering {
             "start the missing members, or run \"mingle force-leave\"".to_owned()
         } else {
-            format!("import a backup if you have one, and move {file:?} away")
+            format!(
+                "start any stopped members, or import a backup without --delete and move {file:?} away"
+            )
         };
         let detail = format!("the store {name} is incomplete, because its file was corrupt; {fix}");
         Err(Error::new(Code::StoreBehind, detail))

@@ -130,7 +130,7 @@ impl Connections {
                 };
                 return Accepted { connection, slot, eviction };
             }
-            self.access.connections_refused.fetch_add(1, Ordering::Relaxed);
+            self.access.count_refusal();
         }
     }
 

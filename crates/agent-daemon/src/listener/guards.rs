@@ -67,7 +67,9 @@ pub(crate) async fn answer(
 /// Returns the response for a request that a guard has rejected, in the form `R` of its front end.
 pub(crate) fn reject<R: From<Error> + IntoResponse>(access: &Access, error: Error) -> Response {
     let is_crowded = error.code == Code::TooManyRequests;
-    access.connections_refused.fetch_add(is_crowded.into(), Ordering::Relaxed);
+    if is_crowded {
+        access.count_refusal();
+    }
     // Close the connection, so that rejected clients do not use up slots.
     (
         is_crowded.then_some([(header::RETRY_AFTER, "1")]),

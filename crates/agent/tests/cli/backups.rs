@@ -161,6 +161,10 @@ fn an_exact_restore_removes_only_the_strays_of_its_prefix_and_does_that_last() {
     let restore = ["kv", "import", &file, "--delete", "--prefix"];
     let typo = [&restore[..], &["oth", "--http", &a.http]].concat();
     assert!(run_refused(&typo, 2).contains("--force"));
+    let part = format!("{file}.part");
+    a.ask(&["kv", "export", &part, "--prefix", "web/"]);
+    let too_wide = ["kv", "import", &part, "--delete", "--prefix", "", "--http", &a.http];
+    assert!(run_refused(&too_wide, 2).contains("use --prefix web/"));
     let summary = "1 entry: 1 new, 0 replaced, 0 unchanged, 1 removed\n";
     assert_eq!(
         a.ask(&[&restore[..], &["web/", "--dry-run"]].concat()),
@@ -174,6 +178,21 @@ fn an_exact_restore_removes_only_the_strays_of_its_prefix_and_does_that_last() {
     a.wait_for_log("restores entries");
     a.ask(&["kv", "rm", "--prefix", "web/"]);
     assert!(a.wait_for_log("removes all keys").contains("web/"));
+}
+
+#[test]
+fn wiped_agents_export_no_empty_store_while_a_seed_is_missing() {
+    let mut seed = Agent::start("seed", &[]);
+    let missing = seed.gossip();
+    seed.kill();
+    let a = Agent::start("a", &[]);
+    let b = Agent::start("b", &["--retry-join", &a.gossip(), "--retry-join", &missing]);
+    b.wait_for_state("a", "alive");
+    wait("the export names the seed", || {
+        let output = run(&["kv", "export", "-", "--http", &b.http]);
+        assert!(!output.status.success(), "{output:?}");
+        String::from_utf8_lossy(&output.stderr).contains("a seed has not responded")
+    });
 }
 
 #[test]

@@ -47,6 +47,8 @@ pub(super) struct Wanted<'a> {
     pub(super) prefix: &'a str,
     /// A store whose entries the input must not replace by a probable mistake.
     pub(super) protected: Option<&'a str>,
+    /// `true` if the input must cover the whole prefix, because the keys that it lacks are removed.
+    pub(super) must_cover: bool,
 }
 
 /// Passes each entry to `take`. The error says what is wrong with the input and where, or is that of `take`.
@@ -150,13 +152,20 @@ enum Field {
     Store,
     Time,
     Entries,
-    // The others are those of etcd.
     Header,
+    // The others are those of etcd.
     Kvs,
     More,
     Count,
     #[serde(other)]
     Unknown,
+}
+
+/// The header of an export of a prefix. That of etcd has other fields.
+#[derive(Deserialize)]
+struct Header {
+    #[serde(default)]
+    prefix: String,
 }
 
 /// An entry of Consul, which has `flags`, or of etcd. Their values are in base64.
@@ -226,6 +235,16 @@ impl<F: FnMut(Entry) -> Result<(), String>> Archive<'_, F> {
         )))
     }
 
+    fn check_prefix<E: de::Error>(&self, Header { prefix }: &Header) -> Result<(), E> {
+        if !self.wanted.must_cover || self.wanted.prefix.starts_with(prefix) {
+            return Ok(());
+        }
+        let prefix = output::without_end(&output::cell(prefix), 60);
+        Err(E::custom(format!(
+            "it is an export of the prefix {prefix}, so --delete would remove keys that it never covered; use --prefix {prefix}, or add --force"
+        )))
+    }
+
     fn end<E: de::Error>(&mut self, expected: u64) -> Result<(), E> {
         match self.open.take() {
             Some(count) if count == expected => Ok(()),
@@ -273,7 +292,8 @@ impl<'de, F: FnMut(Entry) -> Result<(), String>> Visitor<'de> for &mut Archive<'
                 }
                 Field::More => {}
                 Field::Store => self.check_store(&map.next_value::<String>()?)?,
-                Field::Time | Field::Header | Field::Count => {
+                Field::Header => self.check_prefix(&map.next_value()?)?,
+                Field::Time | Field::Count => {
                     map.next_value::<IgnoredAny>()?;
                 }
                 Field::Unknown => return Err(foreign()),
@@ -379,7 +399,7 @@ mod tests {
         let mut text = String::new();
         read(
             input,
-            Wanted { prefix, protected: Some("default") },
+            Wanted { prefix, protected: Some("default"), must_cover: false },
             |Entry { key, value, is_reduced, .. }| {
                 text += &format!(
                     "{key}={}{} ",

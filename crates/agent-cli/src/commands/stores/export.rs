@@ -88,7 +88,11 @@ fn write(
         Err(error) if is_closed(&error) && file == Path::new("-") => Ok(Reader::Gone),
         Err(error) => Err(unwritten(file, &error)),
     };
-    let head = json!({ "mingle_export": VERSION, "store": of.store, "time": timestamp_millis(SystemTime::now()) });
+    let mut head = json!({ "mingle_export": VERSION, "store": of.store, "time": timestamp_millis(SystemTime::now()) });
+    // Released versions reject any unknown field, but skip this one.
+    if let Some(prefix) = prefix {
+        head["header"] = json!({ "prefix": prefix });
+    }
     check(to.write_all(json_line(&head).as_bytes()))?;
     let (client, path) = (client(of)?, format!("/v1/kv/{}{}", of.store, query(prefix.clone())));
     let mut take = |EntryView { key, value, ttl_ms, .. }| {

@@ -48,7 +48,7 @@ pub(super) fn run(args: &ImportArgs) -> Result<(), Failure> {
     };
     let mut strays = if *delete { present_keys(&client, args)? } else { BTreeSet::new() };
     let (mut batches, expired) = check(args, &mut strays)?;
-    if batches.bytes == 0 && !strays.is_empty() && !force {
+    if batches.bytes == 0 && *delete && !force {
         return Err(Failure::Invalid(
             "nothing was imported, because the file has no entries with this prefix, so --delete would remove all keys; check --prefix, or add --force".to_owned(),
         ));
@@ -109,7 +109,7 @@ fn present_keys(client: &Client, args: &ImportArgs) -> Result<BTreeSet<String>, 
 
 /// Returns the requests, and the number of entries that have expired. Takes the imported keys out of `strays`.
 fn check(
-    ImportArgs { file, prefix, force, write, .. }: &ImportArgs,
+    ImportArgs { file, prefix, force, delete, write, .. }: &ImportArgs,
     strays: &mut BTreeSet<String>,
 ) -> Result<(Batches, usize), Failure> {
     let name = if file == Path::new("-") {
@@ -147,6 +147,7 @@ fn check(
     let wanted = Wanted {
         prefix: prefix.as_deref().unwrap_or_default(),
         protected: (!force).then_some(&write.of.store),
+        must_cover: *delete && !force,
     };
     archive::read(input, wanted, take)
         .and_then(|()| batches.close().map_err(|it| no_copy(&it)))

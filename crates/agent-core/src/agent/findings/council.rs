@@ -76,8 +76,9 @@ fn limits(council: &Council) -> impl Iterator<Item = Finding> + use<> {
     let leases = council.lease_usage().and_then(|usage| {
         near_limit(usage, "lock holders and waiters", |member| {
             format!(
-                "If a program leaks locks, stop it and run \"mingle council release --member {member}\". \
-                 Revoked leases count until their TTL expires."
+                "If a program leaks locks, stop it and run \"mingle council release --member {member} --prefix TEXT\" \
+                 with the start of their names. Without --prefix, the member's other locks end too. This \
+                 warning stays until the TTL of the revoked leases expires."
             )
         })
     });

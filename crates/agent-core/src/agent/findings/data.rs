@@ -156,9 +156,11 @@ fn of_file(status: &Status, name: &str, store: Option<&str>) -> Vec<Finding> {
             )
         } else {
             (
-                "has lost the writes near the damage, because no member has a copy",
+                "may have lost the writes near the damage, because no running member has a full copy",
                 store.map_or("Check the disk, and move that file away.", |_| {
-                    "Check the disk, and import a backup. Then move that file away, so that exports and mirrors continue."
+                    "Check the disk, and start any stopped members. If keys are still missing, import a backup; \
+                     that also reverts later changes, so try --dry-run first. Then move that file away, so \
+                     that exports and mirrors continue."
                 }),
             )
         };

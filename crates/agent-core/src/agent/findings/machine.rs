@@ -37,7 +37,22 @@ pub(super) fn findings(agent: &Agent) -> Vec<Finding> {
         if has_passed { Kind::CertificateExpired } else { Kind::CertificateExpires }
             .of_message(&warning)
     });
-    conflict.into_iter().chain(unwritten).chain(moved).chain(certificates).collect()
+    let all = conflict.into_iter().chain(unwritten).chain(moved).chain(certificates);
+    all.chain(crowded(agent)).collect()
+}
+
+fn crowded(agent: &Agent) -> Option<Finding> {
+    let has_refused = agent.access.since_refusal().is_some_and(|age| age.as_secs() < 300);
+    let cause = if agent.followers.is_full() {
+        "The agent has reached its limit of watches, so new watches and mirrors fail."
+    } else {
+        has_refused.then_some(
+            "In the last 5 minutes, the agent rejected clients because too many requests were in progress.",
+        )?
+    };
+    let fix =
+        "Find the program that leaks connections, for example with \"ss -tp\", and restart it.";
+    Some(Kind::LimitReached.here(cause, fix))
 }
 
 /// The reason stays on this machine, because it can quote the settings.

@@ -51,7 +51,10 @@ fn of_keys(agent: &Agent, configured: &Keyring, source: &KeySource) -> Option<Fi
     }
     let fix = match source {
         KeySource::KeyringFile(path) => {
-            format!("Replace {path:?} with the keyring file of an unaffected member.")
+            format!(
+                "Replace {path:?} with the keyring file of an unaffected member. If you are replacing \
+                 a stolen key, run \"mingle reload\" on all members instead."
+            )
         }
         KeySource::PassphraseFile(path) => {
             format!("Restore the cluster's passphrases in {path:?}.")

@@ -27,6 +27,21 @@ fn a_leave_that_ends_quorum_warns_or_is_rejected() {
     assert!(left.status.success() && format!("{left:?}").contains("loses quorum"), "{left:?}");
 }
 
+#[test]
+fn of_two_voters_that_leave_concurrently_one_is_rejected() {
+    let folder = tempfile::tempdir().unwrap();
+    let a = super::voter("a", &folder, &[]);
+    let others = ["b", "c"].map(|name| super::voter(name, &folder, &["--join", &a.gossip()]));
+    a.ask(&["council", "init", "a", "b", "c"]);
+    let commands = others.each_ref().map(|agent| {
+        let leave = ["leave", "--announce", "--keep-quorum", "--http", &agent.http];
+        crate::process::mingle(&leave).spawn().unwrap()
+    });
+    let mut codes = commands.map(|mut command| command.wait().unwrap().code());
+    codes.sort_unstable();
+    assert_eq!(codes, [Some(0), Some(1)]);
+}
+
 /// A limit on the length of files stands in for the disk, because it needs no privileges.
 #[cfg(target_os = "linux")]
 #[test]
