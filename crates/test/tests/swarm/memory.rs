@@ -33,8 +33,6 @@ const SNAPSHOT: Duration = Duration::from_secs(300);
 const OWN_HEAP: usize = 300_000;
 const VOTER_HEAP: usize = 1_900_000;
 const HEAP_PER_PEER: usize = 60_000;
-/// After a leak, a voter's last snapshot can have a full table of leases, which the cache holds too.
-const FULL_SNAPSHOT_HEAP: usize = 2 * (2 << 20);
 /// The owner of per-member state remembers about 1,000 removed keys.
 const REMOVED_KEYS_HEAP: usize = 150_000;
 
@@ -64,7 +62,6 @@ pub(crate) async fn check(site: &Site) {
     for slot in &slots {
         slot.host.pause().await;
     }
-    let has_leaked = site.plan.disruptions.contains(&Disruption::Leak);
     for slot in &slots {
         // A candidate cannot know that its addition has failed, so it keeps the log open.
         let is_candidate = site.candidates.borrow().contains(slot.host.output().node.name());
@@ -74,7 +71,6 @@ pub(crate) async fn check(site: &Site) {
         let limit = OWN_HEAP
             + HEAP_PER_PEER * peers
             + VOTER_HEAP * usize::from(has_log)
-            + FULL_SNAPSHOT_HEAP * usize::from(has_log && has_leaked)
             + REMOVED_KEYS_HEAP * usize::from(slot.fleet().uses(Feature::needs_member_state))
             + 2 * data;
         let before = heap();

@@ -44,7 +44,16 @@ pub(super) async fn run(site: &Site) {
         Ok(())
     })
     .await;
+    // Voters keep their last snapshot and their log in memory, which still describe the leak.
+    victim.call(use_council).await;
     recovery::after_disruption(site, Duration::ZERO).await;
+}
+
+/// Makes over 600 log entries, after which no earlier one is left. Concurrent commands would share one.
+async fn use_council(member: &Member) {
+    for _ in 0..310 {
+        member.council().lock(PREFIX).ttl(60 * SECOND).await.unwrap().release().await.unwrap();
+    }
 }
 
 /// Returns the number of locks that the member got.
