@@ -28,6 +28,7 @@ pub(super) struct Keys {
 }
 
 struct Running {
+    run: u64,
     began: Duration,
     has_overlapped: Cell<bool>,
 }
@@ -169,10 +170,15 @@ impl Keys {
     async fn rotate(&self, member: &Member) {
         let (fleet, began, others) = (&member.fleet, member.fleet.now(), self.running());
         // Overlapping rotations stop each other, so more of them would leave none that finishes.
-        if !others.is_empty() && !fleet.chance(if fleet.is_stormy_since(began) { 30 } else { 5 }) {
+        let is_busy = others.iter().any(|other| !fleet.pauses.has(&other.run, began));
+        if is_busy && !fleet.chance(if fleet.is_stormy_since(began) { 30 } else { 5 }) {
             return;
         }
-        let running = Rc::new(Running { began, has_overlapped: (!others.is_empty()).into() });
+        let running = Rc::new(Running {
+            run: member.run.id,
+            began,
+            has_overlapped: (!others.is_empty()).into(),
+        });
         others.into_iter().for_each(|other| other.has_overlapped.set(true));
         self.rotations.borrow_mut().push(Rc::downgrade(&running));
         let key = new_key(fleet);
