@@ -4,6 +4,7 @@
 
 mod compare;
 mod experiment;
+mod grid;
 mod lifeguard;
 mod loss;
 mod plan;
@@ -103,6 +104,7 @@ enum Command {
     Lifeguard(lifeguard::Options),
     Plane(plane::Options),
     Loss(loss::Options),
+    Grid(grid::Options),
     Scale(scale::Options),
     Rapid(rapid::Options),
     Swim(swim::Options),
@@ -217,6 +219,7 @@ pub(crate) fn run() -> ExitCode {
         Command::Compare(options) => compare::run(&options),
         Command::Presets(options) => presets::run(&options),
         Command::Lifeguard(options) => lifeguard::run(&options),
+        Command::Grid(options) => grid::run(&options),
         Command::Loss(options) => loss::run(&options),
         Command::Messages(options) => sweep::run(&sweep::MESSAGES, &options),
         Command::Replicas(options) => sweep::run(&sweep::REPLICAS, &options),

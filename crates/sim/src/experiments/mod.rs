@@ -1,6 +1,7 @@
 //! Repeats published experiments with our nodes, and some of them with [guests](crate::guest).
 
 mod contestants;
+pub mod grid;
 pub mod lifeguard;
 pub mod loss;
 pub mod plan;
