@@ -1,7 +1,6 @@
 use std::fmt;
 use std::time::Duration;
 
-use crate::node::Edition;
 use crate::{Cidr, Detection, Node};
 
 /// The start of every checkpoint: three fixed bytes, and the version of the encoding.
@@ -90,7 +89,7 @@ impl Node {
     pub fn restore(bytes: &[u8]) -> Result<Self, CheckpointError> {
         let (version, state) = open(bytes)?;
         let mut node = Self::decode(version, &state).map_err(|_| CheckpointError::Damaged)?;
-        node.resume(Edition::default());
+        node.resume();
         Ok(node)
     }
 

@@ -1,4 +1,6 @@
-//! Recordings of a node, which replay exactly: all inputs, and a digest of the outputs.
+//! Recordings of a node: all inputs, the changes of members, and a digest of all outputs.
+//!
+//! The release that wrote a recording replays it exactly. A later one applies its own rules.
 //!
 //! A recording is a sequence of *segments*. Each of them can be replayed without the others:
 //!
@@ -7,7 +9,7 @@
 //! | 5 | `mglr`, and the version of this format |
 //! | frame | the [`Origin`] |
 //! | frame | the node's checkpoint |
-//! | frames | the inputs, the digests of the outputs, and the [`End`] if there is one |
+//! | frames | the inputs, the changes, the digests of the outputs, and the [`End`] if there is one |
 //!
 //! A frame has the length of its content (4 bytes), a checksum of the content (4), a checksum of
 //! these eight bytes (2), and the content. With two checksums, a reader can distinguish a frame
@@ -21,8 +23,7 @@ mod write;
 
 use serde::{Deserialize, Serialize};
 
-use crate::node::Edition;
-use crate::{Input, Instant, Room};
+use crate::{Change, Evidence, Input, Instant, Member, Room};
 
 pub use error::RecordingError;
 pub use read::{Advance, Ending, Replay, Segment, Step};
@@ -33,19 +34,9 @@ const MARK: [u8; 4] = *b"mglr";
 /// The version of the format. Raise it when the format changes, or the decisions of nodes do.
 const VERSION: u8 = 9;
 
-/// Returns the node behaviour that replays a recording of this version, or `None` if this program
-/// cannot replay it.
-const fn edition(version: u8) -> Option<Edition> {
-    match version {
-        4 => Some(Edition::V4),
-        5 => Some(Edition::V5),
-        6 => Some(Edition::V6),
-        7 => Some(Edition::V7),
-        8 => Some(Edition::V8),
-        VERSION => Some(Edition::V9),
-        _ => None,
-    }
-}
+/// The earlier versions that this program reads, and the releases that wrote them.
+const RELEASES: [(u8, &str); 5] =
+    [(4, "0.1.0"), (5, "0.2.0"), (6, "0.3.0"), (7, "0.4.0"), (8, "0.5.0")];
 
 /// The origin of a segment: its node, the recording program and the time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -102,6 +93,12 @@ enum Record<'a> {
         left: Left,
     },
     End(End),
+    /// One of the next outputs. A later release can show it without keeping the rules behind it.
+    Change {
+        change: Change,
+        member: Member,
+        evidence: Evidence,
+    },
 }
 
 /// The outputs that the driver had not taken yet.

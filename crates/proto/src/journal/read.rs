@@ -1,12 +1,11 @@
 use super::frame::{Found, Tally, split};
-use super::{End, Left, MARK, Origin, Record, RecordingError, VERSION, edition};
-use crate::node::Edition;
-use crate::{Input, Instant, Node, Output, Room};
+use super::{End, Left, MARK, Origin, RELEASES, Record, RecordingError, VERSION};
+use crate::{Event, Input, Instant, Node, Output, Room};
 
 /// One segment of a recording. Its entries are only checked as they are replayed.
 #[derive(Clone, Debug)]
 pub struct Segment<'a> {
-    edition: Edition,
+    release: Option<&'static str>,
     origin: Origin,
     checkpoint: Placed<'a>,
     entries: Placed<'a>,
@@ -35,19 +34,28 @@ impl<'a> Segment<'a> {
         let Some((&found, rest)) = bytes.get(MARK.len()..).and_then(<[u8]>::split_first) else {
             return Err(RecordingError::Empty { at: bytes.len() });
         };
-        let edition = edition(found).ok_or(RecordingError::Version { found, known: VERSION })?;
+        let release = RELEASES.iter().find(|it| it.0 == found).map(|it| it.1);
+        if release.is_none() && found != VERSION {
+            return Err(RecordingError::Version { found, known: VERSION });
+        }
         let mut rest = Placed { at, bytes: rest };
         let first = rest.next_whole()?;
         let origin = postcard::from_bytes(first.bytes)
             .map_err(|_| RecordingError::Unreadable { at: first.at })?;
         let checkpoint = rest.next_whole()?;
-        Ok(Self { edition, origin, checkpoint, entries: rest })
+        Ok(Self { release, origin, checkpoint, entries: rest })
     }
 
     /// Returns where the segment comes from.
     #[must_use]
     pub fn origin(&self) -> &Origin {
         &self.origin
+    }
+
+    /// Returns the release that wrote the segment, such as `0.4.0`, if that is an earlier one.
+    #[must_use]
+    pub fn earlier_release(&self) -> Option<&'static str> {
+        self.release
     }
 
     /// Returns the node's checkpoint at the start of the segment. If the segment is continued, the
@@ -64,8 +72,7 @@ impl<'a> Segment<'a> {
     /// Fails if another build of mingle wrote the checkpoint.
     pub fn replay(&self) -> Result<Replay<'a>, RecordingError> {
         let Placed { at, bytes } = self.checkpoint;
-        let mut node = Node::restore(bytes).map_err(|_| RecordingError::Unreadable { at })?;
-        node.resume(self.edition);
+        let node = Node::restore(bytes).map_err(|_| RecordingError::Unreadable { at })?;
         // The fields of another build may decode by chance. Encoding them again shows the
         // difference.
         if !node.is_encoded_as(bytes) {
@@ -76,6 +83,9 @@ impl<'a> Segment<'a> {
             rest: self.entries,
             room: Room::of_packet(USUAL_ROOM),
             buffer: Vec::new(),
+            may_differ: self.release.is_some(),
+            differs_since: None,
+            recorded: Vec::new(),
         })
     }
 }
@@ -128,6 +138,9 @@ pub struct Replay<'a> {
     rest: Placed<'a>,
     room: Room,
     buffer: Vec<u8>,
+    may_differ: bool,
+    differs_since: Option<Instant>,
+    recorded: Vec<Event>,
 }
 
 /// The result of one step of a replay.
@@ -172,17 +185,34 @@ impl<'a> Replay<'a> {
         &self.node
     }
 
+    /// Returns the time from which this program has decided differently from the earlier release that
+    /// wrote the segment. The inputs after that time are still the recorded ones.
+    #[must_use]
+    pub fn differs_since(&self) -> Option<Instant> {
+        self.differs_since
+    }
+
+    /// Returns the changes of members that the recording node reported in the last step. Recordings
+    /// before mingle 0.6 contain none.
+    #[must_use]
+    pub fn recorded_events(&self) -> &[Event] {
+        &self.recorded
+    }
+
     /// Passes the next input to the node, and compares the outputs with the recorded ones.
     ///
     /// # Errors
     ///
-    /// Fails if the next entry is damaged, or if this program decides differently.
+    /// Fails if the next entry is damaged, or if this program decides differently from a build of
+    /// the same release.
     pub fn advance(&mut self) -> Result<Advance<'_>, RecordingError> {
         let at = self.rest.at;
         let (now, input) = match self.rest.record()? {
             Next::Record(Record::Input { now, input }) => (now, input),
             Next::Record(Record::End(end)) => return Ok(Advance::Ended(Ending::Whole(end))),
-            Next::Record(Record::Outputs { .. }) => return Err(RecordingError::Damaged { at }),
+            Next::Record(Record::Outputs { .. } | Record::Change { .. }) => {
+                return Err(RecordingError::Damaged { at });
+            }
             Next::Cut(at) => return Ok(Advance::Ended(Ending::Cut { at })),
         };
         self.node.handle(now, input);
@@ -193,6 +223,7 @@ impl<'a> Replay<'a> {
     /// Returns the outputs before the next input.
     fn outputs(&mut self, now: Instant) -> Result<Vec<(Output, Vec<u8>)>, RecordingError> {
         let mut outputs = Vec::new();
+        self.recorded.clear();
         loop {
             let mut behind = self.rest;
             match behind.record() {
@@ -203,8 +234,16 @@ impl<'a> Replay<'a> {
                     let same = (tally.count, tally.digest()) == (count, digest);
                     let more = left == Left::Nothing && self.poll(1, &mut outputs).count > 0;
                     if !same || more {
-                        return Err(RecordingError::Differs { at, now });
+                        if !self.may_differ {
+                            return Err(RecordingError::Differs { at, now });
+                        }
+                        self.differs_since.get_or_insert(now);
+                        self.poll(u32::MAX, &mut outputs);
                     }
+                }
+                Ok(Next::Record(Record::Change { change, member, evidence })) => {
+                    self.rest = behind;
+                    self.recorded.push(Event::Member { change, member, evidence });
                 }
                 Ok(Next::Cut(_)) => {
                     // The process died before it recorded the outputs, so there is nothing to

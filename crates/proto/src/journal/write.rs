@@ -1,6 +1,6 @@
 use super::frame::{Tally, append, append_raw};
 use super::{End, Left, MARK, Origin, Record, VERSION};
-use crate::{Input, Instant, Node, Output, Room};
+use crate::{Event, Input, Instant, Node, Output, Room};
 
 /// Encodes a recording. The driver takes the bytes and stores them in order.
 ///
@@ -53,6 +53,10 @@ impl Journal {
         }
         let (_, tally) = self.polled.get_or_insert_with(|| (room, Tally::default()));
         tally.add(output, body);
+        if let Output::Event(Event::Member { change, member, evidence }) = output {
+            let (change, member, evidence) = (*change, member.clone(), evidence.clone());
+            append(&mut self.bytes, &Record::Change { change, member, evidence });
+        }
     }
 
     /// Records that the node had no further outputs.

@@ -3,7 +3,7 @@
 use mingle_wire::memberlist::ViewNote;
 use mingle_wire::{Capabilities, Versions};
 
-use super::{Edition, Leaving, Node};
+use super::{Leaving, Node};
 use crate::members::{MemberKey, ReportedView};
 use crate::{Agreement, Counter, Gossip};
 
@@ -82,7 +82,7 @@ impl Node {
     pub(super) fn on_missing_view_note(&mut self, key: MemberKey) {
         // During joins, a member that has never reported may just not know this node yet.
         let has_reported = self.members.get(key).reported_view != ReportedView::Nothing;
-        if (has_reported || self.is_settled()) && self.edition >= Edition::V8 {
+        if has_reported || self.is_settled() {
             self.reconcile(key);
         }
     }
@@ -113,7 +113,7 @@ impl Node {
         let Some(suspicion) = self.suspicions.get(&key) else { return };
         let last_ack = self.members.get(key).last_ack_age(self.now);
         let has_responded = last_ack.is_some_and(|age| age < self.now.since(suspicion.started));
-        if has_responded && self.edition >= Edition::V8 && !self.is_resting() {
+        if has_responded && !self.is_resting() {
             self.reconcile(key);
         }
     }

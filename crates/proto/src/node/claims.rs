@@ -7,7 +7,7 @@ use std::time::Duration;
 use mingle_wire::{Alive, Dead, Incarnation, Message, State, Suspect};
 
 use super::corrections::is_from_subject;
-use super::{Edition, Leaving, Node};
+use super::{Leaving, Node};
 use crate::law::{Belief, Judgement, judge};
 use crate::members::MemberKey;
 use crate::suspicion::{Bounds, Suspicion};
@@ -508,7 +508,7 @@ impl Node {
             let dead = Dead { incarnation, node: member.name(), from: local.name() };
             // Receivers do not check a closed port. But this node may be on the small side of a
             // split, and its broadcast may arrive when that has healed.
-            let may_be_split = self.edition >= Edition::V8 && self.sees_outage();
+            let may_be_split = self.sees_outage();
             self.spread_at_once(Message::Dead(dead), port_closed && !may_be_split);
         }
     }
@@ -589,7 +589,7 @@ impl Node {
                 let evidence = self.evidence(key, incarnation, cause_of(state, from), via);
                 if port_closed {
                     self.closed_ports.note_ended(key);
-                } else if from == Self::WITHDRAWN && self.checks_concurrently() {
+                } else if from == Self::WITHDRAWN && self.has_observers() {
                     // A resting node ends connections without an ack, although its port is open.
                     self.closed_ports.forget_ended(key);
                 } else if state == State::Dead && self.is_limited(key) {
@@ -617,7 +617,7 @@ impl Node {
         let before = self.believe(key, state, incarnation);
         if before.is_live() {
             self.timers.set(Timer::Reap(key), self.now + self.config.reap_time);
-            if self.edition >= Edition::V5 && self.members.dead() > self.members.live_others() {
+            if self.members.dead() > self.members.live_others() {
                 // The cluster behind a load balancer or a name may have moved.
                 self.seeds.doubt_answers();
             }
@@ -745,7 +745,7 @@ impl Node {
 
     /// Returns whether a goodbye is sent together with the announcement of its member.
     pub(super) fn goodbye_includes_alive(&self) -> bool {
-        self.config.rules.goodbyes == Goodbyes::Receipted && self.edition >= Edition::V5
+        self.config.rules.goodbyes == Goodbyes::Receipted
     }
 
     fn queue_suspect(&mut self, key: MemberKey, incarnation: Incarnation, from: &str) {

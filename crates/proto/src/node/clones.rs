@@ -50,7 +50,7 @@ impl Node {
         let is_alike = |key: MemberKey| (key == MemberKey::LOCAL) == (of == MemberKey::LOCAL);
         let count = self.clones.0.keys().filter(|&&(key, _)| is_alike(key)).count();
         let (seen, known) = (self.now, self.clones.0.get(&(of, at)));
-        if self.checks_concurrently() && (known.is_some() || count < MAX_CLONES) {
+        if self.has_observers() && (known.is_some() || count < MAX_CLONES) {
             let checked = known.map_or(seen, |sighting| sighting.checked);
             self.clones.0.insert((of, at), Sighting { seen, checked, has_stopped: false });
         }

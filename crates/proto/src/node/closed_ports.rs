@@ -130,7 +130,7 @@ impl Node {
     fn lacks_confirmation(&self, key: MemberKey) -> bool {
         // Other accusers do not count: they may have ended, or may not have tried the port.
         let is_overdue = |it: &Suspicion| self.now.since(it.started) >= self.config.probe_timeout;
-        self.checks_concurrently()
+        self.has_observers()
             && !self.is_resting()
             && self.was_refused(key)
             && !self.is_limited(key)
@@ -173,7 +173,7 @@ impl Node {
 
     /// Pings a member that has never accepted a connection, to tell a firewall from a crash.
     fn on_path_refused(&mut self, key: MemberKey) {
-        if self.checks_concurrently()
+        if self.has_observers()
             && self.is_live(key)
             && !self.was_open(key)
             && let Some(seq) = self.inquire(key, Question::Firewall)
@@ -185,7 +185,7 @@ impl Node {
     /// Returns whether this node observes the member, and can expect its port to be open. In a
     /// changing cluster, a member often ends before its newest observers have connected to it.
     fn should_be_open(&mut self, key: MemberKey) -> bool {
-        if self.was_open(key) || !self.checks_concurrently() {
+        if self.was_open(key) || !self.has_observers() {
             return self.was_open(key);
         }
         self.find_observed();
@@ -206,7 +206,7 @@ impl Node {
 
     /// Handles a peer that accepted the connection for this purpose, and ended it without an ack.
     pub(super) fn on_no_ack(&mut self, purpose: Purpose) {
-        if self.checks_concurrently() {
+        if self.has_observers() {
             self.on_refused(purpose);
         }
     }
@@ -239,11 +239,7 @@ impl Node {
         }
         if !self.was_refused(key) {
             self.accept_refusal(key);
-            if self.checks_concurrently() {
-                self.start_survey(Some(key));
-            } else {
-                self.compare_ports(key);
-            }
+            self.start_survey(Some(key));
         }
         true
     }
@@ -296,7 +292,7 @@ impl Node {
         self.closed_ports.refusals.get(&key).is_some_and(|refusal| {
             refusal.is_ours
                 && refusal.others < MOST_OTHERS
-                && !(self.checks_concurrently() && self.suspects_firewall(key))
+                && !self.suspects_firewall(key)
                 && (!refusal.by.is_empty() || !self.has_other_observer(key))
         })
     }

@@ -8,7 +8,7 @@ use mingle_wire::{Alive, Dead, Message, State, Suspect, memberlist};
 use serde::{Deserialize, Serialize};
 
 use super::writing::Intent;
-use super::{Edition, Leaving, Node};
+use super::{Leaving, Node};
 use crate::law::Belief;
 use crate::members::MemberKey;
 use crate::{Beliefs, Counter, Instant, Profile, Via};
@@ -103,7 +103,7 @@ impl Node {
         let (mut received, mut claim) = (Vec::new(), Vec::new());
         Message::Alive(*alive).encode(&mut received);
         message.encode(&mut claim);
-        if claim.len() > received.len() && state != State::Alive && self.edition >= Edition::V5 {
+        if claim.len() > received.len() && state != State::Alive {
             // The names can make this too long. Without an accuser it always fits, and the
             // member refutes it just the same.
             claim.clear();

@@ -12,9 +12,9 @@ use std::net::SocketAddr;
 use mingle_wire::differences::{BUCKETS, Differences, MAX_DEAD, MAX_DEPTH, Ranges, Step};
 use mingle_wire::{PushPull, State, Versions};
 
+use super::Node;
 use super::exchanges::Purpose;
 use super::writing::Intent;
-use super::{Edition, Node};
 use crate::members::{MemberKey, Slot};
 use crate::{Content, Counter, ExchangeId, Hearsay};
 
@@ -80,9 +80,7 @@ impl Action {
 impl Node {
     /// Returns whether this node and one with these versions use differences and short pings.
     pub(super) fn is_brief_with(&self, theirs: Versions) -> bool {
-        self.edition >= Edition::V6
-            && theirs.dialect() >= Some(DIALECT)
-            && self.shares_views_with(theirs)
+        theirs.dialect() >= Some(DIALECT) && self.shares_views_with(theirs)
     }
 
     /// Begins to exchange views with a member, by their differences if it understands those.
@@ -147,7 +145,7 @@ impl Node {
         from: SocketAddr,
         view: &PushPull<'_>,
     ) {
-        match view.differences().filter(|_| self.edition >= Edition::V6 && !view.join) {
+        match view.differences().filter(|_| !view.join) {
             None => self.answer_view(exchange, from, view),
             Some(Ok(request)) => self.answer_step(exchange, from, view, request),
             Some(Err(reason)) => self.counters.refuse(reason),

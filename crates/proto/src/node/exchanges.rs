@@ -11,9 +11,9 @@ use mingle_wire::{
 };
 use serde::{Deserialize, Serialize};
 
+use super::Node;
 use super::differences::Excerpt;
 use super::writing::Intent;
-use super::{Edition, Node};
 use crate::law::{Belief, Judgement, judge};
 use crate::members::{MemberKey, Slot};
 use crate::{
@@ -146,8 +146,7 @@ impl Node {
 
     /// Returns whether a user message names another node as its recipient.
     fn names_another(&self, body: &[u8]) -> bool {
-        self.edition >= Edition::V5
-            && memberlist::parties(body).is_ok_and(|parties| self.is_for_another(parties.recipient))
+        memberlist::parties(body).is_ok_and(|parties| self.is_for_another(parties.recipient))
     }
 
     /// Answers a ping, unless it is for another name.
@@ -302,7 +301,7 @@ impl Node {
         for record in view.records().flatten() {
             let is_ourselves = self.members.find(record.alive.node) == Some(MemberKey::LOCAL);
             if !record.state.is_live() {
-                if !is_ourselves && others == Others::Nobody && self.edition >= Edition::V5 {
+                if !is_ourselves && others == Others::Nobody {
                     others = Others::Gone;
                 }
                 continue;
@@ -364,13 +363,11 @@ impl Node {
         let held = self.members.get(key).belief();
         let claim = Belief { incarnation, state: State::Suspect };
         let asked = self.config.rules.hearsay == Hearsay::Asked;
-        if asked && (held.state, state) == (State::Dead, State::Dead) && self.edition >= Edition::V5
-        {
+        if asked && (held.state, state) == (State::Dead, State::Dead) {
             // Both nodes consider it dead, only at different incarnations.
             return self.counters.count(Counter::ClaimsKnown);
         }
-        if asked && (held.state, state) == (State::Left, State::Dead) && self.edition >= Edition::V6
-        {
+        if asked && (held.state, state) == (State::Left, State::Dead) {
             // A suspicion at the higher incarnation would revive a member that is gone in both views.
             return self.counters.count(Counter::ClaimsKnown);
         }
@@ -464,7 +461,7 @@ impl Node {
     /// Fingerprints cover only live members, so nothing else would reveal that difference.
     fn old_goodbyes(&self, is_covered: impl Fn(&Slot) -> bool) -> Vec<MemberKey> {
         let left = self.members.gone().saturating_sub(self.members.dead());
-        if left == 0 || self.config.rules.goodbyes == Goodbyes::Sent || self.edition < Edition::V6 {
+        if left == 0 || self.config.rules.goodbyes == Goodbyes::Sent {
             return Vec::new();
         }
         let has_left = |(key, slot): &(MemberKey, &Slot)| {
@@ -488,7 +485,6 @@ impl Node {
         key != MemberKey::LOCAL
             && self.now.since(slot.since()) > self.config.gossip_to_the_dead_time
             && !Capabilities::of(slot.profile.versions()).mingle
-            && self.edition >= Edition::V5
     }
 
     /// Returns the dead and left members that this view lists as alive.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::writing::Intent;
-use super::{Edition, Leaving, Node};
+use super::{Leaving, Node};
 use crate::formulas;
 use crate::law::Belief;
 use crate::members::MemberKey;
@@ -82,7 +82,6 @@ impl Node {
     fn has_repairable_burst(&self) -> bool {
         self.broadcasts.len() - self.broadcasts.taken_count() > BURST
             && self.config.rules.gossip == Gossip::Adaptive
-            && self.edition >= Edition::V7
             && self.fingerprints_show_misses()
     }
 

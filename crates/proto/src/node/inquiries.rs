@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::exchanges::Purpose;
 use super::writing::Intent;
-use super::{Edition, Leaving, Node, opinions};
+use super::{Leaving, Node, opinions};
 use crate::members::{MemberKey, Slot};
 use crate::timers::Timer;
 use crate::{Cause, Counter, Instant, Profile, Via};
@@ -126,9 +126,6 @@ impl Node {
         let Some(seq) = self.inquire(key, Question::StillThere { claimed, incarnation, via })
         else {
             // The refusal is counted, and says nothing about the claim.
-            if self.edition < Edition::V5 {
-                self.conflict(key, alive, port);
-            }
             return;
         };
         // If the member stays silent, it loses its name to the new address. So try every path to
@@ -238,13 +235,11 @@ impl Node {
         // A member that may flap must not take the news of its death for a mere accusation.
         let may_rest =
             self.members.get(key).profile.versions().dialect() >= Some(opinions::DIALECT);
-        self.intents.push_back(
-            if state == State::Dead && may_rest && self.edition >= Edition::V6 {
-                Intent::Verdict { to: key, seq, incarnation }
-            } else {
-                Intent::Inquiry { to: key, seq, accused_at: Some(incarnation) }
-            },
-        );
+        self.intents.push_back(if state == State::Dead && may_rest {
+            Intent::Verdict { to: key, seq, incarnation }
+        } else {
+            Intent::Inquiry { to: key, seq, accused_at: Some(incarnation) }
+        });
         Some(seq)
     }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Edition, Leaving, Node};
+use super::{Leaving, Node};
 use crate::members::MemberKey;
 use crate::timers::Timer;
 use crate::{Counter, Gossip, Instant, Lateness};
@@ -56,7 +56,7 @@ impl Node {
     /// Returns whether this node has waited for a CPU within the length of the shortest suspicion.
     pub(super) fn was_late(&self) -> bool {
         self.delays.last.is_some_and(|at| self.now.since(at) <= self.suspicion_bounds().min)
-            && self.checks_concurrently()
+            && self.has_observers()
             && self.config.rules.lateness == Lateness::DoubtsItself
     }
 
@@ -65,7 +65,7 @@ impl Node {
     pub(super) fn is_starved(&self) -> bool {
         let window = || self.config.probe_interval.saturating_mul(STARVED_WITHIN);
         self.delays.long[2].is_some_and(|at| self.now.since(at) <= window())
-            && self.checks_concurrently()
+            && self.has_observers()
             && self.config.rules.lateness == Lateness::DoubtsItself
     }
 
@@ -73,9 +73,6 @@ impl Node {
     /// as that time does, so a node that is always late still finishes probes.
     fn tolerated_lag(&self) -> Duration {
         let interval = self.config.probe_interval;
-        if self.edition < Edition::V7 {
-            return interval;
-        }
         let probe_time = interval.saturating_mul(self.awareness.score() + 1);
         (probe_time / self.config.awareness_max_multiplier).max(interval / 4)
     }
@@ -87,10 +84,8 @@ impl Node {
             self.counters.count(Counter::ProbesVoided);
             self.timers.cancel(Timer::ProbeTimeout);
             self.timers.cancel(Timer::ProbeDeadline);
-            if self.edition >= Edition::V7 {
-                // Regular delays could otherwise hit the same member in each round.
-                self.probe_again = Some(probe.target);
-            }
+            // Regular delays could otherwise hit the same member in each round.
+            self.probe_again = Some(probe.target);
         }
         self.worsen_health(1);
         self.pause_surveys();
@@ -111,7 +106,7 @@ impl Node {
     /// Returns whether answers have been late so often that a missing one probably says nothing about
     /// its sender. Anything that only makes claims faster would then make them slower.
     pub(super) fn is_overloaded(&self) -> bool {
-        self.awareness.score() >= OVERLOADED && self.edition >= Edition::V7
+        self.awareness.score() >= OVERLOADED
     }
 
     /// Returns the time until the next round of gossip. Fewer and fuller packets leave CPU time for
@@ -130,6 +125,5 @@ impl Node {
         self.now.since(self.next_gossip) > (self.config.gossip_interval / 4).max(MIN_LAG)
             && self.config.rules.gossip == Gossip::Adaptive
             && self.leaving == Leaving::No
-            && self.edition >= Edition::V7
     }
 }

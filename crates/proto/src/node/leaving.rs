@@ -10,10 +10,10 @@ use std::sync::Arc;
 use mingle_wire::{Alive, Dead, Message, NodeState, PushPull, State};
 use serde::{Deserialize, Serialize};
 
+use super::Node;
 use super::exchanges::Purpose;
 use super::inquiries::NameConflict;
 use super::writing::Intent;
-use super::{Edition, Node};
 use crate::law::Belief;
 use crate::members::{MemberKey, Slot};
 use crate::timers::Timer;
@@ -125,10 +125,8 @@ impl Node {
                 let evidence = self.evidence(key, incarnation, Cause::Forced, Via::Own);
                 self.declare(key, State::Left, incarnation, name, evidence);
                 // A member that gossip misses would wait for its next push/pull.
-                if self.edition >= Edition::V9 {
-                    let goodbye = Dead { incarnation, node: name, from: name };
-                    self.spread_at_once(Message::Dead(goodbye), false);
-                }
+                let goodbye = Dead { incarnation, node: name, from: name };
+                self.spread_at_once(Message::Dead(goodbye), false);
                 Ok(Done::ForcedOut)
             }
             Some((_, Belief { state: State::Alive | State::Suspect, .. })) | None => {
@@ -148,7 +146,7 @@ impl Node {
         let asked = &goodbye.asked;
         let pass = |key: MemberKey, slot: &Slot| slot.state.is_live() && !asked.contains(&key);
         self.members.pick(&mut self.rng, missing, pass, &mut chosen);
-        if asked.is_empty() && self.checks_concurrently() {
+        if asked.is_empty() && self.has_observers() {
             // The observers would take the closed port for a crash, sooner than busy gossip arrives.
             let observers = self.other_observers(MemberKey::LOCAL);
             chosen.retain(|key| !observers.contains(key));
@@ -176,7 +174,7 @@ impl Node {
     /// Handles the view that confirms a goodbye on a stream. Another node may have taken over the
     /// address of the member that was asked, so the name comes from the view.
     pub(super) fn on_goodbye_view(&mut self, asked: MemberKey, view: &PushPull<'_>) {
-        if self.edition < Edition::V8 || !self.members.contains(asked) {
+        if !self.members.contains(asked) {
             return self.on_goodbye_confirmed(asked);
         }
         let address = self.members.get(asked).profile.address();
@@ -218,11 +216,9 @@ impl Node {
         self.timers.set(Timer::Leave, end);
         let mut chosen = std::mem::take(&mut self.scratch.chosen);
         // This node would respond in the place of a former owner of its own address.
-        let own = (self.edition >= Edition::V8)
-            .then(|| self.members.local().profile.address().socket_addr());
-        let pass = |_, slot: &Slot| {
-            slot.state.is_live() && Some(slot.profile.address().socket_addr()) != own
-        };
+        let own = self.members.local().profile.address().socket_addr();
+        let pass =
+            |_, slot: &Slot| slot.state.is_live() && slot.profile.address().socket_addr() != own;
         self.members.pick(&mut self.rng, 1, pass, &mut chosen);
         if let Some(&with) = chosen.first()
             && let Some(exchange) = self.open(Purpose::Goodbye { with })

@@ -207,34 +207,10 @@ pub struct Node {
     /// Always empty when a checkpoint is taken.
     #[serde(skip)]
     intents: VecDeque<Intent>,
-    #[serde(skip)]
-    edition: Edition,
     view_version: u64,
     counters: Counters,
     #[serde(skip)]
     scratch: Scratch,
-}
-
-/// The version of the recording format, which selects the behaviour of the node. A recording
-/// replays only if the node decides as it did when it was recorded.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Edition {
-    /// Mingle 0.1.0. All known members count towards the cluster size, a goodbye is sent without
-    /// the announcement of its member, and large views are merged at once.
-    V4,
-    /// Mingle 0.2.0. Views are whole and have no old goodbyes, and pings have no short form.
-    V5,
-    /// Mingle 0.3.0. Only a delay of a whole probe interval has an effect, and a new node gossips
-    /// about the members of its first view, unless they are thousands.
-    V6,
-    /// Mingle 0.4.0. A node merges with any node that it finds at the address of a member.
-    V7,
-    /// Mingle 0.5.0. The origin of a broadcast accepts a part that a relay has not covered, and a
-    /// view that lists a suspect as dead has no effect.
-    V8,
-    /// The current version.
-    #[default]
-    V9,
 }
 
 /// Buffers that are reused to save allocations.
@@ -315,7 +291,6 @@ impl Node {
             receipts: Receipts::default(),
             horizons: BTreeMap::new(),
             intents: VecDeque::new(),
-            edition: Edition::default(),
             view_version: 0,
             counters: Counters::default(),
             scratch: Scratch::default(),
@@ -424,14 +399,11 @@ impl Node {
     fn advance(&mut self, now: Instant) {
         self.now = self.now.max(now);
         self.forget_reported_receivers();
-        if self.edition >= Edition::V5 {
-            self.members.expire_recent(self.now, self.config.gossip_to_the_dead_time);
-        }
+        self.members.expire_recent(self.now, self.config.gossip_to_the_dead_time);
     }
 
-    /// Continues from a checkpoint with the behaviour of this edition.
-    pub(crate) fn resume(&mut self, edition: Edition) {
-        self.edition = edition;
+    /// Derives the state that a checkpoint leaves out.
+    pub(crate) fn resume(&mut self) {
         self.members.count_all();
         self.advance(self.now);
     }

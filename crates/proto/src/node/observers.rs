@@ -11,8 +11,8 @@ use mingle_wire::native::{Doubt, Native};
 use mingle_wire::{Incarnation, Message, State, Suspect, memberlist};
 use serde::{Deserialize, Serialize};
 
+use super::Node;
 use super::writing::Intent;
-use super::{Edition, Node};
 use crate::members::{MemberKey, Walk};
 use crate::suspicion::Suspicion;
 use crate::{Counter, Via};
@@ -55,11 +55,6 @@ impl Observing {
 impl Node {
     pub(super) fn has_observers(&self) -> bool {
         self.config.has_observers()
-    }
-
-    /// Returns whether the node runs surveys, and checks the ports of clones and of reused addresses.
-    pub(super) fn checks_concurrently(&self) -> bool {
-        self.has_observers() && self.edition >= Edition::V8
     }
 
     /// Counts a probe tick, and returns the time until the next one. The probes of watched members

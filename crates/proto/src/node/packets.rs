@@ -3,13 +3,13 @@
 use std::net::SocketAddr;
 
 use mingle_wire::{
-    Ack, Address, DecodeError, IndirectPing, Message, Nack, Ping, SECOND_DIALECT, SeqNo, Source,
-    State, memberlist,
+    Ack, Address, IndirectPing, Message, Nack, Ping, SECOND_DIALECT, SeqNo, Source, State,
+    memberlist,
 };
 use serde::{Deserialize, Serialize};
 
+use super::Node;
 use super::writing::{Form, Intent};
-use super::{Edition, Node};
 use crate::members::hash_of;
 use crate::timers::Timer;
 use crate::{Counter, Event, ExtraCounter, Instant, Nacks, Via};
@@ -45,10 +45,6 @@ impl Node {
                 continue;
             }
             let form = if part.is_ok_and(memberlist::is_short) { Form::Short } else { Form::Long };
-            if form == Form::Short && self.edition < Edition::V6 {
-                self.counters.refuse(DecodeError::UnsupportedType);
-                continue;
-            }
             match part.and_then(memberlist::decode_message) {
                 Ok(message) if !may_introduce && self.introduces(&message) => {
                     self.counters.count_extra(ExtraCounter::Misaddressed);

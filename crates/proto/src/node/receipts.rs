@@ -9,8 +9,8 @@ use mingle_wire::messaging::Publication;
 use mingle_wire::{Receivers, Versions};
 use serde::{Deserialize, Serialize};
 
+use super::Node;
 use super::spreading::Requester;
-use super::{Edition, Node};
 use crate::RequestId;
 
 /// The version of the second dialect that has the checksum.
@@ -60,8 +60,6 @@ impl Node {
     /// name of its requester, so all members that can be the requester must understand the checksum.
     pub(super) fn reports_receivers(&self, payload: &[u8]) -> bool {
         let is_older = |versions: Versions| matches!(versions.dialect(), Some(1..DIALECT));
-        self.edition >= Edition::V8
-            && Publication::of_broadcast(payload).is_some()
-            && !self.members.stated().alive().any(is_older)
+        Publication::of_broadcast(payload).is_some() && !self.members.stated().alive().any(is_older)
     }
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use super::exchanges::Purpose;
 use super::writing::Intent;
-use super::{Edition, Leaving, Node};
+use super::{Leaving, Node};
 use crate::members::MemberKey;
 use crate::timers::Timer;
 use crate::{Counter, Done, Event, Missing, Reconnects, RequestError, SeedKind, Sought};
@@ -46,9 +46,7 @@ impl Node {
     /// Returns whether any live member has this address. The last member that was announced there
     /// need not be the present one, because claims arrive in any order.
     fn is_occupied(&self, address: SocketAddr) -> bool {
-        self.edition >= Edition::V8
-            && (self.is_live_at(MemberKey::LOCAL, address)
-                || self.members.find_live_at(address).is_some())
+        self.is_live_at(MemberKey::LOCAL, address) || self.members.find_live_at(address).is_some()
     }
 
     fn is_live_at(&self, key: MemberKey, address: SocketAddr) -> bool {
@@ -60,7 +58,7 @@ impl Node {
 
     pub(super) fn add_seed(&mut self, address: SocketAddr, kind: SeedKind) {
         let address = SocketAddr::new(address.ip().to_canonical(), address.port());
-        let was_remembered = self.edition >= Edition::V8 && self.seeds.is_remembered(address);
+        let was_remembered = self.seeds.is_remembered(address);
         let is_new =
             kind == SeedKind::Configured && (was_remembered || !self.seeds.contains(address));
         if !self.seeds.add(address, kind) {
@@ -71,12 +69,12 @@ impl Node {
             self.seeds.note_ourselves(address);
         } else if let Some(key) = self.members.find_live_at(address) {
             self.seeds.note_member(address, key);
-        } else if is_new && self.edition >= Edition::V5 {
+        } else if is_new {
             // Members that have long been missing may be there, so do not wait for the pause to
             // end.
             self.timers.cancel(Timer::Reconnect);
             self.start_reconnecting();
-            if self.edition >= Edition::V8 && self.timers.deadline(Timer::Reconnect).is_some() {
+            if self.timers.deadline(Timer::Reconnect).is_some() {
                 self.seeds.note_untried(address);
                 self.timers.set(Timer::Reconnect, self.now);
             }
@@ -137,7 +135,6 @@ impl Node {
             return self.timers.set(Timer::Reconnect, self.now + self.config.gossip_interval);
         }
         let is_first = self.is_first_attempt();
-        let seeds_first = is_first && self.edition >= Edition::V5;
         let mut at = self.after_reconnect_pause();
         if is_first && !self.remembered.is_empty() {
             at = at.min(self.now + FIRST_ATTEMPT);
@@ -154,10 +151,10 @@ impl Node {
             self.ping_remembered();
         }
         // This comes first, because a random pick may spend an attempt on an address that has one.
-        if others == 0 && !is_first && self.edition >= Edition::V6 {
+        if others == 0 && !is_first {
             self.try_more_remembered();
         }
-        if let Some((to, sought)) = self.pick_missing(seeds_first) {
+        if let Some((to, sought)) = self.pick_missing(is_first) {
             self.reconnect(to, sought);
         }
     }
@@ -220,9 +217,7 @@ impl Node {
                     let key = self.members.pick_dead(&mut self.rng);
                     let to = key.map(|key| self.members.get(key).profile.address().socket_addr());
                     // If another member has taken over the address, the failed one is not there.
-                    to.filter(|&to| {
-                        self.edition < Edition::V8 || self.members.find_live_at(to).is_none()
-                    })
+                    to.filter(|&to| self.members.find_live_at(to).is_none())
                 }
             };
             to.map(|to| (to, sought))
@@ -237,7 +232,7 @@ impl Node {
     /// Returns the number of open attempts that share their limit with one of this kind.
     fn attempts_beside(&self, sought: Sought) -> usize {
         // Remembered members that are silent must not keep the node from its seeds.
-        let share = |sought| self.edition >= Edition::V6 && sought == Sought::Remembered;
+        let share = |sought| sought == Sought::Remembered;
         let is_attempt = |purpose: &&Purpose| matches!(purpose, Purpose::Reconnect { sought: other, .. } if share(*other) == share(sought));
         self.exchanges.values().filter(is_attempt).count()
     }
@@ -258,9 +253,7 @@ impl Node {
 
     /// Sets the timer that checks a seed again after its last answer has become too old.
     fn schedule_seed_check(&mut self) {
-        if self.edition >= Edition::V5
-            && let Some(expiry) = self.seeds.next_expiry(self.now)
-        {
+        if let Some(expiry) = self.seeds.next_expiry(self.now) {
             self.timers.set(Timer::Seeds, expiry);
         }
     }
@@ -283,7 +276,7 @@ impl Node {
                 self.counters.count(Counter::ReconnectsAnswered);
                 self.seeds.note_answer(to, self.now);
             }
-            Err(RequestError::Ourselves { .. }) if to != ours && self.edition >= Edition::V5 => {
+            Err(RequestError::Ourselves { .. }) if to != ours => {
                 // A load balancer led back to this node, and may choose another one next time.
                 self.seeds.note_detour(to, self.now);
             }

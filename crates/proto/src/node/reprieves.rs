@@ -52,7 +52,7 @@ impl Node {
     pub(super) fn has_slow_members(&self) -> bool {
         let memory = || self.suspicion_bounds().min.saturating_mul(MEMORY);
         self.reprieves.late[1].is_some_and(|(_, at)| self.now.since(at) <= memory())
-            && self.checks_concurrently()
+            && self.has_observers()
             && self.config.rules.lateness == Lateness::DoubtsItself
     }
 

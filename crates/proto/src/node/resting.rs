@@ -11,7 +11,7 @@ use mingle_wire::{Dead, Incarnation, Message, State};
 use serde::{Deserialize, Serialize};
 
 use super::writing::Intent;
-use super::{Edition, Leaving, Node};
+use super::{Leaving, Node};
 use crate::broadcasts::Broadcasts;
 use crate::law::Belief;
 use crate::members::MemberKey;
@@ -141,7 +141,7 @@ impl Node {
         let known = resting.is_repeated.then_some(resting.witness);
         let witness = known.or_else(|| self.pick_witnesses(1).pop());
         let asked = witness.map(|witness| self.ask_opinion(witness));
-        if let Some(to) = witness.filter(|_| self.edition >= Edition::V7) {
+        if let Some(to) = witness {
             self.repeat_withdrawal(to);
         }
         let (now, interval) = (self.now, self.config.probe_interval);

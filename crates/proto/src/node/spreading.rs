@@ -15,7 +15,7 @@ use mingle_wire::{DecodeError, Receivers};
 use serde::{Deserialize, Serialize};
 
 use super::writing::Intent;
-use super::{Edition, Leaving, Node, forgetting};
+use super::{Leaving, Node, forgetting};
 use crate::hash_ring::{HashRing, Share};
 use crate::members::{MemberKey, Slot};
 use crate::rng::Rng;
@@ -193,9 +193,7 @@ impl Node {
                 self.on_through(ticket, reached, Receivers::read(body));
             }
             Ok(Native::Doubt(doubt)) => self.on_doubt(from, &doubt),
-            Err(DecodeError::UnsupportedType) if self.edition >= Edition::V6 => {
-                self.on_opinion(from, body);
-            }
+            Err(DecodeError::UnsupportedType) => self.on_opinion(from, body),
             Err(reason) => self.counters.refuse(reason),
         }
     }
@@ -238,8 +236,7 @@ impl Node {
 
     /// Returns `false` for a broadcast that is so late that the application may have had it before.
     fn is_timely(&mut self, origin: &str, number: u64) -> bool {
-        let key = self.members.find(origin).filter(|_| self.edition >= Edition::V9);
-        key.is_none_or(|key| {
+        self.members.find(origin).is_none_or(|key| {
             self.horizons.entry(key).or_insert(Horizon::new(self.now)).admit(number, self.now)
         })
     }
@@ -324,7 +321,6 @@ impl Node {
         if reached < assignment.count
             && matches!(requester, Requester::Local(_))
             && Publication::of_broadcast(&assignment.broadcast.payload).is_none()
-            && self.edition >= Edition::V9
         {
             let relay = self.receiver_of(assignment.to, assignment.part);
             self.distribute(requester, assignment.part, relay);
@@ -367,9 +363,7 @@ impl Node {
     /// another key, and would be reached and counted twice.
     fn receiver_of(&self, key: MemberKey, part: Part) -> Option<MemberKey> {
         let is_first = |slot: &Slot| slot.place() == part.first;
-        if self.edition < Edition::V6
-            || self.members.contains(key) && is_first(self.members.get(key))
-        {
+        if self.members.contains(key) && is_first(self.members.get(key)) {
             return Some(key);
         }
         self.members.entries().find(|(_, slot)| is_first(slot)).map(|(key, _)| key)

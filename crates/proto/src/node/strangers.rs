@@ -10,9 +10,9 @@ use std::sync::Arc;
 use mingle_wire::native::Part;
 use mingle_wire::{Alive, Dead, Message, PushPull, State, Versions};
 
+use super::Node;
 use super::exchanges::Purpose;
 use super::writing::Intent;
-use super::{Edition, Node};
 use crate::members::MemberKey;
 use crate::{Content, ExchangeId, ExtraCounter, Names, RequestError, Sought};
 
@@ -33,7 +33,7 @@ impl RequestError {
 
 impl Node {
     pub(super) fn checks_recipients(&self) -> bool {
-        self.edition >= Edition::V8 && self.config.rules.names == Names::Challenged
+        self.config.rules.names == Names::Challenged
     }
 
     /// Returns whether packets for a member with these versions are marked with their recipient.
@@ -76,7 +76,7 @@ impl Node {
     /// Returns whether a part of a broadcast was given to another member. In all versions, a part
     /// begins at the position of its receiver.
     pub(super) fn is_part_of_another(&self, part: Part) -> bool {
-        self.edition >= Edition::V8 && part.first != self.members.local().place()
+        part.first != self.members.local().place()
     }
 
     /// Returns the name for the head of a view that we send on this exchange, or `None` if any node

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use mingle_wire::{Dead, Incarnation, SeqNo, State};
 use serde::{Deserialize, Serialize};
 
+use super::Node;
 use super::writing::Intent;
-use super::{Edition, Node};
 use crate::law::{Belief, Judgement, judge};
 use crate::members::MemberKey;
 use crate::suspicion::Suspicion;
@@ -38,10 +38,9 @@ impl Node {
         // After a split, an accusation and its verdict arrive together.
         let is_new = |it: &Suspicion| self.now.since(it.started) < self.config.probe_timeout;
         (self.members.get(key).state == State::Alive
-            || self.checks_concurrently() && self.suspicions.get(&key).is_some_and(is_new))
+            || self.has_observers() && self.suspicions.get(&key).is_some_and(is_new))
             && dead.from != Self::WITHDRAWN
             && self.config.rules.hearsay == Hearsay::Asked
-            && self.edition >= Edition::V6
     }
 
     /// Returns whether a view that lists this suspect as dead shows a verdict that gossip has not
@@ -50,7 +49,6 @@ impl Node {
         let is_old = |it: &Suspicion| self.now.since(it.started) > self.config.probe_interval;
         self.suspicions.get(&key).is_some_and(is_old)
             && self.members.get(key).incarnation == incarnation
-            && self.edition >= Edition::V9
     }
 
     /// Pings the member, with an accusation that it can refute.

@@ -161,7 +161,7 @@ impl Node {
     }
 
     fn may_survey(&self) -> bool {
-        self.checks_concurrently() && self.leaving == Leaving::No && !self.is_resting()
+        self.has_observers() && self.leaving == Leaving::No && !self.is_resting()
     }
 
     fn survey_all(&mut self, scope: Scope) {

@@ -8,9 +8,9 @@ use mingle_wire::memberlist::Records;
 use mingle_wire::{DecodeError, Incarnation, NodeState, PushPull};
 use serde::{Deserialize, Serialize};
 
+use super::Node;
 use super::exchanges::{Others, Purpose};
 use super::joining::PER_PACKET;
-use super::{Edition, Node};
 use crate::timers::Timer;
 use crate::{Counter, Done, Event, ExchangeId, Gossip, RequestError, Via};
 
@@ -96,7 +96,7 @@ impl Node {
             }
             return;
         }
-        let in_pieces = view.nodes > PIECE_RECORDS && self.edition >= Edition::V5;
+        let in_pieces = view.nodes > PIECE_RECORDS;
         if in_pieces && self.views.len() < MAX_VIEWS {
             let (records, user_state) = (view.to_records(), view.user_state.to_vec());
             let join = view.join;
@@ -107,8 +107,7 @@ impl Node {
         // Gossip about a few members is cheap, and tells other clusters that this node joins too.
         let is_first = own.is_some_and(OwnExchange::is_first)
             && view.nodes as usize > PER_PACKET
-            && self.config.rules.gossip == Gossip::Adaptive
-            && self.edition >= Edition::V7;
+            && self.config.rules.gossip == Gossip::Adaptive;
         let mut live = 0;
         for record in view.records() {
             live += self.merge_record(from, record, is_first);
@@ -120,7 +119,7 @@ impl Node {
     /// Merges the next piece of the first queued view.
     pub(super) fn merge_piece(&mut self) {
         let Some(mut view) = self.views.pop_front() else { return };
-        let is_first = self.edition >= Edition::V6 && view.own.is_some_and(OwnExchange::is_first);
+        let is_first = view.own.is_some_and(OwnExchange::is_first);
         let mut is_over = false;
         for _ in 0..PIECE_RECORDS {
             let Some(record) = view.records.next_record() else {
@@ -171,7 +170,7 @@ impl Node {
     fn emit_user_state(&mut self, from: SocketAddr, join: bool, state: Vec<u8>) {
         if !state.is_empty() {
             // Nodes send Serf's state only while its agents are members, and those prevent skipping.
-            self.user_states |= self.edition < Edition::V6 || !state.starts_with(SERF_STATE);
+            self.user_states |= !state.starts_with(SERF_STATE);
             self.emit(Event::UserState { from, join, state });
         }
     }

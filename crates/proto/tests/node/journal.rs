@@ -3,8 +3,8 @@
 use crate::replay::{ROOM, drive_recording, line, node};
 use crate::world::address;
 use mingle_proto::{
-    Advance, Begin, End, Ending, Input, Instant, Journal, Node, Origin, RecordingError, Room,
-    Segment, SendFailure,
+    Advance, Begin, End, Ending, Event, Input, Instant, Journal, Node, Origin, Output,
+    RecordingError, Room, Segment, SendFailure,
 };
 
 fn origin(number: u32, begin: Begin, now: Instant) -> Origin {
@@ -175,31 +175,43 @@ fn several_inputs_before_a_poll_replay_exactly() {
     assert_eq!(after, node.checkpoint());
 }
 
-/// In this recording an agent sees two members fail, one minute apart, and then leaves. Unlike
-/// today, mingle 0.1.0 still counted the first one in the size of the cluster, and did not announce
-/// itself before leaving.
 #[test]
-fn a_recording_of_mingle_0_1_0_replays_with_its_old_behaviour() {
-    let recorded = include_bytes!("../../vectors/recording-of-0.1.0.mgl");
-    let (lines, _, ending) = replay(recorded).unwrap();
-    assert_eq!(ending, Ending::Whole(End::Stopped));
-    assert!(lines.iter().any(|line| line.contains("SuspicionExpired")));
-    let mut of_today = recorded.to_vec();
-    of_today[4] = 5;
-    assert!(matches!(replay(&of_today), Err(RecordingError::Differs { .. })));
+fn a_recording_stores_each_change_of_a_member() {
+    let ([first, _], ..) = recorded();
+    let (mut replay, mut changes) = (Segment::read(&first).unwrap().replay().unwrap(), 0);
+    while let Advance::Step(step) = replay.advance().unwrap() {
+        let decided = step.outputs.into_iter().filter_map(|(output, _)| match output {
+            Output::Event(event @ Event::Member { .. }) => Some(event),
+            _ => None,
+        });
+        let decided: Vec<_> = decided.collect();
+        assert_eq!(replay.recorded_events(), decided);
+        changes += decided.len();
+    }
+    assert!(changes > 0);
 }
 
-/// Each of these recordings is from one of four released agents that were killed, paused and
-/// partitioned at random.
+/// These agents saw members fail. Each release decided something differently from today.
 #[test]
-fn recordings_of_later_releases_replay_with_their_old_behaviour() {
-    let recordings: [(&str, &[u8]); 3] = [
+fn recordings_of_earlier_releases_replay_to_their_end_and_say_where_decisions_differ() {
+    let recordings: [(&str, &[u8]); 4] = [
+        ("0.1.0", include_bytes!("../../vectors/recording-of-0.1.0.mgl")),
         ("0.2.0", include_bytes!("../../vectors/recording-of-0.2.0.mgl")),
         ("0.3.0", include_bytes!("../../vectors/recording-of-0.3.0.mgl")),
         ("0.4.0", include_bytes!("../../vectors/recording-of-0.4.0.mgl")),
     ];
     for (release, recorded) in recordings {
-        let (lines, ..) = replay(recorded).unwrap_or_else(|error| panic!("{release}: {error}"));
-        assert!(lines.iter().any(|line| line.contains("SuspicionExpired")), "{release}");
+        let segment = Segment::read(recorded).unwrap();
+        assert_eq!(segment.earlier_release(), Some(release));
+        let mut replay = segment.replay().unwrap();
+        let end = loop {
+            match replay.advance().unwrap() {
+                Advance::Step(_) => {}
+                Advance::Ended(Ending::Whole(_)) => break recorded.len(),
+                Advance::Ended(Ending::Cut { at }) => break at,
+            }
+        };
+        assert_eq!(end, recorded.len(), "{release}");
+        assert!(replay.differs_since().is_some(), "{release}");
     }
 }

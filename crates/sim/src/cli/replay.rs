@@ -160,6 +160,13 @@ impl<'a> Show<'a> {
                 file.path.display()
             )),
         }
+        if let Some((release, since)) = Recordings::first_difference(file) {
+            self.note(&format!(
+                "{}: from {} on, the decisions shown differ from those of the agent; mingle-sim {release} reproduces them",
+                file.path.display(),
+                spell(since)
+            ));
+        }
     }
 
     fn file_end(&mut self, file: &RecordedFile, ending: Ending) {

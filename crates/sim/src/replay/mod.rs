@@ -189,12 +189,25 @@ impl Recordings {
         &self.empty
     }
 
+    /// Returns the earlier release that wrote this file, and the time from which this program decides
+    /// differently, in nanoseconds since 1970. `None` if there is no such time before the end of the
+    /// file, or before an error that [`Recordings::replay`] reports.
+    #[must_use]
+    pub fn first_difference(file: &RecordedFile) -> Option<(&'static str, u64)> {
+        let bytes = read(&file.path).ok()?;
+        let segment = Segment::read(&bytes).ok()?;
+        let (release, mut replay) = (segment.earlier_release()?, segment.replay().ok()?);
+        while replay.differs_since().is_none() && matches!(replay.advance(), Ok(Advance::Step(_))) {
+        }
+        Some((release, file.unix_nanos(replay.differs_since()?)))
+    }
+
     /// Replays all files and passes every moment to `visit`, which can stop the replay.
     ///
     /// # Errors
     ///
     /// Fails if a recording is damaged, is cut off although the next file continues it, or comes
-    /// from a version that decides differently.
+    /// from another build of this release that decides differently.
     pub fn replay(
         &self,
         mut visit: impl FnMut(Moment<'_>) -> ControlFlow<()>,
@@ -233,8 +246,8 @@ fn replay_file(
             Advance::Ended(ending) => {
                 let node = replay.node();
                 let checkpoint = match ending {
-                    Ending::Whole(_) => node.checkpoint(),
-                    Ending::Cut { .. } => Vec::new(),
+                    Ending::Whole(_) if segment.earlier_release().is_none() => node.checkpoint(),
+                    Ending::Whole(_) | Ending::Cut { .. } => Vec::new(),
                 };
                 let went_on = visit(Moment::End { file, ending, node }).is_continue();
                 return Ok(went_on.then(|| Before { file: file.clone(), ending, checkpoint }));
@@ -260,11 +273,11 @@ impl Before {
             return Ok(Link::Gap);
         }
         let (path, next) = (self.file.path.clone(), file.path.clone());
+        // The checkpoints of an earlier release have another format, and follow from other rules.
+        let fits = segment.earlier_release().is_some() || self.checkpoint == segment.checkpoint();
         match self.ending {
             Ending::Cut { at } => Err(ReplayError::CutShort { path, at, next }),
-            Ending::Whole(End::Continued) if self.checkpoint == segment.checkpoint() => {
-                Ok(Link::Continued)
-            }
+            Ending::Whole(End::Continued) if fits => Ok(Link::Continued),
             Ending::Whole(End::Continued | End::Stopped) => {
                 Err(ReplayError::Apart { path: next, before: path })
             }
