@@ -46,6 +46,7 @@ impl Node {
             state.extend(postcard::to_stdvec(&(
                 &self.remembered,
                 &self.receipts,
+                &self.late_refutations,
                 &self.reprieves,
                 &self.delays,
             ))?);
@@ -70,8 +71,16 @@ impl Node {
             (node.neighbours, rest) = postcard::take_from_bytes(rest)?;
         }
         if version >= 8 {
-            ((node.remembered, node.receipts, node.reprieves, node.delays), rest) =
-                postcard::take_from_bytes(rest)?;
+            (
+                (
+                    node.remembered,
+                    node.receipts,
+                    node.late_refutations,
+                    node.reprieves,
+                    node.delays,
+                ),
+                rest,
+            ) = postcard::take_from_bytes(rest)?;
             ((node.surveys, node.clones, node.closed_ports.firewalled), rest) =
                 postcard::take_from_bytes(rest)?;
         }

@@ -19,6 +19,7 @@ mod broadcasts;
 mod checkpoint;
 mod config;
 mod counters;
+mod detector;
 mod duplicate_filter;
 mod evidence;
 mod explain;

@@ -524,7 +524,7 @@ impl Node {
 
     fn end_suspicion(&mut self, key: MemberKey) {
         if let Some(suspicion) = self.suspicions.remove(&key) {
-            self.reprieves.forget(key);
+            self.reprieves.remove(&key);
             self.forget_silence(key);
             self.timers.cancel(Timer::Suspicion(key));
             if let Some((_, seq)) = suspicion.asked {

@@ -3,28 +3,18 @@
 
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use mingle_wire::Incarnation;
 
 use super::{Leaving, Node};
+use crate::detector::Load;
 use crate::members::MemberKey;
 use crate::timers::Timer;
-use crate::{Counter, Gossip, Instant, Lateness};
+use crate::{Counter, Gossip, Lateness};
 
 /// Shorter delays are the normal inaccuracy of timers.
 const MIN_LAG: Duration = Duration::from_millis(20);
 /// The health score from which a node counts as overloaded. One pause or one lost answer gives less.
 const OVERLOADED: u32 = 3;
-/// A node is starved if its last three delays fall within this many probe intervals.
-const STARVED_WITHIN: u32 = 20;
-
-/// The times at which our timers were late.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Delays {
-    /// The last delays above a quarter of the probe interval, the latest first.
-    long: [Option<Instant>; 3],
-    /// The last delay above a tenth of the probe interval.
-    last: Option<Instant>,
-}
 
 impl Node {
     /// Records how late our timers fired. A long pause counts against our own health.
@@ -44,29 +34,33 @@ impl Node {
         if self.config.rules.lateness == Lateness::DoubtsItself && lag > self.tolerated_lag() {
             self.compensate_for_pause(lag);
         }
-        if lag > self.config.probe_interval / 4 {
-            let [latest, earlier, _] = self.delays.long;
-            self.delays.long = [Some(self.now), latest, earlier];
-        }
-        if lag > self.config.probe_interval / 10 {
-            self.delays.last = Some(self.now);
-        }
+        self.delays.note(lag, self.now, &self.config);
     }
 
-    /// Returns whether this node has waited for a CPU within the length of the shortest suspicion.
-    pub(super) fn was_late(&self) -> bool {
-        self.delays.last.is_some_and(|at| self.now.since(at) <= self.suspicion_bounds().min)
-            && self.has_observers()
-            && self.config.rules.lateness == Lateness::DoubtsItself
+    /// Notes that a member has announced itself, before that ends its suspicion.
+    pub(super) fn note_refutation(&mut self, key: MemberKey, claimed: Incarnation) {
+        let Some(suspicion) = self.suspicions.get(&key) else { return };
+        let steps = claimed.get().saturating_sub(self.members.get(key).incarnation.get());
+        let after = self.now.since(suspicion.started);
+        self.late_refutations.note(key, (after, steps), self.now, &self.config);
+    }
+
+    pub(super) fn load(&self) -> Load {
+        let (signs, shortest) =
+            ((&self.delays, &self.late_refutations), || self.suspicion_bounds().min);
+        Load::assess(signs, self.members.live(), shortest, &self.config)
+    }
+
+    /// Returns whether several members have recently been silent for a while, although they were alive.
+    pub(super) fn has_slow_members(&self) -> bool {
+        self.load().of_others >= Some(self.now)
     }
 
     /// Returns whether this node keeps waiting for a CPU. Members often share the cause, so a
     /// response that misses its timeout is then probably late, and not lost.
-    pub(super) fn is_starved(&self) -> bool {
-        let window = || self.config.probe_interval.saturating_mul(STARVED_WITHIN);
-        self.delays.long[2].is_some_and(|at| self.now.since(at) <= window())
-            && self.has_observers()
-            && self.config.rules.lateness == Lateness::DoubtsItself
+    #[must_use]
+    pub fn is_starved(&self) -> bool {
+        self.delays.starved_until(&self.config) >= Some(self.now)
     }
 
     /// Returns the longest delay that leaves a probe enough time. It grows with the health score,

@@ -45,6 +45,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::awareness::Awareness;
 use crate::broadcasts::Broadcasts;
+use crate::detector::{Delays, LateRefutations};
 use crate::duplicate_filter::DuplicateFilter;
 use crate::members::{MemberKey, Members};
 use crate::probe::Probe;
@@ -67,7 +68,6 @@ use exchanges::Purpose;
 use flapping::Flapping;
 use inquiries::{Inquiry, NameConflict};
 use joining::Comparison;
-use lateness::Delays;
 use leaving::Leaving;
 use links::Link;
 use neighbours::Neighbours;
@@ -77,7 +77,6 @@ use origins::Origin;
 use packets::Relay;
 use receipts::Receipts;
 use remembered::Remembered;
-use reprieves::Reprieves;
 use resting::Rests;
 use silences::Silences;
 use spreading::Spreading;
@@ -189,7 +188,9 @@ pub struct Node {
     #[serde(skip)]
     pub(crate) clones: Clones,
     #[serde(skip)]
-    pub(crate) reprieves: Reprieves,
+    pub(crate) late_refutations: LateRefutations,
+    #[serde(skip)]
+    pub(crate) reprieves: BTreeMap<MemberKey, u32>,
     #[serde(skip)]
     pub(crate) delays: Delays,
     #[serde(skip)]
@@ -282,7 +283,8 @@ impl Node {
             silences: Silences::default(),
             surveys: Surveys::default(),
             clones: Clones::default(),
-            reprieves: Reprieves::default(),
+            late_refutations: LateRefutations::default(),
+            reprieves: BTreeMap::new(),
             delays: Delays::default(),
             wellness: Wellness::default(),
             flapping: Flapping::default(),
