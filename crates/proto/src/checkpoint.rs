@@ -1,6 +1,7 @@
 use std::fmt;
 use std::time::Duration;
 
+use crate::members::MemberKey;
 use crate::{Cidr, Detection, Node};
 
 /// The start of every checkpoint: three fixed bytes, and the version of the encoding.
@@ -16,6 +17,8 @@ type Settings5 = (
 );
 type Settings6 = (Detection, Option<Duration>, Duration);
 type Settings7 = (Option<Duration>, Duration);
+/// The number of times that each suspicion was extended, which only version 8 has.
+type Reprieves8 = Vec<(MemberKey, u32)>;
 
 impl Node {
     /// Encodes the complete state of the node. [`Node::restore`] continues exactly from there.
@@ -26,37 +29,21 @@ impl Node {
     #[must_use]
     pub fn checkpoint(&self) -> Vec<u8> {
         assert!(!self.has_outputs(), "drain the outputs before taking a checkpoint");
-        let state = self.encode(MAGIC[3]).expect("every field of a node can be encoded");
+        let state = self.encode().expect("every field of a node can be encoded");
         [&MAGIC[..], &digest(&state).to_be_bytes(), &state].concat()
     }
 
-    /// Encodes the fields of version 5, and then the parts that were added up to this version.
-    fn encode(&self, version: u8) -> postcard::Result<Vec<u8>> {
-        let mut state = postcard::to_stdvec(self)?;
-        if version >= 6 {
-            let part = (&self.views, &self.observing, &self.closed_ports, &self.urgent_budget);
-            state.extend(postcard::to_stdvec(&part)?);
-        }
-        if version >= 7 {
-            let part = (&self.surprises, &self.silences, &self.wellness);
-            state.extend(postcard::to_stdvec(&(part, &self.flapping, &self.rests))?);
-            state.extend(postcard::to_stdvec(&self.neighbours)?);
-        }
-        if version >= 8 {
-            state.extend(postcard::to_stdvec(&(
-                &self.remembered,
-                &self.receipts,
-                &self.late_refutations,
-                &self.reprieves,
-                &self.delays,
-            ))?);
-            let firewalled = &self.closed_ports.firewalled;
-            state.extend(postcard::to_stdvec(&(&self.surveys, &self.clones, firewalled))?);
-        }
-        if version >= 9 {
-            state.extend(postcard::to_stdvec(&self.horizons)?);
-        }
-        Ok(state)
+    /// Encodes the fields of version 5, and then the parts that later versions have added.
+    fn encode(&self) -> postcard::Result<Vec<u8>> {
+        postcard::to_stdvec(&(
+            self,
+            (&self.views, &self.observing, &self.closed_ports, &self.urgent_budget),
+            (&self.surprises, &self.silences, &self.wellness, &self.flapping, &self.rests),
+            &self.neighbours,
+            (&self.remembered, &self.receipts, &self.late_refutations, &self.delays),
+            (&self.surveys, &self.clones, &self.closed_ports.firewalled),
+            &self.horizons,
+        ))
     }
 
     fn decode(version: u8, state: &[u8]) -> postcard::Result<Self> {
@@ -71,16 +58,12 @@ impl Node {
             (node.neighbours, rest) = postcard::take_from_bytes(rest)?;
         }
         if version >= 8 {
-            (
-                (
-                    node.remembered,
-                    node.receipts,
-                    node.late_refutations,
-                    node.reprieves,
-                    node.delays,
-                ),
-                rest,
-            ) = postcard::take_from_bytes(rest)?;
+            ((node.remembered, node.receipts, node.late_refutations), rest) =
+                postcard::take_from_bytes(rest)?;
+            if version == 8 {
+                (_, rest) = postcard::take_from_bytes::<Reprieves8>(rest)?;
+            }
+            (node.delays, rest) = postcard::take_from_bytes(rest)?;
             ((node.surveys, node.clones, node.closed_ports.firewalled), rest) =
                 postcard::take_from_bytes(rest)?;
         }
@@ -100,11 +83,6 @@ impl Node {
         let mut node = Self::decode(version, &state).map_err(|_| CheckpointError::Damaged)?;
         node.resume();
         Ok(node)
-    }
-
-    /// Returns whether these bytes are exactly the checkpoint of this node, in their version.
-    pub(crate) fn is_encoded_as(&self, bytes: &[u8]) -> bool {
-        open(bytes).is_ok_and(|(version, state)| self.encode(version) == Ok(state))
     }
 }
 

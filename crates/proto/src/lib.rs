@@ -54,6 +54,7 @@ pub use config::{
     Reconnects, Refutations, Rules, Timeouts, Tombstones, Verdicts, check_name,
 };
 pub use counters::{Counter, Counters, ExtraCounter};
+pub use detector::{Wait, WaitReason};
 pub use evidence::{Cause, Evidence, ProbeReport, StreamPing, Via};
 pub use io::{
     Answer, Change, Command, Content, Done, Event, ExchangeEnd, ExchangeId, Input, LinkKind,

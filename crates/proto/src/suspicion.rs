@@ -4,7 +4,7 @@ use std::time::Duration;
 use mingle_wire::{Incarnation, SeqNo};
 use serde::{Deserialize, Serialize};
 
-use crate::{Instant, formulas};
+use crate::{Config, Confirmations, Instant, formulas};
 
 /// A running suspicion of a member. Every new accuser makes it shorter (Lifeguard, section IV-B).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,6 +38,24 @@ pub(crate) struct Bounds {
     pub(crate) min: Duration,
     /// The longest duration.
     pub(crate) max: Duration,
+}
+
+impl Bounds {
+    /// Returns the limits in a cluster of `n` members.
+    pub(crate) fn of(config: &Config, n: usize) -> Self {
+        let mult = config.suspicion_mult;
+        let usual = formulas::suspicion_min(mult, n, config.probe_interval);
+        // A process that is paused gets at least as long as a machine that is frozen.
+        let min = config.pause_tolerance.unwrap_or(usual);
+        let min = min.max(config.silence_tolerance.unwrap_or_default());
+        let max = usual.saturating_mul(config.suspicion_max_timeout_mult).max(min);
+        let wanted = match config.rules.confirmations {
+            Confirmations::FromMult => mult.saturating_sub(2),
+            Confirmations::Three => 3,
+            Confirmations::Ignored => 0,
+        };
+        Self { wanted: formulas::confirmations_wanted(wanted, n), min, max }
+    }
 }
 
 impl Suspicion {
@@ -87,11 +105,9 @@ impl Suspicion {
         self.granted = self.granted.saturating_add(missed);
     }
 
-    /// Changes the shortest and the longest length, and returns those before.
-    pub(crate) fn limit(&mut self, lengths: (Duration, Duration)) -> (Duration, Duration) {
-        let before = (self.min, self.max);
+    /// Restores the shortest and the longest length, which mingle 0.5 replaced for a closed port.
+    pub(crate) fn restore_lengths(&mut self, lengths: (Duration, Duration)) {
         (self.min, self.max) = lengths;
-        before
     }
 
     /// Extends the suspicion by its minimum, because the suspect answered.
@@ -113,14 +129,19 @@ impl Suspicion {
         self.extend(now);
     }
 
-    /// Returns when to act next: `timeout` before the end to ping the suspect once more, and then
-    /// at the end.
-    pub(crate) fn next(&self, timeout: Duration) -> Instant {
-        let deadline = self.deadline();
-        match self.asked {
-            Some((asked, _)) => deadline.max(asked + timeout),
-            None => self.started + deadline.since(self.started).saturating_sub(timeout),
-        }
+    /// Returns whether further accusers would not shorten the suspicion.
+    pub(crate) fn is_confirmed(&self) -> bool {
+        self.confirmations() >= self.wanted
+    }
+
+    /// Returns the time when the suspicion would expire with this length, or with its minimum if that is less.
+    pub(crate) fn after(&self, length: Duration) -> Instant {
+        self.started + length.min(self.min) + self.granted
+    }
+
+    /// Returns the time when the suspicion would expire without any confirmation.
+    pub(crate) fn latest(&self) -> Instant {
+        self.started + self.max + self.granted
     }
 
     /// Returns the time when the suspicion expires.

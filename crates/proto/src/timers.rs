@@ -41,7 +41,7 @@ pub(crate) enum Timer {
     View,
     /// The answer of a seed without a known member is too old to count.
     Seeds,
-    /// Try once more to reach a suspect whose machine is silent.
+    /// Only the checkpoints of mingle 0.5 and earlier have this timer.
     Silence(MemberKey),
     /// A consultation ends, or a resting node asks the next member.
     Rest,

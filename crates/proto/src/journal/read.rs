@@ -75,7 +75,7 @@ impl<'a> Segment<'a> {
         let node = Node::restore(bytes).map_err(|_| RecordingError::Unreadable { at })?;
         // The fields of another build may decode by chance. Encoding them again shows the
         // difference.
-        if !node.is_encoded_as(bytes) {
+        if self.release.is_none() && node.checkpoint() != bytes {
             return Err(RecordingError::Unreadable { at });
         }
         Ok(Replay {

@@ -13,8 +13,7 @@ use crate::members::MemberKey;
 use crate::suspicion::{Bounds, Suspicion};
 use crate::timers::Timer;
 use crate::{
-    Addresses, Beliefs, Cause, Change, Confirmations, Counter, Event, Evidence, Goodbyes, Names,
-    Profile, Verdicts, Via, formulas,
+    Addresses, Beliefs, Cause, Change, Counter, Event, Evidence, Goodbyes, Names, Profile, Via,
 };
 
 impl Node {
@@ -357,19 +356,7 @@ impl Node {
     }
 
     pub(super) fn suspicion_bounds(&self) -> Bounds {
-        let n = self.members.size();
-        let mult = self.config.suspicion_mult;
-        let usual = formulas::suspicion_min(mult, n, self.config.probe_interval);
-        // A process that is paused gets at least as long as a machine that is frozen.
-        let min = self.config.pause_tolerance.unwrap_or(usual);
-        let min = min.max(self.config.silence_tolerance.unwrap_or_default());
-        let max = usual.saturating_mul(self.config.suspicion_max_timeout_mult).max(min);
-        let wanted = match self.config.rules.confirmations {
-            Confirmations::FromMult => mult.saturating_sub(2),
-            Confirmations::Three => 3,
-            Confirmations::Ignored => 0,
-        };
-        Bounds { wanted: formulas::confirmations_wanted(wanted, n), min, max }
+        Bounds::of(&self.config, self.members.size())
     }
 
     /// Counts another accuser, and gossips the accusation if it shortens the suspicion (Lifeguard,
@@ -384,108 +371,7 @@ impl Node {
         self.queue_suspect(key, incarnation, from);
     }
 
-    /// Sets the timer of a running suspicion, but never in the past: that would look like lag.
-    pub(super) fn schedule_suspicion(&mut self, key: MemberKey) {
-        let Some(suspicion) = self.suspicions.get(&key) else { return };
-        let at = match self.config.rules.verdicts {
-            Verdicts::AtDeadline => suspicion.deadline(),
-            Verdicts::Asked => suspicion.next(self.config.probe_timeout),
-        };
-        let before = self.timers.deadline(Timer::Suspicion(key));
-        let soonest = before.map_or(self.now, |before| before.min(self.now));
-        self.timers.set(Timer::Suspicion(key), at.max(soonest));
-    }
-
-    pub(super) fn on_suspicion_timeout(&mut self, key: MemberKey) {
-        let asked = self.suspicions.get(&key).map(|suspicion| suspicion.asked.is_some());
-        // Ping the suspect once more. A node must not declare a member dead that still answers it.
-        if self.config.rules.verdicts == Verdicts::Asked && asked == Some(false) {
-            if self.grant_reprieve_without_ping(key) {
-                return self.wait_for_others(key);
-            }
-            let seq = self.send_last_ping(key);
-            self.try_port_again(key, seq);
-            let last_ping = Some((self.now, seq));
-            if let Some(suspicion) = self.suspicions.get_mut(&key) {
-                suspicion.asked = last_ping;
-            }
-            return self.schedule_suspicion(key);
-        }
-        if self.is_resting() {
-            return self.wait_for_others(key);
-        }
-        let is_limited = self.is_limited(key);
-        if is_limited && !self.is_still_closed(key) {
-            return self.continue_suspicion(key);
-        }
-        if !is_limited && self.accusation_may_be_lost(key) {
-            return self.repeat_accusation(key);
-        }
-        if !is_limited && self.grant_reprieve(key) {
-            return self.wait_for_others(key);
-        }
-        self.declare_dead(key);
-    }
-
-    /// Gives a suspicion its usual length again, because a port is no longer known to be closed.
-    fn continue_suspicion(&mut self, key: MemberKey) {
-        self.forget_refusals(key);
-        if let Some(suspicion) = self.suspicions.get_mut(&key)
-            && let Some((_, seq)) = suspicion.asked.take()
-        {
-            self.last_pings.remove(&seq);
-        }
-        self.schedule_suspicion(key);
-    }
-
-    /// Extends a suspicion instead of ending it, because the silence may not be the suspect's fault.
-    fn wait_for_others(&mut self, key: MemberKey) {
-        self.continue_suspicion(key);
-        if let Some(suspicion) = self.suspicions.get_mut(&key) {
-            suspicion.extend(self.now);
-        }
-        self.schedule_suspicion(key);
-    }
-
-    /// Returns whether we are the only accuser and our own health is in doubt. Our packets may then
-    /// get lost, so the suspect may never have had a chance to refute the accusation.
-    fn accusation_may_be_lost(&self, key: MemberKey) -> bool {
-        let local = self.members.local().profile.name();
-        let is_ours_alone = |suspicion: &Suspicion| {
-            suspicion.is_unconfirmed() && suspicion.accusers().iter().all(|by| **by == *local)
-        };
-        self.config.rules.verdicts == Verdicts::Asked
-            && self.awareness.score() > 0
-            && self.suspicions.get(&key).is_some_and(is_ours_alone)
-    }
-
-    fn repeat_accusation(&mut self, key: MemberKey) {
-        let local = self.members.local().profile.clone();
-        let Some(suspicion) = self.suspicions.get_mut(&key) else { return };
-        if let Some((_, seq)) = suspicion.asked {
-            self.last_pings.remove(&seq);
-        }
-        suspicion.repeat(self.now);
-        let incarnation = suspicion.incarnation;
-        self.counters.count(Counter::SuspicionsRetold);
-        self.queue_suspect(key, incarnation, local.name());
-        self.schedule_suspicion(key);
-    }
-
-    /// Extends the suspicion of a member that answered the last ping. Only a refutation ends it,
-    /// because others have received the accusation too.
-    pub(super) fn extend_suspicion(&mut self, key: MemberKey) {
-        self.members.record_contact(key, self.now);
-        self.forget_refusals(key);
-        self.forget_silence(key);
-        if let Some(suspicion) = self.suspicions.get_mut(&key) {
-            suspicion.extend(self.now);
-            self.counters.count(Counter::Spared);
-            self.schedule_suspicion(key);
-        }
-    }
-
-    pub(super) fn declare_dead(&mut self, key: MemberKey) {
+    pub(super) fn declare_dead(&mut self, key: MemberKey, port_closed: bool) {
         let Some(suspicion) = self.suspicions.get(&key) else { return };
         let cause = Cause::SuspicionExpired {
             accusers: suspicion.accusers().to_vec(),
@@ -494,7 +380,6 @@ impl Node {
         let lag = suspicion.lag;
         let incarnation = self.members.get(key).incarnation;
         let evidence = Evidence { lag, ..self.evidence(key, incarnation, cause, Via::Own) };
-        let port_closed = self.is_limited(key);
         if port_closed {
             self.closed_ports.note_ended(key);
         }
@@ -524,7 +409,6 @@ impl Node {
 
     fn end_suspicion(&mut self, key: MemberKey) {
         if let Some(suspicion) = self.suspicions.remove(&key) {
-            self.reprieves.remove(&key);
             self.forget_silence(key);
             self.timers.cancel(Timer::Suspicion(key));
             if let Some((_, seq)) = suspicion.asked {
@@ -592,7 +476,7 @@ impl Node {
                 } else if from == Self::WITHDRAWN && self.has_observers() {
                     // A resting node ends connections without an ack, although its port is open.
                     self.closed_ports.forget_ended(key);
-                } else if state == State::Dead && self.is_limited(key) {
+                } else if state == State::Dead && self.has_ended(key) {
                     // The sender did not vouch for the closed port, but this node has seen it.
                     self.closed_ports.note_ended(key);
                 }
@@ -748,7 +632,7 @@ impl Node {
         self.config.rules.goodbyes == Goodbyes::Receipted
     }
 
-    fn queue_suspect(&mut self, key: MemberKey, incarnation: Incarnation, from: &str) {
+    pub(super) fn queue_suspect(&mut self, key: MemberKey, incarnation: Incarnation, from: &str) {
         let profile = &self.members.get(key).profile;
         self.broadcasts.push(key, |out| {
             Message::Suspect(Suspect { incarnation, node: profile.name(), from }).encode(out);

@@ -18,6 +18,7 @@ use super::Node;
 use super::exchanges::Purpose;
 use super::inquiries::Question;
 use super::writing::Intent;
+use crate::detector::{MOST_OTHERS, silence_tolerance};
 use crate::members::MemberKey;
 use crate::suspicion::Suspicion;
 use crate::timers::Timer;
@@ -25,9 +26,6 @@ use crate::{Counter, Instant};
 
 /// The number of other members that are tried when one refuses connections.
 pub(super) const COMPARED: usize = 12;
-/// With this many other members that refuse connections too, the reason is a firewall or a proxy.
-/// With the first member, they are three, and more than a tenth of those tried.
-pub(super) const MOST_OTHERS: u32 = 2;
 /// The number of pings that look for a running process behind a closed port. One could get lost.
 pub(super) const PINGS_AFTER_REFUSAL: usize = 3;
 /// The most members that a node connects to at one probe tick.
@@ -78,7 +76,7 @@ struct Refusal {
     others: u32,
     /// `true` if the machine refused again, shortly before the verdict.
     is_repeated: bool,
-    /// The shortest and the longest length that the suspicion had before it was limited.
+    /// The lengths of a suspicion that an earlier release had shortened. Only its checkpoints have them.
     usual: Option<(Duration, Duration)>,
 }
 
@@ -93,7 +91,8 @@ impl Node {
     /// Connects once to each member that this node observes, to a few at each call. That shows
     /// whether a later failure to connect means anything.
     pub(super) fn explore_paths(&mut self) {
-        let is_needed = !self.config.restart_grace.is_zero() || self.silence_tolerance().is_some();
+        let is_needed =
+            !self.config.restart_grace.is_zero() || silence_tolerance(&self.config).is_some();
         if !self.has_observers() || !is_needed {
             return;
         }
@@ -133,7 +132,7 @@ impl Node {
         self.has_observers()
             && !self.is_resting()
             && self.was_refused(key)
-            && !self.is_limited(key)
+            && !self.has_ended(key)
             && !self.suspects_firewall(key)
             && self.suspicions.get(&key).is_some_and(is_overdue)
     }
@@ -163,6 +162,11 @@ impl Node {
     pub(super) fn was_open(&self, key: MemberKey) -> bool {
         let to = self.members.get(key).profile.address().socket_addr();
         self.closed_ports.paths.get(&key).is_some_and(|path| path.is_open && path.to == to)
+    }
+
+    /// Returns whether this node observes the member, and has tried to connect to it.
+    pub(super) fn has_tried_path(&self, key: MemberKey) -> bool {
+        self.closed_ports.paths.contains_key(&key)
     }
 
     pub(super) fn keep_paths_to_observed(&mut self) {
@@ -215,11 +219,11 @@ impl Node {
         if self.on_survey_refused(seq) {
             return;
         }
-        if let Some(key) = self.last_pings.get(&seq) {
-            if let Some(refusal) = self.closed_ports.refusals.get_mut(key) {
+        if let Some(&key) = self.last_pings.get(&seq) {
+            if let Some(refusal) = self.closed_ports.refusals.get_mut(&key) {
                 refusal.is_repeated = true;
             }
-            return;
+            return self.schedule_suspicion(key);
         }
         let Some(about) = self.refuse_inquiry(seq) else { return };
         let Some(ends) = self.timers.deadline(Timer::Inquiry(seq)) else { return };
@@ -270,7 +274,7 @@ impl Node {
     fn on_other_refused(&mut self, about: MemberKey) {
         if let Some(refusal) = self.closed_ports.refusals.get_mut(&about) {
             refusal.others += 1;
-            self.weigh_refusals(about);
+            self.schedule_suspicion(about);
         }
     }
 
@@ -279,7 +283,7 @@ impl Node {
         if refusal.by.len() < MOST_NAMES {
             refusal.by.insert(by.into());
         }
-        self.weigh_refusals(key);
+        self.schedule_suspicion(key);
     }
 
     /// Returns whether the member's machine has refused a connection of this node.
@@ -288,38 +292,20 @@ impl Node {
     }
 
     /// Returns whether the refusals prove that the member's process has ended.
-    fn has_ended(&self, key: MemberKey) -> bool {
+    pub(super) fn has_ended(&self, key: MemberKey) -> bool {
         self.closed_ports.refusals.get(&key).is_some_and(|refusal| {
             refusal.is_ours
                 && refusal.others < MOST_OTHERS
                 && !self.suspects_firewall(key)
-                && (!refusal.by.is_empty() || !self.has_other_observer(key))
+                && (!refusal.by.is_empty() || self.count_other_observers(key) == 0)
         })
     }
 
-    pub(super) fn weigh_all_refusals(&mut self) {
+    pub(super) fn schedule_refused(&mut self) {
         let suspects: Vec<_> = self.closed_ports.refusals.keys().copied().collect();
         for key in suspects {
-            self.weigh_refusals(key);
+            self.schedule_suspicion(key);
         }
-    }
-
-    /// Limits the suspicion to the time for a restart, or gives it the usual length again.
-    pub(super) fn weigh_refusals(&mut self, key: MemberKey) {
-        // A long grace must not delay the verdict beyond the usual time.
-        let grace = self.config.restart_grace.min(self.suspicion_bounds().min);
-        let has_ended = self.has_ended(key);
-        let Some(refusal) = self.closed_ports.refusals.get_mut(&key) else { return };
-        let Some(suspicion) = self.suspicions.get_mut(&key) else { return };
-        match refusal.usual {
-            None if has_ended => refusal.usual = Some(suspicion.limit((grace, grace))),
-            Some(usual) if !has_ended => {
-                suspicion.limit(usual);
-                refusal.usual = None;
-            }
-            _ => return,
-        }
-        self.schedule_suspicion(key);
     }
 
     /// Connects once more before the verdict. A port that accepts connections again belongs to a
@@ -331,25 +317,22 @@ impl Node {
         }
     }
 
-    /// Returns whether the suspicion is limited to the time for a restart.
-    pub(super) fn is_limited(&self, key: MemberKey) -> bool {
-        self.closed_ports.refusals.get(&key).is_some_and(|refusal| refusal.usual.is_some())
+    /// Returns whether the machine has refused the connection of the last check too.
+    pub(super) fn is_refusal_repeated(&self, key: MemberKey) -> bool {
+        self.closed_ports.refusals.get(&key).is_some_and(|refusal| refusal.is_repeated)
     }
 
-    /// Returns whether the machine has refused the last attempt too, and nothing speaks against the
-    /// end of the process.
-    pub(super) fn is_still_closed(&self, key: MemberKey) -> bool {
-        let refusal = self.closed_ports.refusals.get(&key);
-        refusal.is_some_and(|refusal| refusal.is_repeated) && self.has_ended(key)
-    }
-
-    /// Forgets the refusals. A running suspicion gets its usual length again.
     pub(super) fn forget_refusals(&mut self, key: MemberKey) {
-        let refusal = self.closed_ports.refusals.remove(&key);
-        if let Some(usual) = refusal.and_then(|refusal| refusal.usual)
-            && let Some(suspicion) = self.suspicions.get_mut(&key)
-        {
-            suspicion.limit(usual);
+        self.closed_ports.refusals.remove(&key);
+    }
+
+    /// Undoes the way in which mingle 0.5 shortened suspicions.
+    pub(super) fn restore_suspicions(&mut self) {
+        for (key, refusal) in &mut self.closed_ports.refusals {
+            if let Some((usual, suspicion)) = refusal.usual.take().zip(self.suspicions.get_mut(key))
+            {
+                suspicion.restore_lengths(usual);
+            }
         }
     }
 }

@@ -53,7 +53,7 @@ pub(super) enum Question {
     View,
     /// A claim places our name at another address. Does a node with our name answer there?
     OurName { at: SocketAddr, incarnation: Incarnation, via: Via },
-    /// The machine of a suspect reacts to no connection. Does the suspect answer?
+    /// Only the checkpoints of mingle 0.5 and earlier have this question.
     Silent,
     /// The node at this address had the name of the member. Is it still running?
     Clone { at: SocketAddr, is_closed: bool },
@@ -283,10 +283,8 @@ impl Node {
                 self.contested.insert(about, self.now);
                 self.conflict_with(about, claimed.address());
             }
-            Question::Hearsay { .. } => self.members.record_contact(about, self.now),
-            Question::Silent => {
+            Question::Hearsay { .. } | Question::Silent => {
                 self.members.record_contact(about, self.now);
-                self.forget_silence(about);
             }
             Question::Clone { .. } => {}
             Question::Firewall => {
@@ -316,19 +314,18 @@ impl Node {
             Question::StillThere { claimed, incarnation, via } => {
                 self.supersede(about, &claimed, incarnation, via);
             }
-            Question::Silent => self.on_silent_ping(about),
             Question::Hearsay { .. } if self.is_resting() => {}
             Question::Hearsay { state, incarnation, via } => {
                 let cause = Cause::HeardDown { state };
                 self.accuse(about, incarnation, cause, via, Duration::ZERO);
                 self.share_doubt(about, incarnation);
-                self.weigh_refusals(about);
+                self.schedule_suspicion(about);
                 if self.suspicions.len() > 1 {
                     self.start_survey(Some(about));
                 }
             }
             Question::Clone { at, is_closed: true } => self.on_clone_closed(about, at),
-            Question::Clone { is_closed: false, .. } | Question::Firewall => {}
+            Question::Clone { is_closed: false, .. } | Question::Firewall | Question::Silent => {}
             Question::Goodbye => self.on_goodbye_unanswered(),
             // The comparison of views has a timer of its own.
             Question::View => {}

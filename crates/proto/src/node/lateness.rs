@@ -91,7 +91,6 @@ impl Node {
         self.last_pings.clear();
         let suspects: Vec<MemberKey> = self.suspicions.keys().copied().collect();
         for key in suspects {
-            self.forget_silence(key);
             self.timers.cancel(Timer::Suspicion(key));
             self.schedule_suspicion(key);
         }

@@ -25,13 +25,13 @@ mod probing;
 mod receipts;
 mod reconnecting;
 mod remembered;
-mod reprieves;
 mod resting;
 mod silences;
 mod spreading;
 mod strangers;
 mod surprises;
 mod surveys;
+mod suspects;
 mod urgent;
 mod views;
 mod writing;
@@ -190,8 +190,6 @@ pub struct Node {
     #[serde(skip)]
     pub(crate) late_refutations: LateRefutations,
     #[serde(skip)]
-    pub(crate) reprieves: BTreeMap<MemberKey, u32>,
-    #[serde(skip)]
     pub(crate) delays: Delays,
     #[serde(skip)]
     pub(crate) wellness: Wellness,
@@ -284,7 +282,6 @@ impl Node {
             surveys: Surveys::default(),
             clones: Clones::default(),
             late_refutations: LateRefutations::default(),
-            reprieves: BTreeMap::new(),
             delays: Delays::default(),
             wellness: Wellness::default(),
             flapping: Flapping::default(),
@@ -407,6 +404,7 @@ impl Node {
     /// Derives the state that a checkpoint leaves out.
     pub(crate) fn resume(&mut self) {
         self.members.count_all();
+        self.restore_suspicions();
         self.advance(self.now);
     }
 
@@ -457,7 +455,7 @@ impl Node {
             Timer::Spread(ticket) => self.on_spread_timeout(ticket),
             Timer::View => self.merge_piece(),
             Timer::Seeds => self.recheck_seeds(),
-            Timer::Silence(key) => self.on_silence_timeout(key),
+            Timer::Silence(key) => self.schedule_suspicion(key),
             Timer::Rest => self.on_rest_timeout(),
             Timer::Survey => self.on_survey_timeout(),
         }
@@ -671,12 +669,9 @@ impl Node {
     fn check(&self) {
         self.members.check();
         self.check_neighbours();
-        for (&key, suspicion) in &self.suspicions {
+        for &key in self.suspicions.keys() {
             assert_eq!(self.members.get(key).state, mingle_wire::State::Suspect);
             let deadline = self.timers.deadline(Timer::Suspicion(key));
-            let is_asked = self.config.rules.verdicts == crate::Verdicts::Asked;
-            let is_final = !is_asked || suspicion.asked.is_some();
-            assert!(deadline >= Some(suspicion.deadline()) || !is_final, "no verdict comes early");
             assert!(deadline.is_some(), "every suspicion has a timer");
         }
         let suspects = self.members.iter().filter(|s| s.state == mingle_wire::State::Suspect);

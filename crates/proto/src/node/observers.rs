@@ -130,10 +130,11 @@ impl Node {
         }
     }
 
-    /// Returns whether [`Self::other_observers`] has any, and stops at the first candidate.
-    pub(super) fn has_other_observer(&self, of: MemberKey) -> bool {
-        let mut members = self.members.entries();
-        members.any(|(key, slot)| key != of && key != MemberKey::LOCAL && slot.can_observe())
+    /// Returns the number of other observers of a member that this node observes.
+    pub(super) fn count_other_observers(&self, of: MemberKey) -> usize {
+        let others =
+            self.members.entries().filter(|&(key, _)| key != of && key != MemberKey::LOCAL);
+        others.filter(|(_, slot)| slot.can_observe()).take(OBSERVERS - 1).count()
     }
 
     /// Returns the observers of a member, apart from this node.

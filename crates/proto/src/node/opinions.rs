@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::Node;
 use super::writing::Intent;
 use crate::Instant;
+use crate::detector::is_outage;
 use crate::members::MemberKey;
 
 /// The version of the second dialect that has these packets.
@@ -29,11 +30,6 @@ pub(crate) struct Wellness {
     missed: u16,
     /// The last time at which many members were down.
     outage: Option<Instant>,
-}
-
-/// Returns whether so many members fail together that the network is the likely cause.
-pub(super) const fn is_outage(down: usize, of: usize) -> bool {
-    down >= 2 && down * 10 > of
 }
 
 impl Node {

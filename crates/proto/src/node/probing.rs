@@ -256,7 +256,7 @@ impl Node {
             // probed.
             self.accuse(probe.target, probe.incarnation, cause, Via::Own, probe.lag);
             self.share_doubt(probe.target, probe.incarnation);
-            self.weigh_refusals(probe.target);
+            self.schedule_suspicion(probe.target);
         } else {
             self.counters.count(Counter::AccusationsWithheld);
         }

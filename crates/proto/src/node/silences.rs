@@ -1,25 +1,19 @@
-//! The machine of a paused process still accepts connections, and a dead machine does not. So a
-//! suspect to which none of its observers can connect gets a short and constant time, unless so many
-//! members are silent that the fault is in the network.
+//! Finds out whether the host of a suspect reacts to connections. The host of a paused or slow process
+//! still accepts them, and a dead machine does not.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
-use mingle_wire::{Incarnation, Opinion};
+use mingle_wire::{Incarnation, Opinion, Versions};
 use serde::{Deserialize, Serialize};
 
 use super::Node;
-use super::closed_ports::MOST_OTHERS;
 use super::exchanges::Purpose;
-use super::inquiries::Question;
-use super::opinions::{DIALECT, is_outage};
-use super::writing::Intent;
-use crate::Counter;
+use super::opinions::DIALECT;
+use crate::detector::{Host, silence_tolerance};
 use crate::members::MemberKey;
-use crate::timers::Timer;
 
-/// The observed suspects whose machines may be dead. An entry begins only with its suspicion, so
-/// one sign of life gives that suspicion its usual length for good.
+/// The observed suspects whose hosts may be dead. One sign of life ends an entry for the rest of its
+/// suspicion.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Silences(BTreeMap<MemberKey, Silence>);
 
@@ -38,50 +32,47 @@ enum Step {
     Connecting,
     /// The first connection got no reaction.
     Waiting,
-    /// A last connection and a last ping are under way. The fields say which of them has failed.
-    Repeating { connection: bool, ping: bool },
+    /// A check has connected again. Only the checkpoints of mingle 0.5 and earlier use `ping`.
+    Repeating { has_failed: bool, ping: bool },
 }
 
 impl Node {
-    /// Returns the length of a suspicion of a dead machine, or `None` if it is the usual one.
-    pub(super) fn silence_tolerance(&self) -> Option<Duration> {
-        let usual = self.config.probe_interval * 5 / 2;
-        let default = self.config.pause_tolerance.is_none().then_some(usual);
-        let tolerance = self.config.silence_tolerance.or(default);
-        tolerance.filter(|tolerance| !tolerance.is_zero() && self.has_observers())
+    /// Connects to a member that has just become a suspect, if this node observes it.
+    pub(super) fn examine_silence(&mut self, key: MemberKey) {
+        if self.has_observers() && !self.is_resting() && self.has_tried_path(key) {
+            self.silences.0.insert(key, Silence::default());
+            self.try_port(key, Purpose::Path { to: key });
+        }
     }
 
-    /// Connects to a member that has just become a suspect, if this node observes it. Older nodes
-    /// refute more slowly and do not report connections, so all members must be new.
-    pub(super) fn examine_silence(&mut self, key: MemberKey) {
-        let Some(tolerance) = self.silence_tolerance() else { return };
-        let is_new = |versions: mingle_wire::Versions| versions.dialect() >= Some(DIALECT);
-        if !self.was_open(key) || self.is_resting() || !self.members.stated().all().all(is_new) {
-            return;
-        }
-        self.silences.0.insert(key, Silence::default());
-        self.try_port(key, Purpose::Path { to: key });
-        // The first connection and those to other members take one timeout each.
-        let timeout = self.config.probe_timeout;
-        let wait = tolerance.saturating_sub(timeout).max(timeout * 2);
-        self.timers.set(Timer::Silence(key), self.now + wait);
+    /// Returns whether the observers of this member can agree on a short suspicion. Older nodes refute
+    /// more slowly and do not report connections, so all members must be new.
+    fn may_agree_on_silence(&self, key: MemberKey) -> bool {
+        let is_new = |versions: Versions| versions.dialect() >= Some(DIALECT);
+        silence_tolerance(&self.config).is_some()
+            && self.was_open(key)
+            && self.members.stated().all().all(is_new)
     }
 
     /// Handles a connection to an observed member that got no reaction.
     pub(super) fn on_no_connection(&mut self, key: MemberKey) {
+        // This node may have begun to observe the member during its suspicion.
+        if self.suspicions.contains_key(&key) && !self.was_open(key) {
+            self.silences.0.entry(key).or_default();
+        }
         let Some(silence) = self.silences.0.get_mut(&key) else { return };
         match &mut silence.step {
             Step::Connecting => {
                 silence.step = Step::Waiting;
-                self.report_silence(key);
-                self.compare_ports(key);
+                if self.may_agree_on_silence(key) {
+                    self.report_silence(key);
+                    self.compare_ports(key);
+                }
             }
             Step::Waiting => {}
-            Step::Repeating { connection, .. } => {
-                *connection = true;
-                self.judge_silence(key);
-            }
+            Step::Repeating { has_failed, .. } => *has_failed = true,
         }
+        self.schedule_suspicion(key);
     }
 
     fn report_silence(&mut self, key: MemberKey) {
@@ -103,6 +94,7 @@ impl Node {
             && silence.by.len() < MOST_REPORTS
         {
             silence.by.insert(by);
+            self.schedule_suspicion(key);
         }
     }
 
@@ -113,57 +105,28 @@ impl Node {
         }
     }
 
-    /// Tries a connection and a ping once more, one timeout before the verdict.
-    pub(super) fn on_silence_timeout(&mut self, key: MemberKey) {
-        let is_waiting = self.silences.0.get(&key).is_some_and(|it| it.step == Step::Waiting);
-        let may_be_dead = is_waiting && !self.is_network_silent(key);
-        let Some(seq) = may_be_dead.then(|| self.inquire(key, Question::Silent)).flatten() else {
-            return self.forget_silence(key);
-        };
-        if let Some(silence) = self.silences.0.get_mut(&key) {
-            silence.step = Step::Repeating { connection: false, ping: false };
-        }
-        let accused_at = Some(self.members.get(key).incarnation);
-        self.intents.push_back(Intent::Inquiry { to: key, seq, accused_at });
-        self.try_port(key, Purpose::Path { to: key });
-    }
-
-    /// Handles the last ping, which got no answer.
-    pub(super) fn on_silent_ping(&mut self, key: MemberKey) {
-        if let Some(Silence { step: Step::Repeating { ping, .. }, .. }) =
-            self.silences.0.get_mut(&key)
+    /// Connects once more before the verdict.
+    pub(super) fn try_silent_host_again(&mut self, key: MemberKey) {
+        if let Some(silence) =
+            self.silences.0.get_mut(&key).filter(|it| it.step != Step::Connecting)
         {
-            *ping = true;
-            self.judge_silence(key);
+            silence.step = Step::Repeating { has_failed: false, ping: false };
+            self.try_port(key, Purpose::Path { to: key });
         }
     }
 
-    fn judge_silence(&mut self, key: MemberKey) {
-        let is_over = |it: &&Silence| it.step == Step::Repeating { connection: true, ping: true };
-        let Some(silence) = self.silences.0.get(&key).filter(is_over) else { return };
-        let by = silence.by.clone();
-        let all_agree = self.other_observers(key).iter().all(|other| by.contains(other));
-        if all_agree && !self.is_network_silent(key) && !self.is_resting() && !self.is_starved() {
-            self.counters.count(Counter::MachinesSilent);
-            self.declare_dead(key);
-        } else {
-            self.forget_silence(key);
-        }
+    /// Returns the evidence if a suspect's host is silent, and whether the last check has confirmed it.
+    pub(super) fn silence_of(&self, key: MemberKey) -> Option<(Host, bool)> {
+        let Silence { step, by, others } =
+            self.silences.0.get(&key).filter(|it| it.step != Step::Connecting)?;
+        let is_agreed =
+            self.may_agree_on_silence(key) && by.len() >= self.count_other_observers(key);
+        let is_confirmed = matches!(step, Step::Repeating { has_failed: true, .. });
+        Some((Host::Silent { is_agreed, others: *others }, is_confirmed))
     }
 
-    /// Returns whether too many members are silent. The larger side of a split knows that from
-    /// gossip. On the smaller one most gossip is lost, but most of the tried members are silent.
-    fn is_network_silent(&self, key: MemberKey) -> bool {
-        let others = self.silences.0.get(&key).map_or(0, |silence| silence.others);
-        let silent = self.suspicions.len().max(1 + others as usize);
-        others >= MOST_OTHERS || is_outage(silent, self.members.live())
-    }
-
-    /// Leaves the suspicion of this member its usual length.
     pub(super) fn forget_silence(&mut self, key: MemberKey) {
-        if self.silences.0.remove(&key).is_some() {
-            self.timers.cancel(Timer::Silence(key));
-        }
+        self.silences.0.remove(&key);
     }
 }
 

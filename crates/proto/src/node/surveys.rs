@@ -14,9 +14,10 @@ use std::time::Duration;
 use mingle_wire::{Incarnation, SeqNo};
 use serde::{Deserialize, Serialize};
 
-use super::closed_ports::{COMPARED, MOST_OTHERS};
+use super::closed_ports::COMPARED;
 use super::writing::Intent;
 use super::{Leaving, Node};
+use crate::detector::MOST_OTHERS;
 use crate::members::MemberKey;
 use crate::suspicion::Suspicion;
 use crate::timers::Timer;
@@ -253,7 +254,7 @@ impl Node {
 
     /// Ends a round.
     pub(super) fn on_survey_timeout(&mut self) {
-        self.weigh_all_refusals();
+        self.schedule_refused();
         let Some(mut survey) = self.surveys.running.take().filter(|_| self.may_survey()) else {
             return;
         };
@@ -306,7 +307,7 @@ impl Node {
             self.surveys.accused.insert(member);
             if is_closed {
                 self.accept_refusal(member);
-                self.weigh_refusals(member);
+                self.schedule_suspicion(member);
             }
             self.send_doubt(member, incarnation, &witnesses);
         }

@@ -318,7 +318,7 @@ impl Answers {
             }
         }
         if let Some(outcome) =
-            outcome.filter(|&it| it != ProbeOutcome::Answered || !step.is_starved)
+            outcome.filter(|&it| it != ProbeOutcome::Answered || step.starved_until.is_none())
         {
             here.health.probed(config, node, outcome);
         }

@@ -41,6 +41,8 @@ struct Host {
     late_refutations: BTreeMap<NameId, Instant>,
     /// The last time at which the node was late by over a tenth of a probe interval.
     last_delay: Option<Instant>,
+    /// The time until which load may postpone verdicts.
+    loaded_until: Option<Instant>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -65,8 +67,7 @@ struct Suspicion {
     /// accusation once.
     is_own: bool,
     is_repeated: bool,
-    /// `true` if the observer has rested or may have granted a reprieve since, so that only its last
-    /// ping shows when the end is.
+    /// `true` if the observer has rested since, so that only its last ping shows when the end is.
     has_rested: bool,
     /// The extra time that the suspect gets because the observer was late.
     extension: Duration,
@@ -222,10 +223,10 @@ impl Deadlines {
             }
             host.first = None;
         }
-        host.allow_reprieves(&step);
+        host.note_load(&step);
         let due = step.node.poll_timeout();
         host.first = host.first.or_else(|| host.find_first());
-        let Some((at, about)) = host.first else { return };
+        let Some((at, about)) = host.first.map(|it| host.first_under_load(it)) else { return };
         let in_time = due.is_some_and(|due| due <= at.max(step.shown));
         results.check(Checker::Deadlines, in_time, || {
             let name = names.name(about);
@@ -262,30 +263,29 @@ impl Host {
         down.chain(suspected).min()
     }
 
-    /// Lets suspicions outlast their last pings if the node is starved, if two members have
-    /// recently refuted late, or if the node was recently late in a large cluster.
-    fn allow_reprieves(&mut self, step: &Handled<'_>) {
-        if !step.is_woken || self.suspicions.is_empty() {
+    /// Notes how long the node may wait because it is starved, because two members have recently
+    /// refuted late, or because it was recently late in a large cluster.
+    fn note_load(&mut self, step: &Handled<'_>) {
+        let config = step.node.config();
+        if self.suspicions.is_empty() || config.rules.lateness == Lateness::Ignored {
             return;
         }
-        let bounds = Bounds::of(step.node.config(), step.node.member_count());
+        let bounds = Bounds::of(config, step.node.member_count());
         let shortest = bounds.least(bounds.wanted) + ROUNDING;
-        let is_within = |at, times| step.shown.since(at) <= shortest * times;
-        let recent = self.late_refutations.values().filter(|&&at| is_within(at, 3));
-        let may_skip_ping = step.node.live_count() > 16;
-        let was_late = may_skip_ping && self.last_delay.is_some_and(|at| is_within(at, 1));
-        if recent.count() < 2 && !step.is_starved && !was_late {
-            return;
-        }
-        for suspicion in self.suspicions.values_mut() {
-            if may_skip_ping
-                || suspicion.pinged.is_some_and(|at| step.shown >= at + suspicion.ping_timeout)
-            {
-                suspicion.has_rested = true;
-                suspicion.spare(step.shown);
-                self.first = None;
-            }
-        }
+        let mut refuted = Vec::from_iter(self.late_refutations.values().copied());
+        refuted.sort_unstable();
+        let of_others = refuted.iter().nth_back(1).map(|&at| at + shortest * 3);
+        let late = self.last_delay.filter(|_| step.node.live_count() > 16).map(|at| at + shortest);
+        self.loaded_until = self.loaded_until.max(of_others).max(late).max(step.starved_until);
+    }
+
+    /// Returns the earliest deadline, of which `first` is the one without load.
+    fn first_under_load(&self, first: (Instant, NameId)) -> (Instant, NameId) {
+        let Some(until) = self.loaded_until.filter(|&until| until > first.0) else { return first };
+        let down = self.down.iter().map(|(&about, &at)| (at, about));
+        let suspected =
+            self.suspicions.iter().map(|(&about, it)| (until.clamp(it.ends, it.latest()), about));
+        down.chain(suspected).min().unwrap_or(first)
     }
 
     fn grant(&mut self, lag: Duration, shown: Instant, step: u64) {
@@ -343,6 +343,15 @@ impl Suspicion {
         let ends = |pinged| if self.has_rested { pinged + self.ping_timeout } else { self.ends };
         let is_over = self.pinged.is_some_and(|pinged| ends(pinged) <= shown + 2 * ROUNDING);
         is_alone && is_over && !self.is_repeated
+    }
+
+    /// Returns the expiry under any load: as if no member had confirmed the suspicion.
+    fn latest(&self) -> Instant {
+        let confirmed = u32::try_from(self.accusers.len() - 1).unwrap_or(u32::MAX);
+        let length = self.bounds.least(confirmed.min(self.bounds.wanted));
+        let is_spared = self.spared_until > Instant::ORIGIN;
+        let length = if is_spared { self.bounds.least(self.bounds.wanted) } else { length };
+        self.ends + self.bounds.longest().saturating_sub(length) + ROUNDING
     }
 
     /// Gives the suspect the shortest length once more.

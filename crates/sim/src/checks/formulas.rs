@@ -30,6 +30,10 @@ impl Bounds {
         Self { wanted, shortest, longest }
     }
 
+    pub(super) fn longest(self) -> Duration {
+        Duration::from_secs_f64(self.longest)
+    }
+
     /// Returns the minimum duration after `confirmed` confirmations.
     pub(super) fn least(self, confirmed: u32) -> Duration {
         let Self { wanted, shortest, longest } = self;

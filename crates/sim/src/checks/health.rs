@@ -70,21 +70,20 @@ impl Delays {
         self.0.remove(&host);
     }
 
-    /// Notes the delay of a step, and returns whether the node counts as starved.
+    /// Notes the delay of a step, and returns the time until which the node counts as starved.
     pub(super) fn handled(
         &mut self,
         config: &Config,
         host: u32,
         lag: Duration,
         shown: Instant,
-    ) -> bool {
+    ) -> Option<Instant> {
         if lag >= WORTH_NOTING && lag > config.probe_interval / 4 {
             self.0.entry(host).or_default().push(shown);
         }
-        let Some(times) = self.0.get_mut(&host) else { return false };
-        times.retain(|&at| shown.since(at) <= config.probe_interval.saturating_mul(20));
-        times.len() >= 3
-            && config.has_observers()
-            && config.rules.lateness == Lateness::DoubtsItself
+        let (times, window) = (self.0.get_mut(&host)?, config.probe_interval.saturating_mul(20));
+        times.retain(|&at| shown.since(at) <= window);
+        let counts = config.has_observers() && config.rules.lateness == Lateness::DoubtsItself;
+        times.iter().nth_back(2).filter(|_| counts).map(|&third| third + window)
     }
 }

@@ -45,7 +45,8 @@ impl Progress {
         let Some(here) = self.hosts.get_mut(host as usize) else { return };
         let (config, due) = (node.config(), node.poll_timeout());
         let was_due = std::mem::replace(&mut here.due, due).filter(|_| is_woken);
-        if self.delays.handled(config, host, shown.since(was_due.unwrap_or(shown)), shown) {
+        if self.delays.handled(config, host, shown.since(was_due.unwrap_or(shown)), shown).is_some()
+        {
             here.last_starved = Some(shown);
         }
         let queued = node.queued();

@@ -84,8 +84,8 @@ pub(super) struct Handled<'a> {
     pub(super) lag: Duration,
     /// The node's health score before this step.
     score: u32,
-    /// `true` if the node has been late repeatedly.
-    pub(super) is_starved: bool,
+    /// Set while the node has been late repeatedly.
+    pub(super) starved_until: Option<Instant>,
     pub(super) node: &'a Node,
 }
 
@@ -355,8 +355,8 @@ impl Shadows {
         let (lag, is_woken) = (self.lag(host, shown), self.occasion == Occasion::Woken);
         let score = self.scores.get_mut(host as usize);
         let score = score.map_or(0, |score| std::mem::replace(score, node.health()));
-        let is_starved = self.delays.handled(node.config(), host, lag, shown);
-        let step = Handled { host, shown, is_woken, lag, score, is_starved, node };
+        let starved_until = self.delays.handled(node.config(), host, lag, shown);
+        let step = Handled { host, shown, is_woken, lag, score, starved_until, node };
         if self.answers.is_refused() {
             self.verdicts.refused(host, shown);
         }
