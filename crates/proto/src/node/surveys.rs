@@ -48,6 +48,9 @@ pub(crate) struct Surveys {
     /// The time at which a member last responded to this node.
     last_response: Option<Instant>,
     is_isolated: bool,
+    /// The time of the last sample. Checkpoints append it separately.
+    #[serde(skip)]
+    pub(crate) last_start: Option<Instant>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -150,9 +153,14 @@ impl Node {
             return;
         }
         // Slow members look like an outage, and the connections of all surveys would keep them slow.
-        if self.has_slow_members() && !failed.is_some_and(|key| self.was_refused(key)) {
+        let is_recent = |at| self.now.since(at) < self.suspicion_bounds().min;
+        if self.has_slow_members()
+            && self.surveys.last_start.is_some_and(is_recent)
+            && !failed.is_some_and(|key| self.was_refused(key))
+        {
             return;
         }
+        self.surveys.last_start = Some(self.now);
         self.surveys.accused.retain(|key| self.suspicions.contains_key(key));
         self.surveys.firewalled.clear();
         let mut sample = Vec::new();
