@@ -8,6 +8,7 @@ use mingle_wire::Incarnation;
 use super::{Leaving, Node};
 use crate::detector::Load;
 use crate::members::MemberKey;
+use crate::probe::Probe;
 use crate::timers::Timer;
 use crate::{Counter, Gossip, Lateness};
 
@@ -74,7 +75,15 @@ impl Node {
     /// Gives other members the benefit of the doubt after a pause of this process. Their answers
     /// may have arrived while it could not read them, so their silence proves nothing.
     fn compensate_for_pause(&mut self, slept: Duration) {
-        if let Some(probe) = self.probe.take() {
+        let has_run =
+            |probe: &Probe| self.now.since(probe.sent) >= slept + self.config.probe_interval;
+        if self.probe.as_ref().is_some_and(has_run) {
+            // A poor health score can make a probe longer than the time between two pauses.
+            if let Some(deadline) = self.timers.deadline(Timer::ProbeDeadline) {
+                let soonest = self.now + self.config.probe_timeout;
+                self.timers.set(Timer::ProbeDeadline, soonest.max(deadline + slept));
+            }
+        } else if let Some(probe) = self.probe.take() {
             self.counters.count(Counter::ProbesVoided);
             self.timers.cancel(Timer::ProbeTimeout);
             self.timers.cancel(Timer::ProbeDeadline);

@@ -303,7 +303,13 @@ impl Answers {
         let Some(here) = self.hosts.get_mut(host as usize) else { return };
         let failed = node.counters().get(Counter::ProbesFailed);
         if step.doubts_itself() {
-            (here.probe, outcome) = (None, None);
+            // A probe that has had a whole interval continues, and counts only the waking time.
+            let awake = |probe: &Probe| shown.since(probe.pinged).saturating_sub(step.lag);
+            here.probe = here.probe.take().filter(|it| awake(it) >= config.probe_interval);
+            if let Some(probe) = &mut here.probe {
+                probe.deadline = (probe.deadline + step.lag).max(shown + config.probe_timeout);
+            }
+            outcome = None;
             here.health.worse(config, 1);
         } else if self.is_refused && failed > here.failed {
             // The machine of the target refused a connection, which ends the probe without an
