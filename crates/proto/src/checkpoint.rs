@@ -42,7 +42,7 @@ impl Node {
             &self.neighbours,
             (&self.remembered, &self.receipts, &self.late_refutations, &self.delays),
             (&self.surveys, &self.clones, &self.closed_ports.firewalled),
-            (&self.horizons, &self.surveys.last_start),
+            (&self.horizons, &self.surveys.last_start, &self.flapping.woke),
         ))
     }
 
@@ -68,7 +68,8 @@ impl Node {
                 postcard::take_from_bytes(rest)?;
         }
         if version >= 9 {
-            (node.horizons, node.surveys.last_start) = postcard::from_bytes(rest)?;
+            (node.horizons, node.surveys.last_start, node.flapping.woke) =
+                postcard::from_bytes(rest)?;
         }
         Ok(node)
     }

@@ -29,6 +29,9 @@ pub(crate) struct Flapping {
     pub(super) in_touch: Option<Instant>,
     streak: Option<Streak>,
     consultation: Option<Consultation>,
+    /// The end of the last pause of over a probe interval. Checkpoints append it separately.
+    #[serde(skip)]
+    pub(crate) woke: Option<Instant>,
 }
 
 /// Accusations without a long pause between them.
@@ -180,7 +183,10 @@ impl Node {
         let verdict = verdict.filter(|verdict| verdict.incarnation == self.local_incarnation());
         let most_say = |count: usize| answers >= LEAST_ANSWERS && 2 * count > answers;
         let memory = self.config.rest_time.saturating_mul(MEMORY);
-        let has_died = verdict.is_some() && most_say(dead);
+        // A rest waits for the network to work, which says nothing about the next pause.
+        let is_recent = |at| now.since(at) <= self.suspicion_bounds().min;
+        let has_died =
+            verdict.is_some() && most_say(dead) && !self.flapping.woke.is_some_and(is_recent);
         let died_again = has_died && self.flapping.died.is_some_and(|at| now.since(at) <= memory);
         if has_died {
             self.flapping.died = Some(now);

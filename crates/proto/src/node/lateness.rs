@@ -31,6 +31,7 @@ impl Node {
         }
         if lag > self.config.probe_interval {
             self.counters.count(Counter::LateWakeups);
+            self.flapping.woke = Some(self.now);
         }
         if self.config.rules.lateness == Lateness::DoubtsItself && lag > self.tolerated_lag() {
             self.compensate_for_pause(lag);
