@@ -30,7 +30,7 @@ pub use self::events::{
 use self::findings::Finding;
 pub use self::history::{
     ChangeView, ConflictView, DecisionView, Details, DroppedView, EvidenceView, HealthView,
-    LinkView, ProbeView, ReconnectView, RecorderView, RefutedView, RestView, WhyView,
+    LinkView, ProbeView, ReconnectView, RecorderView, RefutedView, RestView, WaitView, WhyView,
 };
 pub use self::messages::{
     AnswerRequest, AnswerView, EventAnswer, EventRequest, HandlerFailedView, MAX_PAYLOAD,

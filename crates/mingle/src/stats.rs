@@ -340,6 +340,8 @@ impl Stats {
         self.gauge("view_fingerprint", help, node.view_fingerprint());
         let help = "Health score of this node; 0 is healthy.";
         self.gauge("health_score", help, node.health().into());
+        let help = "1 while this node keeps waiting for a CPU.";
+        self.gauge("starved", help, node.is_starved().into());
         let help = "1 while flap damping keeps this node out of the cluster.";
         self.gauge("resting", help, node.rest().is_some().into());
         let (agreeing, reporting) = node.agreement();

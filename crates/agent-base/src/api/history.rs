@@ -25,6 +25,9 @@ pub struct WhyView {
     pub member: Option<MemberView>,
     /// The time since the member entered its state, in seconds.
     pub state_seconds: Option<u64>,
+    /// Why the agent has not declared the member dead yet; `null` unless it is a suspect.
+    #[serde(default)]
+    pub wait: Option<WaitView>,
     /// The events about the member, the oldest first. The event that led to its present state is
     /// always included.
     pub timeline: Vec<DecisionView>,
@@ -35,6 +38,21 @@ pub struct WhyView {
     pub hints: Vec<String>,
     /// The events, about any member, that the agent no longer stores; `null` if nothing is missing.
     pub dropped: Option<DroppedView>,
+}
+
+/// The deadline of a suspect. Another member's verdict can come earlier.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct WaitView {
+    /// `restart`, `silent_host`, `outage`, `refutation`, `confirmations`, `own_load`, `slow_members`
+    /// or `resting`.
+    pub reason: String,
+    /// The reason for people. The text may change.
+    pub text: String,
+    /// The time of the agent's verdict, if nothing changes.
+    pub until: String,
+    /// The time to which load can postpone that verdict.
+    pub latest: String,
 }
 
 /// The recent events of the agent.

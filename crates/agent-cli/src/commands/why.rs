@@ -97,10 +97,17 @@ fn headline(view: &WhyView, clock: &Clock<'_>) -> String {
             clock.time(&rest.since)
         )
     });
+    let wait = view.wait.as_ref().map(|wait| {
+        let [until, latest] = [&wait.until, &wait.latest].map(|it| clock.time(it));
+        format!(
+            "not dead yet, because {}: this agent waits until {until} UTC, and at most until {latest}\n",
+            printable(&wait.text)
+        )
+    });
     format!(
         "{name}{who} {state} since {since} UTC ({ago} ago)\n\
          address {address}, incarnation {incarnation}{rtt}\n{}",
-        link.or(rest).unwrap_or_default()
+        wait.or(link).or(rest).unwrap_or_default()
     )
 }
 
@@ -228,6 +235,7 @@ mod tests {
             ..DecisionView::default()
         };
         let view = WhyView {
+            wait: None,
             name: hostile.clone(),
             itself: false,
             rest: None,

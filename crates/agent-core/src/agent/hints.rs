@@ -18,9 +18,11 @@ const OFTEN: usize = 3;
 const RECENT: Duration = Duration::from_secs(300);
 
 /// The hint for an agent that rests.
-pub(crate) const OWN_REST: &str = "This agent kept failing while the others were healthy. If the events show that it was late, \
-     check the load of this machine. Otherwise check its network for lost packets in both \
+pub(crate) const OWN_REST: &str = "This agent kept failing while the others were healthy. Check its network for lost packets in both \
      directions. To rejoin immediately, run \"mingle join\" with the address of any member.";
+
+const STARVED: &str = "This agent lacks CPU time, so it responds late and misses the responses of healthy members. \
+     Check the load of its machine, its CPU limit and swapping.";
 
 /// The other members of the cluster.
 pub(crate) struct Others<'a> {
@@ -30,6 +32,8 @@ pub(crate) struct Others<'a> {
     pub(crate) witnesses: usize,
     /// The live member that has the address of the member in question.
     pub(crate) successor: Option<&'a str>,
+    /// `true` while this agent keeps waiting for a CPU, which explains the responses that it misses.
+    pub(crate) is_starved: bool,
     /// Returns `true` for a member that runs mingle, where `mingle why` works.
     pub(crate) runs_mingle: &'a dyn Fn(&str) -> bool,
 }
@@ -71,6 +75,16 @@ pub(crate) fn of(why: &Why, others: &Others<'_>) -> Vec<String> {
                 .to_owned(),
         );
         about_habits(why, &mut hints);
+        return hints;
+    }
+    if others.is_starved {
+        hints.push(STARVED.to_owned());
+        hints.extend(
+            why.member
+                .as_ref()
+                .and_then(|it| it.degraded())
+                .map(|it| about_link(it.kind).to_owned()),
+        );
         return hints;
     }
     about_this_agent(why, [suspected, failed], &mut hints);
@@ -399,8 +413,13 @@ mod tests {
         assert!(hints[0].contains("only from another member's view"), "{hints:?}");
     }
 
-    const OTHERS: Others<'static> =
-        Others { local: "a", witnesses: 1, successor: None, runs_mingle: &|name| name != "serf" };
+    const OTHERS: Others<'static> = Others {
+        local: "a",
+        witnesses: 1,
+        successor: None,
+        is_starved: false,
+        runs_mingle: &|name| name != "serf",
+    };
 
     #[test]
     fn only_mingle_agents_are_referred_to_mingle_why() {

@@ -8,13 +8,23 @@ use mingle::{Capabilities, Cluster, Dropped, Event, History, Member, State, Stat
 use super::hints::{self, Others};
 use super::messages::Journal;
 use super::{members, views};
-use crate::api::{DecisionView, Details, DroppedView, RecorderView, WhyView};
+use crate::api::{DecisionView, Details, DroppedView, RecorderView, WaitView, WhyView};
 use crate::error::Error;
 use crate::output::timestamp_millis;
 
 /// Explains why a member is in its state, even if the agent has only events about it.
-pub fn explain(cluster: &Cluster, journal: &Journal, name: &str) -> Result<WhyView, Error> {
-    let mut why = of_node(cluster, name).ok_or_else(|| members::unknown(cluster, name))?;
+pub async fn explain(cluster: &Cluster, journal: &Journal, name: &str) -> Result<WhyView, Error> {
+    let is_starved = cluster.stats().await.get("starved") == Some(1);
+    let wait = cluster.why_suspect(name).await;
+    let why = of_node(cluster, name, is_starved);
+    let mut why = why.ok_or_else(|| members::unknown(cluster, name))?;
+    let after = |time| timestamp_millis(SystemTime::now() + time);
+    why.wait = wait.map(|wait| WaitView {
+        reason: wait.reason.as_str().to_owned(),
+        text: wait.reason.to_string(),
+        until: after(wait.remaining),
+        latest: after(wait.at_most),
+    });
     let is_about = |entry: &DecisionView| match &entry.details {
         Some(Details::UserEvent(sent) | Details::EventDropped(sent)) if sent.from == name => true,
         Some(Details::UserEvent(_) | Details::Query(_)) => false,
@@ -57,7 +67,7 @@ fn refusals(cluster: &Cluster, member: &Member) -> Vec<String> {
 }
 
 /// Explains the state with the events of the node alone.
-fn of_node(cluster: &Cluster, name: &str) -> Option<WhyView> {
+fn of_node(cluster: &Cluster, name: &str, is_starved: bool) -> Option<WhyView> {
     let why = cluster.why(name)?;
     let local = cluster.name();
     let members = cluster.members();
@@ -70,7 +80,7 @@ fn of_node(cluster: &Cluster, name: &str) -> Option<WhyView> {
         let member = cluster.member(name);
         member.is_none_or(|member| Capabilities::of(member.versions()).mingle)
     };
-    let others = Others { local, witnesses, successor, runs_mingle: &runs_mingle };
+    let others = Others { local, witnesses, successor, is_starved, runs_mingle: &runs_mingle };
     let mut hints = hints::of(&why, &others);
     let behind_nat = cluster.behind_nat().into_iter().find(|member| member.name == name);
     hints.splice(..0, behind_nat.map(|member| format!("{member}.")));
@@ -85,6 +95,7 @@ fn of_node(cluster: &Cluster, name: &str) -> Option<WhyView> {
         now: timestamp_millis(why.now),
         member: why.member.as_deref().map(views::member),
         state_seconds: why.member.as_ref().map(|member| age(member).as_secs()),
+        wait: None,
         timeline: decisions(&why.events),
         ourselves: decisions(&why.local_events),
         hints,
@@ -162,7 +173,7 @@ mod tests {
         network.cut_packets(a.local_addr(), b.local_addr());
         wait_for(&mut events, "link_degraded").await;
 
-        let view = of_node(&a, "b").unwrap();
+        let view = of_node(&a, "b", false).unwrap();
         let link = view.member.as_ref().unwrap().degraded.as_ref().unwrap();
         assert_eq!(link.kind, "streams_only");
         let of_kind =
@@ -182,7 +193,7 @@ mod tests {
 
         network.mend(a.local_addr(), b.local_addr());
         wait_for(&mut events, "link_restored").await;
-        let view = of_node(&a, "b").unwrap();
+        let view = of_node(&a, "b", false).unwrap();
         assert_eq!(view.member.as_ref().unwrap().degraded, None);
         assert!(!view.hints.iter().any(|other| other.starts_with(hint)), "{:?}", view.hints);
         let decision = view.timeline.iter().rfind(of_kind).unwrap();

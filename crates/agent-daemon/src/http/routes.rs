@@ -26,10 +26,7 @@ pub(super) fn router(agent: Arc<Agent>) -> Router {
         .route("/page/{name}", get(|name: Name| ready(page::file(name))))
         .route("/v1/members", get(members::list))
         .route("/v1/members/{name}", member)
-        .route(
-            "/v1/members/{name}/why",
-            get(|State(agent): AgentState, name: Name| ready(why::of(&agent, name))),
-        )
+        .route("/v1/members/{name}/why", get(why::of))
         .route("/v1/members/{name}/diagnostics", get(doctor::diagnostics))
         .route("/v1/doctor", post(doctor::examine))
         .route("/v1/recorder", get(|State(agent): AgentState| ready(why::recorder(&agent))))

@@ -1,6 +1,7 @@
+use axum::extract::State;
 use axum::response::Response;
 
-use super::parameters::{Name, named};
+use super::parameters::{AgentState, Name, named};
 use super::response::json;
 use crate::agent::{Agent, why};
 #[cfg(test)]
@@ -19,8 +20,8 @@ use crate::error::Error;
     params(("name" = String, Path, description = "The member's name, percent-encoded")),
     responses((status = 200, description = "The explanation", body = WhyView), Problems)
 ))]
-pub(crate) fn of(agent: &Agent, name: Name) -> Result<Response, Error> {
-    Ok(json(&why::explain(&agent.cluster, &agent.messages.journal, &named(name)?)?))
+pub(crate) async fn of(State(agent): AgentState, name: Name) -> Result<Response, Error> {
+    Ok(json(&why::explain(&agent.cluster, &agent.messages.journal, &named(name)?).await?))
 }
 
 /// Lists the agent's recent events about all members and itself.

@@ -13,7 +13,7 @@ use super::shutdown::report::Unfinished;
 use crate::addresses::join_address::ResolveError;
 use crate::driver::{Command, join_attempts};
 use crate::error::{ForgetError, LeaveError, NotSaved, SendError};
-use crate::events::{Events, Why};
+use crate::events::{Events, Wait, Why};
 use crate::history::member::Member;
 use crate::history::recent::History;
 use crate::join::admission::{self, Joiners};
@@ -140,6 +140,22 @@ impl Cluster {
     #[must_use]
     pub fn why(&self, name: &str) -> Option<Why> {
         Why::of(&self.node.shared, name)
+    }
+
+    /// Returns why a suspect is not dead yet, and for how long. `None` if the member is not a suspect.
+    ///
+    /// ```
+    /// # async fn explain(cluster: mingle::Cluster) {
+    /// if let Some(wait) = cluster.why_suspect("web-7").await {
+    ///     println!("{:?} to go, because {}", wait.remaining, wait.reason);
+    /// }
+    /// # }
+    /// ```
+    pub async fn why_suspect(&self, name: &str) -> Option<Wait> {
+        let (reply, answer) = oneshot::channel();
+        let command = Command::WaitFor { name: name.to_owned(), reply };
+        self.node.commands.send(Box::new(command)).await.ok()?;
+        answer.await.ok()?
     }
 }
 

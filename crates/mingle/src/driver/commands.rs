@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 
-use mingle_proto::{Command as Order, Input, Node, RequestError, RequestId, SeedKind};
+use mingle_proto::{Command as Order, Input, Node, RequestError, RequestId, SeedKind, Wait};
 use mingle_wire::{Capabilities, Receivers};
 use tokio::sync::{mpsc, oneshot};
 
@@ -74,6 +74,10 @@ pub(crate) enum Command {
     /// Runs a task as long as the node runs.
     Run(Task),
     Stats(oneshot::Sender<Stats>),
+    WaitFor {
+        name: String,
+        reply: oneshot::Sender<Option<Wait>>,
+    },
 }
 
 /// Work that the driver or one of its tasks awaits.
@@ -133,6 +137,9 @@ impl Driver {
             Command::SaveMembers(reply) => self.save_members(reply),
             Command::Enrol(entries) => self.enrol(&entries),
             Command::Run(task) => self.help(task),
+            Command::WaitFor { name, reply } => {
+                _ = reply.send(self.node.wait_for(&name, self.clock.now()));
+            }
             Command::Stats(reply) => drop(reply.send(self.stats())),
         }
     }

@@ -76,7 +76,8 @@ pub(crate) mod subscription;
 pub(crate) mod why;
 
 pub use mingle_proto::{
-    Cause, Change, Evidence, LinkKind, Missing, ProbeReport, Sought, StreamPing, Via,
+    Cause, Change, Evidence, LinkKind, Missing, ProbeReport, Sought, StreamPing, Via, Wait,
+    WaitReason,
 };
 pub use mingle_wire::Incarnation;
 pub use subscription::Events;

@@ -87,11 +87,16 @@ pub(crate) fn silence_tolerance(config: &Config) -> Option<Duration> {
 }
 
 /// Returns the deadline of a suspect, and its reason.
-pub(crate) fn wait(case: &Case<'_>, conditions: &Conditions, config: &Config) -> Wait {
+pub(crate) fn wait(
+    case: &Case<'_>,
+    conditions: &Conditions,
+    config: &Config,
+    now: Instant,
+) -> Wait {
     let usual = wait_for_process(case.suspicion, conditions.load);
     let (until, reason) = wait_for_host(case, conditions, config, usual.0).unwrap_or(usual);
     let reason = if conditions.is_resting { WaitReason::Resting } else { reason };
-    Wait { until, latest: case.suspicion.latest(), reason }
+    Wait { remaining: until.since(now), at_most: case.suspicion.latest().since(now), reason }
 }
 
 /// A process that may be running gets Lifeguard's time. Under load, many nodes accuse a member that is

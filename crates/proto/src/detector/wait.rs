@@ -1,19 +1,18 @@
 use std::fmt;
+use std::time::Duration;
 
-use crate::Instant;
-
-/// Why a suspect is not dead yet, and until when: [`Node::wait_for`](crate::Node::wait_for).
+/// Why a suspect is not dead yet, and for how long: [`Node::wait_for`](crate::Node::wait_for).
 ///
 /// The first verdict of any member counts, so the suspect can be declared dead earlier.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Wait {
-    /// The time of this node's verdict, if nothing changes.
-    pub until: Instant,
-    /// The time to which load can postpone the verdict. Only a sign of life, a pause of this node or
-    /// the one repetition of its own accusation moves it.
-    pub latest: Instant,
-    /// The rule that sets `until`.
+    /// The time until this node's verdict, if nothing changes.
+    pub remaining: Duration,
+    /// The same under any load. Only a sign of life, a pause of this node or the one repetition of
+    /// its own accusation extends it.
+    pub at_most: Duration,
+    /// The rule that sets `remaining`.
     pub reason: WaitReason,
 }
 

@@ -5,22 +5,22 @@ use crate::detector::{self, Case, Conditions, Host, Step};
 use crate::members::MemberKey;
 use crate::suspicion::Suspicion;
 use crate::timers::Timer;
-use crate::{Counter, Wait, WaitReason};
+use crate::{Counter, Instant, Wait, WaitReason};
 
 impl Node {
-    /// Returns why this suspect is not dead yet, and until when. `None` if it is not a suspect.
+    /// Returns why this suspect is not dead yet, and for how long. `None` if it is not a suspect.
     ///
     /// ```
     /// # fn explain(node: &mingle_proto::Node, now: mingle_proto::Instant) {
-    /// if let Some(wait) = node.wait_for("web-7") {
-    ///     println!("waiting {:?} more, because {}", wait.until.since(now), wait.reason);
+    /// if let Some(wait) = node.wait_for("web-7", now) {
+    ///     println!("waiting {:?} more, because {}", wait.remaining, wait.reason);
     /// }
     /// # }
     /// ```
     #[must_use]
-    pub fn wait_for(&self, name: &str) -> Option<Wait> {
+    pub fn wait_for(&self, name: &str, now: Instant) -> Option<Wait> {
         let case = self.case(self.members.find(name)?)?;
-        Some(detector::wait(&case, &self.conditions(), &self.config))
+        Some(detector::wait(&case, &self.conditions(), &self.config, now))
     }
 
     fn case(&self, key: MemberKey) -> Option<Case<'_>> {

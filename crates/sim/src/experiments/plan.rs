@@ -382,6 +382,11 @@ fn propose(trial: &Trial, text: &mut String) {
         trial.shortest.unwrap_or_default(),
         trial.crashes
     );
+    let _ = writeln!(
+        text,
+        "While members lack CPU time, a paused member gets up to {} s times the decimal logarithm of the cluster size.",
+        (probe_interval * 24).as_secs()
+    );
     if trial.false_failures == 0 {
         let _ = writeln!(
             text,

@@ -99,6 +99,12 @@ impl Counters {
 
     pub(super) fn findings(&self, stats: &Stats, transport: &Transport) -> Vec<Finding> {
         let unwell = (stats.get("health_score").unwrap_or_default() >= UNWELL).then(|| {
+            if stats.get("starved") == Some(1) {
+                return Kind::Overloaded.here(
+                    "The agent lacks CPU time, so it responds late and detects failures slowly.",
+                    "Check the CPU load, the CPU limit and the free memory.",
+                );
+            }
             Kind::Overloaded.here(
                 "The agent's timers are late or its probes fail, so it detects failures slowly.",
                 "Run \"mingle why\", and check the CPU load and the network.",
