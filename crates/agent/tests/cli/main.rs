@@ -37,8 +37,6 @@ mod reconnect;
 mod recording;
 mod replicas;
 #[cfg(unix)]
-mod resting;
-#[cfg(unix)]
 mod serf;
 #[cfg(target_os = "linux")]
 mod services;

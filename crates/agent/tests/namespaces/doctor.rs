@@ -279,3 +279,42 @@ fn a_service_without_a_healthy_instance() {
          until_it 'mingle info' '^health .*1 problem'
          at b services add web:80,check=none; names 'service_critical: c '");
 }
+
+#[test]
+fn a_flapping_agent_rests_and_says_so_but_a_voter_does_not() {
+    run(r#"export MINGLE_PROBE_INTERVAL=250ms MINGLE_PROBE_TIMEOUT=200ms MINGLE_PAUSE_TOLERANCE=500ms
+         others; start c; whole; mingle council init a
+         BIND=127.0.0.6 start f; until_it 'mingle info' 'members +6 alive'
+         # Cuts an agent off until all others have declared it dead, and waits until it returns or rests.
+         flap() {
+           sick=$1; lose ip daddr $2
+           for name in a b c d e f; do [ $name = $sick ] || until_it "at $name members --name $sick" ' dead '; done
+           nft delete table ip faults
+           until_it "mingle members --name $sick" ' alive | withdrew$'
+         }
+         rests() { at $1 info | grep -q 'resting, incarnation'; }
+         for round in 1 2 3; do flap a 127.0.0.1; if rests a; then exit 1; fi; done
+         flap d 127.0.0.4; if rests d; then exit 1; fi
+         for round in $(seq 12); do rests d || flap d 127.0.0.4; done
+         at d info | grep 'Flap damping keeps the agent out'
+         at d info --json | grep '"reason": "deaths"'
+         curl -s --unix-socket d.sock localhost/readyz | grep '"resting"'
+         curl -s --unix-socket d.sock localhost/metrics | grep '^mingle_resting 1$'
+         for words in 'resting since ' ' of the required 1m 0s' 'flap damping began: ' 'mingle join'; do
+           at d why | grep "$words"
+         done
+         until_it 'mingle why d' 'so flap damping keeps it out'
+         mingle members --name d --json | grep '"withdrawn": true'
+         names 'resting: d'
+         at d join 127.0.0.1:7946; until_it 'mingle members --name d' ' alive '
+         at d info --ready; at d why | grep 'returned from flap damping'"#);
+}
+
+#[test]
+fn why_names_the_deadline_of_a_suspect() {
+    run(r#"export MINGLE_PAUSE_TOLERANCE=1m
+         others; kill -STOP $(cat d.pid)
+         until_it 'mingle why d' '^not dead yet, because it may only be paused: this agent waits until '
+         mingle why d --json | grep '"reason": "refutation"'
+         mingle why a --json | grep '"wait": null'"#);
+}

@@ -55,14 +55,18 @@ fn late_refutations_of_several_members_postpone_a_verdict_while_they_last_up_to_
 }
 
 #[test]
-fn one_slow_member_a_configured_tolerance_and_a_closed_port_postpone_nothing() {
-    let configured = Config { pause_tolerance: Some(4 * SECOND), ..config() };
+fn one_slow_member_and_a_closed_port_postpone_nothing() {
     let seconds = [
         verdict_after(&config(), [2, 2, 2], true, false),
-        verdict_after(&configured, [2, 3, 4], true, false),
         verdict_after(&config(), [2, 3, 4], true, true),
     ];
-    assert!(matches!(seconds, [..=12, ..=12, ..=6]), "{seconds:?}");
+    assert!(matches!(seconds, [..=12, ..=6]), "{seconds:?}");
+}
+
+#[test]
+fn a_configured_tolerance_keeps_the_protection() {
+    let configured = Config { pause_tolerance: Some(4 * SECOND), ..config() };
+    assert!((24..=33).contains(&verdict_after(&configured, [2, 3, 4], true, false)));
 }
 
 /// Lets three suspects return late, with incarnations that are this much higher, and then stops the
@@ -95,7 +99,7 @@ fn suspects_that_return_after_a_restart_postpone_nothing() {
 }
 
 #[test]
-fn few_members_of_a_large_cluster_ping_a_suspect_before_its_reprieve() {
+fn a_suspect_is_spared_the_last_pings_of_a_large_cluster_while_members_are_slow() {
     let mut world = World::joined(64, &config());
     (2..5).for_each(|member| refute_late(&mut world, member));
     world.packets.clear();
@@ -105,7 +109,7 @@ fn few_members_of_a_large_cluster_ping_a_suspect_before_its_reprieve() {
     let is_ping = |body| matches!(memberlist::messages(body).next(), Some(Ok(Message::Ping(it))) if it.seq.0 >= Node::INQUIRIES);
     let pings =
         world.packets.iter().filter(|(.., to, body)| *to == address(1) && is_ping(body)).count();
-    assert!((8..32).contains(&pings), "{pings} pings");
+    assert!(pings < 32, "{pings} pings");
 }
 
 /// Pauses the second node, and briefly delays the others during its suspicion, except `on_time`.

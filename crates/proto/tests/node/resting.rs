@@ -110,14 +110,14 @@ fn the_others_learn_of_a_withdrawal_whose_first_packets_are_lost() {
 }
 
 #[test]
-fn a_process_that_is_paused_twice_rests_although_it_reads_the_accusations_first() {
+fn a_process_that_is_paused_again_and_again_returns_each_time() {
     let mut world = World::joined(8, &Config::lan());
-    for is_second in [false, true] {
+    for _ in 0..4 {
         world.run_without(SICK, 15 * SECOND);
         world.run(15 * SECOND);
-        assert_eq!(world.nodes[SICK].rest().is_some(), is_second);
+        assert!(world.all_see_all());
     }
-    assert_eq!(flaps(&world), 3);
+    assert_eq!((flaps(&world), rests(&world)), (8, 0));
 }
 
 #[test]
