@@ -139,6 +139,10 @@ impl Suspicion {
         self.started + length.min(self.min) + self.granted
     }
 
+    pub(crate) const fn shortest(&self) -> Duration {
+        self.min
+    }
+
     /// Returns the time when the suspicion would expire without any confirmation.
     pub(crate) fn latest(&self) -> Instant {
         self.started + self.max + self.granted

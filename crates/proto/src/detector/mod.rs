@@ -100,13 +100,14 @@ pub(crate) fn wait(
 }
 
 /// A process that may be running gets Lifeguard's time. Under load, many nodes accuse a member that is
-/// only slow, so the confirmations do not count until the load has passed.
+/// only slow, so the confirmations do not count until the load has passed. The shortest
+/// suspicion follows, because each node misses some signs of load, and the first verdict spreads to all.
 fn wait_for_process(suspicion: &Suspicion, load: Load) -> (Instant, WaitReason) {
     let reason =
         if suspicion.is_confirmed() { WaitReason::Refutation } else { WaitReason::Confirmations };
     let stretches = [(load.of_others, WaitReason::SlowMembers), (load.own, WaitReason::OwnLoad)];
     stretches.into_iter().fold((suspicion.deadline(), reason), |longest, (until, reason)| {
-        let until = until.map(|until| until.min(suspicion.latest()));
+        let until = until.map(|until| suspicion.latest().min(until + suspicion.shortest()));
         until.filter(|&until| until > longest.0).map_or(longest, |until| (until, reason))
     })
 }

@@ -118,14 +118,13 @@ fn a_replay_detects_a_program_that_behaves_differently() {
     let now = Instant::from_millis(45_000);
     journal.begin(&origin(1, Begin::Start, now), &node);
     drive_recording(&mut node, 900, 1000, &mut journal);
-    // Record a packet with an extra byte, as if another program had written it.
+    // Record each output twice, as if another program had written them.
     let (at, room) = (Instant::from_millis(60_000), Room::of_packet(ROOM));
     let mut buffer = Vec::new();
     journal.input(at, &Input::Timeout);
     node.handle(at, Input::Timeout);
     while let Some(output) = node.poll_output(room, &mut buffer) {
-        buffer.push(0);
-        journal.output(room, &output, &buffer);
+        (0..2).for_each(|_| journal.output(room, &output, &buffer));
     }
     journal.drained(room);
     let place = journal.waiting();

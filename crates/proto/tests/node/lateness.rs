@@ -62,9 +62,10 @@ fn three_delays_keep_the_health_score_up_for_twenty_intervals() {
 }
 
 #[test]
-fn a_starved_node_postpones_its_verdict_about_a_paused_or_unreachable_member() {
+fn a_starved_node_postpones_its_verdict_about_a_paused_member_but_not_an_unreachable_one() {
     for is_reachable in [true, false] {
-        for (delays, state) in [(2, State::Dead), (3, State::Suspect)] {
+        let if_starved = if is_reachable { State::Suspect } else { State::Dead };
+        for (delays, state) in [(2, State::Dead), (3, if_starved)] {
             let mut world = World::joined(2, &Config::lan());
             delay(&mut world, delays);
             world.up[1] = false;

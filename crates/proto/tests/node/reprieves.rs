@@ -140,7 +140,7 @@ fn a_large_cluster_waits_for_one_more_suspicion_if_none_of_its_nodes_is_on_time(
         verdict_after_delay(24, short, None),
         verdict_after_delay(NODES, long, None),
     ];
-    assert!(matches!(seconds, [10..=12, ..=6, ..=6, ..=4]), "{seconds:?}");
+    assert!(matches!(seconds, [10..=15, ..=6, ..=6, ..=4]), "{seconds:?}");
 }
 
 #[test]

@@ -281,10 +281,11 @@ impl Host {
 
     /// Returns the earliest deadline, of which `first` is the one without load.
     fn first_under_load(&self, first: (Instant, NameId)) -> (Instant, NameId) {
-        let Some(until) = self.loaded_until.filter(|&until| until > first.0) else { return first };
+        let Some(until) = self.loaded_until.filter(|_| !self.suspicions.is_empty()) else {
+            return first;
+        };
         let down = self.down.iter().map(|(&about, &at)| (at, about));
-        let suspected =
-            self.suspicions.iter().map(|(&about, it)| (until.clamp(it.ends, it.latest()), about));
+        let suspected = self.suspicions.iter().map(|(&about, it)| (it.under_load(until), about));
         down.chain(suspected).min().unwrap_or(first)
     }
 
@@ -345,13 +346,15 @@ impl Suspicion {
         is_alone && is_over && !self.is_repeated
     }
 
-    /// Returns the expiry under any load: as if no member had confirmed the suspicion.
-    fn latest(&self) -> Instant {
+    /// Returns the expiry if load lasts until this time: at the latest, as if no member had confirmed
+    /// the suspicion.
+    fn under_load(&self, until: Instant) -> Instant {
         let confirmed = u32::try_from(self.accusers.len() - 1).unwrap_or(u32::MAX);
         let length = self.bounds.least(confirmed.min(self.bounds.wanted));
         let is_spared = self.spared_until > Instant::ORIGIN;
         let length = if is_spared { self.bounds.least(self.bounds.wanted) } else { length };
-        self.ends + self.bounds.longest().saturating_sub(length) + ROUNDING
+        let latest = self.ends + self.bounds.longest().saturating_sub(length) + ROUNDING;
+        (until + self.bounds.least(self.bounds.wanted) + ROUNDING).clamp(self.ends, latest)
     }
 
     /// Gives the suspect the shortest length once more.

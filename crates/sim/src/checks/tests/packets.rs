@@ -175,8 +175,8 @@ fn two_gossip_packets_to_one_member_are_found() {
 
 fn correction(calls: &[Call]) -> usize {
     packet(calls, |message, input| {
-        let is_claim =
-            matches!(message, Message::Dead(_) | Message::Suspect(_) | Message::Alive(_));
+        // An announcement can also repeat a refutation, which is no correction.
+        let is_claim = matches!(message, Message::Dead(_) | Message::Suspect(_));
         is_claim && matches!(input, What::Packet { .. } | What::Opened { .. })
     })
 }
