@@ -69,7 +69,8 @@ pub struct Timing {
     ///
     /// With the lan profile, the default is 4s for 10 members and 8s for 100. A lower value detects
     /// failures sooner, but tolerates only shorter pauses. If set, the value also applies to
-    /// unreachable hosts, unless you set --silence-tolerance. Use the same value on all members.
+    /// unreachable hosts, unless you set --silence-tolerance. Under load, a paused member still
+    /// gets up to six times the default. Use the same value on all members.
     #[arg(
         long,
         value_name = "TIME",

@@ -282,7 +282,8 @@ fn a_service_without_a_healthy_instance() {
 
 #[test]
 fn a_flapping_agent_rests_and_says_so_but_a_voter_does_not() {
-    run(r#"export MINGLE_PROBE_INTERVAL=250ms MINGLE_PROBE_TIMEOUT=200ms MINGLE_PAUSE_TOLERANCE=500ms
+    run(
+        r#"export MINGLE_PROBE_INTERVAL=250ms MINGLE_PROBE_TIMEOUT=200ms MINGLE_PAUSE_TOLERANCE=500ms
          others; start c; whole; mingle council init a
          BIND=127.0.0.6 start f; until_it 'mingle info' 'members +6 alive'
          # Cuts an agent off until all others have declared it dead, and waits until it returns or rests.
@@ -307,7 +308,8 @@ fn a_flapping_agent_rests_and_says_so_but_a_voter_does_not() {
          mingle members --name d --json | grep '"withdrawn": true'
          names 'resting: d'
          at d join 127.0.0.1:7946; until_it 'mingle members --name d' ' alive '
-         at d info --ready; at d why | grep 'returned from flap damping'"#);
+         at d info --ready; at d why | grep 'returned from flap damping'"#,
+    );
 }
 
 #[test]
