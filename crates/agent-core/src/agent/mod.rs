@@ -25,6 +25,7 @@ pub mod messages;
 pub mod metrics;
 pub mod moved;
 pub mod network;
+mod readiness;
 pub mod reload;
 pub mod services;
 mod start;

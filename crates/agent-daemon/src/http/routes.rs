@@ -18,6 +18,7 @@ use crate::api::{MAX_BATCH, document};
 use crate::error::{Code, Error};
 
 pub(super) fn router(agent: Arc<Agent>) -> Router {
+    let voter = get(council::backlog).put(council::add_voter).delete(council::remove_voter);
     let entry = get(stores::value).put(stores::put).delete(stores::remove);
     let member = get(|State(agent): AgentState, name: Name| ready(members::one(&agent, name)));
     let batch = post(stores::put_all).layer(DefaultBodyLimit::max(MAX_BATCH));
@@ -53,10 +54,7 @@ pub(super) fn router(agent: Arc<Agent>) -> Router {
         .route("/v1/watch/kv/{store}", get(stores::watch_store))
         .route("/v1/council", get(council::status).post(council::init))
         .route("/v1/council/recover", post(council::recover))
-        .route(
-            "/v1/council/voters/{name}",
-            get(council::backlog).put(council::add_voter).delete(council::remove_voter),
-        )
+        .route("/v1/council/voters/{name}", voter)
         .route(
             "/v1/council/{kind}/{name}",
             get(leases::holder).post(leases::acquire).delete(leases::revoke),

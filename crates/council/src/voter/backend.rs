@@ -1,10 +1,10 @@
 //! Opens redb on the disk of the host, which can be a simulated one.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::ops::Bound;
 use std::path::Path;
 use std::sync::Mutex;
-use std::{fs, io};
 
 use mingle::durable::Draft;
 use mingle::host::SimulatedFile;
@@ -23,16 +23,14 @@ pub(super) fn create(draft: &Draft) -> Result<Database, DatabaseError> {
 
 /// Opens a database that exists.
 pub(super) fn open(builder: &Builder, path: &Path) -> Result<Database, redb::Error> {
-    let file: Box<dyn StorageBackend> = match File::open(path, Open::Read)? {
-        File::Real(_) => {
-            Box::new(FileBackend::new(fs::File::options().read(true).write(true).open(path)?))
-        }
-        File::Simulated(file) => Box::new(Simulated(file)),
-    };
     // redb refuses an empty file only if it opens that itself.
     if files::metadata(path)?.bytes == 0 {
         return Err(redb::Error::Corrupted("it is empty".to_owned()));
     }
+    let file: Box<dyn StorageBackend> = match File::open(path, Open::Update)? {
+        File::Real(file) => Box::new(FileBackend::new(file)),
+        File::Simulated(file) => Box::new(Simulated(file)),
+    };
     Ok(builder.create_with_backend(Checked { file, sums: Mutex::default() })?)
 }
 

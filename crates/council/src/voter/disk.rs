@@ -80,7 +80,7 @@ impl Contents {
 
 /// One transaction.
 pub(super) enum Write {
-    Header(Header),
+    Header(Box<Header>),
     Vote(Vote<u64>),
     Append(Vec<Entry<Types>>),
     /// Deletes the entries from this index on.
@@ -169,7 +169,7 @@ impl Place {
         let (file, draft) = (self.path.clone(), self.path.with_extension("tmp"));
         let created = blocking(move || {
             let draft = Draft::at(&draft, &file, PRIVATE)?;
-            commit(&backend::create(&draft)?, Write::Header(header))?;
+            commit(&backend::create(&draft)?, Write::Header(Box::new(header)))?;
             Ok(draft.commit()?)
         });
         created.await.map_err(|error| self.problem(&error))?;

@@ -229,7 +229,7 @@ impl Core {
         }
     }
 
-    /// Waits for room, because a full queue drops its oldest item, whoever has sent that.
+    /// Waits for room, because a full queue drops its oldest item, from any sender.
     async fn publish(&self, item: Incoming) {
         let _turn = self.turn.lock().await;
         self.incoming.wait_for_room(Instant::now() + PATIENCE).await;

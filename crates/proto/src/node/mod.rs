@@ -226,7 +226,6 @@ impl Node {
     /// # Errors
     ///
     /// Returns the first invalid setting in `config` or `local`.
-    #[expect(clippy::too_many_lines, reason = "it has one line for each field")]
     pub fn new(config: Config, local: Local, seed: u64, now: Instant) -> Result<Self, ConfigError> {
         config.check().and(local.check())?;
         let Local { name, address, bind_port, meta, versions, incarnation } = local;

@@ -338,9 +338,12 @@ pub fn tables(rows: &[Row]) -> String {
         ]);
     }
     let crashes: Vec<f64> = rows.iter().filter(|it| it.cell.is_crash()).map(Row::ratio).collect();
-    let mean = crashes.iter().map(|it| it.ln()).sum::<f64>() / to_f64(crashes.len() as u64);
+    let mean = crashes.iter().map(|&it| libm::log(it)).sum::<f64>() / to_f64(crashes.len() as u64);
     let ratios = crashes.iter().copied().reduce(f64::max).map(|worst| {
-        format!("ratio for crashes: {:.2} in the geometric mean, {worst:.2} at worst\n", mean.exp())
+        format!(
+            "ratio for crashes: {:.2} in the geometric mean, {worst:.2} at worst\n",
+            libm::exp(mean)
+        )
     });
     format!(
         "time until all survivors have declared all victims dead; false verdicts are counted in each view\n\n\

@@ -11,7 +11,7 @@ use mingle::{Cluster, Conflict, EventKind, Member, State, Stats};
 use super::Kind;
 use super::words::{argument, list, names, names_with, sentence};
 use crate::agent::Agent;
-use crate::agent::health::resting;
+use crate::agent::readiness::resting;
 use crate::api::findings::Finding;
 use crate::secrets;
 

@@ -78,7 +78,7 @@ fn the_writes_before_and_after_a_revert_all_survive() {
         for (before, after) in [(3, 2), (2, 2), (2, 5)] {
             let write = |prefix: &'static str, count| {
                 move |it: &mut Cluster| {
-                    (0..count).for_each(|n| _ = put(it, &format!("{prefix}{n}"), ""))
+                    (0..count).for_each(|n| _ = put(it, &format!("{prefix}{n}"), ""));
                 }
             };
             let mut cluster = fork(case, write("before", before), write("after", after));

@@ -1,0 +1,40 @@
+//! Checks whether the agent is ready for clients.
+
+use mingle::Cluster;
+
+use super::{Agent, moved};
+use crate::error::{Code, Error};
+
+impl Agent {
+    /// Fails unless the agent is in the cluster, its machine has its address, and its stores are current.
+    pub fn check_ready(&self) -> Result<(), Error> {
+        let local = self.cluster.local();
+        if !local.state.is_live() || local.is_leaving() {
+            return Err(Error::new(Code::Stopping, "the agent is leaving"));
+        }
+        if let Some(ip) = self.own_ip.filter(|&ip| moved::is_gone(ip)) {
+            return Err(Error::new(Code::AddressLost, moved::warning(ip)));
+        }
+        if let Some(detail) = resting(&self.cluster) {
+            return Err(Error::new(Code::Resting, detail));
+        }
+        self.catalogue.check_joined()?;
+        if self.stores.is_behind() {
+            let detail = "a store is behind, because other agents have far more data than \
+                          --store-size allows here; give all agents the same size, or remove entries";
+            return Err(Error::new(Code::StoreBehind, detail));
+        }
+        Ok(())
+    }
+}
+
+/// Warns while the agent stays out of the cluster.
+pub(super) fn resting(cluster: &Cluster) -> Option<String> {
+    cluster.resting().map(|rest| {
+        format!(
+            "flap damping keeps this agent out of the cluster, so other members see it as dead: \
+             {rest}; check the network and the load of this machine, or rejoin now with \"mingle \
+             join ADDRESS\""
+        )
+    })
+}
