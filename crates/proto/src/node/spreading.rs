@@ -299,15 +299,23 @@ impl Node {
     }
 
     /// Handles the confirmation that a member is passing its share on. The new timeout leaves time
-    /// to replace a silent member at each further hop.
+    /// to replace a silent member at each further hop. The member's result may get lost, so the node
+    /// requests it once more before that.
     fn on_taken(&mut self, ticket: u32) {
         let Some(assignment) = self.spreading.assignments.get_mut(&ticket) else {
             return self.counters.count(Counter::AnswersUnasked);
         };
-        assignment.is_accepted = true;
+        if std::mem::replace(&mut assignment.is_accepted, true) {
+            return;
+        }
         let hops = 1 + assignment.count.max(1).ilog2() / FANOUT.ilog2();
-        let at = self.now + self.config.probe_timeout.saturating_mul(TRIES_BEFORE_REROUTE * hops);
-        self.timers.set(Timer::Spread(ticket), at);
+        let total = self.config.probe_timeout.saturating_mul(TRIES_BEFORE_REROUTE * hops);
+        // Nobody waits for the result of a claim.
+        let repeats = UrgentClaim::of_broadcast(&assignment.broadcast.payload).is_none();
+        let wait = if repeats { (assignment.timeout * hops).min(total / 2) } else { total };
+        assignment.tries = TRIES_BEFORE_REROUTE - u32::from(repeats);
+        assignment.timeout = total.saturating_sub(wait);
+        self.timers.set(Timer::Spread(ticket), self.now + wait);
     }
 
     fn on_through(&mut self, ticket: u32, reached: u32, receivers: Receivers) {
@@ -340,7 +348,7 @@ impl Node {
             return self.on_through(ticket, 0, Receivers::default());
         }
         let Assignment { to, part, tries, is_accepted, .. } = *assignment;
-        if !is_accepted && tries < TRIES_BEFORE_REROUTE {
+        if tries < TRIES_BEFORE_REROUTE {
             return self.send_share(ticket);
         }
         // The member still gets the broadcast, but no part to pass on.

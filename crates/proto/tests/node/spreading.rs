@@ -86,6 +86,22 @@ fn lost_broadcast_packets_are_sent_again() {
 }
 
 #[test]
+fn a_lost_result_of_a_relay_is_requested_again() {
+    let mut world = World::joined(24, &Config::lan());
+    broadcast(&mut world, 0, b"hello");
+    // The relays accept their parts after one hop, and send their results after three.
+    world.run(Duration::from_millis(2));
+    world.set_rule(|_, to, _| to != 0);
+    world.run(Duration::from_millis(3));
+    world.heal();
+    assert_eq!(results(&world, 0), []);
+    world.run(Config::lan().probe_timeout + Duration::from_millis(5));
+    assert_eq!(results(&world, 0), [Ok(Done::Broadcast { reached: 23, of: 23 })]);
+    assert_eq!(count(&world, 0, Counter::BroadcastsRerouted), 0);
+    assert_all_others_received_once(&world, b"hello");
+}
+
+#[test]
 fn the_part_of_a_dead_member_is_given_to_others() {
     let mut world = World::joined(60, &Config::lan());
     for gone in (5..60).step_by(5) {
