@@ -18,8 +18,7 @@ fn encode(tags: &BTreeMap<String, String>) -> Result<Vec<u8>, MetaError> {
 }
 
 impl HiddenTag {
-    /// Sets the tag of a node, or removes it. The change is broadcast, so it spreads faster than that of
-    /// other tags.
+    /// Sets the tag of a node, or removes it.
     ///
     /// # Errors
     ///
@@ -28,7 +27,6 @@ impl HiddenTag {
         let _changing = cluster.changing_meta.lock().await;
         if self.of(&cluster.local()).as_deref() != value {
             cluster.replace_meta(self.meta(cluster, value)?).await?;
-            cluster.node.command(Command::SpreadMeta).await.map_err(|_| MetaError::Stopped)?;
         }
         Ok(())
     }

@@ -38,7 +38,6 @@ pub(crate) enum Command {
         meta: Vec<u8>,
         reply: Reply<()>,
     },
-    SpreadMeta,
     /// Takes the members that a peer knows.
     Enrol(Entries),
     AwaitsSeeds(oneshot::Sender<bool>),
@@ -104,9 +103,13 @@ impl Driver {
             Command::Forget { name, reply } => self.forget(&name, reply),
             Command::SetMeta { meta, reply } => {
                 let order = |request| Order::SetMeta { request, meta: &meta };
+                let before = self.node.local_incarnation();
                 self.submit(Waiting::Done(reply), order);
+                // Gossip alone misses a member now and then, until the next push/pull.
+                if self.node.local_incarnation() != before {
+                    self.handle(self.clock.now(), Input::Command(Order::SpreadMeta));
+                }
             }
-            Command::SpreadMeta => self.handle(self.clock.now(), Input::Command(Order::SpreadMeta)),
             Command::Read(read, _served) => {
                 read(&self.node);
                 self.serve_extension();

@@ -63,8 +63,6 @@ pub(crate) enum Deadline {
     Replication,
     /// A change of tags, services or members reaches all members.
     Gossip,
-    /// The further time in which push/pull brings such a change to a member that gossip has missed.
-    PushPull,
     /// All members know of one crashed process.
     Crash,
     /// All members know of one unreachable host.
@@ -87,7 +85,6 @@ impl Deadline {
             Self::Call => (1, 1),
             Self::Replication => (2, 2),
             Self::Gossip => (5, 20),
-            Self::PushPull => (60, 120),
             Self::Crash => (5, 25),
             Self::HostFailure => (10, 50),
             Self::Pause => (15, 150),

@@ -1,22 +1,17 @@
 //! Checks that each change reaches all members by its deadline, and a disrupted one after its return.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::SECOND;
 use crate::fleet::{Fleet, Run};
 use crate::member::Member;
 use crate::promises::{Deadline, Promise};
 
 /// The changes of one cluster that some member lacks, or could lose in a disruption.
 #[derive(Default)]
-pub(crate) struct Spreading(RefCell<Vec<Change>>, Cell<Option<Miss>>);
-
-/// The one miss of gossip that a seed may have, because the manual calls them rare: the runs of the
-/// author and of the member, and the time of the change.
-type Miss = (u64, u64, Duration);
+pub(crate) struct Spreading(RefCell<Vec<Change>>);
 
 struct Change {
     promise: Promise,
@@ -77,10 +72,6 @@ impl Change {
         let (fleet, author) = (&member.fleet, self.author.name());
         let is_due = member.name() != author && !member.may_fail(self.made, Some(author));
         let (time, limit) = (fleet.now() - self.made, fleet.limit(self.deadline, self.made));
-        let is_missed = is_due && time > limit && self.may_be_missed(member);
-        let repair =
-            if is_missed { Deadline::PushPull.of(fleet.plan.profile) } else { Duration::ZERO };
-        let limit = limit + repair;
         assert!(!is_due || time <= limit, "after {limit:?}, {}", self.describe(member));
         if (self.has_reached)(member) {
             self.reached.insert(member.run.id);
@@ -88,17 +79,6 @@ impl Change {
                 fleet.check_time(self.promise, time, limit);
             }
         }
-    }
-
-    fn may_be_missed(&self, member: &Member) -> bool {
-        if !matches!(self.deadline, Deadline::Gossip) {
-            return false;
-        }
-        let (miss, this) = (&member.fleet.spreading.1, (self.author.id, member.run.id, self.made));
-        let (author, run, made) = miss.get().unwrap_or(this);
-        miss.set(Some((author, run, made)));
-        // Changes in quick succession travel as one claim.
-        (author, run) == (this.0, this.1) && made.abs_diff(self.made) < SECOND
     }
 
     fn describe(&self, member: &Member) -> String {
