@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use mingle_proto::Instant;
-use mingle_reconcile::Digest;
+use mingle_reconcile::{Digest, MAX_DRIFT, Now};
 
 use super::Machine;
 use crate::directory::Reading;
@@ -18,6 +18,10 @@ pub(super) struct Pauses {
     /// The last jump, while only one peer has shown it. That peer's clock may have been set.
     unconfirmed: Option<(SocketAddr, i64, Instant)>,
     doubt: Option<Doubt>,
+    /// The last time at which the machine has run.
+    awake: Option<Instant>,
+    /// The end and the length of the last long gap between two such times.
+    sleep: Option<(Instant, Duration)>,
 }
 
 /// The recent writes may have reused numbers. No delta comes or goes until a peer has shown its own.
@@ -39,8 +43,26 @@ const SET_BACK: Duration = Duration::from_secs(30);
 const CONFIRMATION: Duration = Duration::from_secs(3);
 const AUDIT_PAUSE: Duration = Duration::from_millis(500);
 const PATIENCE: Duration = Duration::from_secs(5);
+/// The time in which a process that resumes reads the messages that have waited for it.
+const BACKLOG: Duration = Duration::from_secs(2);
 
 impl Pauses {
+    pub(super) fn note_running(&mut self, now: Instant) {
+        let gap = now.since(self.awake.replace(now).unwrap_or(now));
+        if gap > MAX_DRIFT / 2 {
+            self.sleep = Some((now, gap));
+        }
+    }
+
+    /// Returns a peer's present time, given the time in its message. A message that may have waited
+    /// while this process was paused does not show that the own clock is ahead.
+    pub(super) fn present_time(&mut self, now: Now, wall: u64) -> u64 {
+        self.note_running(now.instant);
+        let sleep = self.sleep.filter(|&(end, _)| now.instant.since(end) < BACKLOG);
+        let age = sleep.map_or(0, |(_, length)| length.as_millis().try_into().unwrap_or(u64::MAX));
+        now.wall.clamp(wall, wall.saturating_add(age))
+    }
+
     pub(super) const fn is_in_doubt(&self) -> bool {
         self.doubt.is_some()
     }
@@ -90,7 +112,7 @@ impl Machine {
     fn change_of_clock(&mut self, peer: SocketAddr, wall: u64) -> Option<i64> {
         let now = self.now();
         let own = (now.as_nanos() / 1_000_000).cast_signed().saturating_add(self.pauses.missed);
-        let offset = mingle_reconcile::Now::new(now, wall).wall.cast_signed().saturating_sub(own);
+        let offset = Now::new(now, wall).wall.cast_signed().saturating_sub(own);
         let fresh = Reading { offset, confirmed: now, late_since: None };
         let slot = &mut self.directory.get_mut(&peer)?.clock;
         let Some(reading) = slot else {

@@ -150,6 +150,7 @@ impl Machine {
         self.hear(peer, kind, report);
         self.note_run(peer, Some(token));
         let is_late = self.read_clock(sender, wall, &digest);
+        let wall = self.pauses.present_time(self.replica.now(), wall);
         self.replica.compare_clock(self.token(peer), wall);
         self.replica.settle_downtime();
         if self.replica.seen().agrees_with(&digest) {

@@ -108,6 +108,25 @@ fn a_write_spreads_within_a_second_after_an_outage() {
 }
 
 #[test]
+fn a_packet_that_waited_for_a_paused_process_does_not_set_its_clock_back() {
+    // The pause in minutes, the time that the clock gains during the pause, and the error.
+    for (pause, gain, error) in [(2, 0, 0), (60, 0, 0), (2, 10, 10)] {
+        let mut pair = pair();
+        exchange(&mut pair);
+        wait(&mut pair[0], IDLE);
+        let waiting = outputs(&mut pair[0]);
+        wait(&mut pair[1], IDLE + HOUR * pause / 60);
+        let now = pair[1].replica.now();
+        pair[1].replica.advance(Now::new(now.instant, now.wall + gain * 60_000));
+        pair[1].replica.put("k", vec![1].into(), None).unwrap();
+        outputs(&mut pair[1]);
+        pair[1].handle_packet(address(0), content(&waiting[0]).unwrap().1);
+        assert_eq!((pair[1].replica.clock_error() + 30_000) / 60_000, error, "{pause} min");
+        assert_eq!(pair[1].replica.restamped().is_some(), error > 0);
+    }
+}
+
+#[test]
 fn the_search_waits_for_the_answers_of_slow_peers() {
     let mut machine = machine(1);
     Rtt::add(&mut machine.rtt, Duration::from_millis(500));
