@@ -58,8 +58,18 @@ impl Repairs {
             let now = machine.replica().now();
             self.unsaved.extend(undecided.iter().map(|item| line(item, now)));
         }
-        self.undecided = self.undecided.iter().cloned().chain(undecided).collect();
+        self.undecided = newest(&self.undecided, undecided, machine.replica().limit());
     }
+}
+
+/// Returns all new entries, and as many of the latest old ones as fit within the limit.
+fn newest(old: &[Arc<Item>], new: Vec<Arc<Item>>, limit: usize) -> Arc<[Arc<Item>]> {
+    let mut size: usize = new.iter().map(|item| item.size()).sum();
+    let excess = old.iter().rposition(|item| {
+        size += item.size();
+        size > limit
+    });
+    old.iter().skip(excess.map_or(0, |last| last + 1)).cloned().chain(new).collect()
 }
 
 fn line(item: &Item, now: Now) -> String {
@@ -91,4 +101,24 @@ pub(super) fn save(replica: &Path, lines: &str) -> io::Result<()> {
     let draft = Draft::at(&file.with_extension("tmp"), &file, PRIVATE)?;
     draft.file().write_all(&[&earlier, lines.as_bytes()].concat())?;
     draft.commit()
+}
+
+#[cfg(test)]
+mod tests {
+    use mingle_reconcile::Replica;
+
+    use super::*;
+
+    #[test]
+    fn old_undecided_entries_make_room_for_new_ones() {
+        let mut replica = Replica::new("a", 1, 1 << 20, Now::ORIGIN);
+        for key in ["a", "b", "c", "d", "e"] {
+            replica.put(key, vec![0; 100].into(), None).unwrap();
+        }
+        let items: Vec<_> = replica.list("").cloned().collect();
+        for (room, expected) in [(9, "abcde"), (5, "abcde"), (3, "cde"), (1, "de")] {
+            let kept = newest(&items[..3], items[3..].to_vec(), room * items[0].size());
+            assert_eq!(kept.iter().map(|item| &*item.key).collect::<String>(), expected);
+        }
+    }
 }
