@@ -127,8 +127,22 @@ fn locks_and_health_checks_get_through_every_crowd() {
     run_fine(&["lock", "free", "--http", &agent.http, "--", "true"]);
     agent.fine(&format!("DELETE /v1/leases/{ticket}"), b"");
     assert!(agent.fine("GET /metrics", b"").contains("mingle_http_connections_refused_total 6\n"));
+    assert!(run_fine(&["info", "--http", &agent.http]).contains("the agent rejected clients"));
     drop((crowds, idle));
     wait("a watcher gets in", || agent.begin("GET /v1/watch HTTP/1.1", "", b"").0 == 200);
+}
+
+#[test]
+fn leaked_watches_are_a_finding_until_they_end() {
+    let agent = Limited::start("-S -n 64");
+    let is_reported = || run_fine(&["info", "--http", &agent.http]).contains("limit of watches");
+    let watch = |_| agent.begin("GET /v1/watch/kv/default HTTP/1.1", "", b"");
+    let mut leaked = Vec::from_iter((0..127).map(watch));
+    assert!(!is_reported());
+    leaked.push(watch(127));
+    assert!(is_reported());
+    drop(leaked);
+    wait("the finding ends", || !is_reported());
 }
 
 #[test]
