@@ -5,6 +5,7 @@ use std::fs;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::Command;
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
@@ -33,6 +34,9 @@ pub(super) fn live(context: &Context, release: Release) -> Result<()> {
         step("jobs", &|| cluster.run_jobs(round))?;
         step("a snapshot", &|| cluster.fill_log(round))?;
         step("rotations", &|| cluster.rotate())?;
+        if round + 2 == ROUNDS.len() && release == Release::V0_5 {
+            step("a revocation by prefix", &|| cluster.revoke_and_wait())?;
+        }
     }
     Ok(())
 }
@@ -187,6 +191,17 @@ impl<'c> Cluster<'c> {
             let path = format!("/v1/council/locks/{round}-{number}?ttl=1s");
             self.agents[number % NAMES.len()].call("POST", &path, &json!({})).map(drop)
         })
+    }
+
+    /// Puts a command into the log that 0.5 cannot read, and waits for as long as the manual demands.
+    fn revoke_and_wait(&self) -> Result<()> {
+        let agent = &self.agents[0];
+        agent.call("POST", "/v1/council/locks/leaked?ttl=1h", &json!({}))?;
+        let mut release = Command::new(mingle_program()?);
+        release.args(["council", "release", "--prefix", "leak"]);
+        run_to_end(release.env("MINGLE_HTTP", agent.http().to_string()), timeouts::JOIN)?;
+        std::thread::sleep(Duration::from_secs(60));
+        Ok(())
     }
 
     /// After the rotation of each agent, all files must have the same key, and a new one.
