@@ -2,6 +2,7 @@
 //! the packets.
 
 mod load;
+mod received;
 #[cfg(test)]
 mod tests;
 mod wait;
@@ -12,6 +13,7 @@ use crate::suspicion::Suspicion;
 use crate::{Config, Instant, Verdicts};
 
 pub(crate) use load::{Delays, LateRefutations, Load};
+pub(crate) use received::{Source, Standing, Trust, trust};
 pub use wait::{Wait, WaitReason};
 
 /// With this many other members that behave like the suspect, the cause is in the network. With the

@@ -8,6 +8,7 @@ use mingle_wire::{Alive, Dead, Incarnation, Message, State, Suspect};
 
 use super::corrections::is_from_subject;
 use super::{Leaving, Node};
+use crate::detector::Source;
 use crate::law::{Belief, Judgement, judge};
 use crate::members::MemberKey;
 use crate::suspicion::{Bounds, Suspicion};
@@ -463,10 +464,10 @@ impl Node {
             self.on_declared_dead(incarnation, cause_of(state, from), via);
             return;
         }
+        let source =
+            if port_closed || from == Self::WITHDRAWN { Source::Proof } else { Source::Claim };
         match judge(self.config.rules.beliefs, self.members.get(key).belief(), claim) {
-            Judgement::Adopt
-                if state == State::Dead && !port_closed && self.is_surprising(key, dead) =>
-            {
+            Judgement::Adopt if state == State::Dead && self.must_check_verdict(key, source) => {
                 self.hold_verdict(key, dead, via);
             }
             Judgement::Adopt => {

@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::Node;
 use super::differences::Excerpt;
 use super::writing::Intent;
+use crate::detector::Source;
 use crate::law::{Belief, Judgement, judge};
 use crate::members::{MemberKey, Slot};
 use crate::{
@@ -371,7 +372,8 @@ impl Node {
             // A suspicion at the higher incarnation would revive a member that is gone in both views.
             return self.counters.count(Counter::ClaimsKnown);
         }
-        if asked && state == State::Dead && self.has_missed_verdict(key, incarnation) {
+        let is_verdict = (state, incarnation) == (State::Dead, held.incarnation);
+        if is_verdict && self.must_check_verdict(key, Source::View) {
             let (node, local) =
                 (self.members.get(key).profile.clone(), self.members.local().profile.clone());
             let verdict = Dead { incarnation, node: node.name(), from: local.name() };

@@ -1,7 +1,5 @@
-//! Holds a verdict that no suspicion has announced, until the member has had a chance to refute it.
-//!
-//! A true verdict follows seconds of gossiped suspicion. A node that loses its packets often fails
-//! to spread its accusation, and its verdict would then remove a healthy member from all views.
+//! Holds a verdict that the [detector](crate::detector) does not trust, until the member has had a
+//! chance to refute it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,11 +9,11 @@ use serde::{Deserialize, Serialize};
 
 use super::Node;
 use super::writing::Intent;
+use crate::detector::{self, Source, Standing, Trust};
 use crate::law::{Belief, Judgement, judge};
 use crate::members::MemberKey;
-use crate::suspicion::Suspicion;
 use crate::timers::Timer;
-use crate::{Cause, Counter, Hearsay, Via};
+use crate::{Cause, Counter, Via};
 
 /// The verdicts that are being checked, at most one for each member.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -34,21 +32,13 @@ pub(super) struct Verdict {
 
 impl Node {
     /// Returns whether a verdict about this member must be checked first.
-    pub(super) fn is_surprising(&self, key: MemberKey, dead: &Dead<'_>) -> bool {
-        // After a split, an accusation and its verdict arrive together.
-        let is_new = |it: &Suspicion| self.now.since(it.started) < self.config.probe_timeout;
-        (self.members.get(key).state == State::Alive
-            || self.has_observers() && self.suspicions.get(&key).is_some_and(is_new))
-            && dead.from != Self::WITHDRAWN
-            && self.config.rules.hearsay == Hearsay::Asked
-    }
-
-    /// Returns whether a view that lists this suspect as dead shows a verdict that gossip has not
-    /// brought. A view can be old, so the suspect must have had time to refute.
-    pub(super) fn has_missed_verdict(&self, key: MemberKey, incarnation: Incarnation) -> bool {
-        let is_old = |it: &Suspicion| self.now.since(it.started) > self.config.probe_interval;
-        self.suspicions.get(&key).is_some_and(is_old)
-            && self.members.get(key).incarnation == incarnation
+    pub(super) fn must_check_verdict(&self, key: MemberKey, source: Source) -> bool {
+        let standing = match self.suspicions.get(&key) {
+            Some(suspicion) => Standing::Suspect(self.now.since(suspicion.started)),
+            None if self.members.get(key).state == State::Alive => Standing::Alive,
+            None => Standing::Gone,
+        };
+        detector::trust(source, standing, &self.config) == Trust::Check
     }
 
     /// Pings the member, with an accusation that it can refute.
