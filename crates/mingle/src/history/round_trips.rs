@@ -68,6 +68,11 @@ impl RoundTrips {
         )
     }
 
+    /// Returns the typical time without assuming that an unmeasured member is far away.
+    pub(crate) fn measured(&self) -> Option<Duration> {
+        self.sorted().map(|_| self.typical())
+    }
+
     /// Returns the time that the network can add to a short request, even on a new connection.
     pub(crate) fn allowance(&self) -> Duration {
         match self.sorted() {
@@ -80,7 +85,7 @@ impl RoundTrips {
 
     /// Returns the time that opening a stream takes on an idle link; zero for an unmeasured member.
     pub(crate) fn measured_handshakes(&self) -> Duration {
-        self.sorted().map_or(Duration::ZERO, |_| (FIRST_REQUEST - 1) * self.typical())
+        (FIRST_REQUEST - 1) * self.measured().unwrap_or_default()
     }
 
     /// Returns the allowance without assuming that an unmeasured member is far away.

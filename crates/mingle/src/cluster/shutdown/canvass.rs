@@ -147,9 +147,10 @@ pub(super) fn can_confirm(cluster: &Cluster, member: &Member) -> bool {
     member.versions().dialect().min(cluster.local().versions().dialect()) >= Some(DIALECT)
 }
 
-/// Returns the longest measured round trip to these members, up to the longest supported one.
+/// Returns the longest typical round trip to these members, up to the longest supported one.
 pub(super) fn round_trip(members: &[Arc<Member>]) -> Duration {
-    members.iter().filter_map(|it| it.rtt()).max().unwrap_or_default().min(Duration::from_secs(1))
+    let measured = members.iter().filter_map(|it| it.round_trips.measured());
+    measured.max().unwrap_or_default().min(Duration::from_secs(1))
 }
 
 /// Returns the gossip message with this node's present state.
