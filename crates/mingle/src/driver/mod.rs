@@ -29,7 +29,7 @@ use mingle_proto::{
     RequestError, RequestId, Room, SendFailure, Sought,
 };
 use mingle_wire::messaging::Note;
-use mingle_wire::native::{Forget, Native, Replicated};
+use mingle_wire::native::{Forget, Replicated};
 use mingle_wire::{Checksum, Scratch, memberlist};
 use tokio::sync::{OwnedSemaphorePermit, mpsc, watch};
 use tokio::task::{self, AbortHandle, JoinSet};
@@ -525,13 +525,8 @@ impl Driver {
     }
 
     fn send_packet(&mut self, to: SocketAddr, checksum: Checksum, outbox: &mut Outbox) {
-        if self.hooks.has_waiting_publications()
-            && let Ok(Native::Through { ticket, reached }) = Native::decode(&outbox.body)
-        {
-            // Without the checksum of the receivers, the publisher asks for confirmations on streams,
-            // where they can wait for the subscriber.
-            outbox.body.clear();
-            Native::Through { ticket, reached }.encode(&mut outbox.body);
+        if self.hooks.has_waiting_publications() {
+            Node::withhold_receipt(&mut outbox.body);
         }
         let sealing = self.shared.traffic.sealer.current();
         let nonce = sealing.nonce(|nonce| self.nonces.fill(nonce));

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use mingle_wire::messaging::Publication;
+use mingle_wire::native::Native;
 use mingle_wire::{Receivers, Versions};
 use serde::{Deserialize, Serialize};
 
@@ -48,6 +49,16 @@ impl Node {
     pub fn receivers(&self, request: RequestId) -> Option<Receivers> {
         let ended = self.receipts.ended.iter().find(|(ended, _)| *ended == request);
         ended.map(|&(_, receivers)| receivers)
+    }
+
+    /// Removes the checksum of receivers from the body of a packet, if it has one. Call it while a
+    /// published message waits for a slow subscriber. The publisher then requests confirmations on
+    /// streams, where they can wait too.
+    pub fn withhold_receipt(body: &mut Vec<u8>) {
+        if let Ok(Native::Through { ticket, reached }) = Native::decode(body) {
+            body.clear();
+            Native::Through { ticket, reached }.encode(body);
+        }
     }
 
     pub(super) fn forget_reported_receivers(&mut self) {
