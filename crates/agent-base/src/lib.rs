@@ -2,6 +2,7 @@
 
 #![expect(missing_docs, reason = "only the agent's other crates use this API")]
 
+pub mod advice;
 pub mod api;
 pub mod error;
 pub mod exit;

@@ -4,4 +4,4 @@
 
 pub mod agent;
 
-use mingle_agent_base::{api, error, exit, output, process, secrets, settings, task, text};
+use mingle_agent_base::{advice, api, error, exit, output, process, secrets, settings, task, text};

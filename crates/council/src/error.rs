@@ -199,51 +199,81 @@ impl Error {
 }
 
 /// The reason why a member does not vote, or can't become a voter.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Problem {
     /// It does not answer, for this reason.
-    #[error("does not respond: {0}")]
     Unreachable(String),
     /// It is not one of the voters.
-    #[error("is not a voter")]
     NotAVoter,
     /// It votes already.
-    #[error("is a voter already")]
     AlreadyAVoter,
     /// It has no state folder.
-    #[error("has no state directory; start it with --state or `Builder::state`")]
     NoStateFolder,
     /// It is a voter by name, but does not have that voter's file.
-    #[error(
-        "has lost its council file, so it does not vote; replace it with \"mingle council add \
-         NAME\" while the others have quorum, or else see \"mingle council recover --help\""
-    )]
     LostDisk,
     /// It has this file from another council.
-    #[error("has the file {0:?} of another council or member; move it away")]
     ForeignFile(String),
     /// Another node has the same name.
-    #[error(
-        "shares its name with the node at {0}, so it does not vote; stop or rename one of them"
-    )]
     Namesake(std::net::SocketAddr),
     /// It can't read or write its file, for this reason.
-    #[error(
-        "can't use its council file: {0}; check the disk and its free space. Only if the file is \
-         corrupt, move it away and run \"mingle council add NAME\", or \"mingle council recover\" \
-         if quorum is permanently lost"
-    )]
     Disk(String),
     /// It is [ephemeral](mingle::Builder::ephemeral).
-    #[error(
-        "is ephemeral, and only permanent members can vote; restart it without --ephemeral or \
-         `Builder::ephemeral`, or choose another voter"
-    )]
     Ephemeral,
 }
 
+impl std::error::Error for Problem {}
+
+impl std::fmt::Display for Problem {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.cause())?;
+        self.fix().map_or(Ok(()), |fix| write!(f, "; {fix}"))
+    }
+}
+
 impl Problem {
+    /// Returns what is wrong, in words that follow the member's name.
+    #[must_use]
+    pub fn cause(&self) -> String {
+        match self {
+            Self::Unreachable(why) => format!("does not respond: {why}"),
+            Self::NotAVoter => "is not a voter".to_owned(),
+            Self::AlreadyAVoter => "is a voter already".to_owned(),
+            Self::NoStateFolder => "has no state directory".to_owned(),
+            Self::LostDisk => "has lost its council file, so it does not vote".to_owned(),
+            Self::ForeignFile(file) => {
+                format!("has the file {file:?} of another council or member")
+            }
+            Self::Namesake(at) => {
+                format!("shares its name with the node at {at}, so it does not vote")
+            }
+            Self::Disk(why) => format!("can't use its council file: {why}"),
+            Self::Ephemeral => "is ephemeral, and only permanent members can vote".to_owned(),
+        }
+    }
+
+    /// Returns what an operator can do about it.
+    #[must_use]
+    pub const fn fix(&self) -> Option<&'static str> {
+        Some(match self {
+            Self::Unreachable(_) | Self::NotAVoter | Self::AlreadyAVoter => return None,
+            Self::NoStateFolder => "start it with --state or `Builder::state`",
+            Self::LostDisk => {
+                "replace it with \"mingle council add NAME\" while the others have quorum, or else \
+                 see \"mingle council recover --help\""
+            }
+            Self::ForeignFile(_) => "move it away",
+            Self::Namesake(_) => "stop or rename one of them",
+            Self::Disk(_) => {
+                "check the disk and its free space. Only if the file is corrupt, move it away and run \
+                 \"mingle council add NAME\", or \"mingle council recover\" if quorum is permanently lost"
+            }
+            Self::Ephemeral => {
+                "restart it without --ephemeral or `Builder::ephemeral`, or choose another voter"
+            }
+        })
+    }
+
     pub(crate) fn of(self, name: &str) -> Error {
         Error::Member { name: name.to_owned(), problem: self }
     }

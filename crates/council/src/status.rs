@@ -90,6 +90,8 @@ pub struct LocalStatus {
     pub last_write: Duration,
     /// The same as [`VoterStatus::slow_disk`], as of the last write or [test](crate::Council::check_disk).
     pub slow_disk: Option<Duration>,
+    /// `true` if the cluster has several councils.
+    pub has_several: bool,
     /// A sentence for each problem that an operator should solve.
     pub warnings: Vec<String>,
 }

@@ -163,7 +163,7 @@ const ENCRYPTED: &str = "the peer seems to encrypt and this node has no key; if 
                          there; only if both belong to one cluster, give this node its key";
 
 const CIPHER: &str = "the peer encrypts with a cipher that this node does not accept; give all nodes \
-                      the same --cipher or Builder::ciphers, and note that Serf, memberlist and \
+                      the same cipher setting, and note that Serf, memberlist and \
                       mingle before 0.3 know only aes-gcm";
 
 /// Returns what the operator can change; `None` if only the authors of the peer's program can help.
@@ -180,8 +180,7 @@ fn remedy(reason: OpenError) -> Option<&'static str> {
         OpenError::NotEncrypted => Some(
             "the peer does not encrypt and this node requires it; if it belongs to another cluster \
              that once used this address, force-leave the old member there; only if both belong to \
-             one cluster, give the peer its key, or, in a program, \
-             turn Builder::verify_incoming off while encryption is rolled out",
+             one cluster, give the peer its key",
         ),
         OpenError::Decrypt => Some(
             "no key of this node decrypts them; if the peer belongs to another cluster that once \

@@ -18,7 +18,7 @@ struct Floors {
 
 const AGENT_BASE: Floors = Floors {
     src: "crates/agent-base/src/",
-    order: "process settings api output exit error secrets task text",
+    order: "process settings api output exit error secrets task text advice",
     upward: &[],
     apart: &[],
 };

@@ -13,6 +13,7 @@ use tokio_rustls::rustls::ServerConfig;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use ureq::tls::{Certificate, RootCerts, TlsConfig};
 
+use crate::advice::Advice;
 use crate::error::{Code, Error};
 use crate::exit::Failure;
 use crate::settings::endpoint::ListenAddress;
@@ -270,7 +271,7 @@ impl Access {
 /// The end of a certificate, if that is near or has passed.
 pub struct Expiry {
     pub has_passed: bool,
-    pub warning: String,
+    pub advice: Advice,
 }
 
 impl Expiry {
@@ -280,11 +281,11 @@ impl Expiry {
             Ok(left) => format!("expires in {}", counted(left.as_secs() / 3600, "hour")),
             Err(_) => format!("has expired, so {effect}"),
         };
-        let warning = format!(
-            "the certificate of {flag} {problem}; renew it, or the intermediate certificate if \
-             that expires first, and run \"mingle reload\""
+        let advice = Advice::new(
+            format!("the certificate of {flag} {problem}"),
+            "renew it, or the intermediate certificate if that expires first, and run \"mingle reload\"",
         );
-        Some(Self { has_passed: at < now, warning })
+        Some(Self { has_passed: at < now, advice })
     }
 }
 

@@ -369,6 +369,7 @@ impl Council {
         status.voters = node.rosters.all().iter().flat_map(|it| names(&it.voters)).collect();
         if let Err(error @ Error::SeveralCouncils { .. }) = node.rosters.current() {
             status.warnings.push(error.to_string());
+            status.has_several = true;
         }
         status.has_missed_majority = node.locator.has_missed_majority();
         match self.seat().voter() {

@@ -8,18 +8,24 @@ use mingle_council::{Council, JobStatus, LocalStatus, Problem, Usage};
 
 use super::Kind;
 use super::words::{argument, names, names_with};
+use crate::advice::Advice;
 use crate::api::findings::Finding;
 
 pub(super) fn of_itself(council: &Council) -> Vec<Finding> {
-    let LocalStatus { mut warnings, problem, .. } = council.local();
-    // The problem of the own seat comes last.
-    let own = problem.and_then(|problem| {
+    let LocalStatus { voters, has_several, problem, .. } = council.local();
+    let several = has_several.then(|| {
+        of_council(Kind::SeveralCouncils.here(
+            format!("This cluster has several councils, with the voters {}.", names(&voters)),
+            "Run \"mingle council recover\" on a voter of the one that should stay.",
+        ))
+    });
+    let own = problem.map(|problem| {
         let is_disk = matches!(problem, Problem::Disk(_));
         let kind = if is_disk { Kind::DiskFailing } else { Kind::VoterFailing };
-        Some(kind.of_message(&warnings.pop()?))
+        let fix = problem.fix().unwrap_or("see the agent's log");
+        kind.advise(&Advice::new(format!("this member {}", problem.cause()), fix))
     });
-    let several = warnings.iter().map(|text| of_council(Kind::SeveralCouncils.of_message(text)));
-    several.chain(own).collect()
+    several.into_iter().chain(own).collect()
 }
 
 fn of_council(finding: Finding) -> Finding {

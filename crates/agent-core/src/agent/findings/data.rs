@@ -18,8 +18,8 @@ pub(super) fn of_itself(agent: &Agent) -> Vec<Finding> {
     let of_replica = |status| replica(&status, &agent.usage.of(&status));
     let mut findings: Vec<_> = agent.cluster.replicas().into_iter().flat_map(of_replica).collect();
     findings.extend(agent.catalogue.findings());
-    findings.extend(agent.offers.warning().map(|text| Kind::DiskFailing.of_message(&text)));
-    findings.extend(agent.offers.unlisted().map(|text| Kind::ServicesIncomplete.of_message(&text)));
+    findings.extend(agent.offers.warning().map(|it| Kind::DiskFailing.advise(&it)));
+    findings.extend(agent.offers.unlisted().map(|it| Kind::ServicesIncomplete.advise(&it)));
     findings
 }
 

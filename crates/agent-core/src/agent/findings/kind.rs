@@ -1,6 +1,7 @@
 //! The kinds of findings, and their order.
 
 use super::words::sentence;
+use crate::advice::Advice;
 use crate::api::findings::Finding;
 
 macro_rules! kinds {
@@ -91,10 +92,9 @@ impl Kind {
         self.about([""; 0], cause, fix)
     }
 
-    /// Creates a finding about this agent from an error or a log message of the form "cause; fix".
-    pub(crate) fn of_message(self, message: &str) -> Finding {
-        let (cause, fix) = message.rsplit_once("; ").unwrap_or((message, "see the agent's log"));
-        self.here(sentence(cause), sentence(fix))
+    /// Creates a finding about this agent from the words of an error or a log message.
+    pub(crate) fn advise(self, advice: &Advice) -> Finding {
+        self.here(sentence(&advice.cause), sentence(&advice.fix))
     }
 
     pub fn about(

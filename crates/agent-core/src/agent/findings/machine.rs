@@ -33,9 +33,8 @@ pub(super) fn findings(agent: &Agent) -> Vec<Finding> {
     });
     let now = SystemTime::now();
     let certificates = agent.access.expiry(now).into_iter().chain(agent.transport.expiry(now));
-    let certificates = certificates.map(|Expiry { has_passed, warning }| {
-        if has_passed { Kind::CertificateExpired } else { Kind::CertificateExpires }
-            .of_message(&warning)
+    let certificates = certificates.map(|Expiry { has_passed, advice }| {
+        if has_passed { Kind::CertificateExpired } else { Kind::CertificateExpires }.advise(&advice)
     });
     let all = conflict.into_iter().chain(unwritten).chain(moved).chain(certificates);
     all.chain(crowded(agent)).collect()

@@ -16,7 +16,7 @@ use crate::api::findings::Finding;
 use crate::secrets;
 
 pub(super) fn of_itself(cluster: &Cluster) -> Vec<Finding> {
-    let resting = resting(cluster).map(|text| Kind::Resting.of_message(&text));
+    let resting = resting(cluster).map(|it| Kind::Resting.advise(&it));
     let behind_nat = cluster.behind_nat().into_iter();
     let behind_nat = behind_nat.map(|member| {
         let (stated, from) = (member.stated, member.from);
@@ -55,7 +55,6 @@ fn refused(cluster: &Cluster) -> Vec<Finding> {
         let senders: Vec<_> = senders.filter_map(|&host| sender(&members, host)).collect();
         let own = if senders.is_empty() { "the agent" } else { "the receiver" };
         let remedy = remedy.replace("this node", own);
-        let remedy = LIBRARY_ADVICE.iter().fold(remedy, |text, advice| text.replace(advice, ""));
         let (reason, fix) = remedy.split_once("; ").unwrap_or((&remedy, "compare their settings"));
         let (hosts, fix) = (list(&hosts), sentence(fix));
         let rest = format!("in the last 5 minutes: {reason}.");
@@ -71,12 +70,6 @@ fn refused(cluster: &Cluster) -> Vec<Finding> {
     };
     hosts.into_iter().map(finding).collect()
 }
-
-/// The parts of the library's remedies that only a programmer can follow.
-const LIBRARY_ADVICE: [&str; 2] = [
-    " or Builder::ciphers",
-    ", or, in a program, turn Builder::verify_incoming off while encryption is rolled out",
-];
 
 /// Returns the member that probably sent the rejected messages from a host. Several processes can share
 /// a host, and a member that is alive has its messages accepted.

@@ -39,8 +39,7 @@ impl Agent {
         findings.extend(self.of_files().await);
         findings.extend(machine::open_handlers(self));
         findings.extend(machine::failed_reload(self));
-        findings
-            .extend(self.handlers.failing().iter().map(|it| Kind::HandlerFailing.of_message(it)));
+        findings.extend(self.handlers.failing().iter().map(|it| Kind::HandlerFailing.advise(it)));
         findings.extend(machine::dropped_events(self));
         findings.extend(self.last_test.findings());
         let census = Census::local(&self.cluster);

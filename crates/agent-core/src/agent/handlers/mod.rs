@@ -18,6 +18,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::timeout;
 
 use self::runner::Runner;
+use crate::advice::Advice;
 use crate::agent::messages::{Listener, Messages, Takes};
 use crate::agent::services::Catalogue;
 use crate::agent::stores::Stores;
@@ -147,7 +148,7 @@ impl Handlers {
     }
 
     /// Returns a warning for each handler that keeps failing.
-    pub(crate) fn failing(&self) -> Vec<String> {
+    pub(crate) fn failing(&self) -> Vec<Advice> {
         let runners = lock(&self.state).runners.clone();
         runners.iter().filter_map(|runner| runner.upgrade()?.warning()).collect()
     }

@@ -12,6 +12,7 @@ use tracing::{debug, warn};
 
 use super::input::{Occasion, describe};
 use super::{Handlers, TARGET};
+use crate::advice::Advice;
 use crate::agent::messages::notice::Notice;
 use crate::agent::messages::{Delivery, QueueReceiver};
 use crate::api::MAX_PAYLOAD;
@@ -31,13 +32,12 @@ const OFTEN: u32 = 3;
 
 impl Runner {
     /// Returns a warning if the handler keeps failing.
-    pub(super) fn warning(&self) -> Option<String> {
+    pub(super) fn warning(&self) -> Option<Advice> {
         let (count, how) = &*lock(&self.failures);
         (*count >= OFTEN).then(|| {
-            format!(
-                "the handler for {} keeps failing, and its last run {how}; fix the errors shown \
-                 in the agent's log, and run \"mingle reload\"",
-                self.handler
+            Advice::new(
+                format!("the handler for {} keeps failing, and its last run {how}", self.handler),
+                "fix the errors shown in the agent's log, and run \"mingle reload\"",
             )
         })
     }

@@ -10,6 +10,7 @@ use mingle_services::Services;
 use tokio::time::timeout;
 
 use super::summaries::{Summaries, Summary};
+use crate::advice::Advice;
 use crate::agent::findings::Kind;
 use crate::api::findings::Finding;
 use crate::error::{Code, Error};
@@ -107,36 +108,40 @@ impl Catalogue {
     pub fn findings(&self) -> impl Iterator<Item = Finding> {
         let cut_off = self.services.cut_off().filter(|_| !self.services.all().is_empty());
         let cut_off = cut_off.map(|cut_off| {
-            format!(
+            let cause = format!(
                 "this agent is partitioned from {}, and lists their last known instances for at \
-                 most {}s more; check its network",
+                 most {}s more",
                 counted(cut_off.silent, "member"),
                 cut_off.left.as_secs()
-            )
+            );
+            Advice::new(cause, "check its network")
         });
         let counters = self.services.counters();
         let missing = (counters.overdue > 0).then(|| {
-            format!(
-                "service definitions have not arrived ({} in all), so their instances are old or \
-                 missing; if this persists, check that TCP connections reach their members",
+            let cause = format!(
+                "service definitions have not arrived ({} in all), so their instances are old or missing",
                 counters.missing
-            )
+            );
+            Advice::new(cause, "if this persists, check that TCP connections reach their members")
         });
         let unannounced = self.services.announced().now_or_never().and_then(Result::err);
         let unannounced = unannounced.filter(|_| self.cluster.local().state.is_live());
+        let unannounced =
+            unannounced.map(|error| Advice::new(error.to_string(), "see \"mingle tags\""));
         let lacks_zone = self.prefers_zone.load(Ordering::Relaxed)
             && placement::zone(&self.cluster.local().tags()).is_none();
         let zone = lacks_zone.then(|| {
-            "this agent has lost its zone tag, so --prefer-zone has no effect; run \"mingle tags --set \
-             zone=NAME\""
-                .to_owned()
+            Advice::new(
+                "this agent has lost its zone tag, so --prefer-zone has no effect",
+                "run \"mingle tags --set zone=NAME\"",
+            )
         });
         let texts = [
             (Kind::CutOff, cut_off),
             (Kind::ServicesIncomplete, missing),
             (Kind::ZoneLost, zone),
-            (Kind::ServicesIncomplete, unannounced.map(|error| error.to_string())),
+            (Kind::ServicesIncomplete, unannounced),
         ];
-        texts.into_iter().filter_map(|(kind, text)| Some(kind.of_message(&text?)))
+        texts.into_iter().filter_map(|(kind, advice)| Some(kind.advise(&advice?)))
     }
 }

@@ -18,6 +18,7 @@ use super::results::ResultFile;
 use super::saved::{self, Saved};
 use super::table::{Drain, NodeMonitor, Offer, OwnCheck, Table};
 use super::{Catalogue, TARGET};
+use crate::advice::Advice;
 use crate::api::services::{CheckDefinition, Form, OfferView, ServiceDefinition};
 use crate::error::{Code, Error};
 use crate::exit::Failure;
@@ -36,10 +37,10 @@ pub struct Offers {
     /// The content of that file after its last successful write.
     written: Mutex<Saved>,
     /// The reason why the file lacks the last changes.
-    unsaved: Mutex<Option<String>>,
+    unsaved: Mutex<Option<Advice>>,
     results: Option<ResultFile>,
     /// The reason why the list of checks does not fit beside the services.
-    unlisted: Mutex<Option<String>>,
+    unlisted: Mutex<Option<Advice>>,
 }
 
 /// The time after which a write that has failed is repeated.
@@ -152,11 +153,11 @@ impl Offers {
         }
     }
 
-    pub fn warning(&self) -> Option<String> {
+    pub fn warning(&self) -> Option<Advice> {
         lock(&self.unsaved).clone()
     }
 
-    pub(crate) fn unlisted(&self) -> Option<String> {
+    pub(crate) fn unlisted(&self) -> Option<Advice> {
         lock(&self.unlisted).clone()
     }
 
@@ -495,10 +496,11 @@ impl Offers {
             self.services.offer_only(table.statuses())?;
         }
         let unlisted = listed.err().map(|error| {
-            format!(
+            let cause = format!(
                 "Consul's clients get the statuses of services, but not those of single checks or of \
                  the node, because {error}"
-            )
+            );
+            Advice::new(cause, "register fewer services or checks on this agent")
         });
         let before = std::mem::replace(&mut *lock(&self.unlisted), unlisted.clone());
         if let (None, Some(text)) = (before, unlisted) {
@@ -596,13 +598,14 @@ impl Offers {
             let saved = lock(&this.table).to_save();
             let failure = saved.write(&path).map(|()| *lock(&this.written) = saved).err().map(|error| {
                 let is_full = error.kind() == std::io::ErrorKind::StorageFull;
-                format!(
+                let cause = format!(
                     "changes of services are in effect, but a restart would undo them, because {:?} \
-                     can't be written: {}; {}, and the agent saves them",
+                     can't be written: {}",
                     *path,
                     output::reason(&error),
-                    if is_full { "free disk space" } else { "repair its directory" }
-                )
+                );
+                let fix = if is_full { "free disk space" } else { "repair its directory" };
+                Advice::new(cause, format!("{fix}, and the agent saves them"))
             });
             let before = std::mem::replace(&mut *lock(&this.unsaved), failure.clone());
             let Some(detail) = failure else { return Ok(()) };
@@ -610,7 +613,7 @@ impl Offers {
                 warn!(target: TARGET, "{detail}");
                 this.changed.notify_one();
             }
-            Err(Error::new(Code::DiskFailed, detail))
+            Err(Error::new(Code::DiskFailed, detail.to_string()))
         });
         writing.await.expect("writing a file does not panic")
     }
