@@ -3,6 +3,7 @@
 use mingle::Cluster;
 
 use super::{Agent, moved};
+use crate::advice::Advice;
 use crate::error::{Code, Error};
 
 impl Agent {
@@ -15,10 +16,17 @@ impl Agent {
         if let Some(ip) = self.own_ip.filter(|&ip| moved::is_gone(ip)) {
             return Err(Error::new(Code::AddressLost, moved::warning(ip)));
         }
-        if let Some(detail) = resting(&self.cluster) {
-            return Err(Error::new(Code::Resting, detail));
+        if let Some(advice) = resting(&self.cluster) {
+            return Err(Error::new(Code::Resting, advice.to_string()));
         }
         self.catalogue.check_joined()?;
+        if let Some(at) = self.cluster.name_holder() {
+            let detail = format!(
+                "the cluster ignores this agent and its writes, because the node at {at} has the \
+                 same name; restart this agent with another --name"
+            );
+            return Err(Error::new(Code::NotJoined, detail));
+        }
         if self.stores.is_behind() {
             let detail = "a store is behind, because other agents have far more data than \
                           --store-size allows here; give all agents the same size, or remove entries";
@@ -29,12 +37,11 @@ impl Agent {
 }
 
 /// Warns while the agent stays out of the cluster.
-pub(super) fn resting(cluster: &Cluster) -> Option<String> {
+pub(super) fn resting(cluster: &Cluster) -> Option<Advice> {
     cluster.resting().map(|rest| {
-        format!(
-            "flap damping keeps this agent out of the cluster, so other members see it as dead: \
-             {rest}; check the network and the load of this machine, or rejoin now with \"mingle \
-             join ADDRESS\""
+        Advice::new(
+            format!("flap damping keeps this agent out of the cluster, so other members see it as dead: {rest}"),
+            "check the network and the load of this machine, or rejoin now with \"mingle join ADDRESS\"",
         )
     })
 }

@@ -207,6 +207,9 @@ fn a_name_in_use_is_reported_and_stays_with_its_owner() {
         let info = a.ask(&["info"]);
         info.contains("Two nodes claimed the same name") && info.contains("\"b\" (127.0.0.1:")
     });
+    let is_ready =
+        |agent: &Agent| run(&["info", "--ready", "--http", &agent.http]).status.success();
+    assert!(is_ready(&b) && !is_ready(&other));
     other.signal("-TERM");
     assert!(other.wait_for_log("no graceful leave was").contains("other members know"));
     assert_eq!(other.exit_code(), Some(0));

@@ -40,6 +40,14 @@ impl Cluster {
         self.node.shared.published.conflicts.conflicting_node()
     }
 
+    /// Returns the [conflicting node](Self::conflicting_node) if the members know only that node.
+    /// This is for mingle's own crates, and may change with any version.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn name_holder(&self) -> Option<SocketAddr> {
+        self.node.shared.published.conflicts.name_holder()
+    }
+
     /// Follows whether a probe has failed and no member has responded since. `mingle-services` uses
     /// this to fail open. It may change with any version.
     #[doc(hidden)]

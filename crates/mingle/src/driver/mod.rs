@@ -106,8 +106,8 @@ struct Reported {
     strangers: u64,
     /// The addresses of each configured seed.
     seeds: Vec<BTreeSet<SocketAddr>>,
-    /// The address of another node with this node's name.
-    conflicting_node: Option<SocketAddr>,
+    /// The address of another node with this node's name, and whether members know only that node.
+    conflicting_node: Option<(SocketAddr, bool)>,
     is_isolated: bool,
     /// The version of the view whose neighbours the transport has.
     neighbours: Option<u64>,
@@ -452,7 +452,7 @@ impl Driver {
 
     /// Carries out all outputs of the node, and reports immediate failures to it.
     fn drain(&mut self) {
-        let conflicting_node = self.node.name_conflict();
+        let conflicting_node = self.node.name_conflict().map(|at| (at, self.node.has_lost_name()));
         if conflicting_node != self.reported.conflicting_node {
             self.reported.conflicting_node = conflicting_node;
             self.shared.published.conflicts.set_conflicting_node(conflicting_node);

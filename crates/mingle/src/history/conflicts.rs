@@ -14,8 +14,8 @@ use crate::sync::lock;
 #[derive(Debug, Default)]
 pub(crate) struct Conflicts {
     seen: Mutex<BTreeMap<String, Seen>>,
-    /// The address of another node with this node's name.
-    conflicting_node: Mutex<Option<SocketAddr>>,
+    /// The address of another node with this node's name, and whether members know only that node.
+    conflicting_node: Mutex<Option<(SocketAddr, bool)>>,
     behind_nat: Mutex<Vec<NatMember>>,
 }
 
@@ -58,12 +58,16 @@ const LOG_INTERVAL: Duration = Duration::from_secs(60);
 const MAX_NAMES: usize = 64;
 
 impl Conflicts {
-    pub(crate) fn set_conflicting_node(&self, at: Option<SocketAddr>) {
-        *lock(&self.conflicting_node) = at;
+    pub(crate) fn set_conflicting_node(&self, node: Option<(SocketAddr, bool)>) {
+        *lock(&self.conflicting_node) = node;
     }
 
     pub(crate) fn conflicting_node(&self) -> Option<SocketAddr> {
-        *lock(&self.conflicting_node)
+        lock(&self.conflicting_node).map(|(at, _)| at)
+    }
+
+    pub(crate) fn name_holder(&self) -> Option<SocketAddr> {
+        lock(&self.conflicting_node).and_then(|(at, holds_name)| holds_name.then_some(at))
     }
 
     pub(crate) fn set_behind_nat(&self, members: Vec<NatMember>) {

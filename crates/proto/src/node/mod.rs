@@ -531,6 +531,12 @@ impl Node {
         self.current_name_conflict().map(|conflict| conflict.at)
     }
 
+    /// Returns `true` during a name conflict in which the other members know only the other node.
+    #[must_use]
+    pub fn has_lost_name(&self) -> bool {
+        self.name_conflict().is_some() && !self.is_known_to_others && self.members.live_others() > 0
+    }
+
     /// The released name of [`Node::name_conflict`].
     #[doc(hidden)]
     #[must_use]
