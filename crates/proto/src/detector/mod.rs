@@ -16,10 +16,6 @@ pub(crate) use load::{Delays, LateRefutations, Load};
 pub(crate) use received::{Source, Standing, Trust, trust};
 pub use wait::{Wait, WaitReason};
 
-/// With this many other members that behave like the suspect, the cause is in the network. With the
-/// suspect, they are three, and more than a tenth of a sample.
-pub(crate) const MOST_OTHERS: u32 = 2;
-
 /// The facts about one suspect.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Case<'a> {
@@ -42,8 +38,6 @@ pub(crate) enum Host {
     Silent {
         /// `true` if it used to react, and all observers agree.
         is_agreed: bool,
-        /// The members of a sample that did not react either.
-        others: u32,
     },
 }
 
@@ -123,16 +117,14 @@ fn wait_for_host(
     usual: Instant,
 ) -> Option<(Instant, WaitReason)> {
     let suspicion = case.suspicion;
-    let (is_agreed, others) = match case.host {
+    let is_agreed = match case.host {
         Host::Unknown => return None,
         Host::Refuses => return Some((suspicion.after(config.restart_grace), WaitReason::Restart)),
-        Host::Silent { is_agreed, others } => (is_agreed, others),
+        Host::Silent { is_agreed } => is_agreed,
     };
-    // The larger side of a split knows of it from gossip, and the smaller one from its sample.
-    let silent = conditions.suspects.max(1 + others as usize);
-    let is_alone = others < MOST_OTHERS && !is_outage(silent, conditions.live);
+    let is_alone = !is_outage(conditions.suspects, conditions.live);
     match silence_tolerance(config).filter(|_| is_agreed && is_alone && !conditions.is_starved) {
-        // The first connection, the sample and the check take one timeout each.
+        // The first connection, the reports of the observers and the check take one timeout each.
         Some(tolerance) => {
             let length = tolerance.max(config.probe_timeout.saturating_mul(3));
             Some((suspicion.after(length), WaitReason::SilentHost))

@@ -20,8 +20,7 @@ struct Situation {
 }
 
 fn situations() -> impl Strategy<Value = Situation> {
-    let silent = (any::<bool>(), 0..4_u32)
-        .prop_map(|(is_agreed, others)| Host::Silent { is_agreed, others });
+    let silent = any::<bool>().prop_map(|is_agreed| Host::Silent { is_agreed });
     let hosts = prop_oneof![Just(Host::Unknown), Just(Host::Refuses), silent];
     let load_ends = prop::array::uniform2(prop::option::of(0..200_u64));
     (hosts, any::<[bool; 3]>(), 0..4_usize, 2..1000_usize, 1..50_usize, load_ends).prop_map(

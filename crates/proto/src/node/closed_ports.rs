@@ -18,14 +18,12 @@ use super::Node;
 use super::exchanges::Purpose;
 use super::inquiries::Question;
 use super::writing::Intent;
-use crate::detector::{MOST_OTHERS, silence_tolerance};
+use crate::detector::silence_tolerance;
 use crate::members::MemberKey;
 use crate::suspicion::Suspicion;
 use crate::timers::Timer;
 use crate::{Counter, Instant};
 
-/// The number of other members that are tried when one refuses connections.
-pub(super) const COMPARED: usize = 12;
 /// The number of pings that look for a running process behind a closed port. One could get lost.
 pub(super) const PINGS_AFTER_REFUSAL: usize = 3;
 /// The most members that a node connects to at one probe tick.
@@ -72,7 +70,7 @@ struct Refusal {
     is_ours: bool,
     /// The other observers that were refused.
     by: BTreeSet<Arc<str>>,
-    /// The number of other members that refuse connections too.
+    /// Only the checkpoints of mingle 0.5 and earlier use this.
     others: u32,
     /// `true` if the machine refused again, shortly before the verdict.
     is_repeated: bool,
@@ -201,7 +199,6 @@ impl Node {
         match purpose {
             Purpose::Ping { seq } => self.on_probe_refused(seq),
             Purpose::Inquiry { seq } => self.on_inquiry_refused(seq),
-            Purpose::Compared { with } => self.on_other_refused(with),
             Purpose::Path { to } if self.lacks_confirmation(to) => self.introduce_suspect(to),
             Purpose::Path { to } => self.on_path_refused(to),
             _ => {}
@@ -260,24 +257,6 @@ impl Node {
         }
     }
 
-    /// Connects to a few other members, to see whether they behave like this one.
-    pub(super) fn compare_ports(&mut self, with: MemberKey) {
-        let mut chosen = std::mem::take(&mut self.scratch.chosen);
-        let pass = |other, _: &_| other != with;
-        self.members.pick(&mut self.rng, COMPARED, pass, &mut chosen);
-        for &other in &chosen {
-            self.try_port(other, Purpose::Compared { with });
-        }
-        self.scratch.chosen = chosen;
-    }
-
-    fn on_other_refused(&mut self, about: MemberKey) {
-        if let Some(refusal) = self.closed_ports.refusals.get_mut(&about) {
-            refusal.others += 1;
-            self.schedule_suspicion(about);
-        }
-    }
-
     pub(super) fn note_refused_elsewhere(&mut self, key: MemberKey, by: &str) {
         let refusal = self.closed_ports.refusals.entry(key).or_default();
         if refusal.by.len() < MOST_NAMES {
@@ -295,7 +274,6 @@ impl Node {
     pub(super) fn has_ended(&self, key: MemberKey) -> bool {
         self.closed_ports.refusals.get(&key).is_some_and(|refusal| {
             refusal.is_ours
-                && refusal.others < MOST_OTHERS
                 && !self.suspects_firewall(key)
                 && (!refusal.by.is_empty() || self.count_other_observers(key) == 0)
         })

@@ -66,7 +66,7 @@ pub(super) enum Purpose {
     Path {
         to: MemberKey,
     },
-    /// To see whether other members refuse connections as well.
+    /// Only the checkpoints of mingle 0.5 and earlier have this.
     Compared {
         with: MemberKey,
     },
@@ -254,13 +254,9 @@ impl Node {
     /// Handles a connection to which the peer's machine did not react.
     pub(super) fn on_connection_unanswered(&mut self, exchange: ExchangeId, end: ExchangeEnd) {
         let ExchangeId::Ours(number) = exchange else { return };
-        match self.exchanges.get(&number) {
-            Some(&Purpose::Path { to }) => {
-                self.exchanges.remove(&number);
-                return self.on_no_connection(to);
-            }
-            Some(&Purpose::Compared { with }) => self.on_other_silent(with),
-            _ => {}
+        if let Some(&Purpose::Path { to }) = self.exchanges.get(&number) {
+            self.exchanges.remove(&number);
+            return self.on_no_connection(to);
         }
         self.on_exchange_ended(exchange, end);
     }

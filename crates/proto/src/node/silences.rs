@@ -22,7 +22,7 @@ struct Silence {
     step: Step,
     /// The other observers that could not connect either.
     by: BTreeSet<MemberKey>,
-    /// The number of other members that were tried and did not react either.
+    /// Only the checkpoints of mingle 0.5 and earlier use this.
     others: u32,
 }
 
@@ -66,7 +66,6 @@ impl Node {
                 silence.step = Step::Waiting;
                 if self.may_agree_on_silence(key) {
                     self.report_silence(key);
-                    self.compare_ports(key);
                 }
             }
             Step::Waiting => {}
@@ -98,13 +97,6 @@ impl Node {
         }
     }
 
-    /// Notes that another member, which was tried because of this one, did not react either.
-    pub(super) fn on_other_silent(&mut self, about: MemberKey) {
-        if let Some(silence) = self.silences.0.get_mut(&about) {
-            silence.others += 1;
-        }
-    }
-
     /// Connects once more before the verdict.
     pub(super) fn try_silent_host_again(&mut self, key: MemberKey) {
         if let Some(silence) =
@@ -117,12 +109,12 @@ impl Node {
 
     /// Returns the evidence if a suspect's host is silent, and whether the last check has confirmed it.
     pub(super) fn silence_of(&self, key: MemberKey) -> Option<(Host, bool)> {
-        let Silence { step, by, others } =
+        let Silence { step, by, .. } =
             self.silences.0.get(&key).filter(|it| it.step != Step::Connecting)?;
         let is_agreed =
             self.may_agree_on_silence(key) && by.len() >= self.count_other_observers(key);
         let is_confirmed = matches!(step, Step::Repeating { has_failed: true, .. });
-        Some((Host::Silent { is_agreed, others: *others }, is_confirmed))
+        Some((Host::Silent { is_agreed }, is_confirmed))
     }
 
     pub(super) fn forget_silence(&mut self, key: MemberKey) {

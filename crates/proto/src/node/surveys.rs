@@ -14,15 +14,17 @@ use std::time::Duration;
 use mingle_wire::{Incarnation, SeqNo};
 use serde::{Deserialize, Serialize};
 
-use super::closed_ports::COMPARED;
 use super::writing::Intent;
 use super::{Leaving, Node};
-use crate::detector::MOST_OTHERS;
 use crate::members::MemberKey;
 use crate::suspicion::Suspicion;
 use crate::timers::Timer;
 use crate::{Cause, Instant, ProbeReport, StreamPing, Via};
 
+/// The number of members in a sample.
+const SAMPLED: usize = 12;
+/// With this many running members that refuse connections, the cause is a firewall.
+const FIREWALLED: usize = 2;
 /// The most members in a survey. In a larger cluster, each node checks those before it on the ring.
 const MAX_SURVEYED: usize = 128;
 /// The most connections to missing members in one round. Each can stay open for the whole round.
@@ -139,11 +141,10 @@ impl Node {
     /// Returns whether a refusal by this member is more likely the work of a firewall than of a crash:
     /// running members refuse connections too, or no member has responded since it became a suspect.
     pub(super) fn suspects_firewall(&self, key: MemberKey) -> bool {
-        let others = MOST_OTHERS as usize;
         let is_unheard = |it: &Suspicion| self.surveys.last_response <= Some(it.started);
-        self.surveys.firewalled.len() >= others
+        self.surveys.firewalled.len() >= FIREWALLED
             || self.is_isolated()
-                && self.members.live_others() > others
+                && self.members.live_others() > FIREWALLED
                 && self.suspicions.get(&key).is_some_and(is_unheard)
     }
 
@@ -165,7 +166,7 @@ impl Node {
         self.surveys.firewalled.clear();
         let mut sample = Vec::new();
         let pass = |key, _: &_| Some(key) != failed && !self.surveys.accused.contains(&key);
-        self.members.pick(&mut self.rng, COMPARED, pass, &mut sample);
+        self.members.pick(&mut self.rng, SAMPLED, pass, &mut sample);
         self.survey(Scope::Sample, sample);
     }
 
