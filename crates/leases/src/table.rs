@@ -230,7 +230,7 @@ impl Table {
 
     fn renew(&mut self, ticket: Ticket) -> Reply {
         // The lease stays until it expires, because its holder may rely on an earlier renewal.
-        if self.extension.as_ref().is_some_and(|it| it.revoked.contains(&ticket)) {
+        if self.is_revoked(ticket) {
             return Reply::Ended;
         }
         if let Some(lease) = self.leases.by_ticket.get_mut(&ticket) {
@@ -284,6 +284,12 @@ impl Table {
     #[must_use]
     pub fn state(&self, ticket: Ticket) -> Reply {
         self.lease(ticket).map_or(Reply::Ended, |it| Reply::Lease(it.request.clone(), it.fence))
+    }
+
+    /// Returns `true` if the lease is revoked, and only waits for its expiry.
+    #[must_use]
+    pub fn is_revoked(&self, ticket: Ticket) -> bool {
+        self.extension.as_ref().is_some_and(|it| it.revoked.contains(&ticket))
     }
 
     /// Returns the lock or election of a lease.

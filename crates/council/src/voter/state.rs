@@ -197,9 +197,13 @@ impl State {
     }
 
     pub(super) async fn await_grant(&self, ticket: Ticket) -> Reply {
-        let waits = |table: &Table| matches!(table.state(ticket), Reply::Lease(_, None));
+        // A revoked waiter still moves up in line, but its client must not begin its work.
+        let state = |table: &Table| {
+            if table.is_revoked(ticket) { Reply::Ended } else { table.state(ticket) }
+        };
+        let waits = |table: &Table| matches!(state(table), Reply::Lease(_, None));
         self.wait_if(Subject::Lease(ticket), waits).await;
-        lock(&self.live).applied.table.state(ticket)
+        state(&lock(&self.live).applied.table)
     }
 
     pub(super) async fn await_change(&self, name: Name, fence: Option<u64>) -> Reply {

@@ -76,6 +76,19 @@ fn a_selection_revokes_holders_and_waiters_and_frees_nothing_early() {
 }
 
 #[test]
+fn a_revoked_waiter_never_gets_the_lock() {
+    check(async |site| {
+        let members = Members::founded(site).await;
+        let holder = members["a"].lock("order").await.unwrap();
+        let waiter = tokio::spawn(members["d"].lock("order").ttl(HOUR).into_future());
+        members.await_waiters(1).await;
+        members["b"].revoke_all(&Selection::member("d")).await.unwrap();
+        holder.release().await.unwrap();
+        assert_eq!(soon(waiter).await.unwrap().unwrap_err(), Error::Lost);
+    });
+}
+
+#[test]
 fn leaked_job_names_block_only_their_member_until_they_are_forgotten() {
     check(async |site| {
         let members = Members::founded(site).await;
