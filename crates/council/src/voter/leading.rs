@@ -100,6 +100,12 @@ impl Voter {
         node: &Node,
         dialect: u8,
     ) -> Result<Option<MutexGuard<'_, ()>>, Error> {
+        // An addition holds the guard during its whole transfer, but its new voter is known by then.
+        if self.membership().learner_ids().next().is_some()
+            && self.outdated(node, dialect).is_empty()
+        {
+            return Ok(None);
+        }
         let end = Instant::now() + SETTLING;
         loop {
             let changing = self.changing.lock().await;

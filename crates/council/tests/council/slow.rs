@@ -91,6 +91,8 @@ fn a_new_voter_outlasts_an_outage_of_its_slow_link_and_shows_its_progress() {
             world.sleep(SECOND).await;
             let at_first = backlog().await.unwrap();
             assert!((900_000..1_300_000).contains(&at_first), "{at_first}");
+            let selection = mingle_council::Selection::prefix("none");
+            hosts[0].run(async move |it| it.1.revoke_all(&selection).await).await.unwrap();
             world.sleep(17 * SECOND).await;
             assert!(backlog().await.unwrap() < at_first);
             hosts[3].pause().await;
